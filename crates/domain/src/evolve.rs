@@ -284,7 +284,7 @@ impl Node {
             | Event::PowerChanged { .. }
             | Event::PowerFailed { .. } => self.fold_power(event, at),
             Event::DeploymentRequested { deployment } => {
-                self.deployment = Some((**deployment).clone());
+                self.deployment = Some(deployment.clone());
             }
             Event::RescueRequested { password_hash } => {
                 self.rescue_password_hash = Some(password_hash.clone());
@@ -309,7 +309,7 @@ impl Node {
             Event::NodeAllocated { allocation } => self.allocation = Some(*allocation),
             Event::NodeReturned {} => self.allocation = None,
             Event::InventoryRecorded { inventory } => {
-                self.inventory = Some((**inventory).clone());
+                self.inventory = Some(inventory.clone());
             }
             Event::FirmwareRecorded { .. }
             | Event::NodeCreated { .. }

@@ -1,9 +1,10 @@
 //! What became of commands: the replicated memory that makes each of them happen once.
 
-use std::collections::HashMap;
+use std::hash::BuildHasher;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use hashbrown::{DefaultHashBuilder, HashTable};
 use imbl::Vector;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -27,7 +28,7 @@ pub struct Accepted {
 /// How long an outcome is remembered, by the log's own time: far longer than any client retries.
 pub const RETENTION: Duration = Duration::from_secs(600);
 
-/// Bound on remembered outcomes, whatever their age: about 40 MB, and 13 s at 20,000 commands a second.
+/// Bound on remembered outcomes, whatever their age: about 25 MB, and 13 s at 20,000 commands a second.
 pub const OUTCOMES_MAX: usize = 262_144;
 
 /// One remembered outcome.
@@ -36,66 +37,95 @@ struct Remembered {
     command_id: CommandId,
     fingerprint: u64,
     at: Timestamp,
-    outcome: Outcome,
+    /// Rejections are rare, and several times as large.
+    outcome: Result<Accepted, Arc<Rejection>>,
 }
 
 /// Outcomes by command id, oldest first out.
 #[derive(Debug, Default)]
 pub(crate) struct Outcomes {
-    /// Behind pointers, so that copying a part that an older state shares copies no outcomes.
-    oldest_first: Vector<Arc<Remembered>>,
-    /// How many came before the oldest.
-    forgotten: u64,
-    /// The number of each outcome, from the first ever. Copies of a state are mostly there to be looked at: one that is
-    /// asked for an outcome makes its own.
-    numbers: OnceLock<HashMap<CommandId, u64>>,
+    oldest_first: Vector<Remembered>,
+    /// Copies of a state are mostly there to be looked at: one that is asked for an outcome makes its own.
+    places: OnceLock<Places>,
+}
+
+/// Where outcomes are, by the hashes of their command ids. Every command asks it, so it is kept small enough for the
+/// processor's cache: it holds no ids, and nothing is removed from it. When it is full, a new one is made.
+#[derive(Debug)]
+struct Places {
+    /// Counted from the outcome that was the oldest when it was made.
+    table: HashTable<u32>,
+    hasher: DefaultHashBuilder,
+    /// Outcomes that were forgotten since.
+    forgotten: u32,
+}
+
+impl Places {
+    fn of(oldest_first: &Vector<Remembered>) -> Self {
+        let table = HashTable::with_capacity(oldest_first.len() * 3 / 2 + 1);
+        let mut places = Self { table, hasher: DefaultHashBuilder::default(), forgotten: 0 };
+        oldest_first.iter().for_each(|remembered| places.push(remembered.command_id));
+        places
+    }
+
+    fn is_full(&self) -> bool {
+        self.table.len() == self.table.capacity()
+    }
+
+    /// Notes the newest outcome. There must be room.
+    fn push(&mut self, command_id: CommandId) {
+        let place = u32::try_from(self.table.len()).expect("a small multiple of OUTCOMES_MAX");
+        let never_grows = |_: &u32| unreachable!("a table that is full is made anew");
+        self.table.insert_unique(self.hasher.hash_one(command_id), place, never_grows);
+    }
+
+    /// Where among those that are remembered a command's outcome may be.
+    fn candidates(&self, command_id: CommandId) -> impl Iterator<Item = usize> {
+        let places = self.table.iter_hash(self.hasher.hash_one(command_id));
+        places.filter_map(|place| Some(place.checked_sub(self.forgotten)? as usize))
+    }
 }
 
 impl Clone for Outcomes {
     fn clone(&self) -> Self {
-        Self {
-            oldest_first: self.oldest_first.clone(),
-            forgotten: self.forgotten,
-            numbers: OnceLock::new(),
-        }
+        Self { oldest_first: self.oldest_first.clone(), places: OnceLock::new() }
     }
 }
 
 impl Outcomes {
     /// The first outcome of the command, if it was applied before; a rejection if its id was used for another one.
     pub(crate) fn first(&self, command_id: CommandId, fingerprint: u64) -> Option<Outcome> {
-        let number = self.numbers().get(&command_id)?;
-        let first = self.oldest_first.get(usize::try_from(number - self.forgotten).ok()?)?;
+        let places = self.places.get_or_init(|| Places::of(&self.oldest_first));
+        let mut candidates = places.candidates(command_id).map(|place| &self.oldest_first[place]);
+        let first = candidates.find(|candidate| candidate.command_id == command_id)?;
         if first.fingerprint != fingerprint {
             return Some(Err(Rejection::CommandIdReused { command_id }));
         }
-        Some(first.outcome.clone())
+        Some(first.outcome.clone().map_err(Arc::unwrap_or_clone))
     }
 
     /// Remembers the outcome of a command that has none yet, and forgets those that are too old or too many.
     pub(crate) fn remember(&mut self, command: &Command, now: Timestamp, outcome: &Outcome) {
-        self.numbers();
-        let Some(numbers) = self.numbers.get_mut() else { return };
-        numbers.insert(command.id, self.forgotten + self.oldest_first.len() as u64);
-        self.oldest_first.push_back(Arc::new(Remembered {
+        self.oldest_first.push_back(Remembered {
             command_id: command.id,
             fingerprint: command.fingerprint,
             at: now,
-            outcome: outcome.clone(),
-        }));
+            outcome: outcome.clone().map_err(Arc::new),
+        });
+        let mut forgotten = 0;
         while let Some(oldest) = self.oldest_first.front()
             && (self.oldest_first.len() > OUTCOMES_MAX || now.since(oldest.at) > RETENTION)
         {
-            numbers.remove(&oldest.command_id);
             self.oldest_first.pop_front();
-            self.forgotten += 1;
+            forgotten += 1;
         }
-    }
-
-    fn numbers(&self) -> &HashMap<CommandId, u64> {
-        self.numbers.get_or_init(|| {
-            self.oldest_first.iter().map(|first| first.command_id).zip(self.forgotten..).collect()
-        })
+        match self.places.get_mut() {
+            Some(places) if !places.is_full() => {
+                places.push(command.id);
+                places.forgotten += forgotten;
+            }
+            Some(_) | None => self.places = OnceLock::new(),
+        }
     }
 }
 
@@ -108,5 +138,65 @@ impl Serialize for Outcomes {
 impl<'de> Deserialize<'de> for Outcomes {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         Ok(Self { oldest_first: Vector::deserialize(deserializer)?, ..Self::default() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use proptest::prelude::*;
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::{CommandBody, FeatureLevel};
+
+    fn command(number: u64, at: Timestamp) -> Command {
+        let id = CommandId::new(Uuid::from_u128(number.into()));
+        let body = CommandBody::RaiseFeatureLevel { to: FeatureLevel(0) };
+        Command { id, fingerprint: 0, actor: String::new(), at, body }
+    }
+
+    fn accepted(revision: u64) -> Outcome {
+        Ok(Accepted { revision: Revision(revision), subject: None, version: 0 })
+    }
+
+    proptest! {
+        #[test]
+        fn outcomes_are_found_as_a_plain_map_finds_them(
+            steps in prop::collection::vec((0..200_u64, 0..20_u64, prop::bool::weighted(0.01)), 0..1000),
+        ) {
+            let (mut outcomes, mut model) = (Outcomes::default(), BTreeMap::new());
+            let mut now = Timestamp::default();
+            for (step, (number, seconds, is_copied)) in (0..).zip(steps) {
+                now = now + Duration::from_secs(seconds);
+                let command = command(number, now);
+                let expected = model.get(&number).map(|(step, _)| accepted(*step));
+                prop_assert_eq!(&outcomes.first(command.id, 0), &expected);
+                if expected.is_none() {
+                    outcomes.remember(&command, now, &accepted(step));
+                    model.insert(number, (step, now));
+                    model.retain(|_, (_, at)| now.since(*at) <= RETENTION);
+                }
+                if is_copied {
+                    outcomes = outcomes.clone();
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn of_too_many_the_newest_are_remembered() {
+        let (mut outcomes, now) = (Outcomes::default(), Timestamp::default());
+        let kept = OUTCOMES_MAX as u64;
+        for number in 0..2 * kept {
+            let command = command(number, now);
+            assert_eq!(outcomes.first(command.id, 0), None);
+            outcomes.remember(&command, now, &accepted(number));
+        }
+        for number in 0..2 * kept {
+            let expected = (number >= kept).then(|| accepted(number));
+            assert_eq!(outcomes.first(command(number, now).id, 0), expected);
+        }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! The ring is a contract between processes of every version: its hash, its points and its tie rule never change.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use crate::Subject;
 use crate::conductor::Conductor;
@@ -14,14 +14,15 @@ const POINTS_PER_CONDUCTOR: u32 = 128;
 /// The rings of all conductor groups and hardware types.
 #[derive(Debug, Clone, Default)]
 pub struct Rings {
-    by_domain: BTreeMap<(String, String), Ring>,
+    /// By conductor group, then by hardware type.
+    by_domain: BTreeMap<String, BTreeMap<String, Ring>>,
     everyone: Ring,
 }
 
 /// One circle: points in order, each with the conductor it belongs to.
 #[derive(Debug, Clone, Default)]
 struct Ring {
-    points: BTreeSet<(u64, ConductorId)>,
+    points: BTreeMap<u64, ConductorId>,
 }
 
 impl Rings {
@@ -35,9 +36,9 @@ impl Rings {
             if !conductor.takes_nodes() {
                 continue;
             }
+            let of_group = rings.by_domain.entry(group.clone()).or_default();
             for hardware_type in &conductor.registration.hardware_types {
-                let domain = (group.clone(), hardware_type.clone());
-                rings.by_domain.entry(domain).or_default().add(&conductor.id);
+                of_group.entry(hardware_type.clone()).or_default().add(&conductor.id);
             }
         }
         rings
@@ -46,7 +47,7 @@ impl Rings {
     /// The conductor that owns a node of that group and hardware type; none when no online one can drive it.
     #[must_use]
     pub fn owner(&self, group: &str, hardware_type: &str, node: NodeId) -> Option<&ConductorId> {
-        let ring = self.by_domain.get(&(group.to_owned(), hardware_type.to_owned()))?;
+        let ring = self.by_domain.get(group)?.get(hardware_type)?;
         ring.at(hash(node.as_uuid().as_bytes()))
     }
 
@@ -73,20 +74,19 @@ impl Rings {
 impl Ring {
     fn add(&mut self, conductor: &ConductorId) {
         for point in 0..POINTS_PER_CONDUCTOR {
-            self.points.insert((point_of(conductor, point), conductor.clone()));
+            let place = point_of(conductor, point);
+            // Of two at the same place, the one whose name sorts first has it.
+            if self.points.get(&place).is_none_or(|holder| conductor < holder) {
+                self.points.insert(place, conductor.clone());
+            }
         }
     }
 
     /// The conductor at the first point at or after `place`, going round.
     fn at(&self, place: u64) -> Option<&ConductorId> {
-        let after = self.points.range((place, least())..).next();
-        after.or_else(|| self.points.first()).map(|(_, conductor)| conductor)
+        let after = self.points.range(place..).next();
+        after.or_else(|| self.points.first_key_value()).map(|(_, conductor)| conductor)
     }
-}
-
-/// Sorts before every conductor, so that a point exactly at a node's place is included.
-fn least() -> ConductorId {
-    ConductorId::try_new("-").expect("a hyphen is the least character a name may hold")
 }
 
 fn point_of(conductor: &ConductorId, point: u32) -> u64 {
@@ -105,6 +105,8 @@ pub(crate) fn hash(bytes: &[u8]) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use proptest::prelude::*;
     use uuid::Uuid;
 

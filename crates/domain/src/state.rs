@@ -281,6 +281,11 @@ impl State {
         self.nodes.values().map(Arc::as_ref)
     }
 
+    /// The same, for who keeps some of them longer than the state.
+    pub fn shared_nodes(&self) -> impl Iterator<Item = &Arc<Node>> {
+        self.nodes.values()
+    }
+
     /// Nodes with an id after `after`, by id.
     pub fn nodes_after(&self, after: Option<NodeId>) -> impl Iterator<Item = &Node> {
         use std::ops::Bound::{Excluded, Unbounded};

@@ -30,7 +30,7 @@ impl Encoded {
 
     /// Reads a command that another member encoded.
     pub(crate) fn read(json: Bytes) -> Result<Self, serde_json::Error> {
-        Ok(Self { command: serde_json::from_slice(&json)?, json })
+        Ok(Self { command: decode(&json)?, json })
     }
 
     pub(crate) const fn json(&self) -> &Bytes {
@@ -39,8 +39,10 @@ impl Encoded {
 
     /// Whether objects and lists are nested deeper in it than this.
     pub(crate) fn is_deeper_than(&self, levels_max: usize) -> bool {
-        // Most have not even so many brackets, and to count them is quick.
-        let brackets = self.json.iter().filter(|byte| matches!(byte, b'{' | b'[')).count();
+        // Most have not even so many brackets, and to count them is quick: in sums of one byte, many are counted at once.
+        let count =
+            |part: &[u8]| part.iter().map(|byte| u8::from(matches!(byte, b'{' | b'['))).sum::<u8>();
+        let brackets: usize = self.json.chunks(128).map(|part| usize::from(count(part))).sum();
         brackets > levels_max && self.levels() > levels_max
     }
 
@@ -61,6 +63,11 @@ impl Encoded {
         }
         deepest
     }
+}
+
+/// Looks once whether all of it is UTF-8, which is quicker than text by text.
+fn decode(json: &[u8]) -> Result<Arc<Command>, serde_json::Error> {
+    serde_json::from_str(str::from_utf8(json).map_err(serde::de::Error::custom)?).map(Arc::new)
 }
 
 /// Commands as they stand in the log: a format byte, then each command's length (u32, big endian) and JSON.
@@ -102,29 +109,14 @@ impl Batch {
     }
 
     /// The commands, in order, to be applied.
-    pub(crate) fn take(&self) -> Result<Vec<Arc<Command>>, BatchError> {
+    pub(crate) fn commands(&self) -> Result<Commands<'_>, BatchError> {
         let packed = self.commands.lock().unwrap_or_else(PoisonError::into_inner).take();
-        packed.map_or_else(|| self.unpack(), Ok)
-    }
-
-    fn unpack(&self) -> Result<Vec<Arc<Command>>, BatchError> {
-        let mut rest = self.bytes.clone();
-        let format = rest.try_get_u8().map_err(|_| BatchError::Short)?;
-        if format != FORMAT {
-            return Err(BatchError::Format { format });
+        match (packed, self.bytes.split_first()) {
+            (Some(packed), _) => Ok(Commands::Packed(packed.into_iter())),
+            (None, Some((&FORMAT, rest))) => Ok(Commands::Encoded { rest, position: 0 }),
+            (None, Some((&format, _))) => Err(BatchError::Format { format }),
+            (None, None) => Err(BatchError::Short),
         }
-        let mut commands = Vec::new();
-        while rest.has_remaining() {
-            let length = rest.try_get_u32().map_err(|_| BatchError::Short)? as usize;
-            if length > rest.len() {
-                return Err(BatchError::Short);
-            }
-            let json = rest.split_to(length);
-            let command = serde_json::from_slice(&json)
-                .map_err(|source| BatchError::Command { position: commands.len(), source })?;
-            commands.push(command);
-        }
-        Ok(commands)
     }
 
     pub(crate) fn from_bytes(bytes: Bytes) -> Self {
@@ -152,6 +144,36 @@ impl fmt::Debug for Batch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
+}
+
+/// The commands of a batch, decoded as they are asked for. Nothing is to be made of what comes after an error.
+pub(crate) enum Commands<'a> {
+    /// As this member had them when it packed them.
+    Packed(std::vec::IntoIter<Arc<Command>>),
+    /// The bytes of those from `position` on.
+    Encoded { rest: &'a [u8], position: usize },
+}
+
+impl Iterator for Commands<'_> {
+    type Item = Result<Arc<Command>, BatchError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        match self {
+            Self::Packed(commands) => commands.next().map(Ok),
+            Self::Encoded { rest: [], .. } => None,
+            Self::Encoded { rest, position } => {
+                let command = take_command(rest, *position);
+                *position += 1;
+                Some(command)
+            }
+        }
+    }
+}
+
+fn take_command(rest: &mut &[u8], position: usize) -> Result<Arc<Command>, BatchError> {
+    let length = rest.try_get_u32().map_err(|_| BatchError::Short)? as usize;
+    let json = rest.split_off(..length).ok_or(BatchError::Short)?;
+    decode(json).map_err(|source| BatchError::Command { position, source })
 }
 
 /// What became of a batch.
@@ -184,6 +206,12 @@ mod tests {
         }
     }
 
+    impl Batch {
+        fn all(&self) -> Result<Vec<Arc<Command>>, BatchError> {
+            self.commands()?.collect()
+        }
+    }
+
     fn batch(bytes: &'static [u8]) -> Batch {
         Batch::from_bytes(Bytes::from_static(bytes))
     }
@@ -194,10 +222,10 @@ mod tests {
         let packed: Vec<_> = commands.iter().cloned().map(Encoded::new).collect();
         let packed = Batch::pack(packed.iter());
         let wanted: Vec<_> = commands.into_iter().map(Arc::new).collect();
-        assert_eq!(packed.take().unwrap(), wanted);
-        assert_eq!(packed.take().unwrap(), wanted, "once they were taken, they are read");
-        assert_eq!(Batch::from_bytes(packed.as_bytes().clone()).take().unwrap(), wanted);
-        assert_eq!(Batch::pack([].iter()).unpack().unwrap(), []);
+        assert_eq!(packed.all().unwrap(), wanted);
+        assert_eq!(packed.all().unwrap(), wanted, "once they were taken, they are read");
+        assert_eq!(Batch::from_bytes(packed.as_bytes().clone()).all().unwrap(), wanted);
+        assert_eq!(Batch::pack([].iter()).all().unwrap(), []);
     }
 
     #[test]
@@ -212,12 +240,12 @@ mod tests {
     fn refuses_what_it_cannot_read() {
         let whole = Batch::pack([Encoded::new(command(1))].iter()).bytes;
         let cut = Batch::from_bytes(whole.slice(..whole.len() - 1));
-        assert!(matches!(cut.take(), Err(BatchError::Short)));
-        assert!(matches!(batch(&[]).take(), Err(BatchError::Short)));
-        assert!(matches!(batch(&[9]).take(), Err(BatchError::Format { format: 9 })));
+        assert!(matches!(cut.all(), Err(BatchError::Short)));
+        assert!(matches!(batch(&[]).all(), Err(BatchError::Short)));
+        assert!(matches!(batch(&[9]).all(), Err(BatchError::Format { format: 9 })));
         let lying = batch(&[FORMAT, 0xff, 0xff, 0xff, 0xff, 1]);
-        assert!(matches!(lying.take(), Err(BatchError::Short)));
+        assert!(matches!(lying.all(), Err(BatchError::Short)));
         let garbage = batch(&[FORMAT, 0, 0, 0, 2, b'{', b'x']);
-        assert!(matches!(garbage.take(), Err(BatchError::Command { position: 0, .. })));
+        assert!(matches!(garbage.all(), Err(BatchError::Command { position: 0, .. })));
     }
 }

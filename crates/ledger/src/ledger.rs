@@ -116,8 +116,8 @@ impl Ledger {
             seat.belongs_to(&history).map_err(data_dir)?;
         }
         let dialler = Dialler { transport: config.transport.clone(), history: seat.history() };
-        let network =
-            Network { dialler: dialler.clone(), store: Arc::clone(&store), in_use: tasks.token() };
+        let network = Network::new(dialler.clone(), Arc::clone(&store), tasks.token());
+        let awaited = network.awaited.clone();
         let raft = Raft::new(config.member_id, config.raft()?, network, log, machine)
             .await
             .map_err(|fatal| OpenError::Raft { reason: fatal.to_string() })?;
@@ -162,6 +162,7 @@ impl Ledger {
             reader: reader.clone(),
             changer: changer.clone(),
             seat: seat.clone(),
+            awaited,
             receiving: Arc::default(),
         };
         let service = RaftServiceServer::new(service)

@@ -3,22 +3,26 @@
 use std::io;
 use std::sync::Arc;
 
-use bessemer_domain::{Command, FeatureLevel, State, Tip};
+use bessemer_domain::{Command, FeatureLevel, Outcome, State, Tip};
+use bessemer_runtime::chain;
 use futures::{Stream, StreamExt};
-use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
+use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use tokio::sync::watch;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-use crate::entry::{Applied, Batch};
+use crate::entry::{Applied, Batch, BatchError};
 use crate::raft::{LogId, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::store::{SnapshotFile, Store};
 use crate::view::{Shown, View};
 use crate::{OpenError, StoreError};
 
-/// Commands that are applied, and then shown, at once; an entry that has more is not split. Bounds how long those who look
-/// at the state wait.
-const COMMANDS_AT_ONCE: usize = 256;
+/// Commands that are decoded, applied and shown at once. Those who look at the state wait for no more, and they are still in the
+/// processor's cache when their turn comes.
+const COMMANDS_AT_ONCE: usize = 16;
+
+/// After the entry that brings so many, Raft has the thread: it must be heard also while a member catches up.
+const COMMANDS_IN_TURN: usize = 256;
 
 /// The replicated state machine of one member.
 #[derive(Debug)]
@@ -75,31 +79,37 @@ impl StateMachine {
         self.tip.send_if_modified(|shown| std::mem::replace(shown, tip) != tip);
     }
 
-    /// Applies what was gathered: the state and the events it comes from are shown together. Then answers.
-    fn settle(&mut self, portion: &mut Portion) -> io::Result<()> {
+    /// Applies the commands of an entry, and tells each one's outcome.
+    fn apply_batch(
+        &self,
+        batch: &Batch,
+        log_id: LogId,
+        mut told: impl FnMut(Outcome),
+    ) -> io::Result<()> {
         self.store.wait_for_room().map_err(io::Error::other)?;
-        let mut events = Vec::new();
-        let mut answers = Vec::new();
-        let mut state = self.shown.change();
-        for Undecided { commands, responder } in portion.entries.drain(..) {
-            let mut outcomes = Vec::with_capacity(commands.len());
-            for command in &commands {
-                let (outcome, sealed) = state.apply(command);
-                outcomes.push(outcome);
-                events.extend(sealed);
-            }
-            let applied = Applied { outcomes, revision: state.tip().revision };
-            answers.extend(responder.map(|responder| (responder, applied)));
-        }
-        self.store.add(events).map_err(io::Error::other)?;
-        check_supported(&state).map_err(io::Error::other)?;
-        drop(state);
-        portion.commands = 0;
-        self.tell();
-        for (responder, applied) in answers {
-            responder.send(applied);
+        let unreadable = |error: BatchError| {
+            let reason = format!("log entry {log_id}: {}", chain(&error));
+            io::Error::new(io::ErrorKind::InvalidData, reason)
+        };
+        let mut commands = batch.commands().map_err(unreadable)?.peekable();
+        while commands.peek().is_some() {
+            let some = commands.by_ref().take(COMMANDS_AT_ONCE);
+            let some = some.collect::<Result<Vec<_>, _>>().map_err(unreadable)?;
+            self.settle(some, &mut told)?;
         }
         Ok(())
+    }
+
+    /// Applies commands: the state and the events it comes from are shown together.
+    fn settle(&self, commands: Vec<Arc<Command>>, mut told: impl FnMut(Outcome)) -> io::Result<()> {
+        let mut state = self.shown.change();
+        let events = commands.into_iter().flat_map(|command| {
+            let (outcome, events) = state.apply(&command);
+            told(outcome);
+            events
+        });
+        self.store.add(events).map_err(io::Error::other)?;
+        check_supported(&state).map_err(io::Error::other)
     }
 }
 
@@ -107,29 +117,6 @@ impl StateMachine {
 pub(crate) fn check_supported(state: &State) -> Result<(), OpenError> {
     let (level, supported) = (state.feature_level(), FeatureLevel::SUPPORTED);
     if level > supported { Err(OpenError::TooOld { level, supported }) } else { Ok(()) }
-}
-
-/// What an entry holds, and who waits for what becomes of it.
-struct Undecided {
-    commands: Vec<Arc<Command>>,
-    responder: Option<ApplyResponder<TypeConfig>>,
-}
-
-/// Entries that are to be applied together.
-#[derive(Default)]
-struct Portion {
-    entries: Vec<Undecided>,
-    commands: usize,
-}
-
-fn commands_of(batch: &Batch, log_id: &LogId) -> io::Result<Vec<Arc<Command>>> {
-    batch.take().map_err(|error| {
-        let reason = match std::error::Error::source(&error) {
-            Some(source) => format!("log entry {log_id}: {error}: {source}"),
-            None => format!("log entry {log_id}: {error}"),
-        };
-        io::Error::new(io::ErrorKind::InvalidData, reason)
-    })
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
@@ -144,26 +131,34 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     where
         S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
-        let mut portion = Portion::default();
+        let mut applied_in_turn = 0;
         while let Some(next) = entries.next().await {
             let (entry, responder) = next?;
-            let commands = match entry.payload {
-                EntryPayload::Blank => Vec::new(),
-                EntryPayload::Normal(batch) => commands_of(&batch, &entry.log_id)?,
+            let mut outcomes = Vec::new();
+            match entry.payload {
+                EntryPayload::Blank => {}
+                EntryPayload::Normal(batch) => {
+                    let is_awaited = responder.is_some();
+                    self.apply_batch(&batch, entry.log_id, |outcome| {
+                        applied_in_turn += 1;
+                        outcomes.extend(is_awaited.then_some(outcome));
+                    })?;
+                }
                 EntryPayload::Membership(membership) => {
                     self.membership = StoredMembership::new(Some(entry.log_id), membership);
-                    Vec::new()
                 }
-            };
+            }
             self.last_applied = Some(entry.log_id);
-            portion.commands += commands.len();
-            portion.entries.push(Undecided { commands, responder });
-            if portion.commands >= COMMANDS_AT_ONCE {
-                self.settle(&mut portion)?;
+            self.tell();
+            if let Some(responder) = responder {
+                responder.send(Applied { outcomes, revision: self.tip.borrow().revision });
+            }
+            if applied_in_turn >= COMMANDS_IN_TURN {
+                applied_in_turn = 0;
                 tokio::task::yield_now().await;
             }
         }
-        self.settle(&mut portion)
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {

@@ -31,9 +31,11 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 type Answer = oneshot::Sender<Result<(), ReadError>>;
 
 /// Asks for confirmations. Clones share the queue.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct Reader {
     queue: mpsc::Sender<Answer>,
+    route: Route,
+    view: View,
 }
 
 /// Gets the confirmations.
@@ -47,15 +49,33 @@ pub(crate) struct Confirmer {
 impl Reader {
     pub(crate) fn new(route: Route, view: View, timeout: Duration) -> (Self, Confirmer) {
         let (queue, waiting) = mpsc::channel(WAITING_MAX);
-        (Self { queue }, Confirmer { queue: waiting, route, view, timeout })
+        let reader = Self { queue, route: route.clone(), view: view.clone() };
+        (reader, Confirmer { queue: waiting, route, view, timeout })
     }
 
     /// Returns when this member has applied everything that was acknowledged anywhere before the call.
     pub(crate) async fn confirm(&self) -> Result<(), ReadError> {
+        if self.is_alone() {
+            return Ok(());
+        }
         let stopped = || ReadError::Stopped { reason: "the ledger is shut down".to_owned() };
         let (answer, answered) = oneshot::channel();
         self.queue.send(answer).await.map_err(|_| stopped())?;
         answered.await.unwrap_or_else(|_| Err(stopped()))
+    }
+
+    /// Whether nobody can have been told what this member has not applied: it leads a group of one, without learners, and has
+    /// applied all from before it led and from before it was alone.
+    fn is_alone(&self) -> bool {
+        let Some(applied) = self.view.reached().last_applied else { return false };
+        let metrics = self.route.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let group = &metrics.membership_config;
+        metrics.running_state.is_ok()
+            && metrics.state.is_leader()
+            && group.nodes().all(|(id, _)| *id == self.route.member_id)
+            && *group.log_id() <= Some(applied)
+            && metrics.current_term == applied.leader_id.term
     }
 }
 

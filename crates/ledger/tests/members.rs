@@ -250,6 +250,21 @@ async fn without_a_majority_a_change_says_what_is_missing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_member_reads_without_asking_only_while_it_is_alone() {
+    let mut cluster =
+        Cluster::start(1, |config| config.read_timeout = Duration::from_secs(1)).await;
+    let ledger = cluster.ledger(1);
+    ledger.propose(vec![register_conductor()]).await.unwrap();
+    ledger.catch_up().await.unwrap();
+
+    cluster.join(2).await;
+    ledger.change(&add(&cluster, 2)).await.unwrap();
+    until("the promotion", || async { ledger.change(&promote(2)).await }).await;
+    cluster.crash(2).await;
+    ledger.catch_up().await.unwrap_err();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_voter_that_lost_its_disk_is_not_let_in_and_forms_nothing() {
     let mut cluster = Cluster::start(3, |_| ()).await;
     cluster.any().propose(vec![register_conductor(), create_node(1)]).await.unwrap();

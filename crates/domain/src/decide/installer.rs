@@ -27,7 +27,7 @@ pub(super) fn report(
         }
         Some(_) | None => return Err(Rejection::AgentAlreadyBound { node: node.label() }),
     }
-    let said = node.deployment.as_ref().and_then(Deployment::installer_status);
+    let said = node.deployment.as_deref().and_then(Deployment::installer_status);
     if said.is_none_or(|said| said < status) {
         events.push(Event::InstallerReported { status, message: message.to_owned() });
     }

@@ -80,7 +80,7 @@ pub(crate) fn plan(
         if let Some(other) = elsewhere.get(&node.id) {
             return Err(format!("is part of rollout {}, which has not ended", other.label()));
         }
-        let inventory = node.inventory.as_ref();
+        let inventory = node.inventory.as_deref();
         match inventory.and_then(|inventory| inventory.too_small_for(image_bytes?)) {
             Some(reason) => Err(reason),
             None => provision::check_turn(node, spec.verb, &spec.deployment)

@@ -90,7 +90,7 @@ impl Place<'_> {
     fn completed(&self, command: &Command, result: &StepResult) -> Vec<Event> {
         let mut events = Vec::new();
         if let Some(inventory) = inventory_of(result)
-            && self.node.inventory.as_ref() != Some(inventory)
+            && self.node.inventory.as_deref() != Some(inventory)
         {
             events.push(Event::InventoryRecorded { inventory: Box::new(inventory.clone()) });
         }
@@ -172,7 +172,7 @@ impl Place<'_> {
     /// Why a result that a conductor calls a success is none.
     fn refusal(&self, result: &StepResult) -> Option<(&'static str, String)> {
         let StepResult::Image(image) = result else { return None };
-        let too_small = self.node.inventory.as_ref()?.too_small_for(image.raw_size_bytes);
+        let too_small = self.node.inventory.as_deref()?.too_small_for(image.raw_size_bytes);
         too_small.map(|reason| ("IMAGE_LARGER_THAN_DISK", reason))
     }
 

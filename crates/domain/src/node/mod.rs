@@ -93,13 +93,13 @@ pub struct Node {
     /// Who drives it. Kept while nothing is to be done, so that the next work needs no new claim.
     pub claim: Option<Claim>,
     /// The deployment it holds or is getting.
-    pub deployment: Option<Deployment>,
+    pub deployment: Option<Box<Deployment>>,
     /// The steps in progress, or the last ones.
     pub plan: Option<Plan>,
     /// The agent that runs on it since its last boot.
     pub agent: Option<AgentBinding>,
     /// What it is made of, once an agent has said.
-    pub inventory: Option<Inventory>,
+    pub inventory: Option<Box<Inventory>>,
     /// The newest event that tells of its firmware, which is too much to keep here for every machine of a fleet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub firmware: Option<Revision>,
@@ -246,7 +246,7 @@ impl Node {
     pub(crate) fn check_fit(&self, spec: &DeploymentSpec) -> Result<(), Invalid> {
         let spec = spec.on(&self.spec)?;
         spec.check_bootable_by(self.spec.boot_interface())?;
-        spec.check_disks(self.inventory.as_ref())
+        spec.check_disks(self.inventory.as_deref())
     }
 
     /// Whether an allocation may have it.

@@ -92,11 +92,11 @@ impl Index {
         self.purged = self.purged.max(Some(upto));
     }
 
-    /// Forgets payloads that are stored in files before `segment`, the oldest first, as long as there are too many.
-    pub(super) fn shrink(&mut self, segment: u64) {
+    /// Forgets payloads that are stored before `written`, a file and a byte in it, the oldest first, as long as there are too many.
+    pub(super) fn shrink(&mut self, written: (u64, u64)) {
         while self.cached_bytes > self.cache_bytes_max
             && let Some(slot) = self.slots.get_mut(self.uncached)
-            && slot.segment < segment
+            && (slot.segment, slot.stored.offset_bytes) < written
         {
             self.cached_bytes -= cached_bytes(slot);
             slot.payload = None;

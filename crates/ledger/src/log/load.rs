@@ -113,6 +113,6 @@ fn replay(found: &Found, before_end: Option<u64>, index: &mut Index) -> io::Resu
             }
         }
     }
-    index.shrink(number);
+    index.shrink((number, found.end_bytes));
     Ok(())
 }

@@ -30,7 +30,7 @@ use crate::OpenError;
 use crate::raft::{Entry, LogId, TypeConfig, Vote};
 
 const SIZES: Sizes =
-    Sizes { segment_bytes: 32 << 20, reserve_bytes: 1 << 20, cache_bytes: 64 << 20 };
+    Sizes { segment_bytes: 32 << 20, reserve_bytes: 1 << 20, cache_bytes: 2 << 20 };
 
 /// Entries in one message to another member. Far below the gRPC limit, large enough that the message's cost vanishes.
 const READ_BYTES_MAX: usize = 2 << 20;

@@ -14,6 +14,7 @@
 
 use std::io;
 use std::ops::Range;
+use std::sync::Arc;
 
 use super::disk::{Disk, DiskFile};
 use super::wal::damaged;
@@ -27,14 +28,17 @@ pub(super) const BATCH_HEADER_BYTES: usize = 12;
 /// What a file is made longer with.
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 
+/// Zeros are written ahead for no fewer batches: with large ones, to write everything twice takes longer than to store lengths.
+const BATCHES_IN_RESERVE_MIN: u64 = 16;
+
 /// Where the first batch begins.
 pub(super) const FIRST_BATCH_BYTES: u64 = HEADER_BYTES as u64;
 
-/// A file of the log that is open.
-#[derive(Debug)]
+/// A file of the log that is open. Clones are for reading.
+#[derive(Debug, Clone)]
 pub(super) struct Segment {
     pub(super) number: u64,
-    file: Box<dyn DiskFile>,
+    file: Arc<dyn DiskFile>,
     seed: u64,
     /// How far the file reaches.
     reserved_bytes: u64,
@@ -74,7 +78,7 @@ impl Segment {
         file.write_all_at(&header, 0)?;
         file.sync_data()?;
         disk.sync_directory()?;
-        Ok(Self { number, file, seed, reserved_bytes: FIRST_BATCH_BYTES })
+        Ok(Self { number, file: file.into(), seed, reserved_bytes: FIRST_BATCH_BYTES })
     }
 
     /// Opens a file and reads it; none if its making was not completed.
@@ -91,7 +95,7 @@ impl Segment {
                 Err(damaged(format!("the header of {} is damaged", name(number))))
             };
         };
-        let segment = Self { number, file, seed, reserved_bytes };
+        let segment = Self { number, file: file.into(), seed, reserved_bytes };
         let mut batches = Vec::new();
         let mut position = HEADER_BYTES;
         while let Some(length) = segment.batch_at(&content, position) {
@@ -111,7 +115,7 @@ impl Segment {
     }
 
     /// Writes a batch at `offset`, where the last one ended, and syncs it. `batch` begins with room for its header. The file is
-    /// made longer by `reserve_bytes` whenever it has to be.
+    /// made longer by `reserve_bytes` whenever it has to be, if batches are small.
     pub(super) fn write(
         &mut self,
         batch: &mut [u8],
@@ -125,7 +129,10 @@ impl Segment {
         header[8..].copy_from_slice(&self.check(records, offset).to_le_bytes());
         let end = offset + batch.len() as u64;
         if end > self.reserved_bytes {
-            self.reserve(end + reserve_bytes)?;
+            self.reserved_bytes = end;
+            if batch.len() as u64 * BATCHES_IN_RESERVE_MIN <= reserve_bytes {
+                self.reserve(end + reserve_bytes)?;
+            }
         }
         self.file.write_all_at(batch, offset)?;
         self.file.sync_data()

@@ -19,7 +19,7 @@ pub(super) struct Sizes {
     pub(super) segment_bytes: u64,
     /// By how much a file is made longer at once.
     pub(super) reserve_bytes: u64,
-    /// Entries of closed files that are held in memory, for members that lag a little.
+    /// Entries that stay in memory once they are written, until they are sent and applied.
     pub(super) cache_bytes: usize,
 }
 
@@ -40,8 +40,8 @@ pub(super) struct Wal {
 
 struct State {
     index: Index,
-    /// Files that are complete.
-    closed: BTreeMap<u64, Segment>,
+    /// All files, to read entries back.
+    files: BTreeMap<u64, Segment>,
     /// Number of the file that the gathering batch goes to, and where in it.
     segment: u64,
     end_bytes: u64,
@@ -91,14 +91,16 @@ impl Wal {
     /// Opens the log on `disk`. The last batch, if it was cut by a crash, is dropped: it was never acknowledged. Damage
     /// anywhere else is an error.
     pub(super) fn open(disk: Box<dyn Disk>, sizes: Sizes) -> io::Result<(Arc<Self>, Writer)> {
-        let Loaded { index, closed, last, unsaid_end } = load(&*disk, sizes.cache_bytes)?;
+        let Loaded { index, closed: mut files, last, unsaid_end } =
+            load(&*disk, sizes.cache_bytes)?;
         let (current, end_bytes) = match last {
             Some(last) => last,
             None => (Segment::create(&*disk, 1, seed())?, FIRST_BATCH_BYTES),
         };
+        files.insert(current.number, current.clone());
         let mut state = State {
             index,
-            closed,
+            files,
             segment: current.number,
             end_bytes,
             gathering: vec![0; BATCH_HEADER_BYTES],
@@ -228,7 +230,7 @@ impl State {
         if let Some(payload) = &slot.payload {
             return Ok(payload.clone());
         }
-        let file = self.closed.get(&slot.segment).ok_or_else(|| damaged("its file is gone"))?;
+        let file = self.files.get(&slot.segment).ok_or_else(|| damaged("its file is gone"))?;
         slot.stored
             .decode(file.read(slot.stored.offset_bytes, slot.stored.length_bytes)?)
             .map_err(|error| damaged(format!("entry {}: {error}", slot.id.index)))
@@ -324,7 +326,9 @@ impl Writer {
             state.failed = outcome.err().map(|error| (error.kind(), error.to_string()));
         }
         let failed = state.failed.clone();
-        state.index.shrink(self.current.number);
+        if failed.is_none() {
+            state.index.shrink((batch.segment, batch.offset));
+        }
         if batch.bytes.capacity() <= SPARE_BYTES_MAX {
             batch.bytes.clear();
             state.spare = batch.bytes;
@@ -340,9 +344,8 @@ impl Writer {
 
     fn write(&mut self, batch: &mut Batch) -> io::Result<()> {
         if batch.segment != self.current.number {
-            let next = Segment::create(&*self.wal.disk, batch.segment, seed())?;
-            let full = std::mem::replace(&mut self.current, next);
-            self.wal.lock().closed.insert(full.number, full);
+            self.current = Segment::create(&*self.wal.disk, batch.segment, seed())?;
+            self.wal.lock().files.insert(batch.segment, self.current.clone());
         }
         if batch.has_records() {
             self.current.write(&mut batch.bytes, batch.offset, self.wal.sizes.reserve_bytes)?;
@@ -353,8 +356,8 @@ impl Writer {
     fn drop_before(&self, keep_from: u64) -> io::Result<()> {
         let dropped = {
             let mut state = self.wal.lock();
-            let kept = state.closed.split_off(&keep_from);
-            std::mem::replace(&mut state.closed, kept)
+            let kept = state.files.split_off(&keep_from);
+            std::mem::replace(&mut state.files, kept)
         };
         if dropped.is_empty() {
             return Ok(());

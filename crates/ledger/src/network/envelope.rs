@@ -54,6 +54,11 @@ pub(super) fn check(
     }
 }
 
+/// Whether a member has sent a message, and so somebody who applies the log, too.
+pub(super) fn is_from_member(metadata: &MetadataMap) -> bool {
+    metadata.contains_key(TO)
+}
+
 fn value(history: &watch::Receiver<Option<String>>) -> Option<MetadataValue<Ascii>> {
     MetadataValue::try_from(history.borrow().as_ref()?).ok()
 }

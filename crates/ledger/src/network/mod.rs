@@ -2,6 +2,7 @@
 
 mod convert;
 mod envelope;
+mod piggyback;
 mod replicate;
 mod send_snapshot;
 mod service;
@@ -22,6 +23,7 @@ use tonic::transport::Channel;
 
 pub(crate) use self::convert::{from_message, to_message};
 use self::envelope::Envelope;
+pub(crate) use self::piggyback::Awaited;
 use self::replicate::Connection;
 pub use self::service::{PeerService, RaftServiceServer};
 use crate::raft::TypeConfig;
@@ -121,17 +123,23 @@ async fn blocking<T: Send + 'static>(
 /// Gives Raft its connections.
 #[derive(Debug)]
 pub(crate) struct Network {
-    pub(crate) dialler: Dialler,
-    pub(crate) store: Arc<Store>,
+    dialler: Dialler,
+    store: Arc<Store>,
+    pub(crate) awaited: Awaited,
     /// Dropped when the store is used no more.
-    pub(crate) in_use: TaskTrackerToken,
+    in_use: TaskTrackerToken,
+}
+
+impl Network {
+    pub(crate) fn new(dialler: Dialler, store: Arc<Store>, in_use: TaskTrackerToken) -> Self {
+        Self { dialler, store, awaited: Awaited::default(), in_use }
+    }
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Connection;
 
     async fn new_client(&mut self, target: MemberId, member: &MemberAddress) -> Connection {
-        let client = self.dialler.client(target, &member.address);
-        Connection::new(target, client, Arc::clone(&self.store), self.in_use.clone())
+        Connection::new(self, target, &member.address)
     }
 }

@@ -20,7 +20,8 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use tonic::{Code, Request, Status};
 
 use super::convert::{append_to_pb, appended_from_pb, from_message, to_message};
-use super::{BadAddress, Client, send_snapshot, within};
+use super::piggyback::{Awaited, LINGER, piggybacked};
+use super::{BadAddress, Client, Network, send_snapshot, within};
 use crate::MemberId;
 use crate::raft::{TypeConfig, Vote};
 use crate::store::{SnapshotFile, Store};
@@ -31,19 +32,21 @@ pub(crate) struct Connection {
     target: MemberId,
     client: Result<Client, BadAddress>,
     store: Arc<Store>,
+    awaited: Awaited,
     _in_use: TaskTrackerToken,
 }
 
 type Appended<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>;
 
 impl Connection {
-    pub(super) fn new(
-        target: MemberId,
-        client: Result<Client, BadAddress>,
-        store: Arc<Store>,
-        in_use: TaskTrackerToken,
-    ) -> Self {
-        Self { target, client, store, _in_use: in_use }
+    pub(super) fn new(network: &Network, target: MemberId, address: &str) -> Self {
+        Self {
+            target,
+            client: network.dialler.client(target, address),
+            store: Arc::clone(&network.store),
+            awaited: network.awaited.clone(),
+            _in_use: network.in_use.clone(),
+        }
     }
 
     fn client(&self) -> Result<Client, RPCError<TypeConfig>> {
@@ -136,7 +139,7 @@ impl NetTransferLeader<TypeConfig> for Connection {
 }
 
 impl NetStreamAppend<TypeConfig> for Connection {
-    /// Requests go out as Raft gives them, without waiting for answers; gRPC keeps both in order.
+    /// Requests go out without waiting for answers; gRPC keeps both in order.
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
@@ -148,6 +151,7 @@ impl NetStreamAppend<TypeConfig> for Connection {
         async move {
             let target = self.target;
             let mut client = self.client()?;
+            let input = piggybacked(input, self.awaited.clone(), LINGER);
             // A request that cannot be encoded ends the stream; Raft sees the missing answer and starts anew.
             let requests = input.map(append_to_pb).scan((), move |(), encoded| {
                 let encoded = encoded.inspect_err(|error| {

@@ -17,7 +17,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::convert::{append_from_pb, appended_to_pb, from_message, to_message};
 use super::send_snapshot::Header;
-use super::{blocking, envelope};
+use super::{Awaited, blocking, envelope};
 use crate::MemberId;
 use crate::entry::Encoded;
 use crate::form::Role;
@@ -47,6 +47,7 @@ pub struct PeerService {
     pub(crate) reader: Reader,
     pub(crate) changer: Changer,
     pub(crate) seat: Seat,
+    pub(crate) awaited: Awaited,
     /// Held while a snapshot comes in: there is one file for it.
     pub(crate) receiving: Arc<Mutex<()>>,
 }
@@ -233,6 +234,7 @@ impl pb::raft_service_server::RaftService for PeerService {
         request: Request<pb::ForwardRequest>,
     ) -> Result<Response<pb::ForwardResponse>, Status> {
         self.check(&request)?;
+        let is_from_member = envelope::is_from_member(request.metadata());
         // An entry that cannot be read would stop every member that applies it.
         let commands = request.into_inner().commands.into_iter().map(Encoded::read);
         let commands = commands
@@ -244,6 +246,9 @@ impl pb::raft_service_server::RaftService for PeerService {
                 Refused::Failed(error) => error.to_string(),
             })
         })?;
+        if is_from_member {
+            self.awaited.note(committed.log_index);
+        }
         let outcomes = serde_json::to_vec(&committed.applied.outcomes).map_err(stopped)?;
         Ok(Response::new(pb::ForwardResponse {
             outcomes: outcomes.into(),
@@ -258,7 +263,10 @@ impl pb::raft_service_server::RaftService for PeerService {
     ) -> Result<Response<pb::ReadIndexResponse>, Status> {
         self.check(&request)?;
         match read_index(&self.route).await {
-            Ok(index) => Ok(Response::new(pb::ReadIndexResponse { log_index: Some(index) })),
+            Ok(index) => {
+                self.awaited.note(index);
+                Ok(Response::new(pb::ReadIndexResponse { log_index: Some(index) }))
+            }
             Err(Failure::Again) => Err(Status::unavailable("this member does not lead")),
             Err(Failure::Stopped(reason)) => Err(Status::unavailable(reason)),
         }

@@ -111,11 +111,8 @@ impl History {
     }
 
     /// Adds events behind the newest. One at a time; readers go on meanwhile.
-    pub(super) fn write<'a>(
-        &self,
-        events: impl Iterator<Item = &'a NewEvent> + Clone,
-    ) -> Result<(), StoreError> {
-        let blocks = block::pack(events.clone().map(|event| &event.stored))
+    pub(super) fn write(&self, events: &[NewEvent]) -> Result<(), StoreError> {
+        let blocks = block::pack(events.iter().map(|event| &event.stored))
             .map_err(|error| self.tree.io("cannot compress", &error))?;
         let places = self.files.append(&blocks);
         let places = places.map_err(|error| self.tree.io("cannot write events", &error))?;

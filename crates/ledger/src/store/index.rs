@@ -4,9 +4,8 @@
 //! written together, in the order of their keys, several of a subject as one. After a restart the gathered ones are
 //! made again from the events.
 
-use std::collections::HashMap;
-
 use bessemer_domain::{Revision, Subject};
+use hashbrown::HashMap;
 
 /// Entries that are gathered before they are written. The more there are, the fewer keys: most subjects have several.
 const GATHERED_MAX: usize = 524_288;

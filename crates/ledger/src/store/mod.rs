@@ -27,13 +27,16 @@ use bytes::Bytes;
 use self::directory::Released;
 pub(crate) use self::files::FILE_BYTES;
 use self::history::History;
-use self::recent::{NewEvent, Recent};
+use self::recent::{Arena, Recent};
 pub(crate) use self::snapshot::{IncomingSnapshot, SnapshotFile, SnapshotRecord};
 use self::tree::Tree;
 use crate::StoreError;
 
 /// Records that one read returns together, so that a reader's memory stays bounded.
 const READ_BYTES_MAX: usize = 1 << 20;
+
+/// Events that are usually added together, at the most.
+const ADDED_USUAL: usize = 16;
 
 /// An event as it is kept.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,7 +55,7 @@ pub(crate) struct Store {
     history: Arc<History>,
     recent: Arc<Recent>,
     /// Held while events are added: one may be applied while others are received.
-    adding: Mutex<()>,
+    adding: Mutex<Arena>,
     /// Held while a snapshot becomes the newest: one may be built while another is received. Also while events are
     /// dropped.
     adopting: Mutex<()>,
@@ -85,7 +88,7 @@ impl Writer {
     /// Runs until the store is closed or the disk fails.
     fn run(self) {
         while let Some(events) = self.recent.to_write() {
-            match self.history.write(events.iter().map(Arc::as_ref)) {
+            match self.history.write(&events) {
                 Ok(()) => self.recent.wrote(&events),
                 Err(failure) => return self.recent.fail(failure),
             }
@@ -158,23 +161,27 @@ impl Store {
     /// Adds events that follow each other; they can be read at once, and are on disk a moment later. Those that are
     /// stored already must be the same, byte for byte: they were applied before a restart, and applying is
     /// deterministic.
-    pub(crate) fn add(&self, events: Vec<SealedEvent>) -> Result<(), StoreError> {
-        let _adding = self.adding.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(crate) fn add(
+        &self,
+        events: impl IntoIterator<Item = SealedEvent>,
+    ) -> Result<(), StoreError> {
+        let mut arena = self.adding.lock().unwrap_or_else(PoisonError::into_inner);
         let mut newest = self.tip().revision;
-        let known = events.partition_point(|event| event.record.revision <= newest);
+        let mut events = events.into_iter().peekable();
+        let known = std::iter::from_fn(|| events.next_if(|event| event.record.revision <= newest));
         // Its hash covers those before it.
-        if let Some(last) = events[..known].last() {
-            self.compare(last)?;
+        if let Some(last) = known.last() {
+            self.compare(&last)?;
         }
-        let mut new = Vec::with_capacity(events.len() - known);
-        for event in events.into_iter().skip(known) {
+        let mut new = Vec::with_capacity(ADDED_USUAL);
+        for event in events {
             let revision = event.record.revision;
             if revision != newest.next() {
                 let reason = format!("event {revision} follows event {newest}");
                 return Err(self.tree().corrupt("the newest event", reason));
             }
             newest = revision;
-            new.push(NewEvent::from(event));
+            new.push(arena.keep(event));
         }
         self.recent.push(new)
     }

@@ -3,10 +3,11 @@
 //! Commands are applied without waiting for a disk, and whoever follows history closely is served without one.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bessemer_domain::{Revision, SealedEvent, Subject, Tip};
+use bytes::BytesMut;
 
 use super::{READ_BYTES_MAX, StoredEvent};
 use crate::StoreError;
@@ -25,21 +26,35 @@ const GATHERED_BYTES: usize = 512 << 10;
 const UNWRITTEN_BYTES_MAX: usize = 32 << 20;
 
 /// Bytes of events that are kept after they were written.
-const KEPT_BYTES: usize = 4 << 20;
+const KEPT_BYTES: usize = 1 << 20;
+
+/// Memory that is taken at once for records.
+const ARENA_BYTES: usize = 64 << 10;
 
 /// An event that was just applied.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct NewEvent {
     pub(super) subject: Subject,
     pub(super) sequence: u64,
     pub(super) stored: StoredEvent,
 }
 
-impl From<SealedEvent> for NewEvent {
-    fn from(sealed: SealedEvent) -> Self {
+/// Memory that records are put into, one behind the other. Another thread frees them, and to do so one by one cost more than to
+/// make them.
+#[derive(Debug, Default)]
+pub(super) struct Arena(BytesMut);
+
+impl Arena {
+    /// What is kept of an event.
+    pub(super) fn keep(&mut self, sealed: SealedEvent) -> NewEvent {
         let SealedEvent { record, bytes, hash } = sealed;
-        let stored = StoredEvent { revision: record.revision, record: bytes.into(), hash };
-        Self { subject: record.subject, sequence: record.sequence, stored }
+        if self.0.capacity() < bytes.len() {
+            self.0 = BytesMut::with_capacity(bytes.len().max(ARENA_BYTES));
+        }
+        self.0.extend_from_slice(&bytes);
+        let stored =
+            StoredEvent { revision: record.revision, record: self.0.split().freeze(), hash };
+        NewEvent { subject: record.subject, sequence: record.sequence, stored }
     }
 }
 
@@ -53,7 +68,7 @@ pub(super) struct Recent {
 #[derive(Debug)]
 struct Inner {
     /// In order and without a gap; the last is the newest.
-    events: VecDeque<Arc<NewEvent>>,
+    events: VecDeque<NewEvent>,
     newest: Tip,
     /// The disk has everything up to here.
     written: Revision,
@@ -125,7 +140,7 @@ impl Recent {
             inner.newest = Tip { revision: *revision, hash: *hash };
             inner.kept_bytes += record.len();
             inner.unwritten_bytes += record.len();
-            inner.events.push_back(Arc::new(event));
+            inner.events.push_back(event);
         }
         // In between, the writer sleeps.
         if before == 0 || (before < GATHERED_BYTES && inner.unwritten_bytes >= GATHERED_BYTES) {
@@ -136,7 +151,7 @@ impl Recent {
 
     /// What is to be written next, as soon as there is enough or some has waited long enough. None once it is closed and
     /// all is written.
-    pub(super) fn to_write(&self) -> Option<Vec<Arc<NewEvent>>> {
+    pub(super) fn to_write(&self) -> Option<Vec<NewEvent>> {
         let inner = self.wait_while(self.lock(), |inner| {
             inner.written == inner.newest.revision && !inner.is_closed
         });
@@ -153,7 +168,7 @@ impl Recent {
     }
 
     /// The disk has these now.
-    pub(super) fn wrote(&self, events: &[Arc<NewEvent>]) {
+    pub(super) fn wrote(&self, events: &[NewEvent]) {
         let mut inner = self.lock();
         let Some(last) = events.last() else { return };
         inner.written = last.stored.revision;

@@ -71,7 +71,7 @@ async fn serve(api: &Arc<Api>, node: NodeId, token: &str, commands: &Commands) {
         let known = state.node(node)?;
         known.agent.as_ref()?;
         let conductor = state.conductor(state.owner(known)?)?;
-        let inventory = known.inventory.as_ref().map(inventory::to_proto);
+        let inventory = known.inventory.as_deref().map(inventory::to_proto);
         Some((conductor.registration.address.clone(), inventory))
     }) {
         let hello = AgentHello {

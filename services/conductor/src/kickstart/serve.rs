@@ -68,7 +68,7 @@ impl Face {
     async fn kickstart(&self, node: &str) -> Result<String, Refusal> {
         let node = self.installing(node)?;
         let token = self.token(&node)?;
-        let template = node.deployment.as_ref().and_then(|it| it.ks_template.clone());
+        let template = node.deployment.as_deref().and_then(|it| it.ks_template.clone());
         let base = self.context.http_url.clone().unwrap_or_default();
         let text = super::render(&node, &template.unwrap_or_default(), &base, &token).await;
         let text = text.map_err(|reason| {
@@ -112,7 +112,7 @@ impl Face {
     /// A new token, or the one that was given to an installer that has not begun yet.
     fn token(&self, node: &Node) -> Result<String, Refusal> {
         let given = self.tokens().get(&node.id).cloned();
-        let status = node.deployment.as_ref().and_then(Deployment::installer_status);
+        let status = node.deployment.as_deref().and_then(Deployment::installer_status);
         match (&node.agent, given) {
             (None, _) => Ok(format!("{}{}", Uuid::new_v4().simple(), Uuid::new_v4().simple())),
             (Some(_), Some(token))

@@ -251,7 +251,7 @@ fn volume_of(node: &Node, deployment: CommandId, drive: &ConfigDrive) -> Result<
 }
 
 pub(super) fn deployment_of(context: &Context, job: &Job) -> Result<Deployment, Failure> {
-    node_of(context, job)?.deployment.ok_or_else(|| {
+    node_of(context, job)?.deployment.map(|deployment| *deployment).ok_or_else(|| {
         Failure::new("DEPLOYMENT_MISSING", format!("node {} holds no deployment", job.node))
     })
 }

@@ -196,7 +196,7 @@ fn inventory(ansible: &AnsibleConfig, node: &Node, address: &str) -> Value {
 
 /// Ironic's names, as far as there is such a thing here.
 fn variables(ansible: &AnsibleConfig, node: &Node, address: &str, image: &Value) -> Value {
-    let deployment = node.deployment.as_ref();
+    let deployment = node.deployment.as_deref();
     let hints =
         deployment.map(|Deployment { spec: DeploymentSpec { root_device, .. }, .. }| root_device);
     let described = json!({

@@ -10,11 +10,10 @@ use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Channel;
 use tonic_prost::ProstCodec;
 
-use super::load::{self, Measured};
-use super::{Arguments, SUBJECTS, free_port, start};
+use super::{Cluster, SUBJECTS, free_port, load, start};
 
-/// Bytes of a value: as many as one of our commands has.
-const VALUE_BYTES: usize = 300;
+/// Bytes of a value.
+const VALUE_BYTES: usize = 256;
 
 /// How long a cluster may take to elect a leader.
 const START_LIMIT: Duration = Duration::from_secs(30);
@@ -67,20 +66,12 @@ struct ResponseHeader {
     member_id: u64,
 }
 
-/// Measures each case on one cluster.
-pub(super) async fn measure(
-    members: usize,
-    arguments: &Arguments,
-) -> anyhow::Result<Vec<Measured>> {
+/// Starts a cluster.
+pub(super) async fn cluster(members: usize) -> anyhow::Result<Cluster> {
     let dir = tempfile::tempdir()?;
-    let (_running, addresses) = start_cluster(members, dir.path())?;
-    let leader = leader(&addresses).await?;
-    let channels = load::connect(&leader).await?;
-    let mut measured = Vec::new();
-    for case in arguments.cases() {
-        measured.push(load::run(case, &channels, arguments.seconds, write).await?);
-    }
-    Ok(measured)
+    let (running, addresses) = start_cluster(members, dir.path())?;
+    let leader = load::connect(&leader(&addresses).await?).await?;
+    Ok(Cluster { leader, _running: running, _dir: dir })
 }
 
 fn start_cluster(
@@ -136,7 +127,7 @@ async fn leads(address: &str) -> anyhow::Result<bool> {
 }
 
 /// One put is a call of its own, several are a transaction.
-async fn write(channel: Channel, numbers: Range<u64>) -> anyhow::Result<()> {
+pub(super) async fn write(channel: Channel, numbers: Range<u64>) -> anyhow::Result<()> {
     if numbers.end - numbers.start == 1 {
         let _: PutResponse = call(channel, "/etcdserverpb.KV/Put", put(numbers.start)).await?;
         return Ok(());

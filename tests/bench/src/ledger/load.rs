@@ -1,6 +1,7 @@
 //! Clients that write one thing after another, and what they saw.
 
 use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use tonic::transport::{Channel, Endpoint};
@@ -11,10 +12,13 @@ use super::Case;
 const CONNECTIONS: usize = 8;
 
 /// Not counted.
-const WARM_UP: Duration = Duration::from_secs(1);
+const WARM_UP: Duration = Duration::from_millis(500);
+
+/// The number of the next write. None comes twice: an update that changes nothing would leave no event.
+static NEXT: AtomicU64 = AtomicU64::new(0);
 
 /// What the clients of one case saw.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Measured {
     elapsed: Duration,
     /// Of each call.
@@ -23,6 +27,14 @@ pub(super) struct Measured {
 }
 
 impl Measured {
+    /// Takes in another round of the same case.
+    pub(super) fn add(&mut self, round: Self) {
+        self.elapsed += round.elapsed;
+        self.writes_in_call = round.writes_in_call;
+        self.latencies.extend(round.latencies);
+        self.latencies.sort_unstable();
+    }
+
     /// Writes, not calls.
     pub(super) fn per_second(&self) -> f64 {
         (self.latencies.len() as u64 * self.writes_in_call) as f64 / self.elapsed.as_secs_f64()
@@ -68,17 +80,16 @@ where
             let write = write.clone();
             tokio::spawn(async move {
                 let mut latencies = Vec::new();
-                let mut first = client as u64 * writes_in_call;
                 loop {
                     let sent = Instant::now();
                     if sent >= end {
                         return anyhow::Ok(latencies);
                     }
+                    let first = NEXT.fetch_add(writes_in_call, Ordering::Relaxed);
                     write(channel.clone(), first..first + writes_in_call).await?;
                     if sent >= begin {
                         latencies.push(sent.elapsed());
                     }
-                    first += clients as u64 * writes_in_call;
                 }
             })
         })

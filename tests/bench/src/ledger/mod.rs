@@ -2,8 +2,8 @@
 //!
 //! Both sides are real processes that sync every write, one or three members, driven by the same client code: one unary
 //! gRPC call a write, sent to the leader over the same number of connections. Ours is an `UpdateNode` of about 300 bytes
-//! on one of 10,000 nodes, decided, applied and recorded as an event; etcd's is a `Put` of a value of 300 bytes on one of
-//! 10,000 keys.
+//! on one of 10,000 nodes, decided, applied and recorded as an event; etcd's is a `Put` of a value of 256 bytes on one of
+//! 10,000 keys. The two take turns, as a computer's speed changes from minute to minute; all rounds count.
 
 mod etcd;
 mod load;
@@ -14,8 +14,11 @@ use std::process::Stdio;
 
 use anyhow::Context;
 use clap::Args;
+use tempfile::TempDir;
 use tokio::process::{Child, Command};
+use tonic::transport::Channel;
 
+use self::load::Measured;
 pub(crate) use self::ours::MemberArguments;
 use crate::report::Report;
 
@@ -32,6 +35,14 @@ struct Case {
     writes_in_call: u64,
 }
 
+/// Members that run until this is dropped.
+struct Cluster {
+    /// Connections to the one that leads.
+    leader: Vec<Channel>,
+    _running: Vec<Child>,
+    _dir: TempDir,
+}
+
 /// What is measured.
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
@@ -39,14 +50,17 @@ pub(crate) struct Arguments {
     #[arg(long, value_delimiter = ',', default_value = "1,3")]
     members: Vec<usize>,
     /// Numbers of clients, each with one write under way.
-    #[arg(long, value_delimiter = ',', default_value = "1,16,128,1024")]
+    #[arg(long, value_delimiter = ',', num_args = 0.., default_value = "1,16,128,1024")]
     clients: Vec<usize>,
     /// The same for calls that carry [`BULK`] writes each.
-    #[arg(long, value_delimiter = ',', default_value = "1,16")]
+    #[arg(long, value_delimiter = ',', num_args = 0.., default_value = "1,16")]
     bulk_clients: Vec<usize>,
-    /// Seconds that each case is measured, after one second of warming up.
-    #[arg(long, default_value_t = 4)]
+    /// Seconds that each round is measured, after half a second of warming up.
+    #[arg(long, default_value_t = 2)]
     seconds: u64,
+    /// Rounds of each case.
+    #[arg(long, default_value_t = 4)]
+    rounds: u64,
 }
 
 impl Arguments {
@@ -62,9 +76,16 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let columns = ["ours/s", "p50 ms", "p99 ms", "etcd/s", "p50 ms", "p99 ms"];
     let mut report = Report::new("ledger", &columns);
     for members in &arguments.members {
-        let ours = ours::measure(*members, &arguments).await.context("bessemer")?;
-        let peer = etcd::measure(*members, &arguments).await.context("etcd")?;
-        for ((case, ours), peer) in arguments.cases().zip(ours).zip(peer) {
+        let own = ours::cluster(*members).await.context("bessemer")?;
+        let theirs = etcd::cluster(*members).await.context("etcd")?;
+        for case in arguments.cases() {
+            let (mut ours, mut peer) = (Measured::default(), Measured::default());
+            for _ in 0..arguments.rounds {
+                let round = load::run(case, &own.leader, arguments.seconds, ours::write);
+                ours.add(round.await.context("bessemer")?);
+                let round = load::run(case, &theirs.leader, arguments.seconds, etcd::write);
+                peer.add(round.await.context("etcd")?);
+            }
             let bulk = if case.writes_in_call > 1 { "-bulk" } else { "" };
             let case = format!("{members}x{}{bulk}", case.clients);
             let row = ours.cells().into_iter().chain(peer.cells()).collect();

@@ -1,6 +1,7 @@
 //! Our members, each a process of its own, and writes to the leader through the call that members forward commands with.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -8,24 +9,27 @@ use anyhow::{Context, bail};
 use bessemer_domain::conductor::Registration;
 use bessemer_domain::ids::{CommandId, ConductorId, Incarnation, NodeId};
 use bessemer_domain::node::{FieldChange, NodeSpec};
-use bessemer_domain::{Command, CommandBody, Outcome, Timestamp};
+use bessemer_domain::{Command, CommandBody, Rejection, Timestamp};
 use bessemer_ledger::{Config, Ledger, MemberId};
 use bessemer_proto::raft::v1::ForwardRequest;
 use bessemer_proto::raft::v1::raft_service_client::RaftServiceClient;
 use clap::Args;
+use serde::de::IgnoredAny;
 use tokio::process::Child;
 use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Channel, Server};
 use uuid::Uuid;
 
-use super::load::{self, Measured};
-use super::{Arguments, SUBJECTS, free_port, start};
+use super::{Cluster, SUBJECTS, free_port, load, start};
 
 /// Nodes that are created with one call before the measurement.
 const CREATED_AT_ONCE: u64 = 500;
 
 /// Length of the description that a write sets: a whole command has about 300 bytes then.
 const DESCRIPTION_BYTES: usize = 60;
+
+/// Room for such a command.
+const COMMAND_BYTES_USUAL: usize = 384;
 
 /// How long a cluster may take to elect a leader.
 const START_LIMIT: Duration = Duration::from_secs(30);
@@ -60,28 +64,22 @@ pub(super) async fn run_member(arguments: MemberArguments) -> anyhow::Result<()>
     }
 }
 
-/// Measures each case on one cluster.
-pub(super) async fn measure(
-    members: usize,
-    arguments: &Arguments,
-) -> anyhow::Result<Vec<Measured>> {
+/// Starts a cluster, and enrols the nodes that are written to.
+pub(super) async fn cluster(members: usize) -> anyhow::Result<Cluster> {
     let dir = tempfile::tempdir()?;
-    let (_running, addresses) = start_cluster(members, dir.path())?;
-    let leader = leader(&addresses).await?;
-    let channels = load::connect(&leader).await?;
-    let first = channels.first().context("no connection")?;
+    let (running, addresses) = start_cluster(members, dir.path())?;
+    let leader = load::connect(&leader(&addresses).await?).await?;
+    let first = leader.first().context("no connection")?;
     for from in (0..SUBJECTS).step_by(CREATED_AT_ONCE as usize) {
         let nodes = from..SUBJECTS.min(from + CREATED_AT_ONCE);
-        commit(first.clone(), nodes.map(create).collect()).await?;
+        commit(first.clone(), nodes.map(create)).await?;
     }
-    let mut measured = Vec::new();
-    for case in arguments.cases() {
-        let running = load::run(case, &channels, arguments.seconds, |channel, numbers| {
-            commit(channel, numbers.map(update).collect())
-        });
-        measured.push(running.await?);
-    }
-    Ok(measured)
+    Ok(Cluster { leader, _running: running, _dir: dir })
+}
+
+/// Updates a node for each number, in one call.
+pub(super) async fn write(channel: Channel, numbers: Range<u64>) -> anyhow::Result<()> {
+    commit(channel, numbers.map(update)).await
 }
 
 fn start_cluster(
@@ -111,7 +109,7 @@ async fn leader(addresses: &[String]) -> anyhow::Result<String> {
         for address in addresses {
             let Ok(channels) = load::connect(address).await else { continue };
             let channel = channels.first().context("no connection")?.clone();
-            if commit(channel, vec![register_conductor()]).await.is_ok() {
+            if commit(channel, [register_conductor()]).await.is_ok() {
                 return Ok(address.clone());
             }
         }
@@ -122,15 +120,20 @@ async fn leader(addresses: &[String]) -> anyhow::Result<String> {
     }
 }
 
-/// Commits commands; a rejected one is an error.
-async fn commit(channel: Channel, commands: Vec<Command>) -> anyhow::Result<()> {
-    let commands = commands
-        .iter()
-        .map(|command| Ok(serde_json::to_vec(command)?.into()))
-        .collect::<anyhow::Result<_>>()?;
+/// Commits commands; a rejected one is an error. As of etcd's answers, no more is read of the outcomes than that.
+async fn commit(
+    channel: Channel,
+    commands: impl IntoIterator<Item = Command>,
+) -> anyhow::Result<()> {
+    let encode = |command| {
+        let mut json = Vec::with_capacity(COMMAND_BYTES_USUAL);
+        serde_json::to_writer(&mut json, &command).map(|()| json.into())
+    };
+    let commands = commands.into_iter().map(encode).collect::<Result<_, _>>()?;
     let response =
         RaftServiceClient::new(channel).forward(ForwardRequest { commands }).await?.into_inner();
-    for outcome in serde_json::from_slice::<Vec<Outcome>>(&response.outcomes)? {
+    for outcome in serde_json::from_slice::<Vec<Result<IgnoredAny, Rejection>>>(&response.outcomes)?
+    {
         outcome?;
     }
     Ok(())
@@ -173,9 +176,11 @@ fn create(number: u64) -> Command {
 }
 
 fn update(number: u64) -> Command {
+    let mut description = number.to_string();
+    description.push_str(&"x".repeat(DESCRIPTION_BYTES - description.len()));
     command(CommandBody::UpdateNode {
         node: node_id(number),
         expected_version: None,
-        changes: vec![FieldChange::Description(format!("{number:0>DESCRIPTION_BYTES$}"))],
+        changes: vec![FieldChange::Description(description)],
     })
 }

@@ -1,0 +1,175 @@
+//! An event's record: its place in history, its bytes, and the hash chain that makes that history tamper-evident.
+
+use std::fmt;
+use std::io::{self, Write};
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use sha2::{Digest, Sha256};
+
+use super::{Event, Subject};
+use crate::Timestamp;
+use crate::ids::CommandId;
+
+/// Place of an event in the cluster's history: gapless, from 1. 0 is before the first.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
+)]
+#[serde(transparent)]
+pub struct Revision(pub u64);
+
+impl Revision {
+    /// The revision after this one.
+    #[must_use]
+    pub const fn next(self) -> Self {
+        Self(self.0 + 1)
+    }
+}
+
+impl fmt::Display for Revision {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// SHA-256 over the hash of the event before and the record's bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Hash)]
+pub struct EventHash(pub [u8; 32]);
+
+impl EventHash {
+    /// The hash of an event whose encoded record is `record` and that follows an event with this hash.
+    #[must_use]
+    pub fn chain(&self, record: &[u8]) -> Self {
+        let mut hasher = Sha256::new();
+        hasher.update(self.0);
+        hasher.update(record);
+        Self(hasher.finalize().into())
+    }
+}
+
+impl fmt::Display for EventHash {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&hex::encode(self.0))
+    }
+}
+
+impl fmt::Debug for EventHash {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+impl Serialize for EventHash {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for EventHash {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        let mut hash = [0; 32];
+        hex::decode_to_slice(&text, &mut hash).map_err(serde::de::Error::custom)?;
+        Ok(Self(hash))
+    }
+}
+
+/// A fact with everything that says where it came from.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct EventRecord {
+    /// Its place in the cluster's history.
+    pub revision: Revision,
+    /// What it is about.
+    pub subject: Subject,
+    /// Its place in the subject's history: gapless, from 1. The subject's version from then on.
+    pub sequence: u64,
+    /// When the command that caused it was taken.
+    pub at: Timestamp,
+    /// Who sent that command. What a rollout does then is done in the name of who asked for the rollout.
+    pub actor: String,
+    /// That command.
+    pub command_id: CommandId,
+    /// What happened.
+    pub event: Event,
+}
+
+/// Most records are shorter.
+const RECORD_BYTES_USUAL: usize = 512;
+
+impl EventRecord {
+    /// The bytes that are stored, hashed and published: one JSON object.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(RECORD_BYTES_USUAL);
+        self.write(&mut bytes).expect("records hold only strings, numbers and string-keyed maps");
+        bytes
+    }
+
+    /// What `Serialize` writes, without looking through names and ids for what has to be escaped: they are half of a record.
+    fn write(&self, out: &mut Vec<u8>) -> io::Result<()> {
+        let Self { revision, subject, sequence, at, actor, command_id, event } = self;
+        out.write_all(br#"{"revision":"#)?;
+        serde_json::to_writer(&mut *out, revision)?;
+        out.write_all(br#","subject":"#)?;
+        if subject.uuid().is_some() {
+            write!(out, r#""{subject}""#)?;
+        } else {
+            serde_json::to_writer(&mut *out, subject)?;
+        }
+        out.write_all(br#","sequence":"#)?;
+        serde_json::to_writer(&mut *out, sequence)?;
+        out.write_all(br#","at":"#)?;
+        serde_json::to_writer(&mut *out, at)?;
+        out.write_all(br#","actor":"#)?;
+        serde_json::to_writer(&mut *out, actor)?;
+        write!(out, r#","command_id":"{command_id}","event":"#)?;
+        serde_json::to_writer(&mut *out, event)?;
+        out.write_all(b"}")
+    }
+
+    /// Reads stored bytes.
+    ///
+    /// # Errors
+    /// When they are not a record this version knows: a newer version wrote them, or the disk is damaged.
+    pub fn decode(bytes: &[u8]) -> Result<Self, serde_json::Error> {
+        serde_json::from_slice(bytes)
+    }
+}
+
+/// A record, its bytes and its place in the hash chain.
+#[derive(Debug, Clone, PartialEq)]
+pub struct SealedEvent {
+    /// The fact.
+    pub record: EventRecord,
+    /// Its encoding; what `hash` covers.
+    pub bytes: Vec<u8>,
+    /// Chained over the event before.
+    pub hash: EventHash,
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use uuid::Uuid;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn a_record_is_encoded_as_serde_would(
+            subject in "cluster|conductor/[a-z.]{1,9}|(node|port|rollout)/[0-9a-f]{32}",
+            actor in "(?s).*",
+            (revision, sequence, micros, id) in any::<(u64, u64, u64, u128)>(),
+        ) {
+            let record = EventRecord {
+                revision: Revision(revision),
+                subject: subject.parse().unwrap(),
+                sequence,
+                at: Timestamp::from_micros(micros),
+                event: Event::PowerFailed { message: actor.clone() },
+                actor,
+                command_id: CommandId::new(Uuid::from_u128(id)),
+            };
+            prop_assert_eq!(record.encode(), serde_json::to_vec(&record).unwrap());
+        }
+    }
+}

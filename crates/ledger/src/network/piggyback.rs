@@ -1,0 +1,132 @@
+//! Has the news of a commit travel with the next entries.
+//!
+//! Raft tells every follower of every commit by a message of its own, which doubles the messages, and wakes the followers just
+//! when the leader has a client to answer. So such a message waits a moment, and is dropped if another one follows: that says
+//! the same. It does not wait when a member does.
+
+use std::time::Duration;
+
+use futures::{Stream, StreamExt, stream};
+use openraft::raft::AppendEntriesRequest;
+use tokio::sync::watch;
+
+use crate::raft::TypeConfig;
+
+/// How much later a follower may hear of a commit that no member waits for.
+pub(super) const LINGER: Duration = Duration::from_millis(2);
+
+type Request = AppendEntriesRequest<TypeConfig>;
+
+/// The newest entry that another member waits to apply, as it has a caller to answer. Clones share it.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Awaited(watch::Sender<u64>);
+
+impl Awaited {
+    /// Notes that a member waits for the entry at `index`.
+    pub(super) fn note(&self, index: u64) {
+        self.0.send_if_modified(|newest| std::mem::replace(newest, index.max(*newest)) < index);
+    }
+
+    /// Returns when one waits for an entry after that at `index`.
+    async fn after(&self, index: u64) {
+        // The sender is right here.
+        let _ = self.0.subscribe().wait_for(|newest| *newest > index).await;
+    }
+}
+
+/// The requests to one follower, but for those without entries that another one follows within `linger`. The first never
+/// waits: it may be a heartbeat or a probe.
+pub(super) fn piggybacked(
+    requests: impl Stream<Item = Request> + Unpin,
+    awaited: Awaited,
+    linger: Duration,
+) -> impl Stream<Item = Request> {
+    let start = (requests.fuse(), awaited, None);
+    stream::unfold(start, move |(mut requests, awaited, told)| async move {
+        let mut request = requests.next().await?;
+        let until = tokio::time::Instant::now() + linger;
+        while let Some(told) = told
+            && request.entries.is_empty()
+        {
+            let next = tokio::select! {
+                biased;
+                next = requests.next() => next,
+                () = awaited.after(told) => None,
+                () = tokio::time::sleep_until(until) => None,
+            };
+            let Some(next) = next else { break };
+            request = next;
+        }
+        let told = request.leader_commit.map(|committed| committed.index);
+        Some((request, (requests, awaited, told)))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+    use futures::stream::BoxStream;
+
+    use super::*;
+    use crate::MemberId;
+    use crate::raft::{Entry, EntryPayload, LogId, Vote};
+
+    const FOR_EVER: Duration = Duration::from_secs(3600);
+
+    /// Tells that `committed` is, and brings so many entries after it.
+    fn request((committed, entries): (u64, u64)) -> Request {
+        let id = |index| LogId::new(1_u64.into(), index);
+        let entry = |nth| Entry { log_id: id(committed + nth), payload: EntryPayload::Blank };
+        Request {
+            vote: Vote::new(1, MemberId(1)),
+            prev_log_id: Some(id(committed)),
+            entries: (1..=entries).map(entry).collect(),
+            leader_commit: Some(id(committed)),
+        }
+    }
+
+    /// What is sent of a stream that has given these and stays open.
+    fn sent(
+        given: Vec<(u64, u64)>,
+        awaited: &Awaited,
+        linger: Duration,
+    ) -> BoxStream<'static, (u64, usize)> {
+        let requests = stream::iter(given).map(request).chain(stream::pending());
+        let sent = piggybacked(requests, awaited.clone(), linger);
+        sent.map(|sent| (sent.leader_commit.unwrap().index, sent.entries.len())).boxed()
+    }
+
+    fn at_once(sent: &mut BoxStream<'static, (u64, usize)>) -> Vec<(u64, usize)> {
+        std::iter::from_fn(|| sent.next().now_or_never()?).collect()
+    }
+
+    #[tokio::test]
+    async fn entries_and_the_first_request_never_wait() {
+        let given = vec![(1, 0), (1, 2), (2, 0), (3, 0), (3, 1), (4, 0)];
+        let mut sent = sent(given, &Awaited::default(), FOR_EVER);
+        assert_eq!(at_once(&mut sent), [(1, 0), (1, 2), (3, 1)]);
+    }
+
+    #[tokio::test]
+    async fn a_commit_is_told_as_soon_as_a_member_waits_for_it() {
+        let awaited = Awaited::default();
+        let mut sent = sent(vec![(1, 1), (2, 0)], &awaited, FOR_EVER);
+        awaited.note(1);
+        assert_eq!(at_once(&mut sent), [(1, 1)]);
+        awaited.note(2);
+        awaited.note(1);
+        assert_eq!(at_once(&mut sent), [(2, 0)]);
+    }
+
+    #[tokio::test]
+    async fn a_commit_that_nothing_follows_is_told_all_the_same() {
+        let mut sent = sent(vec![(1, 1), (2, 0)], &Awaited::default(), LINGER).skip(1);
+        let last = tokio::time::timeout(Duration::from_secs(10), sent.next()).await;
+        assert_eq!(last, Ok(Some((2, 0))));
+        let ended = stream::iter([(1, 1), (2, 0)]).map(request);
+        assert_eq!(
+            piggybacked(ended, Awaited::default(), FOR_EVER).count().now_or_never(),
+            Some(2)
+        );
+    }
+}
