@@ -18,7 +18,7 @@ use super::body::Body;
 use super::fault::Fault;
 use super::node::reference;
 use super::query::Query;
-use super::resource::{Columns, Context, Field, Resource, Row};
+use super::resource::{Columns, Context, Field, Resource};
 use super::shown::{Shown, optional, text, texts};
 use super::value;
 use crate::allocation::find;
@@ -82,7 +82,7 @@ pub(super) async fn list(
     let context = Context { state: &state, asked: &asked };
     let allocations = state.allocations_after(None).filter(is_wanted);
     let page = listing.page(allocations, &context, "allocations", &pairs)?;
-    Ok(answer::written(StatusCode::OK, page))
+    Ok(page.answer(&rest.api.ledger))
 }
 
 /// `GET /v1/allocations/{allocation}`
@@ -204,7 +204,5 @@ fn shown(
     state: &State,
     asked: &Asked,
 ) -> Response {
-    let context = Context { state, asked };
-    let row = Row { resource: &ALLOCATION, columns, item: allocation, context: &context };
-    answer::with(status, &row)
+    ALLOCATION.answer(status, allocation, columns, &Context { state, asked })
 }

@@ -1,5 +1,6 @@
 //! Answers in JSON.
 
+use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -16,8 +17,9 @@ pub(super) fn with(status: StatusCode, body: &impl Serialize) -> Response {
 }
 
 /// An answer whose body is JSON already.
-pub(super) fn written(status: StatusCode, body: String) -> Response {
-    (status, [(CONTENT_TYPE, HeaderValue::from_static("application/json"))], body).into_response()
+pub(super) fn written(status: StatusCode, body: impl Into<Body>) -> Response {
+    (status, [(CONTENT_TYPE, HeaderValue::from_static("application/json"))], body.into())
+        .into_response()
 }
 
 /// Adds a header, unless the value cannot be one.

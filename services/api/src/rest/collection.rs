@@ -15,7 +15,7 @@ use super::fault::Fault;
 use super::node::reference;
 use super::patch::Patch;
 use super::query::Query;
-use super::resource::{Columns, Context, Resource, Row, Settable};
+use super::resource::{Columns, Context, Resource, Settable};
 use super::value::Fields;
 use super::{Rest, Shared, answer};
 use crate::api::Freshness;
@@ -34,7 +34,7 @@ pub(super) type Test<C> = Box<dyn Fn(&<C as Collection>::Spec) -> bool>;
 
 /// A collection: its fields, and what they mean to the core.
 pub(super) trait Collection: Sized + 'static {
-    type Spec: Spec + 'static;
+    type Spec: Spec<Id: Send> + Send + 'static;
     type Message: 'static;
     const KIND: &'static Kind<Self::Spec, Self::Message>;
     const RESOURCE: &'static Resource<Item<Self>>;
@@ -157,7 +157,7 @@ pub(super) async fn page<C: Collection>(
     let context = Context { state: &state, asked };
     let is_wanted = |it: &&Item<C>| test(&it.spec) && is_seen_with_node(asked, &state, &it.spec);
     let wanted = (C::KIND.all)(&state).iter().filter(is_wanted);
-    Ok(answer::written(StatusCode::OK, listing.page(wanted, &context, path, &pairs)?))
+    Ok(listing.page(wanted, &context, path, &pairs)?.answer(&rest.api.ledger))
 }
 
 pub(super) async fn show<C: Collection>(
@@ -283,5 +283,5 @@ fn shown<C: Collection>(
     if !is_seen_with_node(asked, state, &item.spec) {
         return Err(Failure::not_found(C::Spec::KIND, reference).into());
     }
-    Ok(answer::with(status, &Row { resource: C::RESOURCE, columns, item, context: &context }))
+    Ok(C::RESOURCE.answer(status, item, columns, &context))
 }

@@ -6,12 +6,11 @@ use axum::response::Response;
 use bessemer_domain::conductor::Conductor;
 
 use super::Shared;
-use super::answer;
 use super::asked::Asked;
 use super::fault::Fault;
 use super::node::interfaces::hardware_type;
 use super::query::Query;
-use super::resource::{Context, Field, Resource, Row};
+use super::resource::{Context, Field, Resource};
 use super::shown::{Shown, texts};
 use crate::api::Freshness;
 
@@ -50,7 +49,7 @@ pub(super) async fn list(
     let state = rest.api.state(Freshness::Latest).await?;
     let context = Context { state: &state, asked: &asked };
     let page = listing.page(state.conductors(), &context, "conductors", &pairs)?;
-    Ok(answer::written(StatusCode::OK, page))
+    Ok(page.answer(&rest.api.ledger))
 }
 
 /// `GET /v1/conductors/{hostname}`
@@ -68,8 +67,7 @@ pub(super) async fn show(
     let found = state.conductors().find(|conductor| conductor.id.as_str() == hostname);
     let item = found.ok_or_else(|| Fault::not_found(format!("no conductor `{hostname}`")))?;
     let context = Context { state: &state, asked: &asked };
-    let row = Row { resource: &CONDUCTOR, columns: &columns, item, context: &context };
-    Ok(answer::ok(&row))
+    Ok(CONDUCTOR.answer(StatusCode::OK, item, &columns, &context))
 }
 
 fn check_version(asked: &Asked) -> Result<(), Fault> {

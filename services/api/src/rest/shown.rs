@@ -1,15 +1,16 @@
 //! Values of fields as clients see them, written as JSON straight from the state: a list of a thousand nodes has some sixty
 //! thousand.
 
-use std::fmt::{self, Display, Formatter};
+use std::fmt::{self, Display};
 
 use bessemer_domain::Timestamp;
 use bessemer_domain::node::JsonMap;
-use bessemer_wire::time;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
+use time::UtcDateTime;
 
 use super::asked::Asked;
+use super::json::Json;
 
 /// What a field holds.
 #[derive(Default)]
@@ -29,6 +30,16 @@ pub(super) enum Shown<'a> {
 }
 
 impl Shown<'_> {
+    /// Writes what `Serialize` does, the frequent kinds more quickly.
+    pub(super) fn write<'j>(&self, json: &'j mut Json) -> &'j mut Json {
+        match self {
+            Self::Nothing => json.raw("null"),
+            Self::Text(text) => json.text(&[text]),
+            Self::Links(links) => links.write(json),
+            other => json.value(other),
+        }
+    }
+
     /// The same, to compare and to change.
     pub(super) fn into_value(self) -> Value {
         match self {
@@ -46,7 +57,7 @@ impl Serialize for Shown<'_> {
             Self::Text(text) => serializer.serialize_str(text),
             Self::Name(name) => serializer.collect_str(name),
             Self::Object(object) => object.serialize(serializer),
-            Self::At(at) => serializer.collect_str(&IronicTime(*at)),
+            Self::At(at) => serializer.serialize_str(&ironic_time(*at)),
             Self::Links(links) => links.serialize(serializer),
             Self::Made(value) => value.serialize(serializer),
         }
@@ -122,20 +133,46 @@ impl<'a> From<Links<'a>> for Shown<'a> {
     }
 }
 
-/// A point in time as Ironic writes it.
-struct IronicTime(Timestamp);
-
-impl Display for IronicTime {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let text = time::to_proto(self.0).to_string();
-        write!(f, "{}+00:00", text.trim_end_matches('Z'))
+/// A point in time as Ironic writes it: by Python's `isoformat`, which leaves out a fraction that is zero.
+fn ironic_time(at: Timestamp) -> String {
+    let since = std::time::Duration::from_micros(at.as_micros());
+    let at =
+        UtcDateTime::from_unix_timestamp(since.as_secs().cast_signed()).unwrap_or(UtcDateTime::MAX);
+    let (year, month, day) = at.to_calendar_date();
+    let mut text = b"0000-00-00T00:00:00.000000+00:00".to_vec();
+    for (places, mut number) in [
+        (0..4, year.unsigned_abs()),
+        (5..7, u8::from(month).into()),
+        (8..10, day.into()),
+        (11..13, at.hour().into()),
+        (14..16, at.minute().into()),
+        (17..19, at.second().into()),
+        (20..26, since.subsec_micros()),
+    ] {
+        for digit in text[places].iter_mut().rev() {
+            *digit += (number % 10) as u8;
+            number /= 10;
+        }
     }
+    if since.subsec_micros() == 0 {
+        text.drain(19..26);
+    }
+    String::from_utf8(text).expect("digits and marks")
 }
 
 /// The two links that Ironic gives to everything.
 pub(super) struct Links<'a> {
     pub(super) asked: &'a Asked,
     pub(super) path: String,
+}
+
+impl Links<'_> {
+    /// Writes what `Serialize` does.
+    pub(super) fn write<'j>(&self, json: &'j mut Json) -> &'j mut Json {
+        let Self { asked: Asked { base, .. }, path } = self;
+        json.raw(r#"[{"href":"#).text(&[base, "/v1/", path]).raw(r#","rel":"self"},"#);
+        json.raw(r#"{"href":"#).text(&[base, "/", path]).raw(r#","rel":"bookmark"}]"#)
+    }
 }
 
 impl Serialize for Links<'_> {
@@ -163,7 +200,7 @@ mod tests {
     fn times_are_written_as_ironic_does() {
         let at = |micros| Shown::At(Timestamp::from_micros(micros)).into_value();
         assert_eq!(at(1_700_000_000_000_000), "2023-11-14T22:13:20+00:00");
-        assert_eq!(at(1_700_000_000_120_000), "2023-11-14T22:13:20.120+00:00");
+        assert_eq!(at(1_700_000_000_120_000), "2023-11-14T22:13:20.120000+00:00");
     }
 
     #[test]

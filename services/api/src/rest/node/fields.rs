@@ -6,6 +6,7 @@ use bessemer_domain::node::{
 };
 use bessemer_wire::mask;
 use serde_json::{Value, json};
+use uuid::Uuid;
 
 use super::interfaces::{hardware_type, implementation};
 use super::raid;
@@ -218,6 +219,7 @@ fn inspected(node: &Node) -> (Option<Timestamp>, Option<Timestamp>) {
 }
 
 fn children<'a>(node: &Node, context: &Context<'a>, name: &str) -> Shown<'a> {
-    let path = format!("nodes/{}/{name}", node.id);
+    let mut id = Uuid::encode_buffer();
+    let path = ["nodes", node.id.as_uuid().hyphenated().encode_lower(&mut id), name].join("/");
     Shown::Links(Links { asked: context.asked, path })
 }

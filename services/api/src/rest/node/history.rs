@@ -18,8 +18,8 @@ use crate::rest::Shared;
 use crate::rest::answer;
 use crate::rest::asked::Asked;
 use crate::rest::fault::Fault;
+use crate::rest::listing::LIMIT_MAX;
 use crate::rest::query::Query;
-use crate::rest::resource::LIMIT_MAX;
 use crate::rest::shown::Shown;
 
 /// The version of the API that has histories, and that which tells states.

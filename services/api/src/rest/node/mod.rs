@@ -42,7 +42,7 @@ use super::body::Body;
 use super::fault::Fault;
 use super::patch::Patch;
 use super::query::Query;
-use super::resource::{Columns, Context, Row};
+use super::resource::{Columns, Context};
 use crate::api::Freshness;
 use crate::project::is_seen;
 use crate::reference::NodeReference;
@@ -115,9 +115,9 @@ async fn page(
     query.finish()?;
     let state = rest.api.state(Freshness::Latest).await?;
     let context = Context { state: &state, asked };
-    let is_wanted = |node: &&Node| is_seen(asked.project(), node) && filter.matches(node, &context);
-    let nodes = state.nodes().filter(is_wanted);
-    Ok(answer::written(StatusCode::OK, listing.page(nodes, &context, path, &pairs)?))
+    let is_wanted = |node: &Node| is_seen(asked.project(), node) && filter.matches(node, &context);
+    let nodes = state.shared_nodes().filter(|node| is_wanted(node));
+    Ok(listing.page(nodes, &context, path, &pairs)?.answer(&rest.api.ledger))
 }
 
 /// `GET /v1/nodes/{node}`
@@ -322,8 +322,7 @@ fn shown(
     columns: &Columns<Node>,
     context: &Context<'_>,
 ) -> Response {
-    let row = Row { resource: &NODE, columns, item: node, context };
-    let mut response = answer::with(status, &row);
+    let mut response = NODE.answer(status, node, columns, context);
     answer::set(&mut response, ETAG, &format!("\"{}\"", node.version));
     response
 }

@@ -101,6 +101,30 @@ async fn nodes_are_enrolled_listed_and_changed() {
 }
 
 #[tokio::test]
+async fn lists_of_any_length_hold_the_nodes_as_they_are_shown() {
+    let ironic = Ironic::start().await;
+    let mut nodes = Vec::new();
+    for number in 0..35 {
+        let listed = ironic.get("/v1/nodes/detail").await.expect(200).body;
+        assert_eq!(listed, json!({ "nodes": nodes }));
+        let description = format!("\"{number}\" \\ é");
+        let body = json!({"driver": "fake-hardware", "description": description});
+        let node = ironic.post("/v1/nodes", body).await.expect(201).body;
+        assert_eq!(node["description"], description);
+        nodes.push(node);
+    }
+    let (base, uuid) = (&ironic.running.rest, nodes[31]["uuid"].as_str().unwrap());
+    let page = ironic.get("/v1/nodes/detail?limit=32").await.expect(200).body;
+    let next = format!("{base}/v1/nodes/detail?limit=32&marker={uuid}");
+    assert_eq!(page, json!({"nodes": nodes[..32], "next": next}));
+    let links = json!([
+        {"href": format!("{base}/v1/nodes/{uuid}/ports"), "rel": "self"},
+        {"href": format!("{base}/nodes/{uuid}/ports"), "rel": "bookmark"},
+    ]);
+    assert_eq!(nodes[31]["ports"], links);
+}
+
+#[tokio::test]
 async fn lists_are_filtered_sorted_and_cut_into_pages() {
     let ironic = Ironic::start().await;
     for name in ["b", "d", "a", "c"] {

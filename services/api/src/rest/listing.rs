@@ -1,0 +1,230 @@
+//! Lists of resources: in which order, page by page, and written while they are sent.
+
+use std::borrow::Borrow;
+use std::cmp::Ordering;
+use std::convert::Infallible;
+use std::fmt::Display;
+
+use axum::body::Body;
+use axum::http::StatusCode;
+use axum::response::Response;
+use bessemer_domain::State;
+use bessemer_ledger::Ledger;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::Value;
+use uuid::Uuid;
+
+use super::answer;
+use super::asked::Asked;
+use super::fault::Fault;
+use super::json::Json;
+use super::query::Query;
+use super::resource::{Columns, Context, Field, ITEM_BYTES_USUAL, Resource};
+
+/// Most items of a page, and how many there are when the caller does not say; Ironic's `max_limit`.
+pub(super) const LIMIT_MAX: usize = 1000;
+
+/// Items that are written in one piece. No command is applied meanwhile.
+const ITEMS_IN_PIECE: usize = 16;
+
+impl<T> Resource<T> {
+    /// Takes from the query what a list is to look like. `detailed` where the path says so.
+    pub(super) fn listing(
+        &'static self,
+        query: &mut Query,
+        asked: &Asked,
+        detailed: bool,
+    ) -> Result<Listing<T>, Fault> {
+        let version = asked.version;
+        let (names, detail) = (query.take("fields"), query.take_flag("detail")?);
+        if detail.is_some() && version.0 < self.detail_since {
+            return Err(Fault::since("`detail`", self.detail_since));
+        }
+        let columns = match names {
+            Some(_) if detailed || detail == Some(true) => {
+                let message = "`fields` and `detail` exclude one another";
+                return Err(Fault::bad_request(message));
+            }
+            Some(names) => self.named(&names, version)?,
+            None if detailed || detail == Some(true) => self.all(version),
+            None => self.all(version).into_iter().filter(|field| field.summary).collect(),
+        };
+        let limit = match query.take_number("limit")? {
+            None => LIMIT_MAX,
+            Some(0) => return Err(Fault::bad_request("limit `0` is not positive")),
+            Some(limit) => limit.min(LIMIT_MAX),
+        };
+        let sort_key = query.take("sort_key").filter(|key| key != "id");
+        let sort = sort_key.map(|key| self.field(&key, "sort_key", version)).transpose()?;
+        if let Some(field) = sort.filter(|field| !field.sortable) {
+            let message = format!("sort_key `{}` cannot be sorted by", field.name);
+            return Err(Fault::bad_request(message));
+        }
+        let descending = match query.take("sort_dir").as_deref() {
+            None | Some("asc") => false,
+            Some("desc") => true,
+            Some(other) => {
+                let message = format!("sort_dir `{other}` is neither asc nor desc");
+                return Err(Fault::bad_request(message));
+            }
+        };
+        let marker = query.take("marker");
+        Ok(Listing { resource: self, columns, limit, sort, descending, marker })
+    }
+}
+
+/// What a list is to look like.
+pub(super) struct Listing<T: 'static> {
+    resource: &'static Resource<T>,
+    pub(super) columns: Columns<T>,
+    limit: usize,
+    sort: Option<&'static Field<T>>,
+    descending: bool,
+    marker: Option<String>,
+}
+
+impl<T> Listing<T> {
+    /// The page of `items`, which come by their ids. `path` and `query` are those of the request.
+    pub(super) fn page<'a, I: Borrow<T> + Clone + 'a>(
+        self,
+        items: impl Iterator<Item = &'a I>,
+        context: &Context<'_>,
+        path: &str,
+        query: &[(String, String)],
+    ) -> Result<Page<T, I>, Fault> {
+        let key = |item: &I| (self.resource.key)(item.borrow());
+        let mut items: Vec<&I> = items.collect();
+        if let Some(field) = self.sort {
+            let value = |item: &I| (field.show)(item.borrow(), context).into_value();
+            let mut sorted: Vec<_> = items.into_iter().map(|item| (value(item), item)).collect();
+            sorted.sort_by(|(a, _), (b, _)| compare(a, b));
+            items = sorted.into_iter().map(|(_, item)| item).collect();
+        }
+        if self.descending {
+            items.reverse();
+        }
+        let first = match &self.marker {
+            None => 0,
+            Some(marker) => match items.iter().position(|item| key(item) == *marker) {
+                Some(place) => place + 1,
+                None => self.place_of_gone(marker, &items)?,
+            },
+        };
+        let rest = &items[first..];
+        let page = &rest[..rest.len().min(self.limit)];
+        let next = page.last().filter(|_| page.len() < rest.len()).map(|last| {
+            let mut link = format!("{}?", context.asked.link(path));
+            let kept = query.iter().filter(|(name, _)| name != "marker" && name != "limit");
+            for (name, value) in kept {
+                link.push_str(&format!("{name}={}&", escaped(value)));
+            }
+            link.push_str(&format!("limit={}&marker={}", self.limit, escaped(&key(last))));
+            link
+        });
+        let items = page.iter().copied().cloned().collect();
+        Ok(Page { listing: self, items, next, asked: context.asked.clone() })
+    }
+
+    /// Where the items begin that come after one which has left the list since its page was read.
+    fn place_of_gone<I: Borrow<T>>(&self, marker: &str, items: &[&I]) -> Result<usize, Fault> {
+        let key = |item: &I| (self.resource.key)(item.borrow());
+        let id = Uuid::parse_str(marker).ok().filter(|_| self.sort.is_none());
+        let Some(id) = id.map(|id| id.to_string()) else {
+            let name = self.resource.name;
+            return Err(Fault::bad_request(format!("marker `{marker}` is none of the {name}")));
+        };
+        let is_before = |item: &&I| if self.descending { key(item) > id } else { key(item) < id };
+        Ok(items.partition_point(is_before))
+    }
+}
+
+/// The items of one answer, all as they were at one moment.
+pub(super) struct Page<T: 'static, I> {
+    listing: Listing<T>,
+    items: Vec<I>,
+    /// The link to the page after it.
+    next: Option<String>,
+    asked: Asked,
+}
+
+impl<T, I: Borrow<T> + Send + 'static> Page<T, I> {
+    /// The answer, written piece by piece as the client takes it: a thousand nodes are megabytes. What is shown of other
+    /// things, such as a node's conductor, is as it is then, so that a client that stalls keeps no old state alive.
+    pub(super) fn answer(self, ledger: &Ledger) -> Response {
+        let ledger = ledger.clone();
+        let firsts = (0..self.items.len().max(1)).step_by(ITEMS_IN_PIECE);
+        let pieces = firsts.map(move |first| ledger.look(|state| self.piece(first, state)));
+        let pieces = futures::stream::iter(pieces.map(Ok::<_, Infallible>));
+        answer::written(StatusCode::OK, Body::from_stream(pieces))
+    }
+
+    /// Some items from the one at `first` on, with what stands before the very first and behind the last.
+    fn piece(&self, first: usize, state: &State) -> Vec<u8> {
+        let Listing { resource, columns, .. } = &self.listing;
+        let context = Context { state, asked: &self.asked };
+        let end = self.items.len().min(first + ITEMS_IN_PIECE);
+        let mut json = Json::with_capacity((end - first) * ITEM_BYTES_USUAL);
+        if first == 0 {
+            json.raw("{").key(resource.name.rsplit('/').next().unwrap_or_default()).raw("[");
+        }
+        for place in first..end {
+            if place > 0 {
+                json.raw(",");
+            }
+            resource.write(self.items[place].borrow(), columns, &context, &mut json);
+        }
+        if end == self.items.len() {
+            json.raw("]");
+            if let Some(next) = &self.next {
+                json.raw(",").key("next").text(&[next]);
+            }
+            json.raw("}");
+        }
+        json.into_bytes()
+    }
+}
+
+/// Missing values first, as databases have them.
+fn compare(a: &Value, b: &Value) -> Ordering {
+    match (a, b) {
+        (Value::Null, Value::Null) => Ordering::Equal,
+        (Value::Null, _) => Ordering::Less,
+        (_, Value::Null) => Ordering::Greater,
+        (Value::Bool(a), Value::Bool(b)) => a.cmp(b),
+        (Value::String(a), Value::String(b)) => a.cmp(b),
+        (Value::Number(a), Value::Number(b)) => {
+            a.as_f64().partial_cmp(&b.as_f64()).unwrap_or(Ordering::Equal)
+        }
+        _ => Ordering::Equal,
+    }
+}
+
+/// What stands in a query as it is.
+const IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b',');
+
+/// A value as it stands in a query.
+fn escaped(text: &str) -> impl Display {
+    utf8_percent_encode(text, IN_QUERY)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn what_is_missing_comes_first() {
+        let mut values = [json!("b"), json!(null), json!("a")];
+        values.sort_by(compare);
+        assert_eq!(values, [json!(null), json!("a"), json!("b")]);
+        assert_eq!(compare(&json!(9), &json!(10)), Ordering::Less);
+        assert_eq!(compare(&json!(true), &json!(false)), Ordering::Greater);
+    }
+
+    #[test]
+    fn values_are_escaped_in_links() {
+        assert_eq!(escaped("wait call-back").to_string(), "wait%20call-back");
+        assert_eq!(escaped("a,b&c=é").to_string(), "a,b%26c%3D%C3%A9");
+    }
+}
