@@ -1,26 +1,22 @@
 //! Fetches chunks of a pack from all servers that have it, at once. Each takes the next piece of the work when it is done with
 //! its last one, so a server that is slow, or gone, delays nothing but the piece that it had begun.
 
-use std::collections::VecDeque;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Instant;
 
 use bessemer_image::pack::{ChunkIndex, Manifest};
 use bessemer_image::permit::masked;
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::plan::{self, ChunkSet};
 use super::server::{HttpClient, Trouble};
 use super::slots::{SLOTS, Slot, Slots};
 use super::source::{MISSING_PACK_PATIENCE, PAUSE_FIRST, PAUSE_LONGEST, REFUSAL_PATIENCE, told};
+use super::work::{Piece, Work};
 use crate::backoff::Backoff;
 use crate::task::TaskError;
-
-/// Chunks that one server is asked for at once. At 10 Gbit/s they pass in tens of milliseconds, beside which the time
-/// that a request takes to find its way vanishes; and no server has long to go when there is nothing left for the others.
-pub(super) const PIECE_CHUNKS: u64 = 64;
 
 /// What is fetched, by whom.
 pub(super) struct Fetch {
@@ -52,21 +48,6 @@ struct Shared {
     arrived: mpsc::Sender<Arrived>,
 }
 
-/// What nobody fetches yet.
-#[derive(Default)]
-struct Work {
-    pieces: Mutex<VecDeque<Piece>>,
-    added: Notify,
-}
-
-/// Chunks that follow one another in the pack. Those that are wanted among them are fetched.
-#[derive(Clone)]
-struct Piece {
-    chunks: Range<u64>,
-    /// Sent it damaged; is asked again only if nobody else is.
-    last_asked: Option<usize>,
-}
-
 impl Fetch {
     /// Begins to fetch all chunks of an image that are neither zero nor present.
     pub(super) fn start(
@@ -76,14 +57,7 @@ impl Fetch {
         present: ChunkSet,
         slots: &Slots,
     ) -> Self {
-        let pieces = plan::requests(manifest, &present).flat_map(|request| {
-            let (first, end) = (request.start, request.end);
-            (first..end).step_by(PIECE_CHUNKS as usize).map(move |start| Piece {
-                chunks: start..end.min(start + PIECE_CHUNKS),
-                last_asked: None,
-            })
-        });
-        let work = Work { pieces: Mutex::new(pieces.collect()), added: Notify::new() };
+        let work = Work::new(plan::requests(manifest, &present));
         let (arrived_in, arrived) = mpsc::channel(SLOTS);
         let shared = Shared {
             client,
@@ -141,6 +115,7 @@ impl Fetch {
     /// Asks those servers too that were told of since.
     fn add_servers(&mut self) {
         let urls = self.urls.borrow_and_update().clone();
+        self.shared.work.share_among(urls.len());
         for url in urls {
             if !self.servers.contains(&url) {
                 let server = Server {
@@ -152,45 +127,6 @@ impl Fetch {
                 };
                 self.servers.push(url);
                 self.fetching.spawn(server.fetch());
-            }
-        }
-    }
-}
-
-impl Work {
-    fn lock(&self) -> MutexGuard<'_, VecDeque<Piece>> {
-        self.pieces.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn add(&self, piece: Piece) {
-        self.lock().push_front(piece);
-        self.added.notify_waiters();
-    }
-
-    /// The next piece for a server, as soon as there is one. What it sent damaged it gets again only when it has waited
-    /// for somebody else to take it.
-    async fn take(&self, server: usize, patience: Duration) -> Piece {
-        loop {
-            // Before looking, so that nothing that is added meanwhile is missed.
-            let added = self.added.notified();
-            tokio::pin!(added);
-            added.as_mut().enable();
-            let is_own = {
-                let mut pieces = self.lock();
-                let own = |piece: &Piece| piece.last_asked == Some(server);
-                if let Some(place) = pieces.iter().position(|piece| !own(piece)) {
-                    return pieces.remove(place).expect("it was just found");
-                }
-                !pieces.is_empty()
-            };
-            if !is_own {
-                added.await;
-                continue;
-            }
-            if tokio::time::timeout(patience, added).await.is_err()
-                && let Some(piece) = self.lock().pop_front()
-            {
-                return piece;
             }
         }
     }

@@ -16,6 +16,7 @@ mod server;
 mod slots;
 mod source;
 mod target;
+mod work;
 
 use std::sync::Arc;
 use std::time::Instant;

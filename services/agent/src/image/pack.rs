@@ -12,12 +12,13 @@ use bessemer_image::pack::{
 use bessemer_image::permit::masked;
 
 use super::crew::{Crew, Job, Outcome};
-use super::fetch::{Arrived, Fetch, PIECE_CHUNKS};
+use super::fetch::{Arrived, Fetch};
 use super::moved::{self, Moved};
 use super::plan::{self, ChunkSet};
 use super::server::{HttpClient, Trouble};
 use super::slots::{Slot, Slots};
 use super::source::{MISSING_PACK_PATIENCE, Sources};
+use super::work::PIECE_CHUNKS;
 use tokio::sync::watch;
 
 use crate::disk::OpenDisk;
