@@ -14,9 +14,25 @@ pub trait ReadAt: Sync {
     /// while the bytes are still on their way.
     fn read_exact_at(&self, offset_bytes: u64, into: &mut [u8]) -> io::Result<()>;
 
-    /// Whether all of it is there, so that no read waits for bytes on their way.
-    fn is_whole(&self) -> bool {
-        true
+    /// Bytes from its beginning that are there, so that no read of them waits.
+    fn arrived_bytes(&self) -> u64 {
+        self.source_bytes()
+    }
+}
+
+/// What has arrived of a source: a read that would wait fails with `WouldBlock`.
+pub(crate) struct Arrived<S>(pub(crate) S);
+
+impl<S: ReadAt> ReadAt for Arrived<S> {
+    fn source_bytes(&self) -> u64 {
+        self.0.source_bytes()
+    }
+
+    fn read_exact_at(&self, offset_bytes: u64, into: &mut [u8]) -> io::Result<()> {
+        if offset_bytes.saturating_add(into.len() as u64) > self.0.arrived_bytes() {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
+        self.0.read_exact_at(offset_bytes, into)
     }
 }
 
@@ -69,8 +85,8 @@ impl<S: ReadAt + ?Sized> ReadAt for &S {
         (**self).read_exact_at(offset_bytes, into)
     }
 
-    fn is_whole(&self) -> bool {
-        (**self).is_whole()
+    fn arrived_bytes(&self) -> u64 {
+        (**self).arrived_bytes()
     }
 }
 
@@ -83,8 +99,8 @@ impl<S: ReadAt + Send + ?Sized> ReadAt for Arc<S> {
         (**self).read_exact_at(offset_bytes, into)
     }
 
-    fn is_whole(&self) -> bool {
-        (**self).is_whole()
+    fn arrived_bytes(&self) -> u64 {
+        (**self).arrived_bytes()
     }
 }
 

@@ -41,10 +41,14 @@ pub(crate) struct Arguments {
     directory: Option<PathBuf>,
 }
 
+/// The source that is a file of the cache's own, and is not downloaded.
+const LOCAL: &str = "qcow2-local";
+
 /// The same disk in the formats that users have.
-const SOURCES: [(&str, &[&str]); 4] = [
+const SOURCES: [(&str, &[&str]); 5] = [
     ("raw", &["-O", "raw"]),
     ("qcow2", &["-O", "qcow2"]),
+    (LOCAL, &["-O", "qcow2"]),
     ("qcow2-zlib", &["-O", "qcow2", "-c"]),
     ("qcow2-zstd", &["-O", "qcow2", "-c", "-o", "compression_type=zstd"]),
 ];
@@ -52,6 +56,8 @@ const SOURCES: [(&str, &[&str]); 4] = [
 /// One preparation by the cache.
 struct Ours {
     seconds: f64,
+    /// What a second request for the same image took.
+    again_seconds: f64,
     peak_rss_bytes: u64,
     peak_disk_bytes: u64,
     image: v1::ResolvedImage,
@@ -61,9 +67,11 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let temporary = tempfile::tempdir()?;
     let directory = arguments.directory.unwrap_or_else(|| temporary.path().to_owned());
     fs::create_dir_all(&directory)?;
+    let directory = directory.canonicalize()?;
     let disk = arguments.disk.make(&directory)?;
     let address = origin::serve(&directory)?;
-    let columns = ["source", "ours", "peer", "peer's steps", "peak RSS", "pack", "extra disk"];
+    let columns =
+        ["source", "ours", "peer", "peer's steps", "peak RSS", "pack", "extra disk", "again"];
     let mut report = Report::new("prepare", &columns);
     for (name, options) in SOURCES {
         let source = directory.join(name);
@@ -71,7 +79,10 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
         convert.extend(options.iter().map(std::ffi::OsStr::new));
         convert.extend([disk.as_os_str(), source.as_os_str()]);
         disk::run("qemu-img", &convert)?;
-        let url = format!("http://{address}/{name}");
+        let url = match name {
+            LOCAL => format!("file://{}", source.display()),
+            _ => format!("http://{address}/{name}"),
+        };
         let checksum = sha256(&source)?;
         for &level in &arguments.levels {
             let (mut ours, mut peer) = (Vec::new(), Vec::new());
@@ -110,6 +121,7 @@ fn add(report: &mut Report, case: &str, source_bytes: u64, ours: &[Ours], peer: 
         most(|run| run.peak_rss_bytes),
         most(|run| run.image.pack_size_bytes),
         most(|run| run.peak_disk_bytes),
+        format!("{:.1} ms", 1e3 * median(ours.iter().map(|run| run.again_seconds).collect())),
     ];
     report.less_is_better(case, ours_seconds, peer_seconds, row);
 }
@@ -130,7 +142,11 @@ fn measure_peer(directory: &Path, url: &str, name: &str, checksum: &str) -> anyh
         steps[number] = began.elapsed().as_secs_f64();
         anyhow::Ok(())
     };
-    step(0, &mut || run!("curl", "-sSf", "-o", &source, url).map(drop))?;
+    match url.strip_prefix("file://") {
+        // As Ironic does.
+        Some(path) => fs::hard_link(path, &source)?,
+        None => step(0, &mut || run!("curl", "-sSf", "-o", &source, url).map(drop))?,
+    }
     step(1, &mut || {
         ensure!(sha256(&source)? == checksum, "the download differs from the source");
         Ok(())
@@ -186,6 +202,28 @@ async fn measure_ours(
             }
         }
     });
+    let (image, seconds) = prepare(&mut client, request.clone()).await?;
+    let (_, again_seconds) = prepare(&mut client, request).await?;
+    peaks.is_over.store(true, Ordering::Relaxed);
+    watcher.thread().unpark();
+    watcher.join().map_err(|_| anyhow::anyhow!("the disk watcher died"))?;
+    // Of the cache, and of the process that decodes for it.
+    let peak_rss_bytes = bessemer_testkit::peak_rss_bytes(cache.0.id())?
+        + peaks.decoder_rss_bytes.load(Ordering::Relaxed);
+    drop(cache);
+    // What is left after the preparation is the pack, not extra.
+    let peak_disk_bytes =
+        peaks.disk_bytes.load(Ordering::Relaxed).saturating_sub(image.pack_size_bytes);
+    fs::remove_dir_all(&data)?;
+    run!("sync")?;
+    Ok(Ours { seconds, again_seconds, peak_rss_bytes, peak_disk_bytes, image })
+}
+
+/// Asks for an image; answers it, and after how many seconds it was there.
+async fn prepare(
+    client: &mut ImageServiceClient<Channel>,
+    request: v1::PrepareImageRequest,
+) -> anyhow::Result<(v1::ResolvedImage, f64)> {
     let began = Instant::now();
     let mut updates = client.prepare_image(request).await?.into_inner();
     let mut prepared = None;
@@ -194,21 +232,8 @@ async fn measure_ours(
             prepared = image.resolved;
         }
     }
-    let seconds = began.elapsed().as_secs_f64();
-    peaks.is_over.store(true, Ordering::Relaxed);
-    watcher.thread().unpark();
-    watcher.join().map_err(|_| anyhow::anyhow!("the disk watcher died"))?;
-    // Of the cache, and of the process that decodes for it.
-    let peak_rss_bytes = bessemer_testkit::peak_rss_bytes(cache.0.id())?
-        + peaks.decoder_rss_bytes.load(Ordering::Relaxed);
-    drop(cache);
     let image = prepared.context("the cache ended the stream without an image")?;
-    // What is left after the preparation is the pack, not extra.
-    let peak_disk_bytes =
-        peaks.disk_bytes.load(Ordering::Relaxed).saturating_sub(image.pack_size_bytes);
-    fs::remove_dir_all(&data)?;
-    run!("sync")?;
-    Ok(Ours { seconds, peak_rss_bytes, peak_disk_bytes, image })
+    Ok((image, began.elapsed().as_secs_f64()))
 }
 
 /// What a preparation took at the most, as it was seen from time to time.
@@ -261,7 +286,7 @@ impl Cache {
             &config,
             format!(
                 "data_dir = {data:?}\ngrpc_listen = \"{grpc}\"\nhttp_listen = \"127.0.0.1:0\"\n\
-                 compression_level = {level}\n"
+                 compression_level = {level}\nfile_roots = [{directory:?}]\n"
             ),
         )?;
         let binary = std::env::current_exe()?.with_file_name("bessemer-image-cache");

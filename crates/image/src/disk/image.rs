@@ -10,6 +10,7 @@ use super::{
 use crate::ReadAt;
 use crate::format::DiskFormat;
 use crate::pack::{RawBytes, RawSource};
+use crate::read_at::Arrived;
 
 /// A disk image over a source, read as the raw disk that its guest sees.
 pub struct Disk<S> {
@@ -45,11 +46,16 @@ impl<S: ReadAt> Disk<S> {
     }
 
     /// Where `bytes` of the guest from `guest_offset` on come from, neighbours joined.
-    fn extents(&self, guest_offset: u64, bytes: u64) -> Result<Vec<Extent>, DiskFault> {
+    fn extents(
+        &self,
+        source: &dyn ReadAt,
+        guest_offset: u64,
+        bytes: u64,
+    ) -> Result<Vec<Extent>, DiskFault> {
         let mut extents: Vec<Extent> = Vec::new();
         let (mut offset, end) = (guest_offset, guest_offset + bytes);
         while offset < end {
-            let extent = self.layout.locate(&self.source, offset, end - offset)?;
+            let extent = self.layout.locate(source, offset, end - offset)?;
             offset += extent.bytes;
             if !extents.last_mut().is_some_and(|last| last.join(extent)) {
                 extents.push(extent);
@@ -60,7 +66,7 @@ impl<S: ReadAt> Disk<S> {
 
     /// Reads `extents`, which make up the guest's bytes from `offset_bytes` on.
     fn read_extents(
-        &self,
+        source: &dyn ReadAt,
         offset_bytes: u64,
         extents: Vec<Extent>,
         into: &mut [u8],
@@ -76,10 +82,10 @@ impl<S: ReadAt> Disk<S> {
             match origin {
                 Origin::Zero => part.fill(0),
                 Origin::Data { offset_bytes } => {
-                    read(&self.source, "data", offset_bytes, part)?;
+                    read(source, "data", offset_bytes, part)?;
                 }
                 Origin::Packed(packed) => {
-                    unpacking.read(&self.source, guest_offset, packed, part)?;
+                    unpacking.read(source, guest_offset, packed, part)?;
                 }
             }
             guest_offset += bytes;
@@ -146,21 +152,22 @@ impl<S: ReadAt> RawSource for Disk<S> {
     }
 
     fn read(&self, offset_bytes: u64, into: &mut [u8]) -> Result<RawBytes, DiskError> {
-        self.extents(offset_bytes, into.len() as u64)
-            .and_then(|extents| self.read_extents(offset_bytes, extents, into))
+        self.extents(&self.source, offset_bytes, into.len() as u64)
+            .and_then(|extents| Self::read_extents(&self.source, offset_bytes, extents, into))
             .map_err(|fault| fault.of(self.format))
     }
 
     fn copy(&self, offset_bytes: u64, into: &mut [u8]) -> Option<RawBytes> {
         // The digest of a raw source has to be that of the very bytes that are packed.
-        if self.format == DiskFormat::Raw || !self.source.is_whole() {
+        if self.format == DiskFormat::Raw {
             return None;
         }
-        let extents = self.extents(offset_bytes, into.len() as u64).ok()?;
+        let source = Arrived(&self.source);
+        let extents = self.extents(&source, offset_bytes, into.len() as u64).ok()?;
         if extents.iter().any(|extent| matches!(extent.origin, Origin::Packed(_))) {
             return None;
         }
-        self.read_extents(offset_bytes, extents, into).ok()
+        Self::read_extents(&source, offset_bytes, extents, into).ok()
     }
 }
 

@@ -35,7 +35,7 @@ pub trait RawSource: Sync {
     fn read(&self, offset_bytes: u64, into: &mut [u8]) -> Result<RawBytes, Self::Error>;
 
     /// Reads the same as [`Self::read`] would, where that costs no more than a copy: then who needs only the bytes gets them
-    /// sooner than from somebody who also compresses them. Nothing where it costs more, fails, or can be done only once.
+    /// sooner than from somebody who also compresses them. Nothing where it costs more, would wait, fails, or can be done only once.
     fn copy(&self, _offset_bytes: u64, _into: &mut [u8]) -> Option<RawBytes> {
         None
     }

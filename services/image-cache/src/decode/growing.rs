@@ -88,8 +88,8 @@ impl ReadAt for GrowingFile {
         self.wait_while(|growth| growth.total_bytes.is_none()).total_bytes.unwrap_or_default()
     }
 
-    fn is_whole(&self) -> bool {
-        self.lock().growth.ended
+    fn arrived_bytes(&self) -> u64 {
+        self.lock().growth.available_bytes
     }
 
     fn read_exact_at(&self, offset_bytes: u64, into: &mut [u8]) -> io::Result<()> {

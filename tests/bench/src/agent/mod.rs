@@ -2,7 +2,7 @@
 //!
 //! Ours is a deployment by a whole cluster of processes; the figures are those that the agent itself
 //! reports for its `write_image` step, manifest, wiping and flushing included. The peers are what is
-//! done by hand, or by Ironic's agent: a raw image through `curl | dd` with its digest taken on the
+//! done by Ironic's agent (raw streaming) and by hand: a raw image through `curl | dd` with its digest taken on the
 //! way, and a qcow2 that is downloaded, checked and converted to the disk.
 
 mod image;
@@ -89,14 +89,17 @@ async fn write_system(
     let image = Image::of(cluster.home())?;
     prefetch(cluster, &image).await?;
     let (mut pack, mut raw, mut by_dd, mut by_qemu) = (vec![], vec![], vec![], vec![]);
+    let mut by_ironic = Vec::new();
     for number in 0..arguments.runs {
         eprintln!("run {}", number + 1);
         by_dd.push(peer::by_dd(&image)?);
         pack.push(deploy(cluster, &image, &format!("pack-{number}"), "local").await?);
+        by_ironic.push(peer::by_ironic_agent(&image)?);
         by_qemu.push(peer::by_qemu(&image)?);
         raw.push(deploy(cluster, &image, &format!("raw-{number}"), "http").await?);
     }
     compare(report, "pack-vs-raw", &pack, &by_dd);
+    compare(report, "pack-vs-ipa", &pack, &by_ironic);
     compare(report, "pack-vs-qcow2", &pack, &by_qemu);
     compare(report, "raw-vs-raw", &raw, &by_dd);
     let wire = |runs: &[Written]| runs.iter().map(|run| run.wire_bytes).max().unwrap_or_default();

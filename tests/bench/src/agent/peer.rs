@@ -4,11 +4,14 @@ use std::fs;
 use std::time::Instant;
 
 use anyhow::Context as _;
+use bessemer_testkit::{binary, python};
 
 use super::image::Image;
 use super::target::Disk;
 use super::{Written, checked};
 use crate::run;
+
+const IRONIC_AGENT: &str = "ironic-python-agent==13.0.0";
 
 /// `curl | dd` with the digest taken on the way.
 pub(super) fn by_dd(image: &Image) -> anyhow::Result<Written> {
@@ -33,6 +36,17 @@ pub(super) fn by_qemu(image: &Image) -> anyhow::Result<Written> {
          sync \"$DISK\"; rm \"$FILE\"",
     );
     by_shell(image, &script, image.qcow2_bytes)
+}
+
+/// Raw streaming by ironic-python-agent, which is installed beside the bench. As ours does, it says itself how long it took.
+pub(super) fn by_ironic_agent(image: &Image) -> anyhow::Result<Written> {
+    let python = python(binary("bessemer").parent().context("no directory")?, IRONIC_AGENT);
+    let program = concat!(env!("CARGO_MANIFEST_DIR"), "/../ironic/stream.py");
+    let (url, sha256, said) =
+        (image.url("disk.raw"), &image.raw_sha256, image.directory.join("peer.seconds"));
+    let script = format!("{python:?} {program:?} {url} {sha256} \"$DISK\" >{said:?}");
+    let written = by_shell(image, &script, image.raw_bytes)?;
+    Ok(Written { seconds: fs::read_to_string(said)?.trim().parse()?, ..written })
 }
 
 fn by_shell(image: &Image, script: &str, wire_bytes: u64) -> anyhow::Result<Written> {
