@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, timeout_at};
 
 /// Bytes moved at once; small enough that a rate is kept smoothly.
 const PIECE_BYTES: usize = 16 * 1024;
@@ -27,7 +28,7 @@ pub struct Proxy {
 #[derive(Debug, Default)]
 struct Faults {
     /// 0 is no limit.
-    bytes_per_second: AtomicU64,
+    bytes_per_second: watch::Sender<u64>,
     /// Damage the byte at this distance from now; 0 is none.
     damage_after: AtomicU64,
     damaged: AtomicU64,
@@ -53,9 +54,9 @@ impl Proxy {
         self.address
     }
 
-    /// Lets each connection have that many bytes a second; 0 lifts the limit.
+    /// Lets each connection have that many bytes a second; 0 lifts the limit, also for what is held back just now.
     pub fn limit_bytes_per_second(&self, rate: u64) {
-        self.faults.bytes_per_second.store(rate, Ordering::Relaxed);
+        self.faults.bytes_per_second.send_replace(rate);
     }
 
     /// Flips one bit in the byte that passes after so many others.
@@ -113,7 +114,7 @@ async fn carry(client: TcpStream, server: TcpStream, faults: &Faults) {
     let up = tokio::io::copy(&mut from_client, &mut to_server);
     let down = async {
         let mut piece = vec![0; PIECE_BYTES];
-        let mut due = Instant::now();
+        let (mut due, mut rate) = (Instant::now(), faults.bytes_per_second.subscribe());
         loop {
             let count = from_server.read(&mut piece).await?;
             if count == 0 {
@@ -122,7 +123,8 @@ async fn carry(client: TcpStream, server: TcpStream, faults: &Faults) {
             faults.pass(&mut piece[..count]);
             if let Some(next) = faults.due_after(due, count) {
                 due = next;
-                sleep_until(due).await;
+                // Either ending lets it pass.
+                let _ = timeout_at(due, rate.wait_for(|rate| *rate == 0)).await;
             }
             to_client.write_all(&piece[..count]).await?;
         }
@@ -152,7 +154,7 @@ impl Faults {
 
     /// When a piece may pass so that the rate is kept, if there is one; idle time is not saved up.
     fn due_after(&self, last: Instant, bytes: usize) -> Option<Instant> {
-        let rate = self.bytes_per_second.load(Ordering::Relaxed);
+        let rate = *self.bytes_per_second.borrow();
         let takes = (bytes as u64 * 1_000_000_000).checked_div(rate).map(Duration::from_nanos)?;
         Some(last.max(Instant::now().checked_sub(takes).unwrap_or(last)) + takes)
     }
