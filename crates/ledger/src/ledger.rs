@@ -244,6 +244,13 @@ impl Ledger {
         self.reader.confirm().await
     }
 
+    /// Whether this member's state is known to hold everything that was acknowledged anywhere until `bound` ago. Asks nobody;
+    /// where it is not known, [`Self::catch_up`] does.
+    #[must_use]
+    pub fn is_fresh_within(&self, bound: Duration) -> bool {
+        self.reader.is_confirmed_within(bound)
+    }
+
     /// A state that holds everything that was acknowledged anywhere before the call. Writes nothing.
     ///
     /// # Errors

@@ -11,7 +11,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::RaftError;
 use openraft::raft::linearizable_read::LinearizerOption;
 use openraft::raft::{VoteRequest, VoteResponse};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Request;
@@ -34,6 +34,8 @@ type Answer = oneshot::Sender<Result<(), ReadError>>;
 #[derive(Clone)]
 pub(crate) struct Reader {
     queue: mpsc::Sender<Answer>,
+    /// When the newest confirmation was asked for.
+    confirmed_at: watch::Receiver<Option<Instant>>,
     route: Route,
     view: View,
 }
@@ -41,6 +43,7 @@ pub(crate) struct Reader {
 /// Gets the confirmations.
 pub(crate) struct Confirmer {
     queue: mpsc::Receiver<Answer>,
+    confirmed_at: watch::Sender<Option<Instant>>,
     route: Route,
     view: View,
     timeout: Duration,
@@ -49,8 +52,9 @@ pub(crate) struct Confirmer {
 impl Reader {
     pub(crate) fn new(route: Route, view: View, timeout: Duration) -> (Self, Confirmer) {
         let (queue, waiting) = mpsc::channel(WAITING_MAX);
-        let reader = Self { queue, route: route.clone(), view: view.clone() };
-        (reader, Confirmer { queue: waiting, route, view, timeout })
+        let (confirmed_at, told) = watch::channel(None);
+        let reader = Self { queue, confirmed_at: told, route: route.clone(), view: view.clone() };
+        (reader, Confirmer { queue: waiting, confirmed_at, route, view, timeout })
     }
 
     /// Returns when this member has applied everything that was acknowledged anywhere before the call.
@@ -62,6 +66,11 @@ impl Reader {
         let (answer, answered) = oneshot::channel();
         self.queue.send(answer).await.map_err(|_| stopped())?;
         answered.await.unwrap_or_else(|_| Err(stopped()))
+    }
+
+    /// Whether a confirmation was given that was asked for less than `bound` ago.
+    pub(crate) fn is_confirmed_within(&self, bound: Duration) -> bool {
+        self.confirmed_at.borrow().is_some_and(|asked| asked.elapsed() < bound)
     }
 
     /// Whether nobody can have been told what this member has not applied: it leads a group of one, without learners, and has
@@ -103,10 +112,14 @@ impl Confirmer {
     }
 
     async fn confirm(&self) -> Result<(), ReadError> {
-        let deadline = Instant::now() + self.timeout;
+        let asked = Instant::now();
+        let deadline = asked + self.timeout;
         loop {
             match tokio::time::timeout_at(deadline, self.confirm_once()).await {
-                Ok(Ok(())) => return Ok(()),
+                Ok(Ok(())) => {
+                    self.confirmed_at.send_replace(Some(asked));
+                    return Ok(());
+                }
                 Ok(Err(Failure::Stopped(reason))) => return Err(ReadError::Stopped { reason }),
                 Ok(Err(Failure::Again)) if Instant::now() < deadline => {
                     self.route.pause(deadline).await;

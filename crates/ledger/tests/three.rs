@@ -199,3 +199,16 @@ async fn without_a_majority_nothing_is_accepted_and_the_caller_is_told() {
     let read = ledger.watch(Revision(0)).next().await.unwrap().unwrap();
     assert_eq!(read[0].revision, Revision(1));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_is_as_fresh_as_the_last_read_that_a_leader_confirmed() {
+    let mut cluster =
+        Cluster::start(3, |config| config.read_timeout = Duration::from_secs(1)).await;
+    let ledger = cluster.ledger(1);
+    until("a read", || ledger.catch_up()).await;
+    cluster.crash(2).await;
+    cluster.crash(3).await;
+    ledger.catch_up().await.unwrap_err();
+    assert!(ledger.is_fresh_within(Duration::from_secs(3600)));
+    assert!(!ledger.is_fresh_within(Duration::from_secs(1)), "the read that failed took so long");
+}

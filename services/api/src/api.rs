@@ -63,13 +63,15 @@ pub(crate) type Answers<T> = BoxStream<'static, Result<T, Status>>;
 pub(crate) enum Freshness {
     /// As this member has it.
     Any,
+    /// No further behind than the configuration allows.
+    Bounded,
     /// Holding all that was acknowledged before the question.
     Latest,
 }
 
 impl Freshness {
     pub(crate) const fn unless_stale_ok(stale_ok: bool) -> Self {
-        if stale_ok { Self::Any } else { Self::Latest }
+        if stale_ok { Self::Bounded } else { Self::Latest }
     }
 }
 
@@ -85,7 +87,14 @@ impl Api {
         freshness: Freshness,
         look: impl FnOnce(&State) -> T,
     ) -> Result<T, Failure> {
-        if freshness == Freshness::Latest {
+        let is_fresh = match freshness {
+            Freshness::Any => true,
+            Freshness::Bounded => {
+                self.config.staleness_max().is_none_or(|bound| self.ledger.is_fresh_within(bound))
+            }
+            Freshness::Latest => false,
+        };
+        if !is_fresh {
             self.ledger.catch_up().await.map_err(ledger_error::reading)?;
         }
         Ok(self.ledger.look(look))

@@ -70,6 +70,10 @@ pub struct Config {
     /// This member drops events that are older than so many days, once they are published; unset keeps all for ever.
     #[serde(default)]
     pub event_retention_days: Option<NonZeroU32>,
+    /// Reads with `stale_ok` see everything that was acknowledged longer ago than this, or are refused. Unset, they are
+    /// answered however far behind this member is, and so also while the cluster has no leader.
+    #[serde(default)]
+    pub staleness_max_milliseconds: Option<u32>,
     /// Keys that seal the secrets of nodes before they enter the log, as `bessemer secrets key` writes them, the newest first;
     /// the same for all members and conductors. Unset, secrets are stored in the clear.
     #[serde(default)]
@@ -136,6 +140,7 @@ impl Config {
             oidc: None,
             rate_limits: RateLimits::default(),
             event_retention_days: None,
+            staleness_max_milliseconds: None,
             secret_keys_file: None,
             discovery_driver: None,
             erase_devices: false,
@@ -148,6 +153,10 @@ impl Config {
 
     pub(crate) fn event_retention(&self) -> Option<Duration> {
         self.event_retention_days.map(|days| DAY * days.get())
+    }
+
+    pub(crate) fn staleness_max(&self) -> Option<Duration> {
+        self.staleness_max_milliseconds.map(|bound| Duration::from_millis(bound.into()))
     }
 
     pub(crate) fn conductor_lease(&self) -> Duration {
