@@ -138,7 +138,7 @@ fn what_was_found_comes_to_the_node_and_ports_only_if_they_are_free() {
         world.settle();
         assert_eq!(world.node().provision.state, ProvisionState::Manageable);
         assert_eq!(world.node().spec.resource_class, "big");
-        assert_eq!(world.node().inventory, Some(found()));
+        assert_eq!(world.node().inventory.as_deref(), Some(&found()));
         assert_eq!(world.state.ports().of(world.node().id).count(), 1);
     };
     world.verb(ProvisionVerb::Manage).unwrap();

@@ -170,7 +170,7 @@ fn an_inspection_records_what_the_machine_is_made_of_and_leads_back() {
     world.report(StepReport::Completed(Box::new(StepResult::Agent(inventory(7 << 30)))));
     world.settle();
     assert_eq!(world.node().provision.state, ProvisionState::Manageable);
-    assert_eq!(world.node().inventory, Some(inventory(7 << 30)));
+    assert_eq!(world.node().inventory.as_deref(), Some(&inventory(7 << 30)));
     assert_eq!(world.node().power.state, Some(PowerState::Off));
 
     world.verb(ProvisionVerb::Inspect).unwrap();

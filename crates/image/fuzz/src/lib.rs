@@ -5,7 +5,7 @@ use std::io;
 use bessemer_image::ReadAt;
 use bessemer_image::disk::Disk;
 use bessemer_image::format::DiskFormat;
-use bessemer_image::pack::RawSource as _;
+use bessemer_image::pack::{RawBytes, RawSource as _};
 
 /// Largest guest to read, so that a run is short.
 const MAX_VIRTUAL_BYTES: u64 = 64 << 20;
@@ -13,13 +13,17 @@ const MAX_VIRTUAL_BYTES: u64 = 64 << 20;
 const PIECES: usize = 4;
 
 /// Any bytes as a disk image: opening and reading end, with bytes or an error, within bounded
-/// memory.
+/// memory. What is copied for the digest is what is read for the pack.
 pub fn read_disk(format: DiskFormat, image: impl ReadAt) {
     let Ok(disk) = Disk::open(format, image, MAX_VIRTUAL_BYTES) else { return };
-    let mut piece = vec![0; 1 << 20];
+    let (mut piece, mut copy) = (vec![0; 1 << 20], vec![0; 1 << 20]);
     for offset in (0..disk.virtual_bytes()).step_by(piece.len()).take(PIECES) {
         let length = (disk.virtual_bytes() - offset).min(piece.len() as u64) as usize;
-        let _ = disk.read(offset, &mut piece[..length]);
+        let read = disk.read(offset, &mut piece[..length]);
+        if let Some(copied) = disk.copy(offset, &mut copy[..length]) {
+            assert_eq!(read.ok(), Some(copied));
+            assert!(copied == RawBytes::Zero || piece[..length] == copy[..length]);
+        }
     }
 }
 

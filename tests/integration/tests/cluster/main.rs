@@ -30,6 +30,7 @@ mod refusal;
 mod restart;
 mod rollout;
 mod secrets;
+mod stale_reads;
 mod survival;
 mod tls;
 mod trace;

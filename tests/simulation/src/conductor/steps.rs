@@ -221,7 +221,9 @@ impl Conductor {
     fn deployment(&self, job: &Job) -> Result<Deployment, Failure> {
         let state = self.replica.get();
         let deployment = state.node(job.node).and_then(|node| node.deployment.clone());
-        deployment.ok_or_else(|| Failure::new("DEPLOYMENT_MISSING", "the node holds none"))
+        deployment
+            .map(|held| *held)
+            .ok_or_else(|| Failure::new("DEPLOYMENT_MISSING", "the node holds none"))
     }
 
     /// The node's session. A machine whose agent does not show up in time is booted into a new one.
