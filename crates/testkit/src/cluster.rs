@@ -45,7 +45,7 @@ pub struct Options {
     pub network: Network,
     /// Host by which agents reach conductors and image caches, if they do not run on this computer.
     pub agents_reach: Option<String>,
-    /// More of the configuration of the first members: tables of its own.
+    /// More of the configuration of the first members: keys, then tables of its own.
     pub member_config: String,
     /// More of the conductors' configuration: tables of its own.
     pub conductor_config: String,

@@ -42,7 +42,7 @@ pub(crate) fn start_members(
     security: &Security,
 ) -> anyhow::Result<Vec<Process>> {
     let api_urls: Vec<_> = places.iter().map(|place| security.url(place)).collect();
-    let known = members_toml(&api_urls) + &options.member_config;
+    let known = options.member_config.clone() + &members_toml(&api_urls);
     let start = |(id, place)| start_member(home, id, place, cache_urls, &known, security);
     (1..).zip(places).map(start).collect()
 }

@@ -4,7 +4,7 @@
 //! opened, and ends where a crash has torn it; the log gives the rest again.
 
 use std::path::Path;
-use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bessemer_domain::{Revision, Subject, Tip};
 use serde::Deserialize;
@@ -23,6 +23,8 @@ pub(super) struct History {
     files: Files,
     /// The part of the index by subject that is not in the tree yet.
     gathered: RwLock<Gathered>,
+    /// The block of the event that was last asked for by itself: a log that is applied again asks for one after the other.
+    unpacked: Mutex<Vec<StoredEvent>>,
 }
 
 /// What of a record the index by subject needs: the rest would take most of the time of a start.
@@ -43,7 +45,7 @@ impl History {
         let files = Files::open(dir.join("events"), file_bytes);
         let files = files.map_err(|error| tree.io("cannot open the events", &error))?;
         let dropped = tree.dropped()?.revision;
-        let history = Self { tree, files, gathered: RwLock::default() };
+        let history = Self { tree, files, gathered: RwLock::default(), unpacked: Mutex::default() };
         // A crash may have left them.
         history.remove_upto(dropped)?;
         history.find_end(dropped, synced.max(dropped))?;
@@ -134,9 +136,18 @@ impl History {
 
     /// One event, which must be there.
     pub(super) fn event(&self, revision: Revision) -> Result<StoredEvent, StoreError> {
-        let before = Revision(revision.0.saturating_sub(1));
-        let events = self.events(before, revision, 1)?;
-        events.into_iter().next().ok_or_else(|| self.missing(revision))
+        let unpacked = || self.unpacked.lock().unwrap_or_else(PoisonError::into_inner);
+        let among = |events: &[StoredEvent]| {
+            events.iter().find(|event| event.revision == revision).cloned()
+        };
+        if let Some(event) = among(&unpacked()) {
+            return Ok(event);
+        }
+        let place = self.tree.places(revision, revision).next().transpose()?;
+        let events = self.block(place.ok_or_else(|| self.missing(revision))?)?;
+        let event = among(&events);
+        *unpacked() = events;
+        event.ok_or_else(|| self.missing(revision))
     }
 
     /// Up to `limit` events after `after` and not after `upto`; fewer, but at least one, when they are large.
