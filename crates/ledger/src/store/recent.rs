@@ -39,8 +39,8 @@ pub(super) struct NewEvent {
     pub(super) stored: StoredEvent,
 }
 
-/// Memory that records are put into, one behind the other. Another thread frees them, and to do so one by one cost more than to
-/// make them.
+/// Memory that records are put into, one behind the other. Another thread frees them, which it does for many
+/// at once this way.
 #[derive(Debug, Default)]
 pub(super) struct Arena(BytesMut);
 

@@ -1,4 +1,4 @@
-//! JSON that is put together from pieces. Four fifths of a node are names of fields and links, in which a serializer would
+//! JSON that is put together from pieces. Most of a node is names of fields and links, in which a serializer would
 //! look at each byte for what has to be escaped.
 
 use serde::Serialize;
