@@ -22,5 +22,8 @@ pub mod raft {
     }
 }
 
+/// The key of the metadata by which a request that is sent again says how long ago it was first sent.
+pub const REPEAT_METADATA: &str = "x-bessemer-repeat-after-milliseconds";
+
 /// The encoded descriptors of all files, for server reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));

@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::time::Duration;
 
+use bessemer_proto::REPEAT_METADATA;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
@@ -36,6 +37,16 @@ impl Attempts {
     pub(crate) fn succeeded(&mut self) {
         self.started = Instant::now();
         self.failures = 0;
+    }
+
+    /// Has every attempt but the first say how long ago that was, so that it is refused rather than done twice.
+    fn marked<Q>(&self, mut request: Request<Q>) -> Request<Q> {
+        if self.failures > 0 {
+            let milliseconds = self.started.elapsed().as_micros().div_ceil(1000);
+            let milliseconds = u64::try_from(milliseconds).unwrap_or(u64::MAX);
+            request.metadata_mut().insert(REPEAT_METADATA, milliseconds.into());
+        }
+        request
     }
 
     /// Passes on from the member at `place`, after a pause if all were tried.
@@ -100,7 +111,7 @@ impl Client {
         loop {
             let place = self.endpoints.current();
             let channel = self.endpoints.member(place).channel.clone();
-            let answer = call(channel, self.request(message.clone()));
+            let answer = call(channel, attempts.marked(self.request(message.clone())));
             let status = match timeout(ATTEMPT_TIMEOUT, answer).await {
                 Ok(Ok(response)) => return Ok(response.into_inner()),
                 Ok(Err(status)) => status,
@@ -125,6 +136,21 @@ fn pause(rounds: usize) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_attempt_but_the_first_says_how_late_it_is() {
+        let started = Instant::now() - Duration::from_secs(7);
+        let said = |failures| {
+            let request =
+                Attempts { operation: "test", started, failures }.marked(Request::new(()));
+            Some(
+                request.metadata().get(REPEAT_METADATA)?.to_str().unwrap().parse::<u128>().unwrap(),
+            )
+        };
+        assert_eq!(said(0), None);
+        let milliseconds = said(1).unwrap();
+        assert!((7000..=started.elapsed().as_millis() + 1).contains(&milliseconds));
+    }
 
     #[test]
     fn pauses_grow_and_stay_within_their_bounds() {

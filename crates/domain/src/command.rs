@@ -34,8 +34,19 @@ pub struct Command {
     pub actor: String,
     /// When it was taken.
     pub at: Timestamp,
+    /// Of a repeat: when it was first sent. Unless outcomes are remembered from then on it is refused, as it may have happened.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_sent_at: Option<Timestamp>,
     /// What is asked.
     pub body: CommandBody,
+}
+
+impl Command {
+    /// One that is sent for the first time, by a sender whose ids nobody else uses.
+    #[must_use]
+    pub fn new(id: CommandId, actor: impl Into<String>, at: Timestamp, body: CommandBody) -> Self {
+        Self { id, fingerprint: 0, actor: actor.into(), at, first_sent_at: None, body }
+    }
 }
 
 /// What is asked. Names are stored: never rename or reuse one.

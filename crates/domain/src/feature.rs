@@ -21,7 +21,10 @@ pub struct FeatureLevel(pub u32);
 
 impl FeatureLevel {
     /// What this version of the software knows. Raised with each release that adds commands, fields of commands, or rules.
-    pub const SUPPORTED: Self = Self(1);
+    pub const SUPPORTED: Self = Self(2);
+
+    /// From here on a repeat is refused when its first outcome may be forgotten.
+    pub(crate) const REFUSES_LATE_REPEATS: Self = Self(2);
 
     /// Whether it is that of clusters from before there were levels.
     pub(crate) const fn is_first(&self) -> bool {

@@ -153,16 +153,15 @@ mod tests {
             hardware_types: BTreeSet::from(["fake".to_owned()]),
             address: "http://127.0.0.1:1".into(),
         };
-        let command = Command {
-            id: CommandId::new(Uuid::from_u128(life)),
-            fingerprint: 0,
-            actor: name.into(),
-            at: Timestamp::default(),
-            body: CommandBody::RegisterConductor {
+        let command = Command::new(
+            CommandId::new(Uuid::from_u128(life)),
+            name,
+            Timestamp::default(),
+            CommandBody::RegisterConductor {
                 conductor: conductor(name),
                 registration: Box::new(registration),
             },
-        };
+        );
         state.apply(&command).0.unwrap();
     }
 

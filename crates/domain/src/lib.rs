@@ -29,6 +29,7 @@ pub mod outcome;
 pub mod port;
 pub mod portgroup;
 pub mod power_sync;
+mod prefetch;
 mod rejection;
 pub mod rendezvous;
 pub mod resource;

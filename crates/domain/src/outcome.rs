@@ -4,11 +4,12 @@ use std::hash::BuildHasher;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use hashbrown::{DefaultHashBuilder, HashTable};
+use hashbrown::DefaultHashBuilder;
 use imbl::Vector;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::ids::CommandId;
+use crate::prefetch::prefetch;
 use crate::{Command, Rejection, Revision, Subject, Timestamp};
 
 /// The first, and only, outcome of a command.
@@ -49,40 +50,59 @@ pub(crate) struct Outcomes {
     places: OnceLock<Places>,
 }
 
-/// Where outcomes are, by the hashes of their command ids. Every command asks it, so it is kept small enough for the
-/// processor's cache: it holds no ids, and nothing is removed from it. When it is full, a new one is made.
+/// Where outcomes are, by the hashes of their command ids: a table with linear probing. Every command asks it, and mostly needs
+/// one line of the processor's cache for that. Nothing is removed from it; when it is full, a new one is made.
 #[derive(Debug)]
 struct Places {
-    /// Counted from the outcome that was the oldest when it was made.
-    table: HashTable<u32>,
+    /// A power of two of them. Each is 0, or some bits of a hash above [`PLACE_MASK`] and a place within it, counted from 1 for
+    /// the outcome that was the oldest when the table was made.
+    slots: Vec<u32>,
+    taken: u32,
     hasher: DefaultHashBuilder,
     /// Outcomes that were forgotten since.
     forgotten: u32,
 }
 
+const PLACE_MASK: u32 = Places::slots_for(OUTCOMES_MAX) as u32 - 1;
+
 impl Places {
+    const fn slots_for(outcomes: usize) -> usize {
+        (outcomes * 3 + 1).next_power_of_two()
+    }
+
     fn of(oldest_first: &Vector<Remembered>) -> Self {
-        let table = HashTable::with_capacity(oldest_first.len() * 3 / 2 + 1);
-        let mut places = Self { table, hasher: DefaultHashBuilder::default(), forgotten: 0 };
+        let slots = vec![0; Self::slots_for(oldest_first.len())];
+        let mut places =
+            Self { slots, taken: 0, hasher: DefaultHashBuilder::default(), forgotten: 0 };
         oldest_first.iter().for_each(|remembered| places.push(remembered.command_id));
         places
     }
 
-    fn is_full(&self) -> bool {
-        self.table.len() == self.table.capacity()
+    const fn is_full(&self) -> bool {
+        self.taken as usize >= self.slots.len() * 3 / 4
+    }
+
+    /// What marks a command's slot, and the slots that it may have, in order and without end.
+    fn probe(&self, command_id: CommandId) -> (u32, impl Iterator<Item = usize> + use<>) {
+        let (hash, last) = (self.hasher.hash_one(command_id), self.slots.len() - 1);
+        ((hash >> 32) as u32 & !PLACE_MASK, (hash as usize & last..).map(move |at| at & last))
     }
 
     /// Notes the newest outcome. There must be room.
     fn push(&mut self, command_id: CommandId) {
-        let place = u32::try_from(self.table.len()).expect("a small multiple of OUTCOMES_MAX");
-        let never_grows = |_: &u32| unreachable!("a table that is full is made anew");
-        self.table.insert_unique(self.hasher.hash_one(command_id), place, never_grows);
+        let (mark, mut probed) = self.probe(command_id);
+        let free = probed.find(|at| self.slots[*at] == 0).expect("probing has no end");
+        self.taken += 1;
+        self.slots[free] = mark | self.taken;
     }
 
     /// Where among those that are remembered a command's outcome may be.
     fn candidates(&self, command_id: CommandId) -> impl Iterator<Item = usize> {
-        let places = self.table.iter_hash(self.hasher.hash_one(command_id));
-        places.filter_map(|place| Some(place.checked_sub(self.forgotten)? as usize))
+        let (mark, probed) = self.probe(command_id);
+        let taken = probed.map(|at| self.slots[at]).take_while(|slot| *slot != 0);
+        taken
+            .filter(move |slot| slot & !PLACE_MASK == mark)
+            .filter_map(|slot| Some((slot & PLACE_MASK).checked_sub(self.forgotten + 1)? as usize))
     }
 }
 
@@ -93,6 +113,15 @@ impl Clone for Outcomes {
 }
 
 impl Outcomes {
+    /// Makes [`Self::first`] quicker for this command.
+    pub(crate) fn prefetch(&self, command_id: CommandId) {
+        if let Some(places) = self.places.get()
+            && let Some(first) = places.probe(command_id).1.next()
+        {
+            prefetch(&places.slots[first]);
+        }
+    }
+
     /// The first outcome of the command, if it was applied before; a rejection if its id was used for another one.
     pub(crate) fn first(&self, command_id: CommandId, fingerprint: u64) -> Option<Outcome> {
         let places = self.places.get_or_init(|| Places::of(&self.oldest_first));
@@ -104,18 +133,25 @@ impl Outcomes {
         Some(first.outcome.clone().map_err(Arc::unwrap_or_clone))
     }
 
-    /// Remembers the outcome of a command that has none yet, and forgets those that are too old or too many.
-    pub(crate) fn remember(&mut self, command: &Command, now: Timestamp, outcome: &Outcome) {
+    /// Remembers the outcome of a command that has none yet, and forgets those that are too old or too many. Returns the
+    /// time of the newest of these.
+    pub(crate) fn remember(
+        &mut self,
+        command: &Command,
+        now: Timestamp,
+        outcome: &Outcome,
+    ) -> Option<Timestamp> {
         self.oldest_first.push_back(Remembered {
             command_id: command.id,
             fingerprint: command.fingerprint,
             at: now,
             outcome: outcome.clone().map_err(Arc::new),
         });
-        let mut forgotten = 0;
+        let (mut forgotten, mut forgotten_upto) = (0, None);
         while let Some(oldest) = self.oldest_first.front()
             && (self.oldest_first.len() > OUTCOMES_MAX || now.since(oldest.at) > RETENTION)
         {
+            forgotten_upto = Some(oldest.at);
             self.oldest_first.pop_front();
             forgotten += 1;
         }
@@ -126,6 +162,7 @@ impl Outcomes {
             }
             Some(_) | None => self.places = OnceLock::new(),
         }
+        forgotten_upto
     }
 }
 
@@ -154,7 +191,7 @@ mod tests {
     fn command(number: u64, at: Timestamp) -> Command {
         let id = CommandId::new(Uuid::from_u128(number.into()));
         let body = CommandBody::RaiseFeatureLevel { to: FeatureLevel(0) };
-        Command { id, fingerprint: 0, actor: String::new(), at, body }
+        Command::new(id, String::new(), at, body)
     }
 
     fn accepted(revision: u64) -> Outcome {

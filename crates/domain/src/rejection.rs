@@ -106,6 +106,15 @@ pub enum Rejection {
         /// The id.
         command_id: CommandId,
     },
+    /// A repeat came so late that the first outcome, if there was one, is forgotten.
+    #[error(
+        "command {command_id} was repeated too late to tell whether it has happened; look whether it has, and if not, \
+         ask again with a new command id"
+    )]
+    OutcomeForgotten {
+        /// The id.
+        command_id: CommandId,
+    },
     /// No registered conductor has the hardware type in that group.
     #[error(
         "no conductor of group `{group}` has hardware type `{driver}`; there are: {}",

@@ -71,6 +71,8 @@ pub struct State {
     pub(crate) rollouts: OrdMap<RolloutId, Rollout>,
     pub(crate) forgotten_rollouts: OrdMap<RolloutId, u64>,
     pub(crate) outcomes: Outcomes,
+    /// The time of the newest outcome that was forgotten.
+    pub(crate) outcomes_forgotten_upto: Option<Timestamp>,
     pub(crate) indexes: Indexes,
 }
 
@@ -102,7 +104,7 @@ impl State {
         }
         // Clocks of different senders differ; history's time never goes back.
         self.now = self.now.max(command.at);
-        let decided = decide(self, command);
+        let decided = self.refuse_late_repeat(command).and_then(|()| decide(self, command));
         let (outcome, events) = match decided {
             Ok(events) => {
                 let mut sealed: Vec<_> = events
@@ -114,8 +116,21 @@ impl State {
             }
             Err(rejection) => (Err(rejection), Vec::new()),
         };
-        self.outcomes.remember(command, self.now, &outcome);
+        let forgotten_upto = self.outcomes.remember(command, self.now, &outcome);
+        if self.feature_level >= FeatureLevel::REFUSES_LATE_REPEATS {
+            self.outcomes_forgotten_upto = self.outcomes_forgotten_upto.max(forgotten_upto);
+        }
         (outcome, events)
+    }
+
+    /// That a command has no outcome proves that it never happened only if none was forgotten since it was first sent.
+    fn refuse_late_repeat(&self, command: &Command) -> Result<(), Rejection> {
+        match command.first_sent_at.zip(self.outcomes_forgotten_upto) {
+            Some((sent, forgotten)) if sent <= forgotten => {
+                Err(Rejection::OutcomeForgotten { command_id: command.id })
+            }
+            Some(_) | None => Ok(()),
+        }
     }
 
     /// Decides a command, and changes nothing.

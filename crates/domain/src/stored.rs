@@ -73,6 +73,8 @@ pub(crate) struct Stored {
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     forgotten_rollouts: OrdMap<RolloutId, u64>,
     outcomes: Outcomes,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    outcomes_forgotten_upto: Option<Timestamp>,
 }
 
 impl From<State> for Stored {
@@ -106,6 +108,7 @@ impl From<State> for Stored {
             rollouts: state.rollouts,
             forgotten_rollouts: state.forgotten_rollouts,
             outcomes: state.outcomes,
+            outcomes_forgotten_upto: state.outcomes_forgotten_upto,
         }
     }
 }
@@ -140,6 +143,7 @@ impl From<Stored> for State {
             rollouts: stored.rollouts,
             forgotten_rollouts: stored.forgotten_rollouts,
             outcomes: stored.outcomes,
+            outcomes_forgotten_upto: stored.outcomes_forgotten_upto,
             indexes: Indexes::default(),
         };
         state.rebuild_indexes();

@@ -33,6 +33,14 @@ impl Encoded {
         Ok(Self { command: decode(&json)?, json })
     }
 
+    /// Has it say that it was sent before.
+    pub(crate) fn mark_repeat(&mut self) {
+        if self.command.first_sent_at.is_none() {
+            let first_sent_at = Some(self.command.at);
+            *self = Self::new(Command { first_sent_at, ..Command::clone(&self.command) });
+        }
+    }
+
     pub(crate) const fn json(&self) -> &Bytes {
         &self.json
     }
@@ -194,16 +202,15 @@ mod tests {
     use super::*;
 
     fn command(n: u128) -> Command {
-        Command {
-            id: CommandId::new(Uuid::from_u128(n)),
-            fingerprint: 0,
-            actor: "test".to_owned(),
-            at: Timestamp::from_micros(7),
-            body: CommandBody::InitialiseCluster {
+        Command::new(
+            CommandId::new(Uuid::from_u128(n)),
+            "test",
+            Timestamp::from_micros(7),
+            CommandBody::InitialiseCluster {
                 cluster_id: ClusterId::new(Uuid::nil()),
                 feature_level: FeatureLevel::SUPPORTED,
             },
-        }
+        )
     }
 
     impl Batch {

@@ -187,8 +187,8 @@ impl Packer {
 }
 
 impl Worker {
-    /// Tries until the proposals are applied here or the time is over. Commands are idempotent, so trying again is safe
-    /// even when it is not known whether the last try succeeded.
+    /// Tries until the proposals are applied here or the time is over. That is safe also when it is not known whether
+    /// the last try succeeded: a repeat gets the first outcome, or is refused when that may be forgotten.
     async fn commit(&self, mut proposals: Vec<Proposal>) {
         let deadline = Instant::now() + self.timeout;
         let mut sent = false;
@@ -199,6 +199,10 @@ impl Worker {
                 if proposals.is_empty() {
                     return;
                 }
+            }
+            if sent {
+                let commands = proposals.iter_mut().flat_map(|proposal| &mut proposal.commands);
+                commands.for_each(Encoded::mark_repeat);
             }
             sent |= !matches!(leader, Leader::Unknown);
             let tried = tokio::time::timeout_at(deadline, self.commit_once(leader, &proposals));

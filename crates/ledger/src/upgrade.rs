@@ -77,13 +77,12 @@ impl Upgrade {
 
 /// What a member asks of its own cluster.
 pub(crate) fn own_command(member: MemberId, body: CommandBody) -> Encoded {
-    Encoded::new(Command {
-        id: CommandId::new(Uuid::new_v4()),
-        fingerprint: 0,
-        actor: format!("member/{member}"),
-        at: Timestamp::from(SystemTime::now()),
+    Encoded::new(Command::new(
+        CommandId::new(Uuid::new_v4()),
+        format!("member/{member}"),
+        Timestamp::from(SystemTime::now()),
         body,
-    })
+    ))
 }
 
 /// The level that every member has just said to support. One that does not answer, or does not know the question, may

@@ -4,7 +4,8 @@ mod fixture;
 
 use std::time::Duration;
 
-use bessemer_domain::{Revision, Subject};
+use bessemer_domain::outcome::RETENTION;
+use bessemer_domain::{Command, FeatureLevel, Rejection, Revision, Subject};
 use fixture::{
     Cluster, LIMIT, create_node, describe_node, node_id, register_conductor, until, verify_chain,
 };
@@ -32,6 +33,30 @@ async fn every_member_takes_commands_and_all_agree() {
     assert_eq!(events[0].len(), 62);
     assert_eq!(events[0], events[1]);
     assert_eq!(events[0], events[2]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_a_lost_leader_may_have_done_long_ago_is_not_done_again() {
+    let mut cluster = Cluster::start(3, |_| ()).await;
+    let ledger = cluster.any();
+    let level = || async {
+        (ledger.state().feature_level() == FeatureLevel::SUPPORTED).then_some(()).ok_or("lower")
+    };
+    until("the feature level", level).await;
+    let at = ledger.state().now() + RETENTION * 2;
+    ledger.propose(vec![Command { at, ..register_conductor() }]).await.unwrap();
+    drop(ledger);
+    // A member that knows the next leader already sends nothing twice; then another one is lost.
+    for n in 0..10 {
+        let leader = cluster.leader().await;
+        cluster.crash(leader).await;
+        let proposed = cluster.any().propose(vec![create_node(n)]).await.unwrap();
+        if let [Err(Rejection::OutcomeForgotten { .. })] = proposed.outcomes[..] {
+            return assert!(cluster.any().state().node(node_id(n)).is_none());
+        }
+        cluster.restart(leader).await;
+    }
+    panic!("every command was done, though outcomes of its time are forgotten");
 }
 
 #[tokio::test(flavor = "multi_thread")]

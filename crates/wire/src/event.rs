@@ -76,16 +76,15 @@ mod tests {
     use super::*;
 
     fn sealed() -> SealedEvent {
-        let command = Command {
-            id: CommandId::new(Uuid::from_u128(1)),
-            fingerprint: 0,
-            actor: "test".into(),
-            at: Timestamp::from_micros(1_700_000_000_123_456),
-            body: CommandBody::InitialiseCluster {
+        let command = Command::new(
+            CommandId::new(Uuid::from_u128(1)),
+            "test",
+            Timestamp::from_micros(1_700_000_000_123_456),
+            CommandBody::InitialiseCluster {
                 cluster_id: ClusterId::new(Uuid::from_u128(2)),
                 feature_level: FeatureLevel::default(),
             },
-        };
+        );
         State::default().apply(&command).1.remove(0)
     }
 

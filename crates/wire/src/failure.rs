@@ -301,6 +301,7 @@ fn rejection_code(rejection: &Rejection) -> ErrorCode {
         Rejection::Retired { .. } => ErrorCode::NodeRetired,
         Rejection::Busy { .. } => ErrorCode::NodeBusy,
         Rejection::CommandIdReused { .. } => ErrorCode::CommandIdReused,
+        Rejection::OutcomeForgotten { .. } => ErrorCode::OutcomeForgotten,
         Rejection::NoConductor { .. } => ErrorCode::NoConductorForDriver,
         Rejection::NoSuccessor { .. } => ErrorCode::NoSuccessor,
         Rejection::StaleEpoch { .. } => ErrorCode::StaleEpoch,
@@ -348,7 +349,9 @@ fn rejection_metadata(rejection: &Rejection) -> Vec<(&'static str, String)> {
         Rejection::Busy { node, work, verb } => {
             vec![("node", node.clone()), ("work", work.clone()), ("verb", verb.clone())]
         }
-        Rejection::CommandIdReused { command_id } => vec![("command_id", command_id.to_string())],
+        Rejection::CommandIdReused { command_id } | Rejection::OutcomeForgotten { command_id } => {
+            vec![("command_id", command_id.to_string())]
+        }
         Rejection::NoConductor { group, driver, known } => vec![
             ("conductor_group", group.clone()),
             ("driver", driver.clone()),
@@ -420,6 +423,7 @@ mod tests {
             Rejection::Retired { node: node(), reason: "old".into(), verb: "provide".into() },
             Rejection::Busy { node: node(), work: "deploying".into(), verb: "power on".into() },
             Rejection::CommandIdReused { command_id: CommandId::new(Uuid::nil()) },
+            Rejection::OutcomeForgotten { command_id: CommandId::new(Uuid::nil()) },
             Rejection::NoConductor { group: String::new(), driver: "ilo".into(), known: vec![] },
             Rejection::StaleEpoch { given: 1, held: 2 },
             Rejection::NoSuccessor {

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import random
 import time
 import uuid
@@ -69,8 +70,9 @@ class Members:
             request = with_command_id(request)
             attempts = self._attempts()
             while True:
+                metadata = self._metadata + attempts.metadata()
                 try:
-                    return calls[self.place](request, timeout=ATTEMPT_SECONDS, metadata=self._metadata)
+                    return calls[self.place](request, timeout=ATTEMPT_SECONDS, metadata=metadata)
                 except grpc.RpcError as error:
                     attempts.failed(error)
 
@@ -114,6 +116,11 @@ class Attempts:
         self._members = members
         self._begun = time.monotonic()
         self._failures = 0
+
+    def metadata(self) -> tuple[tuple[str, str], ...]:
+        """Every attempt but the first says how long ago that was, so that it is refused rather than done twice."""
+        milliseconds = math.ceil((time.monotonic() - self._begun) * 1000)
+        return (("x-bessemer-repeat-after-milliseconds", str(milliseconds)),) if self._failures else ()
 
     def failed(self, error: grpc.RpcError) -> None:
         """Passes on from a member, or raises what the caller must know."""

@@ -7,7 +7,7 @@ use bessemer_access::Guard;
 use bessemer_domain::ids::NodeId;
 use bessemer_domain::lease::Leases;
 use bessemer_domain::node::Node;
-use bessemer_domain::{Accepted, Command, CommandBody, State, Timestamp};
+use bessemer_domain::{Accepted, CommandBody, State, Timestamp};
 use bessemer_ledger::Ledger;
 use bessemer_proto::v1;
 use bessemer_runtime::tls::Transport;
@@ -116,13 +116,7 @@ impl Api {
         if let Some(keys) = &self.keys {
             keys.seal(&mut body)?;
         }
-        let command = Command {
-            id: caller.command_id,
-            fingerprint: caller.fingerprint,
-            actor: caller.actor,
-            at: now(),
-            body,
-        };
+        let command = caller.command(body);
         let span = tracing::trace_span!(target: trace::TARGET, "ledger.commit");
         let proposed = self.commits.propose(vec![command]).instrument(span).await;
         let proposed = proposed.map_err(ledger_error::proposing)?;

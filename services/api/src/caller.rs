@@ -1,9 +1,11 @@
 //! Who asks, and which request it is: what makes a repeated mutation happen once.
 
+use std::time::Duration;
+
 use bessemer_access::Who;
-use bessemer_domain::Invalid;
 use bessemer_domain::ids::CommandId;
-use bessemer_proto::v1;
+use bessemer_domain::{Command, CommandBody, Invalid, Timestamp};
+use bessemer_proto::{REPEAT_METADATA, v1};
 use bessemer_wire::mask;
 use prost::Message;
 use prost_types::value::Kind;
@@ -11,6 +13,8 @@ use prost_types::{Struct, Value};
 use sha2::{Digest, Sha256};
 use tonic::Request;
 use uuid::Uuid;
+
+use crate::api::now;
 
 /// Who asks, and the identity of what is asked.
 #[derive(Debug, Clone)]
@@ -21,18 +25,31 @@ pub(crate) struct Caller {
     pub(crate) command_id: CommandId,
     /// Tells two requests with one command id apart; 0 when the id was drawn here, so that nobody can repeat it.
     pub(crate) fingerprint: u64,
+    /// Of a request that says that it is a repeat.
+    first_sent_at: Option<Timestamp>,
 }
 
 impl Caller {
+    /// Somebody who is held to no project, with a request that nobody repeats.
+    pub(crate) fn once(actor: String) -> Self {
+        let command_id = CommandId::new(Uuid::new_v4());
+        Self { actor, project: None, command_id, fingerprint: 0, first_sent_at: None }
+    }
+
     /// Somebody with a request whose command id says what is asked, so that no other request has it. Empty: it is never
     /// repeated.
     pub(crate) fn of(who: &Who, command_id: &str) -> Result<Self, Invalid> {
-        let (actor, project) = (who.actor(), who.project().map(str::to_owned));
+        let once = Self { project: who.project().map(str::to_owned), ..Self::once(who.actor()) };
         if command_id.is_empty() {
-            let command_id = CommandId::new(Uuid::new_v4());
-            return Ok(Self { actor, project, command_id, fingerprint: 0 });
+            return Ok(once);
         }
-        Ok(Self { actor, project, command_id: command_id.parse()?, fingerprint: 1 })
+        Ok(Self { command_id: command_id.parse()?, fingerprint: 1, ..once })
+    }
+
+    /// What it asks, as a command that is taken now.
+    pub(crate) fn command(self, body: CommandBody) -> Command {
+        let Self { actor, command_id: id, fingerprint, first_sent_at, .. } = self;
+        Command { id, fingerprint, actor, at: now(), first_sent_at, body }
     }
 }
 
@@ -135,12 +152,23 @@ pub(crate) fn identify<M: Mutation>(
 ) -> Result<(Caller, M), Invalid> {
     let who = who(&request);
     let is_told_by_id = request.extensions().get::<ToldById>().is_some();
+    let first_sent_at = repeated_after(&request)?.map(|waited| now() - waited);
     let mut message = request.into_inner();
-    let mut caller = Caller::of(&who, &message.take_command_id())?;
+    let mut caller = Caller { first_sent_at, ..Caller::of(&who, &message.take_command_id())? };
     if caller.fingerprint != 0 && !is_told_by_id {
         caller.fingerprint = fingerprint(operation, &message);
     }
     Ok((caller, message))
+}
+
+/// How long ago a repeat says that it was first sent. The caller's clock need not be right for that.
+fn repeated_after<T>(request: &Request<T>) -> Result<Option<Duration>, Invalid> {
+    let Some(value) = request.metadata().get(REPEAT_METADATA) else { return Ok(None) };
+    let value = String::from_utf8_lossy(value.as_bytes());
+    let milliseconds = value
+        .parse()
+        .map_err(|_| Invalid::new(REPEAT_METADATA, &value, "is not a whole number"))?;
+    Ok(Some(Duration::from_millis(milliseconds)))
 }
 
 /// Who asks, as the guard in front of every face has found out.
@@ -253,6 +281,20 @@ mod tests {
         let (other, _) = identify("manage_node", verb("", "a")).unwrap();
         assert_ne!(one.command_id, other.command_id);
         assert_eq!(one.fingerprint, 0);
+    }
+
+    #[test]
+    fn a_repeat_says_in_milliseconds_how_late_it_is() {
+        let first_sent_at = |said: &str| {
+            let mut request = verb(ID, "a");
+            request.metadata_mut().insert(REPEAT_METADATA, said.parse().unwrap());
+            identify("manage_node", request).map(|(caller, _)| caller.first_sent_at.unwrap())
+        };
+        let before = now();
+        let taken = first_sent_at("60000").unwrap() + Duration::from_secs(60);
+        assert!((before..=now()).contains(&taken));
+        assert_eq!(first_sent_at("1m").unwrap_err().field, REPEAT_METADATA);
+        assert_eq!(identify("manage_node", verb(ID, "a")).unwrap().0.first_sent_at, None);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Machines that call without anybody having enrolled them: where that is wanted, they become nodes.
 
-use bessemer_domain::ids::{CommandId, NodeId, PortId};
+use bessemer_domain::ids::{NodeId, PortId};
 use bessemer_domain::node::{JsonMap, NodeSpec};
 use bessemer_domain::port::MacAddress;
 use bessemer_domain::{CommandBody, Invalid, Rejection};
@@ -47,12 +47,7 @@ impl Api {
             spec: Box::new(spec),
             ports: addresses.iter().map(|it| (PortId::new(Uuid::now_v7()), *it)).collect(),
         };
-        let caller = Caller {
-            actor: ACTOR.to_owned(),
-            project: None,
-            command_id: CommandId::new(Uuid::new_v4()),
-            fingerprint: 0,
-        };
+        let caller = Caller::once(ACTOR.to_owned());
         match self.propose(caller, body).await {
             Ok(_) => {
                 tracing::info!(node.id = %node, ?addresses, "enrolled a machine that called");

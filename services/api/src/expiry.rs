@@ -4,10 +4,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::ids::{CommandId, ConductorId, Incarnation};
+use bessemer_domain::ids::{ConductorId, Incarnation};
 use bessemer_domain::lease::LOOKS_PER_LEASE;
 use tokio::time::{MissedTickBehavior, interval};
-use uuid::Uuid;
 
 use crate::api::{Api, Freshness};
 use crate::caller::Caller;
@@ -41,12 +40,7 @@ pub(crate) async fn run(api: Arc<Api>) {
 
 async fn expire(api: &Api, conductor: ConductorId, incarnation: Incarnation) {
     tracing::warn!(conductor.id = %conductor, "a conductor was not heard of for its lease");
-    let caller = Caller {
-        actor: format!("member/{}", api.config.member_id),
-        project: None,
-        command_id: CommandId::new(Uuid::new_v4()),
-        fingerprint: 0,
-    };
+    let caller = Caller::once(format!("member/{}", api.config.member_id));
     let body = CommandBody::ExpireConductor { conductor: conductor.clone(), incarnation };
     // Confirms that this member still leads, or follows one that may expire it as well.
     let expired = match api.state(Freshness::Latest).await {

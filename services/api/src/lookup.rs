@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use bessemer_domain::ids::{CommandId, NodeId};
+use bessemer_domain::ids::NodeId;
 use bessemer_domain::node::Node;
 use bessemer_domain::port::{LinkKey, MacAddress};
-use bessemer_domain::{Command, CommandBody, Invalid, Rejection, State};
+use bessemer_domain::{CommandBody, Invalid, Rejection, State};
 use bessemer_proto::v1;
 use bessemer_proto::v1::agent_lookup_service_server::AgentLookupService;
 use bessemer_wire::Failure;
@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256};
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
-use crate::api::{Api, Freshness, now};
+use crate::api::{Api, Freshness};
 use crate::caller::Caller;
 
 /// Most addresses of a machine that are looked at.
@@ -62,20 +62,9 @@ impl Api {
         let token = if is_token(presented) { presented.to_owned() } else { draw_token() };
         let body =
             CommandBody::BindAgent { node: node.id, token_digest: digest(&token), held_digest };
-        let caller = Caller {
-            actor: format!("agent/{}", node.id),
-            project: None,
-            command_id: CommandId::new(Uuid::new_v4()),
-            fingerprint: 0,
-        };
+        let caller = Caller::once(format!("agent/{}", node.id));
         // Agents that are not wanted ask again for ever: what would be rejected stays out of the log.
-        state.check(&Command {
-            id: caller.command_id,
-            fingerprint: caller.fingerprint,
-            actor: caller.actor.clone(),
-            at: now(),
-            body: body.clone(),
-        })?;
+        state.check(&caller.clone().command(body.clone()))?;
         self.propose(caller, body).await?;
         Ok(token)
     }

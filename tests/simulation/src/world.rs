@@ -109,6 +109,6 @@ impl World {
 
     pub(crate) fn command(&self, actor: &str, at: Timestamp, body: CommandBody) -> Command {
         let id = CommandId::new(self.exec.uuid());
-        Command { id, fingerprint: 0, actor: actor.to_owned(), at, body }
+        Command::new(id, actor, at, body)
     }
 }

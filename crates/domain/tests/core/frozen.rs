@@ -20,6 +20,7 @@ use bessemer_domain::node::{
     BootOnce, DeploymentSpec, FieldChange, FirmwareStep, Inspected, InstallerStatus, PowerState,
     PowerTarget, RaidConfig, RequestedStep, Step, StepReport, StepResult, Verb,
 };
+use bessemer_domain::outcome::RETENTION;
 use bessemer_domain::port::{PortChange, PortSpec};
 use bessemer_domain::portgroup::PortgroupSpec;
 use bessemer_domain::resource::Edit;
@@ -32,6 +33,7 @@ use uuid::Uuid;
 
 use crate::inspection::big;
 use crate::portgroups::{group, group_id};
+use crate::repeats::overtaken;
 use crate::rollouts::{self, fleet};
 use crate::volumes;
 use crate::world::{
@@ -44,7 +46,7 @@ const NOT_BY_COMMAND: [&str; 1] = ["cluster.restored"];
 /// A life and the directory that holds it.
 type Life = (&'static str, fn() -> World);
 
-const LIVES: [Life; 16] = [
+const LIVES: [Life; 17] = [
     ("first", life),
     ("rescue", rescued_life),
     ("allocation", allocated_life),
@@ -61,6 +63,7 @@ const LIVES: [Life; 16] = [
     ("rollout", rolled_life),
     ("health_check", checked_life),
     ("nmi", interrupted_life),
+    ("late_repeat", life_with_late_repeat),
 ];
 
 fn file(life: &str, name: &str) -> PathBuf {
@@ -537,6 +540,13 @@ fn interrupted_life() -> World {
     let (node, epoch) = (node_id(), world.node().epoch());
     let requested_at = world.node().power.request.as_ref().unwrap().since;
     world.expect(CommandBody::BeginPower { node, epoch, requested_at });
+    world
+}
+
+/// What came with feature level 2.
+fn life_with_late_repeat() -> World {
+    let (mut world, repeat) = overtaken(2, 1, RETENTION * 2);
+    world.apply(repeat).unwrap_err();
     world
 }
 

@@ -194,13 +194,12 @@ fn numbers_are_what_they_were_once_a_member_has_read_them() {
     let score = serde_json::Value::from(0.952_244_455_291_193_7_f64);
     let changes = vec![FieldChange::ExtraKey("score".to_owned(), Some(score))];
     let body = CommandBody::UpdateNode { node: node_id(), expected_version: None, changes };
-    let sent = Command {
-        id: bessemer_domain::ids::CommandId::new(uuid::Uuid::nil()),
-        fingerprint: 0,
-        actor: "test".to_owned(),
-        at: Timestamp::from_micros(1),
+    let sent = Command::new(
+        bessemer_domain::ids::CommandId::new(uuid::Uuid::nil()),
+        "test",
+        Timestamp::from_micros(1),
         body,
-    };
+    );
     let read: Command = serde_json::from_slice(&serde_json::to_vec(&sent).unwrap()).unwrap();
     assert_eq!(read, sent);
 }

@@ -402,6 +402,7 @@ fn a_command_id_belongs_to_one_request() {
     let command = |fingerprint, target| Command {
         id: CommandId::new(Uuid::from_u128(77)),
         fingerprint,
+        first_sent_at: None,
         actor: "test".to_owned(),
         at: Timestamp::from_micros(1),
         body: CommandBody::SetPower {
@@ -423,13 +424,12 @@ fn a_manifests_deployment_is_known_by_its_id_when_it_is_repeated() {
     let mut world = World::available();
     let id = Uuid::from_u128(0x0123_4567_89ab_8def_8000_0000_0000_0001);
     let verb = ProvisionVerb::Deploy(Box::new(deployment()));
-    let applied = Command {
-        id: CommandId::new(id),
-        fingerprint: 0,
-        actor: "test".to_owned(),
-        at: world.state.now(),
-        body: CommandBody::Provision { node: node_id(), expected_version: None, verb },
-    };
+    let applied = Command::new(
+        CommandId::new(id),
+        "test",
+        world.state.now(),
+        CommandBody::Provision { node: node_id(), expected_version: None, verb },
+    );
     world.state.apply(&applied).0.unwrap();
     world.settle();
     let held = |world: &World| world.node().deployment.as_ref().unwrap().id;

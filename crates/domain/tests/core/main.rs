@@ -18,6 +18,7 @@ mod ports;
 mod power_sync;
 mod provision_table;
 mod random_walks;
+mod repeats;
 mod rescue_and_service;
 mod rollouts;
 mod templates;

@@ -117,13 +117,15 @@ impl World {
 
     pub(crate) fn send(&mut self, body: CommandBody) -> Outcome {
         self.drawn += 1;
-        let command = Command {
-            id: CommandId::new(Uuid::from_u128(self.drawn)),
-            fingerprint: 0,
-            actor: "test".to_owned(),
-            at: Timestamp::from_micros(u64::try_from(self.drawn).unwrap() * 1_000_000),
+        self.apply(Command::new(
+            CommandId::new(Uuid::from_u128(self.drawn)),
+            "test",
+            Timestamp::from_micros(u64::try_from(self.drawn).unwrap() * 1_000_000),
             body,
-        };
+        ))
+    }
+
+    pub(crate) fn apply(&mut self, command: Command) -> Outcome {
         let (outcome, events) = self.state.apply(&command);
         let before = self.state.tip();
         let (again, none) = self.state.apply(&command);

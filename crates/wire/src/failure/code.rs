@@ -52,6 +52,8 @@ error_codes! {
     NodeBusy = "NODE_BUSY", FailedPrecondition;
     /// The command id was used for something else.
     CommandIdReused = "COMMAND_ID_REUSED", InvalidArgument;
+    /// A repeat came too late to tell whether what was asked has happened; it is not done now.
+    OutcomeForgotten = "OUTCOME_FORGOTTEN", Aborted;
     /// No registered conductor has the hardware type in that group.
     NoConductorForDriver = "NO_CONDUCTOR_FOR_DRIVER", FailedPrecondition;
     /// Nobody could take over a conductor's nodes.

@@ -149,6 +149,8 @@ const fn http_status(code: ErrorCode) -> StatusCode {
         | ErrorCode::NoImageCache
         | ErrorCode::NotYetSupported
         | ErrorCode::Stopping => StatusCode::SERVICE_UNAVAILABLE,
+        // Not 503, which Ironic's clients answer by asking again.
+        ErrorCode::OutcomeForgotten => StatusCode::GATEWAY_TIMEOUT,
         ErrorCode::Unauthenticated => StatusCode::UNAUTHORIZED,
         ErrorCode::PermissionDenied
         | ErrorCode::NodeProtected

@@ -68,7 +68,7 @@ async fn fleet(api: &Running) {
                 let id = if is_manage { plan_of(*number) } else { CommandId::new(Uuid::new_v4()) };
                 let at = Timestamp::from_micros(1_700_000_000_000_000);
                 let actor = CONDUCTOR.to_owned();
-                serde_json::to_vec(&Command { id, fingerprint: 0, actor, at, body }).unwrap()
+                serde_json::to_vec(&Command::new(id, actor, at, body)).unwrap()
             })
         });
         let request = v1::ProposeRequest { commands: commands.collect() };

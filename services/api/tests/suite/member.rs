@@ -121,13 +121,12 @@ impl Running {
 
     /// What a conductor would send.
     pub(crate) async fn command(&self, body: CommandBody) -> Outcome {
-        let command = Command {
-            id: CommandId::new(Uuid::new_v4()),
-            fingerprint: 0,
-            actor: CONDUCTOR.to_owned(),
-            at: Timestamp::from_micros(1_700_000_000_000_000),
+        let command = Command::new(
+            CommandId::new(Uuid::new_v4()),
+            CONDUCTOR,
+            Timestamp::from_micros(1_700_000_000_000_000),
             body,
-        };
+        );
         let commands = vec![serde_json::to_vec(&command).unwrap()];
         let answer = self.client.propose(v1::ProposeRequest { commands }).await.unwrap();
         serde_json::from_slice(&answer.outcomes[0]).unwrap()

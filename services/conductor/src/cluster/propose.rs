@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use bessemer_domain::command::CommandBody;
 use bessemer_domain::ids::{CommandId, ConductorId};
-use bessemer_domain::{Accepted, Command, Invalid, Outcome, Rejection, Timestamp};
+use bessemer_domain::{Accepted, Command, Invalid, Outcome, Rejection};
 use bessemer_proto::v1::conductor_service_client::ConductorServiceClient;
 use bessemer_proto::v1::{ProposeRequest, ProposeResponse};
 use tokio::sync::{mpsc, oneshot};
@@ -20,8 +20,8 @@ const COMMANDS_MAX: usize = 512;
 /// Bytes of the commands in one request, unless a single one has more. The ledger takes four times as many.
 const REQUEST_BYTES_MAX: usize = 1 << 20;
 
-/// A command and who waits for its outcome.
-type Proposal = (Command, oneshot::Sender<Outcome>);
+/// An encoded command and who waits for its outcome.
+type Proposal = (Vec<u8>, oneshot::Sender<Outcome>);
 
 /// The way for commands into the ledger.
 #[derive(Debug, Clone)]
@@ -43,13 +43,19 @@ impl Proposals {
     /// Sends a command and waits for its outcome, for as long as that takes: the same id is repeated until a member
     /// answers, so it happens once.
     pub(crate) async fn propose(&self, body: CommandBody) -> Result<Accepted, Rejection> {
-        let command = Command {
-            id: CommandId::new(Uuid::new_v4()),
-            fingerprint: 0,
-            actor: self.actor.clone(),
-            at: Timestamp::from(SystemTime::now()),
-            body,
-        };
+        let draw = || CommandId::new(Uuid::new_v4());
+        let mut command = Command::new(draw(), &self.actor, SystemTime::now().into(), body);
+        loop {
+            match self.outcome(&command).await {
+                // What a conductor says names its claim and its step: the state tells whether it was said before.
+                Err(Rejection::OutcomeForgotten { .. }) => command.id = draw(),
+                outcome => return outcome,
+            }
+        }
+    }
+
+    async fn outcome(&self, command: &Command) -> Outcome {
+        let command = serde_json::to_vec(command).expect("commands are plain data");
         let (answer, outcome) = oneshot::channel();
         if self.queue.send((command, answer)).await.is_ok()
             && let Ok(outcome) = outcome.await
@@ -64,10 +70,7 @@ impl Proposals {
 async fn send(members: Arc<Members>, mut proposals: mpsc::Receiver<Proposal>) {
     let mut gathered = Vec::new();
     while proposals.recv_many(&mut gathered, COMMANDS_MAX).await > 0 {
-        let encoded = gathered.drain(..).map(|(command, waiting)| {
-            (serde_json::to_vec(&command).expect("commands are plain data"), waiting)
-        });
-        for request in requests(encoded) {
+        for request in requests(gathered.drain(..)) {
             let (commands, waiting): (Vec<_>, Vec<_>) = request.into_iter().unzip();
             let outcomes = outcomes(&members, &commands).await;
             for (waiting, outcome) in waiting.into_iter().zip(outcomes) {

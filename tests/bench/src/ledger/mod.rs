@@ -53,7 +53,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_delimiter = ',', num_args = 0.., default_value = "1,16,128,1024")]
     clients: Vec<usize>,
     /// The same for calls that carry [`BULK`] writes each.
-    #[arg(long, value_delimiter = ',', num_args = 0.., default_value = "1,16")]
+    #[arg(long, value_delimiter = ',', num_args = 0.., default_value = "1,16,128")]
     bulk_clients: Vec<usize>,
     /// Seconds that each round is measured, after half a second of warming up.
     #[arg(long, default_value_t = 2)]

@@ -3,17 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, bail};
 use bessemer_domain::conductor::Registration;
 use bessemer_domain::ids::{CommandId, ConductorId, Incarnation, NodeId};
-use bessemer_domain::node::{FieldChange, NodeSpec};
+use bessemer_domain::node::NodeSpec;
 use bessemer_domain::{Command, CommandBody, Rejection, Timestamp};
 use bessemer_ledger::{Config, Ledger, MemberId};
 use bessemer_proto::raft::v1::ForwardRequest;
 use bessemer_proto::raft::v1::raft_service_client::RaftServiceClient;
 use clap::Args;
+use prost::bytes::{BufMut, Bytes, BytesMut};
 use serde::de::IgnoredAny;
 use tokio::process::Child;
 use tonic::transport::server::TcpIncoming;
@@ -72,14 +73,20 @@ pub(super) async fn cluster(members: usize) -> anyhow::Result<Cluster> {
     let first = leader.first().context("no connection")?;
     for from in (0..SUBJECTS).step_by(CREATED_AT_ONCE as usize) {
         let nodes = from..SUBJECTS.min(from + CREATED_AT_ONCE);
-        commit(first.clone(), nodes.map(create)).await?;
+        commit(first.clone(), nodes.map(create).collect()).await?;
     }
     Ok(Cluster { leader, _running: running, _dir: dir })
 }
 
 /// Updates a node for each number, in one call.
 pub(super) async fn write(channel: Channel, numbers: Range<u64>) -> anyhow::Result<()> {
-    commit(channel, numbers.map(update)).await
+    let mut json = BytesMut::with_capacity(numbers.clone().count() * COMMAND_BYTES_USUAL);
+    let at = Timestamp::from(SystemTime::now()).as_micros().to_string();
+    let updates = numbers.map(|number| {
+        put_update(&mut json, number, &at);
+        json.split().freeze()
+    });
+    commit(channel, updates.collect()).await
 }
 
 fn start_cluster(
@@ -109,7 +116,7 @@ async fn leader(addresses: &[String]) -> anyhow::Result<String> {
         for address in addresses {
             let Ok(channels) = load::connect(address).await else { continue };
             let channel = channels.first().context("no connection")?.clone();
-            if commit(channel, [register_conductor()]).await.is_ok() {
+            if commit(channel, vec![register_conductor()]).await.is_ok() {
                 return Ok(address.clone());
             }
         }
@@ -121,15 +128,7 @@ async fn leader(addresses: &[String]) -> anyhow::Result<String> {
 }
 
 /// Commits commands; a rejected one is an error. As of etcd's answers, no more is read of the outcomes than that.
-async fn commit(
-    channel: Channel,
-    commands: impl IntoIterator<Item = Command>,
-) -> anyhow::Result<()> {
-    let encode = |command| {
-        let mut json = Vec::with_capacity(COMMAND_BYTES_USUAL);
-        serde_json::to_writer(&mut json, &command).map(|()| json.into())
-    };
-    let commands = commands.into_iter().map(encode).collect::<Result<_, _>>()?;
+async fn commit(channel: Channel, commands: Vec<Bytes>) -> anyhow::Result<()> {
     let response =
         RaftServiceClient::new(channel).forward(ForwardRequest { commands }).await?.into_inner();
     for outcome in serde_json::from_slice::<Vec<Result<IgnoredAny, Rejection>>>(&response.outcomes)?
@@ -139,22 +138,17 @@ async fn commit(
     Ok(())
 }
 
-fn command(body: CommandBody) -> Command {
-    let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
-    Command {
-        id: CommandId::new(Uuid::new_v4()),
-        fingerprint: 0,
-        actor: "bench".to_owned(),
-        at: Timestamp::from_micros(u64::try_from(now.as_micros()).unwrap_or(u64::MAX)),
-        body,
-    }
+fn command(body: CommandBody) -> Bytes {
+    let command =
+        Command::new(CommandId::new(Uuid::new_v4()), "bench", SystemTime::now().into(), body);
+    serde_json::to_vec(&command).expect("commands are plain data").into()
 }
 
 fn node_id(number: u64) -> NodeId {
     NodeId::new(Uuid::from_u128(u128::from(number % SUBJECTS) + 1))
 }
 
-fn register_conductor() -> Command {
+fn register_conductor() -> Bytes {
     command(CommandBody::RegisterConductor {
         conductor: ConductorId::try_new("bench").expect("a valid name"),
         registration: Box::new(Registration {
@@ -166,7 +160,7 @@ fn register_conductor() -> Command {
     })
 }
 
-fn create(number: u64) -> Command {
+fn create(number: u64) -> Bytes {
     command(CommandBody::CreateNode {
         node: node_id(number),
         name: None,
@@ -175,12 +169,22 @@ fn create(number: u64) -> Command {
     })
 }
 
-fn update(number: u64) -> Command {
-    let mut description = number.to_string();
-    description.push_str(&"x".repeat(DESCRIPTION_BYTES - description.len()));
-    command(CommandBody::UpdateNode {
-        node: node_id(number),
-        expected_version: None,
-        changes: vec![FieldChange::Description(description)],
-    })
+/// Appends an `UpdateNode`. Not by way of [`Command`]: clients share the processors with the members, and etcd's has no more to do
+/// for a write than to put its key and value together.
+fn put_update(json: &mut BytesMut, number: u64, at: &str) {
+    let (mut id, mut node) = (Uuid::encode_buffer(), Uuid::encode_buffer());
+    let number_text = number.to_string();
+    let parts = [
+        r#"{"id":""#,
+        Uuid::new_v4().hyphenated().encode_lower(&mut id),
+        r#"","fingerprint":0,"actor":"bench","at":"#,
+        at,
+        r#","body":{"type":"update_node","data":{"node":""#,
+        node_id(number).as_uuid().hyphenated().encode_lower(&mut node),
+        r#"","expected_version":null,"changes":[{"field":"description","to":""#,
+        &number_text,
+    ];
+    parts.iter().for_each(|part| json.put_slice(part.as_bytes()));
+    json.put_bytes(b'x', DESCRIPTION_BYTES - number_text.len());
+    json.put_slice(br#""}]}}}"#);
 }

@@ -2,14 +2,13 @@
 
 use axum::http::StatusCode;
 use bessemer_domain::ids::{AllocationId, NodeId};
-use bessemer_domain::{Command, CommandBody, Invalid, State};
+use bessemer_domain::{CommandBody, Invalid, State};
 use bessemer_proto::v1;
 use bessemer_proto::v1::allocation_service_server::AllocationService;
 use bessemer_wire::{ErrorCode, Failure};
 use serde_json::Value;
 use uuid::Uuid;
 
-use crate::api::now;
 use crate::reference::new_id;
 use crate::rest::Shared;
 use crate::rest::asked::Asked;
@@ -70,21 +69,14 @@ impl Association {
         if asked.first_outcome(state, &body.0, FIELD)?.is_some() {
             return Ok(());
         }
-        let caller = asked.caller(&body.0, FIELD)?;
-        let command = Command {
-            id: caller.command_id,
-            fingerprint: caller.fingerprint,
-            actor: caller.actor,
-            at: now(),
-            body: match self {
-                Self::Begin(id) => CommandBody::CreateAllocation {
-                    allocation: AllocationId::new(*id),
-                    spec: Box::default(),
-                    node: Some(node),
-                },
-                Self::End(held) => CommandBody::DeleteAllocation { allocation: held.parse()? },
+        let command = asked.caller(&body.0, FIELD)?.command(match self {
+            Self::Begin(id) => CommandBody::CreateAllocation {
+                allocation: AllocationId::new(*id),
+                spec: Box::default(),
+                node: Some(node),
             },
-        };
+            Self::End(held) => CommandBody::DeleteAllocation { allocation: held.parse()? },
+        });
         Ok(state.check(&command).map_err(Failure::from)?)
     }
 
