@@ -48,7 +48,7 @@ use crate::failure::Failure;
 
 /// As members of the API have it: `dev` runs them here.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Threads of an agent's runtime: the network needs no more; disks and decoding have their own.
 const AGENT_THREADS: usize = 2;

@@ -6,9 +6,9 @@ use anyhow::Context;
 use bessemer_runtime::config::Settings;
 use clap::Parser;
 
-/// Applying commands allocates much, on threads that come and go; the system's allocator took a quarter of the time.
+/// Applying a command allocates and frees a dozen times. This one hands out what was freed last, which the processor still has.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// A member of the Bessemer API: takes requests, keeps the ledger.
 #[derive(Debug, Parser)]

@@ -19,7 +19,7 @@ use clap::{Parser, Subcommand};
 
 /// As the API has it: some benches run a member of its cluster.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 const BLOCKING_THREADS_MAX: usize = 8192;
 

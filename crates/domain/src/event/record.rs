@@ -5,6 +5,7 @@ use std::io::{self, Write};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use sha2::{Digest, Sha256};
+use uuid::Uuid;
 
 use super::{Event, Subject};
 use crate::Timestamp;
@@ -110,8 +111,12 @@ impl EventRecord {
         out.write_all(br#"{"revision":"#)?;
         serde_json::to_writer(&mut *out, revision)?;
         out.write_all(br#","subject":"#)?;
-        if subject.uuid().is_some() {
-            write!(out, r#""{subject}""#)?;
+        if let Some(id) = subject.uuid() {
+            out.push(b'"');
+            out.write_all(subject.kind().as_bytes())?;
+            out.push(b'/');
+            put_uuid(out, id);
+            out.push(b'"');
         } else {
             serde_json::to_writer(&mut *out, subject)?;
         }
@@ -121,7 +126,9 @@ impl EventRecord {
         serde_json::to_writer(&mut *out, at)?;
         out.write_all(br#","actor":"#)?;
         serde_json::to_writer(&mut *out, actor)?;
-        write!(out, r#","command_id":"{command_id}","event":"#)?;
+        out.write_all(br#","command_id":""#)?;
+        put_uuid(out, command_id.as_uuid());
+        out.write_all(br#"","event":"#)?;
         serde_json::to_writer(&mut *out, event)?;
         out.write_all(b"}")
     }
@@ -133,6 +140,10 @@ impl EventRecord {
     pub fn decode(bytes: &[u8]) -> Result<Self, serde_json::Error> {
         serde_json::from_slice(bytes)
     }
+}
+
+fn put_uuid(out: &mut Vec<u8>, id: Uuid) {
+    out.extend_from_slice(id.hyphenated().encode_lower(&mut Uuid::encode_buffer()).as_bytes());
 }
 
 /// A record, its bytes and its place in the hash chain.
@@ -149,7 +160,6 @@ pub struct SealedEvent {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use uuid::Uuid;
 
     use super::*;
 

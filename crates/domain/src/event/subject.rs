@@ -42,6 +42,24 @@ pub enum Subject {
 }
 
 impl Subject {
+    /// The `KIND` that it is written with.
+    pub(super) const fn kind(&self) -> &'static str {
+        match self {
+            Self::Cluster => "cluster",
+            Self::Node(_) => "node",
+            Self::Port(_) => "port",
+            Self::Portgroup(_) => "portgroup",
+            Self::Conductor(_) => "conductor",
+            Self::VolumeTarget(_) => "volume_target",
+            Self::VolumeConnector(_) => "volume_connector",
+            Self::Chassis(_) => "chassis",
+            Self::Allocation(_) => "allocation",
+            Self::Template(_) => "template",
+            Self::InspectionRule(_) => "inspection_rule",
+            Self::Rollout(_) => "rollout",
+        }
+    }
+
     /// The identity of what has a UUID.
     #[must_use]
     pub fn uuid(&self) -> Option<Uuid> {
@@ -63,20 +81,13 @@ impl Subject {
 
 impl fmt::Display for Subject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Cluster => f.write_str("cluster"),
-            Self::Node(id) => write!(f, "node/{id}"),
-            Self::Port(id) => write!(f, "port/{id}"),
-            Self::Portgroup(id) => write!(f, "portgroup/{id}"),
-            Self::Conductor(id) => write!(f, "conductor/{id}"),
-            Self::VolumeTarget(id) => write!(f, "volume_target/{id}"),
-            Self::VolumeConnector(id) => write!(f, "volume_connector/{id}"),
-            Self::Chassis(id) => write!(f, "chassis/{id}"),
-            Self::Allocation(id) => write!(f, "allocation/{id}"),
-            Self::Template(id) => write!(f, "template/{id}"),
-            Self::InspectionRule(id) => write!(f, "inspection_rule/{id}"),
-            Self::Rollout(id) => write!(f, "rollout/{id}"),
+        f.write_str(self.kind())?;
+        if let Self::Conductor(id) = self {
+            return write!(f, "/{id}");
         }
+        let Some(id) = self.uuid() else { return Ok(()) };
+        f.write_str("/")?;
+        f.write_str(id.hyphenated().encode_lower(&mut Uuid::encode_buffer()))
     }
 }
 

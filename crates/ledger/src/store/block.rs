@@ -18,7 +18,7 @@ use super::files::Block;
 const FORMAT: u8 = 3;
 
 /// Length from which a block takes no further event, uncompressed. One event costs a reader the whole block.
-const BYTES_TARGET: usize = 16 << 10;
+const BYTES_TARGET: usize = 32 << 10;
 
 const HASH_BYTES: usize = 32;
 

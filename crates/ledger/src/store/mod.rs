@@ -38,6 +38,10 @@ const READ_BYTES_MAX: usize = 1 << 20;
 /// Events that are usually added together, at the most.
 const ADDED_USUAL: usize = 16;
 
+/// No client waits for the thread that writes events, so it gives way to those that they wait for. It still gets a third of
+/// the time of the one that applies commands, and needs less.
+const WRITER_NICENESS: i32 = 5;
+
 /// An event as it is kept.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredEvent {
@@ -87,6 +91,10 @@ struct Writer {
 impl Writer {
     /// Runs until the store is closed or the disk fails.
     fn run(self) {
+        // Elsewhere it would be the whole process that gives way. Where it is forbidden, all works without.
+        if cfg!(target_os = "linux") {
+            rustix::process::nice(WRITER_NICENESS).ok();
+        }
         while let Some(events) = self.recent.to_write() {
             match self.history.write(&events) {
                 Ok(()) => self.recent.wrote(&events),

@@ -13,13 +13,13 @@ use super::{READ_BYTES_MAX, StoredEvent};
 use crate::StoreError;
 
 /// Events that are written at once.
-const WRITTEN_AT_ONCE_MAX: usize = 2048;
+const WRITTEN_AT_ONCE_MAX: usize = 8192;
 
 /// How long events wait for others to be written with. The log has them meanwhile.
 const GATHERING: Duration = Duration::from_millis(50);
 
 /// So many bytes of them wait no longer.
-const GATHERED_BYTES: usize = 512 << 10;
+const GATHERED_BYTES: usize = 2 << 20;
 
 /// Bytes of events that wait to be written. Beyond it, applying waits: a disk that is slower than the cluster must not
 /// fill the memory.

@@ -35,7 +35,7 @@ const SNAPSHOT_KEY: &[u8] = b"snapshot";
 const INDEXED_KEY: &[u8] = b"indexed";
 const DROPPED_KEY: &[u8] = b"dropped";
 
-/// Keys that are written or removed at once. Nobody reads the tree meanwhile.
+/// Keys that are removed at once. Nobody reads the tree meanwhile.
 const KEYS_AT_ONCE: usize = 1000;
 
 /// What is on disk, or on its way there.
@@ -76,10 +76,7 @@ impl Tree {
                 "the format record",
                 format!("layout {format:?} is unknown, {FORMAT} is known; upgrade this member"),
             )),
-            None => {
-                let inserted = self.db.insert(FORMAT_KEY, &[FORMAT]);
-                inserted.map_err(|error| self.io("cannot write", &error)).map(drop)
-            }
+            None => self.put(FORMAT_KEY, &[FORMAT]),
         }
     }
 
@@ -155,17 +152,13 @@ impl Tree {
     /// Adds runs that reach up to `upto`. It is noted last that they do: after a crash before that, all of them are written
     /// again, with the same keys.
     pub(super) fn put_runs(&self, gathered: &Gathered, upto: Revision) -> Result<(), StoreError> {
-        let mut batch = Batch::default();
-        for (count, (subject, Run { first_sequence, revisions })) in (1..).zip(gathered.runs()) {
+        // One by one and in order: a batch would shuffle them, and keep readers out.
+        for (subject, Run { first_sequence, revisions }) in gathered.runs() {
             let mut value = Vec::with_capacity(revisions.len() * size_of::<u64>());
             revisions.iter().for_each(|revision| value.put_u64(revision.0));
-            batch.insert(subject_key(subject, first_sequence), value);
-            if count % KEYS_AT_ONCE == 0 {
-                self.apply(std::mem::take(&mut batch))?;
-            }
+            self.put(&subject_key(subject, first_sequence), value)?;
         }
-        batch.insert(INDEXED_KEY, &upto.0.to_be_bytes());
-        self.apply(batch)
+        self.put(INDEXED_KEY, &upto.0.to_be_bytes())
     }
 
     /// Forgets the runs that end with `upto` or before it.
@@ -229,11 +222,13 @@ impl Tree {
         self.put_durably(DROPPED_KEY, value.map_err(|error| self.io("cannot encode", &error))?)
     }
 
+    fn put(&self, key: &[u8], value: impl Into<IVec>) -> Result<(), StoreError> {
+        self.db.insert(key, value).map(drop).map_err(|error| self.io("cannot write", &error))
+    }
+
     fn put_durably(&self, key: &[u8], value: Vec<u8>) -> Result<(), StoreError> {
-        self.db
-            .insert(key, value)
-            .and_then(|_| self.db.flush())
-            .map_err(|error| self.io("cannot write", &error))?;
+        self.put(key, value)?;
+        self.db.flush().map_err(|error| self.io("cannot write", &error))?;
         // sled's own flush only hands pages to the kernel.
         File::open(self.dir.join(DIR).join("db"))
             .and_then(|file| file.sync_data())
@@ -292,11 +287,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn more_runs_than_are_written_at_once_are_all_found() {
+    fn the_runs_of_many_subjects_are_all_found() {
         let dir = tempfile::tempdir().unwrap();
         let tree = Tree::open(dir.path(), 1 << 20).unwrap();
         let subject = |n: u64| Subject::Node(NodeId::new(Uuid::from_u128(n.into())));
-        let count = 2 * KEYS_AT_ONCE as u64 + 1;
+        let count = 2000;
         let mut gathered = Gathered::default();
         (1..=count).for_each(|n| gathered.note(&subject(n), 1, Revision(n)));
         tree.put_runs(&gathered, Revision(count)).unwrap();
