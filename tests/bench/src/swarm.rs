@@ -22,7 +22,7 @@ pub(crate) struct Arguments {
     #[arg(long, default_value_t = 64)]
     nodes: usize,
     /// Size of the image's data in MiB; it does not compress.
-    #[arg(long, default_value_t = 32)]
+    #[arg(long, default_value_t = 128)]
     data_mib: u64,
     /// What each cache's link carries, in MiB a second.
     #[arg(long, default_value_t = 64)]
