@@ -82,7 +82,7 @@ const ALLOWED: &[i64] = &[
 ];
 
 /// Bounds what this process may use, and then what it may ask of the system. Answers what of the latter the system does
-/// not offer. The threads that exist already are not confined: there must be none but the caller's.
+/// not offer.
 pub(super) fn confine(job: &Job) -> Result<Option<String>, String> {
     let image_bytes = job.max_image_bytes;
     let workers = job.workers.get() as u64;
@@ -119,7 +119,7 @@ fn limit(resource: Resource, most: u64) -> rustix::io::Result<()> {
     setrlimit(resource, Rlimit { current: Some(current), maximum: Some(maximum) })
 }
 
-/// Lets the calling thread, and those that it starts, make the system calls of [`ALLOWED`] only.
+/// Lets all threads make the system calls of [`ALLOWED`] only: also those that exist already, such as an allocator's.
 fn forbid() -> Result<(), Box<dyn std::error::Error>> {
     // What clone3 asks for stands in memory, where no filter can look. Who hears that there is none takes clone.
     let clone3 = BTreeMap::from([(libc::SYS_clone3, Vec::new())]);
@@ -154,7 +154,7 @@ fn apply(
 ) -> Result<(), Box<dyn std::error::Error>> {
     let filter = SeccompFilter::new(rules, others, matching, std::env::consts::ARCH.try_into()?)?;
     let program: seccompiler::BpfProgram = filter.try_into()?;
-    seccompiler::apply_filter(&program)?;
+    seccompiler::apply_filter_all_threads(&program)?;
     Ok(())
 }
 
@@ -168,10 +168,19 @@ mod tests {
 
     use super::*;
 
-    /// In a thread of its own, which is all that it holds for. Everything is tried before it too, so that the filter, and
+    /// Set in the process that the test starts to be confined.
+    const CONFINED: &str = "BESSEMER_TEST_CONFINED";
+
+    /// In a process of its own, as it holds for all of one. Everything is tried before it too, so that the filter, and
     /// nothing else, is what refuses.
     #[test]
     fn files_the_network_and_programs_are_out_of_reach() {
+        if std::env::var_os(CONFINED).is_none() {
+            let mut own = Command::new(std::env::current_exe().unwrap());
+            own.arg("files_the_network_and_programs_are_out_of_reach").env(CONFINED, "1");
+            let said = String::from_utf8(own.output().unwrap().stdout).unwrap();
+            return assert!(said.contains("ok. 1 passed"), "{said}");
+        }
         let attempts = || {
             [
                 ("file", File::open("/proc/self/exe").map(drop)),
@@ -186,19 +195,13 @@ mod tests {
         for (what, outcome) in attempts() {
             outcome.unwrap_or_else(|error| panic!("{what}: {error}"));
         }
-        let confined = std::thread::spawn(move || {
-            forbid().unwrap();
-            let refused = attempts().map(|(what, outcome)| (what, outcome.unwrap_err().kind()));
-            // What it needs it still has.
-            let counted = std::thread::spawn(|| vec![1_u64; 1 << 20].iter().sum::<u64>()).join();
-            (refused, counted.unwrap())
-        });
-        let (refused, counted) = confined.join().unwrap();
-        for (what, kind) in refused {
-            assert_eq!(kind, PermissionDenied, "{what}");
+        // By another thread: this one was there before.
+        std::thread::spawn(|| forbid().unwrap()).join().unwrap();
+        for (what, outcome) in attempts() {
+            assert_eq!(outcome.unwrap_err().kind(), PermissionDenied, "{what}");
         }
-        assert_eq!(counted, 1 << 20);
-        // The rest of the process is free.
-        assert!(File::open("/proc/self/exe").is_ok());
+        // What it needs it still has.
+        let counted = std::thread::spawn(|| vec![1_u64; 1 << 20].iter().sum::<u64>()).join();
+        assert_eq!(counted.unwrap(), 1 << 20);
     }
 }
