@@ -11,7 +11,7 @@ use crate::node::{
     Power, PowerRequest, PowerState, PowerTarget, Provision, ProvisionState, Step, StepResult,
     StepStatus, Trigger, Verb,
 };
-use crate::state::{Indexes, Restored};
+use crate::state::Restored;
 use crate::{State, Timestamp};
 
 /// What a resource is after an event; none when it is no more.
@@ -97,6 +97,7 @@ impl State {
             indexes.rename(id, None, name.as_ref());
             indexes.adopt(id, None, spec.parent_node);
             indexes.identify(id, None, spec.system_uuid());
+            indexes.recount(None, Some(ProvisionState::Enroll));
             nodes.insert(id, Arc::new(created(id, name.clone(), Arc::clone(spec), record.at)));
         }
         if matches!(record.event, Event::NodeDeleted {}) {
@@ -104,6 +105,7 @@ impl State {
                 indexes.rename(id, node.name.as_ref(), None);
                 indexes.adopt(id, node.spec.parent_node, None);
                 indexes.identify(id, node.spec.system_uuid(), None);
+                indexes.recount(Some(node.provision.state), None);
             }
             indexes.offer(id, None);
             self.deleted_nodes.insert(id, record.sequence);
@@ -115,6 +117,9 @@ impl State {
             indexes.rename(id, node.name.as_ref(), name.as_ref());
             indexes.adopt(id, node.spec.parent_node, spec.parent_node);
             indexes.identify(id, node.spec.system_uuid(), spec.system_uuid());
+        }
+        if let Event::ProvisionStateChanged { to, .. } = &record.event {
+            indexes.recount(Some(node.provision.state), Some(*to));
         }
         node.fold(&record.event, record.at);
         if matches!(record.event, Event::FirmwareRecorded { .. }) {
@@ -168,61 +173,6 @@ impl State {
             conductor.version = record.sequence;
         }
         self.rebuild_rings();
-    }
-}
-
-impl Indexes {
-    /// Keeps the index of names true.
-    fn rename(&mut self, id: NodeId, old: Option<&NodeName>, new: Option<&NodeName>) {
-        if old == new {
-            return;
-        }
-        if let Some(old) = old {
-            self.node_by_name.remove(old);
-        }
-        if let Some(new) = new {
-            self.node_by_name.insert(new.clone(), id);
-        }
-    }
-
-    /// Keeps the index of parents true.
-    fn adopt(&mut self, id: NodeId, old: Option<NodeId>, new: Option<NodeId>) {
-        if old == new {
-            return;
-        }
-        if let Some(old) = old {
-            self.nodes_by_parent.remove(&(old, id));
-        }
-        if let Some(new) = new {
-            self.nodes_by_parent.insert((new, id));
-        }
-    }
-
-    /// Keeps the index of system UUIDs true.
-    fn identify(&mut self, id: NodeId, old: Option<String>, new: Option<String>) {
-        if old == new {
-            return;
-        }
-        if let Some(old) = old {
-            self.nodes_by_system_uuid.remove(&(old, id));
-        }
-        if let Some(new) = new {
-            self.nodes_by_system_uuid.insert((new, id));
-        }
-    }
-
-    /// Keeps the index of offered nodes true.
-    fn offer(&mut self, id: NodeId, place: Option<(String, Timestamp, NodeId)>) {
-        if self.places.get(&id) == place.as_ref() {
-            return;
-        }
-        if let Some(old) = self.places.remove(&id) {
-            self.offered.remove(&old);
-        }
-        if let Some(place) = place {
-            self.offered.insert(place.clone());
-            self.places.insert(id, place);
-        }
     }
 }
 

@@ -20,6 +20,7 @@ pub mod event;
 mod evolve;
 mod feature;
 pub mod ids;
+mod indexes;
 pub mod inspection;
 mod invalid;
 pub mod lease;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use imbl::{OrdMap, OrdSet};
+use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -14,8 +14,9 @@ use crate::event::{Event, EventHash, EventRecord, Revision, SealedEvent, Subject
 use crate::ids::{
     AllocationId, ClusterId, CommandId, ConductorId, NodeId, NodeName, RestorationId, RolloutId,
 };
+use crate::indexes::Indexes;
 use crate::inspection::InspectionRuleSpec;
-use crate::node::Node;
+use crate::node::{Node, ProvisionState};
 use crate::outcome::{Accepted, Outcome, Outcomes};
 use crate::port::PortSpec;
 use crate::portgroup::PortgroupSpec;
@@ -74,24 +75,6 @@ pub struct State {
     /// The time of the newest outcome that was forgotten.
     pub(crate) outcomes_forgotten_upto: Option<Timestamp>,
     pub(crate) indexes: Indexes,
-}
-
-/// Derived from the rest; rebuilt when a state is read.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Indexes {
-    pub(crate) node_by_name: OrdMap<NodeName, NodeId>,
-    /// Parent and child.
-    pub(crate) nodes_by_parent: OrdSet<(NodeId, NodeId)>,
-    /// In small letters.
-    pub(crate) nodes_by_system_uuid: OrdSet<(String, NodeId)>,
-    pub(crate) allocation_by_name: OrdMap<NodeName, AllocationId>,
-    /// Nodes that allocations may have: by resource class, who has been offered longest first.
-    pub(crate) offered: OrdSet<(String, Timestamp, NodeId)>,
-    /// Where each of them stands in that.
-    pub(crate) places: OrdMap<NodeId, (String, Timestamp, NodeId)>,
-    /// Nodes that are in flight, and for which rollout.
-    pub(crate) rolling: OrdSet<(NodeId, RolloutId)>,
-    pub(crate) rings: Arc<Rings>,
 }
 
 impl State {
@@ -328,6 +311,11 @@ impl State {
     #[must_use]
     pub fn node_count(&self) -> usize {
         self.nodes.len()
+    }
+
+    /// The provision states that nodes are in, and how many in each. Looks at no node.
+    pub fn provision_states(&self) -> impl Iterator<Item = (ProvisionState, u64)> {
+        self.indexes.count_by_provision_state.iter().map(|(state, count)| (*state, *count))
     }
 
     /// The nodes of a resource class that allocations may have, who has been offered longest first.

@@ -12,6 +12,7 @@ use crate::ids::{
     AllocationId, ChassisId, ClusterId, ConductorId, InspectionRuleId, NodeId, PortId, PortgroupId,
     RolloutId, TemplateId, VolumeConnectorId, VolumeTargetId,
 };
+use crate::indexes::Indexes;
 use crate::inspection::InspectionRule;
 use crate::node::Node;
 use crate::outcome::Outcomes;
@@ -19,7 +20,7 @@ use crate::port::Port;
 use crate::portgroup::Portgroup;
 use crate::resource::Resources;
 use crate::rollout::Rollout;
-use crate::state::{Indexes, Restored, Tip};
+use crate::state::{Restored, Tip};
 use crate::template::Template;
 use crate::volume::{VolumeConnector, VolumeTarget};
 use crate::{FeatureLevel, State, Timestamp};
@@ -148,27 +149,5 @@ impl From<Stored> for State {
         };
         state.rebuild_indexes();
         state
-    }
-}
-
-impl State {
-    fn rebuild_indexes(&mut self) {
-        let (nodes, indexes) = (&self.nodes, &mut self.indexes);
-        let named = nodes.values().filter_map(|node| Some((node.name.clone()?, node.id)));
-        indexes.node_by_name = named.collect();
-        let parts = nodes.values().filter_map(|node| Some((node.spec.parent_node?, node.id)));
-        indexes.nodes_by_parent = parts.collect();
-        let known = nodes.values().filter_map(|node| Some((node.spec.system_uuid()?, node.id)));
-        indexes.nodes_by_system_uuid = known.collect();
-        let allocations = self.allocations.values();
-        let named = allocations.filter_map(|it| Some((it.spec.name.clone()?, it.id)));
-        indexes.allocation_by_name = named.collect();
-        let places = nodes.values().filter_map(|node| Some((node.id, node.place_in_line()?)));
-        indexes.places = places.collect();
-        indexes.offered = indexes.places.values().cloned().collect();
-        let rolling = self.rollouts.values();
-        let rolling = rolling.flat_map(|it| it.in_flight.iter().map(|node| (*node, it.id)));
-        indexes.rolling = rolling.collect();
-        self.rebuild_rings();
     }
 }

@@ -1,6 +1,5 @@
 //! The cluster itself.
 
-use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use bessemer_domain::ids::ConductorId;
@@ -25,10 +24,6 @@ impl ClusterService for Api {
         _request: Request<v1::GetStatusRequest>,
     ) -> Result<Response<v1::ClusterStatus>, Status> {
         let (status, state) = (self.ledger.status(), self.ledger.state());
-        let mut provision_states = BTreeMap::<_, u64>::new();
-        for node in state.nodes() {
-            *provision_states.entry(node.provision.state).or_default() += 1;
-        }
         Ok(Response::new(v1::ClusterStatus {
             cluster_id: state.cluster_id().map(|id| id.to_string()).unwrap_or_default(),
             member_id: status.member_id.0,
@@ -40,9 +35,9 @@ impl ClusterService for Api {
             snapshot_index: status.snapshot_index.unwrap_or_default(),
             revision: state.tip().revision.0,
             hash: state.tip().hash.0.to_vec(),
-            node_count: provision_states.values().sum(),
-            provision_states: provision_states
-                .into_iter()
+            node_count: state.node_count() as u64,
+            provision_states: state
+                .provision_states()
                 .map(|(state, count)| (state.to_string(), count))
                 .collect(),
             version: env!("CARGO_PKG_VERSION").to_owned(),

@@ -5,7 +5,7 @@
 //! its own: `BESSEMER_FREEZE=NAME cargo test --test core frozen` writes the files of life NAME. Those that are there stay as
 //! they are.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use bessemer_domain::allocation::AllocationSpec;
@@ -591,6 +591,23 @@ fn frozen_events_and_state_are_read_and_written_again_as_they_were() {
         }
         let state: State = serde_json::from_str(&read(name, "state.json")).unwrap();
         assert_eq!(serde_json::to_string(&state).unwrap(), read(name, "state.json"));
+    }
+}
+
+#[test]
+fn counts_by_provision_state_are_true_all_life_long_and_after_a_snapshot() {
+    let check = |state: &State| {
+        let mut counted = BTreeMap::new();
+        state.nodes().for_each(|node| *counted.entry(node.provision.state).or_default() += 1);
+        assert_eq!(state.provision_states().collect::<BTreeMap<_, u64>>(), counted);
+    };
+    for (name, life) in LIVES {
+        let mut state = State::default();
+        for event in &life().history {
+            state.evolve(event);
+            check(&state);
+        }
+        check(&serde_json::from_str(&read(name, "state.json")).unwrap());
     }
 }
 
