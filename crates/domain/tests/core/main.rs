@@ -12,6 +12,7 @@ mod inspection;
 mod installer;
 mod interruptions;
 mod lifecycle;
+mod lives;
 mod plans;
 mod portgroups;
 mod ports;

@@ -1,0 +1,532 @@
+//! Histories in which every kind of command and event occurs: what the frozen files were made of.
+
+use bessemer_domain::allocation::AllocationSpec;
+use bessemer_domain::chassis::ChassisSpec;
+use bessemer_domain::command::ProvisionVerb;
+use bessemer_domain::ids::{
+    AllocationId, ChassisId, ConductorId, Incarnation, InspectionRuleId, NodeName, PortId,
+    TemplateId,
+};
+use bessemer_domain::inspection::InspectionRuleSpec;
+use bessemer_domain::node::{
+    BootOnce, DeploymentSpec, FieldChange, FirmwareStep, Inspected, InstallerStatus, PowerState,
+    PowerTarget, RaidConfig, RequestedStep, Step, StepReport, StepResult, Verb,
+};
+use bessemer_domain::outcome::RETENTION;
+use bessemer_domain::port::{PortChange, PortSpec};
+use bessemer_domain::portgroup::PortgroupSpec;
+use bessemer_domain::resource::Edit;
+use bessemer_domain::rollout::{HealthCheckKind, RolloutSpec, RolloutVerb};
+use bessemer_domain::template::{TemplateKind, TemplateSpec};
+use bessemer_domain::volume::VolumeConnectorSpec;
+use bessemer_domain::{CommandBody, FeatureLevel};
+use serde_json::json;
+use uuid::Uuid;
+
+use crate::inspection::big;
+use crate::portgroups::{group, group_id};
+use crate::repeats::overtaken;
+use crate::rollouts::{self, fleet};
+use crate::volumes;
+use crate::world::{
+    World, anaconda, deployment, firmware, inventory, ipmi_node_id, node_id, requested,
+};
+
+/// A life and the directory that holds it.
+type Life = (&'static str, fn() -> World);
+
+pub(crate) const LIVES: [Life; 17] = [
+    ("first", life),
+    ("rescue", rescued_life),
+    ("allocation", allocated_life),
+    ("template", life_with_templates),
+    ("power_sync", watched_life),
+    ("installer", installed_life),
+    ("inspection", inspected_life),
+    ("raid", life_with_raid),
+    ("firmware", life_with_firmware),
+    ("portgroup", life_with_portgroups),
+    ("volume", life_with_volumes),
+    ("chassis", life_with_chassis),
+    ("upgrade", upgraded_life),
+    ("rollout", rolled_life),
+    ("health_check", checked_life),
+    ("nmi", interrupted_life),
+    ("late_repeat", life_with_late_repeat),
+];
+
+fn conductor(name: &str) -> ConductorId {
+    ConductorId::try_new(name).unwrap()
+}
+
+fn incarnation(number: u128) -> Incarnation {
+    Incarnation::new(Uuid::from_u128(number))
+}
+
+fn power(target: PowerTarget) -> CommandBody {
+    CommandBody::SetPower {
+        node: node_id(),
+        expected_version: None,
+        target,
+        limit_seconds: None,
+        boot_device: None,
+    }
+}
+
+fn maintenance(reason: Option<&str>) -> CommandBody {
+    let reason = reason.map(str::to_owned);
+    CommandBody::SetMaintenance { node: node_id(), expected_version: None, reason }
+}
+
+/// A life in which everything happens that can.
+fn life() -> World {
+    let mut world = World::new();
+    let changes = vec![FieldChange::Description("rack 7".to_owned())];
+    world.expect(CommandBody::UpdateNode { node: node_id(), expected_version: None, changes });
+    let port = PortId::new(Uuid::from_u128(77));
+    let spec = PortSpec {
+        physical_network: "provisioning".to_owned(),
+        ..PortSpec::new(node_id(), "52:54:00:00:00:07".parse().unwrap())
+    };
+    world.expect(CommandBody::CreatePort { port, spec: Box::new(spec) });
+    world.verb(ProvisionVerb::Manage).unwrap();
+    world.settle();
+    world.verb(ProvisionVerb::Provide).unwrap();
+    world.settle();
+    world.expect(maintenance(Some("fan")));
+    world.verb(ProvisionVerb::Rebuild(None)).unwrap_err();
+    world.expect(maintenance(None));
+
+    world.verb(ProvisionVerb::Deploy(Box::new(deployment()))).unwrap();
+    world.register("c2", 2);
+    world.expect(CommandBody::DrainConductor { conductor: conductor("c1"), force: true });
+    assert!(world.work(), "c1 lets go");
+    world.expect(CommandBody::ResumeConductor { conductor: conductor("c1") });
+    let (lost, life) = (conductor("c2"), incarnation(2));
+    world.expect(CommandBody::ExpireConductor { conductor: lost, incarnation: life });
+    world.begin(Step::Deploy);
+    let bind = || {
+        let token_digest = "ab".repeat(32);
+        CommandBody::BindAgent { node: node_id(), token_digest, held_digest: None }
+    };
+    world.expect(bind());
+    let epoch = world.node().epoch();
+    world.expect(CommandBody::ResetAgent { node: node_id(), epoch });
+    world.expect(bind());
+    world.settle();
+    world.expect(power(PowerTarget::Off));
+    world.settle();
+    world.expect(power(PowerTarget::On));
+    let (epoch, result) = (world.node().epoch(), Err("the BMC is silent".to_owned()));
+    world.expect(CommandBody::ReportPower { node: node_id(), epoch, requested_at: None, result });
+    world.verb(ProvisionVerb::Rebuild(None)).unwrap();
+    world.begin(Step::WriteImage);
+    let (reason, message) = ("DISK_FAILED".to_owned(), "no space".to_owned());
+    world.report(StepReport::Failed { reason, message });
+    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.settle();
+    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(ProvisionVerb::Provide).unwrap();
+    world.begin(Step::EraseDevicesMetadata);
+    world.verb(ProvisionVerb::Abort).unwrap();
+    world.verb(ProvisionVerb::Manage).unwrap();
+    world.expect(CommandBody::DeletePort { port });
+    world.expect(CommandBody::DeleteNode { node: node_id(), expected_version: None });
+    let (gone, life) = (conductor("c1"), incarnation(1));
+    world.expect(CommandBody::UnregisterConductor { conductor: gone, incarnation: life });
+    world
+}
+
+/// What came with feature levels.
+fn upgraded_life() -> World {
+    let mut world = World::new();
+    world.expect(CommandBody::RaiseFeatureLevel { to: FeatureLevel(1) });
+    world
+}
+
+/// What came with rescue, service and holds.
+fn rescued_life() -> World {
+    let mut world = World::new();
+    world.verb(ProvisionVerb::Manage).unwrap();
+    world.settle();
+    world.verb(ProvisionVerb::Provide).unwrap();
+    world.settle();
+    let deploy_steps = vec![requested("hold", 50), requested("reboot", 45)];
+    let spec = DeploymentSpec { deploy_steps, ..deployment() };
+    world.verb(ProvisionVerb::Deploy(Box::new(spec))).unwrap();
+    world.begin(Step::asked_for(requested("hold", 50)));
+    world.verb(ProvisionVerb::Unhold).unwrap();
+    world.settle();
+    let changes = vec![
+        FieldChange::Protected(true),
+        FieldChange::ProtectedReason("the database".to_owned()),
+        FieldChange::Trait("CUSTOM_GPU".parse().unwrap(), true),
+        FieldChange::Lessee("p".to_owned()),
+        FieldChange::Shard("s".to_owned()),
+        FieldChange::RetiredReason(String::new()),
+    ];
+    world.expect(CommandBody::UpdateNode { node: node_id(), expected_version: None, changes });
+    world.verb(ProvisionVerb::Rescue { password_hash: "$6$salt$hash".to_owned() }).unwrap();
+    world.settle();
+    world.verb(ProvisionVerb::Unrescue).unwrap();
+    world.settle();
+    world.verb(ProvisionVerb::Service(vec![requested("burn_in", 90)])).unwrap();
+    world.begin(Step::PrepareService);
+    world.verb(ProvisionVerb::Abort).unwrap();
+    world.settle();
+    world.verb(ProvisionVerb::Abort).unwrap();
+    world.settle();
+    world.expect(CommandBody::SetPower {
+        node: node_id(),
+        expected_version: None,
+        target: PowerTarget::SoftReboot,
+        limit_seconds: Some(60),
+        boot_device: None,
+    });
+    world
+}
+
+/// What came with allocations.
+fn allocated_life() -> World {
+    let mut world = World::new();
+    let changes = vec![
+        FieldChange::ResourceClass("gold".to_owned()),
+        FieldChange::AutomatedClean(Some(false)),
+    ];
+    world.expect(CommandBody::UpdateNode { node: node_id(), expected_version: None, changes });
+    world.verb(ProvisionVerb::Manage).unwrap();
+    world.settle();
+    world.verb(ProvisionVerb::Provide).unwrap();
+    let mut ask = |number, name: &str, node| {
+        let allocation = AllocationId::new(Uuid::from_u128(number));
+        let spec = AllocationSpec {
+            name: Some(NodeName::try_new(name).unwrap()),
+            resource_class: "gold".to_owned(),
+            ..AllocationSpec::default()
+        };
+        let spec = Box::new(spec);
+        world.expect(CommandBody::CreateAllocation { allocation, spec, node });
+        allocation
+    };
+    let first = ask(0x501, "first", None);
+    ask(0x502, "none-left", None);
+    world.expect(CommandBody::DeleteAllocation { allocation: first });
+    world.verb(ProvisionVerb::Deploy(Box::new(deployment()))).unwrap();
+    world.settle();
+    let spec = Box::new(AllocationSpec::default());
+    let (allocation, node) = (AllocationId::new(Uuid::from_u128(0x503)), Some(node_id()));
+    world.expect(CommandBody::CreateAllocation { allocation, spec, node });
+    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.settle();
+    world
+}
+
+/// What came with deploy templates and runbooks.
+fn life_with_templates() -> World {
+    let mut world = World::new();
+    let template = TemplateId::new(Uuid::from_u128(0x601));
+    let spec = TemplateSpec {
+        kind: TemplateKind::Runbook,
+        name: "CUSTOM_BURN_IN".parse().unwrap(),
+        description: "two days".to_owned(),
+        steps: vec![requested("burn_in", 90)],
+        traits: BTreeSet::from(["CUSTOM_GPU".parse().unwrap()]),
+        owner: "ops".to_owned(),
+        extra: serde_json::Map::new(),
+    };
+    world.expect(CommandBody::CreateTemplate { template, spec: Box::new(spec.clone()) });
+    let spec = Box::new(TemplateSpec { description: "three days".to_owned(), ..spec });
+    let expected_version = Some(1);
+    world.expect(CommandBody::UpdateTemplate { template, expected_version, spec });
+    world.expect(CommandBody::DeleteTemplate { template });
+    world
+}
+
+/// What came with looks at the power of nodes at rest.
+fn watched_life() -> World {
+    let mut world = World::new();
+    world.verb(ProvisionVerb::Manage).unwrap();
+    world.settle();
+    let silent = || Err("the BMC is silent".to_owned());
+    for (seen, force) in
+        [(Ok(PowerState::On), false), (Ok(PowerState::Off), true), (silent(), false)]
+    {
+        let (conductor, incarnation) = (conductor("c1"), incarnation(1));
+        let (node, version) = (node_id(), world.node().version);
+        let sync = CommandBody::SyncPower { node, version, conductor, incarnation, seen, force };
+        world.expect(sync);
+        world.settle();
+    }
+    world
+}
+
+/// What came with installers.
+fn installed_life() -> World {
+    let mut world = World::with_ipmi();
+    let say = |status, message: &str| CommandBody::ReportInstaller {
+        node: ipmi_node_id(),
+        token_digest: "ab".repeat(32),
+        status,
+        message: message.to_owned(),
+    };
+    world.verb(ProvisionVerb::Deploy(Box::new(anaconda()))).unwrap();
+    world.begin(Step::RunInstaller);
+    world.expect(say(InstallerStatus::Fetched, ""));
+    let epoch = world.node().epoch();
+    world.expect(CommandBody::ResetAgent { node: ipmi_node_id(), epoch });
+    world.expect(say(InstallerStatus::Fetched, ""));
+    world.expect(say(InstallerStatus::Start, "begins"));
+    world.expect(say(InstallerStatus::End, "is installed"));
+    world.settle();
+    world
+}
+
+/// What came with inspection rules.
+fn inspected_life() -> World {
+    let mut world = World::new();
+    let rule = InspectionRuleId::new(Uuid::from_u128(0x701));
+    let spec = big();
+    world.expect(CommandBody::CreateInspectionRule { rule, spec: Box::new(spec.clone()) });
+    let spec = Box::new(InspectionRuleSpec { priority: 7, ..spec });
+    world.expect(CommandBody::UpdateInspectionRule { rule, expected_version: Some(1), spec });
+    world.verb(ProvisionVerb::Manage).unwrap();
+    world.settle();
+    world.verb(ProvisionVerb::Inspect).unwrap();
+    world.begin(Step::PrepareInspection);
+    let inspected = Inspected {
+        inventory: inventory(64 << 30),
+        changes: vec![FieldChange::ResourceClass("big".to_owned())],
+        ports: vec![(PortId::new(Uuid::from_u128(0x702)), "52:54:00:00:00:09".parse().unwrap())],
+        firmware: None,
+    };
+    let result = StepResult::Inspected(Box::new(inspected));
+    world.report(StepReport::Completed(Box::new(result)));
+    world.settle();
+    world.expect(CommandBody::DeleteInspectionRule { rule });
+    world
+}
+
+/// What came with software RAID and networks without DHCP.
+fn life_with_raid() -> World {
+    let mut world = World::new();
+    world.verb(ProvisionVerb::Manage).unwrap();
+    world.settle();
+    let object = |json: serde_json::Value| json.as_object().unwrap().clone();
+    let raid = object(json!({"logical_disks": [
+        {"size_gb": 100, "raid_level": "1", "physical_disks": [{"serial": "A"}, {"serial": "B"}]},
+        {"size_gb": "MAX", "raid_level": "1+0"},
+    ]}));
+    let network = object(json!({
+        "links": [{"id": "card", "type": "phy", "ethernet_mac_address": "52:54:00:00:00:01"}],
+        "networks": [{"type": "ipv4", "link": "card", "ip_address": "192.0.2.5/24"}],
+    }));
+    let changes = vec![
+        FieldChange::TargetRaidConfig(RaidConfig::read(raid).unwrap()),
+        FieldChange::NetworkData(network),
+    ];
+    world.expect(CommandBody::UpdateNode { node: node_id(), expected_version: None, changes });
+    world.verb(ProvisionVerb::Clean(vec![Step::CreateRaid])).unwrap();
+    world.settle();
+    world.verb(ProvisionVerb::Clean(vec![Step::DeleteRaid, Step::EraseDevices])).unwrap();
+    world.begin(Step::EraseDevices);
+    world
+}
+
+/// What came with firmware, boots of something else than usual, and changes of ports.
+fn life_with_firmware() -> World {
+    let mut world = World::new();
+    let port = PortId::new(Uuid::from_u128(0x801));
+    let address = |last: u8| format!("52:54:00:00:00:{last:02}").parse().unwrap();
+    let spec = Box::new(PortSpec::new(node_id(), address(1)));
+    world.expect(CommandBody::CreatePort { port, spec });
+    let changes = vec![
+        PortChange::Address(address(2)),
+        PortChange::PxeEnabled(false),
+        PortChange::PhysicalNetwork("provisioning".to_owned()),
+        PortChange::Extra(serde_json::Map::new()),
+        PortChange::ExtraKey("rack".to_owned(), Some(json!(7))),
+    ];
+    world.expect(CommandBody::UpdatePort { port, expected_version: Some(1), changes });
+    world.verb(ProvisionVerb::Manage).unwrap();
+    world.settle();
+    for device in BootOnce::ALL {
+        world.expect(CommandBody::SetPower {
+            node: node_id(),
+            expected_version: None,
+            target: PowerTarget::Reboot,
+            limit_seconds: None,
+            boot_device: Some(*device),
+        });
+        world.settle();
+    }
+    world.verb(ProvisionVerb::Inspect).unwrap();
+    world.begin(Step::PrepareInspection);
+    let inspected = Inspected {
+        inventory: inventory(64 << 30),
+        changes: Vec::new(),
+        ports: Vec::new(),
+        firmware: Some(firmware("1.0")),
+    };
+    world.report(StepReport::Completed(Box::new(StepResult::Inspected(Box::new(inspected)))));
+    world.settle();
+    let steps = FirmwareStep::NAMES.iter().zip([
+        json!({"settings": [{"name": "ProcTurboMode", "value": "Disabled"}]}),
+        json!({}),
+        json!({"settings": [{"component": "bios", "url": "http://mirror/bios", "wait": 5}]}),
+        json!({"enabled": true}),
+    ]);
+    let steps = steps.map(|(name, args)| {
+        let args = args.as_object().unwrap().clone();
+        Step::asked_for(RequestedStep { args, ..requested(name, 90) })
+    });
+    world.verb(ProvisionVerb::Clean(steps.collect())).unwrap();
+    world.settle();
+    world
+}
+
+/// What came with port groups, and with the rest of Ironic's fields of ports.
+fn life_with_portgroups() -> World {
+    let mut world = World::new();
+    let (id, port) = (group_id(0x901), PortId::new(Uuid::from_u128(0x902)));
+    let object = |json: serde_json::Value| json.as_object().unwrap().clone();
+    let spec = PortgroupSpec {
+        address: Some("52:54:00:00:00:0a".parse().unwrap()),
+        properties: object(json!({"miimon": 100})),
+        category: "hsn".to_owned(),
+        extra: object(json!({"rack": 7})),
+        ..group(node_id(), "bond0")
+    };
+    let create = Edit::Create { id, spec: Box::new(spec.clone()) };
+    world.expect(CommandBody::Portgroup(create));
+    let address = "52:54:00:00:00:01".parse().unwrap();
+    let spec_of_port = Box::new(PortSpec::new(node_id(), address));
+    world.expect(CommandBody::CreatePort { port, spec: spec_of_port });
+    let link = json!({"switch_id": "0a:1b:2c:3d:4e:5f", "port_id": "Ethernet3/1"});
+    let changes = vec![
+        PortChange::Name(Some(NodeName::try_new("eth0").unwrap())),
+        PortChange::Description("left".to_owned()),
+        PortChange::Portgroup(Some(id)),
+        PortChange::LocalLinkConnection(object(link)),
+        PortChange::IsSmartnic(true),
+        PortChange::Vendor("v".to_owned()),
+        PortChange::Category("hsn".to_owned()),
+        PortChange::AvailableForDynamicPortgroup(Some(false)),
+    ];
+    world.expect(CommandBody::UpdatePort { port, expected_version: None, changes });
+    let spec = Box::new(PortgroupSpec { physical_network: "storage".to_owned(), ..spec });
+    let update = Edit::Update { id, expected_version: Some(1), spec };
+    world.expect(CommandBody::Portgroup(update));
+    world.expect(CommandBody::DeletePort { port });
+    world.expect(CommandBody::Portgroup(Edit::Delete { id }));
+    world
+}
+
+/// What came with volumes.
+fn life_with_volumes() -> World {
+    let mut world = World::new();
+    let id = volumes::connector_id(0xa01);
+    let spec = volumes::connector();
+    let changed = VolumeConnectorSpec { connector_id: "other".to_owned(), ..spec.clone() };
+    for edit in [
+        Edit::Create { id, spec: Box::new(spec) },
+        Edit::Update { id, expected_version: Some(1), spec: Box::new(changed) },
+        Edit::Delete { id },
+    ] {
+        world.expect(CommandBody::VolumeConnector(edit));
+    }
+    let id = volumes::target_id(0xa02);
+    for edit in [
+        Edit::Create { id, spec: Box::new(volumes::target(0)) },
+        Edit::Update { id, expected_version: Some(1), spec: Box::new(volumes::target(1)) },
+        Edit::Delete { id },
+    ] {
+        world.expect(CommandBody::VolumeTarget(edit));
+    }
+    world
+}
+
+/// What came with chassis.
+fn life_with_chassis() -> World {
+    let mut world = World::new();
+    let id = ChassisId::new(Uuid::from_u128(0xb01));
+    let described = |text: &str| {
+        let extra = serde_json::Map::from_iter([("unit".to_owned(), 12.into())]);
+        Box::new(ChassisSpec { description: text.to_owned(), extra })
+    };
+    world.expect(CommandBody::Chassis(Edit::Create { id, spec: described("rack 7") }));
+    let spec = described("rack 8");
+    world.expect(CommandBody::Chassis(Edit::Update { id, expected_version: Some(1), spec }));
+    for chassis in [Some(id), None] {
+        let changes = vec![FieldChange::Chassis(chassis)];
+        world.expect(CommandBody::UpdateNode { node: node_id(), expected_version: None, changes });
+    }
+    world.expect(CommandBody::Chassis(Edit::Delete { id }));
+    world
+}
+
+/// What came with rollouts.
+fn rolled_life() -> World {
+    let (mut world, nodes) = fleet(3);
+    let reason = Some("fan".to_owned());
+    world.expect(CommandBody::SetMaintenance { node: nodes[2], expected_version: None, reason });
+    let check = HealthCheckKind::Url("http://{name}/health".to_owned());
+    let spec = RolloutSpec {
+        name: Some(NodeName::try_new("weekly").unwrap()),
+        ..rollouts::checked(check, rollouts::spec(1, 2, 50))
+    };
+    world.expect(CommandBody::CreateRollout {
+        rollout: rollouts::id(1),
+        spec: Box::new(spec),
+        nodes: nodes.clone(),
+        image_bytes: Some(1 << 30),
+    });
+    rollouts::fail(&mut world, nodes[0]);
+    rollouts::steer(&mut world, RolloutVerb::Resume).unwrap();
+    rollouts::steer(&mut world, RolloutVerb::Pause).unwrap();
+    rollouts::succeed(&mut world, nodes[1]);
+    world.expect(CommandBody::ReportHealth {
+        rollout: rollouts::id(1),
+        node: nodes[1],
+        conductor: conductor("c1"),
+        incarnation: incarnation(1),
+        failure: None,
+    });
+    // So many that the first is forgotten.
+    let again = RolloutSpec { verb: Verb::Rebuild, ..rollouts::spec(1, 1, 0) };
+    for number in 2..22 {
+        rollouts::create(&mut world, number, &again, &nodes[1..2]).unwrap();
+        rollouts::succeed(&mut world, nodes[1]);
+    }
+    world
+}
+
+/// What came with health checks by command and by call-back.
+fn checked_life() -> World {
+    let (mut world, nodes) = fleet(2);
+    let command = HealthCheckKind::Command("web-answers".to_owned());
+    for (number, kind) in [(1, command), (2, HealthCheckKind::CallBack {})] {
+        let (spec, node) = (rollouts::checked(kind, rollouts::spec(1, 1, 0)), nodes[number - 1]);
+        rollouts::create(&mut world, number as u128, &spec, &[node]).unwrap();
+        rollouts::succeed(&mut world, node);
+    }
+    let (rollout, node) = (rollouts::id(2), nodes[1]);
+    world.expect(CommandBody::CallBack { rollout, node, failure: None });
+    world
+}
+
+/// What came with NMIs that are sent once.
+fn interrupted_life() -> World {
+    let mut world = World::active(deployment());
+    world.expect(power(PowerTarget::Nmi));
+    let (node, epoch) = (node_id(), world.node().epoch());
+    let requested_at = world.node().power.request.as_ref().unwrap().since;
+    world.expect(CommandBody::BeginPower { node, epoch, requested_at });
+    world
+}
+
+/// What came with feature level 2.
+fn life_with_late_repeat() -> World {
+    let (mut world, repeat) = overtaken(2, 1, RETENTION * 2);
+    world.apply(repeat).unwrap_err();
+    world
+}
