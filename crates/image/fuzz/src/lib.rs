@@ -1,5 +1,6 @@
 //! What the targets share.
 
+use std::collections::BTreeSet;
 use std::io;
 
 use bessemer_image::ReadAt;
@@ -7,22 +8,23 @@ use bessemer_image::disk::Disk;
 use bessemer_image::format::DiskFormat;
 use bessemer_image::pack::{RawBytes, RawSource as _};
 
-/// Largest guest to read, so that a run is short.
-const MAX_VIRTUAL_BYTES: u64 = 64 << 20;
-/// Pieces to read of it.
-const PIECES: usize = 4;
+/// What is read at once: two blocks of the usual size. Less than a pack's chunk, so that a run is short.
+const PIECE_BYTES: u64 = 128 << 10;
 
-/// Any bytes as a disk image: opening and reading end, with bytes or an error, within bounded
-/// memory. What is copied for the digest is what is read for the pack.
+/// Any bytes as a disk image of any size, read at its start, in its middle and at its end: opening and reading end, with
+/// bytes or an error, within bounded memory. What is copied for the digest is what is read for the pack.
 pub fn read_disk(format: DiskFormat, image: impl ReadAt) {
-    let Ok(disk) = Disk::open(format, image, MAX_VIRTUAL_BYTES) else { return };
-    let (mut piece, mut copy) = (vec![0; 1 << 20], vec![0; 1 << 20]);
-    for offset in (0..disk.virtual_bytes()).step_by(piece.len()).take(PIECES) {
-        let length = (disk.virtual_bytes() - offset).min(piece.len() as u64) as usize;
-        let read = disk.read(offset, &mut piece[..length]);
-        if let Some(copied) = disk.copy(offset, &mut copy[..length]) {
+    let Ok(disk) = Disk::open(format, image, u64::MAX) else { return };
+    let Some(last) = disk.virtual_bytes().div_ceil(PIECE_BYTES).checked_sub(1) else { return };
+    for number in BTreeSet::from([0, last.min(1), last / 2, last]) {
+        let offset = number * PIECE_BYTES;
+        let length = (disk.virtual_bytes() - offset).min(PIECE_BYTES) as usize;
+        // They differ where a byte is left as it was.
+        let (mut piece, mut copy) = (vec![1; length], vec![2; length]);
+        let read = disk.read(offset, &mut piece);
+        if let Some(copied) = disk.copy(offset, &mut copy) {
             assert_eq!(read.ok(), Some(copied));
-            assert!(copied == RawBytes::Zero || piece[..length] == copy[..length]);
+            assert!(copied == RawBytes::Zero || piece == copy);
         }
     }
 }
