@@ -30,6 +30,7 @@ enabled_management_interfaces = fake
 enabled_network_interfaces = noop
 enabled_power_interfaces = fake
 enabled_storage_interfaces = noop
+enabled_vendor_interfaces = no-vendor
 default_deploy_interface = fake
 [api]
 host_ip = 127.0.0.1
