@@ -6,6 +6,7 @@ use std::time::Duration;
 use bessemer_access::{Identity, Refusal, Who};
 use bessemer_domain::ids::{ConductorId, Incarnation, NodeId};
 use bessemer_domain::{Command, CommandBody, Invalid, Revision, State};
+use bessemer_ledger::StoredEvent;
 use bessemer_proto::v1;
 use bessemer_proto::v1::conductor_service_server::ConductorService;
 use bessemer_proto::v1::replicate_response::Update;
@@ -19,7 +20,7 @@ use tonic::{Request, Response, Status};
 
 use crate::api::{Answers, Api, Freshness};
 use crate::caller::who;
-use crate::event::{filter, reached};
+use crate::event::reached;
 use crate::ledger_error;
 
 /// A slice of the state: well below the limit of a message.
@@ -220,10 +221,16 @@ impl Api {
         after: Revision,
     ) -> impl futures::Stream<Item = Result<v1::ReplicateResponse, Failure>> + Send + use<> {
         self.ledger.watch(after).map(|batch| {
-            let events = filter::messages(&batch.map_err(ledger_error::watching)?)?;
+            let events =
+                batch.map_err(ledger_error::watching)?.into_iter().map(as_stored).collect();
             Ok(v1::ReplicateResponse { update: Some(Update::Events(v1::EventBatch { events })) })
         })
     }
+}
+
+/// An event without the fields that repeat its record, which conductors decode anyway.
+fn as_stored(StoredEvent { revision, record, hash }: StoredEvent) -> v1::Event {
+    v1::Event { revision: revision.0, record, hash: hash.0.to_vec().into(), ..v1::Event::default() }
 }
 
 fn decode(commands: &[Vec<u8>]) -> Result<Vec<Command>, Invalid> {

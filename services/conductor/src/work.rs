@@ -137,7 +137,7 @@ impl Work {
     }
 
     fn tell_places(&self) {
-        let waiting = self.workload.places(usize::MAX).count();
+        let waiting = self.workload.places(1).map(|first| first.waiting).sum();
         self.context.metrics.work(self.stops.len(), waiting);
         let state = self.context.replica.state();
         let told = self.workload.places(PLACES_TOLD).filter_map(|place| {

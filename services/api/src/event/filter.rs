@@ -46,15 +46,10 @@ impl Filter {
 
     /// Those of the stored events that are wanted.
     pub(crate) fn select(&self, stored: &[StoredEvent]) -> Result<Vec<v1::Event>, Failure> {
-        let mut events = messages(stored)?;
+        let mut events = stored.iter().map(message).collect::<Result<Vec<_>, _>>()?;
         events.retain(|event| self.matches(event));
         Ok(events)
     }
-}
-
-/// Stored events as messages.
-pub(crate) fn messages(stored: &[StoredEvent]) -> Result<Vec<v1::Event>, Failure> {
-    stored.iter().map(message).collect()
 }
 
 pub(crate) fn message(stored: &StoredEvent) -> Result<v1::Event, Failure> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bessemer_domain::effects::{Touched, touched};
 use bessemer_domain::outbox::Notice;
-use bessemer_domain::{EventHash, EventRecord, SealedEvent, State};
+use bessemer_domain::{SealedEvent, State, Tip};
 use bessemer_proto::v1::conductor_service_client::ConductorServiceClient;
 use bessemer_proto::v1::replicate_response::Update;
 use bessemer_proto::v1::{Event, ReplicateRequest};
@@ -36,23 +36,16 @@ pub(crate) struct Followers {
 
 /// Follows for ever. A stream that breaks is continued with another member from the revision reached.
 pub(crate) async fn follow(members: Arc<Members>, mut followers: Followers) {
-    let mut copy = None;
     loop {
-        if let Err(status) = follow_one(&members, &mut followers, &mut copy).await {
+        if let Err(status) = follow_one(&members, &mut followers).await {
             tracing::info!(error = status.message(), "no longer following; trying another member");
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }
 }
 
-async fn follow_one(
-    members: &Members,
-    followers: &mut Followers,
-    copy: &mut Option<State>,
-) -> Result<(), Status> {
-    let request = ReplicateRequest {
-        after_revision: copy.as_ref().map_or(0, |state| state.tip().revision.0),
-    };
+async fn follow_one(members: &Members, followers: &mut Followers) -> Result<(), Status> {
+    let request = ReplicateRequest { after_revision: followers.tip().revision.0 };
     let mut updates = members
         .ask("follow the cluster", |channel| {
             let mut client =
@@ -75,65 +68,58 @@ async fn follow_one(
                 let state: State = serde_json::from_slice(&slices)
                     .map_err(|error| Status::from_error(Box::new(error)))?;
                 slices = Vec::new();
-                followers.state.send_replace(state.clone());
-                *copy = Some(state);
+                followers.state.send_replace(state);
                 followers.tell(vec![Touched::Every], Notice::Everything).await;
             }
             Some(Update::Events(batch)) => {
-                let Some(state) = copy.as_mut() else { continue };
-                fold(state, batch.events, followers).await?;
+                followers.fold(following(followers.tip(), batch.events)?).await;
             }
             None => {}
         }
     }
 }
 
-/// Folds what follows the copy, all of it or nothing. What it has already, a member that was asked anew may send again.
-async fn fold(
-    copy: &mut State,
-    events: Vec<Event>,
-    followers: &mut Followers,
-) -> Result<(), Status> {
-    let mut state = copy.clone();
-    let mut committed = Vec::with_capacity(events.len());
+/// The events that follow `tip`, all of them or none. Those up to it, a member that was asked anew may send again.
+fn following(mut tip: Tip, events: Vec<Event>) -> Result<Vec<SealedEvent>, Status> {
+    let mut following = Vec::with_capacity(events.len());
     for event in events {
-        let sealed = sealed(event)?;
-        if sealed.record.revision <= state.tip().revision {
+        let sealed = bessemer_wire::event::from_proto(&event)?;
+        let (revision, hash) = (sealed.record.revision, sealed.hash);
+        if revision <= tip.revision {
             continue;
         }
-        if sealed.record.revision != state.tip().revision.next()
-            || sealed.hash != state.tip().hash.chain(&sealed.bytes)
-        {
-            return Err(Status::data_loss(format!(
-                "event {} does not follow {}",
-                sealed.record.revision,
-                state.tip().revision
-            )));
+        if revision != tip.revision.next() || hash != tip.hash.chain(&sealed.bytes) {
+            let message = format!("event {revision} does not follow {}", tip.revision);
+            return Err(Status::data_loss(message));
         }
-        state.evolve(&sealed);
-        followers.metrics.note(&state, &sealed.record);
-        committed.push(sealed);
+        tip = Tip { revision, hash };
+        following.push(sealed);
     }
-    followers.state.send_replace(state.clone());
-    let before = std::mem::replace(copy, state);
-    let changed: Vec<_> = committed.iter().map(|event| touched(&event.record.subject)).collect();
-    let ring_moved = changed.contains(&Touched::Every);
-    followers.tell(changed, Notice::Committed(committed)).await;
-    if ring_moved {
-        followers.tell(Vec::new(), Notice::Moved(Box::new(before))).await;
-    }
-    Ok(())
-}
-
-fn sealed(event: Event) -> Result<SealedEvent, Status> {
-    let record =
-        EventRecord::decode(&event.record).map_err(|error| Status::from_error(Box::new(error)))?;
-    let hash = <[u8; 32]>::try_from(&event.hash[..])
-        .map_err(|error| Status::from_error(Box::new(error)))?;
-    Ok(SealedEvent { record, bytes: event.record.into(), hash: EventHash(hash) })
+    Ok(following)
 }
 
 impl Followers {
+    /// The newest event of the copy; revision 0 while there is no copy.
+    fn tip(&self) -> Tip {
+        self.state.borrow().tip()
+    }
+
+    /// Folds events into the copy where it stands: nothing is copied for that unless somebody holds an older state.
+    async fn fold(&mut self, events: Vec<SealedEvent>) {
+        let changed: Vec<_> = events.iter().map(|event| touched(&event.record.subject)).collect();
+        let before_move = changed.contains(&Touched::Every).then(|| self.state.borrow().clone());
+        self.state.send_modify(|state| {
+            for event in &events {
+                state.evolve(event);
+                self.metrics.note(state, &event.record);
+            }
+        });
+        self.tell(changed, Notice::Committed(events)).await;
+        if let Some(before) = before_move {
+            self.tell(Vec::new(), Notice::Moved(Box::new(before))).await;
+        }
+    }
+
     async fn tell(&mut self, changes: Vec<Touched>, notice: Notice) {
         // The other end lives as long as the conductor.
         self.changes.send(changes).await.ok();
