@@ -20,11 +20,15 @@ use crate::port::PortChange;
 pub struct FeatureLevel(pub u32);
 
 impl FeatureLevel {
-    /// What this version of the software knows. Raised with each release that adds commands, fields of commands, or rules.
-    pub const SUPPORTED: Self = Self(2);
+    /// What this version of the software knows. Raised with each release that adds commands, fields of commands, rules,
+    /// or ways to write them to the log.
+    pub const SUPPORTED: Self = Self(3);
 
     /// From here on a repeat is refused when its first outcome may be forgotten.
     pub(crate) const REFUSES_LATE_REPEATS: Self = Self(2);
+
+    /// From here on large entries of the log are compressed.
+    pub const COMPRESSES_ENTRIES: Self = Self(3);
 
     /// Whether it is that of clusters from before there were levels.
     pub(crate) const fn is_first(&self) -> bool {

@@ -1,14 +1,24 @@
 //! What a log entry carries: commands, encoded once where they are proposed, and decoded once by each member that did not.
 
-use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::{fmt, io};
 
-use bessemer_domain::{Command, Outcome, Revision};
+use bessemer_domain::{Command, FeatureLevel, Outcome, Revision};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
 /// First byte of an encoded batch.
-const FORMAT: u8 = 1;
+const PLAIN: u8 = 1;
+const COMPRESSED: u8 = 2;
+
+/// From this length on a batch is compressed. Shorter ones would save the disk a page at most.
+const COMPRESSED_FROM_BYTES: usize = 8 << 10;
+
+/// Commands repeat each other's words, which zstd's fastest ordinary level finds.
+const COMPRESSION_LEVEL: i32 = 1;
+
+/// Most that is unpacked: four times the largest proposal.
+const PLAIN_BYTES_MAX: u64 = 16 << 20;
 
 /// Bytes before each command: its length.
 const LENGTH_BYTES: usize = 4;
@@ -78,7 +88,8 @@ fn decode(json: &[u8]) -> Result<Arc<Command>, serde_json::Error> {
     serde_json::from_str(str::from_utf8(json).map_err(serde::de::Error::custom)?).map(Arc::new)
 }
 
-/// Commands as they stand in the log: a format byte, then each command's length (u32, big endian) and JSON.
+/// Commands as they stand in the log: a format byte, then each command's length (u32, big endian) and JSON. In
+/// format [`COMPRESSED`], all that follows the format byte is in one zstd frame.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct Batch {
@@ -92,39 +103,51 @@ pub(crate) struct Batch {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BatchError {
     #[error(
-        "format {format} of a batch of commands is unknown, {FORMAT} is known; upgrade this member"
+        "format {format} of a batch of commands is unknown, {COMPRESSED} is the newest known; upgrade this member"
     )]
     Format { format: u8 },
     #[error("a batch of commands ends early")]
     Short,
+    #[error("a batch of commands cannot be decompressed")]
+    Compressed(#[source] io::Error),
     #[error("command {position} of a batch cannot be read")]
     Command { position: usize, source: serde_json::Error },
 }
 
 impl Batch {
-    /// Packs commands.
-    pub(crate) fn pack<'a>(commands: impl Iterator<Item = &'a Encoded> + Clone) -> Self {
+    /// Packs commands, as all members of a cluster of this `level` can read them.
+    pub(crate) fn pack<'a>(
+        commands: impl Iterator<Item = &'a Encoded> + Clone,
+        level: FeatureLevel,
+    ) -> Self {
         let size: usize = commands.clone().map(|command| command.json.len() + LENGTH_BYTES).sum();
         let mut bytes = BytesMut::with_capacity(size + 1);
-        bytes.put_u8(FORMAT);
+        bytes.put_u8(PLAIN);
         for Encoded { json, .. } in commands.clone() {
             let length = u32::try_from(json.len());
             bytes.put_u32(length.expect("proposals are bounded far below 4 GiB"));
             bytes.put_slice(json);
         }
         let commands = commands.map(|encoded| Arc::clone(&encoded.command)).collect();
-        Self { bytes: bytes.freeze(), commands: Arc::new(Mutex::new(Some(commands))) }
+        let compresses = size >= COMPRESSED_FROM_BYTES && level >= FeatureLevel::COMPRESSES_ENTRIES;
+        let compressed = if compresses { compress(&bytes[1..]) } else { None };
+        let bytes = compressed.unwrap_or_else(|| bytes.freeze());
+        Self { bytes, commands: Arc::new(Mutex::new(Some(commands))) }
     }
 
     /// The commands, in order, to be applied.
-    pub(crate) fn commands(&self) -> Result<Commands<'_>, BatchError> {
+    pub(crate) fn commands(&self) -> Result<Commands, BatchError> {
         let packed = self.commands.lock().unwrap_or_else(PoisonError::into_inner).take();
-        match (packed, self.bytes.split_first()) {
-            (Some(packed), _) => Ok(Commands::Packed(packed.into_iter())),
-            (None, Some((&FORMAT, rest))) => Ok(Commands::Encoded { rest, position: 0 }),
-            (None, Some((&format, _))) => Err(BatchError::Format { format }),
-            (None, None) => Err(BatchError::Short),
+        if let Some(packed) = packed {
+            return Ok(Commands::Packed(packed.into_iter()));
         }
+        let mut rest = self.bytes.clone();
+        let rest = match rest.try_get_u8().map_err(|_| BatchError::Short)? {
+            PLAIN => rest,
+            COMPRESSED => decompress(&rest).map_err(BatchError::Compressed)?,
+            format => return Err(BatchError::Format { format }),
+        };
+        Ok(Commands::Encoded { rest, position: 0 })
     }
 
     pub(crate) fn from_bytes(bytes: Bytes) -> Self {
@@ -133,6 +156,21 @@ impl Batch {
 
     pub(crate) const fn as_bytes(&self) -> &Bytes {
         &self.bytes
+    }
+}
+
+/// The batch of format [`COMPRESSED`] with these commands; none when zstd has no memory.
+fn compress(commands: &[u8]) -> Option<Bytes> {
+    let frame = zstd::bulk::compress(commands, COMPRESSION_LEVEL).ok()?;
+    Some([&[COMPRESSED], frame.as_slice()].concat().into())
+}
+
+fn decompress(frame: &[u8]) -> io::Result<Bytes> {
+    match zstd::zstd_safe::get_frame_content_size(frame) {
+        Ok(Some(length)) if length <= PLAIN_BYTES_MAX => {
+            zstd::bulk::decompress(frame, length as usize).map(Bytes::from)
+        }
+        Ok(_) | Err(_) => Err(io::Error::other("it tells no length that a batch can have")),
     }
 }
 
@@ -155,20 +193,20 @@ impl fmt::Debug for Batch {
 }
 
 /// The commands of a batch, decoded as they are asked for. Nothing is to be made of what comes after an error.
-pub(crate) enum Commands<'a> {
+pub(crate) enum Commands {
     /// As this member had them when it packed them.
     Packed(std::vec::IntoIter<Arc<Command>>),
     /// The bytes of those from `position` on.
-    Encoded { rest: &'a [u8], position: usize },
+    Encoded { rest: Bytes, position: usize },
 }
 
-impl Iterator for Commands<'_> {
+impl Iterator for Commands {
     type Item = Result<Arc<Command>, BatchError>;
 
     fn next(&mut self) -> Option<Self::Item> {
         match self {
             Self::Packed(commands) => commands.next().map(Ok),
-            Self::Encoded { rest: [], .. } => None,
+            Self::Encoded { rest, .. } if rest.is_empty() => None,
             Self::Encoded { rest, position } => {
                 let command = take_command(rest, *position);
                 *position += 1;
@@ -178,10 +216,11 @@ impl Iterator for Commands<'_> {
     }
 }
 
-fn take_command(rest: &mut &[u8], position: usize) -> Result<Arc<Command>, BatchError> {
+fn take_command(rest: &mut Bytes, position: usize) -> Result<Arc<Command>, BatchError> {
     let length = rest.try_get_u32().map_err(|_| BatchError::Short)? as usize;
-    let json = rest.split_off(..length).ok_or(BatchError::Short)?;
-    decode(json).map_err(|source| BatchError::Command { position, source })
+    let command = decode(rest.get(..length).ok_or(BatchError::Short)?);
+    rest.advance(length);
+    command.map_err(|source| BatchError::Command { position, source })
 }
 
 /// What became of a batch.
@@ -196,7 +235,7 @@ pub(crate) struct Applied {
 #[cfg(test)]
 mod tests {
     use bessemer_domain::ids::{ClusterId, CommandId};
-    use bessemer_domain::{CommandBody, FeatureLevel, Timestamp};
+    use bessemer_domain::{CommandBody, Timestamp};
     use uuid::Uuid;
 
     use super::*;
@@ -223,16 +262,38 @@ mod tests {
         Batch::from_bytes(Bytes::from_static(bytes))
     }
 
+    fn packed(count: u128, level: FeatureLevel) -> Batch {
+        let encoded: Vec<_> = (0..count).map(command).map(Encoded::new).collect();
+        Batch::pack(encoded.iter(), level)
+    }
+
     #[test]
     fn the_same_commands_are_read_from_the_log_and_from_memory() {
-        let commands: Vec<_> = (0..3).map(command).collect();
-        let packed: Vec<_> = commands.iter().cloned().map(Encoded::new).collect();
-        let packed = Batch::pack(packed.iter());
-        let wanted: Vec<_> = commands.into_iter().map(Arc::new).collect();
-        assert_eq!(packed.all().unwrap(), wanted);
-        assert_eq!(packed.all().unwrap(), wanted, "once they were taken, they are read");
-        assert_eq!(Batch::from_bytes(packed.as_bytes().clone()).all().unwrap(), wanted);
-        assert_eq!(Batch::pack([].iter()).all().unwrap(), []);
+        for count in [0, 3, 300] {
+            let packed = packed(count, FeatureLevel::SUPPORTED);
+            let wanted: Vec<_> = (0..count).map(command).map(Arc::new).collect();
+            assert_eq!(packed.all().unwrap(), wanted);
+            assert_eq!(packed.all().unwrap(), wanted, "once they were taken, they are read");
+            assert_eq!(Batch::from_bytes(packed.as_bytes().clone()).all().unwrap(), wanted);
+        }
+    }
+
+    #[test]
+    fn large_batches_are_compressed_once_every_member_can_read_that() {
+        let [small, early, large] = [(3, 3), (300, 2), (300, 3)]
+            .map(|(count, level)| packed(count, FeatureLevel(level)).bytes);
+        assert_eq!([small[0], early[0], large[0]], [PLAIN, PLAIN, COMPRESSED]);
+        assert!(large.len() < early.len() / 4, "{} of {}", large.len(), early.len());
+        assert_eq!(zstd::decode_all(&large[1..]).unwrap(), early[1..]);
+    }
+
+    #[test]
+    fn a_frame_that_is_cut_or_too_large_is_refused() {
+        let whole = packed(300, FeatureLevel::SUPPORTED).bytes;
+        let bomb = compress(&vec![0; PLAIN_BYTES_MAX as usize + 1]).unwrap();
+        for bytes in (1..whole.len()).map(|length| whole.slice(..length)).chain([bomb]) {
+            assert!(matches!(Batch::from_bytes(bytes).all(), Err(BatchError::Compressed(_))));
+        }
     }
 
     #[test]
@@ -245,14 +306,14 @@ mod tests {
 
     #[test]
     fn refuses_what_it_cannot_read() {
-        let whole = Batch::pack([Encoded::new(command(1))].iter()).bytes;
+        let whole = packed(1, FeatureLevel::SUPPORTED).bytes;
         let cut = Batch::from_bytes(whole.slice(..whole.len() - 1));
         assert!(matches!(cut.all(), Err(BatchError::Short)));
         assert!(matches!(batch(&[]).all(), Err(BatchError::Short)));
         assert!(matches!(batch(&[9]).all(), Err(BatchError::Format { format: 9 })));
-        let lying = batch(&[FORMAT, 0xff, 0xff, 0xff, 0xff, 1]);
+        let lying = batch(&[PLAIN, 0xff, 0xff, 0xff, 0xff, 1]);
         assert!(matches!(lying.all(), Err(BatchError::Short)));
-        let garbage = batch(&[FORMAT, 0, 0, 0, 2, b'{', b'x']);
+        let garbage = batch(&[PLAIN, 0, 0, 0, 2, b'{', b'x']);
         assert!(matches!(garbage.all(), Err(BatchError::Command { position: 0, .. })));
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_domain::Revision;
+use bessemer_domain::{Revision, State};
 use bessemer_proto::raft::v1 as pb;
 use openraft::errors::{ClientWriteError, RaftError};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
@@ -243,7 +243,8 @@ impl Worker {
 
     async fn write(&self, proposals: &[Proposal]) -> Result<Committed, Failure> {
         let commands = proposals.iter().flat_map(|proposal| &proposal.commands);
-        let written = self.route.raft.client_write(Batch::pack(commands)).await;
+        let batch = Batch::pack(commands, self.view.look(State::feature_level));
+        let written = self.route.raft.client_write(batch).await;
         match written {
             Ok(response) => {
                 Ok(Committed { applied: response.data, log_index: response.log_id.index })

@@ -69,7 +69,7 @@ impl Server {
         let http = reqwest::Client::builder().timeout(ANSWER_LIMIT).build()?;
         let server =
             Self { process, http, base, deploy_interface, refused: Cell::new(0), _home: home };
-        wait_for("a conductor", START_LIMIT, async || {
+        wait_for("conductor", START_LIMIT, async || {
             let found = server.get("/v1/drivers").await;
             let found = found.map_err(|_| server.process.last_words())?;
             if found["drivers"][0].is_object() { Ok(()) } else { Err(found.to_string()) }

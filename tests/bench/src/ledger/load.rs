@@ -14,7 +14,7 @@ const CONNECTIONS: usize = 8;
 /// Not counted.
 const WARM_UP: Duration = Duration::from_millis(500);
 
-/// The number of the next write. None comes twice: an update that changes nothing would leave no event.
+/// The number of the next write.
 static NEXT: AtomicU64 = AtomicU64::new(0);
 
 /// What the clients of one case saw.

@@ -173,7 +173,6 @@ fn create(number: u64) -> Bytes {
 /// for a write than to put its key and value together.
 fn put_update(json: &mut BytesMut, number: u64, at: &str) {
     let (mut id, mut node) = (Uuid::encode_buffer(), Uuid::encode_buffer());
-    let number_text = number.to_string();
     let parts = [
         r#"{"id":""#,
         Uuid::new_v4().hyphenated().encode_lower(&mut id),
@@ -182,9 +181,11 @@ fn put_update(json: &mut BytesMut, number: u64, at: &str) {
         r#","body":{"type":"update_node","data":{"node":""#,
         node_id(number).as_uuid().hyphenated().encode_lower(&mut node),
         r#"","expected_version":null,"changes":[{"field":"description","to":""#,
-        &number_text,
     ];
     parts.iter().for_each(|part| json.put_slice(part.as_bytes()));
-    json.put_bytes(b'x', DESCRIPTION_BYTES - number_text.len());
+    // Random: our members compress what they write, and etcd's do not.
+    for half in [Uuid::new_v4(), Uuid::new_v4()] {
+        json.put_slice(&half.simple().encode_lower(&mut id).as_bytes()[..DESCRIPTION_BYTES / 2]);
+    }
     json.put_slice(br#""}]}}}"#);
 }
