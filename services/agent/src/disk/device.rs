@@ -220,8 +220,10 @@ impl OpenDisk {
             let length = (range.end - at).min(ZERO_WRITE_BYTES as u64);
             let part = &mut buffer[..usize::try_from(length).unwrap_or(ZERO_WRITE_BYTES)];
             self.read_at(part, at)?;
-            if let Some(place) = part.iter().position(|byte| *byte != 0) {
-                return Ok(Some(at + place as u64));
+            // Without an early end, many bytes are looked at at once.
+            if part.iter().fold(0, |set, byte| set | byte) != 0 {
+                let zeros = part.iter().take_while(|byte| **byte == 0).count();
+                return Ok(Some(at + zeros as u64));
             }
             at += length;
         }
@@ -345,6 +347,18 @@ mod tests {
             assert_eq!(beyond.unwrap_err().source.kind(), io::ErrorKind::UnexpectedEof);
         }
         assert!(part.part(0..16385).is_err());
+    }
+
+    #[test]
+    fn one_bit_among_zeros_is_found() {
+        let piece = ZERO_WRITE_BYTES as u64;
+        let (_file, disk) = dirty_disk(2 * ZERO_WRITE_BYTES);
+        disk.zero(0, 2 * piece).unwrap();
+        assert_eq!(disk.first_set_byte(0..2 * piece).unwrap(), None);
+        for place in [2 * piece - 1, piece, piece - 1, 0] {
+            disk.write_at(&[1], place).unwrap();
+            assert_eq!(disk.first_set_byte(0..2 * piece).unwrap(), Some(place));
+        }
     }
 
     #[test]
