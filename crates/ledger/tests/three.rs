@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bessemer_domain::outcome::RETENTION;
 use bessemer_domain::{Command, FeatureLevel, Rejection, Revision, Subject};
+use bessemer_ledger::Ledger;
 use fixture::{
     Cluster, LIMIT, create_node, describe_node, node_id, register_conductor, until, verify_chain,
 };
@@ -35,14 +36,38 @@ async fn every_member_takes_commands_and_all_agree() {
     assert_eq!(events[0], events[2]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn what_a_lost_leader_may_have_done_long_ago_is_not_done_again() {
-    let mut cluster = Cluster::start(3, |_| ()).await;
-    let ledger = cluster.any();
+/// Waits until the cluster uses all that this version knows.
+async fn upgraded(ledger: &Ledger) {
     let level = || async {
         (ledger.state().feature_level() == FeatureLevel::SUPPORTED).then_some(()).ok_or("lower")
     };
     until("the feature level", level).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_entry_that_is_compressed_is_read_by_followers_and_after_a_restart() {
+    let mut cluster = Cluster::start(3, |_| ()).await;
+    upgraded(&cluster.any()).await;
+    let commands = std::iter::once(register_conductor()).chain((0..300).map(create_node));
+    cluster.any().propose(commands.collect()).await.unwrap();
+    for id in 1..=3 {
+        cluster.crash(id).await;
+        cluster.restart(id).await;
+        cluster.leader().await;
+        let ledger = cluster.ledger(id);
+        until("all nodes", || async {
+            let count = ledger.state().nodes().count();
+            (count == 300).then_some(()).ok_or(count)
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_a_lost_leader_may_have_done_long_ago_is_not_done_again() {
+    let mut cluster = Cluster::start(3, |_| ()).await;
+    let ledger = cluster.any();
+    upgraded(&ledger).await;
     let at = ledger.state().now() + RETENTION * 2;
     ledger.propose(vec![Command { at, ..register_conductor() }]).await.unwrap();
     drop(ledger);

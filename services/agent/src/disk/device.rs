@@ -352,7 +352,7 @@ mod tests {
     #[test]
     fn one_bit_among_zeros_is_found() {
         let piece = ZERO_WRITE_BYTES as u64;
-        let (_file, disk) = dirty_disk(2 * ZERO_WRITE_BYTES);
+        let (_file, disk) = dirty_disk(2 * piece);
         disk.zero(0, 2 * piece).unwrap();
         assert_eq!(disk.first_set_byte(0..2 * piece).unwrap(), None);
         for place in [2 * piece - 1, piece, piece - 1, 0] {

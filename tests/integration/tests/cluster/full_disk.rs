@@ -14,8 +14,8 @@ use uuid::Uuid;
 /// How long a member may take to notice, and to catch up afterwards.
 const LIMIT: Duration = Duration::from_secs(120);
 
-/// Bytes that one write adds to the log of every member.
-const WRITE_BYTES: usize = 32 << 10;
+/// What one write adds to the log of every member: 32 KiB, of which compression leaves half.
+const UUIDS_IN_WRITE: usize = 900;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_without_room_stops_with_the_reason_and_comes_back() {
@@ -60,7 +60,7 @@ async fn a_member_without_room_stops_with_the_reason_and_comes_back() {
 
 /// Sets something large.
 async fn write(cluster: &Cluster) {
-    let large = format!("{}{}", Uuid::new_v4(), "x".repeat(WRITE_BYTES));
+    let large: String = (0..UUIDS_IN_WRITE).map(|_| Uuid::new_v4().to_string()).collect();
     let extra = prost_struct([("large", large.as_str())]);
     let request = UpdateNodeRequest {
         command_id: Uuid::new_v4().to_string(),
