@@ -1,5 +1,7 @@
 //! Histories in which every kind of command and event occurs: what the frozen files were made of.
 
+use std::collections::BTreeSet;
+
 use bessemer_domain::allocation::AllocationSpec;
 use bessemer_domain::chassis::ChassisSpec;
 use bessemer_domain::command::ProvisionVerb;
