@@ -109,8 +109,9 @@ async fn an_image_is_kept_while_its_source_is_out_of_reach() {
         let (status, body) = cache.get(id(&image), "pack", "").await;
         assert_eq!(status.as_u16(), 503, "{}", String::from_utf8_lossy(&body));
     }
-    std::fs::remove_file(&source).unwrap();
-    cache.local("disk", &disk);
+    // At one stroke: a source that is found gone, or half written, is given up.
+    cache.local("back", &disk);
+    std::fs::rename(source.with_file_name("back"), &source).unwrap();
     wait_for("healing", || async {
         (cache.get(id(&image), "raw", "").await.1 == disk).then_some(())
     })
