@@ -50,16 +50,14 @@ async fn an_entry_that_is_compressed_is_read_by_followers_and_after_a_restart() 
     upgraded(&cluster.any()).await;
     let commands = std::iter::once(register_conductor()).chain((0..300).map(create_node));
     cluster.any().propose(commands.collect()).await.unwrap();
+    let leader = cluster.leader().await;
+    cluster.crash(leader).await;
+    let ledger = cluster.any();
+    ledger.propose(vec![create_node(300)]).await.unwrap();
+    cluster.restart(leader).await;
+    cluster.level(&ledger).await;
     for id in 1..=3 {
-        cluster.crash(id).await;
-        cluster.restart(id).await;
-        cluster.leader().await;
-        let ledger = cluster.ledger(id);
-        until("all nodes", || async {
-            let count = ledger.state().nodes().count();
-            (count == 300).then_some(()).ok_or(count)
-        })
-        .await;
+        assert_eq!(cluster.ledger(id).state().nodes().count(), 301);
     }
 }
 
