@@ -3,8 +3,8 @@
 #![no_main]
 
 use bessemer_image::checksum_file;
-use libfuzzer_sys::fuzz_target;
+use bessemer_image_fuzz::target;
 
-fuzz_target!(|file: &[u8]| {
+target!(|file| {
     let _ = checksum_file::find(file, "disk.img");
 });

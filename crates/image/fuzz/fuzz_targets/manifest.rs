@@ -3,9 +3,9 @@
 #![no_main]
 
 use bessemer_image::pack::Manifest;
-use libfuzzer_sys::fuzz_target;
+use bessemer_image_fuzz::target;
 
-fuzz_target!(|encoded: &[u8]| {
+target!(|encoded| {
     let Ok(manifest) = Manifest::parse(encoded.to_vec(), None) else { return };
     let chunks: Vec<_> = manifest.chunks().collect();
     assert_eq!(chunks.len() as u64, manifest.chunk_count());

@@ -3,12 +3,12 @@
 #![no_main]
 
 use bessemer_image::oci::{Document, Refused};
-use libfuzzer_sys::fuzz_target;
+use bessemer_image_fuzz::target;
 
 /// Longest message that a user should have to read.
 const MESSAGE_BYTES_MAX: usize = 16 << 10;
 
-fuzz_target!(|content: &[u8]| {
+target!(|content| {
     let check = |refused: Refused| assert!(refused.to_string().len() <= MESSAGE_BYTES_MAX);
     match Document::parse(content) {
         Ok(document) => {

@@ -8,16 +8,15 @@
 
 use bessemer_image::ReadAt as _;
 use bessemer_image::partition::{Geometry, Patch, Table};
-use bessemer_image_fuzz::{Sparse, take};
+use bessemer_image_fuzz::{Sparse, take, target};
 use crc::{CRC_32_ISO_HDLC, Crc};
-use libfuzzer_sys::fuzz_target;
 
 const CRC: Crc<u32> = Crc::<u32>::new(&CRC_32_ISO_HDLC);
 const DISK_BYTES: u64 = 64 << 20;
 /// Most entries that get a checksum, in bytes. More are refused.
 const ENTRIES_BYTES_MAX: usize = 1 << 20;
 
-fuzz_target!(|input: &[u8]| {
+target!(|input| {
     let mut input = input;
     let [place] = take(&mut input);
     let sector_bytes = if place & 1 == 0 { 512 } else { 4096 };

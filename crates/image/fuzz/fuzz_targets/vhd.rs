@@ -3,13 +3,12 @@
 #![no_main]
 
 use bessemer_image::format::DiskFormat;
-use bessemer_image_fuzz::read_disk;
-use libfuzzer_sys::fuzz_target;
+use bessemer_image_fuzz::{read_disk, target};
 
 const FOOTER_BYTES: usize = 512;
 const HEADER_BYTES: usize = 1024;
 
-fuzz_target!(|image: &[u8]| {
+target!(|image| {
     let mut image = image.to_vec();
     if let Some(footer) = image.first_chunk_mut::<FOOTER_BYTES>().filter(|it| it.starts_with(b"conectix")) {
         seal(footer, 64);

@@ -4,9 +4,8 @@
 #![no_main]
 
 use bessemer_image::format::DiskFormat;
-use bessemer_image_fuzz::{Sparse, read_disk, take};
+use bessemer_image_fuzz::{Sparse, read_disk, take, target};
 use crc::{CRC_32_ISCSI, Crc};
-use libfuzzer_sys::fuzz_target;
 
 const FILE_BYTES: u64 = 16 << 20;
 const HEADER_AT: u64 = 64 << 10;
@@ -17,7 +16,7 @@ const METADATA_TABLE_AT: u64 = 3 << 20;
 const METADATA_AT: u64 = METADATA_TABLE_AT + (64 << 10);
 const BLOCK_TABLE_AT: u64 = 2 << 20;
 
-fuzz_target!(|input: &[u8]| {
+target!(|input| {
     let mut input = input;
     let mut image = Sparse::new(FILE_BYTES);
     image.put(0, b"vhdxfile");

@@ -3,7 +3,6 @@
 #![no_main]
 
 use bessemer_image::format::DiskFormat;
-use bessemer_image_fuzz::read_disk;
-use libfuzzer_sys::fuzz_target;
+use bessemer_image_fuzz::{read_disk, target};
 
-fuzz_target!(|image: &[u8]| read_disk(DiskFormat::Vmdk, image));
+target!(|image| read_disk(DiskFormat::Vmdk, image));

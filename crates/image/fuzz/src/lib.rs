@@ -1,5 +1,7 @@
 //! What the targets share.
 
+pub mod hang;
+
 use std::collections::BTreeSet;
 use std::io;
 
@@ -7,6 +9,17 @@ use bessemer_image::ReadAt;
 use bessemer_image::disk::Disk;
 use bessemer_image::format::DiskFormat;
 use bessemer_image::pack::{RawBytes, RawSource as _};
+
+/// Makes a program that gives any bytes to a closure, and ends if that [hangs](hang).
+#[macro_export]
+macro_rules! target {
+    (|$input:ident| $body:expr) => {
+        libfuzzer_sys::fuzz_target!(|$input: &[u8]| {
+            let _watch = $crate::hang::Watch::start();
+            $body
+        });
+    };
+}
 
 /// What is read at once: two blocks of the usual size. Less than a pack's chunk, so that a run is short.
 const PIECE_BYTES: u64 = 128 << 10;
