@@ -8,7 +8,7 @@ use bessemer_image_fuzz::{Sparse, read_disk, take, target};
 use crc::{CRC_32_ISCSI, Crc};
 
 const FILE_BYTES: u64 = 16 << 20;
-const HEADER_AT: u64 = 64 << 10;
+const HEADERS_AT: [u64; 2] = [64 << 10, 128 << 10];
 const HEADER_BYTES: usize = 4 << 10;
 const REGION_TABLE_AT: u64 = 192 << 10;
 const REGION_TABLE_BYTES: usize = 64 << 10;
@@ -20,7 +20,9 @@ target!(|input| {
     let mut input = input;
     let mut image = Sparse::new(FILE_BYTES);
     image.put(0, b"vhdxfile");
-    image.put(HEADER_AT, &sealed(&take::<80>(&mut input), HEADER_BYTES));
+    for header_at in HEADERS_AT {
+        image.put(header_at, &sealed(&take::<80>(&mut input), HEADER_BYTES));
+    }
     image.put(REGION_TABLE_AT, &sealed(&take::<144>(&mut input), REGION_TABLE_BYTES));
     image.put(METADATA_TABLE_AT, &take::<256>(&mut input));
     image.put(METADATA_AT, &take::<64>(&mut input));
