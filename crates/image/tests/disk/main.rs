@@ -5,6 +5,7 @@
 mod arriving;
 mod damage;
 mod huge;
+mod matrix;
 mod qcow2;
 mod sample;
 mod vdi;

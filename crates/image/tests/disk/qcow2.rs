@@ -11,32 +11,6 @@ use crate::sample::{
 };
 
 #[test]
-fn every_kind_of_image_reads_as_qemu_reads_it() {
-    let disk = Sample::new(9 * MIB + 512 * 3);
-    for options in [
-        &["-o", "compat=1.1"] as &[&str],
-        &["-o", "compat=0.10"],
-        &["-c"],
-        &["-c", "-o", "compat=0.10"],
-        &["-c", "-o", "compression_type=zstd"],
-        &["-o", "extended_l2=on"],
-        &["-o", "extended_l2=on,cluster_size=16k"],
-        &["-o", "extended_l2=on,cluster_size=2M"],
-        &["-c", "-o", "extended_l2=on,compression_type=zstd"],
-        &["-o", "lazy_refcounts=on"],
-        &["-o", "preallocation=metadata"],
-        &["-S", "0"],
-    ] {
-        assert_reads_like_qemu(
-            &disk,
-            "qcow2",
-            &disk.convert("qcow2", options),
-            &format!("{options:?}"),
-        );
-    }
-}
-
-#[test]
 fn every_cluster_size_reads_as_qemu_reads_it() {
     let disk = Sample::new(5 * MIB);
     for bits in 9..=21 {
@@ -57,18 +31,7 @@ fn every_cluster_size_reads_as_qemu_reads_it() {
 }
 
 #[test]
-fn odd_sizes_and_empty_images_read_as_qemu_reads_them() {
-    for bytes in [0, 512, 65_536 - 512, 65_536 + 512, 3 * MIB + 5 * 512, 1000] {
-        let disk = Sample::new(bytes);
-        for options in [&[] as &[&str], &["-c"], &["-o", "extended_l2=on"]] {
-            assert_reads_like_qemu(
-                &disk,
-                "qcow2",
-                &disk.convert("qcow2", options),
-                &format!("{bytes} {options:?}"),
-            );
-        }
-    }
+fn an_image_that_was_never_written_reads_as_qemu_reads_it() {
     let disk = Sample::new(0);
     let image = disk.path("empty.qcow2");
     run("qemu-img", &["create", "-f", "qcow2", text(&image), "40M"]);

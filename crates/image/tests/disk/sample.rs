@@ -15,8 +15,8 @@ pub(crate) const LIMIT_BYTES: u64 = 1 << 42;
 
 pub(crate) fn run(program: &str, arguments: &[&str]) {
     let output = Command::new(program).args(arguments).output().unwrap();
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{program} {arguments:?}: {errors}");
+    let [said, errors] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
+    assert!(output.status.success(), "{program} {arguments:?}: {said}{errors}");
 }
 
 pub(crate) fn text(path: &Path) -> &str {
@@ -31,11 +31,16 @@ pub(crate) struct Sample {
 impl Sample {
     /// A sparse disk of `bytes` with noise, text and single sectors here and there.
     pub(crate) fn new(bytes: usize) -> Self {
+        Self::with_data_at(bytes, (0..bytes).step_by(300 << 10))
+    }
+
+    /// The same with such data from each of `starts` on, and nowhere else.
+    pub(crate) fn with_data_at(bytes: usize, starts: impl Iterator<Item = usize>) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let raw = File::create(directory.path().join("raw")).unwrap();
         raw.set_len(bytes as u64).unwrap();
         let mut state = 1_u64;
-        for (number, start) in (0..bytes).step_by(300 << 10).enumerate() {
+        for (number, start) in starts.enumerate() {
             let length = [70_000, 512, 200_000, 1][number % 4].min(bytes - start);
             let part: Vec<u8> = (0..length)
                 .map(|at| {
@@ -62,11 +67,11 @@ impl Sample {
         image
     }
 
-    /// What `qemu-img` says that the guest sees.
-    fn oracle(&self, format: &str, image: &Path) -> Vec<u8> {
+    /// A file with what `qemu-img` says that the guest sees.
+    pub(crate) fn oracle(&self, format: &str, image: &Path) -> PathBuf {
         let raw = self.path("oracle");
         run("qemu-img", &["convert", "-f", format, "-O", "raw", text(image), text(&raw)]);
-        fs::read(raw).unwrap()
+        raw
     }
 }
 
@@ -93,7 +98,7 @@ pub(crate) fn guest(image: &Disk<SourceFile>, step: usize) -> Result<Vec<u8>, Di
 }
 
 pub(crate) fn assert_reads_like_qemu(sample: &Sample, format: &str, image: &Path, what: &str) {
-    let oracle = sample.oracle(format, image);
+    let oracle = fs::read(sample.oracle(format, image)).unwrap();
     let image = open(format, image).unwrap();
     // A chunk, and a size that falls across everything.
     for step in [MIB, 77_777] {

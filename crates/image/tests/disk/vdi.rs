@@ -7,17 +7,6 @@ use bessemer_image::disk::DiskFault as E;
 use crate::sample::{MIB, Sample, assert_reads_like_qemu, refusal_of_changed, run, text};
 
 #[test]
-fn every_kind_of_image_reads_as_qemu_reads_it() {
-    for bytes in [0, 512, 1000, 3 * MIB + 512, 9 * MIB] {
-        let disk = Sample::new(bytes);
-        for options in [&[] as &[&str], &["-o", "static=on"], &["-S", "0"]] {
-            let image = disk.convert("vdi", options);
-            assert_reads_like_qemu(&disk, "vdi", &image, &format!("{bytes} {options:?}"));
-        }
-    }
-}
-
-#[test]
 fn images_with_a_history_read_as_qemu_reads_them() {
     let disk = Sample::new(8 * MIB);
     let image = disk.convert("vdi", &[]);

@@ -7,22 +7,6 @@ use bessemer_image::disk::DiskFault as E;
 use crate::sample::{MIB, Sample, assert_reads_like_qemu, refusal, refusal_of_changed, run, text};
 
 #[test]
-fn every_kind_of_image_reads_as_qemu_reads_it() {
-    for bytes in [512, 3 * MIB + 512, 9 * MIB, 40 * MIB + 512 * 77] {
-        let disk = Sample::new(bytes);
-        for options in [
-            "subformat=dynamic",
-            "subformat=fixed",
-            "subformat=dynamic,force_size=on",
-            "subformat=fixed,force_size=on",
-        ] {
-            let image = disk.convert("vpc", &["-o", options]);
-            assert_reads_like_qemu(&disk, "vpc", &image, &format!("{bytes} {options}"));
-        }
-    }
-}
-
-#[test]
 fn images_with_a_history_read_as_qemu_reads_them() {
     let disk = Sample::new(8 * MIB);
     let image = disk.convert("vpc", &[]);

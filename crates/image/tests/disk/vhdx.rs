@@ -4,24 +4,7 @@ use std::fs;
 
 use bessemer_image::disk::DiskFault as E;
 
-use crate::sample::{MIB, Sample, assert_reads_like_qemu, refusal_of_changed, run, text};
-
-#[test]
-fn every_kind_of_image_reads_as_qemu_reads_it() {
-    for bytes in [512, 3 * MIB + 512, 40 * MIB] {
-        let disk = Sample::new(bytes);
-        for options in [
-            "subformat=dynamic",
-            "subformat=fixed",
-            "subformat=dynamic,block_size=1M",
-            "subformat=dynamic,block_size=32M",
-            "subformat=dynamic,block_state_zero=off",
-        ] {
-            let image = disk.convert("vhdx", &["-o", options]);
-            assert_reads_like_qemu(&disk, "vhdx", &image, &format!("{bytes} {options}"));
-        }
-    }
-}
+use crate::sample::{MIB, Sample, refusal_of_changed, run, text};
 
 /// Past the blocks of the first sector bitmap (4 GiB in blocks of 1 MiB): its entry in the table
 /// has to be skipped.

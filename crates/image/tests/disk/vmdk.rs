@@ -8,22 +8,6 @@ use bessemer_image::format::{Content, probe};
 use crate::sample::{MIB, Sample, assert_reads_like_qemu, refusal, refusal_of_changed, run, text};
 
 #[test]
-fn every_kind_of_image_reads_as_qemu_reads_it() {
-    for bytes in [512, 1000, 3 * MIB + 512, 40 * MIB] {
-        let disk = Sample::new(bytes);
-        for options in [
-            "subformat=monolithicSparse",
-            "subformat=streamOptimized",
-            "subformat=monolithicSparse,zeroed_grain=on",
-            "subformat=monolithicSparse,compat6=on",
-        ] {
-            let image = disk.convert("vmdk", &["-o", options]);
-            assert_reads_like_qemu(&disk, "vmdk", &image, &format!("{bytes} {options}"));
-        }
-    }
-}
-
-#[test]
 fn images_with_a_history_read_as_qemu_reads_them() {
     let disk = Sample::new(8 * MIB);
     let image = disk.convert("vmdk", &["-o", "zeroed_grain=on"]);
