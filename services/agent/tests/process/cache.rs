@@ -2,15 +2,15 @@
 
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::ops::Range;
+use std::sync::{Arc, Mutex};
 
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bessemer_image::digest::Algorithm;
-use bessemer_image::pack::{Manifest, PackOptions, SequentialSource, write_pack};
+use bessemer_image::pack::{Chunk, Manifest, PackOptions, SequentialSource, write_pack};
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::write_image_task::Source;
 use bessemer_proto::v1::{PackSource, StartTask, WriteImageTask};
@@ -35,8 +35,8 @@ struct Files {
     gate: watch::Sender<usize>,
     /// The farthest byte of the pack that was sent.
     reached: watch::Sender<usize>,
-    /// Bytes of the pack that were sent, repeated ones included.
-    sent_bytes: AtomicU64,
+    /// Ranges of the pack that were asked for.
+    asked: Mutex<Vec<Range<u64>>>,
 }
 
 impl Cache {
@@ -53,7 +53,7 @@ impl Cache {
             pack: pack.into(),
             gate: watch::Sender::new(pack_bytes / 100 * gate_percent),
             reached: watch::Sender::new(0),
-            sent_bytes: AtomicU64::new(0),
+            asked: Mutex::default(),
         });
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -78,9 +78,14 @@ impl Cache {
         tokio::time::timeout(PATIENCE, wanted).await.expect("not fetched").unwrap();
     }
 
-    /// How many bytes of the pack have been sent in all.
-    pub(crate) fn sent_bytes(&self) -> u64 {
-        self.files.sent_bytes.load(Ordering::Relaxed)
+    /// The chunks of which anything was asked for since this was called last.
+    pub(crate) fn take_asked(&self) -> Vec<Chunk> {
+        let asked = std::mem::take(&mut *self.files.asked.lock().unwrap());
+        let is_asked = |chunk: &Chunk| {
+            let (start, length) = (chunk.frame_offset_bytes, chunk.frame_bytes as u64);
+            asked.iter().any(|range| range.start < start + length && start < range.end)
+        };
+        self.manifest.chunks().filter(is_asked).collect()
     }
 
     pub(crate) fn task(&self, task_id: &str, resume: bool) -> StartTask {
@@ -103,6 +108,7 @@ async fn answer(State(files): State<Arc<Files>>, request: Request) -> Response {
     let range = request.headers()[header::RANGE].to_str().unwrap().strip_prefix("bytes=").unwrap();
     let (first, last) = range.split_once('-').unwrap();
     let (start, end): (usize, usize) = (first.parse().unwrap(), last.parse::<usize>().unwrap() + 1);
+    files.asked.lock().unwrap().push(start as u64..end as u64);
     let content_range = format!("bytes {start}-{last}/{}", files.pack.len());
     let pieces = futures::stream::unfold(start, move |at| {
         let files = Arc::clone(&files);
@@ -110,7 +116,6 @@ async fn answer(State(files): State<Arc<Files>>, request: Request) -> Response {
             let piece_end = end.min(at + PIECE_BYTES);
             files.gate.subscribe().wait_for(|gate| *gate >= piece_end).await.ok()?;
             let piece = (at < end).then(|| files.pack.slice(at..piece_end))?;
-            files.sent_bytes.fetch_add(piece.len() as u64, Ordering::Relaxed);
             files.reached.send_if_modified(|reached| {
                 let is_farther = piece_end > *reached;
                 *reached = piece_end.max(*reached);

@@ -12,6 +12,7 @@ mod rescue;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
+use bessemer_image::pack::{Chunk, Manifest};
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::task_update::Update;
@@ -177,11 +178,24 @@ async fn a_killed_agent_comes_back_as_itself_and_goes_on() {
     }));
 }
 
-/// Frames and chunks that an agent has in memory at once, and those that the network holds for it: what a kill may cost.
-const FRAMES_IN_FLIGHT: u64 = 24;
+/// The chunks with data that a disk holds of an image.
+fn chunks_on(disk: &Path, image: &Manifest) -> Vec<Chunk> {
+    let disk = std::fs::read(disk).unwrap();
+    let is_there = |chunk: &Chunk| {
+        let raw = &disk[chunk.index.raw_offset_bytes() as usize..][..chunk.raw_bytes];
+        !chunk.is_zero && image.verify_raw(chunk.index, raw).is_ok()
+    };
+    image.chunks().filter(is_there).collect()
+}
+
+fn assert_none_is_asked_for(written: &[Chunk], cache: &Cache) {
+    let again = cache.take_asked().into_iter().filter(|chunk| written.contains(chunk));
+    let again: Vec<_> = again.map(|chunk| chunk.index).collect();
+    assert!(again.is_empty(), "asked for, although the disk has them: {again:?}");
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn killed_a_hundred_times_it_still_makes_headway_and_never_leaves_a_table() {
+async fn killed_a_hundred_times_it_fetches_nothing_that_was_written_and_never_leaves_a_table() {
     const KILLS: u64 = 100;
     let raw = image(64);
     let cache = Cache::start(&raw, 0).await;
@@ -189,6 +203,7 @@ async fn killed_a_hundred_times_it_still_makes_headway_and_never_leaves_a_table(
     let api = Api::start(&conductor);
     let mut machine = Machine::new(64 * MIB);
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
+    let mut written = Vec::new();
     for kill in 1..=KILLS {
         state ^= state << 13;
         state ^= state >> 7;
@@ -203,6 +218,8 @@ async fn killed_a_hundred_times_it_still_makes_headway_and_never_leaves_a_table(
         cache.sent(position as usize).await;
         machine.kill();
         assert!(!has_boot_signature(&machine.disk()), "half an image would boot");
+        assert_none_is_asked_for(&written, &cache);
+        written = chunks_on(&machine.disk(), &cache.manifest);
     }
     cache.open_gate();
     machine.start(&api);
@@ -210,9 +227,9 @@ async fn killed_a_hundred_times_it_still_makes_headway_and_never_leaves_a_table(
     conductor.send(cache.task("plan/4", true)).await;
     let report = report_of(conductor.end("plan/4").await);
     assert!(raw == std::fs::read(machine.disk()).unwrap(), "the disk is not the image");
-    assert!(report.resumed_bytes > 0, "{report:?}");
-    let repeated = cache.sent_bytes() - cache.pack_bytes as u64;
-    assert!(repeated <= KILLS * FRAMES_IN_FLIGHT * MIB as u64, "{repeated} bytes were sent again");
+    assert_none_is_asked_for(&written, &cache);
+    assert!(!written.is_empty(), "it made no headway");
+    assert_eq!(report.resumed_bytes, (written.len() * MIB) as u64);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

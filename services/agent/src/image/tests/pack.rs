@@ -94,13 +94,13 @@ async fn lost_connections_cost_a_chunk_each_and_never_leave_a_table() {
         });
         let places: Vec<usize> = noise(seed, 8 * 13)
             .chunks(8)
-            .map(|place| u64::from_le_bytes(place.try_into().unwrap()) as usize % (4 * MIB))
+            .map(|place| u64::from_le_bytes(place.try_into().unwrap()) as usize % (2 * MIB))
             .collect();
-        let faults = places.iter().enumerate().map(|(number, &place)| match number % 4 {
-            0..=2 => Fault::CutAfter(place),
-            _ => Fault::ShortBy(place),
-        });
-        origin.add_faults(std::iter::once(NO_FAULT).chain(faults));
+        // At most one of the 20 chunks with data arrives before each cut. An answer that is short leaves too little to cut.
+        let (last, cuts) = places.split_last().unwrap();
+        origin.add_faults([NO_FAULT]);
+        origin.add_faults(cuts.iter().copied().map(Fault::CutAfter));
+        origin.add_faults([Fault::ShortBy(last + 1)]);
 
         let report = write_to(disk.path(), image.task(&[&origin])).await.unwrap();
 
@@ -110,6 +110,7 @@ async fn lost_connections_cost_a_chunk_each_and_never_leave_a_table() {
         assert!(report.wire_bytes <= data_bytes(&image) + repeated as u64 + OVERHEAD_BYTES);
         let served = origin.served();
         let requests: Vec<_> = served.iter().filter(|served| served.path == "/pack").collect();
+        assert_eq!(requests.len(), 1 + places.len() + 1, "not every fault was met: {requests:?}");
         for [cut, next] in requests.array_windows() {
             let goes_on = next.range.start + CHUNK_BYTES + UNSENT_BYTES >= cut.range.end;
             assert!(goes_on, "{next:?} after {cut:?}");
