@@ -37,6 +37,8 @@ pub struct Options {
     pub conductors: usize,
     /// Image caches.
     pub caches: usize,
+    /// Whether agents reach the image caches through their proxies, which can be slow or do damage, and cost processor time.
+    pub proxied: bool,
     /// Whether events are published to a NATS server.
     pub nats: bool,
     /// Deployments that a conductor runs at once.
@@ -65,6 +67,7 @@ impl Default for Options {
             members: 3,
             conductors: 2,
             caches: 1,
+            proxied: true,
             nats: true,
             deploys_at_once: 250,
             network: Network::Loopback,

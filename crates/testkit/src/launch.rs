@@ -150,6 +150,11 @@ pub(crate) async fn start_caches(
     for (number, place) in places.into_iter().enumerate() {
         let http = SocketAddr::from((place.host.address(), free_port()));
         let proxy = Proxy::start(options.network.own_address(), http).await?;
+        let (served, port) = if options.proxied {
+            (options.network.own_address(), proxy.address().port())
+        } else {
+            (place.host.address(), http.port())
+        };
         let peers: Vec<_> = urls.iter().filter(|url| **url != urls[number]).collect();
         let name = format!("image-cache-{number}");
         let config = format!(
@@ -164,8 +169,7 @@ pub(crate) async fn start_caches(
             tls = security.table("image-cache", &number.to_string())?,
             data = home.join(&name).display(),
             grpc = place.address(),
-            host = agents_reach(options, options.network.own_address()),
-            port = proxy.address().port(),
+            host = agents_reach(options, served),
             home = home.display(),
             more = options.cache_config,
         );

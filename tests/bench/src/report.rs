@@ -33,6 +33,8 @@ impl Report {
     fn add(&mut self, case: &str, ours: f64, peer: f64, ratio: f64, mut row: Vec<String>) {
         row.insert(0, case.to_owned());
         self.rows.push(row);
+        // Programs split the line at its spaces.
+        let case = case.replace(' ', "-");
         self.ratios.push(format!("ratio {}.{case} {ours:.3} {peer:.3} {ratio:.2}", self.bench));
     }
 

@@ -22,24 +22,35 @@ pub(super) struct Image {
     pub(super) raw: PathBuf,
     pub(super) raw_bytes: u64,
     pub(super) raw_sha256: String,
-    pub(super) qcow2_bytes: u64,
-    pub(super) qcow2_sha256: String,
+}
+
+/// The same disk as a qcow2, behind the same server.
+pub(super) struct Qcow2 {
+    pub(super) url: String,
+    pub(super) bytes: u64,
+    pub(super) sha256: String,
 }
 
 impl Image {
-    /// The raw disk at `directory/disk.raw`, also as a compressed qcow2.
+    /// The raw disk at `directory/disk.raw`.
     pub(super) fn of(directory: &Path) -> anyhow::Result<Self> {
-        let (raw, qcow2) = (directory.join("disk.raw"), directory.join("disk.qcow2"));
-        run!("qemu-img", "convert", "-f", "raw", "-O", "qcow2", "-c", &raw, &qcow2)?;
+        let raw = directory.join("disk.raw");
         Ok(Self {
             directory: directory.to_owned(),
             origin: format!("http://{}", origin::serve(directory)?),
             raw_bytes: fs::metadata(&raw)?.len(),
             raw_sha256: digest_of_file(&raw)?,
-            qcow2_bytes: fs::metadata(&qcow2)?.len(),
-            qcow2_sha256: digest_of_file(&qcow2)?,
             raw,
         })
+    }
+
+    /// Makes one, which takes minutes for gigabytes.
+    pub(super) fn compressed_qcow2(&self) -> anyhow::Result<Qcow2> {
+        const NAME: &str = "disk.qcow2";
+        let path = self.directory.join(NAME);
+        run!("qemu-img", "convert", "-f", "raw", "-O", "qcow2", "-c", &self.raw, &path)?;
+        let (bytes, sha256) = (fs::metadata(&path)?.len(), digest_of_file(&path)?);
+        Ok(Qcow2 { url: self.url(NAME), bytes, sha256 })
     }
 
     pub(super) fn url(&self, file: &str) -> String {

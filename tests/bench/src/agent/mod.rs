@@ -68,7 +68,13 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let mut report = Report::new("agent", &COLUMNS);
     for kind in &arguments.images {
         // One for each: an image's files are large, and gone with the cluster.
-        let options = Options { members: 1, conductors: 1, nats: false, ..Options::default() };
+        let options = Options {
+            members: 1,
+            conductors: 1,
+            nats: false,
+            proxied: false,
+            ..Options::default()
+        };
         let cluster = Cluster::start(&options).await?;
         match kind {
             Kind::System => write_system(&cluster, &arguments, &mut report).await?,
@@ -87,6 +93,7 @@ async fn write_system(
 ) -> anyhow::Result<()> {
     arguments.disk.make(cluster.home())?;
     let image = Image::of(cluster.home())?;
+    let qcow2 = image.compressed_qcow2()?;
     prefetch(cluster, &image).await?;
     let (mut pack, mut raw, mut by_dd, mut by_qemu) = (vec![], vec![], vec![], vec![]);
     let mut by_ironic = Vec::new();
@@ -95,7 +102,7 @@ async fn write_system(
         by_dd.push(peer::by_dd(&image)?);
         pack.push(deploy(cluster, &image, &format!("pack-{number}"), "local").await?);
         by_ironic.push(peer::by_ironic_agent(&image)?);
-        by_qemu.push(peer::by_qemu(&image)?);
+        by_qemu.push(peer::by_qemu(&image, &qcow2)?);
         raw.push(deploy(cluster, &image, &format!("raw-{number}"), "http").await?);
     }
     compare(report, "pack-vs-raw", &pack, &by_dd);

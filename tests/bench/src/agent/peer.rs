@@ -6,7 +6,7 @@ use std::time::Instant;
 use anyhow::Context as _;
 use bessemer_testkit::{binary, python};
 
-use super::image::Image;
+use super::image::{Image, Qcow2};
 use super::target::Disk;
 use super::{Written, checked};
 use crate::run;
@@ -27,15 +27,15 @@ pub(super) fn by_dd(image: &Image) -> anyhow::Result<Written> {
 }
 
 /// Download, digest, conversion to the disk.
-pub(super) fn by_qemu(image: &Image) -> anyhow::Result<Written> {
-    let (url, sha256) = (image.url("disk.qcow2"), &image.qcow2_sha256);
+pub(super) fn by_qemu(image: &Image, qcow2: &Qcow2) -> anyhow::Result<Written> {
+    let Qcow2 { url, bytes, sha256 } = qcow2;
     let script = format!(
         "set -e; curl -sSf -o \"$FILE\" {url}; \
          sum=$(openssl dgst -sha256 -r \"$FILE\"); [ \"${{sum%% *}}\" = {sha256} ]; \
          qemu-img convert -f qcow2 -O raw -n -t none -T none \"$FILE\" \"$DISK\"; \
          sync \"$DISK\"; rm \"$FILE\"",
     );
-    by_shell(image, &script, image.qcow2_bytes)
+    by_shell(image, &script, *bytes)
 }
 
 /// Raw streaming by ironic-python-agent, which is installed beside the bench. As ours does, it says itself how long it took.
