@@ -35,22 +35,21 @@ pub fn find(file: &[u8], file_name: &str) -> Result<Digest, NoChecksum> {
     if let Ok(bare) = Digest::parse(text.trim()) {
         return Ok(bare);
     }
-    let mut strongest: Option<Digest> = None;
-    for line in text.lines() {
-        let Some((digest, name)) = bsd_line(line).or_else(|| gnu_line(line)) else { continue };
-        if name.strip_prefix("./").unwrap_or(name) != file_name {
-            continue;
-        }
-        match strongest {
-            Some(known) if known.algorithm() == digest.algorithm() && known != digest => {
-                let file_name = file_name.to_owned();
-                return Err(NoChecksum::Ambiguous { file_name, algorithm: digest.algorithm() });
-            }
-            Some(known) if known.algorithm() >= digest.algorithm() => {}
-            Some(_) | None => strongest = Some(digest),
-        }
+    let listed: Vec<Digest> = text
+        .lines()
+        .filter_map(|line| bsd_line(line).or_else(|| gnu_line(line)))
+        .filter(|(_, name)| name.strip_prefix("./").unwrap_or(name) == file_name)
+        .map(|(digest, _)| digest)
+        .collect();
+    let file_name = file_name.to_owned();
+    let Some(&strongest) = listed.iter().max_by_key(|digest| digest.algorithm()) else {
+        return Err(NoChecksum::NotListed { file_name });
+    };
+    let algorithm = strongest.algorithm();
+    if listed.iter().any(|other| other.algorithm() == algorithm && *other != strongest) {
+        return Err(NoChecksum::Ambiguous { file_name, algorithm });
     }
-    strongest.ok_or_else(|| NoChecksum::NotListed { file_name: file_name.to_owned() })
+    Ok(strongest)
 }
 
 /// `digest  name` or `digest *name`.
@@ -123,7 +122,9 @@ mod tests {
         let [weak, middle, strong] = &lines;
         let strongest = digest(Algorithm::Sha512, 'b');
         assert_eq!(found(&format!("{weak}\n{strong}\n{middle}"), "d"), Ok(strongest.clone()));
-        assert_eq!(found(&format!("{strong}\n{middle}\n{weak}"), "d"), Ok(strongest));
+        assert_eq!(found(&format!("{strong}\n{middle}\n{weak}"), "d"), Ok(strongest.clone()));
+        let other = format!("{}  d", digest(Algorithm::Md5, 'c'));
+        assert_eq!(found(&format!("{weak}\n{other}\n{strong}"), "d"), Ok(strongest));
     }
 
     #[test]
