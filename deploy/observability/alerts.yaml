@@ -91,12 +91,14 @@ groups:
           summary: The certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}
           description: Then nobody believes it any more. A new one is taken as soon as its file is there, without a restart.
       - alert: BessemerImageCacheFull
-        expr: bessemer_image_cache_stored_bytes > bessemer_image_cache_limit_bytes
-        for: 15m
+        # The count exists from the first refusal on, which is no increase.
+        expr: >
+          bessemer_image_cache_preparations_total{outcome="IMAGE_CACHE_FULL"}
+          unless bessemer_image_cache_preparations_total == bessemer_image_cache_preparations_total offset 1h
         labels: { severity: warning }
         annotations:
-          summary: Image cache {{ $labels.instance }} holds more than its limit
-          description: All of it was used within keep_used_seconds or is pinned, so nothing can be dropped. Raise cache_limit_bytes, or unpin images.
+          summary: Image cache {{ $labels.instance }} has refused an image for lack of room
+          description: What it holds was used within keep_used_seconds or is pinned, so nothing can be dropped. Raise cache_limit_bytes, or unpin images.
       - alert: BessemerImageCachePinnedFull
         expr: bessemer_image_cache_pinned_bytes > 0.8 * bessemer_image_cache_limit_bytes
         for: 15m

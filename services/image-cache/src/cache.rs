@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::os::unix::fs::MetadataExt as _;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bessemer_image::checksum_file::{self, MAX_CHECKSUM_FILE_BYTES};
 use bessemer_image::digest::Digest;
@@ -25,6 +25,7 @@ use crate::prepare::{Begun, Jobs, Joined, Preparation, Progress};
 use crate::registry;
 use crate::replicas::Replicas;
 use crate::request::{Checksum, Request, Source};
+use crate::retention::Retention;
 use crate::serve::{BlockLists, Shares};
 
 /// Preparations at once. Each uses all cores; the second one fills the gaps in which the first
@@ -66,10 +67,9 @@ impl Shared {
         cancelled: CancellationToken,
     ) -> std::io::Result<Arc<Self>> {
         let layout = Layout::open(&config.data_dir)?;
-        let catalogue = Catalogue::open(layout.clone())?;
-        // The limit may be lower than it was, and an earlier process have ended before it made room.
-        let keep_used = Duration::from_secs(config.keep_used_seconds);
-        catalogue.shrink(config.cache_limit_bytes, keep_used)?;
+        let catalogue = Catalogue::open(layout.clone(), Retention::new(&config))?;
+        // The limits may be lower than they were.
+        catalogue.sweep()?;
         let shares =
             Shares::new(config.send_limit_bytes_per_second, config.client_limit_bytes_per_second);
         Ok(Arc::new(Self {
@@ -163,13 +163,10 @@ impl Shared {
         let Ok(_slot) = self.slots.acquire().await else { return Err(PrepareError::Lost) };
         drop(waiting);
         let _running = self.metrics.running();
-        self.shrink().await;
-        let entry = tokio::select! {
+        tokio::select! {
             entry = preparation.run() => entry,
             () = self.cancelled.cancelled() => Err(PrepareError::Lost),
-        }?;
-        self.shrink().await;
-        Ok(entry)
+        }
     }
 
     /// Has peers copy an image, unless they have it or it is itself a copy for one of them.
@@ -194,16 +191,18 @@ impl Shared {
         image
     }
 
-    /// Makes room, as far as the limit asks for and images in use allow.
-    async fn shrink(self: &Arc<Self>) {
-        let this = Arc::clone(self);
-        let shrunk = tokio::task::spawn_blocking(move || {
-            this.layout.drop_old_downloads()?;
-            let keep_used = Duration::from_secs(this.config.keep_used_seconds);
-            this.catalogue.shrink(this.config.cache_limit_bytes, keep_used)
-        });
-        if let Ok(Err(error)) = shrunk.await {
-            tracing::warn!(%error, "cannot drop old images and downloads");
+    /// Drops old images and downloads every now and then, until the cache stops.
+    pub(crate) async fn keep_sweeping(self: Arc<Self>) {
+        let interval = Retention::new(&self.config).sweep_interval();
+        while self.cancelled.run_until_cancelled(tokio::time::sleep(interval)).await.is_some() {
+            let this = Arc::clone(&self);
+            let swept = tokio::task::spawn_blocking(move || {
+                this.layout.drop_old_downloads()?;
+                this.catalogue.sweep()
+            });
+            if let Ok(Err(error)) = swept.await {
+                tracing::warn!(%error, "cannot drop old images and downloads");
+            }
         }
     }
 

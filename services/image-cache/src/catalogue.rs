@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::durable;
 use crate::layout::Layout;
 use crate::request::ImageSpec;
+use crate::retention::{NoRoom, Retention, Usage};
 
 /// Digits of an id that name an image: 32 bits tell a few thousand images apart.
 const MIN_ID_DIGITS: usize = 8;
@@ -135,17 +136,13 @@ pub(crate) enum NotEvicted {
     Storage(#[from] io::Error),
 }
 
-/// How an image is used, all its keys together.
-struct Usage {
-    used_at: SystemTime,
-    stored_bytes: u64,
-    pinned: bool,
-}
-
-impl Usage {
-    fn idle(&self) -> Duration {
-        self.used_at.elapsed().unwrap_or_default()
-    }
+/// Why an image that was prepared is not taken.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NotInserted {
+    #[error(transparent)]
+    NoRoom(#[from] NoRoom),
+    #[error(transparent)]
+    Storage(#[from] io::Error),
 }
 
 /// What all images take together.
@@ -160,13 +157,14 @@ pub(crate) struct Used {
 /// All entries, in memory and on disk.
 pub(crate) struct Catalogue {
     layout: Layout,
+    retention: Retention,
     kept: Mutex<BTreeMap<Key, Kept>>,
 }
 
 impl Catalogue {
     /// Reads the entries, drops those whose files are not there as they should be, and removes the
     /// files that no entry needs.
-    pub(crate) fn open(layout: Layout) -> io::Result<Self> {
+    pub(crate) fn open(layout: Layout, retention: Retention) -> io::Result<Self> {
         let mut kept = BTreeMap::new();
         for file in fs::read_dir(layout.catalogue_dir())? {
             let path = file?.path();
@@ -190,7 +188,7 @@ impl Catalogue {
                 durable::remove(&path)?;
             }
         }
-        Ok(Self { layout, kept: Mutex::new(kept) })
+        Ok(Self { layout, retention, kept: Mutex::new(kept) })
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Key, Kept>> {
@@ -262,7 +260,8 @@ impl Catalogue {
         entries
     }
 
-    /// Puts a finished pack and its manifest in their places, and adds their entry.
+    /// Puts a finished pack and its manifest in their places, and adds their entry. Room is made first, so that the
+    /// images never take more than the limit.
     pub(crate) fn insert(
         &self,
         key: Key,
@@ -270,9 +269,13 @@ impl Catalogue {
         entry: Entry,
         pack: &Path,
         manifest: &Path,
-    ) -> io::Result<()> {
+    ) -> Result<(), NotInserted> {
         // The same image may be dropped under another key, but not between its files and this entry.
         let mut all = self.lock();
+        if all.values().all(|kept| kept.id != id) {
+            let images = self.retention.in_the_way(&usage(&all), entry.stored_bytes())?;
+            self.give_up(&mut all, &images)?;
+        }
         durable::publish(pack, &self.layout.pack(id))?;
         durable::publish(manifest, &self.layout.manifest(id))?;
         self.write(&key, &entry)?;
@@ -307,56 +310,52 @@ impl Catalogue {
         Ok(())
     }
 
-    /// Drops an image that is not pinned and, unless by force, was not used within `keep_used`.
+    /// Drops an image that is not pinned and, unless by force, not in use.
     pub(crate) fn evict(
         &self,
         entry: &Entry,
         id: ManifestDigest,
-        keep_used: Duration,
         force: bool,
     ) -> Result<(), NotEvicted> {
         let name = entry.name.clone();
         let mut all = self.lock();
-        let usage = usage(&all);
-        let Some(usage) = usage.get(&id) else { return Ok(()) };
+        let usage = usage(&all).into_iter().find(|image| image.id == id);
+        let Some(usage) = usage else { return Ok(()) };
         if usage.pinned {
             return Err(NotEvicted::Pinned { name });
         }
-        if usage.idle() < keep_used && !force {
-            return Err(NotEvicted::InUse { name, idle_seconds: usage.idle().as_secs() });
+        if self.retention.is_in_use(&usage) && !force {
+            return Err(NotEvicted::InUse { name, idle_seconds: usage.idle.as_secs() });
         }
         Ok(self.remove(&mut all, id)?)
     }
 
     /// What all images take together.
     pub(crate) fn used(&self) -> Used {
-        usage(&self.lock()).values().fold(Used::default(), |used, image| Used {
+        usage(&self.lock()).iter().fold(Used::default(), |used, image| Used {
             images: used.images + 1,
             stored_bytes: used.stored_bytes + image.stored_bytes,
             pinned_bytes: used.pinned_bytes + if image.pinned { image.stored_bytes } else { 0 },
         })
     }
 
-    /// Drops the images used least recently until the rest takes at most `limit_bytes`, but none
-    /// that is pinned or was used within `keep_used`.
-    pub(crate) fn shrink(&self, limit_bytes: u64, keep_used: Duration) -> io::Result<()> {
-        loop {
-            // Each is judged and dropped in one go, so that nobody uses or pins it in between.
-            let mut all = self.lock();
-            let images = usage(&all);
-            let total_bytes: u64 = images.values().map(|image| image.stored_bytes).sum();
-            if total_bytes <= limit_bytes {
-                return Ok(());
-            }
-            let idle =
-                images.into_iter().filter(|(_, image)| !image.pinned && image.idle() >= keep_used);
-            let Some((id, image)) = idle.min_by_key(|(_, image)| image.used_at) else {
-                return Ok(());
-            };
-            self.remove(&mut all, id)?;
-            let bytes = image.stored_bytes;
-            tracing::info!(image = %id, bytes, "image dropped to keep within cache_limit_bytes");
+    /// Drops the images that are beyond the limits of size and age.
+    pub(crate) fn sweep(&self) -> io::Result<()> {
+        // They are judged and dropped in one go, so that nobody uses or pins one in between.
+        let mut all = self.lock();
+        let images = self.retention.beyond_limits(&usage(&all));
+        self.give_up(&mut all, &images)
+    }
+
+    fn give_up(&self, all: &mut BTreeMap<Key, Kept>, images: &[Usage]) -> io::Result<()> {
+        for &Usage { id, idle, stored_bytes, .. } in images {
+            self.remove(all, id)?;
+            tracing::info!(
+                image.id = %id, stored_bytes, idle_seconds = idle.as_secs(),
+                "image dropped to keep within cache_limit_bytes and cache_ttl_seconds"
+            );
         }
+        Ok(())
     }
 
     fn write(&self, key: &Key, entry: &Entry) -> io::Result<()> {
@@ -365,19 +364,17 @@ impl Catalogue {
     }
 }
 
-/// How each image is used.
-fn usage(all: &BTreeMap<Key, Kept>) -> BTreeMap<ManifestDigest, Usage> {
-    let mut images = BTreeMap::new();
-    for kept in all.values() {
-        let image = images.entry(kept.id).or_insert_with(|| Usage {
-            used_at: kept.used_at,
-            stored_bytes: kept.entry.stored_bytes(),
-            pinned: false,
-        });
-        image.used_at = image.used_at.max(kept.used_at);
-        image.pinned |= kept.entry.pinned;
+/// How each image is used, all its keys together.
+fn usage(all: &BTreeMap<Key, Kept>) -> Vec<Usage> {
+    let (now, mut images) = (SystemTime::now(), BTreeMap::new());
+    for Kept { entry, id, used_at, .. } in all.values() {
+        let idle = now.duration_since(*used_at).unwrap_or_default();
+        let unpinned = Usage { id: *id, idle, stored_bytes: entry.stored_bytes(), pinned: false };
+        let image = images.entry(id).or_insert(unpinned);
+        image.idle = image.idle.min(idle);
+        image.pinned |= entry.pinned;
     }
-    images
+    images.into_values().collect()
 }
 
 /// An entry that can be read and whose files are there with the right lengths.

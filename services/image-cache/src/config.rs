@@ -31,9 +31,12 @@ pub struct Config {
     pub compression_level: i32,
     /// zstd level of packs that are made ahead of their deployments.
     pub prefetch_compression_level: i32,
-    /// Bytes of prepared images to keep. Those used longest ago are dropped first, those used within
-    /// `keep_used_seconds` not at all: the limit is exceeded rather than a deployment broken.
+    /// Most bytes that prepared images take. Those used longest ago make room for a new one; where the pinned ones and those
+    /// used within `keep_used_seconds` leave none, it is refused.
     pub cache_limit_bytes: u64,
+    /// How long an image that is not pinned is kept after its last use; 0 is no limit. A week by default, as Ironic's
+    /// `image_cache_ttl`.
+    pub cache_ttl_seconds: u64,
     /// How long an image is safe from being dropped after it was prepared, asked for or read.
     pub keep_used_seconds: u64,
     /// gRPC addresses of the site's other image caches. What one of them has is copied from it instead of being
@@ -89,6 +92,7 @@ impl Default for Config {
             compression_level: DEFAULT_COMPRESSION_LEVEL,
             prefetch_compression_level: DEFAULT_PREFETCH_COMPRESSION_LEVEL,
             cache_limit_bytes: 100 << 30,
+            cache_ttl_seconds: 7 * 24 * 3600,
             keep_used_seconds: 3600,
             peers: Vec::new(),
             copies: 2,

@@ -12,6 +12,8 @@ use bessemer_image::pack::WritePackError;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
+use crate::retention::NoRoom;
+
 /// The `domain` of every `google.rpc.ErrorInfo` of ours.
 pub(crate) const ERROR_DOMAIN: &str = "bessemer";
 
@@ -67,6 +69,8 @@ pub enum PrepareError {
     OutOfSpace { path: PathBuf },
     #[error("`{}` takes {needed_bytes} bytes and {free_bytes} are free; free some or lower cache_limit_bytes", path.display())]
     TooLittleSpace { path: PathBuf, needed_bytes: u64, free_bytes: u64 },
+    #[error("the image cache has no room for source `{source_url}`: {no_room}")]
+    CacheFull { source_url: String, no_room: NoRoom },
     #[error("cannot {action} `{}`", path.display())]
     Storage { action: &'static str, path: PathBuf, source: io::Error },
     #[error("the preparation ended without a result; prepare the image again")]
@@ -109,6 +113,7 @@ impl PrepareError {
             Self::Decoding { reason, .. } => reason,
             Self::SourceChanged { .. } => "IMAGE_SOURCE_CHANGED",
             Self::OutOfSpace { .. } | Self::TooLittleSpace { .. } => "OUT_OF_SPACE",
+            Self::CacheFull { .. } => "IMAGE_CACHE_FULL",
             Self::Storage { .. } => "STORAGE_FAILED",
             Self::Lost => "IMAGE_PREPARATION_LOST",
         }
@@ -130,6 +135,8 @@ impl PrepareError {
             | Self::TooLarge { .. }
             | Self::Truncated { .. }
             | Self::DecoderEnded { .. }
+            // Who takes this for passing has the whole source fetched and converted with each attempt.
+            | Self::CacheFull { .. }
             | Self::SourceRefused { .. } => Code::FailedPrecondition,
             Self::SourceUnreachable { .. }
             | Self::SourceChanged { .. }
@@ -160,6 +167,7 @@ impl PrepareError {
             | Self::SourceChanged { .. } => Some("image.source"),
             Self::OutOfSpace { .. }
             | Self::TooLittleSpace { .. }
+            | Self::CacheFull { .. }
             | Self::Storage { .. }
             | Self::Peer { .. }
             | Self::Lost => None,
@@ -188,6 +196,7 @@ impl PrepareError {
             Self::ChecksumMissing { .. }
             | Self::OutOfSpace { .. }
             | Self::TooLittleSpace { .. }
+            | Self::CacheFull { .. }
             | Self::Storage { .. }
             | Self::Peer { .. }
             | Self::Lost => String::new(),

@@ -153,6 +153,7 @@ pub async fn start(config: Config, stop: CancellationToken) -> Result<Handle, St
         .await
         .unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
         .map_err(|source| StartError::DataDir { data_dir, source })?;
+    shared.spawn_task(Arc::clone(&shared).keep_sweeping());
     tracing::info!(grpc = %grpc_address, http = %http_address, base_url, "image cache started");
     let servers = tokio::spawn(async move {
         // A server that fails takes the other one with it.

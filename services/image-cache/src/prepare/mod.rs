@@ -23,7 +23,7 @@ pub(crate) use job::{Begun, Job, JobState, Jobs, Joined, Phase, Progress};
 pub(crate) use remote::download_whole;
 
 use crate::cache::Shared;
-use crate::catalogue::{Entry, Key};
+use crate::catalogue::{Entry, Key, NotInserted};
 use crate::durable;
 use crate::error::PrepareError;
 use crate::registry::Reference;
@@ -213,8 +213,13 @@ impl Preparation {
         self.shared
             .catalogue
             .insert(self.key.clone(), id, entry.clone(), &staged.pack, &staged.manifest_file)
-            .map_err(|source| {
-                PrepareError::storage("publish", self.shared.layout.pack(id), source)
+            .map_err(|refused| match refused {
+                NotInserted::NoRoom(no_room) => {
+                    PrepareError::CacheFull { source_url: self.source_url().to_owned(), no_room }
+                }
+                NotInserted::Storage(source) => {
+                    PrepareError::storage("publish", self.shared.layout.pack(id), source)
+                }
             })?;
         tracing::info!(
             image.id = %id, image.name = entry.name, raw_bytes = entry.raw_bytes,

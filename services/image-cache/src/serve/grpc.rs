@@ -128,8 +128,7 @@ impl ImageService for Images {
         let v1::EvictImageRequest { image, force } = request.into_inner();
         let (entry, id) = self.find(&image)?;
         let (shared, dropped) = (Arc::clone(&self.0), entry.clone());
-        let keep_used = Duration::from_secs(self.0.config.keep_used_seconds);
-        blocking(move || shared.catalogue.evict(&dropped, id, keep_used, force))
+        blocking(move || shared.catalogue.evict(&dropped, id, force))
             .await?
             .map_err(|error| not_evicted(error, &self.0.layout.pack(id)))?;
         tracing::info!(image.id = %id, image.name = entry.name, force, "image evicted");

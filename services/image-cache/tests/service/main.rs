@@ -7,6 +7,7 @@ mod crash;
 mod decoder;
 mod heal;
 mod images;
+mod limits;
 mod origin;
 mod prepare;
 mod refuse;

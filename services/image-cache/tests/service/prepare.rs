@@ -364,64 +364,6 @@ async fn an_image_keeps_the_name_that_somebody_chose() {
     assert_eq!(cache.prepare(image).await.unwrap().name, "debian");
 }
 
-/// A pinned image is kept though there is no room, also by a cache that was started again.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_pinned_image_is_kept_and_one_in_use_is_evicted_by_force_only() {
-    let small = |config: &mut bessemer_image_cache::Config| {
-        config.cache_limit_bytes = 4 << 20;
-        config.keep_used_seconds = 0;
-    };
-    let mut cache = Cache::start_in(tempfile::tempdir().unwrap(), small).await;
-    let pin = |pinned| v1::PinImageRequest { image: "first".to_owned(), pinned };
-    let url = cache.local("first", &disk(13));
-    cache.prepare(spec(&url, "")).await.unwrap();
-    assert!(cache.grpc.pin_image(pin(true)).await.unwrap().into_inner().pinned);
-    let mut cache = Cache::start_in(cache.stop().await, small).await;
-    for name in ["second", "third"] {
-        let url = cache.local(name, &disk(name.len() as u64));
-        cache.prepare(spec(&url, "")).await.unwrap();
-    }
-    let names = |images: v1::ListImagesResponse| {
-        let mut names: Vec<_> = images.images.into_iter().map(|image| image.name).collect();
-        names.sort();
-        names
-    };
-    let list = cache.grpc.list_images(v1::ListImagesRequest {}).await.unwrap().into_inner();
-    assert_eq!(names(list), ["first", "third"]);
-
-    let evict = |name: &str, force| v1::EvictImageRequest { image: name.to_owned(), force };
-    let error = cache.grpc.evict_image(evict("first", true)).await.unwrap_err();
-    assert_eq!(error_info(&error).0, "IMAGE_PINNED");
-    assert!(!cache.grpc.pin_image(pin(false)).await.unwrap().into_inner().pinned);
-    let usual = |config: &mut bessemer_image_cache::Config| config.keep_used_seconds = 3600;
-    let mut cache = Cache::start_in(cache.stop().await, usual).await;
-    let error = cache.grpc.evict_image(evict("third", false)).await.unwrap_err();
-    assert_eq!(error_info(&error).0, "IMAGE_IN_USE");
-    let evicted = cache.grpc.evict_image(evict("third", true)).await.unwrap().into_inner();
-    assert_eq!(evicted.image.unwrap().name, "third");
-    assert_eq!(cache.stored("images").len(), 2);
-    let error = cache.grpc.evict_image(evict("third", true)).await.unwrap_err();
-    assert_eq!(error.code(), tonic::Code::NotFound);
-}
-
-/// Room for one image: the older one goes, unless it was used just now.
-#[tokio::test(flavor = "multi_thread")]
-async fn the_images_used_least_recently_make_room() {
-    for (keep_used_seconds, kept) in [(0, 1), (3600, 2)] {
-        let cache = Cache::start_in(tempfile::tempdir().unwrap(), |config| {
-            config.cache_limit_bytes = 3 << 20;
-            config.keep_used_seconds = keep_used_seconds;
-        })
-        .await;
-        for seed in [10, 11] {
-            let url = cache.local(&format!("disk{seed}"), &disk(seed));
-            cache.prepare(spec(&url, "")).await.unwrap();
-        }
-        assert_eq!(cache.stored("catalogue").len(), kept);
-        assert_eq!(cache.stored("images").len(), kept * 2);
-    }
-}
-
 /// Sources behind basic authentication. Another server that the first one points to is not told.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_is_told_its_own_credentials_only() {

@@ -143,13 +143,13 @@ async fn whatever_happens_the_limit_holds_and_nothing_wrong_is_served() {
                 // At any point of it, or after it.
                 tokio::time::sleep(Duration::from_millis(dice.below(60) as u64)).await;
                 drop(process);
+                assert!(stored_bytes(&data) <= LIMIT_BYTES);
                 let ended = preparing.await.unwrap();
                 assert!(ended.as_ref().err().is_none_or(|e| e.code() == Code::Unavailable
                     || e.code() == Code::Unknown
                     || error_info(e).0 == "IMAGE_PREPARATION_LOST"));
                 images.clear();
                 (process, client) = start().await;
-                assert!(stored_bytes(&data) <= LIMIT_BYTES);
                 killed += 1;
             }
         }
