@@ -10,7 +10,7 @@ use crate::session::Session;
 /// What is known of the image's content.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct ImageDigest {
-    /// md5, sha256 or sha512 digest, or the URL of a checksum file
+    /// sha256 or sha512 digest (md5 where the image cache allows it), or the URL of a checksum file
     #[arg(long, default_value = "", hide_default_value = true, help_heading = "Image")]
     checksum: String,
     /// md5, sha256 or sha512

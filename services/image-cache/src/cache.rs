@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bessemer_image::checksum_file::{self, MAX_CHECKSUM_FILE_BYTES};
-use bessemer_image::digest::Digest;
+use bessemer_image::digest::{Algorithm, Digest};
 use bessemer_image::permit::{PermitKey, masked};
 use bessemer_proto::v1;
 use tokio::sync::Semaphore;
@@ -24,7 +24,7 @@ use crate::metrics::{Lookup, Metrics};
 use crate::prepare::{Begun, Jobs, Joined, Preparation, Progress};
 use crate::registry;
 use crate::replicas::Replicas;
-use crate::request::{Checksum, Request, Source};
+use crate::request::{Checksum, MD5_REFUSED, Request, Source};
 use crate::retention::Retention;
 use crate::serve::{BlockLists, Shares};
 
@@ -282,8 +282,8 @@ impl Shared {
         };
         let digest = checksum_file::find(&file, &request.file_name())
             .map_err(|error| invalid(error.to_string()))?;
-        if digest.algorithm() == bessemer_image::digest::Algorithm::Md5 && !self.config.allow_md5 {
-            return Err(invalid("it lists only an md5, which is not accepted here".to_owned()));
+        if digest.algorithm() == Algorithm::Md5 && !self.config.allow_md5 {
+            return Err(invalid(format!("it lists only {MD5_REFUSED}")));
         }
         Ok(digest)
     }

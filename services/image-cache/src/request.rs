@@ -17,6 +17,10 @@ use crate::registry::Reference;
 /// Longest text that is taken as a URL or a name: what servers and proxies commonly accept.
 const MAX_TEXT_BYTES: usize = 4096;
 
+/// What is said of an md5 where none is allowed.
+pub(crate) const MD5_REFUSED: &str =
+    "an md5; give a sha256 or sha512, or set allow_md5 in the image cache's configuration";
+
 /// An image as a user names it, kept with what was made of it.
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 #[serde(deny_unknown_fields)]
@@ -120,11 +124,10 @@ impl Request {
                 });
             }
             Checksum::Digest(digest) if digest.algorithm() == Algorithm::Md5 && !allow_md5 => {
-                let message = "md5 is not accepted here; give a sha256 or sha512";
                 return Err(PrepareError::ChecksumInvalid {
                     field: "image.checksum",
                     value: digest.to_string(),
-                    message: message.to_owned(),
+                    message: format!("it is {MD5_REFUSED}"),
                 });
             }
             Checksum::Unknown | Checksum::Digest(_) | Checksum::Listed(_) => {}

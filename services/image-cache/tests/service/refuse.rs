@@ -181,3 +181,16 @@ async fn sources_that_are_too_large_gone_or_out_of_bounds() {
     let request = spec(&gone, "");
     assert_refused(&cache, request, Code::FailedPrecondition, reason, "image.source").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_md5_is_refused_unless_it_is_allowed() {
+    let (cache, origin, md5) = (Cache::start().await, Origin::start().await, "a".repeat(32));
+    let source = origin.put_bytes("disk", b"never read");
+    let listed = origin.put_bytes("MD5SUMS", format!("{md5}  disk\n").as_bytes());
+    for checksum in [md5, listed] {
+        let error = cache.prepare(spec(&source, &checksum)).await.unwrap_err();
+        assert_eq!(error_info(&error).0, "IMAGE_CHECKSUM_INVALID");
+        assert!(error.message().contains("allow_md5"), "{error}");
+    }
+    assert!(origin.requests("disk").is_empty());
+}

@@ -84,7 +84,7 @@ async fn deployment(dashboard: &Dashboard, is_required: bool) -> Markup {
     html! {
         label.field { "Image" input name="image" required[is_required] list="images" autocomplete="off" spellcheck="false"; span.note { (note) } }
         datalist #images { @for name in &prepared { option value=(name) {} } }
-        label.field { "Checksum" input name="checksum" autocomplete="off" spellcheck="false"; span.note { "md5, sha256 or sha512, or the URL of a checksum file; a prepared image has its own" } }
+        label.field { "Checksum" input name="checksum" autocomplete="off" spellcheck="false"; span.note { "sha256 or sha512, or the URL of a checksum file; a prepared image has its own" } }
         div.pair {
             label.field { "Image type" select name="image_type" { option value="" { "whole-disk" } option value="partition" { "partition" } } }
             label.field { "Disk format" select name="disk_format" {
