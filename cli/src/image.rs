@@ -134,6 +134,9 @@ pub(crate) struct Prepare {
     /// What it is to be called; the last part of the source when not given
     #[arg(long, default_value = "", hide_default_value = true)]
     name: String,
+    /// Which image of an oci:// index: x86_64, aarch64, …
+    #[arg(long, default_value = "", hide_default_value = true)]
+    architecture: String,
     #[command(flatten)]
     digest: ImageDigest,
 }
@@ -234,8 +237,13 @@ impl Prepare {
                 .hint("a path on the image cache's host begins with `/`")
         })?;
         let image = Some(self.digest.of(source));
-        let request =
-            PrepareImageRequest { image, name: self.name, in_every_cache, ..Default::default() };
+        let request = PrepareImageRequest {
+            image,
+            name: self.name,
+            in_every_cache,
+            architecture: self.architecture,
+            ..Default::default()
+        };
         let mut screen = Screen::stderr();
         let mut updates = session.client.prepare_image(request);
         while let Some(response) = updates.next().await {

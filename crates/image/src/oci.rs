@@ -1,6 +1,8 @@
 //! The documents of container registries that say what a reference stands for: manifests and indices (OCI image
 //! specification 1.1, and Docker's older format).
 
+use std::borrow::Borrow;
+
 use serde::Deserialize;
 
 use crate::digest::{Algorithm, Digest};
@@ -11,6 +13,10 @@ pub const MAX_DOCUMENT_BYTES: usize = 4 << 20;
 /// The configurations that images of containers have. An artifact has another one.
 const CONTAINER_CONFIGURATIONS: [&str; 2] =
     ["application/vnd.oci.image.config.v1+json", "application/vnd.docker.container.image.v1+json"];
+
+/// What annotation `disktype` says of images that can be deployed, the smallest download first: `qemu` is a qcow2 and
+/// `applehv` raw. Names and order are Ironic's.
+const DISK_TYPES: [&str; 4] = ["qcow2", "qemu", "raw", "applehv"];
 
 /// Most images or layers that an error lists.
 const LISTED_MAX: usize = 12;
@@ -36,6 +42,13 @@ struct Descriptor {
     #[serde(default)]
     media_type: String,
     platform: Option<Platform>,
+    annotations: Option<Annotations>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Annotations {
+    #[serde(default)]
+    disktype: String,
 }
 
 #[derive(Debug, Deserialize)]
@@ -70,6 +83,13 @@ pub enum Refused {
     #[error("it stands for {count} images; name one by its digest, as in …@sha256:…: {images}")]
     SeveralImages { count: usize, images: String },
     #[error(
+        "it has images for several architectures; say which one (a node's properties.cpu_arch, or `architecture` of the \
+         request), or name an image by its digest, as in …@sha256:…: {images}"
+    )]
+    SeveralArchitectures { images: String },
+    #[error("it has no image for architecture `{architecture}`, only {images}")]
+    OtherArchitecture { architecture: String, images: String },
+    #[error(
         "it is no container (its configuration is of type `{media_type}`); an image of a disk is for deploy_interface \
          `direct`"
     )]
@@ -89,23 +109,35 @@ impl Document {
             .map_err(|error| Refused::Unreadable { reason: shown(&error.to_string()) })
     }
 
-    /// The manifest of the only image of an index; `None` for what is a manifest itself. Attestations are no images.
+    /// The manifest of the image that an index has for machines of an `architecture`, by Linux's name for it or Go's; `None`
+    /// for what is a manifest itself. Of several kinds of disk for one architecture the best one is taken, as Ironic does.
+    /// Attestations are no images.
     ///
     /// # Errors
-    /// When the index has several images, or none.
-    pub fn only_image(&self) -> Result<Option<Digest>, Refused> {
+    /// When the index has no such image, or several that nothing tells apart: without an architecture, those of all count.
+    pub fn image_for(&self, architecture: Option<&str>) -> Result<Option<Digest>, Refused> {
         if self.manifests.is_empty() {
             return Ok(None);
         }
-        let images: Vec<&Descriptor> =
-            self.manifests.iter().filter(|image| image.architecture() != "unknown").collect();
+        let all: Vec<_> =
+            self.manifests.iter().filter(|it| it.architecture() != "unknown").collect();
+        let mut images = all.clone();
+        if let Some(architecture) = architecture {
+            images.retain(|image| image.runs_on(architecture));
+            if images.is_empty() {
+                let (architecture, images) = (shown(architecture), listed(&all, Descriptor::name));
+                return Err(Refused::OtherArchitecture { architecture, images });
+            }
+        } else if images.iter().any(|image| image.architecture() != all[0].architecture()) {
+            return Err(Refused::SeveralArchitectures { images: listed(&all, Descriptor::name) });
+        }
+        let best = images.iter().map(|image| image.rank()).min();
+        images.retain(|image| Some(image.rank()) == best);
         match images.as_slice() {
             [only] => parse_digest(&only.digest).map(Some),
             images => Err(Refused::SeveralImages {
                 count: images.len(),
-                images: listed(images, |image| {
-                    format!("{} ({})", image.digest, image.architecture())
-                }),
+                images: listed(images, Descriptor::name),
             }),
         }
     }
@@ -139,14 +171,38 @@ impl Document {
 }
 
 impl Descriptor {
+    /// Empty where it names none.
     fn architecture(&self) -> &str {
-        self.platform.as_ref().map_or("", |platform| &platform.architecture)
+        self.platform.as_ref().map_or("", |platform| go_name(&platform.architecture))
+    }
+
+    fn runs_on(&self, architecture: &str) -> bool {
+        self.architecture().is_empty() || self.architecture() == go_name(architecture)
+    }
+
+    /// The lower, the better.
+    fn rank(&self) -> usize {
+        let disk_type = self.annotations.as_ref().map_or("", |annotations| &annotations.disktype);
+        DISK_TYPES.iter().position(|known| *known == disk_type).unwrap_or(DISK_TYPES.len())
+    }
+
+    fn name(&self) -> String {
+        format!("{} ({})", self.digest, self.architecture())
     }
 }
 
-fn listed<T>(all: &[T], name: impl Fn(&T) -> String) -> String {
-    let names: Vec<String> = all.iter().take(LISTED_MAX).map(|it| shown(&name(it))).collect();
-    names.join(", ")
+/// An architecture as the specification wants it named; nodes, and some indices, have Linux's names.
+fn go_name(architecture: &str) -> &str {
+    match architecture {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        same => same,
+    }
+}
+
+fn listed(all: &[impl Borrow<Descriptor>], name: impl Fn(&Descriptor) -> String) -> String {
+    let names = all.iter().take(LISTED_MAX).map(|it| shown(&name(it.borrow())));
+    names.collect::<Vec<_>>().join(", ")
 }
 
 /// Documents may hold texts of any length.
@@ -180,13 +236,54 @@ mod tests {
         let digest = |text| parse_digest(text).unwrap();
         let layer = format!(r#"{{"layers":[{{"digest":"{ONE}","mediaType":"x/y","size":1}}]}}"#);
         let manifest = parse(&layer);
-        assert_eq!(manifest.only_image().unwrap(), None);
+        assert_eq!(manifest.image_for(None).unwrap(), None);
         assert_eq!(manifest.only_layer().unwrap(), digest(ONE));
         let index = format!(
             r#"{{"manifests":[{{"digest":"{TWO}","platform":{{"architecture":"unknown","os":"unknown"}}}},
                 {{"digest":"{ONE}","platform":{{"architecture":"arm64"}}}}]}}"#
         );
-        assert_eq!(parse(&index).only_image().unwrap(), Some(digest(ONE)));
+        assert_eq!(parse(&index).image_for(None).unwrap(), Some(digest(ONE)));
+    }
+
+    /// The digest of an image is its place in the index.
+    fn index(images: &[(&str, &str)]) -> Document {
+        let manifests = images.iter().enumerate().map(|(place, (architecture, disk_type))| {
+            serde_json::json!({
+                "digest": format!("sha256:{place:064}"),
+                "platform": {"architecture": architecture},
+                "annotations": {"disktype": disk_type, "other": "ignored"},
+            })
+        });
+        parse(&serde_json::json!({"manifests": manifests.collect::<Vec<_>>()}).to_string())
+    }
+
+    #[test]
+    fn an_image_is_chosen_by_architecture_and_then_by_its_kind_of_disk() {
+        let two = [("amd64", ""), ("aarch64", "raw")];
+        let kinds = [("amd64", ""), ("amd64", "applehv"), ("x86_64", "qemu"), ("amd64", "hyperv")];
+        for (images, architecture, expected) in [
+            (&two[..], Some("x86_64"), Ok(0)),
+            (&two, Some("amd64"), Ok(0)),
+            (&two, Some("arm64"), Ok(1)),
+            (&two, Some("aarch64"), Ok(1)),
+            (&two, None, Err("properties.cpu_arch")),
+            (&two[..1], Some("ppc64le"), Err("no image for architecture `ppc64le`")),
+            (&kinds, Some("x86_64"), Ok(2)),
+            (&kinds, None, Ok(2)),
+            (&kinds[..2], None, Ok(1)),
+            (&[("", "")], Some("x86_64"), Ok(0)),
+            (&[("amd64", "raw"), ("amd64", "raw")], Some("x86_64"), Err("2 images")),
+        ] {
+            match (index(images).image_for(architecture), expected) {
+                (Ok(Some(found)), Ok(place)) => {
+                    assert_eq!(found.to_string(), format!("{place:064}"))
+                }
+                (Err(refused), Err(said)) => {
+                    assert!(refused.to_string().contains(said), "{refused}")
+                }
+                (found, _) => panic!("{found:?} for {architecture:?} of {images:?}"),
+            }
+        }
     }
 
     #[test]
@@ -199,7 +296,7 @@ mod tests {
             (&format!(r#"{{"manifests":{two}}}"#), TWO),
         ] {
             let document = parse(document);
-            let found = document.only_image().and_then(|_| document.only_layer());
+            let found = document.image_for(None).and_then(|_| document.only_layer());
             let error = found.unwrap_err().to_string();
             assert!(error.contains(said), "{error}");
         }

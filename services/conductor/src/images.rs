@@ -10,7 +10,7 @@ use bessemer_proto::v1::container_service_client::ContainerServiceClient;
 use bessemer_proto::v1::image_service_client::ImageServiceClient;
 use bessemer_proto::v1::prepare_image_response::Update;
 use bessemer_proto::v1::{
-    Image, ImageSpec, PinContainerRequest, PinnedContainer, PrepareImageRequest, PrepareProgress,
+    Image, PinContainerRequest, PinnedContainer, PrepareImageRequest, PrepareProgress,
 };
 use bessemer_runtime::tls::{InvalidUrl, Transport};
 use bessemer_runtime::trace::{self, Trace};
@@ -91,13 +91,11 @@ impl ImageCaches {
     pub(crate) async fn prepare(
         &self,
         trace: Trace,
-        image: &ImageSpec,
+        request: &PrepareImageRequest,
         on_progress: impl Fn(PrepareProgress),
     ) -> Result<Image, PrepareError> {
-        let request =
-            PrepareImageRequest { image: Some(image.clone()), ..PrepareImageRequest::default() };
-        self.first_answer(&image.source, |channel| ask(channel, trace, &request, &on_progress))
-            .await
+        let source = request.image.as_ref().map_or("", |image| &image.source);
+        self.first_answer(source, |channel| ask(channel, trace, request, &on_progress)).await
     }
 
     /// Looks up which container is meant: by the first cache that answers.

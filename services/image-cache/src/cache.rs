@@ -96,10 +96,11 @@ impl Shared {
     /// Finds a prepared image, joins a preparation in progress, or starts one, with chunks of a zstd level.
     pub(crate) async fn prepare(
         self: &Arc<Self>,
-        request: Request,
+        mut request: Request,
         level: i32,
     ) -> Result<Joined, PrepareError> {
-        let (key, expected) = self.resolve(&request).await?;
+        let origins = request.origins(&self.origins)?;
+        let (key, expected) = self.resolve(&mut request, &origins).await?;
         let this = Arc::clone(self);
         // Looking up an entry may write it (name, time of use).
         let join = move || {
@@ -110,7 +111,7 @@ impl Shared {
                     PrepareError::storage("write", this.layout.entry(&key), source)
                 })?;
                 if let Some(entry) = found {
-                    this.spread(&entry, request.is_copy);
+                    this.spread(&entry, &request);
                     lookup = Lookup::Hit;
                     return Ok(Begun::Prepared(Box::new(entry)));
                 }
@@ -119,6 +120,7 @@ impl Shared {
                 this.spawn(Preparation {
                     shared: Arc::clone(&this),
                     request: request.clone(),
+                    origins,
                     key: key.clone(),
                     expected,
                     level,
@@ -134,14 +136,14 @@ impl Shared {
 
     fn spawn(self: &Arc<Self>, preparation: Preparation) {
         let this = Arc::clone(self);
-        let (key, is_copy) = (preparation.key.clone(), preparation.request.is_copy);
+        let (key, request) = (preparation.key.clone(), preparation.request.clone());
         self.tasks.spawn(async move {
             let begun = Instant::now();
             // In a task of its own, so that a panic is an outcome too.
             let run = this.tasks.spawn(Arc::clone(&this).run(preparation));
             let outcome = run.await.unwrap_or(Err(PrepareError::Lost));
             match &outcome {
-                Ok(entry) => this.spread(entry, is_copy),
+                Ok(entry) => this.spread(entry, &request),
                 Err(error) => {
                     let (reason, error) = (error.reason(), masked(&error.to_string()));
                     tracing::warn!(error, reason, "image not prepared");
@@ -170,14 +172,15 @@ impl Shared {
     }
 
     /// Has peers copy an image, unless they have it or it is itself a copy for one of them.
-    fn spread(self: &Arc<Self>, entry: &Entry, is_copy: bool) {
+    fn spread(self: &Arc<Self>, entry: &Entry, request: &Request) {
         // Without a digest a local file means something else on another machine.
         let is_elsewhere_too = entry.source_digest.is_some();
-        if !is_copy && is_elsewhere_too && self.replicas.wants_copies(&entry.id) {
+        if !request.is_copy && is_elsewhere_too && self.replicas.wants_copies(&entry.id) {
             let (this, entry) = (Arc::clone(self), entry.clone());
+            let pull_secret = request.pull_secret.clone();
             self.tasks.spawn(async move {
                 tokio::select! {
-                    () = this.replicas.spread(&entry) => {}
+                    () = this.replicas.spread(&entry, &pull_secret) => {}
                     () = this.cancelled.cancelled() => {}
                 }
             });
@@ -220,10 +223,12 @@ impl Shared {
         self.cancelled.clone()
     }
 
-    /// What makes the request the same as another, and the digest that its source must have.
+    /// What makes the request the same as another, and the digest that its source must have. A source in a
+    /// registry is pinned, so the registry says each time whether the caller may have it.
     async fn resolve(
         self: &Arc<Self>,
-        request: &Request,
+        request: &mut Request,
+        origins: &Arc<Origins>,
     ) -> Result<(Key, Option<Digest>), PrepareError> {
         if let Source::File(path) = &request.source {
             check_root(&self.config.file_roots, path)?;
@@ -245,8 +250,10 @@ impl Shared {
         };
         let expected = match &request.source {
             Source::Oci(reference) => {
-                let found = registry::resolve(&self.origins, reference).await?;
-                same_digest(request, expected, found)?
+                let architecture = request.architecture.as_deref();
+                let found = registry::resolve(origins, reference, architecture).await?;
+                request.pin(found.manifest);
+                same_digest(request, expected, found.layer)?
             }
             Source::File(_) | Source::Http(_) => expected,
         };

@@ -72,6 +72,9 @@ pub(crate) struct Entry {
     /// Kept whatever the cache's limit.
     #[serde(default)]
     pub(crate) pinned: bool,
+    /// Its source was fetched with a caller's login, which is not kept.
+    #[serde(default)]
+    pub(crate) needs_pull_secret: bool,
 }
 
 impl Entry {

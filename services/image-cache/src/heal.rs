@@ -99,6 +99,8 @@ enum HealError {
     Pack(#[from] io::Error),
     #[error("chunk {index} of the source, encoded again, is not what it was: it or zstd changed")]
     Different { index: u64 },
+    #[error("its source takes a pull secret, which only the next request for it brings")]
+    PullSecret,
 }
 
 impl HealError {
@@ -106,7 +108,10 @@ impl HealError {
     fn may_pass(&self) -> bool {
         match self {
             // A defect comes again.
-            Self::Source(PrepareError::Lost) | Self::Pack(_) | Self::Different { .. } => false,
+            Self::Source(PrepareError::Lost)
+            | Self::Pack(_)
+            | Self::Different { .. }
+            | Self::PullSecret => false,
             // Space may be lacking for ever, and all the while readers would be told to come again.
             Self::Source(error) => error.code() == Code::Unavailable,
         }
@@ -117,7 +122,7 @@ impl HealError {
         let reason = match self {
             Self::Source(error) => error.reason(),
             Self::Pack(_) => "STORAGE_FAILED",
-            Self::Different { .. } => return None,
+            Self::Different { .. } | Self::PullSecret => return None,
         };
         Some(GivenUp { reason, message: self.to_string() })
     }
@@ -202,6 +207,9 @@ pub(crate) fn verify(
 
 /// Heals an image; answers how many frames were made again.
 async fn heal(shared: &Arc<Shared>, id: ManifestDigest, entry: &Entry) -> Result<usize, HealError> {
+    if entry.needs_pull_secret {
+        return Err(HealError::PullSecret);
+    }
     let request = Request::try_new(entry.spec.clone(), entry.name.clone(), true)?;
     let expected = entry.source_digest.as_deref().and_then(|digest| Digest::parse(digest).ok());
     let key = Key::of(&["heal", &entry.id]);
@@ -209,6 +217,7 @@ async fn heal(shared: &Arc<Shared>, id: ManifestDigest, entry: &Entry) -> Result
     let preparation = Arc::new(Preparation {
         shared: Arc::clone(shared),
         request,
+        origins: Arc::clone(&shared.origins),
         key,
         expected,
         level: entry.compression_level,

@@ -21,6 +21,7 @@ use tonic::transport::Channel;
 
 use crate::catalogue::{Entry, Key};
 use crate::fetch::{HttpConfig, Origins};
+use crate::registry::PullSecret;
 
 /// How long a peer has to accept a connection, and to answer whether it has an image: it looks into its memory.
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
@@ -40,7 +41,7 @@ const HOLDERS_KEPT: Duration = Duration::from_secs(24 * 3600);
 pub(crate) struct Replicas {
     peers: Vec<Peer>,
     copies: usize,
-    /// Peers are reached without the proxy for sources, and told no passwords.
+    /// Peers are reached without the proxy for sources, and without the logins for them.
     pub(crate) origins: Arc<Origins>,
     holders: Mutex<BTreeMap<String, Holders>>,
 }
@@ -130,13 +131,13 @@ impl Replicas {
     }
 
     /// Has as many peers as wanted copy an image that this cache has.
-    pub(crate) async fn spread(&self, entry: &Entry) {
+    pub(crate) async fn spread(&self, entry: &Entry, pull_secret: &PullSecret) {
         let mut urls = Vec::new();
         for peer in self.in_order(&entry.id) {
             if urls.len() + 1 >= self.copies {
                 break;
             }
-            match peer.copy(entry).await {
+            match peer.copy(entry, pull_secret).await {
                 Ok(url) => {
                     tracing::info!(image.id = entry.id, peer = peer.url, "peer has the image too");
                     urls.push(url);
@@ -175,7 +176,7 @@ impl Peer {
     }
 
     /// Has it prepare the image, which it will find here. Answers where it serves it.
-    async fn copy(&self, entry: &Entry) -> Result<String, Status> {
+    async fn copy(&self, entry: &Entry, pull_secret: &PullSecret) -> Result<String, Status> {
         let request = v1::PrepareImageRequest {
             image: Some(entry.spec.clone().into()),
             name: entry.name.clone(),
@@ -183,6 +184,9 @@ impl Peer {
             // Should it not copy the image, but make it of the source.
             compression_level: Some(entry.compression_level),
             is_copy: true,
+            // The source names the manifest.
+            architecture: String::new(),
+            pull_secret: pull_secret.0.clone(),
         };
         let mut client = ImageServiceClient::new(self.channel.clone());
         let mut updates = client.prepare_image(request).await?.into_inner();

@@ -1,6 +1,7 @@
 //! What a caller asks for, checked before anything is fetched.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use bessemer_image::digest::{Algorithm, Digest};
 use bessemer_image::format::DiskFormat;
@@ -11,8 +12,8 @@ use url::Url;
 
 use crate::catalogue::Key;
 use crate::error::PrepareError;
-use crate::fetch::S3_SCHEME;
-use crate::registry::Reference;
+use crate::fetch::{Origins, S3_SCHEME};
+use crate::registry::{PullSecret, Reference};
 
 /// Longest text that is taken as a URL or a name: what servers and proxies commonly accept.
 const MAX_TEXT_BYTES: usize = 4096;
@@ -86,6 +87,9 @@ pub(crate) struct Request {
     pub(crate) checksum: Checksum,
     pub(crate) declared: Option<DiskFormat>,
     pub(crate) spec: ImageSpec,
+    /// Of the machines that it is for, where a registry has images for several.
+    pub(crate) architecture: Option<String>,
+    pub(crate) pull_secret: PullSecret,
     /// Whether another cache asks, which sees to it that enough of them have the image.
     pub(crate) is_copy: bool,
     /// Whether somebody waits for the image, as a deployment does; else it is prepared ahead.
@@ -153,9 +157,31 @@ impl Request {
             checksum,
             declared,
             spec,
+            architecture: None,
+            pull_secret: PullSecret::default(),
             is_copy: false,
             is_awaited: true,
         })
+    }
+
+    /// How its source is reached. A pull secret is for a registry alone.
+    pub(crate) fn origins(&self, own: &Arc<Origins>) -> Result<Arc<Origins>, PrepareError> {
+        match self.source {
+            Source::Oci(_) => self.pull_secret.log_in(own),
+            Source::Http(_) | Source::File(_) => Ok(Arc::clone(own)),
+        }
+    }
+
+    /// Whether its source is fetched with a login that the cache does not keep.
+    pub(crate) fn has_own_login(&self) -> bool {
+        matches!(self.source, Source::Oci(_)) && !self.pull_secret.0.is_empty()
+    }
+
+    /// Names its source in a registry by a manifest: peers, and deployments that name the prepared image, then get that one,
+    /// whatever becomes of the tag.
+    pub(crate) fn pin(&mut self, manifest: Digest) {
+        let name = self.spec.source.split('@').next().unwrap_or_default();
+        self.spec.source = format!("{name}@sha256:{manifest}");
     }
 
     /// What it has in common with all requests for the same image; `content` stands for that of the source.

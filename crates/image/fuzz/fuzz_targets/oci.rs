@@ -12,7 +12,8 @@ target!(|content| {
     let check = |refused: Refused| assert!(refused.to_string().len() <= MESSAGE_BYTES_MAX);
     match Document::parse(content) {
         Ok(document) => {
-            let _ = document.only_image().map_err(check);
+            let _ = document.image_for(None).map_err(check);
+            let _ = document.image_for(Some("x86_64")).map_err(check);
             let _ = document.only_layer().map_err(check);
             let _ = document.check_container().map_err(check);
         }

@@ -12,7 +12,8 @@ use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::write_image_task::Source;
 use bessemer_proto::v1::{
-    PackSource, PrepareProgress, Progress, RawSource, WriteConfigDriveTask, WriteImageTask,
+    PackSource, PrepareImageRequest, PrepareProgress, Progress, RawSource, WriteConfigDriveTask,
+    WriteImageTask,
 };
 use bessemer_wire::deployment::{
     image_spec_to_proto, partitions_to_proto, resolved_image_from_proto, write_report_from_proto,
@@ -21,6 +22,7 @@ use bessemer_wire::deployment::{
 use serde_json::Value;
 use tokio::sync::watch;
 
+use super::pull_secret::pull_secret;
 use super::{Failure, Job, Trouble, agent_task, node_of};
 use crate::Context;
 use crate::images::PrepareError;
@@ -41,9 +43,24 @@ impl From<PrepareError> for Trouble {
     }
 }
 
+/// What image caches are asked for a node to get an image.
+pub(super) fn prepare_request(
+    context: &Context,
+    node: &Node,
+    image: &ImageSpec,
+) -> Result<PrepareImageRequest, Failure> {
+    let architecture = node.spec.properties.get("cpu_arch").and_then(Value::as_str);
+    Ok(PrepareImageRequest {
+        image: Some(image_spec_to_proto(image)),
+        architecture: architecture.unwrap_or_default().to_owned(),
+        pull_secret: pull_secret(context, node, image)?,
+        ..PrepareImageRequest::default()
+    })
+}
+
 pub(super) async fn prepare(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     let deployment = deployment_of(context, job)?;
-    let request = image_spec_to_proto(image_of(&deployment.spec)?);
+    let request = prepare_request(context, &node_of(context, job)?, image_of(&deployment.spec)?)?;
     let note = |progress: PrepareProgress| {
         let progress = Progress {
             step: job.step.to_string(),
@@ -147,7 +164,7 @@ async fn pack_source(
         let message = "the plan has no prepared image to write";
         return Err(Trouble::Final(Failure::new("IMAGE_NOT_PREPARED", message)));
     };
-    let request = image_spec_to_proto(image_of(&deployment.spec)?);
+    let request = prepare_request(context, &node_of(context, job)?, image_of(&deployment.spec)?)?;
     let image = context.images.prepare(job.trace(), &request, |_| {}).await?;
     let mut urls = context.images.urls_for(deployment.id, &image);
     let found = image.resolved.unwrap_or_default();

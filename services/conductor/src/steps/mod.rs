@@ -12,6 +12,7 @@ mod inspection;
 mod installer;
 mod playbook;
 mod plugin;
+mod pull_secret;
 mod raid;
 mod ramdisk;
 mod rescue;

@@ -13,11 +13,11 @@ use bessemer_domain::node::{
 use bessemer_image::permit::masked;
 use bessemer_process::{Cut, Process};
 use bessemer_proto::v1::Progress;
-use bessemer_wire::deployment::image_spec_to_proto;
 use serde_json::{Value, json};
 use tokio::process::Command;
 use tokio_util::sync::CancellationToken;
 
+use super::image::prepare_request;
 use super::{Failure, Job, Trouble, boot_agent, node_of};
 use crate::Context;
 use crate::config::AnsibleConfig;
@@ -91,7 +91,7 @@ async fn image(context: &Context, job: &Job, node: &Node) -> Result<Value, Failu
             "checksum": checksum(image),
         })),
         ImageDownloadSource::Local => {
-            let request = image_spec_to_proto(image);
+            let request = prepare_request(context, node, image)?;
             let found = job
                 .persist(async || context.images.prepare(job.trace(), &request, |_| {}).await)
                 .await?;

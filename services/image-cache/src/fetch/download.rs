@@ -246,9 +246,9 @@ impl Download {
             StatusCode::UNAUTHORIZED => Err(Attempt::Final(PrepareError::SourceRefused {
                 source_url: self.url.to_string(),
                 message: format!(
-                    "the server says {status}; [[http.credentials]] of the cache's configuration \
-                     tell it who the cache is, without TLS only if http.insecure_registries \
-                     names the server"
+                    "the server says {status}; it is told who asks by [[http.credentials]] of the \
+                     cache's configuration or, if it is a registry, by image_pull_secret; without \
+                     TLS only if http.insecure_registries names it"
                 ),
             })),
             status => Err(Attempt::Final(PrepareError::SourceRefused {

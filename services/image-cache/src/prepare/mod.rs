@@ -26,6 +26,7 @@ use crate::cache::Shared;
 use crate::catalogue::{Entry, Key, NotInserted};
 use crate::durable;
 use crate::error::PrepareError;
+use crate::fetch::Origins;
 use crate::registry::Reference;
 use crate::request::{Request, Source};
 use convert::Staged;
@@ -37,6 +38,8 @@ const STAGED_MANIFEST: &str = "manifest";
 pub(crate) struct Preparation {
     pub(crate) shared: Arc<Shared>,
     pub(crate) request: Request,
+    /// How the source is reached.
+    pub(crate) origins: Arc<Origins>,
     pub(crate) key: Key,
     /// What the source must have; nothing for a local file that came without.
     pub(crate) expected: Option<Digest>,
@@ -118,7 +121,7 @@ impl Preparation {
     /// Where a registry has the file that was found to be meant.
     pub(crate) fn blob_url(&self, reference: &Reference) -> Url {
         let digest = self.expected.map(|digest| digest.to_string()).unwrap_or_default();
-        self.shared.origins.registry_url(reference, "blobs", &format!("sha256:{digest}"))
+        self.origins.registry_url(reference, "blobs", &format!("sha256:{digest}"))
     }
 
     pub(crate) fn source_url(&self) -> &str {
@@ -209,6 +212,7 @@ impl Preparation {
             compression_level: staged.level,
             prepared_at_unix_seconds: now.as_secs(),
             pinned: false,
+            needs_pull_secret: self.request.has_own_login(),
         };
         self.shared
             .catalogue

@@ -26,10 +26,10 @@ pub(super) async fn convert(
     url: &Url,
 ) -> Result<Converted, PrepareError> {
     let mut resume = preparation.blocking(|preparation| Ok(resumable(preparation))).await?;
-    let shared = &preparation.shared;
+    let Preparation { shared, origins, .. } = &**preparation;
     loop {
         let limit_bytes = shared.config.max_image_bytes;
-        let download = Download::start(&shared.origins, url, limit_bytes, resume.take()).await?;
+        let download = Download::start(origins, url, limit_bytes, resume.take()).await?;
         let is_resumed = download.position_bytes() > 0;
         match convert_download(preparation, download).await {
             // What was stored may be damaged, as after a power failure, and even look like another format. It is forgotten now.
@@ -258,9 +258,8 @@ pub(crate) async fn download_whole(
     url: &Url,
     file: File,
 ) -> Result<(), PrepareError> {
-    let shared = &preparation.shared;
-    let download =
-        Download::start(&shared.origins, url, shared.config.max_image_bytes, None).await?;
+    let Preparation { shared, origins, .. } = &**preparation;
+    let download = Download::start(origins, url, shared.config.max_image_bytes, None).await?;
     let total_bytes = download.total_bytes();
     let reserved = preparation.blocking(move |preparation| {
         // What does not fit is not to fill the disk before that is found out.

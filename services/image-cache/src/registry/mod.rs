@@ -2,10 +2,12 @@
 
 mod challenge;
 mod pin;
+mod pull_secret;
 mod reference;
 mod resolve;
 
 pub(crate) use challenge::{Challenge, Token};
 pub(crate) use pin::pin;
+pub(crate) use pull_secret::PullSecret;
 pub(crate) use reference::Reference;
 pub(crate) use resolve::resolve;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use bessemer_image::digest::{Algorithm, Digest, Hasher};
+use bessemer_image::digest::Digest;
 
-use super::reference::{Reference, Version};
+use super::reference::Reference;
 use super::resolve::{fetch, refused};
 use crate::error::PrepareError;
 use crate::fetch::Origins;
@@ -14,14 +14,7 @@ pub(crate) async fn pin(
     origins: &Arc<Origins>,
     reference: &Reference,
 ) -> Result<Digest, PrepareError> {
-    let (document, content) = fetch(origins, reference, &reference.version).await?;
+    let (document, digest) = fetch(origins, reference, &reference.version).await?;
     document.check_container().map_err(|error| refused(reference, error))?;
-    match reference.version {
-        Version::Digest(digest) => Ok(digest),
-        Version::Tag(_) => {
-            let mut hasher = Hasher::new(Algorithm::Sha256);
-            hasher.update(&content);
-            Ok(hasher.finish())
-        }
-    }
+    Ok(digest)
 }

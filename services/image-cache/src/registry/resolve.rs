@@ -15,38 +15,48 @@ const ACCEPT: &str = "application/vnd.oci.image.manifest.v1+json, application/vn
                       application/vnd.docker.distribution.manifest.v2+json, \
                       application/vnd.docker.distribution.manifest.list.v2+json";
 
-/// The digest of the file that `reference` stands for. A tag is looked up now, and never again for
+/// The image of a disk in a registry.
+pub(crate) struct Artifact {
+    /// Names it for good.
+    pub(crate) manifest: Digest,
+    /// Of its file.
+    pub(crate) layer: Digest,
+}
+
+/// What `reference` stands for on machines of an architecture. A tag is looked up now, and never again for
 /// what is made of the answer.
 pub(crate) async fn resolve(
     origins: &Arc<Origins>,
     reference: &Reference,
-) -> Result<Digest, PrepareError> {
-    let (mut document, _) = fetch(origins, reference, &reference.version).await?;
-    let image = document.only_image().map_err(|error| refused(reference, error))?;
-    if let Some(manifest) = image {
-        (document, _) = fetch(origins, reference, &Version::Digest(manifest)).await?;
+    architecture: Option<&str>,
+) -> Result<Artifact, PrepareError> {
+    let (mut document, mut manifest) = fetch(origins, reference, &reference.version).await?;
+    let image = document.image_for(architecture).map_err(|error| refused(reference, error))?;
+    if let Some(image) = image {
+        (document, manifest) = fetch(origins, reference, &Version::Digest(image)).await?;
     }
-    document.only_layer().map_err(|error| refused(reference, error))
+    let layer = document.only_layer().map_err(|error| refused(reference, error))?;
+    Ok(Artifact { manifest, layer })
 }
 
-/// A manifest or an index, and its bytes: those that were asked for, if a digest was.
+/// A manifest or an index, and its digest: the one that was asked for, if one was.
 pub(super) async fn fetch(
     origins: &Arc<Origins>,
     reference: &Reference,
     version: &Version,
-) -> Result<(Document, Vec<u8>), PrepareError> {
+) -> Result<(Document, Digest), PrepareError> {
     let url = origins.registry_url(reference, "manifests", &version.to_string());
     let content = fetch_small(origins, &url, MAX_DOCUMENT_BYTES as u64, Some(ACCEPT)).await?;
-    if let Version::Digest(expected) = version {
-        let mut hasher = Hasher::new(Algorithm::Sha256);
-        hasher.update(&content);
-        let found = hasher.finish();
-        if found != *expected {
-            return Err(refused(reference, format!("manifest {expected} arrived as {found}")));
-        }
+    let mut hasher = Hasher::new(Algorithm::Sha256);
+    hasher.update(&content);
+    let found = hasher.finish();
+    if let Version::Digest(expected) = version
+        && found != *expected
+    {
+        return Err(refused(reference, format!("manifest {expected} arrived as {found}")));
     }
     let document = Document::parse(&content).map_err(|error| refused(reference, error))?;
-    Ok((document, content))
+    Ok((document, found))
 }
 
 pub(super) fn refused(reference: &Reference, reason: impl fmt::Display) -> PrepareError {

@@ -22,6 +22,7 @@ use crate::catalogue::{Entry, NotEvicted};
 use crate::error::{ERROR_DOMAIN, PrepareError};
 use crate::heal;
 use crate::prepare::{Job, JobState, Joined};
+use crate::registry::PullSecret;
 use crate::request;
 
 /// How often callers hear of progress: what a progress bar can show.
@@ -48,20 +49,25 @@ impl ImageService for Images {
         if let Some(trace) = header.and_then(Trace::from_header) {
             trace.join(&span);
         }
-        let v1::PrepareImageRequest { image, name, in_every_cache, compression_level, is_copy } =
-            request.into_inner();
-        let spec = image.unwrap_or_default().into();
-        let request = request::Request::try_new(spec, name, self.0.config.allow_md5)
+        let asked = request.into_inner();
+        let spec = asked.image.unwrap_or_default().into();
+        let request = request::Request::try_new(spec, asked.name, self.0.config.allow_md5)
             .map_err(|error| error.to_status())?;
-        let request = request::Request { is_copy, is_awaited: !in_every_cache, ..request };
+        let request = request::Request {
+            architecture: Some(asked.architecture).filter(|name| !name.is_empty()),
+            pull_secret: PullSecret(asked.pull_secret),
+            is_copy: asked.is_copy,
+            is_awaited: !asked.in_every_cache,
+            ..request
+        };
         let config = &self.0.config;
-        let level = if in_every_cache {
+        let level = if asked.in_every_cache {
             config.prefetch_compression_level
         } else {
             config.compression_level
         };
         // zstd's own range; who says another one has it from nowhere.
-        let level = compression_level.map_or(level, |level| level.clamp(-50, 19));
+        let level = asked.compression_level.map_or(level, |level| level.clamp(-50, 19));
         let joined = self.0.prepare(request, level).await.map_err(|error| error.to_status())?;
         Ok(Response::new(match joined {
             Joined::Prepared(entry) => {

@@ -139,7 +139,7 @@ pub(crate) async fn prepare(
     ask(grpc, v1::PrepareImageRequest { image: Some(image), ..Default::default() }).await
 }
 
-async fn ask(
+pub(crate) async fn ask(
     grpc: &ImageServiceClient<Channel>,
     request: v1::PrepareImageRequest,
 ) -> Result<v1::Image, Status> {

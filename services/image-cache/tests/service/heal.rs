@@ -11,7 +11,7 @@ use crate::images::{disk, qcow2, sha256, xz};
 use crate::origin::{Origin, Served};
 
 /// Flips bits at several places of an image's pack.
-fn damage(cache: &Cache, id: &str) {
+pub(crate) fn damage(cache: &Cache, id: &str) {
     let path = cache.data("images").join(format!("{id}.pack"));
     let pack = File::options().read(true).write(true).open(path).unwrap();
     let frames_end = pack.metadata().unwrap().len() - 200;

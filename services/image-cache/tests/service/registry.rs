@@ -1,6 +1,7 @@
 //! Images in container registries: Debian's own registry server, and one that asks for tokens.
 
 use std::io::{BufRead, BufReader};
+use std::ops::Range;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 
@@ -10,13 +11,16 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use bessemer_image_cache::CredentialsConfig;
+use bessemer_proto::v1;
 use http::{StatusCode, header};
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::client::{Cache, error_info, id, spec};
+use crate::client::{Cache, ask, error_info, id, spec, wait_for};
+use crate::heal::damage;
 use crate::images::{disk, qcow2, sha256};
 use crate::origin::{Origin, Served};
+use crate::replicas::{held, pair_with};
 
 const MANIFEST_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
 const INDEX_TYPE: &str = "application/vnd.oci.image.index.v1+json";
@@ -162,10 +166,13 @@ async fn an_image_in_a_registry_needs_no_checksum_and_its_tag_is_looked_up_each_
     let by_digest = format!("oci://{}/os/debian@{pinned}", registry.host);
     let same = cache.prepare(spec(&by_digest, "")).await.unwrap();
     assert_eq!(id(&same), id(&image));
+    // What a deployment asks for that names the first image.
+    assert_eq!(image.spec.as_ref().unwrap().source, format!("{source}@{pinned}"));
+    assert_eq!(cache.prepare(image.spec.clone().unwrap()).await.unwrap(), image);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_index_with_one_image_is_followed_and_others_have_to_be_told_apart() {
+async fn an_index_is_followed_to_the_image_for_the_architecture() {
     let registry = Registry::start();
     let cache = cache_of(&registry.host).await;
     let amd64 = registry.put_image("os/a", "amd64", &[&disk(52)]).await;
@@ -177,24 +184,57 @@ async fn an_index_with_one_image_is_followed_and_others_have_to_be_told_apart() 
 
     let image = cache.prepare(source("one")).await.unwrap();
     assert_eq!(image.resolved.unwrap().raw_hash_value, sha256(&disk(52)));
-    for (tag, said) in [
-        ("two", format!("{arm64} (arm64)")),
-        ("layers", "it has 2 layers".to_owned()),
-        ("none", "404".to_owned()),
+    let prepare = |tag, architecture: &str| {
+        let (image, architecture) = (Some(source(tag)), architecture.to_owned());
+        ask(&cache.grpc, v1::PrepareImageRequest { image, architecture, ..Default::default() })
+    };
+    for (architecture, seed) in [("x86_64", 52), ("aarch64", 53)] {
+        let image = prepare("two", architecture).await.unwrap();
+        assert_eq!(image.resolved.unwrap().raw_hash_value, sha256(&disk(seed)));
+    }
+    for (tag, architecture, said) in [
+        ("two", "", format!("{arm64} (arm64)")),
+        ("one", "aarch64", format!("no image for architecture `aarch64`, only {amd64} (amd64)")),
+        ("layers", "", "it has 2 layers".to_owned()),
+        ("none", "", "404".to_owned()),
     ] {
-        let error = cache.prepare(source(tag)).await.unwrap_err();
+        let error = prepare(tag, architecture).await.unwrap_err();
         assert_eq!(error_info(&error).0, "IMAGE_SOURCE_REFUSED", "{error}");
         assert!(error.message().contains(&said), "{error}");
     }
 }
 
-/// Lets nobody pass to the registry behind it without the newest token, and gives one to who knows the password.
+/// Lets nobody pass to the registry behind it without a token that holds, and gives one to who knows the password.
 #[derive(Clone)]
 struct Guard {
     registry: String,
     own_host: String,
     client: reqwest::Client,
-    token: Arc<std::sync::Mutex<u64>>,
+    /// The numbers of the tokens that hold.
+    tokens: Arc<std::sync::Mutex<Range<u64>>>,
+}
+
+impl Guard {
+    async fn start(registry: &Registry) -> Self {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let guard = Self {
+            registry: registry.host.clone(),
+            own_host: listener.local_addr().unwrap().to_string(),
+            client: reqwest::Client::new(),
+            tokens: Arc::default(),
+        };
+        let router = Router::new()
+            .route("/token", get(token))
+            .layer(from_fn_with_state(guard.clone(), guarded))
+            .with_state(guard.clone());
+        tokio::spawn(async move { axum::serve(listener, router).await.unwrap() });
+        guard
+    }
+
+    fn revoke_tokens(&self) {
+        let mut tokens = self.tokens.lock().unwrap();
+        tokens.start = tokens.end;
+    }
 }
 
 async fn guarded(State(guard): State<Guard>, request: Request, next: Next) -> Response {
@@ -208,8 +248,8 @@ async fn guarded(State(guard): State<Guard>, request: Request, next: Next) -> Re
             StatusCode::FORBIDDEN.into_response()
         };
     }
-    let token = *guard.token.lock().unwrap();
-    if token > 0 && says(&format!("Bearer token-{token}")) {
+    let tokens = guard.tokens.lock().unwrap().clone();
+    if tokens.into_iter().any(|token| says(&format!("Bearer token-{token}"))) {
         let url = format!("http://{}{}", guard.registry, request.uri());
         let mut passed = guard.client.get(url);
         for name in [header::ACCEPT, header::RANGE, header::IF_RANGE] {
@@ -230,37 +270,25 @@ async fn guarded(State(guard): State<Guard>, request: Request, next: Next) -> Re
     (StatusCode::UNAUTHORIZED, [(header::WWW_AUTHENTICATE, challenge)]).into_response()
 }
 
-/// The second token ends the first: whoever asked earlier has to ask again.
 async fn token(
     State(guard): State<Guard>,
     Query(asked): Query<std::collections::HashMap<String, String>>,
 ) -> String {
     assert_eq!(asked["scope"], "repository:os/b:pull");
-    let mut token = guard.token.lock().unwrap();
-    *token += 1;
-    json!({"token": format!("token-{token}")}).to_string()
+    let mut tokens = guard.tokens.lock().unwrap();
+    tokens.end += 1;
+    json!({"token": format!("token-{}", tokens.end - 1)}).to_string()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_registry_that_asks_for_a_token_is_shown_one() {
     let registry = Registry::start();
     registry.put_image("os/b", "1", &[&disk(54)]).await;
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let own_host = listener.local_addr().unwrap().to_string();
-    let guard = Guard {
-        registry: registry.host.clone(),
-        own_host: own_host.clone(),
-        client: reqwest::Client::new(),
-        token: Arc::default(),
-    };
-    let router = Router::new()
-        .route("/token", get(token))
-        .layer(from_fn_with_state(guard.clone(), guarded))
-        .with_state(guard.clone());
-    tokio::spawn(async move { axum::serve(listener, router).await.unwrap() });
+    let guard = Guard::start(&registry).await;
+    let own_host = &guard.own_host;
     let source = format!("oci://{own_host}/os/b:1");
 
-    let stranger = cache_of(&own_host).await;
+    let stranger = cache_of(own_host).await;
     let error = stranger.prepare(spec(&source, "")).await.unwrap_err();
     assert_eq!(error_info(&error).0, "IMAGE_SOURCE_REFUSED");
     assert!(error.message().contains("[[http.credentials]]"), "{error}");
@@ -277,9 +305,47 @@ async fn a_registry_that_asks_for_a_token_is_shown_one() {
     .await;
     let image = known.prepare(spec(&source, "")).await.unwrap();
     assert_eq!(image.resolved.unwrap().raw_hash_value, sha256(&disk(54)));
-    // The token that it has is worth nothing any more.
-    *guard.token.lock().unwrap() += 1;
+    guard.revoke_tokens();
     known.prepare(spec(&source, "")).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_image_that_took_a_pull_secret_is_for_those_who_have_one() {
+    // "user:secret" and "user:other".
+    let (right, wrong) = ("dXNlcjpzZWNyZXQ=", "dXNlcjpvdGhlcg==");
+    let registry = Registry::start();
+    registry.put_image("os/b", "1", &[&disk(55)]).await;
+    let host = Guard::start(&registry).await.own_host;
+    let (a, b) = pair_with(|config| config.http.insecure_registries = vec![host.clone()]).await;
+    let prepare = async |cache: &Cache, pull_secret: &str| {
+        let image = Some(spec(&format!("oci://{host}/os/b:1"), ""));
+        let pull_secret = pull_secret.to_owned();
+        ask(&cache.grpc, v1::PrepareImageRequest { image, pull_secret, ..Default::default() }).await
+    };
+
+    let image = prepare(&a, right).await.unwrap();
+    held(&b, id(&image)).await;
+    for cache in [&a, &b] {
+        for (pull_secret, reason) in
+            [("", "IMAGE_SOURCE_REFUSED"), (wrong, "IMAGE_SOURCE_REFUSED"), ("?", "INVALID_FIELD")]
+        {
+            let error = prepare(cache, pull_secret).await.unwrap_err();
+            assert_eq!(error_info(&error).0, reason, "{error}");
+            assert!(error.message().contains("image_pull_secret"), "{error}");
+        }
+        let entry = cache.data("catalogue").join(&cache.stored("catalogue")[0]);
+        assert!(!std::fs::read_to_string(entry).unwrap().contains(right));
+    }
+
+    // Damaged, it is not said to be lost: the next request makes it again.
+    damage(&a, id(&image));
+    wait_for("the end of the damaged image", async || {
+        (a.get(id(&image), "pack", "").await.0 != StatusCode::SERVICE_UNAVAILABLE).then_some(())
+    })
+    .await;
+    assert_eq!(a.get(id(&image), "pack", "").await.0, StatusCode::NOT_FOUND);
+    prepare(&a, right).await.unwrap();
+    assert!(a.get(id(&image), "raw", "").await.1 == disk(55));
 }
 
 /// A server that names the token server of a registry which knows the cache. Nothing of that is for its eyes.

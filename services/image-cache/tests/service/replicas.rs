@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 use std::os::unix::fs::FileExt as _;
-use std::path::PathBuf;
 
+use bessemer_image_cache::Config;
 use bessemer_proto::v1;
 
 use crate::client::{Cache, id, spec, wait_for};
@@ -13,27 +13,27 @@ use crate::serve::key_file;
 
 /// Two caches that know each other.
 async fn pair() -> (Cache, Cache) {
-    pair_with(&[]).await
+    pair_with(|_| {}).await
 }
 
-/// Two that let nobody read without a URL that is signed with one of the keys.
-async fn pair_with(key_files: &[PathBuf]) -> (Cache, Cache) {
+/// Two with the same change to their configurations.
+pub(crate) async fn pair_with(change: impl Fn(&mut Config)) -> (Cache, Cache) {
     let free = || std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let (a, b) = (free(), free());
-    (member(a, b, key_files).await, member(b, a, key_files).await)
+    (member(a, b, &change).await, member(b, a, &change).await)
 }
 
-async fn member(own: SocketAddr, peer: SocketAddr, key_files: &[PathBuf]) -> Cache {
+async fn member(own: SocketAddr, peer: SocketAddr, change: impl Fn(&mut Config)) -> Cache {
     Cache::start_in(tempfile::tempdir().unwrap(), |config| {
         config.grpc_listen = own;
         config.peers = vec![format!("http://{peer}")];
-        config.url_key_files = key_files.to_vec();
+        change(config);
     })
     .await
 }
 
 /// The image with an id, as soon as a cache has it.
-async fn held(cache: &Cache, id: &str) -> v1::Image {
+pub(crate) async fn held(cache: &Cache, id: &str) -> v1::Image {
     wait_for("the image at the other cache", async || {
         let request = v1::GetImageRequest { image: id.to_owned() };
         cache.grpc.clone().get_image(request).await.ok().map(tonic::Response::into_inner)
@@ -105,7 +105,8 @@ async fn a_peer_that_is_away_costs_no_image() {
 #[tokio::test(flavor = "multi_thread")]
 async fn caches_that_ask_for_signed_urls_read_from_each_other() {
     let keys = tempfile::tempdir().unwrap();
-    let (a, b) = pair_with(&[key_file(keys.path(), b'a')]).await;
+    let key = key_file(keys.path(), b'a');
+    let (a, b) = pair_with(|config| config.url_key_files = vec![key.clone()]).await;
     let (origin, raw) = (Origin::start().await, disk(76));
     let wanted = spec(&origin.put_bytes("disk", &raw), &sha256(&raw));
     let image = a.prepare(wanted).await.unwrap();

@@ -3,30 +3,24 @@
 //! No distribution packages `bootc` for Debian, so the container carries a stand-in: it takes the same arguments, and puts
 //! a partition table and what it was told on the disk. That it is a bootable system is not tested here.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
-use std::time::Duration;
 
 use bessemer_proto::v1::{
     BootcOptions, ConfigDrive, DeploymentSpec, ImageSpec, Node, NodeSpec, UpdateNodeRequest,
 };
-use bessemer_testkit::{Cluster, Options, Process, free_port, prost_struct, run, verb, wait_for};
+use bessemer_testkit::{Cluster, Options, prost_struct, run, verb};
 use tempfile::TempDir;
 use uuid::Uuid;
 
 use crate::deploy::assert_config_drive;
+use crate::registry::{PULL_SECRET, Registry, failure};
 
 const NAME: &str = "sailor";
 
 const DISK_BYTES: u64 = 2 << 30;
 
 const PODMAN: &str = "apt-get install podman runc busybox-static";
-
-/// `me:word`, as `htpasswd -B` writes it.
-const LOGINS: &str = "me:$2b$05$abcdefghijklmnopqrstuuQDoL5Sa/TtfS/XN4AY/jgq.HBbO1BTu\n";
-
-/// `me:word` in base64.
-const PULL_SECRET: &str = "bWU6d29yZA==";
 
 /// Takes the arguments of `bootc install to-disk`. The device comes last.
 const STAND_IN: &str = r#"#!/bin/sh
@@ -43,9 +37,8 @@ const BROKEN: &str = "#!/bin/sh\necho 'the disk is not to my taste'\nexit 3\n";
 
 /// A registry that wants a login, and podman with a storage of its own.
 struct Harbour {
-    host: String,
+    registry: Registry,
     home: PathBuf,
-    _registry: Process,
     _directory: TempDir,
 }
 
@@ -53,14 +46,7 @@ impl Harbour {
     async fn open() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let home = directory.path().to_owned();
-        let host = format!("127.0.0.1:{}", free_port());
         let shown = home.display();
-        let config = format!(
-            "version: 0.1\nstorage: {{filesystem: {{rootdirectory: {shown}/registry}}}}\nhttp: {{addr: '{host}'}}\n\
-             auth: {{htpasswd: {{realm: test, path: {shown}/logins}}}}\n"
-        );
-        std::fs::write(home.join("registry.yml"), config).unwrap();
-        std::fs::write(home.join("logins"), LOGINS).unwrap();
         // Sandboxes that cannot raise limits are served, too: no limits, and the runtime that knows every version of cgroups.
         let containers = "[containers]\ndefault_ulimits = []\n[engine]\nruntime = \"runc\"\n";
         std::fs::write(home.join("containers.conf"), containers).unwrap();
@@ -68,15 +54,7 @@ impl Harbour {
             "[storage]\ndriver = \"overlay\"\ngraphroot = \"{shown}/storage\"\nrunroot = \"{shown}/run\"\n"
         );
         std::fs::write(home.join("storage.conf"), storage).unwrap();
-        let arguments = ["serve".to_owned(), home.join("registry.yml").display().to_string()];
-        let program = Path::new("docker-registry");
-        let registry = Process::start("registry", program, &arguments, &home).unwrap();
-        wait_for("registry", Duration::from_secs(60), async || {
-            tokio::net::TcpStream::connect(&host).await.map(drop).map_err(|it| it.to_string())
-        })
-        .await
-        .unwrap();
-        Self { host, home, _registry: registry, _directory: directory }
+        Self { registry: Registry::start(&home).await, home, _directory: directory }
     }
 
     fn environment(&self) -> Vec<(String, String)> {
@@ -121,7 +99,7 @@ impl Harbour {
             Command::new("tar").arg("-C").arg(&root).arg("-cf").arg(&archive).arg("."),
             "apt-get install tar",
         );
-        let image = format!("{}/ship/os:{tag}", self.host);
+        let image = format!("{}/ship/os:{tag}", self.registry.host);
         self.podman(&["import", "-q", &archive.display().to_string(), &image]);
         let digest = self.home.join("digest");
         self.podman(&[
@@ -137,21 +115,15 @@ impl Harbour {
     }
 
     async fn cluster(&self, environment: Vec<(String, String)>) -> (Cluster, Node) {
-        let options = Options {
-            nats: false,
-            members: 1,
-            conductors: 1,
-            cache_config: format!("[http]\ninsecure_registries = [\"{}\"]\n", self.host),
-            conductor_environment: environment,
-            ..Options::default()
-        };
+        let options =
+            Options { conductor_environment: environment, ..self.registry.cluster_options() };
         let cluster = Cluster::start(&options).await.unwrap();
         let node = cluster.available_node(NAME, DISK_BYTES).await.unwrap();
         (cluster, node)
     }
 
     fn deployment(&self, tag: &str) -> DeploymentSpec {
-        let source = format!("oci://{}/ship/os:{tag}", self.host);
+        let source = format!("oci://{}/ship/os:{tag}", self.registry.host);
         DeploymentSpec {
             image: Some(ImageSpec { source, ..ImageSpec::default() }),
             deploy_interface: "bootc".to_owned(),
@@ -185,18 +157,6 @@ async fn set_pull_secret(cluster: &Cluster) {
     cluster.client.update_node(update).await.unwrap();
 }
 
-async fn failure(cluster: &Cluster, deployment: DeploymentSpec) -> String {
-    cluster.deploy(NAME, deployment).await.unwrap();
-    let node = wait_for("failed deployment", Duration::from_secs(120), async || {
-        let status = cluster.node(NAME).await.map_err(|it| it.to_string())?.status.unwrap();
-        match status.provision_state.as_str() {
-            "deploy failed" => Ok(status),
-            other => Err(format!("{other} ({})", status.last_error)),
-        }
-    });
-    node.await.unwrap().last_error
-}
-
 /// What the stand-in left in the partition.
 fn installed(cluster: &Cluster, node: &Node) -> String {
     use std::os::unix::fs::FileExt;
@@ -213,14 +173,14 @@ async fn the_container_that_the_tag_meant_installs_itself() {
     harbour.put("broken", BROKEN);
     let (cluster, node) = harbour.cluster(harbour.environment()).await;
 
-    let error = failure(&cluster, harbour.deployment("latest")).await;
+    let error = failure(&cluster, NAME, harbour.deployment("latest")).await;
     assert!(error.contains("401"), "{error}");
 
     set_pull_secret(&cluster).await;
     cluster.deploy(NAME, harbour.deployment("latest")).await.unwrap();
     let active = cluster.until_state(NAME, "active").await.unwrap();
     let deployment = active.status.unwrap().deployment.unwrap();
-    let reference = format!("{}/ship/os@{first}", harbour.host);
+    let reference = format!("{}/ship/os@{first}", harbour.registry.host);
     assert_eq!(deployment.container.unwrap().reference, reference);
     let report = deployment.install.unwrap();
     assert!(report.log.contains("installing one by install to-disk --wipe"), "{}", report.log);
@@ -260,7 +220,7 @@ async fn the_container_that_the_tag_meant_installs_itself() {
 
     cluster.client.undeploy_node(verb(NAME)).await.unwrap();
     cluster.until_state(NAME, "available").await.unwrap();
-    let error = failure(&cluster, harbour.deployment("broken")).await;
+    let error = failure(&cluster, NAME, harbour.deployment("broken")).await;
     assert!(error.contains("the disk is not to my taste") && error.contains("3"), "{error}");
     let left = harbour.podman(&["ps", "--all", "--quiet"]);
     assert_eq!(left.trim(), "");
@@ -273,7 +233,7 @@ async fn without_podman_it_says_so() {
     let nowhere = ("BESSEMER_AGENT_PODMAN".to_owned(), "/no/such/podman".to_owned());
     let (cluster, _) = harbour.cluster(vec![nowhere]).await;
     set_pull_secret(&cluster).await;
-    let error = failure(&cluster, harbour.deployment("latest")).await;
+    let error = failure(&cluster, NAME, harbour.deployment("latest")).await;
     assert!(error.contains("needs podman") && error.contains("/no/such/podman"), "{error}");
 }
 

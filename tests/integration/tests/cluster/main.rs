@@ -27,6 +27,7 @@ mod prefetch;
 mod python_agent;
 mod ramdisk;
 mod refusal;
+mod registry;
 mod restart;
 mod rollout;
 mod secrets;

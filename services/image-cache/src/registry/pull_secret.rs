@@ -1,0 +1,54 @@
+//! Who a caller is to a registry.
+
+use std::fmt;
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+
+use crate::error::PrepareError;
+use crate::fetch::Origins;
+
+/// `user:password` in base64, the form of `auth` in podman's file of logins; empty where a caller has none.
+#[derive(Clone, Default)]
+pub(crate) struct PullSecret(pub(crate) String);
+
+impl fmt::Debug for PullSecret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("PullSecret(…)")
+    }
+}
+
+impl PullSecret {
+    /// How the caller's registry is reached, and no other server: with this login, or without one as the cache itself.
+    pub(crate) fn log_in(&self, origins: &Arc<Origins>) -> Result<Arc<Origins>, PrepareError> {
+        if self.0.is_empty() {
+            return Ok(Arc::clone(origins));
+        }
+        let (username, password) = self.login().ok_or_else(|| PrepareError::InvalidField {
+            field: "image_pull_secret",
+            value: "…".to_owned(),
+            message: "it is not `user:password` in base64".to_owned(),
+        })?;
+        Ok(Arc::new(origins.logged_in(username, password)))
+    }
+
+    fn login(&self) -> Option<(String, String)> {
+        let text = String::from_utf8(BASE64.decode(&self.0).ok()?).ok()?;
+        let (username, password) = text.trim_end().split_once(':')?;
+        Some((username.to_owned(), password.to_owned()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pull_secret_is_name_and_password() {
+        let login = |text: String| PullSecret(text).login();
+        assert_eq!(login(BASE64.encode("me:a:b\n")), Some(("me".to_owned(), "a:b".to_owned())));
+        assert_eq!(login(BASE64.encode("me")), None);
+        assert_eq!(login("me:word".to_owned()), None);
+    }
+}
