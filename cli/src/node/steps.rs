@@ -118,13 +118,12 @@ pub(crate) fn plain(node: &Node) -> Plain {
     if let Some(step) = running(status) {
         stage += &format!(", {}", full_name(step));
     }
-    let figures = match (transfer(status), &status.waiting_on) {
-        (Some(transfer), _) => transfer.figures(),
-        (None, Some(waiting)) => match message(status) {
-            Some(message) => message.to_owned(),
-            None => format!("waiting for {}", waiting.what),
-        },
-        (None, None) => String::new(),
+    let figures = match (transfer(status), message(status), &status.waiting_on) {
+        (Some(transfer), Some(message), _) => format!("{}  {message}", transfer.figures()),
+        (Some(transfer), None, _) => transfer.figures(),
+        (None, Some(message), Some(_)) => message.to_owned(),
+        (None, None, Some(waiting)) => format!("waiting for {}", waiting.what),
+        (None, _, None) => String::new(),
     };
     Plain { about: super::label(node).to_owned(), stage, figures }
 }
@@ -205,6 +204,14 @@ mod tests {
                  1970-01-01T01:01:42Z at most",
             ]
         );
+    }
+
+    #[test]
+    fn what_a_step_says_of_itself_stands_beside_its_figures() {
+        let mut node = writing();
+        let figures = plain(&node).figures;
+        node.status.as_mut().unwrap().progress.as_mut().unwrap().message = "converting".into();
+        assert_eq!(plain(&node).figures, format!("{figures}  converting"));
     }
 
     #[test]

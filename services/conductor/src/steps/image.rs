@@ -67,6 +67,7 @@ pub(super) async fn prepare(context: &Context, job: &Job) -> Result<StepResult, 
             done_bytes: progress.done_bytes,
             total_bytes: progress.total_bytes,
             bytes_per_second: progress.bytes_per_second,
+            message: progress.phase,
             ..Progress::default()
         };
         context.progress.note(job.node, progress);
