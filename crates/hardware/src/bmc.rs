@@ -33,6 +33,17 @@ pub enum NetworkProtocol {
     UefiHttp,
 }
 
+/// What the light does by which a machine is found in its rack.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Indicator {
+    /// It is lit.
+    Lit,
+    /// It blinks.
+    Blinking,
+    /// It is dark.
+    Off,
+}
+
 /// Returns when the caller may give an order, and never once it may not any more. Awaited anew right before each
 /// request that changes something on the machine: an operation may send several, with long waits between them.
 pub type Entitled<'a> = &'a (dyn Fn() -> BoxFuture<'a, ()> + Send + Sync);
@@ -71,6 +82,22 @@ pub trait Bmc: Debug + Send + Sync {
         iso: &'a str,
         config_drive: Option<&'a str>,
         lasting: bool,
+        entitled: Entitled<'a>,
+    ) -> BoxFuture<'a, Result<(), HardwareError>>;
+
+    /// Has the virtual CD drive hold the image that the BMC fetches from this URL, or nothing. Neither power nor what is booted
+    /// changes. [`HardwareError::NotSupported`] for an image where there are no virtual media. [`Bmc::set_boot_device`] takes it out, too.
+    fn set_virtual_media<'a>(
+        &'a self,
+        image: Option<&'a str>,
+        entitled: Entitled<'a>,
+    ) -> BoxFuture<'a, Result<(), HardwareError>>;
+
+    /// Sets the light by which the machine is found, until it is set again. Many know only one way to be seen, which is then had for
+    /// [`Indicator::Lit`] and [`Indicator::Blinking`] alike.
+    fn set_indicator<'a>(
+        &'a self,
+        indicator: Indicator,
         entitled: Entitled<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>>;
 

@@ -1,4 +1,4 @@
-//! How machines are reached from outside: power, boot device, firmware and serial console. One module for each hardware type;
+//! How machines are reached from outside: power, boot device, virtual media, indicator, firmware and serial console. One module for each hardware type;
 //! knows nothing of deployments.
 //!
 //! What every hardware type must do is the contract of [`Bmc`]; `tests/conformance` holds each of them against it, with
@@ -14,7 +14,7 @@ pub mod ipmi;
 mod poll;
 pub mod redfish;
 
-pub use bmc::{Bmc, BootDevice, Entitled, NetworkProtocol, unclaimed};
+pub use bmc::{Bmc, BootDevice, Entitled, Indicator, NetworkProtocol, unclaimed};
 pub use console::SerialConsole;
 pub use error::HardwareError;
 pub use firmware::{Firmware, FirmwareChange};

@@ -17,7 +17,9 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use serde_json::{Map, Value};
 
-use crate::{Bmc, BootDevice, Entitled, Firmware, FirmwareChange, HardwareError, SerialConsole};
+use crate::{
+    Bmc, BootDevice, Entitled, Firmware, FirmwareChange, HardwareError, Indicator, SerialConsole,
+};
 
 /// Disk of a machine that does not say how large its disk is.
 const DISK_BYTES_DEFAULT: u64 = 10 * 1024 * 1024 * 1024;
@@ -115,6 +117,7 @@ impl Machine {
         self.assemble()?;
         self.record("orders.log", &format!("{}: boot device {device:?}", self.caller))?;
         self.write("config_drive", "")?;
+        self.write("cd", "")?;
         self.write(
             "boot_device",
             match device {
@@ -135,6 +138,13 @@ impl Machine {
         self.record("orders.log", &format!("{}: boot ISO {iso}", self.caller))?;
         self.write("config_drive", config_drive.unwrap_or_default())?;
         self.write("boot_device", &format!("iso {iso}"))
+    }
+
+    /// An order that changes nothing but what one of the machine's files says.
+    fn keep(&self, name: &str, value: &str) -> Result<(), HardwareError> {
+        self.assemble()?;
+        self.record("orders.log", &format!("{}: {name} {value}", self.caller))?;
+        self.write(name, value)
     }
 
     async fn switch_on(&self) -> Result<(), HardwareError> {
@@ -331,6 +341,30 @@ impl Bmc for Machine {
         async move {
             entitled().await;
             self.choose_boot_iso(iso, config_drive)
+        }
+        .boxed()
+    }
+
+    fn set_virtual_media<'a>(
+        &'a self,
+        image: Option<&'a str>,
+        entitled: Entitled<'a>,
+    ) -> BoxFuture<'a, Result<(), HardwareError>> {
+        async move {
+            entitled().await;
+            self.keep("cd", image.unwrap_or_default())
+        }
+        .boxed()
+    }
+
+    fn set_indicator<'a>(
+        &'a self,
+        indicator: Indicator,
+        entitled: Entitled<'a>,
+    ) -> BoxFuture<'a, Result<(), HardwareError>> {
+        async move {
+            entitled().await;
+            self.keep("indicator", &format!("{indicator:?}"))
         }
         .boxed()
     }

@@ -13,7 +13,7 @@ use serde_json::{Map, Value};
 use crate::driver_info::{number, required, text, wrong};
 use crate::poll::{POWER_LIMIT, until};
 use crate::{
-    Bmc, BootDevice, Entitled, Firmware, FirmwareChange, HardwareError, NetworkProtocol,
+    Bmc, BootDevice, Entitled, Firmware, FirmwareChange, HardwareError, Indicator, NetworkProtocol,
     SerialConsole,
 };
 use tool::Tool;
@@ -141,6 +141,17 @@ impl Machine {
         self.tool.run(&order).await.map(drop)
     }
 
+    /// Chassis Identify (IPMI 2.0, 28.5): without an end, or for no time at all.
+    async fn identify(
+        &self,
+        indicator: Indicator,
+        entitled: Entitled<'_>,
+    ) -> Result<(), HardwareError> {
+        let interval = if indicator == Indicator::Off { "0" } else { "force" };
+        entitled().await;
+        self.tool.run(&["chassis", "identify", interval]).await.map(drop)
+    }
+
     async fn power(&self) -> Result<bool, HardwareError> {
         let question = ["chassis", "power", "status"];
         let said = self.tool.run(&question).await?;
@@ -214,6 +225,24 @@ impl Bmc for Machine {
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
         let operation = "boot from an ISO: IPMI has no virtual media";
         std::future::ready(Err(HardwareError::NotSupported { driver: "ipmi", operation })).boxed()
+    }
+
+    fn set_virtual_media<'a>(
+        &'a self,
+        image: Option<&'a str>,
+        _entitled: Entitled<'a>,
+    ) -> BoxFuture<'a, Result<(), HardwareError>> {
+        let operation = "attach an image: IPMI has no virtual media";
+        let refused = HardwareError::NotSupported { driver: "ipmi", operation };
+        std::future::ready(if image.is_some() { Err(refused) } else { Ok(()) }).boxed()
+    }
+
+    fn set_indicator<'a>(
+        &'a self,
+        indicator: Indicator,
+        entitled: Entitled<'a>,
+    ) -> BoxFuture<'a, Result<(), HardwareError>> {
+        self.identify(indicator, entitled).boxed()
     }
 
     fn power_on<'a>(&'a self, entitled: Entitled<'a>) -> BoxFuture<'a, Result<(), HardwareError>> {

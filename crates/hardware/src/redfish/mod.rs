@@ -7,6 +7,7 @@ mod boot;
 mod clients;
 mod console;
 mod firmware;
+mod indicator;
 mod media;
 mod power;
 mod quirks;
@@ -22,7 +23,9 @@ use serde_json::{Map, Value};
 
 use crate::driver_info::text;
 use crate::ipmi::Ipmi;
-use crate::{Bmc, BootDevice, Entitled, Firmware, FirmwareChange, HardwareError, SerialConsole};
+use crate::{
+    Bmc, BootDevice, Entitled, Firmware, FirmwareChange, HardwareError, Indicator, SerialConsole,
+};
 use access::Access;
 use boot::Source;
 use clients::Clients;
@@ -121,6 +124,22 @@ impl Machine {
         self.prepare_media(iso.map(String::as_str), None, device.into(), entitled).await
     }
 
+    async fn change_cd(
+        &self,
+        image: Option<&str>,
+        entitled: Entitled<'_>,
+    ) -> Result<(), HardwareError> {
+        let system = self.system().await?;
+        let drives = media::drives(&self.service, &system).await?;
+        let cds = drives.iter().filter(|drive| drive.takes(Medium::Cd));
+        let Some(image) = image else {
+            return media::eject_all(&self.service, cds, entitled).await;
+        };
+        media::insert(&self.service, &system, cds.collect(), Medium::Cd, image, entitled)
+            .await
+            .map(drop)
+    }
+
     /// Has the machine boot from the ISO in its virtual CD drive, or from something else with no ISO in it. Nothing else is in any
     /// virtual drive but the config drive.
     async fn prepare_media(
@@ -176,6 +195,22 @@ impl Bmc for Machine {
         entitled: Entitled<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
         self.prepare_media(Some(iso), config_drive, Source::cd(lasting), entitled).boxed()
+    }
+
+    fn set_virtual_media<'a>(
+        &'a self,
+        image: Option<&'a str>,
+        entitled: Entitled<'a>,
+    ) -> BoxFuture<'a, Result<(), HardwareError>> {
+        self.change_cd(image, entitled).boxed()
+    }
+
+    fn set_indicator<'a>(
+        &'a self,
+        indicator: Indicator,
+        entitled: Entitled<'a>,
+    ) -> BoxFuture<'a, Result<(), HardwareError>> {
+        async move { indicator::set(&self.service, self.system().await?, indicator, entitled).await }.boxed()
     }
 
     fn power_on<'a>(&'a self, entitled: Entitled<'a>) -> BoxFuture<'a, Result<(), HardwareError>> {

@@ -1,6 +1,6 @@
 //! What every hardware type must do.
 
-use bessemer_hardware::{Bmc, BootDevice, FirmwareChange, unclaimed};
+use bessemer_hardware::{Bmc, BootDevice, FirmwareChange, Indicator, unclaimed};
 use futures::FutureExt;
 use tokio::sync::Notify;
 
@@ -83,7 +83,42 @@ pub(crate) async fn boots_isos(
     assert_eq!(boots().await, None);
 }
 
+/// Holds a machine with virtual media against the rest of its part. `holds` says what is in its CD drive, and does not ask our code.
+pub(crate) async fn takes_cds(
+    bmc: &dyn Bmc,
+    images: [&str; 2],
+    holds: impl AsyncFn() -> Option<String>,
+) {
+    bmc.power_on(&unclaimed).await.unwrap();
+    for image in [Some(images[0]), Some(images[1]), None, Some(images[0])] {
+        for _ in 0..2 {
+            bmc.set_virtual_media(image, &unclaimed).await.unwrap();
+            assert_eq!(holds().await.as_deref(), image);
+        }
+    }
+    assert!(bmc.is_on().await.unwrap());
+    without_the_right(bmc, Order::Detach).await;
+    assert_eq!(holds().await.as_deref(), Some(images[0]));
+    bmc.power_off(&unclaimed).await.unwrap();
+    bmc.set_boot_device(BootDevice::Disk, &unclaimed).await.unwrap();
+    assert_eq!(holds().await, None);
+}
+
+/// Holds a machine's light against the contract. `is_seen` says whether it is lit or blinks, and does not ask our code.
+pub(crate) async fn is_found(bmc: &dyn Bmc, is_seen: impl AsyncFn() -> bool) {
+    for indicator in [Indicator::Blinking, Indicator::Off, Indicator::Lit, Indicator::Off] {
+        for _ in 0..2 {
+            bmc.set_indicator(indicator, &unclaimed).await.unwrap();
+            assert_eq!(is_seen().await, indicator != Indicator::Off, "{indicator:?}");
+        }
+    }
+    without_the_right(bmc, Order::Light).await;
+    assert!(!is_seen().await);
+}
+
 enum Order<'a> {
+    Detach,
+    Light,
     BootIso(&'a str),
     PowerOn,
     PowerOff,
@@ -102,6 +137,8 @@ async fn without_the_right(bmc: &dyn Bmc, order: Order<'_>) {
     };
     let order = match order {
         Order::BootIso(iso) => bmc.set_boot_iso(iso, None, true, &refuse),
+        Order::Detach => bmc.set_virtual_media(None, &refuse),
+        Order::Light => bmc.set_indicator(Indicator::Lit, &refuse),
         Order::PowerOn => bmc.power_on(&refuse),
         Order::PowerOff => bmc.power_off(&refuse),
         Order::ShutDown => bmc.shut_down(&refuse),

@@ -40,6 +40,10 @@ async fn fake_machines_hold_the_contract() {
         Some((iso, Some(drive).filter(|drive| !drive.is_empty())))
     })
     .await;
+    let file = |name| std::fs::read_to_string(home.path().join("m1").join(name)).unwrap();
+    contract::takes_cds(&machine, isos, async || Some(file("cd")).filter(|it| !it.is_empty()))
+        .await;
+    contract::is_found(&machine, async || file("indicator") != "Off").await;
     machine.set_boot_iso(isos[0], None, true, &unclaimed).await.unwrap();
     let mut serial = machine.serial_console(false).await.unwrap();
     machine.power_on(&unclaimed).await.unwrap();

@@ -21,7 +21,7 @@ const ONCE_BY_PXE: BootDevice =
 const CHASSIS: &str = r#"#!/bin/sh
 cd "$(dirname "$0")"
 case "$2" in
-    set) case "$3" in shutdown) echo 0 > power ;; *) echo "$4" > "$3" ;; esac ;;
+    set) case "$3" in shutdown) echo 0 > power ;; identify) echo "$4 $5" > identify ;; *) echo "$4" > "$3" ;; esac ;;
     get) echo "$3:$(cat "$3")" ;;
 esac
 "#;
@@ -83,6 +83,14 @@ async fn ipmi_machines_hold_the_contract() {
         }
     })
     .await;
+}
+
+#[tokio::test]
+async fn ipmi_machines_are_found() {
+    let peer = Peer::start();
+    // For how many seconds, and whether without an end.
+    let told = || fs::read_to_string(peer.home.path().join("identify")).unwrap();
+    contract::is_found(&peer.ready().await, async || told().trim() != "0 0").await;
 }
 
 #[tokio::test]

@@ -185,6 +185,21 @@ async fn redfish_machines_run_from_isos() {
 }
 
 #[tokio::test]
+async fn redfish_machines_take_cds_and_are_found() {
+    install_tls_provider();
+    let emulator = Emulator::start();
+    let machine = emulator.ready(json!({})).await;
+    let images = [iso().await, iso().await];
+    contract::takes_cds(&machine, images.each_ref().map(String::as_str), async || {
+        let drive = emulator.shows(&format!("{SYSTEM}/VirtualMedia/Cd")).await;
+        (drive["Inserted"] == true).then(|| drive["Image"].as_str().unwrap().to_owned())
+    })
+    .await;
+    contract::is_found(&machine, async || emulator.shows(SYSTEM).await["IndicatorLED"] != "Off")
+        .await;
+}
+
+#[tokio::test]
 async fn an_iso_that_is_not_there_is_a_final_error_in_the_emulators_words() {
     install_tls_provider();
     let emulator = Emulator::start();
