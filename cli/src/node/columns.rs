@@ -101,11 +101,15 @@ fn details(node: &Node, now: SystemTime) -> Vec<(&'static str, String)> {
     let (spec, status) = (spec(node), status(node));
     let metadata = node.metadata.clone().unwrap_or_default();
     let shown = json(node);
+    let management = status.management.clone().unwrap_or_default();
     let mut fields = vec![
         ("Name", metadata.name),
         ("ID", metadata.id),
         ("State", state_with_age(node, now)),
         ("Power", power(node)),
+        ("Indicator", management.indicator),
+        ("Virtual CD", management.virtual_media_url),
+        ("BMC's last error", management.last_error),
         ("Last error", status.last_error.clone()),
         ("Fault", status.fault.clone()),
         ("Waiting for", waiting(status)),

@@ -8,6 +8,7 @@ mod edit;
 pub(crate) mod fan_out;
 mod firmware;
 pub(crate) mod history;
+mod management;
 mod power;
 mod provision;
 pub(crate) mod query;
@@ -68,6 +69,10 @@ pub(crate) enum NodeCommand {
     Unhold(fan_out::Verb),
     /// Switch on, off, or off and on; shut down; send an NMI
     Power(power::Power),
+    /// Have the light by which it is found in its rack lit, blinking or dark
+    Indicator(management::Indicator),
+    /// Put an image into its virtual CD drive, or take it out
+    Media(management::Media),
     /// Be at its serial console: what it prints is shown, what you type goes there
     Console(console::Console),
     /// Have conductors leave it alone, or not
@@ -105,6 +110,8 @@ impl NodeCommand {
             Self::Service(service) => service.run(session).await,
             Self::Unhold(verb) => verb.unhold(session).await,
             Self::Power(power) => power.run(session).await,
+            Self::Indicator(indicator) => indicator.run(session).await,
+            Self::Media(media) => media.run(session).await,
             Self::Console(console) => console.run(session).await,
             Self::Maintenance(maintenance) => maintenance.run(session).await,
             Self::Validate(validate) => validate.run(session).await,

@@ -11,6 +11,8 @@ pub(crate) enum Goal {
     Rest,
     /// Power in this state, by a change that succeeded.
     Power(PowerState),
+    /// Indicator and virtual media as they were asked for.
+    Managed,
 }
 
 /// A power change that fails leaves one of these, one that succeeds clears them.
@@ -61,6 +63,13 @@ impl Goal {
                     hint: history_hint(node),
                 }
             }
+            Self::Managed => match &status.management {
+                Some(it) if it.is_changing => Verdict::Pending,
+                Some(it) if !it.last_error.is_empty() => {
+                    Verdict::Failed { message: it.last_error.clone(), hint: history_hint(node) }
+                }
+                Some(_) | None => Verdict::Reached,
+            },
             Self::State(_) | Self::Rest | Self::Power(_) => Verdict::Reached,
         }
     }

@@ -27,6 +27,7 @@ pub(super) async fn settle(
             Some(target) if !target.is_empty() => {
                 format!("is `{}`, on its way to `{target}`", super::state(&node))
             }
+            _ if *goal == Goal::Managed => "waits for its BMC to do so".to_owned(),
             _ => format!("is `{}`", super::state(&node)),
         };
         return super::answer(session.format, &node, &sentence);
@@ -38,7 +39,12 @@ pub(super) async fn settle(
     };
     let node = follow(session, node, goal, wait.timeout, POLL_INTERVAL, show).await?;
     let took = quantity::duration(began.elapsed());
-    let sentence = format!("is `{}` after {took}", super::state(&node));
+    let sentence = match goal {
+        Goal::Managed => format!("is as asked after {took}"),
+        Goal::State(_) | Goal::Rest | Goal::Power(_) => {
+            format!("is `{}` after {took}", super::state(&node))
+        }
+    };
     super::answer(session.format, &node, &sentence)
 }
 

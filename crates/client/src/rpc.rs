@@ -104,6 +104,10 @@ rpcs! {
         mutation unhold_node(NodeVerbRequest) -> Node;
         /// Asks for a power change.
         mutation set_node_power(SetNodePowerRequest) -> Node;
+        /// Sets the light by which a machine is found.
+        mutation set_node_indicator(SetNodeIndicatorRequest) -> Node;
+        /// Puts an image into a machine's virtual CD drive, or takes it out.
+        mutation set_node_virtual_media(SetNodeVirtualMediaRequest) -> Node;
         /// Sets or clears maintenance.
         mutation set_node_maintenance(SetNodeMaintenanceRequest) -> Node;
     }
@@ -172,6 +176,8 @@ rpcs! {
         read get_allocation(GetAllocationRequest) -> Allocation;
         /// A page of allocations.
         read list_allocations(ListAllocationsRequest) -> ListAllocationsResponse;
+        /// Replaces an allocation's name and its `extra`.
+        mutation update_allocation(UpdateAllocationRequest) -> Allocation;
         /// Gives an allocation's machine back.
         mutation delete_allocation(DeleteAllocationRequest) -> DeleteAllocationResponse;
     }

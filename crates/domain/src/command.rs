@@ -11,8 +11,8 @@ use crate::ids::{
 };
 use crate::inspection::InspectionRuleSpec;
 use crate::node::{
-    BootOnce, DeploymentSpec, FieldChange, InstallerStatus, NodeSpec, PowerState, PowerTarget,
-    RequestedStep, Step, StepReport,
+    BootOnce, DeploymentSpec, FieldChange, InstallerStatus, JsonMap, ManagementChange,
+    ManagementRequest, NodeSpec, PowerState, PowerTarget, RequestedStep, Step, StepReport,
 };
 use crate::port::{MacAddress, PortChange, PortSpec};
 use crate::portgroup::PortgroupSpec;
@@ -117,6 +117,15 @@ pub enum CommandBody {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         boot_device: Option<BootOnce>,
     },
+    /// Asks for a change of the indicator, or of what is in the virtual CD drive.
+    SetManagement {
+        /// Which.
+        node: NodeId,
+        /// Only if it still has this version.
+        expected_version: Option<u64>,
+        /// To what.
+        change: ManagementChange,
+    },
     /// Sets (`Some(reason)`) or clears maintenance.
     SetMaintenance {
         /// Which.
@@ -163,6 +172,17 @@ pub enum CommandBody {
         spec: Box<AllocationSpec>,
         /// The node that gets it, if it is to be that one.
         node: Option<NodeId>,
+    },
+    /// Replaces an allocation's name and what is free for its caller.
+    UpdateAllocation {
+        /// Which.
+        allocation: AllocationId,
+        /// Only if it still has this version.
+        expected_version: Option<u64>,
+        /// Its name from now on, if any.
+        name: Option<NodeName>,
+        /// Its `extra` from now on.
+        extra: JsonMap,
     },
     /// Gives an allocation's node back.
     DeleteAllocation {
@@ -335,6 +355,17 @@ pub enum CommandBody {
         /// The state seen, or what the hardware said.
         result: Result<PowerState, String>,
     },
+    /// A conductor says what became of a request about the indicator or the virtual CD drive.
+    ReportManagement {
+        /// Which node.
+        node: NodeId,
+        /// Epoch of its claim.
+        epoch: u64,
+        /// The request: by now there may be another one.
+        request: Box<ManagementRequest>,
+        /// Why it was given up; none when it was carried out.
+        failure: Option<String>,
+    },
     /// A conductor looked at the power of a node that it owns, and found something that is not recorded.
     SyncPower {
         /// Which node.
@@ -391,6 +422,7 @@ impl CommandBody {
             Self::DeleteNode { .. } => "delete_node",
             Self::Provision { .. } => "provision",
             Self::SetPower { .. } => "set_power",
+            Self::SetManagement { .. } => "set_management",
             Self::SetMaintenance { .. } => "set_maintenance",
             Self::CreatePort { .. } => "create_port",
             Self::UpdatePort { .. } => "update_port",
@@ -400,6 +432,7 @@ impl CommandBody {
             Self::VolumeConnector(_) => "volume_connector",
             Self::Chassis(_) => "chassis",
             Self::CreateAllocation { .. } => "create_allocation",
+            Self::UpdateAllocation { .. } => "update_allocation",
             Self::DeleteAllocation { .. } => "delete_allocation",
             Self::CreateTemplate { .. } => "create_template",
             Self::UpdateTemplate { .. } => "update_template",
@@ -421,6 +454,7 @@ impl CommandBody {
             Self::ReportStep { .. } => "report_step",
             Self::BeginPower { .. } => "begin_power",
             Self::ReportPower { .. } => "report_power",
+            Self::ReportManagement { .. } => "report_management",
             Self::SyncPower { .. } => "sync_power",
             Self::ResetAgent { .. } => "reset_agent",
             Self::BindAgent { .. } => "bind_agent",

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::ids::{ConductorId, Incarnation, NodeId, PlanId};
-use crate::node::{BootOnce, Node, PowerTarget, Step, StepStatus};
+use crate::node::{BootOnce, ManagementRequest, Node, PowerTarget, Step, StepStatus};
 use crate::{State, Timestamp};
 
 /// Work on a node that its owner must have in progress.
@@ -41,6 +41,13 @@ pub enum Effect {
         /// What the machine boots then; what it would anyway, when unset.
         boot_device: Option<BootOnce>,
     },
+    /// Set its indicator, or change what is in its virtual CD drive.
+    SetManagement {
+        /// Epoch of the claim.
+        epoch: u64,
+        /// What is asked.
+        request: ManagementRequest,
+    },
 }
 
 /// What `conductor` must be doing for `node` now; none when the node is at rest, or another's.
@@ -62,19 +69,26 @@ pub fn effect(
     }
 }
 
-/// What must be happening for a node, whoever does it. In maintenance that is only what an operator asks of its power.
+/// What must be happening for a node, whoever does it. In maintenance that is only what an operator asks of its BMC.
 fn work(node: &Node) -> Option<Effect> {
     wanted(node).filter(|work| !is_held_up(node, work))
 }
 
 fn is_held_up(node: &Node, work: &Effect) -> bool {
-    node.maintenance.is_some() && !matches!(work, Effect::SetPower { .. })
+    node.maintenance.is_some()
+        && !matches!(work, Effect::SetPower { .. } | Effect::SetManagement { .. })
 }
 
-/// What is to be done for a node. A power change asked for comes before the plan's next step.
+/// What is to be done for a node. What was asked of its BMC is done in that order, and before the plan's next step.
 fn wanted(node: &Node) -> Option<Effect> {
     let epoch = node.epoch();
-    if let Some(request) = &node.power.request {
+    let power = node.power.request.as_ref();
+    if let Some(request) = node.management.requests.first()
+        && power.is_none_or(|power| request.since <= power.since)
+    {
+        return Some(Effect::SetManagement { epoch, request: request.clone() });
+    }
+    if let Some(request) = power {
         return Some(Effect::SetPower {
             epoch,
             target: request.target,
@@ -134,6 +148,11 @@ pub fn waiting_on(state: &State, node: &Node) -> Option<WaitingOn> {
             what: format!("the BMC to carry out power {target}"),
             since: requested_at,
             until: Some(until),
+        },
+        Effect::SetManagement { request, .. } => WaitingOn {
+            what: format!("the BMC to {}", request.change),
+            since: request.since,
+            until: Some(request.until),
         },
         Effect::RunStep { .. } | Effect::Claim | Effect::Release { .. } => {
             waiting_on_step(node, owner)?

@@ -17,8 +17,8 @@ use crate::ids::{
 };
 use crate::inspection::InspectionRuleSpec;
 use crate::node::{
-    BootOnce, Deployment, Fault, Firmware, InstallerStatus, Inventory, NodeSpec, Plan, PowerCause,
-    PowerState, PowerTarget, ProvisionState, StepResult, Trigger,
+    BootOnce, Deployment, Fault, Firmware, InstallerStatus, Inventory, ManagementChange, NodeSpec,
+    Plan, PowerCause, PowerState, PowerTarget, ProvisionState, StepResult, Trigger,
 };
 use crate::port::PortSpec;
 use crate::portgroup::PortgroupSpec;
@@ -143,6 +143,28 @@ pub enum Event {
     /// Power could not be changed.
     #[serde(rename = "node.power_failed")]
     PowerFailed {
+        /// What the hardware said.
+        message: String,
+    },
+    /// The indicator, or what is in the virtual CD drive, is to be changed.
+    #[serde(rename = "node.management_requested")]
+    ManagementRequested {
+        /// To what.
+        change: ManagementChange,
+        /// When it is given up.
+        until: Timestamp,
+    },
+    /// The BMC has done so.
+    #[serde(rename = "node.management_changed")]
+    ManagementChanged {
+        /// What.
+        change: ManagementChange,
+    },
+    /// It was given up.
+    #[serde(rename = "node.management_failed")]
+    ManagementFailed {
+        /// What.
+        change: ManagementChange,
         /// What the hardware said.
         message: String,
     },
@@ -319,6 +341,12 @@ pub enum Event {
         /// What came of it.
         outcome: AllocationOutcome,
     },
+    /// An allocation's name, or what is free for its caller, changed.
+    #[serde(rename = "allocation.updated")]
+    AllocationUpdated {
+        /// The spec from now on.
+        spec: Box<AllocationSpec>,
+    },
     /// An allocation is no more.
     #[serde(rename = "allocation.deleted")]
     AllocationDeleted {},
@@ -434,6 +462,9 @@ impl Event {
             Self::PowerBegun {} => "node.power_begun",
             Self::PowerChanged { .. } => "node.power_changed",
             Self::PowerFailed { .. } => "node.power_failed",
+            Self::ManagementRequested { .. } => "node.management_requested",
+            Self::ManagementChanged { .. } => "node.management_changed",
+            Self::ManagementFailed { .. } => "node.management_failed",
             Self::DeploymentRequested { .. } => "node.deployment_requested",
             Self::RescueRequested { .. } => "node.rescue_requested",
             Self::DeploymentCleared {} => "node.deployment_cleared",
@@ -463,6 +494,7 @@ impl Event {
             Self::ChassisUpdated { .. } => "chassis.updated",
             Self::ChassisDeleted {} => "chassis.deleted",
             Self::AllocationCreated { .. } => "allocation.created",
+            Self::AllocationUpdated { .. } => "allocation.updated",
             Self::AllocationDeleted {} => "allocation.deleted",
             Self::TemplateCreated { .. } => "template.created",
             Self::TemplateUpdated { .. } => "template.updated",

@@ -7,9 +7,9 @@ use crate::conductor::{Conductor, Registration};
 use crate::event::{Event, EventRecord, Subject};
 use crate::ids::{AllocationId, ConductorId, NodeId, NodeName};
 use crate::node::{
-    AgentBinding, Claim, Fault, InstallerReport, Maintenance, Node, NodeSpec, Plan, PlanKind,
-    Power, PowerRequest, PowerState, PowerTarget, Provision, ProvisionState, Step, StepResult,
-    StepStatus, Trigger, Verb,
+    AgentBinding, Claim, Fault, InstallerReport, Maintenance, Management, ManagementRequest, Node,
+    NodeSpec, Plan, PlanKind, Power, PowerRequest, PowerState, PowerTarget, Provision,
+    ProvisionState, Step, StepResult, StepStatus, Trigger, Verb,
 };
 use crate::state::Restored;
 use crate::{State, Timestamp};
@@ -146,6 +146,18 @@ impl State {
             self.deleted_allocations.remove(&id);
             self.allocations.insert(id, made);
         }
+        if let Event::AllocationUpdated { spec } = &record.event
+            && let Some(allocation) = self.allocations.get_mut(&id)
+        {
+            let by_name = &mut self.indexes.allocation_by_name;
+            if let Some(before) = &allocation.spec.name {
+                by_name.remove(before);
+            }
+            by_name.extend(spec.name.clone().map(|name| (name, id)));
+            allocation.spec = (**spec).clone();
+            allocation.version = record.sequence;
+            allocation.updated_at = record.at;
+        }
         if matches!(record.event, Event::AllocationDeleted {}) {
             let gone = self.allocations.remove(&id);
             if let Some(name) = gone.and_then(|gone| gone.spec.name) {
@@ -209,6 +221,7 @@ fn created(id: NodeId, name: Option<NodeName>, spec: Arc<NodeSpec>, at: Timestam
         fault: None,
         raid: Vec::new(),
         rescue_password_hash: None,
+        management: Management::default(),
     }
 }
 
@@ -233,6 +246,12 @@ impl Node {
             | Event::PowerBegun {}
             | Event::PowerChanged { .. }
             | Event::PowerFailed { .. } => self.fold_power(event, at),
+            Event::ManagementRequested { change, until } => {
+                let change = change.clone();
+                self.management.ask(ManagementRequest { change, since: at, until: *until });
+            }
+            Event::ManagementChanged { change } => self.management.made(change),
+            Event::ManagementFailed { change, message } => self.management.failed(change, message),
             Event::DeploymentRequested { deployment } => {
                 self.deployment = Some(deployment.clone());
             }
@@ -240,7 +259,7 @@ impl Node {
                 self.rescue_password_hash = Some(password_hash.clone());
             }
             Event::DeploymentCleared {} => self.deployment = None,
-            Event::PlanStarted { plan } => self.fold_plan(plan),
+            Event::PlanStarted { plan } => self.fold_plan(plan, at),
             Event::PlanAborted { message } => {
                 self.last_error = Some(message.clone());
                 self.agent = None;
@@ -283,6 +302,7 @@ impl Node {
             | Event::ChassisUpdated { .. }
             | Event::ChassisDeleted {}
             | Event::AllocationCreated { .. }
+            | Event::AllocationUpdated { .. }
             | Event::AllocationDeleted {}
             | Event::TemplateCreated { .. }
             | Event::TemplateUpdated { .. }
@@ -371,12 +391,15 @@ impl Node {
         }
     }
 
-    fn fold_plan(&mut self, plan: &Plan) {
+    fn fold_plan(&mut self, plan: &Plan, at: Timestamp) {
         self.plan = Some(plan.clone());
         self.last_error = None;
         self.fault = None;
         // The plan says what the machine does from now on. Switched off it is before: the plan may end before it touches it.
         self.power.request.take_if(|request| request.target != PowerTarget::Off);
+        if !matches!(plan.kind, PlanKind::Verify | PlanKind::Adopt) {
+            self.management.free_drive(at);
+        }
     }
 
     fn fold_power(&mut self, event: &Event, at: Timestamp) {
@@ -388,6 +411,9 @@ impl Node {
                 until: *until,
                 is_begun: false,
             });
+            if boot_device.is_some() {
+                self.management.free_drive(at);
+            }
         }
         if let (Event::PowerBegun {}, Some(request)) = (event, &mut self.power.request) {
             request.is_begun = true;

@@ -22,13 +22,16 @@ pub struct FeatureLevel(pub u32);
 impl FeatureLevel {
     /// What this version of the software knows. Raised with each release that adds commands, fields of commands, rules,
     /// or ways to write them to the log.
-    pub const SUPPORTED: Self = Self(3);
+    pub const SUPPORTED: Self = Self(4);
 
     /// From here on a repeat is refused when its first outcome may be forgotten.
     pub(crate) const REFUSES_LATE_REPEATS: Self = Self(2);
 
     /// From here on large entries of the log are compressed.
     pub const COMPRESSES_ENTRIES: Self = Self(3);
+
+    /// From here on indicators and virtual media can be set, and allocations changed.
+    const MANAGES: Self = Self(4);
 
     /// Whether it is that of clusters from before there were levels.
     pub(crate) const fn is_first(&self) -> bool {
@@ -47,6 +50,9 @@ impl CommandBody {
     #[must_use]
     pub fn feature_level(&self) -> FeatureLevel {
         let of_first_level = match self {
+            Self::SetManagement { .. }
+            | Self::ReportManagement { .. }
+            | Self::UpdateAllocation { .. } => return FeatureLevel::MANAGES,
             Self::Portgroup(_)
             | Self::VolumeTarget(_)
             | Self::VolumeConnector(_)

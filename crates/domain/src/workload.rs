@@ -127,7 +127,7 @@ impl Workload {
 fn wish<'a>(node: Option<&'a Node>, wanted: Option<&Effect>) -> Option<Wish<'a>> {
     let node = node?;
     match wanted? {
-        Effect::RunStep { .. } | Effect::SetPower { .. } => {}
+        Effect::RunStep { .. } | Effect::SetPower { .. } | Effect::SetManagement { .. } => {}
         Effect::Claim | Effect::Release { .. } => return None,
     }
     let (plan, index, planned) = node.current_step()?;

@@ -2,7 +2,8 @@
 
 use bessemer_domain::Invalid;
 use bessemer_domain::allocation::{Allocation, AllocationOutcome, AllocationSpec};
-use bessemer_domain::ids::NodeId;
+use bessemer_domain::ids::{NodeId, NodeName};
+use bessemer_domain::node::JsonMap;
 use bessemer_proto::v1;
 
 use crate::text::{SHORT_CHARACTERS_MAX, bounded};
@@ -59,4 +60,14 @@ pub fn spec_from_proto(
     };
     asked.check(!request.node.is_empty())?;
     Ok(asked)
+}
+
+/// The name and the `extra` that an allocation is to have.
+///
+/// # Errors
+/// [`Invalid`] with the field's path from the request.
+pub fn update_from_proto(
+    request: &v1::UpdateAllocationRequest,
+) -> Result<(Option<NodeName>, JsonMap), Invalid> {
+    Ok((spec::name_from_proto(&request.name)?, json::from_proto("extra", request.extra.as_ref())?))
 }

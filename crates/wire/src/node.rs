@@ -1,6 +1,8 @@
 //! Nodes as callers see them.
 
-use bessemer_domain::node::{BootOnce, Claim, Node, NodeSpec, PowerState, PowerTarget, RaidArray};
+use bessemer_domain::node::{
+    BootOnce, Claim, IndicatorState, Management, Node, NodeSpec, PowerState, PowerTarget, RaidArray,
+};
 use bessemer_domain::{Invalid, State, effects};
 use bessemer_proto::v1;
 
@@ -96,6 +98,16 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
         allocation_id: node.allocation.map(|it| it.to_string()).unwrap_or_default(),
         fault: node.fault.map_or_else(String::new, |fault| fault.as_str().to_owned()),
         raid: node.raid.iter().map(raid_to_proto).collect(),
+        management: Some(management_to_proto(&node.management)),
+    }
+}
+
+fn management_to_proto(management: &Management) -> v1::ManagementStatus {
+    v1::ManagementStatus {
+        indicator: management.indicator.map_or("", IndicatorState::as_str).to_owned(),
+        virtual_media_url: management.virtual_media.clone().unwrap_or_default(),
+        is_changing: !management.requests.is_empty(),
+        last_error: management.failure.clone().unwrap_or_default(),
     }
 }
 

@@ -41,6 +41,9 @@ pub fn describe(kind: &str, data: &Value) -> String {
         "node.power_begun" => "the order is given now".to_owned(),
         "node.power_changed" => format!("power is {}{}", text("state"), cause(data)),
         "node.power_failed" => format!("power was not changed: {}", text("message")),
+        "node.management_requested" => format!("{} asked for", managed(data)),
+        "node.management_changed" => managed(data),
+        "node.management_failed" => text("message"),
         "node.deployment_requested" => requested(data),
         "node.rescue_requested" => "rescue asked for".to_owned(),
         "node.deployment_cleared" => "holds no deployment any more".to_owned(),
@@ -91,6 +94,15 @@ pub fn describe(kind: &str, data: &Value) -> String {
             Value::Null => kind.to_owned(),
             data => data.to_string(),
         }),
+    }
+}
+
+/// What the indicator is to do, or the virtual CD drive to hold.
+fn managed(data: &Value) -> String {
+    match (data["change"]["type"].as_str(), data["change"]["data"].as_str()) {
+        (Some("indicator"), state) => format!("indicator {}", state.unwrap_or("?")),
+        (_, Some(url)) => format!("virtual CD {url}"),
+        (_, None) => "no virtual CD".to_owned(),
     }
 }
 
@@ -265,6 +277,17 @@ mod tests {
         for (kind, data, text) in cases {
             assert_eq!(describe(kind, &data), text);
         }
+    }
+
+    #[test]
+    fn what_is_asked_of_a_bmc_reads_as_a_sentence() {
+        let blinking = json!({"change": {"type": "indicator", "data": "blinking"}});
+        assert_eq!(
+            describe("node.management_requested", &blinking),
+            "indicator blinking asked for"
+        );
+        let detached = json!({"change": {"type": "virtual_media", "data": null}});
+        assert_eq!(describe("node.management_changed", &detached), "no virtual CD");
     }
 
     #[test]

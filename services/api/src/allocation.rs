@@ -12,6 +12,7 @@ use crate::api::{Api, Freshness};
 use crate::caller::{Caller, identify};
 use crate::page;
 use crate::reference::{NodeReference, new_id};
+use crate::resource::expected;
 
 #[tonic::async_trait]
 impl AllocationService for Api {
@@ -21,9 +22,7 @@ impl AllocationService for Api {
     ) -> Result<Response<v1::Allocation>, Status> {
         let (caller, request) = identify("create_allocation", request).map_err(Failure::from)?;
         let created = self.allocate(caller, &request).await?;
-        let shown =
-            self.ledger.look(|state| find(state, &created.to_string()).map(allocation::to_proto));
-        Ok(Response::new(shown?))
+        Ok(Response::new(self.committed_allocation(&created.to_string())?))
     }
 
     async fn get_allocation(
@@ -43,12 +42,31 @@ impl AllocationService for Api {
         Ok(Response::new(self.allocation_page(request.into_inner()).await?))
     }
 
+    async fn update_allocation(
+        &self,
+        request: Request<v1::UpdateAllocationRequest>,
+    ) -> Result<Response<v1::Allocation>, Status> {
+        let (caller, request) = identify("update_allocation", request).map_err(Failure::from)?;
+        let (name, extra) = allocation::update_from_proto(&request).map_err(Failure::from)?;
+        let expected_version = expected(request.version);
+        let body = |allocation| CommandBody::UpdateAllocation {
+            allocation,
+            expected_version,
+            name,
+            extra,
+        };
+        let changed = self.change_allocation(caller, &request.allocation, body).await?;
+        let changed = changed.map_or(request.allocation, |id| id.to_string());
+        Ok(Response::new(self.committed_allocation(&changed)?))
+    }
+
     async fn delete_allocation(
         &self,
         request: Request<v1::DeleteAllocationRequest>,
     ) -> Result<Response<v1::DeleteAllocationResponse>, Status> {
         let (caller, request) = identify("delete_allocation", request).map_err(Failure::from)?;
-        self.give_back(caller, &request.allocation).await?;
+        let body = |allocation| CommandBody::DeleteAllocation { allocation };
+        self.change_allocation(caller, &request.allocation, body).await?;
         Ok(Response::new(v1::DeleteAllocationResponse {}))
     }
 }
@@ -81,20 +99,28 @@ impl Api {
         })
     }
 
-    async fn give_back(&self, caller: Caller, reference: &str) -> Result<(), Failure> {
-        let body = self.look(Freshness::Latest, |state| {
-            // Once it is gone, its name means nothing, or another one.
-            if let Some(first) = state.first_outcome(caller.command_id, caller.fingerprint) {
-                first?;
-                return Ok(None);
-            }
-            let allocation = find(state, reference)?.id;
-            Ok::<_, Failure>(Some(CommandBody::DeleteAllocation { allocation }))
-        });
-        if let Some(body) = body.await?? {
-            self.propose(caller, body).await?;
-        }
-        Ok(())
+    /// Puts a command about the allocation that `reference` means, once. Gives the one that was changed, if any was.
+    async fn change_allocation(
+        &self,
+        caller: Caller,
+        reference: &str,
+        body: impl FnOnce(AllocationId) -> CommandBody,
+    ) -> Result<Option<AllocationId>, Failure> {
+        // Once it is renamed or gone, its name means nothing, or another one.
+        let look = |state: &State| {
+            let first = state.first_outcome(caller.command_id, caller.fingerprint);
+            (first, find(state, reference).map(|found| found.id))
+        };
+        let accepted = match self.look(Freshness::Latest, look).await? {
+            (Some(first), _) => first?,
+            (None, found) => self.propose(caller, body(found?)).await?,
+        };
+        Ok(accepted.subject.and_then(|subject| subject.uuid()).map(AllocationId::new))
+    }
+
+    /// One after a command that this member has applied.
+    fn committed_allocation(&self, reference: &str) -> Result<v1::Allocation, Failure> {
+        self.ledger.look(|state| find(state, reference).map(allocation::to_proto))
     }
 
     async fn allocation_page(

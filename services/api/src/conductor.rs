@@ -113,6 +113,7 @@ impl Api {
             | CommandBody::ReportStep { .. }
             | CommandBody::BeginPower { .. }
             | CommandBody::ReportPower { .. }
+            | CommandBody::ReportManagement { .. }
             | CommandBody::ResetAgent { .. }
             | CommandBody::ReportInstaller { .. } => Ok(()),
             other => Err(self.denied(caller, &format!("the command {}", other.name()))),

@@ -57,6 +57,9 @@ pub struct Config {
     /// request names, by `https` where the member has certificates, else by `http`.
     #[serde(default)]
     pub rest_public_endpoint: Option<String>,
+    /// Directories, as URLs that end in `/`, below which a provision request may name a config drive for the member to fetch.
+    #[serde(default)]
+    pub rest_configdrive_urls: Vec<String>,
     /// People and programs that come with a token, by the tokens' hashes, as `bessemer token issue` writes them; needs
     /// `tls`.
     #[serde(default)]
@@ -136,6 +139,7 @@ impl Config {
             rest_htpasswd_file: None,
             rest_keystone: None,
             rest_public_endpoint: None,
+            rest_configdrive_urls: Vec::new(),
             token_file: None,
             oidc: None,
             rate_limits: RateLimits::default(),

@@ -29,18 +29,9 @@ impl AgentLookupService for Api {
         request: Request<v1::LookupRequest>,
     ) -> Result<Response<v1::LookupResponse>, Status> {
         let request = request.into_inner();
-        let addresses = addresses(&request);
-        let mut state = self.state(Freshness::Latest).await?;
-        let is_unknown = matches!(
-            find(&state, &request, &addresses),
-            Err(Failure::Rejected(Rejection::NotFound { .. }))
-        );
-        if is_unknown && self.discover(&request, &addresses).await? {
-            state = self.state(Freshness::Latest).await?;
-        }
-        let node = find(&state, &request, &addresses)?;
-        let conductor_address = conductor_address(&state, node)?;
-        let token = self.bind(&state, node, &request.token).await?;
+        let (state, node) = self.node_of_machine(&request).await?;
+        let conductor_address = conductor_address(&state, &node)?;
+        let token = self.bind(&state, &node, &request.token).await?;
         Ok(Response::new(v1::LookupResponse {
             node_id: node.id.to_string(),
             node_name: node.name.as_ref().map(ToString::to_string).unwrap_or_default(),
@@ -51,9 +42,32 @@ impl AgentLookupService for Api {
 }
 
 impl Api {
+    /// The node of a machine that calls, which is enrolled first where that is wanted, and the state that it was found in.
+    pub(crate) async fn node_of_machine(
+        &self,
+        request: &v1::LookupRequest,
+    ) -> Result<(State, Node), Failure> {
+        let addresses = addresses(request);
+        let mut state = self.state(Freshness::Latest).await?;
+        let is_unknown = matches!(
+            find(&state, request, &addresses),
+            Err(Failure::Rejected(Rejection::NotFound { .. }))
+        );
+        if is_unknown && self.discover(request, &addresses).await? {
+            state = self.state(Freshness::Latest).await?;
+        }
+        let node = find(&state, request, &addresses)?.clone();
+        Ok((state, node))
+    }
+
     /// The token with which the agent speaks for the node. A token that the agent presents becomes the one that is
     /// bound, so that a lookup whose answer was lost can be repeated; without one, it is drawn here.
-    async fn bind(&self, state: &State, node: &Node, presented: &str) -> Result<String, Failure> {
+    pub(crate) async fn bind(
+        &self,
+        state: &State,
+        node: &Node,
+        presented: &str,
+    ) -> Result<String, Failure> {
         let held_digest = (!presented.is_empty()).then(|| digest(presented));
         let bound = node.agent.as_ref().map(|agent| &agent.token_digest);
         if bound.is_some() && bound == held_digest.as_ref() {

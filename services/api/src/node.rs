@@ -6,7 +6,7 @@ mod past;
 
 use bessemer_domain::command::ProvisionVerb;
 use bessemer_domain::ids::{NodeId, PortId};
-use bessemer_domain::node::{DeploymentSpec, FieldChange, Node, NodeSpec};
+use bessemer_domain::node::{DeploymentSpec, FieldChange, ManagementChange, Node, NodeSpec};
 use bessemer_domain::port::MacAddress;
 use bessemer_domain::{CommandBody, Invalid, Rejection, State, Subject};
 use bessemer_proto::v1;
@@ -311,6 +311,26 @@ impl NodeService for Api {
         Ok(Response::new(self.committed_node(node)?))
     }
 
+    async fn set_node_indicator(
+        &self,
+        request: Request<v1::SetNodeIndicatorRequest>,
+    ) -> Result<Response<v1::Node>, Status> {
+        let (caller, request) = identify("set_node_indicator", request).map_err(Failure::from)?;
+        let change = ManagementChange::Indicator(request.state.parse().map_err(Failure::Invalid)?);
+        Ok(self.set_management(caller, &request.node, request.version, change).await?)
+    }
+
+    async fn set_node_virtual_media(
+        &self,
+        request: Request<v1::SetNodeVirtualMediaRequest>,
+    ) -> Result<Response<v1::Node>, Status> {
+        let (caller, request) =
+            identify("set_node_virtual_media", request).map_err(Failure::from)?;
+        let change =
+            ManagementChange::VirtualMedia(Some(request.image_url).filter(|it| !it.is_empty()));
+        Ok(self.set_management(caller, &request.node, request.version, change).await?)
+    }
+
     async fn set_node_maintenance(
         &self,
         request: Request<v1::SetNodeMaintenanceRequest>,
@@ -388,6 +408,20 @@ impl Api {
                 Ok(CommandBody::Provision { node, expected_version, verb })
             })
             .await?;
+        Ok(Response::new(self.committed_node(node)?))
+    }
+
+    async fn set_management(
+        &self,
+        caller: Caller,
+        node: &str,
+        version: u64,
+        change: ManagementChange,
+    ) -> Result<Response<v1::Node>, Failure> {
+        let expected_version = expected(version);
+        let body =
+            |_: &State, node| Ok(CommandBody::SetManagement { node, expected_version, change });
+        let node = self.mutate(caller, node, Freshness::Any, body).await?;
         Ok(Response::new(self.committed_node(node)?))
     }
 

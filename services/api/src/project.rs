@@ -37,6 +37,7 @@ pub(crate) fn check_change(
     match body {
         CommandBody::Provision { .. }
         | CommandBody::SetPower { .. }
+        | CommandBody::SetManagement { .. }
         | CommandBody::CallBack { .. } => Ok(()),
         CommandBody::SetMaintenance { .. } if is_owner => Ok(()),
         CommandBody::UpdateNode { changes, .. } if is_owner => {

@@ -1,7 +1,9 @@
 //! Orders to a machine's BMC, none of which leaves without the right to give it.
 
 use bessemer_domain::ids::NodeId;
-use bessemer_hardware::{BootDevice, Firmware, FirmwareChange, HardwareError, SerialConsole};
+use bessemer_hardware::{
+    BootDevice, Firmware, FirmwareChange, HardwareError, Indicator, SerialConsole,
+};
 use futures::FutureExt;
 
 use crate::Context;
@@ -43,6 +45,16 @@ impl<'a> Bmc<'a> {
     ) -> Result<(), HardwareError> {
         let entitled = || self.context.entitled(self.node, self.epoch).boxed();
         self.machine.set_boot_iso(iso, config_drive, lasting, &entitled).await
+    }
+
+    pub(crate) async fn set_virtual_media(&self, image: Option<&str>) -> Result<(), HardwareError> {
+        let entitled = || self.context.entitled(self.node, self.epoch).boxed();
+        self.machine.set_virtual_media(image, &entitled).await
+    }
+
+    pub(crate) async fn set_indicator(&self, indicator: Indicator) -> Result<(), HardwareError> {
+        let entitled = || self.context.entitled(self.node, self.epoch).boxed();
+        self.machine.set_indicator(indicator, &entitled).await
     }
 
     pub(crate) async fn power_on(&self) -> Result<(), HardwareError> {

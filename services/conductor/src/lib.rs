@@ -14,6 +14,7 @@ mod hardware;
 mod health_checks;
 mod images;
 mod kickstart;
+mod management;
 mod metrics;
 mod network_boot;
 mod power_sync;

@@ -23,8 +23,8 @@ use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
-use crate::Context;
 use crate::steps::{self, Job, RETRY_PAUSE, RETRY_PAUSE_MAX, once};
+use crate::{Context, management};
 
 /// Pause before work that ended without changing the state is begun again; only trouble gets here.
 const AGAIN_AFTER: Duration = Duration::from_millis(500);
@@ -195,32 +195,36 @@ async fn perform(context: &Context, node: NodeId, effect: Effect) {
                 set_power(context, node, epoch, target, boot_device, until).await
             };
             let requested_at = Some(requested_at);
-            let body = CommandBody::ReportPower { node, epoch, requested_at, result };
-            if let Err(rejection) = context.propose(body).await {
-                tracing::info!(node.id = %node, %rejection, "power report not taken");
-                tokio::time::sleep(AGAIN_AFTER).await;
-            }
+            tell(context, node, CommandBody::ReportPower { node, epoch, requested_at, result })
+                .await;
+        }
+        Effect::SetManagement { epoch, request } => {
+            let failure = management::carry_out(context, node, epoch, &request).await.err();
+            let request = Box::new(request);
+            tell(context, node, CommandBody::ReportManagement { node, epoch, request, failure })
+                .await;
         }
     }
 }
 
-async fn claim(context: &Context, node: NodeId) {
-    let own = &context.own;
-    let body =
-        CommandBody::ClaimNode { node, conductor: own.id.clone(), incarnation: own.incarnation };
+/// Puts the command that ends some work. If it is refused the work is begun again, but not at once.
+async fn tell(context: &Context, node: NodeId, body: CommandBody) {
+    let command = body.name();
     if let Err(rejection) = context.propose(body).await {
-        tracing::info!(node.id = %node, %rejection, "node not claimed");
+        tracing::info!(node.id = %node, command, %rejection, "command not taken");
         tokio::time::sleep(AGAIN_AFTER).await;
     }
+}
+
+async fn claim(context: &Context, node: NodeId) {
+    let (conductor, incarnation) = (context.own.id.clone(), context.own.incarnation);
+    tell(context, node, CommandBody::ClaimNode { node, conductor, incarnation }).await;
 }
 
 /// Lets go of a node. The work on it was stopped just now; what it had sent to the BMC may still be under way.
 async fn release(context: &Context, node: NodeId, epoch: u64) {
     tokio::time::sleep(ORDER_LIMIT).await;
-    if let Err(rejection) = context.propose(CommandBody::ReleaseNode { node, epoch }).await {
-        tracing::info!(node.id = %node, %rejection, "node not released");
-        tokio::time::sleep(AGAIN_AFTER).await;
-    }
+    tell(context, node, CommandBody::ReleaseNode { node, epoch }).await;
 }
 
 /// Changes the power, again and again until it is done or given up. What was asked for too long ago is not begun, unless it is

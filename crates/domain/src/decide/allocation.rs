@@ -3,8 +3,8 @@
 use super::{Decision, known};
 use crate::allocation::{Allocation, AllocationOutcome, AllocationSpec};
 use crate::event::{Event, Subject};
-use crate::ids::{AllocationId, NodeId};
-use crate::node::{Node, ProvisionState};
+use crate::ids::{AllocationId, NodeId, NodeName};
+use crate::node::{JsonMap, Node, ProvisionState};
 use crate::{Invalid, Rejection, State};
 
 /// Gives it a node that fits: the one of its name, else the one that has been offered longest. With `backfill` it gets that
@@ -34,13 +34,37 @@ pub(super) fn create(
     })
 }
 
-/// Gives the node back. One that holds a deployment is given back by `undeploy`.
-pub(super) fn delete(state: &State, id: AllocationId) -> Decision {
-    let allocation = state.allocation(id).ok_or_else(|| Rejection::NotFound {
+/// Changes what has no say in which node it has.
+pub(super) fn update(
+    state: &State,
+    id: AllocationId,
+    expected_version: Option<u64>,
+    name: Option<&NodeName>,
+    extra: &JsonMap,
+) -> Decision {
+    let before = existing(state, id)?;
+    if let Some(expected) = expected_version.filter(|expected| *expected != before.version) {
+        let node = format!("allocation {id}");
+        return Err(Rejection::VersionConflict { node, expected, current: before.version });
+    }
+    check_name(state, id, name)?;
+    let spec = AllocationSpec { name: name.cloned(), extra: extra.clone(), ..before.spec.clone() };
+    if spec == before.spec {
+        return Ok(Vec::new());
+    }
+    Ok(vec![(Subject::Allocation(id), Event::AllocationUpdated { spec: Box::new(spec) })])
+}
+
+fn existing(state: &State, id: AllocationId) -> Result<&Allocation, Rejection> {
+    state.allocation(id).ok_or_else(|| Rejection::NotFound {
         kind: "allocation".to_owned(),
         reference: id.to_string(),
-    })?;
-    let node = allocation.outcome.node().and_then(|node| state.node(node));
+    })
+}
+
+/// Gives the node back. One that holds a deployment is given back by `undeploy`.
+pub(super) fn delete(state: &State, id: AllocationId) -> Decision {
+    let node = existing(state, id)?.outcome.node().and_then(|node| state.node(node));
     let Some(node) = node.filter(|node| node.allocation == Some(id)) else {
         return Ok(vec![(Subject::Allocation(id), Event::AllocationDeleted {})]);
     };
@@ -78,19 +102,24 @@ const fn is_idle(state: ProvisionState) -> bool {
 }
 
 fn check_free(state: &State, id: AllocationId, spec: &AllocationSpec) -> Result<(), Rejection> {
-    let taken = |field: &str, value: String, holder: String| {
-        Err(Rejection::AlreadyExists { field: field.to_owned(), value, holder })
-    };
     // One that is gone does not count: who chooses machines by ids of its own, as Metal3 does, has one for all deployments of one.
     if state.allocation(id).is_some() {
-        return taken("id", id.to_string(), "an allocation".to_owned());
+        return Err(taken("id", id.to_string(), "an allocation".to_owned()));
     }
-    match spec.name.as_ref().and_then(|name| Some((name, state.allocation_by_name(name)?))) {
-        Some((name, Allocation { id, .. })) => {
-            taken("name", name.to_string(), format!("allocation {id}"))
+    check_name(state, id, spec.name.as_ref())
+}
+
+fn check_name(state: &State, id: AllocationId, name: Option<&NodeName>) -> Result<(), Rejection> {
+    match name.and_then(|name| Some((name, state.allocation_by_name(name)?.id))) {
+        Some((name, holder)) if holder != id => {
+            Err(taken("name", name.to_string(), format!("allocation {holder}")))
         }
-        None => Ok(()),
+        Some(_) | None => Ok(()),
     }
+}
+
+fn taken(field: &str, value: String, holder: String) -> Rejection {
+    Rejection::AlreadyExists { field: field.to_owned(), value, holder }
 }
 
 fn check_backfill<'a>(node: &'a Node, spec: &AllocationSpec) -> Result<&'a Node, Rejection> {

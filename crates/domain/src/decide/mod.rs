@@ -6,6 +6,7 @@ mod chassis;
 mod conductor;
 mod inspection_rule;
 mod installer;
+mod management;
 mod node;
 mod port;
 mod portgroup;
@@ -16,6 +17,8 @@ mod rules;
 mod step;
 mod template;
 mod volume;
+
+use std::fmt::Display;
 
 use crate::event::{Event, Subject};
 use crate::ids::{ClusterId, ConductorId, Incarnation, NodeId};
@@ -63,6 +66,12 @@ pub(crate) fn decide(state: &State, command: &Command) -> Decision {
             let node = owned(state, *node, *version, (conductor, *incarnation))?;
             Ok(power::sync(state, node, seen, *force))
         }
+        Body::SetManagement { node, expected_version, change } => {
+            management::request(state, versioned(state, *node, *expected_version)?, change)
+        }
+        Body::ReportManagement { node, epoch, request, failure } => {
+            Ok(management::report(claimed(state, *node, *epoch)?, request, failure.as_deref()))
+        }
         Body::CreatePort { port, spec } => port::create(state, *port, spec),
         Body::UpdatePort { port, expected_version, changes } => {
             port::update(state, *port, *expected_version, changes)
@@ -74,6 +83,9 @@ pub(crate) fn decide(state: &State, command: &Command) -> Decision {
         Body::Chassis(edit) => chassis::decide(state, edit),
         Body::CreateAllocation { allocation, spec, node } => {
             allocation::create(state, *allocation, spec, *node)
+        }
+        Body::UpdateAllocation { allocation, expected_version, name, extra } => {
+            allocation::update(state, *allocation, *expected_version, name.as_ref(), extra)
         }
         Body::DeleteAllocation { allocation } => allocation::delete(state, *allocation),
         Body::CreateTemplate { template, spec } => template::create(state, *template, spec),
@@ -152,6 +164,16 @@ fn versioned(state: &State, id: NodeId, expected: Option<u64>) -> Result<&Node, 
         }
         Some(_) | None => Ok(node),
     }
+}
+
+/// Refuses an order to the BMC of a machine that a plan is at work on.
+fn check_idle(node: &Node, verb: impl Display) -> Result<(), Rejection> {
+    let Some((plan, _, step)) = node.current_step() else { return Ok(()) };
+    Err(Rejection::Busy {
+        node: node.label(),
+        work: format!("plan {} at step {}", plan.kind, step.step),
+        verb: verb.to_string(),
+    })
 }
 
 /// The node, if it is the conductor's, and still as that has seen it.

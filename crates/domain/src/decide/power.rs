@@ -22,13 +22,7 @@ pub(super) fn request(
     limit_seconds: Option<u32>,
     boot_device: Option<BootOnce>,
 ) -> Decision {
-    if let Some((plan, _, step)) = node.current_step() {
-        return Err(Rejection::Busy {
-            node: node.label(),
-            work: format!("plan {} at step {}", plan.kind, step.step),
-            verb: format!("power {target}"),
-        });
-    }
+    super::check_idle(node, format_args!("power {target}"))?;
     let limit = match limit_seconds {
         None => POWER_CHANGE_LIMIT,
         Some(seconds) if (1..=LIMIT_SECONDS_MAX).contains(&seconds) => {

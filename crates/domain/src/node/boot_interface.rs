@@ -36,6 +36,12 @@ impl BootInterface {
         }
     }
 
+    /// Whether it boots from a virtual CD drive.
+    #[must_use]
+    pub const fn is_virtual_media(self) -> bool {
+        matches!(self, Self::Fake | Self::RedfishVirtualMedia)
+    }
+
     /// Those that machines of a hardware type can have, the default first. IPMI has no virtual media, and no boot device that
     /// means HTTP.
     #[must_use]

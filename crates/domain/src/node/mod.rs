@@ -9,6 +9,7 @@ mod firmware;
 mod installation;
 mod inventory;
 mod kernel_arguments;
+mod management;
 mod offered_step;
 mod partitions;
 mod plan;
@@ -46,6 +47,8 @@ pub use installation::{
 };
 pub use inventory::{Disk, Inventory, NetworkInterface};
 pub use kernel_arguments::KernelArguments;
+pub(crate) use management::MANAGEMENT_LIMIT;
+pub use management::{IndicatorState, Management, ManagementChange, ManagementRequest};
 pub use offered_step::{Argument, ArgumentType, NotOffered, OfferedStep, check_offered};
 pub use partitions::{Ephemeral, EphemeralFormat, PartitionInput, PartitionLayout};
 pub use plan::{
@@ -115,6 +118,9 @@ pub struct Node {
     /// Of the rescue in progress, until the agent has it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rescue_password_hash: Option<String>,
+    /// Its indicator and its virtual CD drive.
+    #[serde(default, skip_serializing_if = "Management::is_empty")]
+    pub management: Management,
 }
 
 /// What is wrong with a machine. Names are Ironic's, and stored.

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use bessemer_domain::allocation::{AllocationOutcome, AllocationSpec};
 use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::ids::{AllocationId, NodeId};
-use bessemer_domain::node::{FieldChange, NodeSpec, ProvisionState};
+use bessemer_domain::ids::{AllocationId, NodeId, NodeName};
+use bessemer_domain::node::{FieldChange, JsonMap, NodeSpec, ProvisionState};
 use bessemer_domain::{CommandBody, Rejection, State};
 use proptest::prelude::*;
 use uuid::Uuid;
@@ -183,4 +183,23 @@ proptest! {
         check(&read);
         prop_assert_eq!(serde_json::to_vec(&read).unwrap(), stored);
     }
+}
+
+#[test]
+fn a_name_is_one_allocations_at_a_time() {
+    let mut world = offered(2);
+    let nodes = [ask(&mut world, 1), ask(&mut world, 2)];
+    let name = |name: &str| NodeName::try_new(name).unwrap();
+    let mut rename = |number, to: &str, expected_version| {
+        let (allocation, name, extra) = (allocation(number), Some(name(to)), JsonMap::new());
+        world.send(CommandBody::UpdateAllocation { allocation, expected_version, name, extra })
+    };
+    rename(1, "web", Some(1)).unwrap();
+    rename(1, "web", None).unwrap();
+    assert!(matches!(rename(2, "web", None), Err(Rejection::AlreadyExists { .. })));
+    assert!(matches!(rename(1, "db", Some(1)), Err(Rejection::VersionConflict { .. })));
+    rename(1, "db", Some(2)).unwrap();
+    rename(2, "web", None).unwrap();
+    let node_of = |named| world.state.allocation_by_name(&name(named)).unwrap().outcome.node();
+    assert_eq!([node_of("db"), node_of("web")], nodes);
 }

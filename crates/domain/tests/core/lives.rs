@@ -26,6 +26,7 @@ use serde_json::json;
 use uuid::Uuid;
 
 use crate::inspection::big;
+use crate::management::{self, BLINK, attach};
 use crate::portgroups::{group, group_id};
 use crate::repeats::overtaken;
 use crate::rollouts::{self, fleet};
@@ -37,7 +38,7 @@ use crate::world::{
 /// A life and the directory that holds it.
 type Life = (&'static str, fn() -> World);
 
-pub(crate) const LIVES: [Life; 17] = [
+pub(crate) const LIVES: [Life; 18] = [
     ("first", life),
     ("rescue", rescued_life),
     ("allocation", allocated_life),
@@ -55,6 +56,7 @@ pub(crate) const LIVES: [Life; 17] = [
     ("health_check", checked_life),
     ("nmi", interrupted_life),
     ("late_repeat", life_with_late_repeat),
+    ("management", managed_life),
 ];
 
 fn conductor(name: &str) -> ConductorId {
@@ -530,5 +532,22 @@ fn interrupted_life() -> World {
 fn life_with_late_repeat() -> World {
     let (mut world, repeat) = overtaken(2, 1, RETENTION * 2);
     world.apply(repeat).unwrap_err();
+    world
+}
+
+/// What came with feature level 4.
+fn managed_life() -> World {
+    let mut world = World::active(deployment());
+    management::ask(&mut world, BLINK).unwrap();
+    let request = world.node().management.requests[0].clone();
+    management::report(&mut world, request, Some("the BMC has no indicator"));
+    management::ask(&mut world, attach()).unwrap();
+    world.settle();
+    let (allocation, spec) = (AllocationId::new(Uuid::from_u128(0x501)), Box::default());
+    world.expect(CommandBody::CreateAllocation { allocation, spec, node: Some(node_id()) });
+    let (name, extra) = (NodeName::try_new("web").ok(), [("a".to_owned(), json!(1))]);
+    let (extra, expected_version) = (extra.into_iter().collect(), Some(1));
+    world.expect(CommandBody::UpdateAllocation { allocation, expected_version, name, extra });
+    world.verb(ProvisionVerb::Rebuild(None)).unwrap();
     world
 }

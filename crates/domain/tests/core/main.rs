@@ -13,6 +13,7 @@ mod installer;
 mod interruptions;
 mod lifecycle;
 mod lives;
+mod management;
 mod plans;
 mod portgroups;
 mod ports;

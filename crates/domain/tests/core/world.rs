@@ -177,6 +177,10 @@ impl World {
                     result: Ok(target.state()),
                 });
             }
+            Some(Effect::SetManagement { epoch, request }) => {
+                let (node, request) = (self.subject, Box::new(request));
+                self.expect(CommandBody::ReportManagement { node, epoch, request, failure: None });
+            }
             Some(Effect::RunStep { step, .. }) => {
                 self.report(StepReport::Started);
                 self.report(StepReport::Completed(Box::new(result_of(step))));

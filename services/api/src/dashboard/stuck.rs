@@ -164,7 +164,7 @@ fn advice(state: &ClusterState, node: &Node) -> &'static str {
     if state.claimant(node) != Some(owner) {
         return "Comes by itself within seconds; if not, read that conductor's log";
     }
-    if node.power.request.is_some() {
+    if node.power.request.is_some() || !node.management.requests.is_empty() {
         return "Read the last error: is the BMC reachable, and its login right?";
     }
     match node.current_step() {

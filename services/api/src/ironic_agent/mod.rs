@@ -12,9 +12,11 @@ pub(crate) use self::work::described;
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
-use bessemer_domain::Invalid;
 use bessemer_domain::ids::NodeId;
+use bessemer_domain::{Invalid, Rejection};
+use bessemer_proto::v1;
 use bessemer_runtime::tls::Transport;
 use bessemer_wire::Failure;
 use sha2::{Digest, Sha256};
@@ -22,6 +24,9 @@ use tokio::task::AbortHandle;
 
 use self::commands::{Commands, Unusable};
 use crate::api::{Api, Freshness};
+
+/// How long the answer to an inventory waits for the conductor to record it; the agent gives up after 30 s.
+const RECORD_LIMIT: Duration = Duration::from_secs(20);
 
 /// How an agent says that it lives.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,6 +54,30 @@ impl IronicAgents {
 }
 
 impl Api {
+    /// An agent tells what its machine is made of, before anything else. If the machine is being inspected, it is the node's agent from
+    /// now on, and the conductor is told. Gives the node, and the agent's token.
+    ///
+    /// # Errors
+    /// [`Failure`] when no node is inspected for the machine, or another agent was first.
+    pub(crate) async fn hear_inventory(
+        self: &Arc<Self>,
+        machine: &v1::LookupRequest,
+        inventory: v1::Inventory,
+    ) -> Result<(NodeId, String), Failure> {
+        let (state, node) = self.node_of_machine(machine).await?;
+        // It tells so at every boot. For other work it looks up its node next, and must not find itself there before it.
+        if !speaker::awaits_inventory(&node) {
+            let (node, state) = (node.label(), node.provision.state);
+            return Err(Rejection::AgentNotExpected { node, state }.into());
+        }
+        let token = self.bind(&state, &node, "").await?;
+        let telling = speaker::tell_inventory(Arc::clone(self), node.id, token.clone(), inventory);
+        let telling = tokio::spawn(self.stopping.clone().run_until_cancelled_owned(telling));
+        // An agent that has its answer goes on, and its heartbeat would open a session without the inventory.
+        tokio::time::timeout(RECORD_LIMIT, telling).await.ok();
+        Ok((node.id, token))
+    }
+
     /// An agent says that it lives. It is spoken for until it is silent, or no longer the node's.
     ///
     /// # Errors

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::{Argument, ArgumentType, OfferedStep};
+use bessemer_domain::node::{Argument, ArgumentType, Node, OfferedStep, Step};
 use bessemer_domain::task::Ending;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_update::Update;
-use bessemer_proto::v1::{AgentHello, Progress, TaskFailed, TaskSucceeded};
+use bessemer_proto::v1::{AgentHello, Inventory, Progress, TaskFailed, TaskSucceeded};
 use bessemer_runtime::chain;
 use bessemer_session::{Agent, RunningTask, Sessions, Wanted, step_of};
 use bessemer_wire::{inventory, step};
@@ -41,6 +41,30 @@ pub(super) async fn speak(api: Arc<Api>, node: NodeId, token: String, commands: 
     }
 }
 
+/// Whether the node's inspection waits for an agent to say what the machine is made of.
+pub(super) fn awaits_inventory(node: &Node) -> bool {
+    node.current_step().is_some_and(|(.., planned)| planned.step == Step::PrepareInspection)
+}
+
+/// Speaks for an agent that has told its inventory and takes no commands yet, until the inspection has that.
+pub(super) async fn tell_inventory(
+    api: Arc<Api>,
+    node: NodeId,
+    token: String,
+    inventory: Inventory,
+) {
+    let hello = AgentHello { inventory: Some(inventory), ..hello(node, &token) };
+    let mut applied = api.ledger.applied();
+    let taken = async {
+        let is_awaited = || api.ledger.look(|state| state.node(node).is_some_and(awaits_inventory));
+        while is_awaited() && applied.changed().await.is_ok() {}
+    };
+    tokio::select! {
+        () = attend(&api, node, hello, None) => {}
+        () = taken => {}
+    }
+}
+
 async fn until_gone(commands: &Commands) -> CommandError {
     let mut looks = interval(LOOK_EVERY);
     let mut in_vain = 0;
@@ -63,26 +87,34 @@ async fn serve(api: &Arc<Api>, node: NodeId, token: &str, commands: &Commands) {
             (Vec::new(), vec![format!("its steps are not known: {error}")])
         }
     };
-    let steps: Vec<_> = steps.iter().map(step::offered_to_proto).collect();
-    let python = PythonAgent { api: Arc::clone(api), node, commands: commands.clone() };
-    let mut sessions = Sessions::new(python, 0);
+    let steps = steps.iter().map(step::offered_to_proto).collect();
+    let hello = AgentHello { steps, plugin_faults, ..hello(node, token) };
+    attend(api, node, hello, Some(commands.clone())).await;
+}
+
+fn hello(node: NodeId, token: &str) -> AgentHello {
+    AgentHello {
+        node_id: node.to_string(),
+        token: token.to_owned(),
+        agent_version: "ironic-python-agent".to_owned(),
+        ..AgentHello::default()
+    }
+}
+
+/// Holds sessions with whichever conductor drives the node, for as long as that has an agent.
+async fn attend(api: &Arc<Api>, node: NodeId, hello: AgentHello, commands: Option<Commands>) {
+    let mut sessions = Sessions::new(PythonAgent { api: Arc::clone(api), node, commands }, 0);
     // Whose agent it is, and who drives the node, may change at any time.
-    while let Some((address, inventory)) = api.ledger.look(|state| {
+    while let Some((address, recorded)) = api.ledger.look(|state| {
         let known = state.node(node)?;
         known.agent.as_ref()?;
         let conductor = state.conductor(state.owner(known)?)?;
-        let inventory = known.inventory.as_deref().map(inventory::to_proto);
-        Some((conductor.registration.address.clone(), inventory))
+        // It tells what the machine is made of only when it inspects; what an earlier one found is no inspection's result.
+        let recorded = known.inventory.as_deref().filter(|_| !awaits_inventory(known));
+        Some((conductor.registration.address.clone(), recorded.map(inventory::to_proto)))
     }) {
-        let hello = AgentHello {
-            node_id: node.to_string(),
-            token: token.to_owned(),
-            agent_version: "ironic-python-agent".to_owned(),
-            // It tells what the machine is made of only when it inspects.
-            inventory,
-            steps: steps.clone(),
-            plugin_faults: plugin_faults.clone(),
-        };
+        let mut hello = hello.clone();
+        hello.inventory = hello.inventory.or(recorded);
         let transport = &api.ironic_agents.transport;
         let Err(end) = sessions.serve(transport, &address, hello, &mut false).await;
         tracing::info!(node.id = %node, conductor.address = address, reason = %end, "session ended");
@@ -130,7 +162,8 @@ fn offered_step(step: &Value) -> Option<OfferedStep> {
 struct PythonAgent {
     api: Arc<Api>,
     node: NodeId,
-    commands: Commands,
+    /// None before it has said where it takes them.
+    commands: Option<Commands>,
 }
 
 /// A task that is a command to it. The agent knows no progress, and cannot be stopped.
@@ -148,7 +181,11 @@ impl Agent for PythonAgent {
         tracing::info!(node.id = %self.node, task.id = wanted.task_id, step, "told to ironic-python-agent");
         let (api, node, commands) = (Arc::clone(&self.api), self.node, self.commands.clone());
         let task = wanted.task;
-        let work = tokio::spawn(async move { work::perform(&api, node, &commands, task).await });
+        let work = tokio::spawn(async move {
+            let message = "ironic-python-agent has not said yet where it takes commands".to_owned();
+            let commands = commands.ok_or(Refusal { reason: "AGENT_SILENT", message })?;
+            work::perform(&api, node, &commands, task).await
+        });
         Commanded { task_id: wanted.task_id, step, work }
     }
 

@@ -1,4 +1,4 @@
-//! What ironic-python-agent asks of Ironic's API: which node it is on, and that it is heard.
+//! What ironic-python-agent asks of Ironic's API: which node it is on, that it is heard, and that its inventory is taken.
 
 use std::sync::Arc;
 
@@ -13,12 +13,16 @@ use serde_json::{Value, json};
 use super::asked::Asked;
 use super::body::Body;
 use super::fault::Fault;
+use super::node::inventory;
 use super::query::Query;
 use super::{Shared, answer};
 use crate::ironic_agent::{Heartbeat, described};
 
 /// The agent says that it lives within that, in seconds; who speaks for it looks itself.
 const HEARTBEAT_SECONDS: u32 = 30;
+
+/// The version of the API from which an inventory is answered as a lookup is.
+const WELCOME_AFTER_INSPECTION_SINCE: u16 = 84;
 
 /// `GET /v1/lookup`: the machine's node, and the token by which its agent is known from now on.
 pub(super) async fn lookup(
@@ -30,24 +34,59 @@ pub(super) async fn lookup(
     let addresses = query.take("addresses").unwrap_or_default();
     let node_uuid = query.take("node_uuid");
     query.finish()?;
-    let mut mac_addresses: Vec<_> = addresses.split(',').map(str::to_owned).collect();
+    let machine = machine(&rest, addresses.split(',').map(str::to_owned).collect(), node_uuid)?;
+    let found = rest.api.lookup(asked.by(machine)).await?.into_inner();
+    Ok(answer::ok(&welcome(&rest, found.node_id.parse()?, &found.token)))
+}
+
+/// A machine by the addresses that its agent has found, and by the node that its kernel's arguments name.
+fn machine(
+    rest: &Shared,
+    mut mac_addresses: Vec<String>,
+    node_uuid: Option<String>,
+) -> Result<v1::LookupRequest, Fault> {
     if let Some(id) = node_uuid {
-        // It was told by its kernel's arguments: any of the node's ports will do.
+        // Any of the node's ports will do.
         let id: NodeId = id.parse()?;
         rest.api.ledger.look(|state| {
             mac_addresses.extend(state.ports().of(id).map(|port| port.spec.address.to_string()));
         });
     }
-    let request = v1::LookupRequest { mac_addresses, ..v1::LookupRequest::default() };
-    let found = rest.api.lookup(asked.by(request)).await?.into_inner();
-    let id: NodeId = found.node_id.parse()?;
-    let node = rest.api.ledger.look(|state| state.node(id).map(described));
+    Ok(v1::LookupRequest { mac_addresses, ..v1::LookupRequest::default() })
+}
+
+/// What the node's agent is told.
+fn welcome(rest: &Shared, node: NodeId, token: &str) -> Value {
     let config = json!({
         "heartbeat_timeout": HEARTBEAT_SECONDS,
-        "agent_token": found.token,
+        "agent_token": token,
         "agent_token_required": true,
     });
-    Ok(answer::ok(&json!({ "node": node, "config": config })))
+    json!({ "node": rest.api.ledger.look(|state| state.node(node).map(described)), "config": config })
+}
+
+/// `POST /v1/continue_inspection`. ironic-python-agent names no version, and is answered as ironic-inspector did.
+pub(super) async fn continue_inspection(
+    rest: Shared,
+    asked: Asked,
+    Pairs(pairs): Pairs<Vec<(String, String)>>,
+    body: Body,
+) -> Result<Response, Fault> {
+    let mut query = Query::new(pairs);
+    let node_uuid = query.take("node_uuid");
+    query.finish()?;
+    let Some(sent @ Value::Object(_)) = body.object()?.remove("inventory") else {
+        return Err(Fault::bad_request(
+            "inventory is required: what the collector `default` sends",
+        ));
+    };
+    let inventory = inventory::read(&sent)?;
+    let addresses = inventory.interfaces.iter().map(|it| it.mac_address.clone());
+    let machine = machine(&rest, addresses.collect(), node_uuid)?;
+    let (node, token) = rest.api.hear_inventory(&machine, inventory).await?;
+    let is_welcomed = asked.version.0 >= WELCOME_AFTER_INSPECTION_SINCE;
+    let said = if is_welcomed { welcome(&rest, node, &token) } else { json!({ "uuid": node }) };
+    Ok(answer::with(StatusCode::ACCEPTED, &said))
 }
 
 /// `POST /v1/heartbeat/{node}`

@@ -9,7 +9,7 @@ use bessemer_domain::allocation::{Allocation, AllocationOutcome};
 use bessemer_proto::v1;
 use bessemer_proto::v1::allocation_service_server::AllocationService;
 use bessemer_wire::json as wire_json;
-use serde_json::Value;
+use serde_json::{Map, Value, json};
 
 use super::Shared;
 use super::answer;
@@ -17,14 +17,16 @@ use super::asked::Asked;
 use super::body::Body;
 use super::fault::Fault;
 use super::node::reference;
+use super::patch::{Patch, until_unrivalled};
 use super::query::Query;
 use super::resource::{Columns, Context, Field, Resource};
 use super::shown::{Shown, optional, text, texts};
-use super::value;
+use super::value::{self, Fields};
 use crate::allocation::find;
 use crate::api::Freshness;
 
 const SINCE: u16 = 52;
+const UPDATE_SINCE: u16 = 57;
 const BACKFILL_SINCE: u16 = 58;
 
 /// Allocations.
@@ -121,13 +123,69 @@ pub(super) async fn create(rest: Shared, asked: Asked, body: Body) -> Result<Res
     let message = described(&asked, &body)?;
     let created = rest.api.create_allocation(asked.by(message)).await?.into_inner();
     let id = created.metadata.unwrap_or_default().id;
-    rest.api.ledger.look(|state| {
-        let columns = ALLOCATION.all(asked.version);
-        let found = find(state, &id)?;
-        let mut response = shown(StatusCode::CREATED, found, &columns, state, &asked);
-        answer::set(&mut response, LOCATION, &asked.link(&format!("allocations/{id}")));
-        Ok(response)
-    })
+    let mut response = committed(&rest, &asked, &id, StatusCode::CREATED)?;
+    answer::set(&mut response, LOCATION, &asked.link(&format!("allocations/{id}")));
+    Ok(response)
+}
+
+/// `PATCH /v1/allocations/{allocation}`
+pub(super) async fn update(
+    rest: Shared,
+    asked: Asked,
+    Path(allocation): Path<String>,
+    body: Body,
+) -> Result<Response, Fault> {
+    if asked.version.0 < UPDATE_SINCE {
+        return Err(Fault::since("a change of an allocation", UPDATE_SINCE));
+    }
+    let patch = Patch::read(body.json()?)?;
+    if let Some(field) = patch.fields().find(|field| field != "name" && field != "extra") {
+        let message =
+            format!("`{field}` of an allocation cannot be changed; there are: name, extra");
+        return Err(Fault::bad_request(message));
+    }
+    let attempt = |part| update_once(&rest, &asked, &allocation, &patch, (&body.0, part));
+    committed(&rest, &asked, &until_unrivalled(attempt).await?, StatusCode::OK)
+}
+
+/// Patches the allocation as it is now, unless that was done before, and gives its id. `command` is what the command's is made of.
+async fn update_once(
+    rest: &Shared,
+    asked: &Asked,
+    allocation: &str,
+    patch: &Patch,
+    command: (&[u8], String),
+) -> Result<String, Fault> {
+    let (body, part) = command;
+    let first = |state: &State| asked.first_outcome(state, body, &part);
+    let first = rest.api.look(Freshness::Latest, first).await??;
+    if let Some(id) = first.and_then(|first| first.subject?.uuid()) {
+        return Ok(id.to_string());
+    }
+    let found = rest.api.ledger.look(|state| find(state, allocation).cloned())?;
+    let before = [("name", json!(found.spec.name)), ("extra", found.spec.extra.into())];
+    let after =
+        Fields(patch.apply(Map::from_iter(before.map(|(it, value)| (it.to_owned(), value))))?);
+    let message = v1::UpdateAllocationRequest {
+        command_id: asked.command_id(body, &part),
+        allocation: found.id.to_string(),
+        version: found.version,
+        name: after.text("name")?,
+        extra: after.object("extra")?,
+    };
+    rest.api.update_allocation(asked.by(message)).await?;
+    Ok(found.id.to_string())
+}
+
+/// The allocation after a command that this member has applied.
+fn committed(
+    rest: &Shared,
+    asked: &Asked,
+    id: &str,
+    status: StatusCode,
+) -> Result<Response, Fault> {
+    let columns = ALLOCATION.all(asked.version);
+    rest.api.ledger.look(|state| Ok(shown(status, find(state, id)?, &columns, state, asked)))
 }
 
 /// `DELETE /v1/allocations/{allocation}`

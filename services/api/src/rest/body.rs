@@ -9,13 +9,20 @@ use serde_json::{Map, Value};
 use super::fault::Fault;
 
 /// Largest body of a request; as in Ironic.
-const BYTES_MAX: usize = 1024 * 1024;
+pub(super) const BYTES_MAX: usize = 1024 * 1024;
 
 /// Largest body of a provision request, which may bring a config drive; as in Ironic.
-const PROVISION_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub(super) const PROVISION_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// Largest body with what an agent has collected, its logs among that; as in Ironic.
+const INSPECTION_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// Deepest nesting of objects and lists; as in Ironic.
 pub(super) const DEPTH_MAX: usize = 25;
+
+/// Most values in a body: as many as fit into a usual one. Larger bodies are for long texts; a value takes some forty times its length
+/// once it is built.
+const VALUES_MAX: usize = BYTES_MAX / 2;
 
 /// The body of a request, in bytes.
 #[derive(Debug)]
@@ -25,8 +32,11 @@ impl<S: Send + Sync> FromRequest<S> for Body {
     type Rejection = Fault;
 
     async fn from_request(mut request: Request, state: &S) -> Result<Self, Fault> {
-        let provision = request.uri().path().trim_end_matches('/').ends_with("/states/provision");
-        let bytes_max = if provision { PROVISION_BYTES_MAX } else { BYTES_MAX };
+        let bytes_max = match request.uri().path().trim_end_matches('/') {
+            "/v1/continue_inspection" => INSPECTION_BYTES_MAX,
+            path if path.ends_with("/states/provision") => PROVISION_BYTES_MAX,
+            _ => BYTES_MAX,
+        };
         // Of what says that it is too large, nothing is read.
         let length = request.headers().get(CONTENT_LENGTH).and_then(|it| it.to_str().ok());
         if length
@@ -46,9 +56,9 @@ impl<S: Send + Sync> FromRequest<S> for Body {
 }
 
 impl Body {
-    /// The JSON that it holds. Nothing that is too deep is ever built.
+    /// The JSON that it holds. Nothing that is too deep, or has too many values, is ever built.
     pub(super) fn json(&self) -> Result<Value, Fault> {
-        check_depth(&self.0)?;
+        check_shape(&self.0)?;
         serde_json::from_slice(&self.0)
             .map_err(|error| Fault::bad_request(format!("the body is not JSON: {error}")))
     }
@@ -67,8 +77,8 @@ impl Body {
     }
 }
 
-fn check_depth(json: &[u8]) -> Result<(), Fault> {
-    let (mut depth, mut in_text, mut escaped) = (0_usize, false, false);
+fn check_shape(json: &[u8]) -> Result<(), Fault> {
+    let (mut depth, mut values, mut in_text, mut escaped) = (0_usize, 0, false, false);
     for byte in json {
         match (in_text, byte) {
             (true, _) if escaped => escaped = false,
@@ -76,13 +86,17 @@ fn check_depth(json: &[u8]) -> Result<(), Fault> {
             (true, b'"') => in_text = false,
             (true, _) => {}
             (false, b'"') => in_text = true,
-            (false, b'{' | b'[') => depth += 1,
+            (false, b'{' | b'[') => (depth, values) = (depth + 1, values + 1),
+            (false, b',') => values += 1,
             (false, b'}' | b']') => depth = depth.saturating_sub(1),
             (false, _) => {}
         }
         if depth > DEPTH_MAX {
             let message = format!("the body is nested deeper than {DEPTH_MAX} levels");
             return Err(Fault::bad_request(message));
+        }
+        if values > VALUES_MAX {
+            return Err(Fault::bad_request(format!("the body has more than {VALUES_MAX} values")));
         }
     }
     Ok(())
@@ -105,6 +119,13 @@ mod tests {
         }
         // Brackets in text are no levels.
         body(&format!(r#"{{"a": "\"{}"}}"#, "[".repeat(100))).json().unwrap();
+    }
+
+    #[test]
+    fn a_long_body_may_hold_long_texts_and_not_many_values() {
+        body(&format!(r#"["{}"]"#, ",".repeat(4 * BYTES_MAX))).json().unwrap();
+        let many = format!("[{}0]", "0,".repeat(VALUES_MAX));
+        assert!(body(&many).json().unwrap_err().message().contains("values"));
     }
 
     #[test]

@@ -6,6 +6,7 @@ use axum::http::header::LOCATION;
 use axum::response::Response;
 use bessemer_domain::State;
 use bessemer_domain::ids::NodeId;
+use bessemer_domain::node::JsonMap;
 use bessemer_domain::resource::{Edit, Resource as Kept, Spec};
 use bessemer_wire::Failure;
 
@@ -13,7 +14,7 @@ use super::asked::Asked;
 use super::body::Body;
 use super::fault::Fault;
 use super::node::reference;
-use super::patch::Patch;
+use super::patch::{Patch, until_unrivalled};
 use super::query::Query;
 use super::resource::{Columns, Context, Resource, Settable};
 use super::value::Fields;
@@ -23,8 +24,8 @@ use crate::project::is_seen;
 use crate::reference::new_id;
 use crate::resource::{Kind, find};
 
-/// How often a patch is applied anew when the resource was changed between its being read and written.
-const PATCH_ATTEMPTS_MAX: u32 = 10;
+/// What is made of the fields that can be set.
+pub(super) type Change<'a> = &'a (dyn Fn(JsonMap) -> Result<JsonMap, Fault> + Sync);
 
 /// One of a collection.
 pub(super) type Item<C> = Kept<<C as Collection>::Spec>;
@@ -90,11 +91,7 @@ fn is_seen_with_node<S: Spec>(asked: &Asked, state: &State, spec: &S) -> bool {
 }
 
 fn check_version<C: Collection>(asked: &Asked) -> Result<(), Fault> {
-    let (name, since) = (C::RESOURCE.name, C::SINCE);
-    if asked.version.0 >= since {
-        return Ok(());
-    }
-    Err(Fault::not_found(format!("{name} need version 1.{since} of the API")))
+    asked.version.has(C::RESOURCE.name, C::SINCE)
 }
 
 /// Refuses what a client cannot set.
@@ -201,31 +198,31 @@ pub(super) async fn update<C: Collection>(
     check_version::<C>(&asked)?;
     let patch = Patch::read(body.json()?)?;
     patch.fields().try_for_each(|field| check_settable::<C>(&asked, &field, false))?;
-    let mut attempt = 1;
-    loop {
-        // Each is a command of its own: the outcome of one stays what it was.
-        let part = attempt.to_string();
-        match patched::<C>(&rest, &asked, &reference, &patch, (&body.0, &part)).await {
-            Ok(id) => return committed::<C>(&rest, &asked, &id.to_string(), StatusCode::OK),
-            // Somebody else has changed it meanwhile, maybe another field.
-            Err(fault)
-                if fault.status() == StatusCode::PRECONDITION_FAILED
-                    && attempt < PATCH_ATTEMPTS_MAX =>
-            {
-                attempt += 1;
-            }
-            Err(fault) => return Err(fault),
-        }
-    }
+    let id = rewrite::<C>(&rest, &asked, &reference, &body, &|fields| patch.apply(fields)).await?;
+    committed::<C>(&rest, &asked, &id.to_string(), StatusCode::OK)
 }
 
-/// Applies a patch to a resource as it is now, unless that was done before. `command` is what its id is made of: the body, and which
-/// attempt it is.
-async fn patched<C: Collection>(
+/// Gives a resource what `change` makes of the fields that it has, whatever others change at the same time.
+pub(super) async fn rewrite<C: Collection>(
     rest: &Rest,
     asked: &Asked,
     reference: &str,
-    patch: &Patch,
+    body: &Body,
+    change: Change<'_>,
+) -> Result<<C::Spec as Spec>::Id, Fault> {
+    until_unrivalled(|part| async move {
+        rewrite_once::<C>(rest, asked, reference, change, (&body.0, &part)).await
+    })
+    .await
+}
+
+/// Changes a resource as it is now, unless that was done before. `command` is what its id is made of: the body, and which attempt it
+/// is.
+async fn rewrite_once<C: Collection>(
+    rest: &Rest,
+    asked: &Asked,
+    reference: &str,
+    change: Change<'_>,
     command: (&[u8], &str),
 ) -> Result<<C::Spec as Spec>::Id, Fault> {
     let (body, part) = command;
@@ -240,7 +237,7 @@ async fn patched<C: Collection>(
     // Those of later versions, too: what a client does not know stays as it is.
     let settable = C::RESOURCE.fields.iter().filter(|field| field.set == Settable::Always);
     let before = settable.map(|it| (it.name.to_owned(), (it.show)(found, &context).into_value()));
-    let spec = C::spec(&Fields(patch.apply(before.collect())?), &state, Some(&found.spec))?;
+    let spec = C::spec(&Fields(change(before.collect())?), &state, Some(&found.spec))?;
     if spec != found.spec {
         // What was patched is what was seen.
         let (id, expected_version) = (found.id, Some(found.version));

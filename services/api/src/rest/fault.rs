@@ -64,6 +64,11 @@ impl Fault {
         Self { before_resource: true, ..fault }
     }
 
+    /// 400, to whoever calls a vendor's method.
+    pub(super) fn no_vendor() -> Self {
+        Self::bad_request("vendor_interface is `no-vendor`, which has no methods")
+    }
+
     /// 401.
     pub(super) fn unauthorized() -> Self {
         let message = "user name and password are required, and must be those of the service";

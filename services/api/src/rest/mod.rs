@@ -14,6 +14,7 @@ mod chassis;
 mod collection;
 mod conductor;
 mod driver;
+mod event;
 mod fault;
 mod inspection_rule;
 mod json;
@@ -27,6 +28,7 @@ mod portgroup;
 mod query;
 mod resource;
 mod root;
+mod runbook_traits;
 mod shard;
 mod shown;
 mod template;
@@ -42,6 +44,7 @@ use axum::http::{Method, Uri};
 use axum::routing::{delete, get, post, put};
 use axum::{Router, ServiceExt, middleware};
 use bessemer_runtime::tls::{Listener, Peer};
+use reqwest::Url;
 use tower_http::normalize_path::NormalizePath;
 
 use self::auth::Auth;
@@ -52,6 +55,7 @@ use self::fault::Fault;
 use self::inspection_rule::InspectionRules;
 pub use self::keystone::KeystoneConfig;
 pub(crate) use self::node::described_deployment;
+use self::node::{absent, management};
 use self::port::Ports;
 use self::portgroup::Portgroups;
 use self::template::{DeployTemplates, Runbooks};
@@ -65,6 +69,7 @@ pub(crate) struct Rest {
     api: Arc<Api>,
     auth: Auth,
     public_endpoint: Option<String>,
+    config_drive_urls: Vec<Url>,
     is_secure: bool,
 }
 
@@ -76,6 +81,7 @@ type Shared = axum::extract::State<Arc<Rest>>;
 pub(crate) struct Settings {
     auth: Auth,
     public_endpoint: Option<String>,
+    config_drive_urls: Vec<Url>,
     is_secure: bool,
 }
 
@@ -90,8 +96,19 @@ impl Settings {
         let auth = Auth::try_new(config, listen, is_secure)?;
         let public_endpoint = config.rest_public_endpoint.as_ref();
         let public_endpoint = public_endpoint.map(|url| url.trim_end_matches('/').to_owned());
-        Ok(Self { auth, public_endpoint, is_secure })
+        let config_drive_urls = config.rest_configdrive_urls.iter().map(|it| directory(it));
+        let config_drive_urls = config_drive_urls.collect::<Result<_, _>>()?;
+        Ok(Self { auth, public_endpoint, config_drive_urls, is_secure })
     }
+}
+
+fn directory(url: &str) -> Result<Url, StartError> {
+    let is_directory =
+        |it: &Url| matches!(it.scheme(), "http" | "https") && it.as_str().ends_with('/');
+    Url::parse(url).ok().filter(is_directory).ok_or_else(|| StartError::Config {
+        field: "rest_configdrive_urls",
+        reason: format!("holds `{url}`, which is no http:// or https:// URL that ends in `/`"),
+    })
 }
 
 impl Rest {
@@ -116,8 +133,9 @@ pub(crate) async fn serve(
     listener: Listener,
 ) -> std::io::Result<()> {
     let stopped = api.stopping.clone().cancelled_owned();
-    let Settings { auth, public_endpoint, is_secure } = settings;
-    let router = router(Arc::new(Rest { api, auth, public_endpoint, is_secure }));
+    let Settings { auth, public_endpoint, config_drive_urls, is_secure } = settings;
+    let router =
+        router(Arc::new(Rest { api, auth, public_endpoint, config_drive_urls, is_secure }));
     // Clients write `/v1/nodes/` as well as `/v1/nodes`.
     let service = NormalizePath::trim_trailing_slash(router);
     let service = ServiceExt::<Request>::into_make_service_with_connect_info::<Peer>(service);
@@ -125,13 +143,57 @@ pub(crate) async fn serve(
 }
 
 fn router(rest: Arc<Rest>) -> Router {
-    let nodes = Router::new()
+    Router::new()
+        .route("/", get(root::index))
+        .route("/v1", get(root::v1))
+        .nest("/v1/nodes", nodes())
+        .merge(collections())
+        .route("/v1/shards", get(shard::list))
+        .route("/v1/events", get(event::list))
+        .route("/v1/lookup", get(agent::lookup))
+        .route("/v1/heartbeat/{node}", post(agent::heartbeat))
+        .route("/v1/continue_inspection", post(agent::continue_inspection))
+        .route("/v1/allocations", get(allocation::list).post(allocation::create))
+        .route(
+            "/v1/allocations/{allocation}",
+            get(allocation::show).patch(allocation::update).delete(allocation::delete),
+        )
+        .route("/v1/conductors", get(conductor::list))
+        .route("/v1/conductors/{hostname}", get(conductor::show))
+        .route("/v1/drivers", get(driver::list))
+        .route("/v1/drivers/{name}", get(driver::show))
+        .route("/v1/drivers/{name}/properties", get(driver::properties))
+        .route(
+            "/v1/drivers/{name}/raid/logical_disk_properties",
+            get(driver::logical_disk_properties),
+        )
+        .route(
+            "/v1/drivers/{name}/vendor_passthru",
+            get(driver::vendor_passthru)
+                .post(driver::vendor_passthru)
+                .put(driver::vendor_passthru)
+                .delete(driver::vendor_passthru),
+        )
+        .route("/v1/drivers/{name}/vendor_passthru/methods", get(driver::vendor_methods))
+        .fallback(async |uri: Uri| Fault::no_route(uri.path()))
+        .method_not_allowed_fallback(async |method: Method, uri: Uri| {
+            Fault::no_method(method.as_str(), uri.path())
+        })
+        .layer(middleware::from_fn_with_state(Arc::clone(&rest), auth::authenticate))
+        .layer(middleware::from_fn(version::negotiate))
+        .with_state(rest)
+}
+
+/// What is below `/v1/nodes`.
+fn nodes() -> Router<Arc<Rest>> {
+    Router::new()
         .route("/", get(node::list).post(node::create))
         .route("/detail", get(node::detail))
         .route("/{node}", get(node::show).patch(node::update).delete(node::delete))
         .route("/{node}/allocation", get(allocation::of_node).delete(allocation::delete_of_node))
         .route("/{node}/bios", get(node::firmware::bios))
         .route("/{node}/bios/{setting}", get(node::firmware::bios_setting))
+        .route("/{node}/children", get(node::children))
         .route("/{node}/firmware", get(node::firmware::components))
         .route("/{node}/history", get(node::history::list))
         .route("/{node}/history/{entry}", get(node::history::show))
@@ -142,10 +204,17 @@ fn router(rest: Arc<Rest>) -> Router {
             get(node::boot_device::show).put(node::boot_device::set),
         )
         .route("/{node}/management/boot_device/supported", get(node::boot_device::supported))
+        .route("/{node}/management/indicators", get(management::indicators))
+        .route(
+            "/{node}/management/indicators/{indicator}",
+            get(management::indicator).put(management::set_indicator),
+        )
         .route("/{node}/management/inject_nmi", put(node::firmware::inject_nmi))
         .route("/{node}/portgroups", get(list_of_node::<Portgroups>))
         .route("/{node}/ports", get(list_of_node::<Ports>))
         .route("/{node}/states", get(node::states::show))
+        .route("/{node}/states/boot_mode", put(absent::boot_mode))
+        .route("/{node}/states/console", get(absent::console).put(absent::set_console))
         .route("/{node}/states/power", put(node::states::power))
         .route("/{node}/states/provision", put(node::states::provision))
         .route("/{node}/states/raid", put(node::raid::replace))
@@ -156,32 +225,23 @@ fn router(rest: Arc<Rest>) -> Router {
         )
         .route("/{node}/traits/{trait}", put(node::traits::add).delete(node::traits::remove))
         .route("/{node}/validate", get(node::validate::validate))
+        .route(
+            "/{node}/vendor_passthru",
+            get(absent::vendor_passthru)
+                .post(absent::vendor_passthru)
+                .put(absent::vendor_passthru)
+                .delete(absent::vendor_passthru),
+        )
+        .route("/{node}/vendor_passthru/methods", get(absent::vendor_methods))
         .route("/{node}/vifs", get(node::vif::list).post(node::vif::attach))
         .route("/{node}/vifs/{vif}", delete(node::vif::detach))
+        .route(
+            "/{node}/vmedia",
+            get(management::media).post(management::attach).delete(management::detach),
+        )
         .route("/{node}/volume", get(volume::of))
         .route("/{node}/volume/connectors", get(list_of_node::<VolumeConnectors>))
-        .route("/{node}/volume/targets", get(list_of_node::<VolumeTargets>));
-    Router::new()
-        .route("/", get(root::index))
-        .route("/v1", get(root::v1))
-        .nest("/v1/nodes", nodes)
-        .merge(collections())
-        .route("/v1/shards", get(shard::list))
-        .route("/v1/lookup", get(agent::lookup))
-        .route("/v1/heartbeat/{node}", post(agent::heartbeat))
-        .route("/v1/allocations", get(allocation::list).post(allocation::create))
-        .route("/v1/allocations/{allocation}", get(allocation::show).delete(allocation::delete))
-        .route("/v1/conductors", get(conductor::list))
-        .route("/v1/conductors/{hostname}", get(conductor::show))
-        .route("/v1/drivers", get(driver::list))
-        .route("/v1/drivers/{name}", get(driver::show))
-        .fallback(async |uri: Uri| Fault::no_route(uri.path()))
-        .method_not_allowed_fallback(async |method: Method, uri: Uri| {
-            Fault::no_method(method.as_str(), uri.path())
-        })
-        .layer(middleware::from_fn_with_state(Arc::clone(&rest), auth::authenticate))
-        .layer(middleware::from_fn(version::negotiate))
-        .with_state(rest)
+        .route("/{node}/volume/targets", get(list_of_node::<VolumeTargets>))
 }
 
 /// Resources that are what clients say of them.
@@ -243,5 +303,13 @@ fn collections() -> Router<Arc<Rest>> {
         .route(
             "/v1/runbooks/{template}",
             get(show::<Runbooks>).patch(update::<Runbooks>).delete(remove::<Runbooks>),
+        )
+        .route(
+            "/v1/runbooks/{template}/traits",
+            get(runbook_traits::list).put(runbook_traits::replace).delete(runbook_traits::clear),
+        )
+        .route(
+            "/v1/runbooks/{template}/traits/{trait}",
+            put(runbook_traits::add).delete(runbook_traits::remove),
         )
 }

@@ -1,5 +1,6 @@
 //! RFC 6902 patches of resources, applied to what the client sees of them.
 
+use axum::http::StatusCode;
 use json_patch::PatchOperation;
 use serde_json::{Map, Value};
 
@@ -8,6 +9,9 @@ use super::fault::Fault;
 
 /// Most operations of a patch; more than any resource has fields and keys.
 pub(super) const OPERATIONS_MAX: usize = 1000;
+
+/// How often a patch is applied anew when the resource was changed between its being read and written.
+const ATTEMPTS_MAX: u32 = 10;
 
 /// A patch that was read.
 pub(super) struct Patch(json_patch::Patch);
@@ -49,6 +53,21 @@ impl Patch {
             _ => Err(Fault::bad_request("the patch replaces the resource by something else")),
         }
     }
+}
+
+/// Reads, changes and writes a resource by `attempt` until nobody else has changed it in between, maybe another field. Each attempt is
+/// told a name of its own for its command: the outcome of one stays what it was.
+pub(super) async fn until_unrivalled<T, F>(attempt: impl Fn(String) -> F) -> Result<T, Fault>
+where
+    F: Future<Output = Result<T, Fault>>,
+{
+    for number in 1..ATTEMPTS_MAX {
+        match attempt(number.to_string()).await {
+            Err(fault) if fault.status() == StatusCode::PRECONDITION_FAILED => {}
+            ended => return ended,
+        }
+    }
+    attempt(ATTEMPTS_MAX.to_string()).await
 }
 
 /// Refuses what could make a resource larger or deeper than bodies may be: `copy` and `move`, and places far down.

@@ -20,7 +20,7 @@ type F = Field<Template>;
 
 const DEPLOY_TEMPLATES_SINCE: u16 = 55;
 const RUNBOOKS_SINCE: u16 = 92;
-const RUNBOOK_TRAITS_SINCE: u16 = 112;
+pub(super) const RUNBOOK_TRAITS_SINCE: u16 = 112;
 
 const DEPLOY_TEMPLATE: Resource<Template> = Resource::new(
     "deploy_templates",

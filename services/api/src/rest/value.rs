@@ -62,6 +62,17 @@ impl Fields {
         self.0.get(field).unwrap_or(&Value::Null)
     }
 
+    /// Refuses other fields than these; null is as good as absent.
+    pub(super) fn only(&self, known: &[&str]) -> Result<(), Fault> {
+        let is_other = |(field, value): &(&String, &Value)| {
+            !value.is_null() && !known.contains(&field.as_str())
+        };
+        match self.0.iter().find(is_other) {
+            None => Ok(()),
+            Some((field, _)) => Err(Fault::bad_request(format!("`{field}` is not known here"))),
+        }
+    }
+
     pub(super) fn text(&self, field: &str) -> Result<String, Fault> {
         text(field, self.get(field))
     }

@@ -26,6 +26,14 @@ impl Microversion {
     /// That of Ironic 39.
     pub(super) const MAX: Self = Self(115);
 
+    /// Refuses what came with a later version as if there were no such path, as Ironic does. `what` is a plural.
+    pub(super) fn has(self, what: &str, since: u16) -> Result<(), Fault> {
+        if self.0 >= since {
+            return Ok(());
+        }
+        Err(Fault::not_found(format!("{what} need version 1.{since} of the API")))
+    }
+
     /// What a request asks for.
     fn asked(headers: &HeaderMap) -> Result<Self, Fault> {
         let text = |name: HeaderName| headers.get(name).map(|value| value.to_str().unwrap_or("?"));

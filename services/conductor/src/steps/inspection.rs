@@ -2,7 +2,7 @@
 
 use bessemer_domain::ids::PortId;
 use bessemer_domain::inspection::findings;
-use bessemer_domain::node::{Inspected, StepResult};
+use bessemer_domain::node::{Inspected, Inventory, StepResult};
 use uuid::Uuid;
 
 use super::{Failure, Job, boot_agent, firmware, node_of};
@@ -11,11 +11,13 @@ use crate::Context;
 /// Boots the agent, and judges the machine by the rules as they are when it has called back.
 pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<StepResult, Failure> {
     let firmware = firmware::inspected(context, job).await;
-    let StepResult::Agent(inventory) = boot_agent::run(context, job, resume).await? else {
-        return Err(Failure::new(
-            "NO_INVENTORY",
-            "the agent did not say what the machine is made of",
-        ));
+    let inventory = match boot_agent::run(context, job, resume).await? {
+        StepResult::Agent(inventory) if inventory != Inventory::default() => inventory,
+        _ => {
+            let message = "the agent did not say what the machine is made of; ironic-python-agent does so with \
+                           `ipa-inspection-collectors=default` on its command line";
+            return Err(Failure::new("NO_INVENTORY", message));
+        }
     };
     let node = node_of(context, job)?;
     let state = context.replica.state();

@@ -1,9 +1,9 @@
-//! A deploy ramdisk of Ironic's: the real ironic-python-agent, from PyPI, writes an image under our conductor. It is kept to a loop
+//! A deploy ramdisk of Ironic's: the real ironic-python-agent, from PyPI, inspects and writes an image under our conductor. It is kept to a loop
 //! device by a hardware manager of its own.
 
 use std::fs;
 use std::io::{Read, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use bessemer_proto::v1::{CreateNodeRequest, DeploymentSpec, NodeSpec, RequestedStep};
@@ -35,7 +35,9 @@ class OneDisk(hardware.HardwareManager):
         return [hardware.NetworkInterface("net0", os.environ["MACHINE_ADDRESS"])]
 
     def list_hardware_info(self):
-        return {"interfaces": self.list_network_interfaces()}
+        return {"interfaces": self.list_network_interfaces(), "disks": self.list_block_devices(),
+                "cpu": hardware.CPU("Model", "2000", 4, "x86_64"), "memory": hardware.Memory(1 << 30, 1024),
+                "boot": hardware.BootInfo("uefi")}
 
     def list_block_devices(self, include_partitions=False):
         disk = os.environ["MACHINE_DISK"]
@@ -78,7 +80,8 @@ impl Machine {
         let settings = format!(
             "[DEFAULT]\napi_url = {rest_url}\nlisten_host = 127.0.0.1\nlisten_port = {port}\n\
              advertise_host = 127.0.0.1\nadvertise_port = {port}\n\
-             disk_wait_attempts = 1\nip_lookup_attempts = 1\n"
+             disk_wait_attempts = 1\nip_lookup_attempts = 1\n\
+             inspection_collectors = default\ninspection_dhcp_wait_timeout = 0\n"
         );
         fs::write(&config, settings).unwrap();
         let log = fs::File::create(self.home.join("agent.log")).unwrap();
@@ -109,18 +112,36 @@ impl Machine {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn ironic_python_agent_deploys_under_our_conductor() {
-    let options = Options { members: 3, conductors: 1, nats: false, ..Options::default() };
-    let cluster = Cluster::start(&options).await.unwrap();
-    let simulator = RedfishSimulator::start(1).unwrap();
-    let home = cluster.home().join("python-agent");
+/// Puts the hardware manager where Python finds it.
+fn install_manager(home: &Path) {
     let facts = home.join("one_disk-1.dist-info");
     fs::create_dir_all(&facts).unwrap();
     fs::write(home.join("one_disk.py"), ONE_DISK).unwrap();
     fs::write(facts.join("METADATA"), "Metadata-Version: 2.1\nName: one_disk\nVersion: 1\n")
         .unwrap();
     fs::write(facts.join("entry_points.txt"), ENTRY_POINTS).unwrap();
+}
+
+/// Takes node `m` from `enroll` to `manageable` by way of an inspection.
+async fn inspect(cluster: &Cluster, disk: &Path) {
+    cluster.client.manage_node(verb("m")).await.unwrap();
+    cluster.until_state("m", "manageable").await.unwrap();
+    cluster.client.inspect_node(verb("m")).await.unwrap();
+    let inspected = cluster.until_state("m", "manageable").await.unwrap();
+    let inventory = inspected.status.unwrap().inventory.unwrap();
+    assert_eq!((inventory.cpu_count, inventory.memory_bytes), (4, 1 << 30));
+    let disks: Vec<_> =
+        inventory.disks.iter().map(|it| (Path::new(&it.name), it.size_bytes)).collect();
+    assert_eq!(disks, [(disk, IMAGE_BYTES)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ironic_python_agent_inspects_and_deploys_under_our_conductor() {
+    let options = Options { members: 3, conductors: 1, nats: false, ..Options::default() };
+    let cluster = Cluster::start(&options).await.unwrap();
+    let simulator = RedfishSimulator::start(1).unwrap();
+    let home = cluster.home().join("python-agent");
+    install_manager(&home);
     let file = home.join("disk.img");
     fs::File::create(&file).unwrap().set_len(IMAGE_BYTES).unwrap();
     fs::OpenOptions::new().write(true).open(&file).unwrap().write_all(b"somebody's").unwrap();
@@ -151,8 +172,7 @@ async fn ironic_python_agent_deploys_under_our_conductor() {
         ..CreateNodeRequest::default()
     };
     cluster.client.create_node(request).await.unwrap();
-    cluster.client.manage_node(verb("m")).await.unwrap();
-    cluster.until_state("m", "manageable").await.unwrap();
+    inspect(&cluster, &disk.0).await;
     cluster.client.provide_node(verb("m")).await.unwrap();
     cluster.until_state("m", "available").await.unwrap();
     let mut start = [1; 16];

@@ -160,6 +160,35 @@ async fn an_operating_system_is_asked_to_shut_down_and_interrupted() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_machine_is_found_by_its_light_and_its_next_user_finds_no_cd() {
+    const ISO: &str = "http://images/data.iso";
+    let options = Options { members: 1, conductors: 1, nats: false, ..Options::default() };
+    let cluster = Cluster::start(&options).await.unwrap();
+    let disk = cluster.disk(&cluster.available_node("m", DISK_BYTES).await.unwrap());
+    let node = |arguments: &[&str]| {
+        let output = cluster.bessemer(&[1], &[&["node"], arguments].concat()).unwrap();
+        let said =
+            String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+        if output.status.success() { Ok(said.into_owned()) } else { Err(said.into_owned()) }
+    };
+    node(&["indicator", "blinking", "m", "--wait"]).unwrap();
+    node(&["media", "m", "--attach", ISO, "--wait"]).unwrap();
+    assert_eq!([record(&disk, "indicator"), record(&disk, "cd")], ["Blinking", ISO]);
+    let shown = node(&["show", "m"]).unwrap();
+    assert!(shown.contains("blinking") && shown.contains(ISO), "{shown}");
+    // A deployment that tells the BMC nothing of its own accord.
+    node(&["deploy", "m", "--deploy-interface", "noop", "--wait"]).unwrap();
+    assert_eq!(record(&disk, "cd"), "");
+    assert!(!node(&["show", "m"]).unwrap().contains(ISO));
+
+    // A BMC that has no light.
+    let bmc = RedfishSimulator::start(1).unwrap().bmcs()[0].clone();
+    managed(&cluster, &bmc).await;
+    let refused = node(&["indicator", "on", "m1", "--wait"]).unwrap_err();
+    assert!(refused.contains("has an indicator"), "{refused}");
+}
+
 /// The conductor dies while it waits for the BMC's answer.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_nmi_is_not_sent_again_by_whoever_takes_over() {

@@ -119,6 +119,7 @@ impl Conductor {
             Effect::RunStep { epoch, plan, index, step } => {
                 self.run_step(&Job { node, epoch, plan, index, step }).await;
             }
+            Effect::SetManagement { .. } => unreachable!("simulated users ask for nothing of it"),
             Effect::SetPower { epoch, target, requested_at, until, .. } => {
                 let result = self.set_power(node, epoch, target, until).await;
                 let requested_at = Some(requested_at);

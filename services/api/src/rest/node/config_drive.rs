@@ -1,17 +1,22 @@
-//! Config drives in the forms that Ironic's clients send: the documents as JSON, or a finished volume, gzipped and in
-//! base64.
+//! Config drives in the forms that Ironic's clients send: the documents as JSON, a finished volume, gzipped and in
+//! base64, or the URL of one.
 
 use std::io::Read;
+use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bessemer_configdrive::{MAX_SIZE_BYTES, read_file};
 use bessemer_domain::node::JsonMap;
 use bessemer_proto::v1;
+use bessemer_runtime::chain;
 use bessemer_wire::json;
 use flate2::read::GzDecoder;
+use reqwest::redirect::Policy;
+use reqwest::{Client, StatusCode, Url};
 use serde_json::Value;
 
+use crate::rest::body::PROVISION_BYTES_MAX;
 use crate::rest::fault::Fault;
 
 /// The documents that are taken, and where a volume has them.
@@ -21,16 +26,68 @@ const USER_DATA: &str = "openstack/latest/user_data";
 const VENDOR_DATA: [&str; 2] =
     ["openstack/latest/vendor_data2.json", "openstack/latest/vendor_data.json"];
 
-/// The config drive; none when there is nothing.
+/// How long a volume may take to arrive.
+const FETCH_LIMIT: Duration = Duration::from_secs(60);
+
+/// What gzip begins with (RFC 1952); no base64 does.
+const GZIP: [u8; 2] = [0x1f, 0x8b];
+
+/// The config drive that a request brings. One that it names is fetched, if it is below one of `allowed`.
+pub(super) async fn take(given: Value, allowed: &[Url]) -> Result<Option<v1::ConfigDrive>, Fault> {
+    let volume_bytes = match given {
+        Value::String(url) if url.contains("://") => fetch(checked(&url, allowed)?).await?,
+        Value::String(text) if !text.trim().is_empty() => text.into_bytes(),
+        other => return read(&other),
+    };
+    // It may be tens of megabytes.
+    let taken = tokio::task::spawn_blocking(move || volume(volume_bytes)).await;
+    taken.map_err(|_| Fault::from(bessemer_wire::Failure::Stopping))?.map(Some)
+}
+
+/// A member reaches much that its callers do not. No URL is repeated: its query may be a secret.
+fn checked(url: &str, allowed: &[Url]) -> Result<Url, Fault> {
+    let url = Url::parse(url).map_err(|error| wrong(&format!("is no URL: {error}")))?;
+    // Some servers take these for a way out of a directory.
+    let path = url.path().to_ascii_lowercase();
+    let is_plain = !["%2f", "%5c", ";"].iter().any(|part| path.contains(part));
+    if is_plain && allowed.iter().any(|prefix| url.as_str().starts_with(prefix.as_str())) {
+        return Ok(url);
+    }
+    Err(wrong(
+        "is a URL below none of rest_configdrive_urls in the member's configuration; add its directory there, or send what is \
+         there, as base64 or as an object of meta_data, network_data, user_data and vendor_data",
+    ))
+}
+
+async fn fetch(url: Url) -> Result<Vec<u8>, Fault> {
+    let failed = |error: reqwest::Error| {
+        wrong(&format!("cannot be fetched: {}", chain(&error.without_url())))
+    };
+    let http =
+        Client::builder().timeout(FETCH_LIMIT).redirect(Policy::none()).build().map_err(failed)?;
+    let mut response = http.get(url).send().await.map_err(failed)?;
+    if response.status() != StatusCode::OK {
+        return Err(wrong(&format!("cannot be fetched: its server says {}", response.status())));
+    }
+    let mut fetched = Vec::new();
+    while let Some(chunk) = response.chunk().await.map_err(failed)? {
+        if fetched.len() + chunk.len() > PROVISION_BYTES_MAX {
+            return Err(wrong(&format!("is larger than {PROVISION_BYTES_MAX} bytes")));
+        }
+        fetched.extend_from_slice(&chunk);
+    }
+    Ok(fetched)
+}
+
+/// The config drive that is there already; none when there is nothing.
 pub(super) fn read(given: &Value) -> Result<Option<v1::ConfigDrive>, Fault> {
     match given {
         Value::Null => Ok(None),
         Value::String(text) if text.trim().is_empty() => Ok(None),
-        Value::String(url) if url.contains("://") => Err(wrong(
-            "is a URL, which is not fetched: send what is there, as base64 or as an object of meta_data, \
-             network_data, user_data and vendor_data",
-        )),
-        Value::String(text) => volume(text).map(Some),
+        Value::String(url) if url.contains("://") => {
+            Err(wrong("is a URL, which is fetched only when the provision request names it"))
+        }
+        Value::String(text) => volume(text.clone().into_bytes()).map(Some),
         Value::Object(documents) if documents.is_empty() => Ok(None),
         Value::Object(documents) => of_documents(documents).map(Some),
         _ => Err(wrong("is neither a text nor an object")),
@@ -67,12 +124,13 @@ fn of_documents(documents: &JsonMap) -> Result<v1::ConfigDrive, Fault> {
 }
 
 /// Takes a volume apart: what is in it is checked now, and built anew when it is written.
-fn volume(text: &str) -> Result<v1::ConfigDrive, Fault> {
-    let mut encoded = text.as_bytes().to_vec();
-    encoded.retain(|byte| !byte.is_ascii_whitespace());
-    let zipped = BASE64
-        .decode(encoded)
-        .map_err(|error| wrong(&format!("is neither a URL nor base64: {error}")))?;
+fn volume(mut given: Vec<u8>) -> Result<v1::ConfigDrive, Fault> {
+    let zipped = if given.starts_with(&GZIP) {
+        given
+    } else {
+        given.retain(|byte| !byte.is_ascii_whitespace());
+        BASE64.decode(given).map_err(|error| wrong(&format!("is not base64: {error}")))?
+    };
     let mut iso = Vec::new();
     let size_max = MAX_SIZE_BYTES;
     GzDecoder::new(zipped.as_slice())
@@ -141,6 +199,27 @@ mod tests {
         let of_volume = read(&json!(text)).unwrap().unwrap();
         assert_eq!(of_volume, read(&documents()).unwrap().unwrap());
         assert_eq!(of_volume.user_data, b"#cloud-config\n");
+    }
+
+    #[test]
+    fn only_what_is_below_an_allowed_directory_is_fetched() {
+        let allowed = [Url::parse("https://swift.example/drives/").unwrap()];
+        checked("https://SWIFT.example:443/drives/n1?temp_url_sig=x", &allowed).unwrap();
+        for url in [
+            "http://swift.example/drives/n1",
+            "https://swift.example/other",
+            "https://swift.example/drives/../other",
+            "https://swift.example/drives/%2e%2e/other",
+            "https://swift.example/drives/..%2Fother",
+            "https://swift.example@elsewhere/drives/n1",
+            "https://swift.example.elsewhere/drives/n1",
+            "file:///etc/passwd",
+        ] {
+            assert!(
+                checked(url, &allowed).unwrap_err().message().contains("rest_configdrive_urls"),
+                "{url}"
+            );
+        }
     }
 
     #[test]

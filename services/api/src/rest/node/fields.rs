@@ -53,8 +53,11 @@ const FIELDS: &[F] = &[
     F::new("last_error", 1, |node, _| last_error(node)),
     F::new("fault", 42, |node, _| fault(node).into()),
     F::new("reservation", 1, |node, context| {
-        let busy = node.current_step().and_then(|_| context.state.claimant(node));
-        optional(busy)
+        // Clients tell by this whether virtual media are attached yet.
+        if !node.management.requests.is_empty() {
+            return optional(context.state.owner(node));
+        }
+        optional(node.current_step().and_then(|_| context.state.claimant(node)))
     }),
     F::new("conductor", 49, |node, context| optional(context.state.owner(node))).unsortable(),
     F::new("conductor_group", 46, |node, _| node.spec.conductor_group.as_str().into()),
@@ -118,9 +121,12 @@ const FIELDS: &[F] = &[
 
 /// Clients tell work that was ended on purpose from work that failed by Ironic's word for it.
 fn last_error(node: &Node) -> Shown<'_> {
-    let error = node.last_error.as_ref();
-    let error = error.map(|it| it.replace("was ended by `abort`", "was aborted"));
-    error.map_or(Shown::Nothing, |it| Shown::Made(it.into()))
+    let error =
+        node.last_error.as_ref().map(|it| it.replace("was ended by `abort`", "was aborted"));
+    let errors = error.into_iter().chain(node.management.failure.clone());
+    errors
+        .reduce(|one, other| format!("{one}; {other}"))
+        .map_or(Shown::Nothing, |it| Shown::Made(it.into()))
 }
 
 /// In Ironic there is one only with maintenance: clients end that, and wait until the fault is gone.

@@ -2,8 +2,10 @@
 
 use bessemer_domain::node::{Node, ProvisionState};
 
+use super::CHILDREN_SINCE;
 use super::fields::fault;
 use super::interfaces::driver;
+use crate::project::is_seen;
 use crate::rest::fault::Fault;
 use crate::rest::query::{Query, flag};
 use crate::rest::resource::Context;
@@ -59,6 +61,7 @@ const PARAMETERS: &[(&str, u16, Make)] = &[
         Ok(Box::new(move |node, _| node.spec.retired.is_some() == wanted))
     }),
     ("lessee", 65, |_, text| Ok(Box::new(move |node, _| node.spec.lessee == text))),
+    ("project", 65, |_, text| Ok(Box::new(move |node, _| is_seen(Some(&text), node)))),
     ("shard", 82, |_, text| {
         Ok(Box::new(move |node, _| text.split(',').any(|shard| node.spec.shard == shard)))
     }),
@@ -66,14 +69,13 @@ const PARAMETERS: &[(&str, u16, Make)] = &[
         let wanted = flag(name, &text)?;
         Ok(Box::new(move |node, _| node.spec.shard.is_empty() != wanted))
     }),
-    ("parent_node", 83, |_, text| {
+    ("parent_node", CHILDREN_SINCE, |_, text| {
         Ok(Box::new(move |node, _| node.spec.parent_node.is_some_and(|it| it.to_string() == text)))
     }),
 ];
 
 /// Whether nodes that are parts of others are wanted, too.
 const CHILDREN: &str = "include_children";
-const CHILDREN_SINCE: u16 = 83;
 
 /// All tests that a query asks for.
 pub(super) struct Filter(Vec<Test>);

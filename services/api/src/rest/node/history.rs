@@ -37,6 +37,7 @@ const KINDS: &[(&str, &str)] = &[
     ("node.provision_state_changed", "INFO"),
     ("node.step_failed", "ERROR"),
     ("node.power_failed", "ERROR"),
+    ("node.management_failed", "ERROR"),
     ("node.plan_aborted", "ERROR"),
 ];
 

@@ -3,6 +3,8 @@
 use axum::extract::Path;
 use axum::response::Response;
 use bessemer_domain::node::Inventory;
+use bessemer_proto::v1;
+use prost::Message;
 use serde_json::{Value, json};
 
 use super::reference;
@@ -10,7 +12,9 @@ use crate::api::Freshness;
 use crate::rest::Shared;
 use crate::rest::answer;
 use crate::rest::asked::Asked;
+use crate::rest::body::BYTES_MAX;
 use crate::rest::fault::Fault;
+use crate::rest::value::whole;
 
 /// The version of the API that has inventories.
 const SINCE: u16 = 81;
@@ -21,9 +25,7 @@ pub(in crate::rest) async fn show(
     asked: Asked,
     Path(node): Path<String>,
 ) -> Result<Response, Fault> {
-    if asked.version.0 < SINCE {
-        return Err(Fault::not_found(format!("inventories need version 1.{SINCE} of the API")));
-    }
+    asked.version.has("inventories", SINCE)?;
     let node = reference(&node)?;
     let state = rest.api.state(Freshness::Latest).await?;
     let node = node.find(&state)?;
@@ -87,4 +89,79 @@ fn of(inventory: &Inventory) -> Value {
             "serial_number": inventory.system_serial,
         },
     })
+}
+
+/// What an agent has sent. What it has not found out is left empty.
+pub(in crate::rest) fn read(sent: &Value) -> Result<v1::Inventory, Fault> {
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let items =
+        |key: &str| sent[key].as_array().into_iter().flatten().filter(|it| it["name"].is_string());
+    let disk = |disk: &Value| v1::Disk {
+        name: text(&disk["name"]),
+        size_bytes: disk["size"].as_u64().unwrap_or_default(),
+        logical_sector_bytes: whole(&disk["logical_sectors"]).unwrap_or_default(),
+        model: text(&disk["model"]),
+        vendor: text(&disk["vendor"]),
+        serial: text(&disk["serial"]),
+        wwn: text(&disk["wwn"]),
+        rotational: disk["rotational"] == true,
+        by_path: text(&disk["by_path"]),
+        hctl: text(&disk["hctl"]),
+    };
+    let interface = |interface: &Value| {
+        let addresses = ["ipv4_address", "ipv6_address"].map(|key| interface[key].as_str());
+        v1::NetworkInterface {
+            name: text(&interface["name"]),
+            mac_address: text(&interface["mac_address"]),
+            addresses: addresses.into_iter().flatten().map(str::to_owned).collect(),
+            has_carrier: interface["has_carrier"] == true,
+        }
+    };
+    let (cpu, memory, system) = (&sent["cpu"], &sent["memory"], &sent["system_vendor"]);
+    // What is installed; `total` is what the kernel has left of it.
+    let installed =
+        whole(&memory["physical_mb"]).filter(|it| *it > 0).map(|it| u64::from(it) << 20);
+    let inventory = v1::Inventory {
+        cpu_architecture: text(&cpu["architecture"]),
+        cpu_model: text(&cpu["model_name"]),
+        cpu_count: whole(&cpu["count"]).unwrap_or_default(),
+        memory_bytes: installed.or_else(|| memory["total"].as_u64()).unwrap_or_default(),
+        disks: items("disks").map(disk).collect(),
+        interfaces: items("interfaces").map(interface).collect(),
+        system_vendor: text(&system["manufacturer"]),
+        system_product: text(&system["product_name"]),
+        system_serial: text(&system["serial_number"]),
+    };
+    // It becomes a part of the ledger.
+    if inventory.encoded_len() > BYTES_MAX {
+        return Err(Fault::too_large(BYTES_MAX));
+    }
+    Ok(inventory)
+}
+
+#[cfg(test)]
+mod tests {
+    use bessemer_wire::inventory::from_proto;
+
+    use super::*;
+
+    #[test]
+    fn what_is_read_is_shown_again() {
+        let sent = json!({
+            "cpu": {"architecture": "x86_64", "model_name": "EPYC", "count": 64},
+            "memory": {"total": 8_u64 << 30, "physical_mb": 8192},
+            "disks": [{
+                "name": "/dev/sda", "size": 1_u64 << 40, "logical_sectors": 4096, "model": "m", "vendor": "v",
+                "serial": "s", "wwn": "0x5", "rotational": true, "by_path": "/dev/disk/by-path/p", "hctl": "0:0:0:0",
+            }],
+            "interfaces": [{
+                "name": "eno1", "mac_address": "52:54:00:00:00:01", "ipv4_address": "10.0.0.7",
+                "ipv6_address": null, "has_carrier": true,
+            }],
+            "system_vendor": {"manufacturer": "a", "product_name": "b", "serial_number": "c"},
+        });
+        assert_eq!(of(&from_proto(read(&sent).unwrap())), sent);
+        let odd = json!({"cpu": 7, "disks": [{}, 1], "interfaces": "none"});
+        assert_eq!(read(&odd).unwrap(), v1::Inventory::default());
+    }
 }

@@ -1,5 +1,6 @@
 //! Nodes: enrolled, listed, shown, changed and forgotten as Ironic's clients do it.
 
+pub(super) mod absent;
 pub(super) mod boot_device;
 mod config_drive;
 pub(super) mod deployment;
@@ -10,6 +11,7 @@ pub(super) mod history;
 mod instance;
 pub(super) mod interfaces;
 pub(super) mod inventory;
+pub(super) mod management;
 mod patch;
 pub(super) mod raid;
 mod settings;
@@ -29,7 +31,7 @@ use bessemer_proto::v1;
 use bessemer_proto::v1::node_service_server::NodeService;
 use bessemer_wire::ErrorCode;
 use prost_types::FieldMask;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 pub(crate) use self::deployment::described_deployment;
 use self::fields::NODE;
@@ -46,6 +48,9 @@ use super::resource::{Columns, Context};
 use crate::api::Freshness;
 use crate::project::is_seen;
 use crate::reference::NodeReference;
+
+/// The version of the API in which nodes are parts of others.
+const CHILDREN_SINCE: u16 = 83;
 
 /// The node that a path or a parameter names.
 pub(super) fn reference(text: &str) -> Result<NodeReference, Fault> {
@@ -136,6 +141,21 @@ pub(super) async fn show(
         Ok(shown(StatusCode::OK, node.find(state)?, &columns, &context))
     };
     rest.api.look(Freshness::Latest, look).await?
+}
+
+/// `GET /v1/nodes/{node}/children`
+pub(super) async fn children(
+    rest: Shared,
+    asked: Asked,
+    Path(node): Path<String>,
+) -> Result<Response, Fault> {
+    asked.version.has("children", CHILDREN_SINCE)?;
+    let state = rest.api.state(Freshness::Latest).await?;
+    let parent = reference(&node)?.find(&state)?.id;
+    let seen = state.children_of(parent).filter(|child| is_seen(asked.project(), child));
+    let children: Vec<_> = seen.map(|child| child.id).collect();
+    let href = asked.link(&format!("nodes?parent_node={parent}"));
+    Ok(answer::ok(&json!({ "children": children, "links": { "href": href, "rel": "children" } })))
 }
 
 /// `POST /v1/nodes`

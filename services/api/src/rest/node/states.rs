@@ -21,6 +21,7 @@ use crate::rest::asked::Asked;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;
 use crate::rest::resource::Context;
+use crate::rest::value::Fields;
 
 /// Power off by the operating system, and times to wait, came with this version.
 const SOFT_POWER_SINCE: u16 = 27;
@@ -75,7 +76,7 @@ pub(in crate::rest) async fn power(
             whole.ok_or_else(wrong)?
         }
     };
-    refuse_others(&request)?;
+    Fields(request).only(&[])?;
     let message = v1::SetNodePowerRequest {
         limit_seconds,
         command_id: asked.command_id(&body.0, ""),
@@ -125,7 +126,7 @@ pub(in crate::rest) async fn provision(
     let mut request = body.object()?;
     let target = take_text(&mut request, "target")?;
     check_target(&target, asked.version.0)?;
-    let brought = brought(&mut request, &target, asked.version.0)?;
+    let (drive, deploy_steps) = brought(&mut request, &target, asked.version.0)?;
     let mut only = |field: &str, targets: &[&str]| {
         let value = request.remove(field).unwrap_or_default();
         if value.is_null() || targets.contains(&target.as_str()) {
@@ -138,7 +139,9 @@ pub(in crate::rest) async fn provision(
     let service_steps = only("service_steps", &["service"])?;
     let rescue_password = only("rescue_password", &["rescue"])?;
     let runbook = runbook(&only("runbook", &["clean", "service"])?, asked.version.0)?;
-    refuse_others(&request)?;
+    Fields(request).only(&[])?;
+    let config_drive = config_drive::take(drive, &rest.config_drive_urls).await?;
+    let brought = Brought { config_drive, deploy_steps };
     let ask = Ask {
         api: &rest.api,
         asked: &asked,
@@ -187,7 +190,11 @@ fn check_target(target: &str, version: u16) -> Result<(), Fault> {
 }
 
 /// The config drive and the deploy steps, where they may be.
-fn brought(request: &mut Map<String, Value>, target: &str, version: u16) -> Result<Brought, Fault> {
+fn brought(
+    request: &mut Map<String, Value>,
+    target: &str,
+    version: u16,
+) -> Result<(Value, Vec<v1::RequestedStep>), Fault> {
     let drive = request.remove("configdrive").unwrap_or_default();
     let steps = request.remove("deploy_steps").unwrap_or_default();
     let deploys = ["active", "deploy", "rebuild"].contains(&target);
@@ -209,10 +216,7 @@ fn brought(request: &mut Map<String, Value>, target: &str, version: u16) -> Resu
     if !steps.is_null() && version < DEPLOY_STEPS_SINCE {
         return Err(Fault::since("deploy_steps", DEPLOY_STEPS_SINCE));
     }
-    Ok(Brought {
-        config_drive: config_drive::read(&drive)?,
-        deploy_steps: deployment::deploy_steps(&steps)?,
-    })
+    Ok((drive, deployment::deploy_steps(&steps)?))
 }
 
 /// A provision request on its way to the core.
@@ -320,13 +324,5 @@ fn take_text(request: &mut Map<String, Value>, field: &str) -> Result<String, Fa
         Some(Value::String(text)) => Ok(text),
         Some(other) => Err(Fault::bad_request(format!("{field} `{other}` is not a text"))),
         None => Err(Fault::bad_request(format!("{field} is required"))),
-    }
-}
-
-/// What nobody took is not known; null is as good as absent.
-fn refuse_others(request: &Map<String, Value>) -> Result<(), Fault> {
-    match request.iter().find(|(_, value)| !value.is_null()) {
-        None => Ok(()),
-        Some((field, _)) => Err(Fault::bad_request(format!("`{field}` is not known here"))),
     }
 }

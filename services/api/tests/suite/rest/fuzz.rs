@@ -1,5 +1,6 @@
 //! Requests of every shape: none may end in a defect of ours, and what is refused must leave no trace.
 
+use bessemer_access::table::REST_ROUTES;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
@@ -9,7 +10,7 @@ use serde_json::{Map, Value};
 use super::Ironic;
 
 /// Requests of one run. The seed is fixed: a run that fails fails again.
-const REQUESTS: usize = 1500;
+const REQUESTS: usize = 4000;
 
 /// Words that mean something somewhere, so that requests get past the first check.
 const WORDS: &[&str] = &[
@@ -77,6 +78,8 @@ const WORDS: &[&str] = &[
     "52:54:00:00:00:01",
     "0192f1a6-0000-7000-8000-000000000001",
     "aGVsbG8=",
+    "cdrom",
+    "led@system",
     "%",
     "../..",
 ];
@@ -140,48 +143,22 @@ const FIELDS: &[&str] = &[
     "image_checksum",
     "root_gb",
     "root_device",
+    "inventory",
+    "interfaces",
+    "state",
+    "enabled",
+    "device_type",
+    "image_url",
     "colour",
 ];
 
-const PATHS: &[&str] = &[
-    "/",
-    "/v1",
-    "/v1/nodes",
-    "/v1/nodes/",
-    "/v1/nodes/detail",
-    "/v1/nodes/{}",
-    "/v1/nodes/{}/states",
-    "/v1/nodes/{}/states/power",
-    "/v1/nodes/{}/states/provision",
-    "/v1/nodes/{}/maintenance",
-    "/v1/nodes/{}/validate",
-    "/v1/nodes/{}/history",
-    "/v1/nodes/{}/history/{}",
-    "/v1/nodes/{}/inventory",
-    "/v1/nodes/{}/ports",
-    "/v1/nodes/{}/traits",
-    "/v1/nodes/{}/traits/{}",
-    "/v1/nodes/{}/allocation",
-    "/v1/allocations",
-    "/v1/allocations/{}",
-    "/v1/ports",
-    "/v1/ports/detail",
-    "/v1/ports/{}",
-    "/v1/portgroups",
-    "/v1/portgroups/{}",
-    "/v1/portgroups/{}/ports",
-    "/v1/volume/connectors",
-    "/v1/volume/targets",
-    "/v1/volume/targets/{}",
-    "/v1/nodes/{}/volume/{}",
-    "/v1/inspection_rules",
-    "/v1/conductors",
-    "/v1/conductors/{}",
-    "/v1/drivers",
-    "/v1/drivers/{}",
-    "/v1/chassis",
-    "/{}",
-];
+/// Every route that there is, and some that there are not. `{}` stands for a name.
+fn paths() -> Vec<String> {
+    let named = |part: &'static str| if part.starts_with('{') { "{}" } else { part };
+    let served = REST_ROUTES.iter().map(|(_, route, _)| *route);
+    let routes = served.chain(["/v1/nodes/", "/v1/nodes/{}/{}", "/{}"]);
+    routes.map(|route| route.split('/').map(named).collect::<Vec<_>>().join("/")).collect()
+}
 
 const PARAMETERS: &[&str] = &[
     "fields",
@@ -201,6 +178,8 @@ const PARAMETERS: &[&str] = &[
     "node",
     "address",
     "type",
+    "after_revision",
+    "device_types",
     "colour",
 ];
 
@@ -246,7 +225,7 @@ fn shots() -> impl Strategy<Value = Shot> {
         &[Method::GET, Method::POST, Method::PUT, Method::PATCH, Method::DELETE][..],
     );
     let path = (
-        proptest::sample::select(PATHS),
+        proptest::sample::select(paths()),
         word(),
         proptest::collection::vec((proptest::sample::select(PARAMETERS), word()), 0..3),
     );
@@ -281,6 +260,10 @@ async fn no_request_ends_in_a_defect_and_none_that_is_refused_is_stored() {
         let shot = shots.new_tree(&mut runner).unwrap().current();
         let url = format!("{}{}", ironic.running.rest, shot.path);
         let mut request = ironic.http.request(shot.method.clone(), url);
+        // Without a version, most of the API is not there.
+        if !shot.headers.iter().any(|(name, _)| name.ends_with("version")) {
+            request = request.header("x-openstack-ironic-api-version", "latest");
+        }
         for (name, value) in &shot.headers {
             request = request.header(name, value);
         }

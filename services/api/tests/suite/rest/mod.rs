@@ -1,9 +1,12 @@
 //! Ironic's REST API, asked over HTTP.
 
+mod agent;
 mod auth;
+mod config_drive;
 mod fuzz;
 mod ironic;
 mod keystone;
+mod management;
 mod metal3;
 mod resources;
 

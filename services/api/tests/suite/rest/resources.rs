@@ -345,3 +345,68 @@ async fn vifs_are_agreed_to_as_by_the_network_interface_noop() {
     }
     ironic.post("/v1/nodes/nobody/vifs", json!({"id": "vif-1"})).await.expect(404);
 }
+
+#[tokio::test]
+async fn events_go_on_after_a_revision_and_tell_no_secret() {
+    let ironic = Ironic::start().await;
+    let begun = ironic.running.revision().await;
+    let node =
+        json!({"name": "a", "driver": "fake-hardware", "driver_info": {"password": "hunter2"}});
+    ironic.post("/v1/nodes", node).await.expect(201);
+    ironic.create("b").await;
+    let after = async |revision: &Value| {
+        ironic.get(&format!("/v1/events?after_revision={revision}&limit=1")).await.expect(200).body
+    };
+    let first = after(&begun.into()).await;
+    assert_eq!(first["events"][0]["event"]["data"]["spec"]["driver_info"]["password"], "******");
+    assert_eq!(first["more"], true);
+    let second = after(&first["revision"]).await;
+    assert_eq!(second["events"][0]["event"]["data"]["name"], "b");
+    let end = json!({"events": [], "revision": second["revision"], "more": false});
+    assert_eq!(after(&second["revision"]).await, end);
+    assert_eq!(ironic.get("/v1/events?node=b").await.body["events"], second["events"]);
+    ironic.get("/v1/events?after_revision=999").await.expect(400);
+}
+
+#[tokio::test]
+async fn patches_of_an_allocation_at_the_same_time_are_all_kept_and_a_repeat_is_done_once() {
+    let ironic = Ironic::start().await;
+    ironic.post("/v1/allocations", json!({"name": "a", "resource_class": "x"})).await.expect(201);
+    let add = |key: &str| {
+        ironic.patch(
+            "/v1/allocations/a",
+            json!([{"op": "add", "path": format!("/extra/{key}"), "value": 1}]),
+        )
+    };
+    for answer in futures::future::join_all(["p", "q", "r"].map(add)).await {
+        answer.expect(200);
+    }
+    let rename = json!([{"op": "replace", "path": "/name", "value": "b"}]);
+    for _ in 0..2 {
+        let headers = [("x-request-id", "req-1")];
+        let renamed =
+            ironic.ask(reqwest::Method::PATCH, "/v1/allocations/a", &headers, &rename).await;
+        assert_eq!(renamed.expect(200).body["extra"], json!({"p": 1, "q": 1, "r": 1}));
+    }
+    ironic.get("/v1/allocations/a").await.expect(404);
+    let class = json!([{"op": "replace", "path": "/resource_class", "value": "y"}]);
+    ironic.patch("/v1/allocations/b", class).await.expect(400);
+}
+
+#[tokio::test]
+async fn traits_of_a_runbook_are_changed_one_by_one_or_all_at_once() {
+    let ironic = Ironic::start().await;
+    let step = json!({"interface": "bios", "step": "factory_reset", "args": {}, "order": 1});
+    ironic.post("/v1/runbooks", json!({"name": "CUSTOM_R", "steps": [step]})).await.expect(201);
+    let path = "/v1/runbooks/CUSTOM_R/traits";
+    let traits = async || ironic.get(path).await.expect(200).body["traits"].clone();
+    ironic.put(path, json!({"traits": ["CUSTOM_A", "CUSTOM_B"]})).await.expect(204);
+    ironic.put(&format!("{path}/CUSTOM_C"), Value::Null).await.expect(204);
+    ironic.put(&format!("{path}/CUSTOM_C"), Value::Null).await.expect(204);
+    ironic.delete(&format!("{path}/CUSTOM_A")).await.expect(204);
+    ironic.put(&format!("{path}/lower"), Value::Null).await.expect(400);
+    assert_eq!(traits().await, json!(["CUSTOM_B", "CUSTOM_C"]));
+    ironic.delete(path).await.expect(204);
+    assert_eq!(traits().await, json!([]));
+    ironic.get_in("1.111", path).await.expect(404);
+}

@@ -1,5 +1,7 @@
 //! Drivers: the hardware types that online conductors have.
 
+mod properties;
+
 use std::collections::BTreeMap;
 
 use axum::extract::{Path, Query as Pairs};
@@ -17,7 +19,9 @@ use super::query::Query;
 use super::shown::Links;
 use crate::api::Freshness;
 
-/// The version of the API that tells drivers' interfaces, and that which lets a caller choose fields.
+/// Versions of the API with which these came.
+const RAID_SINCE: u16 = 12;
+const PROPERTIES_LINK_SINCE: u16 = 14;
 const INTERFACES_SINCE: u16 = 30;
 const FIELDS_SINCE: u16 = 77;
 
@@ -64,15 +68,51 @@ pub(super) async fn show(
     let mut query = Query::new(pairs);
     let fields = fields(&mut query, &asked)?;
     query.finish()?;
-    let drivers = drivers(&rest.api.state(Freshness::Latest).await?);
-    let found = drivers.iter().find(|(driver, _)| hardware_type(driver) == name);
-    let (driver, hosts) = found.ok_or_else(|| {
+    let (driver, hosts) = find(&rest, &name).await?;
+    Ok(answer::ok(&chosen(shown(&driver, &hosts, &asked, true), fields.as_deref())))
+}
+
+/// `GET /v1/drivers/{name}/properties`: the keys of `driver_info`.
+pub(super) async fn properties(rest: Shared, Path(name): Path<String>) -> Result<Response, Fault> {
+    let (driver, _) = find(&rest, &name).await?;
+    Ok(answer::ok(&properties::of_driver(&driver)))
+}
+
+/// `GET /v1/drivers/{name}/raid/logical_disk_properties`
+pub(super) async fn logical_disk_properties(
+    rest: Shared,
+    asked: Asked,
+    Path(name): Path<String>,
+) -> Result<Response, Fault> {
+    if asked.version.0 < RAID_SINCE {
+        return Err(Fault::since("RAID", RAID_SINCE));
+    }
+    find(&rest, &name).await?;
+    Ok(answer::ok(&BTreeMap::from(properties::LOGICAL_DISK)))
+}
+
+/// `GET /v1/drivers/{name}/vendor_passthru/methods`: no driver has any.
+pub(super) async fn vendor_methods(
+    rest: Shared,
+    Path(name): Path<String>,
+) -> Result<Response, Fault> {
+    find(&rest, &name).await.map(|_| answer::ok(&json!({})))
+}
+
+/// `/v1/drivers/{name}/vendor_passthru`, by any method.
+pub(super) async fn vendor_passthru(rest: Shared, Path(name): Path<String>) -> Fault {
+    find(&rest, &name).await.err().unwrap_or_else(Fault::no_vendor)
+}
+
+/// The driver that Ironic calls so, and the conductors that have it.
+async fn find(rest: &Shared, name: &str) -> Result<(String, Vec<String>), Fault> {
+    let mut drivers = rest.api.look(Freshness::Latest, drivers).await?;
+    let found = drivers.keys().find(|driver| hardware_type(driver) == name).cloned();
+    found.and_then(|driver| drivers.remove_entry(&driver)).ok_or_else(|| {
         let known: Vec<_> = drivers.keys().map(|driver| hardware_type(driver)).collect();
         let known = known.join(", ");
         Fault::not_found(format!("no online conductor has driver `{name}`; there are: {known}"))
-    })?;
-    let shown = chosen(shown(driver, hosts, &asked, true), fields.as_deref());
-    Ok(answer::ok(&shown))
+    })
 }
 
 fn drivers(state: &State) -> Drivers {
@@ -107,6 +147,9 @@ fn shown(driver: &str, hosts: &[String], asked: &Asked, detail: bool) -> Value {
         "hosts": hosts,
         "links": Links { asked, path: format!("drivers/{name}") },
     });
+    if asked.version.0 >= PROPERTIES_LINK_SINCE {
+        shown["properties"] = json!(Links { asked, path: format!("drivers/{name}/properties") });
+    }
     if asked.version.0 >= INTERFACES_SINCE {
         shown["type"] = "dynamic".into();
     }

@@ -1,0 +1,60 @@
+//! `node indicator` and `node media`.
+
+use bessemer_proto::v1::{SetNodeIndicatorRequest, SetNodeVirtualMediaRequest};
+use clap::ArgGroup;
+
+use super::fan_out::{Asked, Verb};
+use super::verdict::Goal;
+use crate::failure::Failure;
+use crate::session::Session;
+
+/// `node indicator`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Indicator {
+    /// What the light is to do; many machines know only one way to be seen
+    #[arg(id = "light", value_name = "STATE", value_parser = ["on", "off", "blinking"])]
+    state: String,
+    #[command(flatten)]
+    verb: Verb,
+}
+
+impl Indicator {
+    /// Asks for it, and waits if told to.
+    pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
+        let ask = async |Asked { node, command_id, version }| {
+            let state = self.state.clone();
+            let request = SetNodeIndicatorRequest { command_id, node, version, state };
+            Ok((session.client.set_node_indicator(request).await?, Goal::Managed))
+        };
+        self.verb.each(session, ask).await
+    }
+}
+
+/// `node media`.
+#[derive(Debug, clap::Args)]
+#[command(group(ArgGroup::new("medium").required(true)))]
+pub(crate) struct Media {
+    #[command(flatten)]
+    verb: Verb,
+    /// Put this image into its virtual CD drive; its BMC fetches it
+    #[arg(long, value_name = "URL", group = "medium")]
+    attach: Option<String>,
+    /// Take out what is in it
+    #[arg(long, group = "medium")]
+    detach: bool,
+}
+
+impl Media {
+    /// Asks for it, and waits if told to.
+    pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
+        if !self.detach && self.attach.as_deref().is_none_or(str::is_empty) {
+            return Err(Failure::refused("--attach is empty; --detach takes the image out"));
+        }
+        let ask = async |Asked { node, command_id, version }| {
+            let image_url = self.attach.clone().unwrap_or_default();
+            let request = SetNodeVirtualMediaRequest { command_id, node, version, image_url };
+            Ok((session.client.set_node_virtual_media(request).await?, Goal::Managed))
+        };
+        self.verb.each(session, ask).await
+    }
+}

@@ -1,0 +1,141 @@
+//! The indicator and virtual media beside power and plans: what is asked is done in its order, and no user finds another's CD.
+
+use bessemer_domain::command::ProvisionVerb;
+use bessemer_domain::effects::{Effect, waiting_on};
+use bessemer_domain::node::{
+    BootOnce, IndicatorState, ManagementChange, ManagementRequest, PowerTarget,
+};
+use bessemer_domain::{CommandBody, Event, Outcome, Rejection};
+
+use crate::world::{World, deployment, ipmi_node_id, ramdisk};
+
+const URL: &str = "http://images/data.iso";
+
+pub(crate) fn attach() -> ManagementChange {
+    ManagementChange::VirtualMedia(Some(URL.to_owned()))
+}
+
+const DETACH: ManagementChange = ManagementChange::VirtualMedia(None);
+
+pub(crate) const BLINK: ManagementChange = ManagementChange::Indicator(IndicatorState::Blinking);
+
+pub(crate) fn ask(world: &mut World, change: ManagementChange) -> Outcome {
+    world.send(CommandBody::SetManagement { node: world.subject, expected_version: None, change })
+}
+
+pub(crate) fn report(world: &mut World, request: ManagementRequest, failure: Option<&str>) {
+    let (node, epoch, request) = (world.subject, world.node().epoch(), Box::new(request));
+    let failure = failure.map(str::to_owned);
+    world.expect(CommandBody::ReportManagement { node, epoch, request, failure });
+}
+
+fn reboot(world: &mut World, boot_device: Option<BootOnce>) {
+    world.expect(CommandBody::SetPower {
+        node: world.subject,
+        expected_version: None,
+        target: PowerTarget::Reboot,
+        limit_seconds: None,
+        boot_device,
+    });
+}
+
+/// What the BMC is told until the node rests.
+fn settled(world: &mut World) -> Vec<String> {
+    let before = world.events().count();
+    world.settle();
+    let told = |event: &Event| match event {
+        Event::ManagementChanged { change } => Some(change.to_string()),
+        Event::PowerChanged { .. } => Some("power".to_owned()),
+        Event::StepStarted { index: 0, .. } => Some("plan".to_owned()),
+        _ => None,
+    };
+    world.events().skip(before).filter_map(told).collect()
+}
+
+#[test]
+fn what_is_asked_is_done_in_its_order() {
+    let mut world = World::active(deployment());
+    ask(&mut world, attach()).unwrap();
+    reboot(&mut world, None);
+    ask(&mut world, BLINK).unwrap();
+    let wait = waiting_on(&world.state, world.node()).unwrap();
+    assert_eq!(wait.what, "the BMC to attach virtual media");
+    assert_eq!(
+        settled(&mut world),
+        ["attach virtual media", "power", "set the indicator blinking"]
+    );
+    let management = &world.node().management;
+    assert_eq!(management.virtual_media.as_deref(), Some(URL));
+    assert_eq!(management.indicator, Some(IndicatorState::Blinking));
+}
+
+#[test]
+fn a_request_replaces_one_of_its_kind_whose_report_counts_no_more() {
+    let mut world = World::active(deployment());
+    ask(&mut world, attach()).unwrap();
+    let first = world.node().management.requests[0].clone();
+    ask(&mut world, DETACH).unwrap();
+    report(&mut world, first, None);
+    assert_eq!(settled(&mut world), ["detach virtual media"]);
+    assert_eq!(world.node().management.virtual_media, None);
+}
+
+#[test]
+fn a_failure_is_told_until_something_else_is_asked() {
+    let mut world = World::active(deployment());
+    ask(&mut world, attach()).unwrap();
+    let request = world.node().management.requests[0].clone();
+    report(&mut world, request, Some("no such image"));
+    assert_eq!(world.effect_of("c1", 1), None);
+    assert_eq!(world.node().management.failure.as_deref(), Some("no such image"));
+    assert_eq!(world.node().management.virtual_media, None);
+    ask(&mut world, BLINK).unwrap();
+    assert_eq!(world.node().management.failure, None);
+}
+
+#[test]
+fn the_drive_is_emptied_before_other_work_has_it() {
+    for is_attached in [true, false] {
+        let mut world = World::active(deployment());
+        ask(&mut world, attach()).unwrap();
+        if is_attached {
+            world.settle();
+        }
+        world.verb(ProvisionVerb::Undeploy).unwrap();
+        assert_eq!(settled(&mut world)[..2], ["detach virtual media", "plan"]);
+        assert_eq!(world.node().management.virtual_media, None);
+    }
+    let mut world = World::active(deployment());
+    ask(&mut world, attach()).unwrap();
+    world.settle();
+    reboot(&mut world, Some(BootOnce::Setup));
+    assert_eq!(settled(&mut world), ["detach virtual media", "power"]);
+}
+
+#[test]
+fn a_machine_in_maintenance_can_be_found() {
+    let mut world = World::active(deployment());
+    let (node, reason) = (world.subject, Some("fan".to_owned()));
+    world.expect(CommandBody::SetMaintenance { node, expected_version: None, reason });
+    ask(&mut world, BLINK).unwrap();
+    assert!(matches!(world.effect_of("c1", 1), Some(Effect::SetManagement { .. })));
+}
+
+#[test]
+fn what_cannot_be_is_refused_with_the_reason() {
+    let refusal = |mut world: World, change| ask(&mut world, change).unwrap_err();
+    assert!(matches!(refusal(World::deploying(deployment()), BLINK), Rejection::Busy { .. }));
+    let mut ipmi = World::with_ipmi();
+    ipmi.subject = ipmi_node_id();
+    let from = |url: &str| ManagementChange::VirtualMedia(Some(url.to_owned()));
+    let cases = [
+        (ipmi, attach(), "has no virtual media"),
+        (World::active(ramdisk()), DETACH, "runs from its virtual CD drive"),
+        (World::available(), from("file:///etc/passwd"), "begins with http://"),
+        (World::available(), from("http://me:hunter2@images/a.iso"), "password"),
+    ];
+    for (world, change, reason) in cases {
+        let refused = refusal(world, change).to_string();
+        assert!(refused.contains(reason) && !refused.contains("hunter2"), "{refused}");
+    }
+}

@@ -1,0 +1,88 @@
+//! What can be said of a node with a driver, key by key. Clients look for `Required.` at the end, as Ironic writes it.
+
+use std::collections::BTreeMap;
+
+/// A key, and what it means.
+type Property = (&'static str, &'static str);
+
+const FAKE: &[Property] = &[
+    ("directory", "Absolute path of the simulated machine's files. Optional."),
+    ("disk_bytes", "Size of its disk; a multiple of 512. Optional."),
+];
+
+const IPMI: &[Property] = &[
+    ("ipmi_address", "Host name or address of the BMC. Required."),
+    ("ipmi_port", "Its UDP port; 623 unless told. Optional."),
+    ("ipmi_username", "Name of the login. Optional."),
+    ("ipmi_password", "Its password. Optional."),
+    ("ipmi_cipher_suite", "17 unless told; old BMCs have 3. Optional."),
+    ("ipmi_priv_level", "ADMINISTRATOR (the default), OPERATOR, USER or CALLBACK. Optional."),
+];
+
+const REDFISH: &[Property] = &[
+    ("redfish_address", "The BMC, such as https://10.0.7.1. Required."),
+    ("redfish_system_id", "Path of the machine, where the BMC has several. Optional."),
+    ("redfish_username", "Name of the login. Optional."),
+    ("redfish_password", "Its password. Optional."),
+    ("redfish_auth_type", "auto (the default), session or basic. Optional."),
+    ("redfish_verify_ca", "true (the default), false, or a PEM file of the conductor's. Optional."),
+    (
+        "deploy_iso",
+        "URL of the ISO with the deploy ramdisk, in place of the conductor's. Optional.",
+    ),
+];
+
+const NETWORK_BOOT: &[Property] = &[
+    ("deploy_kernel", "URL of the deploy ramdisk's kernel, in place of the conductor's. Optional."),
+    ("deploy_ramdisk", "URL of the deploy ramdisk, with deploy_kernel. Optional."),
+    ("kernel_append_params", "More words for that kernel's command line. Optional."),
+];
+
+const DEPLOY: &[Property] = &[
+    ("image_download_source", "local (the image cache; the default) or http. Optional."),
+    ("image_pull_secret", "Login of registries, where instance_info has none. Optional."),
+    ("ansible_deploy_playbook", "Name of a playbook of the conductor's. Optional."),
+    ("ansible_deploy_username", "Who Ansible logs in as. Optional."),
+    ("ansible_python_interpreter", "Ansible's variable of that name. Optional."),
+];
+
+/// Keys of an array in `target_raid_config`.
+pub(super) const LOGICAL_DISK: [Property; 5] = [
+    ("raid_level", "0, 1, 5, 6 or 1+0. Required."),
+    ("size_gb", "Size in GiB, or MAX for all that its disks have. Required."),
+    ("controller", "software, the only one. Optional."),
+    (
+        "physical_disks",
+        "Root device hints for each of its disks; else all that are free. Optional.",
+    ),
+    ("is_root_volume", "Can be true only of the first array, which is the root device. Optional."),
+];
+
+/// The keys of `driver_info`.
+pub(super) fn of_driver(driver: &str) -> BTreeMap<&'static str, &'static str> {
+    let own: &[&[Property]] = match driver {
+        "fake" => &[FAKE],
+        "ipmi" => &[IPMI, NETWORK_BOOT],
+        "redfish" => &[REDFISH, NETWORK_BOOT],
+        _ => &[],
+    };
+    own.iter().copied().flatten().chain(DEPLOY).copied().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The keys are read by conductors, of which a member knows nothing; the guide is where both are kept in step.
+    #[test]
+    fn the_keys_of_bmcs_are_those_of_the_operator_guide() {
+        let guide = include_str!("../../../../../docs/operator-guide.md");
+        for (driver, keys) in [("ipmi", IPMI), ("redfish", REDFISH)] {
+            let (_, table) = guide.split_once(&format!("| key of `{driver}` |")).unwrap();
+            let rows = table.lines().skip(2).take_while(|row| row.starts_with('|'));
+            let cells = rows.filter_map(|row| row.split('|').nth(1));
+            let told: Vec<_> = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
+            assert_eq!(keys.iter().map(|(key, _)| *key).collect::<Vec<_>>(), told);
+        }
+    }
+}

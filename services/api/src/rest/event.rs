@@ -1,0 +1,41 @@
+//! History since a revision, which Ironic does not have: a client that keeps the last revision that it was told misses nothing.
+
+use axum::extract::Query as Pairs;
+use axum::response::Response;
+use bessemer_proto::v1;
+use bessemer_proto::v1::event_service_server::EventService;
+use bessemer_wire::event::masked_record;
+use serde_json::json;
+
+use super::asked::Asked;
+use super::fault::Fault;
+use super::listing::LIMIT_MAX;
+use super::query::Query;
+use super::{Shared, answer};
+
+/// `GET /v1/events`
+pub(super) async fn list(
+    rest: Shared,
+    asked: Asked,
+    Pairs(pairs): Pairs<Vec<(String, String)>>,
+) -> Result<Response, Fault> {
+    let mut query = Query::new(pairs);
+    let after = query.take_number("after_revision")?.unwrap_or_default();
+    let limit = query.take_number("limit")?.unwrap_or(LIMIT_MAX).min(LIMIT_MAX);
+    let filter = v1::EventFilter {
+        node: query.take("node").unwrap_or_default(),
+        types: query.take("type").iter().flat_map(|it| it.split(',')).map(str::to_owned).collect(),
+        ..v1::EventFilter::default()
+    };
+    query.finish()?;
+    let request = v1::ListEventsRequest {
+        after_revision: after as u64,
+        page_size: u32::try_from(limit).unwrap_or(u32::MAX),
+        filter: Some(filter),
+        ..v1::ListEventsRequest::default()
+    };
+    let page = rest.api.list_events(asked.by(request)).await?.into_inner();
+    let events: Result<Vec<_>, _> =
+        page.events.iter().map(|it| masked_record(&it.record)).collect();
+    Ok(answer::ok(&json!({ "events": events?, "revision": page.revision, "more": page.more })))
+}

@@ -1,0 +1,173 @@
+//! `…/management/indicators` and `…/vmedia`: the light by which a machine is found, and its virtual CD drive.
+
+use axum::extract::{Path, Query as Pairs};
+use axum::http::StatusCode;
+use axum::response::Response;
+use bessemer_domain::State;
+use bessemer_domain::node::{IndicatorState, Management, ManagementChange};
+use bessemer_proto::v1;
+use bessemer_proto::v1::node_service_server::NodeService;
+use serde_json::{Value, json};
+
+use super::reference;
+use crate::api::Freshness;
+use crate::rest::asked::Asked;
+use crate::rest::body::Body;
+use crate::rest::fault::Fault;
+use crate::rest::query::Query;
+use crate::rest::shown::Links;
+use crate::rest::value::{Fields, texts};
+use crate::rest::{Shared, answer};
+
+/// The one indicator that a machine has here, as Ironic writes their names: with the component that it is on.
+const INDICATOR: &str = "led@system";
+
+/// Versions of the API with which these came.
+const MEDIA_SINCE: u16 = 89;
+const MEDIA_SHOWN_SINCE: u16 = 93;
+
+/// Ironic's kinds of virtual media. Only the first is had.
+const DEVICE_TYPES: [&str; 3] = ["cdrom", "disk", "floppy"];
+
+async fn management(rest: &Shared, node: &str) -> Result<Management, Fault> {
+    let node = reference(node)?;
+    let look = |state: &State| node.find(state).map(|found| found.management.clone());
+    Ok(rest.api.look(Freshness::Latest, look).await??)
+}
+
+/// `GET /v1/nodes/{node}/management/indicators`
+pub(in crate::rest) async fn indicators(
+    rest: Shared,
+    asked: Asked,
+    Path(node): Path<String>,
+) -> Result<Response, Fault> {
+    management(&rest, &node).await?;
+    let states: Vec<_> = IndicatorState::ALL.iter().map(|state| state.as_str()).collect();
+    let path = format!("nodes/{node}/management/indicators/{INDICATOR}");
+    let indicator = json!({
+        "name": INDICATOR, "component": "system", "readonly": false, "states": states,
+        "links": Links { asked: &asked, path },
+    });
+    Ok(answer::ok(&json!({ "indicators": [indicator] })))
+}
+
+/// `GET /v1/nodes/{node}/management/indicators/{indicator}`: as it was set last. Clients take it for done once they have asked.
+pub(in crate::rest) async fn indicator(
+    rest: Shared,
+    Path((node, indicator)): Path<(String, String)>,
+) -> Result<Response, Fault> {
+    check_indicator(&indicator)?;
+    let management = management(&rest, &node).await?;
+    let asked_for = management.requests.iter().find_map(|request| match request.change {
+        ManagementChange::Indicator(state) => Some(state),
+        ManagementChange::VirtualMedia(_) => None,
+    });
+    let state = asked_for.or(management.indicator).map_or("unknown", IndicatorState::as_str);
+    Ok(answer::ok(&json!({ "state": state })))
+}
+
+/// `PUT /v1/nodes/{node}/management/indicators/{indicator}`
+pub(in crate::rest) async fn set_indicator(
+    rest: Shared,
+    asked: Asked,
+    Path((node, indicator)): Path<(String, String)>,
+    body: Body,
+) -> Result<StatusCode, Fault> {
+    check_indicator(&indicator)?;
+    let message = v1::SetNodeIndicatorRequest {
+        command_id: asked.command_id(&body.0, ""),
+        node: reference(&node)?.to_string(),
+        version: asked.expected_version(),
+        state: Fields(body.object()?).text("state")?.to_ascii_lowercase(),
+    };
+    rest.api.set_node_indicator(asked.by(message)).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+fn check_indicator(name: &str) -> Result<(), Fault> {
+    if name == INDICATOR {
+        return Ok(());
+    }
+    Err(Fault::bad_request(format!("indicator `{name}` is not known; there is `{INDICATOR}`")))
+}
+
+/// `GET /v1/nodes/{node}/vmedia`
+pub(in crate::rest) async fn media(
+    rest: Shared,
+    asked: Asked,
+    Path(node): Path<String>,
+) -> Result<Response, Fault> {
+    asked.version.has("lists of virtual media", MEDIA_SHOWN_SINCE)?;
+    let image = management(&rest, &node).await?.virtual_media;
+    let drive =
+        json!({ "media_types": ["CD", "DVD"], "inserted": image.is_some(), "image": image });
+    Ok(answer::ok(&[drive]))
+}
+
+/// `POST /v1/nodes/{node}/vmedia`
+pub(in crate::rest) async fn attach(
+    rest: Shared,
+    asked: Asked,
+    Path(node): Path<String>,
+    body: Body,
+) -> Result<StatusCode, Fault> {
+    asked.version.has("virtual media", MEDIA_SINCE)?;
+    let fields = Fields(body.object()?);
+    // Wherever Ironic would put the image first, the BMC fetches it from where it is.
+    fields.only(&["device_type", "image_url", "image_download_source"])?;
+    let (device_type, image_url) = (fields.text("device_type")?, fields.text("image_url")?);
+    if !device_type.eq_ignore_ascii_case(DEVICE_TYPES[0]) {
+        return Err(Fault::bad_request(format!("device_type `{device_type}` can only be `cdrom`")));
+    }
+    if image_url.is_empty() {
+        return Err(Fault::bad_request("image_url is required"));
+    }
+    set_media(&rest, &asked, &node, &body, image_url).await
+}
+
+/// `DELETE /v1/nodes/{node}/vmedia`. Clients name the kinds after the question mark or in the body, as a list or with commas.
+pub(in crate::rest) async fn detach(
+    rest: Shared,
+    asked: Asked,
+    Path(node): Path<String>,
+    Pairs(pairs): Pairs<Vec<(String, String)>>,
+    body: Body,
+) -> Result<StatusCode, Fault> {
+    asked.version.has("virtual media", MEDIA_SINCE)?;
+    let (named, others): (Vec<_>, _) =
+        pairs.into_iter().partition(|(name, _)| name == "device_types");
+    Query::new(others).finish()?;
+    let in_body = match Fields(body.optional_object()?).get("device_types") {
+        Value::String(kinds) => vec![kinds.clone()],
+        kinds => texts("device_types", kinds)?,
+    };
+    let lists = named.iter().map(|(_, kinds)| kinds).chain(&in_body);
+    let kinds: Vec<_> = lists.flat_map(|it| it.split(',')).map(str::to_ascii_lowercase).collect();
+    if let Some(unknown) = kinds.iter().find(|kind| !DEVICE_TYPES.contains(&kind.as_str())) {
+        let known = DEVICE_TYPES.join(", ");
+        return Err(Fault::bad_request(format!(
+            "device_types holds `{unknown}`; there are: {known}"
+        )));
+    }
+    if kinds.is_empty() || kinds.iter().any(|kind| kind == DEVICE_TYPES[0]) {
+        return set_media(&rest, &asked, &node, &body, String::new()).await;
+    }
+    management(&rest, &node).await.map(|_| StatusCode::NO_CONTENT)
+}
+
+async fn set_media(
+    rest: &Shared,
+    asked: &Asked,
+    node: &str,
+    body: &Body,
+    image_url: String,
+) -> Result<StatusCode, Fault> {
+    let message = v1::SetNodeVirtualMediaRequest {
+        command_id: asked.command_id(&body.0, ""),
+        node: reference(node)?.to_string(),
+        version: asked.expected_version(),
+        image_url,
+    };
+    rest.api.set_node_virtual_media(asked.by(message)).await?;
+    Ok(StatusCode::NO_CONTENT)
+}

@@ -1,0 +1,32 @@
+//! What ironic-python-agent sends before it looks up its node. The real one inspects in the tests of whole clusters.
+
+use serde_json::{Value, json};
+
+use super::Ironic;
+
+const ADDRESS: &str = "52:54:00:00:00:01";
+const PATH: &str = "/v1/continue_inspection";
+
+fn collected(address: &str) -> Value {
+    json!({"inventory": {"interfaces": [{"name": "eno1", "mac_address": address}]}, "error": null})
+}
+
+#[tokio::test]
+async fn an_inventory_that_no_inspection_waits_for_leaves_the_agent_its_lookup() {
+    let ironic = Ironic::start().await;
+    let node = json!({"name": "n1", "driver": "fake-hardware"});
+    let id = ironic.post("/v1/nodes", node).await.expect(201).body["uuid"].clone();
+    ironic.post("/v1/ports", json!({"node_uuid": id, "address": ADDRESS})).await.expect(201);
+    // It is being cleaned then, for which an agent is expected.
+    ironic.running.make_available("n1").await;
+    ironic.running.start_step("n1").await;
+    let revision = ironic.running.revision().await;
+    ironic.post(PATH, collected(ADDRESS)).await.expect(404);
+    ironic.post(PATH, collected("52:54:00:00:00:02")).await.expect(404);
+    ironic.post(PATH, json!({"error": "no collector ran"})).await.expect(400);
+    let mut with_logs = collected(ADDRESS);
+    with_logs["logs"] = "A".repeat(8 << 20).into();
+    ironic.post(PATH, with_logs).await.expect(404);
+    assert_eq!(ironic.running.revision().await, revision);
+    ironic.get(&format!("/v1/lookup?addresses={ADDRESS}")).await.expect(200);
+}
