@@ -1,4 +1,4 @@
-"""What a user of openstacksdk does with Ironic: enrol, deploy, change, look.
+"""What a user of openstacksdk does with Ironic: enrol, allocate, deploy, change, look.
 
     sdk.py SERVER
 
@@ -12,6 +12,22 @@ import sys
 import openstack
 
 LIMIT_SECONDS = 300
+
+
+def drive(baremetal, node):
+    """The node's virtual CD drive, once nothing is asked of it any more."""
+    baremetal.wait_for_node_reservation(baremetal.get_node(node.id), timeout=LIMIT_SECONDS)
+    return baremetal.get(f"/nodes/{node.id}/vmedia", microversion="1.93").json()[0]
+
+
+def run_from_virtual_media(baremetal, bmc, iso):
+    """Deploy interface `ramdisk`, by Redfish. The machine is left running."""
+    node = baremetal.create_node(
+        name="sdk-live", driver="redfish", driver_info={"redfish_address": bmc}, provision_state="enroll",
+        boot_interface="redfish-virtual-media", deploy_interface="ramdisk", is_automated_clean_enabled=False)
+    baremetal.update_node(node, instance_info={"boot_iso": iso})
+    for target in ("manage", "provide", "active"):
+        baremetal.set_node_provision_state(node, target, wait=True, timeout=LIMIT_SECONDS)
 
 
 def main():
@@ -43,6 +59,11 @@ def main():
     assert node.provision_state == "available"
     assert [it.id for it in baremetal.nodes(provision_state="available")] == [node.id]
 
+    allocation = baremetal.wait_for_allocation(baremetal.create_allocation(resource_class="large"), LIMIT_SECONDS)
+    assert allocation.node_id == node.id and baremetal.get_node(node.id).allocation_id == allocation.id
+    assert baremetal.update_allocation(allocation, name="web").name == "web"
+    assert [it.name for it in baremetal.allocations(node=node.id)] == ["web"]
+
     baremetal.set_node_maintenance(node, reason="fan")
     assert baremetal.get_node(node.id).is_maintenance
     baremetal.unset_node_maintenance(node)
@@ -59,6 +80,13 @@ def main():
     baremetal.set_node_power_state(node, "rebooting", wait=True, timeout=LIMIT_SECONDS)
     found = baremetal.find_node(what["a"])
     assert found.id == node.id and baremetal.find_node("nobody") is None
+
+    baremetal.attach_vmedia_to_node(node, "cdrom", "http://images.example/data.iso")
+    assert drive(baremetal, node)["image"] == "http://images.example/data.iso"
+    baremetal.detach_vmedia_from_node(node, ["cdrom"])
+    assert not drive(baremetal, node)["inserted"]
+
+    run_from_virtual_media(baremetal, what["bmc"], what["iso"])
 
     other = baremetal.create_node(name="sdk-other", driver="fake-hardware", provision_state="enroll")
     baremetal.delete_node(other.id)

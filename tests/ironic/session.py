@@ -4,7 +4,7 @@
 
 Each command must end as its line says, at SERVER. With PEER, a real Ironic, each command is run there too: exit code and
 fields of the answer must be the same, but for DIFFERENCES. The client runs in this process, as its own `main`: starting it
-anew for each command would take most of the time.
+anew for each command would take most of the time. `DEPLOYMENT` in the environment says what is deployed on which machine.
 """
 
 import contextlib
@@ -33,6 +33,11 @@ STEPS = [
     ("driver list", 0, "fake-hardware"),
     ("driver show fake-hardware", 0, "fake-hardware"),
     ("driver show abacus", 1, None),
+    ("driver property list fake-hardware", 0, None),
+    ("driver property list abacus", 1, None),
+    ("driver raid property list fake-hardware", 0, "raid_level"),
+    ("driver passthru list fake-hardware", 0, None),
+    ("driver passthru call fake-hardware nothing", 1, None),
     ("conductor list", 0, None),
     ("conductor list --long", 0, None),
     ("node list", 0, None),
@@ -165,6 +170,10 @@ STEPS = [
     ("inspection rule delete {rule}", 0, None),
     ("inspection rule show {rule}", 1, None),
     ("node vif list {a}", 0, None),
+    ("node children list {a}", 0, None),
+    ("node console show {a}", 0, "console_enabled"),
+    ("node passthru list {a}", 0, None),
+    ("node passthru call {a} nothing", 1, None),
     ("node vif attach {a} vif-1", 0, None),
     ("node vif detach {a} vif-1", 0, None),
     ("node set {a} --shard s1", 0, None),
@@ -188,6 +197,9 @@ STEPS = [
     ("runbook list --long", 0, "factory_reset"),
     ("runbook set CUSTOM_BURN_IN --extra rack=7", 0, None),
     ("runbook show CUSTOM_BURN_IN", 0, "rack"),
+    ("runbook trait add CUSTOM_BURN_IN CUSTOM_GPU", 0, None),
+    ("runbook trait list CUSTOM_BURN_IN", 0, "CUSTOM_GPU"),
+    ("runbook trait remove CUSTOM_BURN_IN CUSTOM_GPU", 0, None),
     ("runbook delete CUSTOM_BURN_IN", 0, None),
     ("runbook show CUSTOM_BURN_IN", 1, None),
     ("node validate {a}", 0, "deploy"),
@@ -201,6 +213,7 @@ STEPS = [
     ("node boot device set {b} pxe", 0, None),
     ("node boot device show {b}", 0, None),
     ("node boot device set {b} cdrom", 1, None),
+    ("node boot mode set {b} uefi", 0, None),
     ("node power on {b}", 0, None),
     ("node reboot {b}", 0, None),
     ("node power off {b}", 0, None),
@@ -213,6 +226,9 @@ STEPS = [
     ("allocation create --resource-class small --name {c} --wait 60", 0, "active"),
     ("allocation list", 0, "{c}"),
     ("allocation show {c}", 0, "small"),
+    ("allocation set {c} --extra rack=7", 0, None),
+    ("allocation show {c} --fields extra", 0, "rack"),
+    ("allocation unset {c} --extra rack", 0, None),
     ("node list --associated --fields name", 0, "{b}"),
     ("node rescue {b} --rescue-password secret", 1, None),
     ("node service {b} --service-steps []", 1, None),
@@ -231,11 +247,18 @@ STEPS = [
     ("port list", 0, None),
 ]
 
-# Ours alone: a deployment with an image that there is, which real Ironic's fake machines do not write, and what real Ironic
-# answers with 500 (`node unset --automated-clean`).
+# Commands that the peer is not given, and why.
+OURS_ALONE = {
+    "node unset {a} --automated-clean": "Ironic answers with 500",
+    "node inventory save {a} --file {file}": "its fake machines have no agent that would tell one",
+    "node deploy {a} --wait 300": "its fake machines are deployed without an image",
+    'node clean {a} --clean-steps [{{"interface":"deploy","step":"erase_devices_metadata"}}] --wait 300': "they have no disks",
+}
+
+# A machine's life. Ours writes an image that there is; the peer's `{interface}` writes nothing.
 DEPLOYMENT = [
     ("node create --driver fake-hardware --name {a} --no-automated-clean --uuid {machine}"
-     " --driver-info disk_bytes={disk_bytes}", 0, "enroll"),
+     " --deploy-interface {interface} --driver-info disk_bytes={disk_bytes}", 0, "enroll"),
     ("port create {address} --node {machine}", 0, None),
     ("node unset {a} --automated-clean", 0, None),
     ("node set {a} --no-automated-clean", 0, None),
@@ -244,15 +267,19 @@ DEPLOYMENT = [
     ("node inventory save {a} --file {file}", 0, None),
     ("node provide {a} --wait 300", 0, None),
     ("node validate {a}", 0, "deploy"),
-    ("node deploy {a}", 1, None),
+    ("node deploy {a} --wait 300", 1, None),
     ("node set {a} --instance-info image_source={image} --instance-info image_checksum={checksum}", 0, None),
     ("node deploy {a} --config-drive {drive} --wait 300", 0, None),
     ("node show {a} --fields provision_state instance_info power_state", 0, "active"),
     ("node rebuild {a} --wait 300", 0, None),
+    ("node rescue {a} --rescue-password secret --wait 300", 0, None),
+    ("node show {a} --fields provision_state", 0, "rescue"),
+    ("node unrescue {a} --wait 300", 0, None),
     ("node undeploy {a} --wait 300", 0, None),
     ("node show {a} --fields provision_state instance_info", 0, "available"),
     ("node manage {a} --wait 300", 0, None),
     ('node clean {a} --clean-steps [{{"interface":"deploy","step":"erase_devices_metadata"}}] --wait 300', 0, None),
+    ("node clean {a} --clean-steps [{clean_step}] --wait 300", 0, None),
     ("node history list {a} --long", 0, "deploying"),
     ("node delete {a}", 0, None),
 ]
@@ -342,11 +369,11 @@ def compare(command, ours, theirs):
 
 def session(steps, names, urls):
     """Runs the steps at every server. Gives the number of complaints."""
-    servers = [Server(url, names) for url in urls]
+    servers = [Server(url, names | {"interface": interface}) for url, interface in zip(urls, ["direct", "fake"])]
     complaints = 0
     for step in steps:
         begun = time.monotonic()
-        results = [check(server, step) for server in servers]
+        results = [check(server, step) for server in (servers[:1] if step[0] in OURS_ALONE else servers)]
         wrong = [f"{server.url}: {it}" for server, result in zip(servers, results) for it in result[0]]
         if len(results) == 2:
             wrong += compare(step[0], results[0][1:], results[1][1:])
@@ -365,13 +392,10 @@ def run():
     names["action"] = json.dumps({"op": "add-trait", "args": {"name": "CUSTOM_BIG"}}, separators=(",", ":"))
     names["template_step"] = json.dumps({**step, "priority": 50}, separators=(",", ":"))
     names["runbook_step"] = json.dumps({**step, "order": 1}, separators=(",", ":"))
+    names["clean_step"] = json.dumps(step, separators=(",", ":"))
     complaints = session(STEPS, names, urls)
-    count = len(STEPS)
-    if "DEPLOYMENT" in os.environ:
-        names |= json.loads(os.environ["DEPLOYMENT"])
-        complaints += session(DEPLOYMENT, names, urls[:1])
-        count += len(DEPLOYMENT)
-    print(f"{count} commands, {complaints} complaints")
+    complaints += session(DEPLOYMENT, names | json.loads(os.environ["DEPLOYMENT"]), urls)
+    print(f"{len(STEPS) + len(DEPLOYMENT)} commands, {complaints} complaints")
     return 1 if complaints else 0
 
 

@@ -3,8 +3,9 @@
 use std::path::Path;
 use std::process::Command;
 
+use bessemer_testkit::redfish::{Boot, RedfishSimulator};
 use bessemer_testkit::{Cluster, Options, digest_of_file, python};
-use serde_json::json;
+use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::images::{LARGE_DISK_BYTES, assert_holds_image, placed};
@@ -12,16 +13,19 @@ use crate::images::{LARGE_DISK_BYTES, assert_holds_image, placed};
 /// It brings openstacksdk along.
 const CLIENT: &str = "python-ironicclient==6.3.0";
 
-/// Runs a script of `tests/ironic`.
-async fn script(cluster: &Cluster, name: &str, deployment: String) {
-    let url = cluster.rest_url(1).unwrap();
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../ironic").join(name);
+/// Runs a script, by its path from the top of the repository. Some are told the API, others find it in their environment.
+async fn script(cluster: &Cluster, path: &'static str, arguments: Vec<String>, deployment: &Value) {
+    let (url, deployment) = (cluster.rest_url(1).unwrap(), deployment.to_string());
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path);
     let run = move || {
         let mut command = Command::new(python(env!("CARGO_TARGET_TMPDIR").as_ref(), CLIENT));
         // The client keeps the version that it agreed on with a server in its user's home.
         let cache = tempfile::tempdir().unwrap();
         command.env("XDG_CACHE_HOME", cache.path()).env("HOME", cache.path());
-        command.arg(script).arg(url).env("DEPLOYMENT", deployment).output().unwrap()
+        if path.starts_with("docs") {
+            command.env("OS_AUTH_TYPE", "none").env("OS_ENDPOINT", url);
+        }
+        command.arg(script).args(arguments).env("DEPLOYMENT", deployment).output().unwrap()
     };
     let output = tokio::task::spawn_blocking(run).await.unwrap();
     let said = String::from_utf8_lossy(&output.stdout);
@@ -30,7 +34,7 @@ async fn script(cluster: &Cluster, name: &str, deployment: String) {
 }
 
 /// What the scripts deploy on which machine.
-fn deployment(cluster: &Cluster, name: &str, machine: Uuid, number: u8) -> String {
+fn deployment(cluster: &Cluster, name: &str, machine: Uuid, number: u8) -> Value {
     let image = placed(cluster);
     json!({
         "a": name,
@@ -42,7 +46,6 @@ fn deployment(cluster: &Cluster, name: &str, machine: Uuid, number: u8) -> Strin
         "drive": r#"{"meta_data":{"hostname":"h"},"user_data":"x"}"#,
         "file": cluster.home().join("inventory.json"),
     })
-    .to_string()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -50,12 +53,26 @@ async fn clients_of_ironic_do_what_they_always_did() {
     let options = Options { members: 3, conductors: 1, nats: false, ..Options::default() };
     let cluster = Cluster::start(&options).await.unwrap();
     let by_command = deployment(&cluster, "by-command", Uuid::new_v4(), 1);
-    script(&cluster, "session.py", by_command).await;
+    let url = vec![cluster.rest_url(1).unwrap()];
+    script(&cluster, "tests/ironic/session.py", url.clone(), &by_command).await;
     let machine = Uuid::new_v4();
-    let by_sdk = deployment(&cluster, "by-sdk", machine, 2);
-    script(&cluster, "sdk.py", by_sdk).await;
+    let simulator = RedfishSimulator::start(1).unwrap();
+    let mut switched = simulator.switched();
+    let mut by_sdk = deployment(&cluster, "by-sdk", machine, 2);
+    by_sdk["bmc"] = simulator.bmcs()[0].address.as_str().into();
+    by_sdk["iso"] = "http://images.example/live.iso".into();
+    script(&cluster, "tests/ironic/sdk.py", url, &by_sdk).await;
+    let boots: Vec<_> =
+        std::iter::from_fn(|| switched.try_recv().ok()).filter_map(|it| it.boots).collect();
+    assert_eq!(boots, [Boot::Cd]);
     // The script leaves its node, with what it deployed.
     let node = cluster.node("by-sdk").await.unwrap();
     assert_eq!(node.metadata.as_ref().unwrap().id, machine.to_string());
     assert_holds_image(&cluster, &node);
+
+    let by_guide = deployment(&cluster, "by-guide", Uuid::new_v4(), 3);
+    let said =
+        ["a", "address", "image", "checksum"].map(|key| by_guide[key].as_str().unwrap().to_owned());
+    script(&cluster, "docs/examples/deploy_with_openstacksdk.py", said.into(), &by_guide).await;
+    cluster.until_state("by-guide", "active").await.unwrap();
 }
