@@ -17,7 +17,7 @@ use crate::report::{Report, mebibytes};
 /// What is asked of both.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// Numbers of nodes. Ironic takes some ten minutes for 1,000, at each number of clients.
+    /// Numbers of nodes. Ironic takes three to ten minutes for 200, at each number of clients.
     #[arg(long, value_delimiter = ',', default_values_t = [200, 1_000])]
     nodes: Vec<usize>,
     /// Requests under way at once.
@@ -26,7 +26,6 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
-    let mut report = Report::new("control-plane", &["ours", "Ironic"]);
     for &nodes in &arguments.nodes {
         for &clients in &arguments.clients {
             eprintln!("{nodes} nodes, {clients} clients");
@@ -35,10 +34,12 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
             let peer =
                 measure(Server::start_ironic().await?, nodes, clients).await.context("Ironic")?;
             println!("409 and 503: ours {}, Ironic {}", ours.refused, peer.refused);
+            // At once: a later case that fails is not to cost an hour of results.
+            let mut report = Report::new("control-plane", &["ours", "Ironic"]);
             compare(&mut report, &format!("{nodes}x{clients}"), &ours, &peer);
+            report.print();
         }
     }
-    report.print();
     Ok(())
 }
 

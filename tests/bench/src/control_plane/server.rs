@@ -66,7 +66,9 @@ impl Server {
         deploy_interface: &'static str,
         home: TempDir,
     ) -> anyhow::Result<Self> {
-        let http = reqwest::Client::builder().timeout(ANSWER_LIMIT).build()?;
+        // Ironic under many clients leaves connections waiting for longer than the 30 s after which TCP would be told to give up.
+        let http =
+            reqwest::Client::builder().timeout(ANSWER_LIMIT).tcp_user_timeout(None).build()?;
         let server =
             Self { process, http, base, deploy_interface, refused: Cell::new(0), _home: home };
         wait_for("conductor", START_LIMIT, async || {
