@@ -1,4 +1,4 @@
-//! What the documentation has people type is typed here, in its order, at a cluster of its own for each document.
+//! What the documentation has people type is typed here, in its order: the tour at one cluster, the pages of the guide at another.
 //!
 //! A block of commands that cannot be run here says so, with the reason, in a comment before it that readers do not see:
 //! `<!-- not run: REASON -->`. `<!-- first: COMMANDS -->` holds what has to be so before a block: machines that are there, or what
@@ -15,6 +15,40 @@ use super::{Dev, said};
 
 /// Longest that a block may take: many nodes on a busy machine.
 const BLOCK_LIMIT: Duration = Duration::from_secs(180);
+
+/// The pages in `docs/` whose command blocks are run, in this order, against one cluster.
+///
+/// The blocks share state, so the order matters:
+/// - `troubleshooting` runs `doctor`, which fails once a node has failed, so it comes early;
+/// - `cli` creates `rack1-n[01-40]`, which the later pages use;
+/// - `deploying` deploys `rack1-n01`, `rescue-and-service` needs it active, and `steps-and-templates` undeploys it;
+/// - `inspection` makes `rack1-n09` manageable for `raid-and-firmware`.
+const GUIDE_PAGES: &[&str] = &[
+    "getting-started.md",
+    "install.md",
+    "configuration.md",
+    "ramdisk.md",
+    "bmcs.md",
+    "network-boot.md",
+    "dashboard.md",
+    "troubleshooting.md",
+    "cli.md",
+    "rollouts.md",
+    "manifests.md",
+    "inspection.md",
+    "images.md",
+    "deploying.md",
+    "deploy-interfaces.md",
+    "cleaning.md",
+    "raid-and-firmware.md",
+    "rescue-and-service.md",
+    "steps-and-templates.md",
+    "power-and-console.md",
+    "nodes-and-resources.md",
+    "sizing-and-limits.md",
+    "cluster-operations.md",
+    "backup-and-restore.md",
+];
 
 /// Steps of plug-ins that the guide speaks of.
 const PLUGIN: &str = r#"#!/bin/sh
@@ -35,9 +69,29 @@ struct Block {
     not_run: Option<String>,
 }
 
+fn repository_root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}
+
 fn document(path: &str) -> String {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    std::fs::read_to_string(root.join(path)).unwrap()
+    std::fs::read_to_string(repository_root().join(path))
+        .unwrap_or_else(|error| panic!("cannot read {path}: {error}"))
+}
+
+/// The Markdown files in `directory` and its subdirectories, relative to the repository root.
+fn pages_in(directory: &str) -> Vec<String> {
+    let mut pages = Vec::new();
+    for entry in std::fs::read_dir(repository_root().join(directory)).unwrap() {
+        let entry = entry.unwrap();
+        let path = format!("{directory}/{}", entry.file_name().to_string_lossy());
+        if entry.path().is_dir() {
+            pages.extend(pages_in(&path));
+        } else if entry.path().extension().is_some_and(|extension| extension == "md") {
+            pages.push(path);
+        }
+    }
+    pages.sort();
+    pages
 }
 
 /// The blocks of commands. What begins with a TOML table or key is a configuration.
@@ -148,8 +202,8 @@ impl Terminal {
     }
 }
 
-/// Types all blocks, and tells of those that failed.
-async fn follow(name: &str, text: &str, terminal: &Terminal) {
+/// Runs the runnable blocks of a page, and returns how many there were. Panics with the output of those that failed.
+async fn follow(name: &str, text: &str, terminal: &Terminal) -> usize {
     let blocks = blocks(text);
     let mut complaints = String::new();
     for Block { line, script, first, not_run } in &blocks {
@@ -165,8 +219,8 @@ async fn follow(name: &str, text: &str, terminal: &Terminal) {
             println!("{name}:{line}, {what}: {:?}", began.elapsed());
         }
     }
-    assert!(blocks.iter().any(|block| block.not_run.is_none()), "{name} has no commands");
     assert!(complaints.is_empty(), "{complaints}");
+    blocks.iter().filter(|block| block.not_run.is_none()).count()
 }
 
 #[tokio::test]
@@ -175,7 +229,9 @@ async fn the_tour_can_be_taken() {
     let dev = Dev::start(&["--listen", "127.0.0.1:0"], &home.path().join("data")).await;
     let readme = document("README.md");
     let tour = readme.split("\n## ").find(|section| section.starts_with("A short tour")).unwrap();
-    follow("README.md, the tour", tour, &Terminal::new(home.path(), &dev.api)).await;
+    let terminal = Terminal::new(home.path(), &dev.api);
+    let blocks_run = follow("README.md, the tour", tour, &terminal).await;
+    assert!(blocks_run > 0, "the tour has no commands");
     dev.interrupt().await;
 }
 
@@ -194,27 +250,22 @@ async fn the_operator_guide_can_be_followed() {
     let program = binary("bessemer-conductor");
     let _rack1 = Process::start("rack1", &program, &arguments, home.path()).unwrap();
     let terminal = Terminal::new(home.path(), &dev.api);
-    for name in ["docs/operator-guide.md", "docs/cluster-operations.md"] {
-        follow(name, &document(name), &terminal).await;
+    let mut blocks_run = 0;
+    for page in GUIDE_PAGES {
+        let name = format!("docs/{page}");
+        blocks_run += follow(&name, &document(&name), &terminal).await;
     }
+    assert!(blocks_run > 0, "the guide has no commands");
     dev.interrupt().await;
 }
 
 /// Commands within sentences: they are there, and take the options that are said of them.
 #[tokio::test]
 async fn commands_in_sentences_exist() {
-    let documents = [
-        "README.md",
-        "docs/operator-guide.md",
-        "docs/cluster-operations.md",
-        "docs/security.md",
-        "docs/step-plugins.md",
-        "docs/events.md",
-        "docs/api-guide.md",
-        "docs/ironic-rest.md",
-    ];
+    let mut documents = pages_in("docs");
+    documents.push("README.md".to_owned());
     let mut complaints = String::new();
-    for name in documents {
+    for name in &documents {
         let text = document(name).replace('\n', " ");
         let spans = text.split('`').skip(1).step_by(2);
         for span in spans.filter(|span| span.starts_with("bessemer ")) {
