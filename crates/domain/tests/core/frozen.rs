@@ -2,11 +2,12 @@
 //!
 //! Members of two versions apply one log during an upgrade, and a new version applies what an old one left behind: the same
 //! commands must give the same events, byte for byte. A new kind of command or event gets a life of its own, in a directory of
-//! its own: `BESSEMER_FREEZE=NAME cargo test --test core frozen` writes the files of life NAME. Those that are there stay as
-//! they are.
+//! its own: `BESSEMER_FREEZE=NAME cargo test --test core frozen_commands` writes the files of scenario NAME, and refuses to replace
+//! any.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 
 use bessemer_domain::{Command, EventRecord, State};
 
@@ -24,21 +25,30 @@ fn read(life: &str, name: &str) -> String {
     std::fs::read_to_string(file(life, name)).unwrap()
 }
 
-fn freeze(name: &str, world: &World) {
+/// Writes a scenario's files into a new directory. Fails if it exists: frozen files are never replaced.
+fn freeze(directory: &Path, world: &World) -> io::Result<()> {
     let lines = |lines: Vec<String>| lines.join("\n") + "\n";
     let commands = world.commands.iter().map(|command| serde_json::to_string(command).unwrap());
     let events = world.history.iter().map(|event| String::from_utf8(event.bytes.clone()).unwrap());
-    std::fs::create_dir_all(file(name, "")).unwrap();
-    std::fs::write(file(name, "commands.jsonl"), lines(commands.collect())).unwrap();
-    std::fs::write(file(name, "events.jsonl"), lines(events.collect())).unwrap();
-    std::fs::write(file(name, "state.json"), serde_json::to_string(&world.state).unwrap()).unwrap();
+    std::fs::create_dir(directory)?;
+    std::fs::write(directory.join("commands.jsonl"), lines(commands.collect()))?;
+    std::fs::write(directory.join("events.jsonl"), lines(events.collect()))?;
+    std::fs::write(directory.join("state.json"), serde_json::to_string(&world.state)?)
+}
+
+#[test]
+fn freeze_refuses_to_replace_frozen_files() {
+    let before = read("first", "events.jsonl");
+    let refused = freeze(&file("first", ""), &World::new()).unwrap_err();
+    assert_eq!(refused.kind(), io::ErrorKind::AlreadyExists);
+    assert_eq!(read("first", "events.jsonl"), before);
 }
 
 #[test]
 fn frozen_commands_give_the_frozen_events_and_state() {
     for (name, life) in LIVES {
         if std::env::var_os("BESSEMER_FREEZE").is_some_and(|wanted| wanted == name) {
-            freeze(name, &life());
+            freeze(&file(name, ""), &life()).expect("only a new scenario can be frozen");
         }
         let mut state = State::default();
         let mut events = Vec::new();

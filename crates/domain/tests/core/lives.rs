@@ -11,8 +11,9 @@ use bessemer_domain::ids::{
 };
 use bessemer_domain::inspection::InspectionRuleSpec;
 use bessemer_domain::node::{
-    BootOnce, DeploymentSpec, FieldChange, FirmwareStep, Inspected, InstallerStatus, PowerState,
-    PowerTarget, RaidConfig, RequestedStep, Step, StepReport, StepResult, Verb,
+    BootOnce, ConfigDrive, DeployInterface, DeploymentSpec, FieldChange, FirmwareStep, Inspected,
+    InstallerStatus, PowerState, PowerTarget, RaidConfig, RequestedStep, Step, StepReport,
+    StepResult, Verb,
 };
 use bessemer_domain::outcome::RETENTION;
 use bessemer_domain::port::{PortChange, PortSpec};
@@ -32,13 +33,14 @@ use crate::repeats::overtaken;
 use crate::rollouts::{self, fleet};
 use crate::volumes;
 use crate::world::{
-    World, anaconda, deployment, firmware, inventory, ipmi_node_id, node_id, requested,
+    World, anaconda, bootc, custom_agent, deployment, firmware, inventory, ipmi_node_id, node_id,
+    ramdisk, raw_over_http, requested,
 };
 
 /// A life and the directory that holds it.
 type Life = (&'static str, fn() -> World);
 
-pub(crate) const LIVES: [Life; 18] = [
+pub(crate) const LIVES: [Life; 19] = [
     ("first", life),
     ("rescue", rescued_life),
     ("allocation", allocated_life),
@@ -57,6 +59,7 @@ pub(crate) const LIVES: [Life; 18] = [
     ("nmi", interrupted_life),
     ("late_repeat", life_with_late_repeat),
     ("management", managed_life),
+    ("deploy_interfaces", every_deploy_interface),
 ];
 
 fn conductor(name: &str) -> ConductorId {
@@ -549,5 +552,47 @@ fn managed_life() -> World {
     let (extra, expected_version) = (extra.into_iter().collect(), Some(1));
     world.expect(CommandBody::UpdateAllocation { allocation, expected_version, name, extra });
     world.verb(ProvisionVerb::Rebuild(None)).unwrap();
+    world
+}
+
+/// A deployment by each deploy interface, with a config drive wherever it takes one.
+fn every_deploy_interface() -> World {
+    let object = |value: serde_json::Value| value.as_object().cloned();
+    let drive = ConfigDrive {
+        meta_data: object(json!({"hostname": "größer", "public_keys": {"a": "ssh-ed25519 AAAA"}}))
+            .unwrap(),
+        network_data: object(json!({"links": [], "networks": [], "services": []})),
+        user_data: Some("I2Nsb3VkLWNvbmZpZwo=".to_owned()),
+        vendor_data: object(json!({"ratio": 2.5, "nothing": null})),
+    };
+    let by = |deploy_interface| DeploymentSpec { deploy_interface, ..deployment() };
+    let root_device = [("serial".to_owned(), "S3Z".to_owned())].into();
+    let specs = [
+        DeploymentSpec { root_device, ..deployment() },
+        raw_over_http(),
+        custom_agent(),
+        ramdisk(),
+        by(DeployInterface::Ansible),
+        bootc(),
+        by(DeployInterface::Autodetect),
+    ];
+    let with_drive = |spec| DeploymentSpec { config_drive: Some(drive.clone()), ..spec };
+    let mut world = World::with_ipmi();
+    let deploy = |world: &mut World, spec| {
+        world.verb(ProvisionVerb::Deploy(Box::new(spec))).unwrap();
+        world.settle();
+        world.verb(ProvisionVerb::Undeploy).unwrap();
+        world.settle();
+    };
+    deploy(&mut world, with_drive(anaconda()));
+    world.subject = node_id();
+    for verb in [ProvisionVerb::Manage, ProvisionVerb::Provide] {
+        world.verb(verb).unwrap();
+        world.settle();
+    }
+    for spec in specs.map(with_drive).into_iter().chain([by(DeployInterface::Noop)]) {
+        deploy(&mut world, spec);
+    }
+    world.verb(ProvisionVerb::Deploy(Box::new(with_drive(deployment())))).unwrap();
     world
 }
