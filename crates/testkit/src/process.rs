@@ -2,6 +2,8 @@
 
 use std::fs::File;
 use std::net::TcpListener;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -29,11 +31,11 @@ pub fn binary(name: &str) -> PathBuf {
         })
 }
 
-/// Ports below those that the kernel gives to outgoing connections (32768 and up): such a connection could take a port
-/// between the moment when it is found free and the moment when a server binds it.
-const PORTS: std::ops::Range<u32> = 10_000..32_000;
+/// Ports below the kernel's range for outgoing connections (32768 and up), which could take a port before a server binds
+/// it, and below the fixed ports of the compatibility and upgrade tests (27900 to 27999).
+const PORTS: std::ops::Range<u32> = 10_000..27_900;
 
-/// A loopback port that nothing listens on, and that no other caller in this process was given.
+/// A loopback port that nothing listens on, reserved against all other tests until this process exits.
 ///
 /// # Panics
 /// When the system has no port left.
@@ -48,7 +50,12 @@ pub fn free_port() -> u16 {
         assert!(given < count, "all ports of {PORTS:?} were given or are taken");
         let port = PORTS.start + (first + given) % count;
         let port = u16::try_from(port).expect("the range is one of ports");
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
+        // An abstract socket is a lock with the scope of a port: the network namespace.
+        let name = SocketAddr::from_abstract_name(format!("bessemer-test-port-{port}"));
+        if let Ok(reservation) = name.and_then(|name| UnixListener::bind_addr(&name))
+            && TcpListener::bind(("127.0.0.1", port)).is_ok()
+        {
+            std::mem::forget(reservation);
             return port;
         }
     }

@@ -160,3 +160,32 @@ fn every_licence_is_one_we_may_ship_under() {
     }
     assert!(refused.is_empty(), "{refused:#?}");
 }
+
+/// Targets without tests have `test = false`, which saves linking an empty executable. A test added there would never run.
+#[test]
+fn targets_without_a_test_harness_have_no_tests() {
+    let output = Command::new(env!("CARGO"))
+        .args(["metadata", "--no-deps", "--format-version=1"])
+        .output()
+        .unwrap();
+    let metadata: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let mut checked = 0;
+    for package in metadata["packages"].as_array().unwrap() {
+        let targets = package["targets"].as_array().unwrap();
+        let is_library = |target: &Value| target["kind"][0] == "lib";
+        for target in targets.iter().filter(|target| target["test"] == false) {
+            let root = std::path::Path::new(target["src_path"].as_str().unwrap());
+            let is_main_beside_library = !is_library(target) && targets.iter().any(is_library);
+            let sources = if is_main_beside_library { root } else { root.parent().unwrap() };
+            if !root.parent().unwrap().ends_with("src") {
+                continue;
+            }
+            let mut grep = Command::new("grep");
+            let found = grep.args(["-rlE", r"#\[(tokio::)?test"]).arg(sources).output().unwrap();
+            let files = String::from_utf8_lossy(&found.stdout);
+            assert_eq!(found.status.code(), Some(1), "remove `test = false` for {files}");
+            checked += 1;
+        }
+    }
+    assert!(checked > 0);
+}

@@ -102,7 +102,7 @@ async fn start(playbook: &str) -> Site {
         user = run(&mut Command::new("whoami"), "apt-get install coreutils").trim(),
         program = python.with_file_name("ansible-playbook").display(),
     );
-    let options = Options { nats: false, conductor_config, ..Options::default() };
+    let options = Options { members: 1, nats: false, conductor_config, ..Options::default() };
     let cluster = Cluster::start(&options).await.unwrap();
     let node = cluster.available_node(NAME, LARGE_DISK_BYTES).await.unwrap();
     let file = |name: &str| cluster.home().join(name).display().to_string();

@@ -17,17 +17,28 @@ pub(crate) const LARGE_DISK_BYTES: u64 = 3 << 30;
 /// The area at both ends of a disk that a GPT takes: LBA 0 to 33, and 33 more at the end.
 const TABLE_BYTES: u64 = 34 * 512;
 
-/// A gibibyte with 128 MiB of files, built once for all tests.
-pub(crate) static IMAGE: LazyLock<PartitionedImage> = LazyLock::new(|| {
+/// A gibibyte with 128 MiB of files, and the digest of what `qemu-img` converts it to. Each test is a process; the first
+/// one of a run builds it.
+static SHARED: LazyLock<(PartitionedImage, String)> = LazyLock::new(|| {
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("partitioned-image");
-    fs::remove_dir_all(&directory).ok();
-    fs::create_dir_all(&directory).unwrap();
-    PartitionedImage::build(&directory, IMAGE_BYTES >> 20, 128).unwrap()
+    let lock = fs::File::create(directory.with_extension("lock")).unwrap();
+    lock.lock().unwrap();
+    let run = std::env::var("NEXTEST_RUN_ID").unwrap_or_else(|_| std::process::id().to_string());
+    let digest_file = directory.join(format!("digest-{run}"));
+    if !digest_file.exists() {
+        fs::remove_dir_all(&directory).ok();
+        fs::create_dir_all(&directory).unwrap();
+        let image = PartitionedImage::build(&directory, IMAGE_BYTES >> 20, 128).unwrap();
+        fs::write(&digest_file, image.converted_digest().unwrap()).unwrap();
+    }
+    let (raw, qcow2) = (directory.join("disk.raw"), directory.join("disk.qcow2"));
+    let image = PartitionedImage { raw, qcow2, raw_bytes: IMAGE_BYTES };
+    (image, fs::read_to_string(digest_file).unwrap())
 });
 
-/// What `qemu-img` makes of it.
-pub(crate) static RAW_DIGEST: LazyLock<String> =
-    LazyLock::new(|| IMAGE.converted_digest().unwrap());
+pub(crate) static IMAGE: LazyLock<&PartitionedImage> = LazyLock::new(|| &SHARED.0);
+
+pub(crate) static RAW_DIGEST: LazyLock<String> = LazyLock::new(|| SHARED.1.clone());
 
 /// Puts the image where the cluster's cache may read it.
 pub(crate) fn placed(cluster: &Cluster) -> PathBuf {

@@ -44,7 +44,8 @@ esac
 "#;
 
 async fn start() -> Cluster {
-    let cluster = Cluster::start(&Options { nats: false, ..Options::default() }).await.unwrap();
+    let cluster =
+        Cluster::start(&Options { members: 1, nats: false, ..Options::default() }).await.unwrap();
     install(&cluster, "waiting", WAITING_PLUGIN);
     cluster
 }

@@ -24,7 +24,7 @@ fn from_iso() -> DeploymentSpec {
 
 async fn start() -> (Cluster, Node) {
     let conductor_config = "[http]\nlisten = \"127.0.0.1:0\"\n".to_owned();
-    let options = Options { nats: false, conductor_config, ..Options::default() };
+    let options = Options { members: 1, nats: false, conductor_config, ..Options::default() };
     let cluster = Cluster::start(&options).await.unwrap();
     let node = cluster.available_node(NAME, DISK_BYTES).await.unwrap();
     std::fs::write(cluster.disk(&node), vec![0xa5; DISK_BYTES as usize]).unwrap();

@@ -70,7 +70,7 @@ fn record(disk: &std::path::Path, name: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_machine_is_rescued_serviced_and_held_and_keeps_its_deployment() {
-    let options = Options { nats: false, ..Options::default() };
+    let options = Options { members: 1, nats: false, ..Options::default() };
     let cluster = Cluster::start(&options).await.unwrap();
     let node = cluster.available_node("m", crate::images::LARGE_DISK_BYTES).await.unwrap();
     let disk = cluster.disk(&node);
@@ -129,7 +129,7 @@ async fn a_machine_is_rescued_serviced_and_held_and_keeps_its_deployment() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_operating_system_is_asked_to_shut_down_and_interrupted() {
-    let options = Options { nats: false, ..Options::default() };
+    let options = Options { members: 1, nats: false, ..Options::default() };
     let cluster = Cluster::start(&options).await.unwrap();
     let disk = cluster.disk(&cluster.available_node("m", DISK_BYTES).await.unwrap());
     let power = |target: PowerTarget, limit_seconds| SetNodePowerRequest {
@@ -238,7 +238,7 @@ fn settings(setting: Struct) -> Struct {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn firmware_is_told_set_and_updated_by_the_bmc_alone() {
-    let options = Options { nats: false, ..Options::default() };
+    let options = Options { members: 1, nats: false, ..Options::default() };
     let cluster = Cluster::start(&options).await.unwrap();
     let node = cluster.available_node("m", DISK_BYTES).await.unwrap();
     let disk = cluster.disk(&node);

@@ -1,0 +1,95 @@
+//! Serial consoles, by `ipmitool` against OpenIPMI's simulator.
+
+use std::time::Duration;
+
+use bessemer_hardware::redfish::Redfish;
+use bessemer_hardware::{Bmc, SerialConsole};
+use bessemer_testkit::redfish::{RedfishBmc, RedfishSimulator, SYSTEM};
+use serde_json::{Value, json};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use super::ipmi::Peer;
+
+const LIMIT: Duration = Duration::from_secs(60);
+
+/// Reads as much as is expected, and holds it against that.
+pub(crate) async fn hears(mut from: impl AsyncRead + Unpin, expected: &str) {
+    let mut heard = vec![0; expected.len()];
+    timeout(LIMIT, from.read_exact(&mut heard)).await.expect(expected).unwrap();
+    assert_eq!(String::from_utf8_lossy(&heard), expected);
+}
+
+/// Leaves a console, and waits until the machine's side has let go.
+pub(crate) async fn end(SerialConsole { line, end }: SerialConsole) {
+    drop(line);
+    timeout(LIMIT, end).await.unwrap().unwrap().unwrap();
+}
+
+/// The machine's side of its serial port, once the BMC has connected to it.
+fn serial_port(peer: &Peer) -> TcpStream {
+    let (serial_port, _) = peer.bmc.serial_port.accept().unwrap();
+    serial_port.set_nonblocking(true).unwrap();
+    TcpStream::from_std(serial_port).unwrap()
+}
+
+#[tokio::test]
+async fn one_at_a_time_is_at_a_serial_port_and_nothing_typed_is_lost_on_ipmitool() {
+    let peer = Peer::start();
+    let machine = peer.ready().await;
+    let mut serial_port = serial_port(&peer);
+    let mut first = machine.serial_console(false).await.unwrap();
+    serial_port.write_all(b"login: ").await.unwrap();
+    hears(&mut first.line, "login: ").await;
+    first.line.write_all(b"~.\r~?~~").await.unwrap();
+    hears(&mut serial_port, "~.\r~?~~").await;
+
+    let refused = machine.serial_console(false).await.unwrap_err();
+    assert!(!refused.is_retryable());
+    assert!(refused.to_string().contains("another program has it open"), "{refused}");
+    let mut second = machine.serial_console(true).await.unwrap();
+    serial_port.write_all(b"again").await.unwrap();
+    hears(&mut second.line, "again").await;
+    end(first).await;
+    end(second).await;
+    // Nobody has to take over from who has left.
+    end(machine.serial_console(false).await.unwrap()).await;
+}
+
+/// A BMC that serves Redfish, with what its system tells of a serial console.
+fn redfish(told: Value) -> RedfishBmc {
+    rustls::crypto::ring::default_provider().install_default().ok();
+    let bmc = RedfishSimulator::start(1).unwrap().bmcs()[0].clone();
+    bmc.bend(SYSTEM, "/SerialConsole", told);
+    bmc
+}
+
+#[tokio::test]
+async fn redfish_says_where_the_console_is() {
+    let peer = Peer::start();
+    peer.ready().await;
+    let mut serial_port = serial_port(&peer);
+    let open = async |told: Value| {
+        let info = json!({
+            "redfish_address": redfish(told).address, "redfish_username": "admin",
+            "redfish_password": "secret", "ipmi_address": "127.0.0.1", "ipmi_cipher_suite": "3",
+        });
+        let machine = Redfish::default().machine(info.as_object().unwrap()).unwrap();
+        machine.serial_console(false).await
+    };
+    let port = peer.bmc.port;
+    let told = json!({"IPMI": {"ServiceEnabled": true, "Port": port}, "SSH": {"Port": 22}});
+    let mut console = open(told).await.unwrap();
+    serial_port.write_all(b"login: ").await.unwrap();
+    hears(&mut console.line, "login: ").await;
+    end(console).await;
+    for (told, offered) in [
+        (json!({"SSH": {"ServiceEnabled": true}, "IPMI": {"ServiceEnabled": false}}), "SSH"),
+        (Value::Null, "no serial console"),
+    ] {
+        let refused = open(told).await.unwrap_err();
+        assert!(!refused.is_retryable());
+        assert!(refused.to_string().ends_with(&format!("the BMC offers {offered}")), "{refused}");
+    }
+}

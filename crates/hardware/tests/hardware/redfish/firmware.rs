@@ -1,0 +1,120 @@
+//! Firmware: settings, secure boot, versions and updates.
+
+use bessemer_hardware::{Bmc, Firmware, FirmwareChange, unclaimed};
+use bessemer_testkit::redfish::BIOS;
+use serde_json::{Map, Value, json};
+
+use super::server::{SYSTEM, Server, persist};
+
+const LOOK: &str = "GET /redfish/v1/TaskService/Tasks/1";
+
+fn server() -> Server {
+    let server = Server::start();
+    server.has_firmware();
+    server
+}
+
+fn object(value: Value) -> Map<String, Value> {
+    value.as_object().unwrap().clone()
+}
+
+async fn change(server: &Server, change: FirmwareChange<'_>) -> Result<(), String> {
+    let change = server.machine().change_firmware(change, &unclaimed).await;
+    change.map_err(|error| {
+        assert!(!error.is_retryable(), "{error}");
+        error.to_string()
+    })
+}
+
+#[tokio::test]
+async fn what_a_bmc_does_not_have_is_left_out_and_secrets_too() {
+    let server = Server::start();
+    assert_eq!(server.machine().firmware().await.unwrap(), Firmware::default());
+    server.has_firmware();
+    let told = server.machine().firmware().await.unwrap();
+    let bios = json!({"ProcTurboMode": "Enabled", "NumCores": 10, "QuietBoot": true});
+    assert_eq!(told.bios, object(bios));
+    assert_eq!(told.secure_boot, Some(false));
+    assert_eq!(told.components, [("System BIOS".to_owned(), "1.0".to_owned())]);
+}
+
+#[tokio::test]
+async fn bios_and_bmc_are_told_by_ironics_names() {
+    let server = Server::start();
+    server.bend(SYSTEM, "/BiosVersion", json!("U30"));
+    server.bend("/redfish/v1/Managers/1", "/FirmwareVersion", json!("2.1"));
+    let told = server.machine().firmware().await.unwrap().components;
+    let expected = [("bios", "U30"), ("bmc", "2.1")];
+    assert_eq!(told, expected.map(|(name, version)| (name.to_owned(), version.to_owned())));
+}
+
+#[tokio::test]
+async fn settings_wait_for_the_next_start() {
+    let server = server();
+    let wanted = object(json!({"ProcTurboMode": "Disabled"}));
+    for (order, expected) in
+        [(FirmwareChange::Bios(&wanted), "Disabled"), (FirmwareChange::ResetBios, "Enabled")]
+    {
+        let before = server.shows(BIOS, "/Attributes/ProcTurboMode");
+        change(&server, order).await.unwrap();
+        assert_eq!(server.shows(BIOS, "/Attributes/ProcTurboMode"), before);
+        server.machine().power_off(&unclaimed).await.unwrap();
+        server.machine().power_on(&unclaimed).await.unwrap();
+        let told = server.machine().firmware().await.unwrap();
+        assert_eq!(told.bios["ProcTurboMode"], expected);
+    }
+    let orders = server.orders();
+    let apply = r#""@Redfish.SettingsApplyTime":{"ApplyTime":"OnReset"}"#;
+    assert!(orders[0].starts_with(&format!("PATCH {BIOS}/Settings")), "{orders:?}");
+    assert!(orders[0].contains(apply), "{orders:?}");
+}
+
+#[tokio::test]
+async fn an_update_is_followed_to_its_end_whatever_the_bmc_does_meanwhile() {
+    let server = server();
+    let of = |url| FirmwareChange::Update { component: "BIOS", url };
+    // It restarts itself in the middle.
+    server.fail(LOOK, 503, "");
+    server.fail(LOOK, 200, r#"{"TaskState": "Interrupted"}"#);
+    change(&server, of("http://mirror/1.1")).await.unwrap();
+    let told = server.machine().firmware().await.unwrap();
+    assert_eq!(told.components, [("System BIOS".to_owned(), "1.1".to_owned())]);
+    let orders = server.orders();
+    assert!(orders[0].contains(r#""TransferProtocol":"HTTP""#), "{orders:?}");
+
+    let refused = change(&server, of("http://mirror/bad")).await.unwrap_err();
+    let expected = "the task ended as Exception: the image was looked at";
+    assert!(refused.ends_with(expected), "{refused}");
+    server.fail(LOOK, 200, r#"{"TaskState": "Completed", "TaskStatus": "Critical"}"#);
+    let refused = change(&server, of("http://mirror/1.2")).await.unwrap_err();
+    assert!(refused.ends_with("the task ended as Completed, but Critical"), "{refused}");
+    // What is for no part that the BMC names says itself what it is for.
+    let order = FirmwareChange::Update { component: "bmc", url: "http://mirror/2.0" };
+    change(&server, order).await.unwrap();
+    assert!(!server.orders().last().unwrap().contains("Targets"));
+}
+
+#[tokio::test]
+async fn what_cannot_be_changed_is_refused_by_name() {
+    let server = Server::start();
+    let settings = Map::new();
+    let cases = [
+        (FirmwareChange::Bios(&settings), "the BMC has no Bios"),
+        (FirmwareChange::SecureBoot(true), "the BMC has no SecureBoot"),
+        (
+            FirmwareChange::Update { component: "bmc", url: "http://a/b" },
+            "the BMC has no UpdateService",
+        ),
+    ];
+    for (order, expected) in cases {
+        let refused = change(&server, order).await.unwrap_err();
+        assert!(refused.ends_with(expected), "{refused}");
+    }
+    server.has_firmware();
+    server.fail("PATCH", 503, "");
+    let machine = server.machine();
+    let order = FirmwareChange::SecureBoot(true);
+    let (done, passing) = persist(async || machine.change_firmware(order, &unclaimed).await).await;
+    done.unwrap();
+    assert_eq!(passing.len(), 1);
+}

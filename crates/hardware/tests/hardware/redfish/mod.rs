@@ -1,0 +1,7 @@
+//! Hardware type `redfish` against BMCs of many shapes, and against faults that sushy-tools does not have.
+
+mod claim;
+mod faults;
+mod firmware;
+mod server;
+mod shapes;
