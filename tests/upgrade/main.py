@@ -1,0 +1,85 @@
+"""Tests a rolling upgrade under load from an older commit to the working tree.
+
+Runs three members, two conductors and an image cache on loopback, on ports between 27950 and 27999. The programs of
+the older commit are cached in target/upgrade. After a failure, the logs and data directories are kept.
+"""
+
+import argparse
+import shutil
+import signal
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+import build
+import layout
+from common import Failure
+from processes import Processes
+from scenario import Scenario
+
+
+def parse_arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="scripts/upgrade-test", description=__doc__)
+    parser.add_argument("commit", nargs="?", metavar="COMMIT", help="the commit to upgrade from")
+    parser.add_argument("--old-bin", type=Path, metavar="DIR", help="use these programs instead of building COMMIT")
+    parser.add_argument(
+        "--new-bin", type=Path, metavar="DIR", help="use these programs instead of building the working tree"
+    )
+    parser.add_argument(
+        "--feature-level",
+        type=int,
+        metavar="N",
+        help="the level that the cluster must reach (default: the working tree's; not checked with --new-bin)",
+    )
+    arguments = parser.parse_args()
+    if not arguments.commit and not arguments.old_bin:
+        parser.error("COMMIT or --old-bin is required")
+    return arguments
+
+
+def run_upgrade(old: Path, new: Path, expected_level: int | None) -> None:
+    for programs in (old, new):
+        build.require_programs(programs)
+    layout.require_free_ports()
+    started = time.monotonic()
+    home = Path(tempfile.mkdtemp(prefix="bessemer-upgrade-"))
+    processes = Processes(home)
+    try:
+        try:
+            Scenario(home, processes, old, new).run(expected_level)
+        finally:
+            leaked = processes.kill_remaining()
+        if leaked:
+            raise Failure("\n".join(["processes were still running after the cluster stopped:", *leaked]))
+    except BaseException:
+        print(f"logs and data are in {home}", file=sys.stderr)
+        raise
+    shutil.rmtree(home)
+    print("processes      none exited unexpectedly, none left running")
+    print(f"PASSED in {time.monotonic() - started:.0f} s")
+
+
+def main() -> int:
+    arguments = parse_arguments()
+    # Raise KeyboardInterrupt for these signals too, so that the cluster is cleaned up.
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, signal.default_int_handler)
+    try:
+        level = arguments.feature_level
+        if level is None and not arguments.new_bin:
+            level = build.working_tree_feature_level()
+        old = arguments.old_bin or build.build_commit(arguments.commit)
+        new = arguments.new_bin or build.build_working_tree()
+        run_upgrade(old.resolve(), new.resolve(), level)
+    except Failure as failure:
+        print(f"FAILED: {failure}", file=sys.stderr)
+        return 1
+    except KeyboardInterrupt:
+        print("interrupted", file=sys.stderr)
+        return 130
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
