@@ -1,0 +1,136 @@
+#!/usr/bin/env python3
+"""Freezes the stored formats and public interfaces of a release in tests/compat/frozen/RELEASE.
+
+Refuses to overwrite any file. Needs tar, zstd, protoc and libfaketime. See docs/compatibility.md.
+"""
+
+import argparse
+import json
+import re
+import shutil
+import sys
+import tempfile
+import tomllib
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+
+from harness import checksums
+from harness.cluster import Cluster
+from harness.releases import FROZEN, INPUTS, REPOSITORY, write_json
+from interfaces import cli, config, proto, routes, sdk, variables
+from samples import access, deployments, signed_url, stored_data
+
+
+@dataclass(frozen=True)
+class Job:
+    cluster: Cluster
+    # The source tree of the release.
+    source: Path
+    # The release's directory, with the parts that are already frozen.
+    release: Path
+    # An empty directory for the files of this part.
+    output: Path
+
+
+def freeze_config(job: Job) -> None:
+    job.cluster.unpack(job.release / "access.tar.zst")
+    files = sorted(shutil.copytree(INPUTS / "config", job.output / "config").iterdir())
+    for file in files:
+        if problems := config.regressions(job.cluster, config.service_of(file), file.read_text()):
+            sys.exit(f"inputs/config/{file.name}: {'; '.join(problems)}")
+    if unset := config.unset_keys(job.cluster, files):
+        sys.exit(f"add these keys to a file in inputs/config: {', '.join(unset)}")
+
+
+def freeze_cli(job: Job) -> None:
+    # One line for each command keeps the file small and searchable.
+    lines = [f"{json.dumps(name)}: {json.dumps(command)}" for name, command in cli.describe(job.cluster.run).items()]
+    (job.output / "cli.json").write_text("{\n" + ",\n".join(lines) + "\n}\n")
+
+
+def freeze_routes(job: Job) -> None:
+    routes.start_services(job.cluster)
+    write_json(job.output / "routes.json", routes.describe())
+
+
+def freeze_variables(job: Job) -> None:
+    environment = tomllib.loads((INPUTS / "variables.toml").read_text())
+    if problems := variables.missing_variables(environment, job.cluster.programs):
+        sys.exit(f"inputs/variables.toml: {'; '.join(problems)}")
+    kernel = variables.kernel_arguments((job.source / variables.RAMDISK_INIT).read_text())
+    write_json(job.output / "variables.json", {"environment": environment, "kernel": kernel})
+
+
+def freeze_proto(job: Job) -> None:
+    write_json(job.output / "proto.json", proto.describe(job.source / "proto"))
+
+
+def freeze_sdk(job: Job) -> None:
+    write_json(job.output / "sdk.json", sdk.describe(job.source / "sdk/python/bessemer"))
+
+
+def freeze_checksums(job: Job) -> None:
+    prefix = (FROZEN / job.release.name).relative_to(REPOSITORY)
+    files = {str(prefix / path.relative_to(job.release)): path for path in checksums.files_under(job.release)}
+    for path in checksums.files_under(job.source / checksums.DOMAIN_FIXTURES):
+        files[str(path.relative_to(job.source))] = path
+    (job.output / checksums.NAME).write_text(checksums.render(files))
+
+
+# Each part, in the order of generation, with the names that it creates in the release's directory.
+PARTS: dict[str, tuple[Callable[[Job], None], tuple[str, ...]]] = {
+    "data": (lambda job: stored_data.generate(job.cluster, job.output), ("data.tar.zst", "expected")),
+    "deployments": (lambda job: deployments.generate(job.cluster, job.output), ("deployments",)),
+    "access": (lambda job: access.generate(job.cluster, job.output), ("access.tar.zst",)),
+    "signed-url": (lambda job: signed_url.generate(job.cluster, job.output), ("signed-url.tar.zst",)),
+    "config": (freeze_config, ("config",)),
+    "cli": (freeze_cli, ("cli.json",)),
+    "routes": (freeze_routes, ("routes.json",)),
+    "variables": (freeze_variables, ("variables.json",)),
+    "proto": (freeze_proto, ("proto.json",)),
+    "sdk": (freeze_sdk, ("sdk.json",)),
+    "checksums": (freeze_checksums, (checksums.NAME,)),
+}
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("bin", type=Path, help="directory with the five programs of the release")
+    parser.add_argument("release", help="name of the release, such as 1.2.0")
+    parser.add_argument("--source", type=Path, default=REPOSITORY, help="the release's source tree (default: this one)")
+    parser.add_argument("--into", type=Path, default=FROZEN, help="parent of the release's directory, for a trial run")
+    parser.add_argument("--only", nargs="+", choices=PARTS, default=PARTS, help="parts to generate (default: all)")
+    arguments = parser.parse_args()
+    if not re.fullmatch(r"\w[\w.+-]*", arguments.release):
+        parser.error("the release name must be usable as a directory name")
+
+    release: Path = arguments.into.resolve() / arguments.release
+    parts = {name: part for name, part in PARTS.items() if name in arguments.only}
+    existing = [name for _, names in parts.values() for name in names if (release / name).exists()]
+    if existing:
+        sys.exit(f"refusing to overwrite frozen files in {release}: {', '.join(existing)}")
+    if (release / checksums.NAME).exists():
+        sys.exit(f"refusing to add to {release}: its {checksums.NAME} is already written")
+
+    for part, (generate, names) in parts.items():
+        print(f"freezing {part}", flush=True)
+        # A part that fails leaves nothing behind.
+        with Cluster(arguments.bin.resolve()) as cluster, tempfile.TemporaryDirectory() as output:
+            generate(Job(cluster, arguments.source.resolve(), release, Path(output)))
+            for name in names:
+                install(Path(output, name), release / name)
+
+
+def install(source: Path, target: Path) -> None:
+    """Copies a file or directory, and fails if the target exists."""
+    target.parent.mkdir(parents=True, exist_ok=True)
+    if source.is_dir():
+        shutil.copytree(source, target)
+    else:
+        with open(target, "xb") as file:
+            file.write(source.read_bytes())
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,1 @@
+"""Runs the programs under test and reads the frozen files."""

@@ -1,0 +1,1 @@
+"""Describes each public interface and compares it with a frozen description."""

@@ -1,0 +1,1 @@
+"""Generates stored data with the programs of a release. Used by freeze.py only."""

@@ -1,0 +1,88 @@
+"""Generates deployments/: manifests, the data directory in which they were applied, and the member's outputs.
+
+Every deployment must succeed, because `bessemer apply` always plans to repeat one that has failed.
+"""
+
+import re
+from pathlib import Path
+
+from harness import outputs, web
+from harness.cluster import API, BOOT, REST, Cluster, url
+from harness.processes import wait_until
+from harness.releases import INPUTS, write_json
+
+from .common import IMAGE_SHA256, MIB, origin, stop_conductor
+
+# Offers the plug-in step that the manifests name.
+PLUGIN = """#!/bin/sh
+[ "$1" != describe ] || echo '{"steps": [{"name": "write_disk", "args": {"label": {"type": "string"}}}]}'
+"""
+
+
+def generate(cluster: Cluster, output: Path) -> None:
+    target = output / "deployments"
+    target.mkdir()
+    for manifest in (INPUTS / "manifests").iterdir():
+        text = manifest.read_text(encoding="utf-8").replace("$IMAGE_SHA256", IMAGE_SHA256)
+        # Log entries of 8 KiB or more are compressed.
+        (target / manifest.name).write_text(text.replace("$PADDING", "x" * 9000), encoding="utf-8")
+    (cluster.dir / "steps.d").mkdir()
+    (cluster.dir / cluster.write("steps.d/plugin", PLUGIN)).chmod(0o700)
+    cluster.write("secret-keys", cluster.cli("secrets", "key"))
+
+    with origin():
+        cluster.start("api")
+        cluster.start("image-cache")
+        fake = {
+            "machines_dir": str(cluster.dir / "machines"),
+            "agent_program": str(cluster.programs / "bessemer-agent"),
+            "steps_dir": str(cluster.dir / "steps.d"),
+        }
+        cluster.start("conductor", fake=fake)
+        for name in ("native.yaml", "metal3.yaml"):
+            _apply(cluster, target / name)
+        stop_conductor(cluster)
+
+    for name, value in outputs.collect(cluster).items():
+        write_json(target / "expected" / f"{name}.json", value)
+    write_json(target / "expected/facts.json", {"tip": outputs.chain_tip(cluster)})
+    cluster.stop("api")
+    if list(cluster.dir.glob("member/snapshot-*")):
+        raise RuntimeError("the member took a snapshot, so opening its directory would not replay the commands")
+    cluster.pack(target / "data.tar.zst", "member", "secret-keys")
+
+
+def _apply(cluster: Cluster, manifest: Path) -> None:
+    """Applies a manifest while acting as the machines behind IPMI, which have no simulation."""
+    command = [str(cluster.programs / "bessemer"), "apply", "-f", str(manifest), "--timeout", "90s"]
+    apply = cluster.spawn("apply", command, cluster.client_env)
+    booted: set[str] = set()
+
+    def is_done() -> bool:
+        for node in web.request(REST, "GET", "/v1/nodes/detail?driver=ipmi").json()["nodes"]:
+            power = cluster.dir / f"power-{node['driver_info']['ipmi_username']}"
+            is_on = power.exists() and power.read_text() == "on\n"
+            if is_on and node["provision_state"] == "wait call-back" and node["uuid"] not in booted:
+                booted.add(node["uuid"])
+                _boot(cluster, node["uuid"], power)
+        return apply.poll() is not None
+
+    wait_until(is_done, f"{manifest.name} to be applied", 600)
+    if apply.returncode != 0:
+        raise RuntimeError(f"cannot apply {manifest.name}:\n{cluster.log('apply')}")
+
+
+def _boot(cluster: Cluster, node: str, power: Path) -> None:
+    """Acts as the installer if the conductor expects one, and starts an agent otherwise."""
+    kickstart = web.request(BOOT, "GET", f"/v1/kickstart/{node}")
+    if token := re.search(r'"agent_token": "(\w+)"', kickstart.body.decode()):
+        for status in ("start", "end"):
+            web.request(BOOT, "POST", f"/v1/heartbeat/{node}", {"agent_token": token[1], "agent_status": status})
+        power.write_text("off\n")
+        return
+    with open(cluster.dir / f"{node}.img", "wb") as disk:
+        disk.truncate(2048 * MIB)
+    mac = web.request(REST, "GET", f"/v1/nodes/{node}/ports").json()["ports"][0]["address"]
+    options = ["--api-url", url(API), "--mac", mac, "--system-uuid", node, "--disk", disk.name]
+    directories = ["--state-dir", str(cluster.dir / node), "--steps-dir", str(cluster.dir / "steps.d")]
+    cluster.spawn(node, [str(cluster.programs / "bessemer-agent"), *options, *directories])

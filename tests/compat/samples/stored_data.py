@@ -1,0 +1,113 @@
+"""Generates data.tar.zst and expected/: a data directory with every kind of resource, partly in a snapshot and partly
+in the log only, with its backup, event export, image cache, key ring and simulated machines."""
+
+import itertools
+import json
+import time
+from pathlib import Path
+
+from harness import outputs
+from harness.cluster import Cluster
+from harness.releases import write_json
+
+from .common import IMAGE, IMAGE_SHA256, IMAGE_URL, MIB, await_state, origin, stop_conductor
+
+PASSWORDS = {"ipmi-old-key": "sample-password-one", "ipmi-new-key": "sample-password-two"}
+AVAILABLE = ("manage", "provide")
+ACTIVE = (*AVAILABLE, "deploy --image tiny")
+WRONG_IMAGE = ("--image", IMAGE_URL, "--checksum", "0" * 64)
+
+
+class Fleet:
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster, self.cli = cluster, cluster.cli
+        self._numbers = itertools.count(1)
+
+    def node(self, name: str, *verbs: str, options: str = "") -> None:
+        port = f"52:54:00:00:00:{next(self._numbers):02x}"
+        hardware = ("--driver", "fake", "--driver-info", f"disk_bytes={32 * MIB}", "--port", port)
+        self.cli("node", "create", "--name", name, "--resource-class", "gold", *hardware, *options.split())
+        for verb in verbs:
+            self.cli("node", *verb.split(), name, "--wait")
+
+    def ipmi_node(self, name: str) -> None:
+        info = {"address": "127.0.0.1", "port": 27949, "username": name, "password": PASSWORDS[name]}
+        options = [f"--driver-info=ipmi_{key}={value}" for key, value in info.items()]
+        self.cli("node", "create", "--name", name, "--driver", "ipmi", *options)
+        self.cli("node", "manage", name, "--wait")
+
+    def add_resources(self) -> None:
+        cli = self.cli
+        cli("image", "prepare", IMAGE_URL, "--checksum", IMAGE_SHA256, "--name", "tiny")
+        cli("image", "pin", "tiny")
+        pause = json.dumps([{"step": "wait", "priority": 95, "args": {"seconds": 1}}])
+        cli("deploy-template", "create", "CUSTOM_PAUSE", "--steps", pause)
+        cli("runbook", "create", "CUSTOM_REBOOT", "--steps", '[{"step": "reboot"}]')
+        cli("inspection-rule", "create", "tag", "--actions", '[{"op": "add-trait", "value": "CUSTOM_SEEN"}]')
+        chassis = cli("chassis", "create", "--description", "rack 7", "-o", "name").strip()
+        self.node("enroll-1", options=f"--chassis {chassis} --owner team-a --description größe --property cpus=8")
+        cli("portgroup", "create", "enroll-1", "--name", "bond0", "--mode", "802.3ad")
+        cli("port", "create", "enroll-1", "52:54:00:00:fe:01", "--portgroup", "bond0")
+        cli("volume", "connector", "create", "enroll-1", "--type", "iqn", "--connector-id", "iqn.2026-01.org.example:a")
+        target = ("--type", "iscsi", "--boot-index", 0, "--volume-id", "db", "--property", "auth_password=sample")
+        cli("volume", "target", "create", "enroll-1", *target)
+
+    def add_nodes(self, number: int) -> None:
+        """Adds nodes in settled, failed and held states, an allocation and two rollouts."""
+        cli, node = self.cli, self.node
+        node(f"available-{number}", *AVAILABLE)
+        node(f"inspected-{number}", "manage", "inspect")
+        node(f"active-{number}", *AVAILABLE, "deploy --image tiny --instance-trait CUSTOM_PAUSE --meta-data hostname=a")
+        node(f"rescue-{number}", *ACTIVE, f"rescue --password-file {self.cluster.write('password', 'sample-rescue')}")
+        node(f"deleted-{number}", "manage")
+        cli("node", "delete", f"deleted-{number}")
+        node(f"held-{number}", "manage")
+        cli("node", "clean", f"held-{number}", "--plugin-steps", '[{"step": "hold"}]')
+        await_state(self.cluster, f"held-{number}", "clean hold")
+        node(f"maintenance-{number}", "manage", "clean --runbook CUSTOM_REBOOT", options="--trait CUSTOM_REBOOT")
+        cli("node", "maintenance", "on", f"maintenance-{number}", "--reason", "new fan")
+        node(f"allocated-{number}", *AVAILABLE, options="--trait CUSTOM_WEB")
+        cli("allocation", "create", "--name", f"web-{number}", "--resource-class", "gold", "--trait", "CUSTOM_WEB")
+        for name, image, status in ((f"rolled-{number}", ("--image", "tiny"), 0), (f"failed-{number}", WRONG_IMAGE, 1)):
+            node(name, *AVAILABLE)
+            cli("rollout", "apply", name, *image, "--name", name, "--wait", status=status)
+
+
+def generate(cluster: Cluster, output: Path) -> None:
+    fleet = Fleet(cluster)
+    old_key = cluster.cli("secrets", "key")
+    cluster.write("secret-keys", old_key)
+    with origin():
+        for service in ("api", "image-cache", "conductor"):
+            cluster.start(service)
+        fleet.add_resources()
+        fleet.ipmi_node("ipmi-old-key")
+        fleet.add_nodes(1)
+        past = {"node": "active-1", "revision": cluster.json("node", "history", "active-1")[-1]["revision"]}
+        cluster.cli("node", "set", "active-1", "--protected", "true")
+
+        cluster.cli("cluster", "snapshot")
+        cluster.write("secret-keys", cluster.cli("secrets", "key") + old_key)
+        time.sleep(2.5)  # The key ring is reloaded at most once a second.
+        fleet.ipmi_node("ipmi-new-key")
+        fleet.add_nodes(2)
+        stop_conductor(cluster)
+
+    cluster.cli("cluster", "backup", "cluster.backup")
+    cluster.cli("event", "export", "events.jsonl")
+    expected = outputs.collect(cluster)
+    expected["node-at"] = cluster.json("node", "show", past["node"], "--at", past["revision"])
+    images = cluster.json("image", "list")
+    expected["image-list"] = [{key: image[key] for key in image if key != "last_used_at"} for image in images]
+    expected["facts"] = {
+        "tip": outputs.chain_tip(cluster),
+        "image_bytes": len(IMAGE),
+        "image_sha256": IMAGE_SHA256,
+        "passwords": PASSWORDS,
+        "node_at": past,
+    }
+    for name, value in expected.items():
+        write_json(output / "expected" / f"{name}.json", value)
+    cluster.stop("api", "image-cache")
+    names = ("member", "cache", "machines", "secret-keys", "cluster.backup", "events.jsonl")
+    cluster.pack(output / "data.tar.zst", *names)

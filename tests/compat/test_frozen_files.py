@@ -1,0 +1,60 @@
+"""Frozen files never change, and freeze.py never overwrites one."""
+
+import subprocess
+import sys
+import tempfile
+import unittest
+from pathlib import Path
+
+from harness import checksums
+from harness.compare import regressions
+from harness.releases import BIN, COMPAT, FROZEN, RELEASES, REPOSITORY, ReleaseCase, per_release
+
+load_tests = per_release(globals())
+
+
+class Checksums(ReleaseCase):
+    def setUp(self):
+        self.sums = checksums.parse((self.frozen / checksums.NAME).read_text())
+
+    def test_verify_checksums(self):
+        self.assert_compatible(checksums.verify(self.sums, REPOSITORY))
+
+    def test_checksums_cover_release_and_domain_fixtures(self):
+        unlisted = [it for it in checksums.files_under(self.frozen) if str(it.relative_to(REPOSITORY)) not in self.sums]
+        self.assertEqual(unlisted, [self.frozen / checksums.NAME])
+        self.assertTrue(any(name.startswith(checksums.DOMAIN_FIXTURES) for name in self.sums))
+
+
+class Tooling(unittest.TestCase):
+    def setUp(self):
+        self.dir = Path(self.enterContext(tempfile.TemporaryDirectory()))
+
+    def test_releases_match_frozen_directories(self):
+        self.assertCountEqual([path.name for path in FROZEN.iterdir()], RELEASES)
+
+    def test_verify_detects_changed_and_missing_files(self):
+        files = {name: self.dir / name for name in ("changed", "kept", "missing")}
+        for path in files.values():
+            path.write_text("frozen")
+        sums = checksums.parse(checksums.render(files))
+        files["changed"].write_text("thawed")
+        files["missing"].unlink()
+        self.assertEqual(checksums.verify(sums, self.dir), ["changed has changed", "missing is missing"])
+
+    def test_compare_allows_only_added_fields(self):
+        frozen = {"nodes": [{"name": "a", "cpus": 1}]}
+        self.assertEqual(regressions(frozen, {"nodes": [{"name": "a", "cpus": 1, "new": 2}], "next": None}), [])
+        for node in ({"name": "a"}, {"name": "b", "cpus": 1}, *({"name": "a", "cpus": it} for it in ("1", 1.0, True))):
+            self.assertEqual(len(regressions(frozen, {"nodes": [node]})), 1, node)
+        self.assertEqual(len(regressions(frozen, {"nodes": []})), 1)
+
+    def test_freeze_refuses_to_overwrite(self):
+        release = self.dir / "1.0"
+        release.mkdir()
+        (release / "sdk.json").write_text("frozen")
+        command = [sys.executable, COMPAT / "freeze.py", BIN, "1.0", "--into", self.dir]
+        result = subprocess.run(command, capture_output=True, text=True, timeout=60)
+        self.assertEqual(result.returncode, 1)
+        self.assertIn("refusing to overwrite", result.stderr)
+        self.assertEqual({path.name: path.read_text() for path in release.iterdir()}, {"sdk.json": "frozen"})

@@ -1,0 +1,27 @@
+"""The member, the conductor and the image cache still serve every released HTTP route and method."""
+
+from harness.cluster import Cluster
+from harness.releases import ReleaseCase, per_release, read_json
+from interfaces import routes
+
+load_tests = per_release(globals())
+
+
+class Routes(ReleaseCase):
+    @classmethod
+    def setUpClass(cls):
+        routes.start_services(cls.enterClassContext(Cluster()))
+
+    def test_routes_are_served(self):
+        self.assert_compatible(routes.regressions(read_json(self.frozen / "routes.json")))
+
+    def test_detects_planted_removals(self):
+        """Each route is one that a release might have had, and that the running services lack."""
+        planted = {f"{listener} GET /v1/removed/{{id}}": False for listener in routes.PORTS} | {
+            "api GET /v1/nodes/{node}/removed": False,
+            "api DELETE /v1/drivers": False,
+            "api GET /v1/nodes/removed": True,  # Matches /v1/nodes/{node}.
+            "conductor DELETE /v1/kickstart/{node}": False,
+            "image-cache PATCH /v1/images/{id}/raw": False,
+        }
+        self.assertEqual([problem.partition(": ")[0] for problem in routes.regressions(planted)], list(planted))
