@@ -1,0 +1,40 @@
+# shellcheck shell=bash
+# Functions for the test scripts. Source this file from the root of the repository.
+
+export PATH="$PATH:/usr/sbin:/sbin"
+
+failed_phases=()
+
+# phase NAME COMMAND...: runs the command and prints its duration. A failure is recorded, and reported by `finish`.
+phase() {
+    local name=$1 start=$SECONDS result=ok
+    shift
+    "$@" || {
+        result=FAILED
+        failed_phases+=("$name")
+    }
+    printf '== %s: %s, %d s\n' "$name" "$result" $((SECONDS - start))
+}
+
+# finish: exits with an error if a phase has failed.
+finish() {
+    if ((${#failed_phases[@]})); then
+        printf 'failed: %s\n' "${failed_phases[@]}" >&2
+        exit 1
+    fi
+}
+
+# apt_install PACKAGE...: updates the package lists and installs. Scripts that run side by side take turns.
+apt_install() {
+    local sudo=()
+    ((EUID == 0)) || sudo=(sudo)
+    (
+        flock 9
+        "${sudo[@]}" apt-get update -qq
+        if (($#)); then
+            echo "installing $*" >&2
+            "${sudo[@]}" env DEBIAN_FRONTEND=noninteractive \
+                apt-get install -y -qq --no-install-recommends --allow-downgrades "$@" >/dev/null
+        fi
+    ) 9>/tmp/bessemer-apt.lock
+}
