@@ -5,6 +5,10 @@ use std::time::Duration;
 
 use bessemer_domain::{FeatureLevel, Revision};
 
+/// What to do about a member whose stored data is damaged.
+pub(crate) const REMEDY: &str = "keep a copy of the data directory, then restore this member from another one (`bessemer cluster \
+                                 remove ID`, empty the directory, `bessemer cluster add`), or from a backup (`bessemer cluster restore`)";
+
 /// The ledger could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
@@ -73,7 +77,7 @@ pub enum StoreError {
         reason: String,
     },
     /// A stored record is not what was written.
-    #[error("{} is corrupt at {record}: {reason}; restore this member from another one", path.display())]
+    #[error("{} is corrupt at {record}: {reason}; {REMEDY}", path.display())]
     Corrupt {
         /// Where.
         path: PathBuf,

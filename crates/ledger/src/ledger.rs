@@ -28,6 +28,7 @@ use crate::network::{
 use crate::propose::{Proposer, Refused};
 use crate::raft::Raft;
 use crate::read::Reader;
+use crate::recovery::recover;
 use crate::removal::Removal;
 use crate::route::{Leader, Route};
 use crate::standing::{Seat, Standing, history_of};
@@ -108,9 +109,10 @@ impl Ledger {
     ) -> Result<(Self, RaftServiceServer), OpenError> {
         let (tasks, stopping) = (TaskTracker::new(), CancellationToken::new());
         let (store, log) = open_storage(&config, tasks.token()).await?;
-        let (machine, views) = StateMachine::open(Arc::clone(&store), tasks.token())?;
+        let (mut machine, views) = StateMachine::open(Arc::clone(&store), tasks.token())?;
         views.view.look(check_supported)?;
         let seat = Seat::open(&config.data_dir, config.member_id)?;
+        recover(log.clone(), &mut machine, &store, &views.view).await?;
         let data_dir = |source| OpenError::DataDir { path: config.data_dir.clone(), source };
         if let Some(history) = views.view.look(history_of) {
             seat.belongs_to(&history).map_err(data_dir)?;

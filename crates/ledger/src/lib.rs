@@ -6,6 +6,7 @@
 
 pub mod backup;
 mod change;
+mod checked_file;
 mod config;
 #[cfg(test)]
 mod conformance;
@@ -23,6 +24,7 @@ mod network;
 mod propose;
 mod raft;
 mod read;
+mod recovery;
 mod removal;
 mod route;
 mod standing;

@@ -7,16 +7,15 @@
 //! The file also names the history that the member belongs to. After a restart its state knows it only once the log has been
 //! applied, and by then it may have voted in a cluster that was restored meanwhile.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::{fs, io};
 
 use bessemer_domain::State;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use crate::{MemberId, OpenError};
+use crate::{MemberId, OpenError, checked_file};
 
 /// Version of the file.
 const FORMAT: u8 = 1;
@@ -140,12 +139,7 @@ impl Seat {
 
     fn write(&self, history: Option<String>) -> io::Result<()> {
         let identity = Identity { format: FORMAT, member_id: self.member_id, history };
-        let temporary: PathBuf = self.dir.join(format!("{FILE}.new"));
-        let mut file = File::create(&temporary)?;
-        file.write_all(&serde_json::to_vec(&identity)?)?;
-        file.sync_all()?;
-        fs::rename(&temporary, self.dir.join(FILE))?;
-        File::open(&self.dir)?.sync_all()
+        checked_file::replace(&self.dir.join(FILE), &serde_json::to_vec(&identity)?)
     }
 
     /// Ends taking part.
@@ -160,7 +154,12 @@ fn read(path: &Path) -> io::Result<Option<Identity>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error),
     };
-    let identity: Identity = serde_json::from_slice(&bytes).map_err(io::Error::from)?;
+    let identity: Identity = serde_json::from_slice(&bytes).map_err(|error| {
+        io::Error::other(format!(
+            "{} is damaged ({error}); delete it, and the member writes it again",
+            path.display()
+        ))
+    })?;
     if identity.format != FORMAT {
         return Err(io::Error::other(format!(
             "format {} of {FILE} is unknown, {FORMAT} is known; upgrade this member",

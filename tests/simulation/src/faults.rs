@@ -29,7 +29,7 @@ impl World {
     }
 
     fn break_something(self: &Rc<Self>) {
-        match self.exec.below(14) {
+        match self.exec.below(15) {
             0 | 1 => self.restart_member(),
             2 | 3 => self.restart_conductor(),
             4 | 5 => self.cut_a_link(),
@@ -40,6 +40,7 @@ impl World {
             10 => self.restart_agent(),
             11 => self.jump_a_clock(),
             12 => self.deafen_a_bmc(),
+            13 => self.lose_a_log(),
             _ => self.surprise_a_machine(),
         }
     }
@@ -59,6 +60,26 @@ impl World {
             self.crash_member(index);
             self.later(300..=8_000, move |world| world.start_member_if_down(index));
         }
+    }
+
+    /// A member loses the end of its log in a crash. It refuses to start until an operator replaces it.
+    fn lose_a_log(self: &Rc<Self>) {
+        let index = self.exec.below(MEMBERS);
+        if self.members.iter().all(|member| member.process().is_alive()) {
+            self.crash_member(index);
+            let kept = self.exec.below(*self.members[index].applied.get() + 1);
+            self.note(&format!("member {index} loses its log after entry {kept}"));
+            self.members[index].log_ends_at.set(Some(kept));
+            self.later(300..=3_000, move |world| world.start_member_if_down(index));
+            self.later(5_000..=30_000, move |world| world.replace_member(index));
+        }
+    }
+
+    fn replace_member(self: &Rc<Self>, index: usize) {
+        if self.members[index].log_ends_at.get().is_some() {
+            self.empty_member(index);
+        }
+        self.start_member_if_down(index);
     }
 
     fn start_member_if_down(self: &Rc<Self>, index: usize) {
@@ -178,7 +199,7 @@ impl World {
         self.machines.iter().for_each(|machine| machine.is_deaf.set(false));
         for index in 0..MEMBERS {
             self.members[index].is_stalled.set(false);
-            self.start_member_if_down(index);
+            self.replace_member(index);
         }
         (0..CONDUCTORS).for_each(|index| self.start_conductor_if_down(index));
     }

@@ -1,4 +1,4 @@
-//! The whole cluster in one thread and virtual time, from one seed.
+//! A model of the cluster in one thread and virtual time, from one seed.
 //!
 //! What runs is the core itself: `State::apply` and `evolve`, `effects`, the ring, claims and epochs, plans, outcomes,
 //! `lease`, `workload`, `outbox` and `task`. Around it, modelled by their contracts: the replicated log, the network,

@@ -8,7 +8,7 @@ use std::time::Instant;
 use bessemer_simulation::run;
 use clap::Parser;
 
-/// Runs the whole cluster in virtual time, once for each seed.
+/// Runs the core in a model of the cluster, in virtual time, once for each seed.
 #[derive(Debug, Parser)]
 struct Arguments {
     /// How many seeds.

@@ -40,6 +40,8 @@ pub(crate) struct Member {
     snapshot: RefCell<(usize, Vec<u8>)>,
     /// It applies nothing while its disk hangs.
     pub(crate) is_stalled: Cell<bool>,
+    /// The entries that are left of its log, if it has lost acknowledged ones.
+    pub(crate) log_ends_at: Cell<Option<usize>>,
 }
 
 impl Member {
@@ -55,6 +57,7 @@ impl Member {
             leases: RefCell::default(),
             snapshot: RefCell::new((0, empty)),
             is_stalled: Cell::default(),
+            log_ends_at: Cell::default(),
         }
     }
 
@@ -70,9 +73,29 @@ impl World {
         self.exec.kill(&self.members[index].process());
     }
 
+    /// Empties a member's directory, so that it can join again and catch up.
+    pub(crate) fn empty_member(&self, index: usize) {
+        self.note(&format!("member {index} is replaced"));
+        let member = &self.members[index];
+        let empty = serde_json::to_vec(&State::default()).expect("a state is plain data");
+        *member.snapshot.borrow_mut() = (0, empty);
+        member.log_ends_at.set(None);
+    }
+
     /// Starts a member from what is on its disk.
     pub(crate) fn start_member(self: &Rc<Self>, index: usize) {
         let member = &self.members[index];
+        if let Some(kept) = member.log_ends_at.get() {
+            if !self.is_sabotaged(Sabotage::MemberVotesWithShortLog) {
+                return self.note(&format!("member {index} refuses to start: its log was longer"));
+            }
+            // It helps to elect a leader that lacks the lost entries, which are then overwritten.
+            self.empty_member(index);
+            self.raft.committed.update(|log| {
+                let (kept, lost) = log.split_at_mut(kept.max(1));
+                lost.fill(Rc::clone(&kept[kept.len() - 1]));
+            });
+        }
         *member.process.borrow_mut() = self.exec.process();
         let (applied, stored) = &*member.snapshot.borrow();
         let mut state: State =

@@ -19,4 +19,6 @@ pub(crate) enum Sabotage {
     SnapshotWithoutOutcomes,
     /// A member that comes back has lost an event.
     MemberLosesEvent,
+    /// A member whose log has lost acknowledged entries starts and votes.
+    MemberVotesWithShortLog,
 }

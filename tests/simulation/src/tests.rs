@@ -46,6 +46,7 @@ fn every_defect_is_found_by_its_invariant() {
         (Sabotage::ConductorMissesChanges, &["everything_comes_to_rest"]),
         (Sabotage::SnapshotWithoutOutcomes, &["members_agree", "outcomes_once"]),
         (Sabotage::MemberLosesEvent, &["history_is_whole"]),
+        (Sabotage::MemberVotesWithShortLog, &["members_agree", "outcomes_once"]),
     ];
     let mut missed = Vec::new();
     for (sabotage, invariants) in defects {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use super::disk::Disk;
+use super::end_mark::Position;
 use super::index::{Index, Slot};
 use super::record::{Record, records};
 use super::segment::{self, Found, Segment};
@@ -20,22 +21,28 @@ pub(super) struct Loaded {
     pub(super) unsaid_end: Option<u64>,
 }
 
-/// Reads all files. A last batch that was cut by a crash is dropped; damage anywhere else is an error.
-pub(super) fn load(disk: &dyn Disk, cache_bytes: usize) -> io::Result<Loaded> {
+/// Reads all files. A last batch that was cut by a crash is dropped; damage anywhere else is an error, and so is a log that ends
+/// before a position that it has `reached`. Nothing is deleted from a log that is refused.
+pub(super) fn load(
+    disk: &dyn Disk,
+    cache_bytes: usize,
+    reached: Option<Position>,
+) -> io::Result<Loaded> {
     let mut loaded = Loaded {
         index: Index::new(cache_bytes),
         closed: BTreeMap::new(),
         last: None,
         unsaid_end: None,
     };
+    let mut unused = Vec::new();
     for number in numbers(disk)? {
         let Some(found) = Segment::open(disk, number)? else {
             // Its making was cut by a crash: nothing was ever in it.
-            disk.remove(&segment::name(number))?;
+            unused.push(number);
             continue;
         };
         if loaded.last.as_ref().is_some_and(|(before, _)| before.number + 1 != number) {
-            loaded.drop_leftovers(disk, cache_bytes)?;
+            unused.extend(loaded.forget_leftovers(cache_bytes));
         }
         let before_end = loaded.last.as_ref().map(|(_, end)| *end);
         replay(&found, before_end, &mut loaded.index)?;
@@ -45,17 +52,36 @@ pub(super) fn load(disk: &dyn Disk, cache_bytes: usize) -> io::Result<Loaded> {
         }
     }
     loaded.check_beginning()?;
+    loaded.check_end(reached)?;
+    unused.into_iter().try_for_each(|number| disk.remove(&segment::name(number)))?;
     Ok(loaded)
 }
 
 impl Loaded {
-    /// Drops the files so far: they were dropped before, and came back because that was not durable.
-    fn drop_leftovers(&mut self, disk: &dyn Disk, cache_bytes: usize) -> io::Result<()> {
+    /// Forgets the files so far, and returns their numbers: they were deleted before, and came back because that was not durable.
+    fn forget_leftovers(&mut self, cache_bytes: usize) -> Vec<u64> {
         let closed = std::mem::take(&mut self.closed).into_keys();
         let last = self.last.take().map(|(last, _)| last.number);
-        closed.chain(last).try_for_each(|number| disk.remove(&segment::name(number)))?;
         self.index = Index::new(cache_bytes);
-        Ok(())
+        closed.chain(last).collect()
+    }
+
+    /// Refuses a log that was once longer.
+    fn check_end(&self, reached: Option<Position>) -> io::Result<()> {
+        let end = self
+            .last
+            .as_ref()
+            .map(|(last, end_bytes)| Position { segment: last.number, end_bytes: *end_bytes });
+        let Some(reached) = reached.filter(|reached| Some(*reached) > end) else { return Ok(()) };
+        let found = match end.filter(|end| end.segment == reached.segment) {
+            Some(end) => format!("is valid up to byte {}", end.end_bytes),
+            None => "is missing or empty".to_owned(),
+        };
+        let name = segment::name(reached.segment);
+        Err(damaged(format!(
+            "{name} {found}, but had {} bytes: acknowledged writes are lost",
+            reached.end_bytes
+        )))
     }
 
     /// Refuses a log whose first entries are missing, though they were not dropped.
@@ -63,12 +89,16 @@ impl Loaded {
         let last = self.last.as_ref().map(|(last, _)| last.number);
         let first_file = self.closed.keys().next().copied().or(last);
         let first = self.index.range(0, u64::MAX).next().map(|slot| slot.id.index);
+        let lost = || segment::name(first_file.unwrap_or(1) - 1);
         match (self.index.purged, first) {
-            (Some(purged), Some(first)) if first > purged.index + 1 => {
-                Err(damaged(format!("entries {} to {} are missing", purged.index + 1, first - 1)))
-            }
+            (Some(purged), Some(first)) if first > purged.index + 1 => Err(damaged(format!(
+                "entries {} to {} are missing, with {}",
+                purged.index + 1,
+                first - 1,
+                lost()
+            ))),
             (None, _) if first_file.is_some_and(|first_file| first_file > 1) => {
-                Err(damaged("its first file is missing"))
+                Err(damaged(format!("its first file is missing: {}", lost())))
             }
             _ => Ok(()),
         }

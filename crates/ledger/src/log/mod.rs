@@ -3,6 +3,7 @@
 //! An append is acknowledged after its sync, and never before. Appends that arrive while a sync runs share the next.
 
 mod disk;
+mod end_mark;
 mod index;
 mod load;
 #[cfg(test)]
@@ -24,9 +25,11 @@ use tokio::sync::oneshot;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use self::disk::RealDisk;
+use self::end_mark::EndMark;
 pub(crate) use self::record::{payload_from_parts, payload_parts};
 use self::wal::{Sizes, Wal};
 use crate::OpenError;
+use crate::error::REMEDY;
 use crate::raft::{Entry, LogId, TypeConfig, Vote};
 
 const SIZES: Sizes =
@@ -46,6 +49,7 @@ struct Shared {
     dir: Arc<Path>,
     wal: Arc<Wal>,
     writer: Option<JoinHandle<()>>,
+    has_mark: bool,
     /// Dropped after the log: when the tracker is empty, the directory is free again.
     _in_use: TaskTrackerToken,
 }
@@ -54,16 +58,38 @@ impl LogStore {
     /// Opens the log in `dir`, which must exist. A last batch that was cut by a crash is dropped: it was never
     /// acknowledged. Damage anywhere else is an error.
     pub(crate) fn open(dir: &Path, in_use: TaskTrackerToken) -> Result<Self, OpenError> {
-        let failed = |source| OpenError::Log { path: dir.to_owned(), source };
+        let failed = |error: io::Error| {
+            let is_damage = error.kind() == io::ErrorKind::InvalidData
+                && !error.to_string().contains("upgrade this member");
+            let source = if is_damage {
+                io::Error::new(error.kind(), format!("{error}; {REMEDY}"))
+            } else {
+                error
+            };
+            OpenError::Log { path: dir.to_owned(), source }
+        };
         let disk = Box::new(RealDisk(dir.to_owned()));
-        let (wal, writer) = Wal::open(disk, SIZES).map_err(failed)?;
+        let (mark, reached) = EndMark::open(dir).map_err(failed)?;
+        let (wal, writer) = Wal::open(disk, SIZES, reached).map_err(failed)?;
+        let writer = writer.with_mark(mark);
         let writer = std::thread::Builder::new()
             .name("raft-log".to_owned())
             .spawn(move || writer.run())
             .map_err(failed)?;
         let writer = Some(writer);
-        let shared = Shared { dir: dir.into(), wal, writer, _in_use: in_use };
+        let shared =
+            Shared { dir: dir.into(), wal, writer, has_mark: reached.is_some(), _in_use: in_use };
         Ok(Self { shared: Arc::new(shared) })
+    }
+
+    /// Whether the log's length was checked against its end mark when it was opened.
+    pub(crate) fn has_mark(&self) -> bool {
+        self.shared.has_mark
+    }
+
+    /// The log's directory.
+    pub(crate) fn dir(&self) -> &Path {
+        &self.shared.dir
     }
 
     fn placed<T>(&self, outcome: io::Result<T>) -> io::Result<T> {

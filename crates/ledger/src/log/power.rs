@@ -295,7 +295,8 @@ fn check(wal: &Wal, expected: &mut Expected, context: &str) {
 }
 
 fn open(disk: &FailingDisk, context: &str) -> (Arc<Wal>, Writer) {
-    Wal::open(Box::new(disk.clone()), SIZES).unwrap_or_else(|error| panic!("{context}: {error}"))
+    Wal::open(Box::new(disk.clone()), SIZES, None)
+        .unwrap_or_else(|error| panic!("{context}: {error}"))
 }
 
 #[test]
@@ -311,7 +312,7 @@ fn nothing_acknowledged_is_lost_whenever_the_power_fails() {
             let disk = FailingDisk::default();
             disk.lock().fails_at = Some(fails_at);
             let mut expected = Expected::default();
-            if let Ok((wal, mut writer)) = Wal::open(Box::new(disk.clone()), SIZES) {
+            if let Ok((wal, mut writer)) = Wal::open(Box::new(disk.clone()), SIZES, None) {
                 use_log(&wal, &mut writer, &mut expected, seed).unwrap_err();
             }
             // And once more, in the middle of what comes after.
@@ -340,7 +341,7 @@ fn what_was_read_after_a_kill_is_not_lost_with_the_power() {
         let disk = FailingDisk::default();
         disk.lock().fails_at = Some(random.u64(5..60));
         let mut expected = Expected::default();
-        if let Ok((wal, mut writer)) = Wal::open(Box::new(disk.clone()), SIZES) {
+        if let Ok((wal, mut writer)) = Wal::open(Box::new(disk.clone()), SIZES, None) {
             use_log(&wal, &mut writer, &mut expected, seed).ok();
         }
         let disk = disk.after_kill();
@@ -377,7 +378,7 @@ fn a_damaged_byte_of_what_came_before_is_found() {
                 seen[place] ^= 1 << random.u32(0..8);
                 place
             };
-            match Wal::open(Box::new(disk), SIZES) {
+            match Wal::open(Box::new(disk), SIZES, None) {
                 Err(error) => assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{error}"),
                 // Only the end of the newest file may be taken for a batch that a crash has cut.
                 Ok((wal, _)) => {

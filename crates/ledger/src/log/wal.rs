@@ -6,6 +6,7 @@ use std::io;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use super::disk::Disk;
+use super::end_mark::{EndMark, Position};
 use super::index::{Index, Slot};
 use super::load::{Loaded, load};
 use super::record::{put_commit, put_entry, put_follows, put_purge, put_truncate, put_vote};
@@ -68,6 +69,7 @@ impl std::fmt::Debug for State {
 pub(super) struct Writer {
     wal: Arc<Wal>,
     current: Segment,
+    mark: Option<EndMark>,
 }
 
 /// A batch on its way to the disk.
@@ -89,10 +91,14 @@ impl Batch {
 
 impl Wal {
     /// Opens the log on `disk`. The last batch, if it was cut by a crash, is dropped: it was never acknowledged. Damage
-    /// anywhere else is an error.
-    pub(super) fn open(disk: Box<dyn Disk>, sizes: Sizes) -> io::Result<(Arc<Self>, Writer)> {
+    /// anywhere else is an error, and so is a log that ends before a position that it has `reached`.
+    pub(super) fn open(
+        disk: Box<dyn Disk>,
+        sizes: Sizes,
+        reached: Option<Position>,
+    ) -> io::Result<(Arc<Self>, Writer)> {
         let Loaded { index, closed: mut files, last, unsaid_end } =
-            load(&*disk, sizes.cache_bytes)?;
+            load(&*disk, sizes.cache_bytes, reached)?;
         let (current, end_bytes) = match last {
             Some(last) => last,
             None => (Segment::create(&*disk, 1, seed())?, FIRST_BATCH_BYTES),
@@ -116,7 +122,7 @@ impl Wal {
         state.turn_over(sizes.segment_bytes);
         let (state, wake) = (Mutex::new(state), Condvar::new());
         let wal = Arc::new(Self { disk, sizes, state, wake });
-        Ok((Arc::clone(&wal), Writer { wal, current }))
+        Ok((Arc::clone(&wal), Writer { wal, current, mark: None }))
     }
 
     /// A panic while the lock was held leaves whole records; reading on is safe.
@@ -298,17 +304,34 @@ impl Drop for Writer {
 }
 
 impl Writer {
+    /// Keeps `mark` at the end of the log.
+    pub(super) fn with_mark(mut self, mark: EndMark) -> Self {
+        self.mark = Some(mark);
+        self
+    }
+
     /// Writes batches until the log is closed.
     pub(super) fn run(mut self) {
         loop {
-            let mut state = self.wal.lock();
+            let (wake, state) = (&self.wal.wake, self.wal.lock());
             // Both: what was wanted when the log was closed may have gone out with the batch before.
-            while !state.is_wanted && !state.is_closing {
-                state = self.wal.wake.wait(state).unwrap_or_else(PoisonError::into_inner);
-            }
-            let is_closing = state.is_closing;
+            let is_idle = |state: &mut State| !state.is_wanted && !state.is_closing;
+            let mut state = match self.mark.as_ref().and_then(EndMark::sync_due_in) {
+                Some(timeout) => {
+                    wake.wait_timeout_while(state, timeout, is_idle)
+                        .unwrap_or_else(PoisonError::into_inner)
+                        .0
+                }
+                None => wake.wait_while(state, is_idle).unwrap_or_else(PoisonError::into_inner),
+            };
+            let (has_work, is_closing) = (!is_idle(&mut state), state.is_closing);
             drop(state);
-            self.flush();
+            if has_work {
+                self.flush();
+            }
+            if let Some(mark) = &mut self.mark {
+                mark.sync_if_due();
+            }
             if is_closing {
                 return;
             }
@@ -349,6 +372,10 @@ impl Writer {
         }
         if batch.has_records() {
             self.current.write(&mut batch.bytes, batch.offset, self.wal.sizes.reserve_bytes)?;
+            if let Some(mark) = &mut self.mark {
+                let end_bytes = batch.offset + batch.bytes.len() as u64;
+                mark.write(Position { segment: batch.segment, end_bytes })?;
+            }
         }
         self.drop_before(batch.keep_from)
     }

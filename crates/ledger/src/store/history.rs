@@ -66,8 +66,16 @@ impl History {
             self.tree.places(synced, synced).next().transpose()?
         };
         let found = self.files.follow(start).map_err(|error| self.unreadable(&error))?;
-        if found.last().map_or_else(|| dropped.next(), |last| last.end) <= synced {
-            return Err(self.missing(synced));
+        let end = found.last().map_or_else(|| dropped.next(), |last| last.end);
+        if end <= synced {
+            return Err(self.missing(if found.is_empty() && start.is_some() {
+                synced
+            } else {
+                end
+            }));
+        }
+        if self.files.names().first().is_some_and(|first| *first != dropped.next()) {
+            return Err(self.missing(dropped.next()));
         }
         let first = found.first().map_or(Revision(0), |first| first.first);
         self.tree.remove_places(first..=Revision(u64::MAX))?;
@@ -90,6 +98,10 @@ impl History {
                         self.tree.corrupt(format!("event {}", event.revision), error.to_string())
                     })?;
                 gathered.note(&numbered.subject, numbered.sequence, event.revision);
+            }
+            if gathered.is_full() {
+                self.tree.put_runs(&gathered, after)?;
+                *gathered = Gathered::default();
             }
         }
         Ok(())
@@ -221,7 +233,12 @@ impl History {
     }
 
     fn block(&self, place: Place) -> Result<Vec<StoredEvent>, StoreError> {
-        let block = self.files.read(place).map_err(|error| self.unreadable(&error))?;
+        let block = match self.files.read(place) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+                return Err(self.missing(place.file));
+            }
+            block => block.map_err(|error| self.unreadable(&error))?,
+        };
         block.as_ref().and_then(block::unpack).ok_or_else(|| {
             let reason = "its bytes are not what was written".to_owned();
             let Place { file, offset_bytes, .. } = place;
@@ -234,6 +251,18 @@ impl History {
     }
 
     fn missing(&self, revision: Revision) -> StoreError {
-        self.tree.corrupt(format!("event {revision}"), "it is missing".to_owned())
+        let indexed = self
+            .tree
+            .places(revision, revision)
+            .next()
+            .and_then(Result::ok)
+            .map(|place| place.file);
+        let file = indexed
+            .or_else(|| self.files.names().range(..=revision).next_back().copied())
+            .unwrap_or(revision);
+        self.tree.corrupt(
+            format!("event {revision}"),
+            format!("it is missing from events/{:016x}", file.0),
+        )
     }
 }

@@ -4,6 +4,7 @@
 //! tree has what finds them ([`tree`], [`index`]). The oldest can be dropped ([`retention`]).
 
 mod block;
+mod checkpoint;
 mod directory;
 mod files;
 #[cfg(test)]
@@ -115,17 +116,15 @@ impl Drop for Writer {
 impl Store {
     /// Opens the store in `dir`, which must exist. A file of events takes no more from `file_bytes` on.
     pub(crate) fn open(dir: &Path, cache_bytes: u64, file_bytes: u64) -> Result<Self, StoreError> {
-        let tree = Tree::open(dir, cache_bytes)?;
-        let synced = snapshot::newest(&tree)?.map_or(Revision(0), |it| it.record.tip.revision);
-        let dropped = RwLock::new(tree.dropped()?);
-        let history = Arc::new(History::open(dir, tree, synced, file_bytes)?);
+        let history = Arc::new(checkpoint::open_history(dir, cache_bytes, file_bytes)?);
+        let dropped = RwLock::new(history.tree().dropped()?);
         let recent = Arc::new(Recent::new(history.tip()?));
         let writer = Writer { history: Arc::clone(&history), recent: Arc::clone(&recent) };
         let writer = std::thread::Builder::new()
             .name("events".to_owned())
             .spawn(move || writer.run())
             .map_err(|error| history.tree().io("cannot start a thread to write", &error))?;
-        let store = Self {
+        Ok(Self {
             history,
             recent,
             adding: Mutex::default(),
@@ -133,9 +132,7 @@ impl Store {
             dropped,
             writer: Some(writer),
             _lock: Released::of(dir),
-        };
-        store.remove_unrecorded_snapshots()?;
-        Ok(store)
+        })
     }
 
     fn tree(&self) -> &Tree {

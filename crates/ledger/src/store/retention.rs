@@ -6,6 +6,7 @@ use std::sync::{PoisonError, RwLockReadGuard};
 use bessemer_domain::{EventRecord, Timestamp, Tip};
 
 use super::Store;
+use super::checkpoint::Checkpoint;
 use crate::StoreError;
 
 impl Store {
@@ -47,6 +48,7 @@ impl Store {
     /// Has history begin after an event. Notes it first: what a crash leaves of the files is removed when the store is
     /// opened.
     pub(super) fn begin_after(&self, dropped: Tip) -> Result<(), StoreError> {
+        Checkpoint { dropped, ..Checkpoint::of(self.tree())? }.write(self.tree())?;
         self.tree().set_dropped(dropped)?;
         // Whoever reads from now on looks for nothing older.
         *self.dropped.write().unwrap_or_else(PoisonError::into_inner) = dropped;

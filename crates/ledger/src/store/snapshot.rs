@@ -14,6 +14,7 @@ use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
 use super::Store;
+use super::checkpoint::Checkpoint;
 use super::directory::remove_files;
 use super::tree::Tree;
 use crate::StoreError;
@@ -31,6 +32,24 @@ const FILE_PREFIX: &str = "snapshot";
 /// Whether a file of this name is a snapshot that is still being written.
 pub(super) fn is_unfinished(name: &str) -> bool {
     name.strip_prefix(FILE_PREFIX).is_some_and(|rest| rest.starts_with('.'))
+}
+
+fn is_finished(name: &str) -> bool {
+    name.strip_prefix(FILE_PREFIX).is_some_and(|rest| rest.starts_with('-'))
+}
+
+/// Whether a data directory has no snapshot file.
+pub(super) fn none_exists(dir: &Path) -> Result<bool, StoreError> {
+    let entries =
+        fs::read_dir(dir).map_err(|error| super::tree::io(dir, "cannot list files", &error))?;
+    Ok(!entries.flatten().any(|entry| is_finished(&entry.file_name().to_string_lossy())))
+}
+
+/// Makes a snapshot the newest one in the index, durably.
+pub(super) fn index(tree: &Tree, record: &SnapshotRecord) -> Result<(), StoreError> {
+    let bytes = serde_json::to_vec(record)
+        .map_err(|error| tree.io("cannot encode a snapshot's record", &error))?;
+    tree.set_snapshot(bytes)
 }
 
 /// What the store knows of a snapshot.
@@ -151,26 +170,15 @@ impl Store {
         fs::rename(from, &path)
             .and_then(|()| File::open(self.tree().dir())?.sync_all())
             .map_err(|error| tree.io("cannot name a snapshot", &error))?;
-        let bytes = serde_json::to_vec(&record)
-            .map_err(|error| tree.io("cannot encode a snapshot's record", &error))?;
         // Before the record, which says that they are there.
         self.recent.all_written()?;
         self.history.sync()?;
-        tree.set_snapshot(bytes)?;
-        if let Some(before) = before {
-            fs::remove_file(&before.path)
-                .map_err(|error| tree.io("cannot remove the older snapshot", &error))?;
-        }
+        Checkpoint { snapshot: Some(record.clone()), dropped: tree.dropped()? }.write(tree)?;
+        index(tree, &record)?;
+        // Only now: until a newer snapshot is durable, any file may be the only copy of the state.
+        remove_files(tree.dir(), |name| is_finished(name) && name != record.file)
+            .map_err(|error| tree.io("cannot remove an older snapshot", &error))?;
         Ok(SnapshotFile { record, path })
-    }
-
-    /// Drops what a crash left of snapshots that were never recorded.
-    pub(super) fn remove_unrecorded_snapshots(&self) -> Result<(), StoreError> {
-        let recorded = self.snapshot()?.map(|snapshot| snapshot.record.file);
-        remove_files(self.tree().dir(), |name| {
-            name.starts_with(FILE_PREFIX) && Some(name) != recorded.as_deref()
-        })
-        .map_err(|error| self.tree().io("cannot remove an unrecorded snapshot", &error))
     }
 
     fn temporary(&self, doing: &str) -> PathBuf {

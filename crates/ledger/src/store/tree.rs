@@ -12,6 +12,7 @@
 //! into files of their own, which it does not sync.
 
 use std::fs::File;
+use std::io::ErrorKind;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
@@ -45,20 +46,50 @@ pub(super) struct Tree {
     db: Db,
 }
 
+/// The result of opening a tree.
+pub(super) enum Opened {
+    Whole(Tree),
+    /// Why it cannot be read.
+    Damaged(String),
+}
+
 impl Tree {
     pub(super) fn open(dir: &Path, cache_bytes: u64) -> Result<Self, StoreError> {
+        match Self::open_checked(dir, cache_bytes)? {
+            Opened::Whole(tree) => Ok(tree),
+            Opened::Damaged(reason) => {
+                Err(StoreError::Corrupt { path: dir.to_owned(), record: DIR.to_owned(), reason })
+            }
+        }
+    }
+
+    /// Opens the tree and reads all of it: sled checks a page only when it is read.
+    pub(super) fn open_checked(dir: &Path, cache_bytes: u64) -> Result<Opened, StoreError> {
         remove_unfinished(dir)
             .map_err(|error| io(dir, "cannot remove an unfinished file", &error))?;
-        let db = sled::Config::new()
-            .path(dir.join(DIR))
-            .cache_capacity(cache_bytes)
+        let open = || {
             // Synced when a snapshot is taken; until then the log can rebuild everything.
-            .flush_every_ms(None)
-            .open()
-            .map_err(|error| io(dir, "cannot open the index of events", &error))?;
+            let db = sled::Config::new()
+                .path(dir.join(DIR))
+                .cache_capacity(cache_bytes)
+                .flush_every_ms(None)
+                .open()?;
+            db.iter().try_for_each(|pair| pair.map(drop)).map(|()| db)
+        };
+        // sled has assertions about what it reads.
+        let db = match std::panic::catch_unwind(open) {
+            Ok(Ok(db)) => db,
+            Ok(Err(sled::Error::Io(error)))
+                if !matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::InvalidData) =>
+            {
+                return Err(io(dir, "cannot open the index of events", &error));
+            }
+            Ok(Err(error)) => return Ok(Opened::Damaged(error.to_string())),
+            Err(_) => return Ok(Opened::Damaged("it is inconsistent".to_owned())),
+        };
         let tree = Self { dir: dir.to_owned(), db };
         tree.check_format()?;
-        Ok(tree)
+        Ok(Opened::Whole(tree))
     }
 
     fn check_format(&self) -> Result<(), StoreError> {
@@ -249,7 +280,7 @@ impl Tree {
     }
 }
 
-fn io(dir: &Path, action: &'static str, error: &dyn std::error::Error) -> StoreError {
+pub(super) fn io(dir: &Path, action: &'static str, error: &dyn std::error::Error) -> StoreError {
     StoreError::Io { action, path: dir.to_owned(), reason: error.to_string() }
 }
 

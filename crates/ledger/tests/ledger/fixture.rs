@@ -8,7 +8,7 @@ use bessemer_domain::conductor::Registration;
 use bessemer_domain::ids::{CommandId, ConductorId, Incarnation, NodeId};
 use bessemer_domain::node::{FieldChange, NodeSpec};
 use bessemer_domain::{ChainVerifier, Command, CommandBody, Timestamp, Tip};
-use bessemer_ledger::{Config, Ledger, MemberId};
+use bessemer_ledger::{Config, Ledger, MemberId, OpenError};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
@@ -82,7 +82,11 @@ pub(crate) struct Member {
 
 impl Member {
     pub(crate) async fn start(config: Config, listener: TcpListener) -> Self {
-        let (ledger, service) = Ledger::open(config).await.unwrap();
+        Self::try_start(config, listener).await.unwrap()
+    }
+
+    async fn try_start(config: Config, listener: TcpListener) -> Result<Self, OpenError> {
+        let (ledger, service) = Ledger::open(config).await?;
         let stop = CancellationToken::new();
         let stopped = stop.clone().cancelled_owned();
         let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
@@ -93,7 +97,7 @@ impl Member {
                 .await
                 .unwrap();
         });
-        Self { ledger, serving, stop }
+        Ok(Self { ledger, serving, stop })
     }
 
     /// Has it hear nothing more from the others, who still hear it.
@@ -188,14 +192,23 @@ impl Cluster {
     }
 
     pub(crate) async fn restart(&mut self, id: u64) {
-        // The server's tasks end one after the other, and a last one may hold the store for a moment.
+        self.try_restart(id).await.unwrap();
+    }
+
+    pub(crate) async fn try_restart(&mut self, id: u64) -> Result<(), OpenError> {
+        self.wait_until_closed(id).await;
+        let address = &self.addresses[&MemberId(id)];
+        let listener = until("the address is free", || TcpListener::bind(address)).await;
+        let member = Member::try_start(self.config(id), listener).await?;
+        self.members.insert(id, member);
+        Ok(())
+    }
+
+    /// The tasks of a crashed member end one after the other, and the last one may hold the store for a moment.
+    pub(crate) async fn wait_until_closed(&self, id: u64) {
         let lock = self.dir.path().join(id.to_string()).join("index").join("db");
         let is_free = || async { File::open(&lock).map_or(Ok(()), |file| file.try_lock()) };
         until("the store to be free", is_free).await;
-        let address = &self.addresses[&MemberId(id)];
-        let listener = until("the address is free", || TcpListener::bind(address)).await;
-        let member = Member::start(self.config(id), listener).await;
-        self.members.insert(id, member);
     }
 
     /// The member that leads, when all that are up agree.

@@ -159,7 +159,7 @@ async fn what_could_not_be_read_again_is_refused() {
             changes: vec![FieldChange::ExtraKey("nested".to_owned(), Some(value))],
         })
     };
-    let proposed = ledger.propose(vec![register_conductor(), create_node(1), nested(64)]).await;
+    let proposed = ledger.propose(vec![register_conductor(), create_node(1), nested(20)]).await;
     assert!(proposed.unwrap().outcomes.iter().all(Result::is_ok));
     let refused = ledger.propose(vec![nested(125)]).await.unwrap_err();
     assert!(matches!(refused, ProposeError::TooDeep { .. }), "{refused}");
