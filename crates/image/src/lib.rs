@@ -10,6 +10,7 @@
 //!
 //! Nothing here knows where bytes come from or go to: no HTTP, no gRPC, no async.
 
+pub mod boot;
 mod read_at;
 
 pub mod checksum_file;

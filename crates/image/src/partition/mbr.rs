@@ -20,6 +20,19 @@ const CHS_BEYOND: [u8; 3] = [0xfe, 0xff, 0xff];
 const CHS_OF_SECTOR_1: [u8; 3] = [0x00, 0x02, 0x00];
 /// Sectors that an entry's 32-bit fields can address: 2 TiB of 512-byte sectors.
 const ADDRESSABLE_SECTORS: u64 = 1 << 32;
+/// Types of a partition that holds a chain of logical partitions.
+const TYPES_EXTENDED: [u8; 3] = [0x05, 0x0f, 0x85];
+/// As many as Linux reads.
+const LOGICAL_PARTITIONS_MAX: usize = 256;
+
+/// A partition inside an extended one.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct LogicalPartition {
+    /// The partition, which may lie outside the disk.
+    pub extent: Extent,
+    /// The extended boot record that describes it.
+    pub record: Extent,
+}
 
 /// Why the table cannot take another partition.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
@@ -83,6 +96,51 @@ impl Mbr {
     /// The primary partitions (an extended one counts as one), in table order.
     pub fn partitions(&self) -> impl Iterator<Item = Extent> {
         self.entries().filter(|entry| entry[4] != 0).map(|entry| extent(entry, self.unit_bytes))
+    }
+
+    /// The types of [`Self::partitions`], in the same order.
+    pub fn types(&self) -> impl Iterator<Item = u8> {
+        self.entries().map(|entry| entry[4]).filter(|kind| *kind != 0)
+    }
+
+    /// The partitions inside the extended ones, in the order of their chain. `read_at` is as for [`super::Table::read`].
+    ///
+    /// # Errors
+    /// Those of `read_at`.
+    pub fn logical_partitions<E>(
+        &self,
+        disk: Geometry,
+        read_at: impl Fn(&mut [u8], u64) -> Result<(), E>,
+    ) -> Result<Vec<LogicalPartition>, E> {
+        let is_extended = |entry: &&[u8]| TYPES_EXTENDED.contains(&entry[4]);
+        let mut found = Vec::new();
+        for extended in self.entries().filter(is_extended) {
+            let first = extent(extended, self.unit_bytes).offset_bytes;
+            let (mut next, mut seen) = (Some(first), Vec::new());
+            while let Some(at) = next.filter(|at| {
+                at + SECTOR_BYTES as u64 <= disk.size_bytes
+                    && seen.len() < LOGICAL_PARTITIONS_MAX
+                    && !seen.contains(at)
+            }) {
+                seen.push(at);
+                let mut record = Self { unit_bytes: self.unit_bytes, sector: [0; SECTOR_BYTES] };
+                read_at(&mut record.sector, at)?;
+                if !record.sector.ends_with(&BOOT_SIGNATURE) {
+                    break;
+                }
+                // A partition counts from its own record, the next record from the first one.
+                for entry in record.entries().filter(|entry| entry[4] != 0 && !is_extended(entry)) {
+                    let Extent { offset_bytes, size_bytes } = extent(entry, self.unit_bytes);
+                    found.push(LogicalPartition {
+                        extent: Extent { offset_bytes: at + offset_bytes, size_bytes },
+                        record: Extent { offset_bytes: at, size_bytes: self.unit_bytes },
+                    });
+                }
+                let link = record.entries().find(is_extended);
+                next = link.map(|link| first + extent(link, self.unit_bytes).offset_bytes);
+            }
+        }
+        Ok(found)
     }
 
     /// What partitions may use, in bytes: what is behind the table and can be addressed by an entry.

@@ -5,7 +5,7 @@ mod gpt;
 mod mbr;
 
 pub use gpt::{Gpt, GptPartition, NoFreeEntry, PartitionType};
-pub use mbr::{CannotAdd, Mbr, protective};
+pub use mbr::{CannotAdd, LogicalPartition, Mbr, protective};
 
 use std::ops::Range;
 

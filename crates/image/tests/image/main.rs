@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 mod arriving;
+mod boot;
 mod compression;
 mod damage;
 mod huge;
