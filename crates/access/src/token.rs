@@ -9,9 +9,12 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use bessemer_wire::format_version::TextFormat;
 use sha2::{Digest, Sha256};
 
 use crate::{Identity, Role};
+
+const FORMAT: TextFormat = TextFormat { name: "bessemer-tokens", version: 1 };
 
 /// How a token begins, so that a scanner for leaked secrets knows it.
 const PREFIX: &str = "bsm_";
@@ -107,6 +110,7 @@ fn digest(token: &str) -> [u8; 32] {
 }
 
 fn parse(text: &str) -> Result<Entries, String> {
+    FORMAT.check(text)?;
     let mut entries = Entries::new();
     let mut problems = Vec::new();
     for (number, line) in (1..).zip(text.lines()) {

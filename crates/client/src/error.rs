@@ -77,7 +77,9 @@ pub(crate) fn is_transient(status: &Status) -> bool {
         Code::DeadlineExceeded => true,
         // What a connection that breaks in the middle looks like. A member's own errors carry their reason.
         Code::Unknown | Code::Internal | Code::Cancelled => {
+            // A message that cannot be decoded is the same at every member.
             status.get_details_error_info().is_none()
+                && !status.message().starts_with("failed to decode Protobuf message")
         }
         Code::Ok
         | Code::InvalidArgument

@@ -21,6 +21,15 @@ use crate::{Client, Error};
 /// Largest message taken or sent: a page of 1,000 nodes with their inventories, and a slice of state with room to spare.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
+/// Refuses a request that is too large to send, which would otherwise look like a broken connection.
+fn check_size(bytes: usize) -> Result<(), Error> {
+    if bytes <= MESSAGE_BYTES_MAX {
+        return Ok(());
+    }
+    let message = format!("the request has {bytes} bytes, and the limit is {MESSAGE_BYTES_MAX}");
+    Err(tonic::Status::invalid_argument(message).into())
+}
+
 /// A service's generated client on a channel, with our limits.
 macro_rules! service {
     ($service:ident on $channel:expr) => {
@@ -42,6 +51,7 @@ macro_rules! rpcs {
                 /// [`Error`] when it was refused, or no member answered in time.
                 pub async fn $name(&self, request: v1::$request) -> Result<v1::$answer, Error> {
                     let request = rpcs!(@prepare $kind request);
+                    check_size(prost::Message::encoded_len(&request))?;
                     self.call(stringify!($name), request, |channel, request| async move {
                         service!($service on channel).$name(request).await
                     })
@@ -106,6 +116,10 @@ rpcs! {
         mutation set_node_power(SetNodePowerRequest) -> Node;
         /// Sets the light by which a machine is found.
         mutation set_node_indicator(SetNodeIndicatorRequest) -> Node;
+        /// Changes the mode in which a machine boots.
+        mutation set_node_boot_mode(SetNodeBootModeRequest) -> Node;
+        /// Enables or disables Secure Boot.
+        mutation set_node_secure_boot(SetNodeSecureBootRequest) -> Node;
         /// Puts an image into a machine's virtual CD drive, or takes it out.
         mutation set_node_virtual_media(SetNodeVirtualMediaRequest) -> Node;
         /// Sets or clears maintenance.

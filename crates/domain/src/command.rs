@@ -11,7 +11,7 @@ use crate::ids::{
 };
 use crate::inspection::InspectionRuleSpec;
 use crate::node::{
-    BootOnce, DeploymentSpec, FieldChange, InstallerStatus, JsonMap, ManagementChange,
+    BootOnce, DeploymentSpec, FieldChange, InstallerStatus, JsonMap, MachineFact, ManagementChange,
     ManagementRequest, NodeSpec, PowerState, PowerTarget, RequestedStep, Step, StepReport,
 };
 use crate::port::{MacAddress, PortChange, PortSpec};
@@ -117,7 +117,7 @@ pub enum CommandBody {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         boot_device: Option<BootOnce>,
     },
-    /// Asks for a change of the indicator, or of what is in the virtual CD drive.
+    /// Asks for a change of the indicator, the virtual CD drive, the boot mode or Secure Boot.
     SetManagement {
         /// Which.
         node: NodeId,
@@ -388,6 +388,22 @@ pub enum CommandBody {
         /// Epoch of its claim.
         epoch: u64,
     },
+    /// A conductor reports facts about the machine.
+    RecordMachine {
+        /// The node.
+        node: NodeId,
+        /// Epoch of the conductor's claim.
+        epoch: u64,
+        /// At most one fact of each kind.
+        facts: Vec<MachineFact>,
+    },
+    /// A member could not resolve an agent's lookup.
+    RecordLookupConflict {
+        /// The nodes that the agent's evidence pointed to.
+        nodes: Vec<NodeId>,
+        /// The conflict and its remedy.
+        message: String,
+    },
     /// An agent looked up its node.
     BindAgent {
         /// Which node.
@@ -457,6 +473,8 @@ impl CommandBody {
             Self::ReportManagement { .. } => "report_management",
             Self::SyncPower { .. } => "sync_power",
             Self::ResetAgent { .. } => "reset_agent",
+            Self::RecordMachine { .. } => "record_machine",
+            Self::RecordLookupConflict { .. } => "record_lookup_conflict",
             Self::BindAgent { .. } => "bind_agent",
             Self::ReportInstaller { .. } => "report_installer",
         }

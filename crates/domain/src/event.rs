@@ -17,8 +17,9 @@ use crate::ids::{
 };
 use crate::inspection::InspectionRuleSpec;
 use crate::node::{
-    BootOnce, Deployment, Fault, Firmware, InstallerStatus, Inventory, ManagementChange, NodeSpec,
-    Plan, PowerCause, PowerState, PowerTarget, ProvisionState, StepResult, Trigger,
+    BootChangeCause, BootMode, BootOnce, Deployment, Fault, Firmware, InstallerStatus, Inventory,
+    ManagementChange, NodeSpec, Plan, PowerCause, PowerState, PowerTarget, ProvisionState,
+    StepResult, SystemIdentity, Trigger,
 };
 use crate::port::PortSpec;
 use crate::portgroup::PortgroupSpec;
@@ -167,6 +168,40 @@ pub enum Event {
         change: ManagementChange,
         /// What the hardware said.
         message: String,
+    },
+    /// The BMC reported the machine's identity.
+    #[serde(rename = "node.identity_recorded")]
+    IdentityRecorded {
+        /// System UUID and serial numbers.
+        identity: SystemIdentity,
+    },
+    /// A conductor put a token into the virtual media from which the machine boots its agent.
+    #[serde(rename = "node.boot_token_issued")]
+    BootTokenIssued {
+        /// SHA-256 of the token, in hexadecimal.
+        token_digest: String,
+    },
+    /// An agent's evidence pointed to the node without establishing it.
+    #[serde(rename = "node.lookup_conflict_recorded")]
+    LookupConflictRecorded {
+        /// The conflict and its remedy.
+        message: String,
+    },
+    /// The machine's boot mode was changed for a deployment, or found to differ from the recorded one.
+    #[serde(rename = "node.boot_mode_changed")]
+    BootModeChanged {
+        /// The mode from now on.
+        mode: BootMode,
+        /// How the change came about.
+        cause: BootChangeCause,
+    },
+    /// The same for Secure Boot.
+    #[serde(rename = "node.secure_boot_changed")]
+    SecureBootChanged {
+        /// Whether it is enabled from now on.
+        enabled: bool,
+        /// How the change came about.
+        cause: BootChangeCause,
     },
     /// A deployment was accepted.
     #[serde(rename = "node.deployment_requested")]
@@ -465,6 +500,11 @@ impl Event {
             Self::ManagementRequested { .. } => "node.management_requested",
             Self::ManagementChanged { .. } => "node.management_changed",
             Self::ManagementFailed { .. } => "node.management_failed",
+            Self::IdentityRecorded { .. } => "node.identity_recorded",
+            Self::BootTokenIssued { .. } => "node.boot_token_issued",
+            Self::LookupConflictRecorded { .. } => "node.lookup_conflict_recorded",
+            Self::BootModeChanged { .. } => "node.boot_mode_changed",
+            Self::SecureBootChanged { .. } => "node.secure_boot_changed",
             Self::DeploymentRequested { .. } => "node.deployment_requested",
             Self::RescueRequested { .. } => "node.rescue_requested",
             Self::DeploymentCleared {} => "node.deployment_cleared",

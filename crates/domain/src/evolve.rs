@@ -7,9 +7,10 @@ use crate::conductor::{Conductor, Registration};
 use crate::event::{Event, EventRecord, Subject};
 use crate::ids::{AllocationId, ConductorId, NodeId, NodeName};
 use crate::node::{
-    AgentBinding, Claim, Fault, InstallerReport, Maintenance, Management, ManagementRequest, Node,
-    NodeSpec, Plan, PlanKind, Power, PowerRequest, PowerState, PowerTarget, Provision,
-    ProvisionState, Step, StepResult, StepStatus, Trigger, Verb,
+    AgentBinding, BootChangeCause, Claim, Fault, InstallerReport, Machine, Maintenance, Management,
+    ManagementChange, ManagementRequest, Node, NodeSpec, Plan, PlanKind, Power, PowerRequest,
+    PowerState, PowerTarget, Provision, ProvisionState, Step, StepResult, StepStatus, Trigger,
+    Verb,
 };
 use crate::state::Restored;
 use crate::{State, Timestamp};
@@ -104,7 +105,7 @@ impl State {
             if let Some(node) = nodes.remove(&id) {
                 indexes.rename(id, node.name.as_ref(), None);
                 indexes.adopt(id, node.spec.parent_node, None);
-                indexes.identify(id, node.spec.system_uuid(), None);
+                indexes.identify(id, node.system_uuid(), None);
                 indexes.recount(Some(node.provision.state), None);
             }
             indexes.offer(id, None);
@@ -116,12 +117,17 @@ impl State {
         if let Event::NodeUpdated { name, spec } = &record.event {
             indexes.rename(id, node.name.as_ref(), name.as_ref());
             indexes.adopt(id, node.spec.parent_node, spec.parent_node);
-            indexes.identify(id, node.spec.system_uuid(), spec.system_uuid());
         }
         if let Event::ProvisionStateChanged { to, .. } = &record.event {
             indexes.recount(Some(node.provision.state), Some(*to));
         }
+        let may_change_uuid =
+            matches!(record.event, Event::NodeUpdated { .. } | Event::IdentityRecorded { .. });
+        let old_uuid = may_change_uuid.then(|| node.system_uuid());
         node.fold(&record.event, record.at);
+        if let Some(old_uuid) = old_uuid {
+            indexes.identify(id, old_uuid, node.system_uuid());
+        }
         if matches!(record.event, Event::FirmwareRecorded { .. }) {
             node.firmware = Some(record.revision);
         }
@@ -222,6 +228,7 @@ fn created(id: NodeId, name: Option<NodeName>, spec: Arc<NodeSpec>, at: Timestam
         raid: Vec::new(),
         rescue_password_hash: None,
         management: Management::default(),
+        machine: Machine::default(),
     }
 }
 
@@ -232,6 +239,7 @@ impl Node {
             Event::NodeUpdated { name, spec } => {
                 self.name.clone_from(name);
                 self.spec = Arc::clone(spec);
+                self.machine.lookup_conflict = None;
             }
             Event::NodeClaimed { .. } | Event::NodeReleased { .. } => self.fold_claim(event, at),
             Event::ProvisionStateChanged { to, target, trigger, .. } => {
@@ -250,7 +258,20 @@ impl Node {
                 let change = change.clone();
                 self.management.ask(ManagementRequest { change, since: at, until: *until });
             }
-            Event::ManagementChanged { change } => self.management.made(change),
+            Event::ManagementChanged { change } => self.fold_management_changed(change),
+            Event::IdentityRecorded { identity } => self.machine.identity = identity.clone(),
+            Event::BootTokenIssued { token_digest } => {
+                self.machine.boot_token_digest = Some(token_digest.clone());
+            }
+            Event::LookupConflictRecorded { message } => {
+                self.machine.lookup_conflict = Some(message.clone());
+            }
+            Event::BootModeChanged { mode, .. } => self.machine.boot_mode = Some(*mode),
+            Event::SecureBootChanged { enabled, cause } => {
+                self.machine.secure_boot = Some(*enabled);
+                self.machine.secure_boot_by_deployment =
+                    *enabled && *cause == BootChangeCause::Deployment;
+            }
             Event::ManagementFailed { change, message } => self.management.failed(change, message),
             Event::DeploymentRequested { deployment } => {
                 self.deployment = Some(deployment.clone());
@@ -323,6 +344,18 @@ impl Node {
         }
     }
 
+    fn fold_management_changed(&mut self, change: &ManagementChange) {
+        self.management.made(change);
+        match change {
+            ManagementChange::BootMode(mode) => self.machine.boot_mode = Some(*mode),
+            ManagementChange::SecureBoot(enabled) => {
+                self.machine.secure_boot = Some(*enabled);
+                self.machine.secure_boot_by_deployment = false;
+            }
+            ManagementChange::Indicator(_) | ManagementChange::VirtualMedia(_) => {}
+        }
+    }
+
     /// What a fault says is the node's last error, for as long as the fault lasts.
     fn enter_maintenance(&mut self, reason: &str, fault: Option<Fault>, at: Timestamp) {
         if fault.is_some() {
@@ -362,6 +395,7 @@ impl Node {
     fn fold_agent(&mut self, event: &Event, at: Timestamp) {
         if let Event::AgentBound { token_digest } = event {
             self.agent = Some(AgentBinding { token_digest: token_digest.clone(), at });
+            self.machine.lookup_conflict = None;
             return;
         }
         let mut said = None;
@@ -393,6 +427,7 @@ impl Node {
 
     fn fold_plan(&mut self, plan: &Plan, at: Timestamp) {
         self.plan = Some(plan.clone());
+        self.machine.lookup_conflict = None;
         self.last_error = None;
         self.fault = None;
         // The plan says what the machine does from now on. Switched off it is before: the plan may end before it touches it.

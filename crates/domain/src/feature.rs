@@ -9,7 +9,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::CommandBody;
-use crate::node::FieldChange;
+use crate::node::{FieldChange, ManagementChange};
 use crate::port::PortChange;
 
 /// A set of commands, and of rules for them. Each one contains those below it.
@@ -22,7 +22,7 @@ pub struct FeatureLevel(pub u32);
 impl FeatureLevel {
     /// What this version of the software knows. Raised with each release that adds commands, fields of commands, rules,
     /// or ways to write them to the log.
-    pub const SUPPORTED: Self = Self(4);
+    pub const SUPPORTED: Self = Self(5);
 
     /// From here on a repeat is refused when its first outcome may be forgotten.
     pub(crate) const REFUSES_LATE_REPEATS: Self = Self(2);
@@ -32,6 +32,12 @@ impl FeatureLevel {
 
     /// From here on indicators and virtual media can be set, and allocations changed.
     const MANAGES: Self = Self(4);
+
+    /// From here on a machine's identity and boot settings are recorded, and operators can change the latter.
+    pub const RECORDS_MACHINES: Self = Self(5);
+
+    /// From here on size and nesting limits apply to the result of a change.
+    pub(crate) const LIMITS_RESULTS: Self = Self(5);
 
     /// Whether it is that of clusters from before there were levels.
     pub(crate) const fn is_first(&self) -> bool {
@@ -45,14 +51,26 @@ impl fmt::Display for FeatureLevel {
     }
 }
 
+impl ManagementChange {
+    const fn feature_level(&self) -> FeatureLevel {
+        match self {
+            Self::Indicator(_) | Self::VirtualMedia(_) => FeatureLevel::MANAGES,
+            Self::BootMode(_) | Self::SecureBoot(_) => FeatureLevel::RECORDS_MACHINES,
+        }
+    }
+}
+
 impl CommandBody {
     /// The level that a cluster must have before it may be asked this.
     #[must_use]
     pub fn feature_level(&self) -> FeatureLevel {
         let of_first_level = match self {
-            Self::SetManagement { .. }
-            | Self::ReportManagement { .. }
-            | Self::UpdateAllocation { .. } => return FeatureLevel::MANAGES,
+            Self::RecordMachine { .. } | Self::RecordLookupConflict { .. } => {
+                return FeatureLevel::RECORDS_MACHINES;
+            }
+            Self::SetManagement { change, .. } => return change.feature_level(),
+            Self::ReportManagement { request, .. } => return request.change.feature_level(),
+            Self::UpdateAllocation { .. } => return FeatureLevel::MANAGES,
             Self::Portgroup(_)
             | Self::VolumeTarget(_)
             | Self::VolumeConnector(_)

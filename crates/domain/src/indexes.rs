@@ -105,7 +105,7 @@ impl State {
         nodes.values().for_each(|node| indexes.recount(None, Some(node.provision.state)));
         let parts = nodes.values().filter_map(|node| Some((node.spec.parent_node?, node.id)));
         indexes.nodes_by_parent = parts.collect();
-        let known = nodes.values().filter_map(|node| Some((node.spec.system_uuid()?, node.id)));
+        let known = nodes.values().filter_map(|node| Some((node.system_uuid()?, node.id)));
         indexes.nodes_by_system_uuid = known.collect();
         let allocations = self.allocations.values();
         let named = allocations.filter_map(|it| Some((it.spec.name.clone()?, it.id)));

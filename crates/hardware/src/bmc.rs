@@ -4,7 +4,7 @@ use std::fmt::Debug;
 
 use futures::future::BoxFuture;
 
-use crate::{Firmware, FirmwareChange, HardwareError, SerialConsole};
+use crate::{BootMode, Firmware, FirmwareChange, HardwareError, SerialConsole, SystemInfo};
 
 /// What a machine boots next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,7 +66,7 @@ pub trait Bmc: Debug + Send + Sync {
 
     /// Sets what the machine boots the next time it is switched on; for [`BootDevice::Disk`], from then on wherever the
     /// hardware can keep it. To be called while it is off: what a running machine does with it is up to its vendor.
-    /// [`HardwareError::NotSupported`] for a device that machines of the hardware type cannot boot.
+    /// [`HardwareError::NotSupported`] for a device that machines of the hardware type cannot boot. Never changes the boot mode.
     fn set_boot_device<'a>(
         &'a self,
         device: BootDevice,
@@ -114,6 +114,22 @@ pub trait Bmc: Debug + Send + Sync {
     /// Sends a non-maskable interrupt to a machine that is on. The one operation that does something each time.
     fn inject_nmi<'a>(&'a self, entitled: Entitled<'a>)
     -> BoxFuture<'a, Result<(), HardwareError>>;
+
+    /// The machine's identity and boot settings. Changes nothing.
+    fn system_info(&self) -> BoxFuture<'_, Result<SystemInfo, HardwareError>> {
+        Box::pin(std::future::ready(Ok(SystemInfo::default())))
+    }
+
+    /// Sets the mode in which the machine boots from its next start on.
+    fn set_boot_mode<'a>(
+        &'a self,
+        _mode: BootMode,
+        _entitled: Entitled<'a>,
+    ) -> BoxFuture<'a, Result<(), HardwareError>> {
+        let refused =
+            HardwareError::NotSupported { driver: "custom", operation: "change the boot mode" };
+        Box::pin(std::future::ready(Err(refused)))
+    }
 
     /// What there is to tell of the machine's firmware. Changes nothing, so anybody may ask.
     fn firmware(&self) -> BoxFuture<'_, Result<Firmware, HardwareError>>;

@@ -1,7 +1,7 @@
 //! How machines are reached from outside: power, boot device, virtual media, indicator, firmware and serial console. One module for each hardware type;
 //! knows nothing of deployments.
 //!
-//! What every hardware type must do is the contract of [`Bmc`]; `tests/conformance` holds each of them against it, with
+//! What every hardware type must do is the contract of [`Bmc`]; `tests/hardware/conformance` holds each of them against it, with
 //! a peer that others wrote.
 
 mod bmc;
@@ -13,8 +13,10 @@ mod firmware;
 pub mod ipmi;
 mod poll;
 pub mod redfish;
+mod system;
 
 pub use bmc::{Bmc, BootDevice, Entitled, Indicator, NetworkProtocol, unclaimed};
 pub use console::SerialConsole;
 pub use error::HardwareError;
 pub use firmware::{Firmware, FirmwareChange};
+pub use system::{BootMode, SystemInfo};

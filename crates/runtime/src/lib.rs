@@ -2,6 +2,7 @@
 
 pub mod config;
 pub mod monitor;
+pub mod server;
 mod shutdown;
 pub mod telemetry;
 pub mod tls;

@@ -15,7 +15,9 @@ use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
 
+use crate::server::{self, Protocol};
 use crate::tls::Transport;
 
 /// The text format that Prometheus asks for: OpenMetrics.
@@ -104,7 +106,8 @@ pub async fn serve(
         .route("/healthz", get(async || "ok\n"))
         .route("/readyz", get(ready))
         .with_state(Arc::new(monitor));
-    axum::serve(listener, router).await
+    server::serve(listener, Protocol::HTTP, router, CancellationToken::new()).await;
+    Ok(())
 }
 
 async fn metrics(State(monitor): State<Arc<Monitor>>) -> Response {

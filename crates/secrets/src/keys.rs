@@ -7,8 +7,11 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
+use bessemer_wire::format_version::TextFormat;
 use ring::aead::{CHACHA20_POLY1305, LessSafeKey, UnboundKey};
 use ring::rand::{SecureRandom, SystemRandom};
+
+const FORMAT: TextFormat = TextFormat { name: "bessemer-keys", version: 1 };
 
 /// Bytes of a key of ChaCha20-Poly1305 (RFC 8439).
 const KEY_BYTES: usize = 32;
@@ -125,6 +128,7 @@ impl Held {
 }
 
 fn parse(text: &str) -> Result<Vec<Key>, String> {
+    FORMAT.check(text)?;
     let (mut keys, mut problems) = (Vec::<Key>::new(), Vec::new());
     for (number, line) in (1..).zip(text.lines()) {
         let line = line.trim();

@@ -232,6 +232,22 @@ fn sealed(value: &Value) -> Option<(&str, &str)> {
     value.as_str()?.strip_prefix(PREFIX)?.split_once(':')
 }
 
+/// Whether any secret in `driver_info` or `instance_info` is stored in the clear.
+#[must_use]
+pub fn has_unsealed(map: &JsonMap) -> bool {
+    fn is_unsealed(key: &str, value: &Value) -> bool {
+        match value {
+            Value::String(text) => {
+                mask::is_secret(key) && !text.is_empty() && sealed(value).is_none()
+            }
+            Value::Object(map) => has_unsealed(map),
+            Value::Array(items) => items.iter().any(|item| is_unsealed(key, item)),
+            Value::Null | Value::Bool(_) | Value::Number(_) => false,
+        }
+    }
+    map.iter().any(|(key, value)| is_unsealed(key, value))
+}
+
 /// `driver_info` as hardware needs it: with its secrets opened. Those that were stored in the clear are as they are.
 ///
 /// # Errors

@@ -76,6 +76,21 @@ impl PartitionedImage {
     }
 }
 
+/// Makes a disk image of any content, by overwriting its first sector with an MBR that has boot code and one partition.
+///
+/// # Panics
+/// If the content is shorter than a sector, or too long for an MBR.
+#[must_use]
+pub fn with_partition_table(mut content: Vec<u8>) -> Vec<u8> {
+    let sectors = u32::try_from(content.len() / 512 - 1).expect("test images are small");
+    content[..512].fill(0);
+    content[..3].copy_from_slice(&[0xeb, 0x63, 0x90]);
+    content[446..458].copy_from_slice(&[0x80, 0, 0, 0, 0x83, 0, 0, 0, 1, 0, 0, 0]);
+    content[458..462].copy_from_slice(&sectors.to_le_bytes());
+    content[510..512].copy_from_slice(&[0x55, 0xaa]);
+    content
+}
+
 /// An image of a root file system of 64 MiB, with a loader where systems have it: `root.ext4` in `directory`.
 ///
 /// # Errors

@@ -19,7 +19,10 @@ mod wait;
 
 pub use cluster::{Cluster, Options, deployment_of, prost_struct, verb};
 pub use history::{assert_stream_complete, settled_history};
-pub use image::{PartitionedImage, digest_of_file, digest_of_prefix, empty_disk, root_file_system};
+pub use image::{
+    PartitionedImage, digest_of_file, digest_of_prefix, empty_disk, root_file_system,
+    with_partition_table,
+};
 pub use ipmi::IpmiSimulator;
 pub use launch::ImageCache;
 pub use nats::NatsServer;

@@ -29,7 +29,7 @@ pub fn to_proto(allocation: &Allocation) -> v1::Allocation {
             traits: spec.traits.iter().map(ToString::to_string).collect(),
             candidate_nodes: spec.candidate_nodes.iter().map(ToString::to_string).collect(),
             owner: spec.owner.clone(),
-            extra: Some(json::to_proto(&spec.extra)),
+            extra: Some(json::stored_to_proto(&spec.extra)),
         }),
         status: Some(v1::AllocationStatus {
             state: allocation.outcome.as_str().to_owned(),

@@ -15,7 +15,7 @@ pub fn to_proto(chassis: &Chassis) -> v1::Chassis {
         metadata: Some(metadata(chassis, "")),
         spec: Some(v1::ChassisSpec {
             description: chassis.spec.description.clone(),
-            extra: Some(json::to_proto(&chassis.spec.extra)),
+            extra: Some(json::stored_to_proto(&chassis.spec.extra)),
         }),
         version: chassis.version,
     }

@@ -241,15 +241,15 @@ pub(crate) fn image_input(image: &v1::ImageSpec) -> ImageInput<'_> {
 
 fn config_drive_to_proto(drive: &ConfigDrive) -> v1::ConfigDrive {
     v1::ConfigDrive {
-        meta_data: Some(json::to_proto(&drive.meta_data)),
-        network_data: drive.network_data.as_ref().map(json::to_proto),
+        meta_data: Some(json::stored_to_proto(&drive.meta_data)),
+        network_data: drive.network_data.as_ref().map(json::stored_to_proto),
         // The domain holds only what `config_drive_from_proto` encoded.
         user_data: drive
             .user_data
             .as_ref()
             .and_then(|encoded| BASE64.decode(encoded).ok())
             .unwrap_or_default(),
-        vendor_data: drive.vendor_data.as_ref().map(json::to_proto),
+        vendor_data: drive.vendor_data.as_ref().map(json::stored_to_proto),
     }
 }
 
@@ -312,6 +312,8 @@ pub fn write_report_to_proto(report: &WriteReport) -> v1::WriteReport {
         }),
         agent_peak_rss_bytes: report.agent_peak_rss_bytes,
         root_uuid: report.root_uuid.clone().unwrap_or_default(),
+        boot: None,
+        disk_sector_bytes: 0,
     }
 }
 
@@ -456,7 +458,7 @@ mod tests {
             }
             let meta_data = JsonMap::from_iter([("hostname".to_owned(), meta.into())]);
             spec.config_drive = user_data.map(|user_data| v1::ConfigDrive {
-                meta_data: Some(json::to_proto(&meta_data)),
+                meta_data: Some(json::stored_to_proto(&meta_data)),
                 user_data,
                 ..Default::default()
             });

@@ -5,7 +5,7 @@ use bessemer_domain::{EventHash, EventRecord, SealedEvent};
 use bessemer_proto::v1;
 use prost::bytes::Bytes;
 
-use crate::{Failure, mask, time};
+use crate::{Failure, mask, redact, time};
 
 /// A stored event as a message: its record byte for byte, with the fields a reader filters by beside it.
 #[must_use]
@@ -64,7 +64,9 @@ pub fn masked_record(stored: &[u8]) -> Result<JsonMap, Failure> {
     let record: JsonMap = serde_json::from_slice(stored).map_err(|error| Failure::Stored {
         what: format!("a record is no JSON object: {error}"),
     })?;
-    Ok(mask::masked(&record))
+    let mut record = mask::masked(&record);
+    redact::object(&mut record);
+    Ok(record)
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ pub fn to_proto(firmware: Firmware, at: Timestamp, revision: Revision) -> v1::No
         version: component.version,
     });
     v1::NodeFirmware {
-        bios: Some(json::to_proto(&firmware.bios)),
+        bios: Some(json::stored_to_proto(&firmware.bios)),
         secure_boot: firmware.secure_boot,
         components: components.collect(),
         at: Some(time::to_proto(at)),

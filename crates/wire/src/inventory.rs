@@ -50,7 +50,9 @@ fn disk_to_proto(disk: &Disk) -> v1::Disk {
     }
 }
 
-fn disk_from_proto(disk: v1::Disk) -> Disk {
+/// The disk in a message.
+#[must_use]
+pub fn disk_from_proto(disk: v1::Disk) -> Disk {
     Disk {
         name: disk.name,
         size_bytes: disk.size_bytes,

@@ -1,6 +1,7 @@
 //! JSON objects: `google.protobuf.Struct` outside, `serde_json` inside.
 
 use bessemer_domain::Invalid;
+use bessemer_domain::json_limits::DEPTH_MAX;
 use bessemer_domain::node::JsonMap;
 use prost::Message;
 use prost_types::value::Kind;
@@ -9,9 +10,8 @@ use prost_types::{ListValue, Struct, Value};
 /// Largest JSON object of a resource, encoded: what Ironic's database columns hold.
 const OBJECT_BYTES_MAX: usize = 64 * 1024;
 
-/// Deepest nesting of objects and lists. prost decodes no deeper message, but not all of them come by gRPC; and members read a
-/// log entry, which has this and more around it, only if it has no more than 128 levels.
-const DEPTH_MAX: usize = 64;
+/// Stands for the part of a stored object that is nested too deep for clients to decode.
+const TOO_DEEP: &str = "(nested too deep to be shown)";
 
 /// From here on, whole numbers that a double holds stand for others too: 2^53.
 const EXACT_INTEGERS_MAX: f64 = 9_007_199_254_740_992.0;
@@ -21,6 +21,27 @@ const EXACT_INTEGERS_MAX: f64 = 9_007_199_254_740_992.0;
 pub fn to_proto(object: &JsonMap) -> Struct {
     Struct {
         fields: object.iter().map(|(key, value)| (key.clone(), value_to_proto(value))).collect(),
+    }
+}
+
+/// A stored object as a message that every client can decode. Older versions accepted deeper nesting, which is cut off here.
+#[must_use]
+pub fn stored_to_proto(object: &JsonMap) -> Struct {
+    let mut message = to_proto(object);
+    message.fields.values_mut().for_each(|value| cut_off(value, DEPTH_MAX - 1));
+    message
+}
+
+fn cut_off(value: &mut Value, levels: usize) {
+    match (&mut value.kind, levels.checked_sub(1)) {
+        (Some(Kind::StructValue(object)), Some(levels)) => {
+            object.fields.values_mut().for_each(|value| cut_off(value, levels));
+        }
+        (Some(Kind::ListValue(list)), Some(levels)) => {
+            list.values.iter_mut().for_each(|value| cut_off(value, levels));
+        }
+        (Some(Kind::StructValue(_) | Kind::ListValue(_)), None) => *value = TOO_DEEP.into(),
+        (_, _) => {}
     }
 }
 

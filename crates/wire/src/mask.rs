@@ -1,8 +1,10 @@
 //! Secrets in `driver_info` and `instance_info`: hidden on the way out, put back on the way in.
 
-use bessemer_domain::Invalid;
-use bessemer_domain::node::JsonMap;
+use bessemer_domain::node::{FieldChange, JsonMap};
+use bessemer_domain::{CommandBody, Invalid};
 use serde_json::Value;
+
+use crate::redact;
 
 /// Stands for a secret. Sent back for a secret's key, it means the secret that is there.
 pub const MASK: &str = "******";
@@ -17,6 +19,42 @@ pub fn is_secret(key: &str) -> bool {
     SECRET_WORDS.iter().any(|word| key.contains(word))
 }
 
+/// Whether a key holds the address of a BMC. Earlier versions stored one with a login in it.
+fn is_address(key: &str) -> bool {
+    key.ends_with("_address")
+}
+
+/// Refuses a BMC address with a login: it would be stored in the clear, and never used.
+///
+/// # Errors
+/// [`Invalid`], without the login.
+pub fn check_no_login(body: &CommandBody) -> Result<(), Invalid> {
+    let check_all =
+        |info: &JsonMap| info.iter().try_for_each(|(key, value)| check_address(key, value));
+    match body {
+        CommandBody::CreateNode { spec, .. } => check_all(&spec.driver_info),
+        CommandBody::UpdateNode { changes, .. } => {
+            changes.iter().try_for_each(|change| match change {
+                FieldChange::DriverInfo(info) => check_all(info),
+                FieldChange::DriverInfoKey(key, Some(value)) => check_address(key, value),
+                _ => Ok(()),
+            })
+        }
+        _ => Ok(()),
+    }
+}
+
+fn check_address(key: &str, value: &Value) -> Result<(), Invalid> {
+    let Some(address) = value.as_str().filter(|it| is_address(key) && it.contains('@')) else {
+        return Ok(());
+    };
+    let driver = key.split('_').next().unwrap_or_default();
+    let host = address.rsplit('@').next().unwrap_or_default();
+    let reason =
+        format!("has a login in it; put that into {driver}_username and {driver}_password");
+    Err(Invalid::new(&format!("spec.driver_info.{key}"), &format!("{MASK}@{host}"), reason))
+}
+
 /// The object with a mask in the place of every secret, however deep.
 #[must_use]
 pub fn masked(object: &JsonMap) -> JsonMap {
@@ -26,6 +64,7 @@ pub fn masked(object: &JsonMap) -> JsonMap {
 pub(crate) fn masked_value(key: &str, value: &Value) -> Value {
     match value {
         _ if is_secret(key) => MASK.into(),
+        Value::String(address) if is_address(key) => redact::without_login(address).into(),
         Value::Object(object) => masked(object).into(),
         Value::Array(items) => items.iter().map(|item| masked_value(key, item)).collect(),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => value.clone(),

@@ -1,7 +1,8 @@
 //! Nodes as callers see them.
 
 use bessemer_domain::node::{
-    BootOnce, Claim, IndicatorState, Management, Node, NodeSpec, PowerState, PowerTarget, RaidArray,
+    BootMode, BootOnce, Claim, IndicatorState, Management, Node, NodeSpec, PowerState, PowerTarget,
+    RaidArray,
 };
 use bessemer_domain::{Invalid, State, effects};
 use bessemer_proto::v1;
@@ -29,9 +30,9 @@ pub fn to_proto(state: &State, node: &Node) -> v1::Node {
 fn spec_to_proto(spec: &NodeSpec) -> v1::NodeSpec {
     v1::NodeSpec {
         driver: spec.driver.clone(),
-        driver_info: Some(json::to_proto(&mask::masked(&spec.driver_info))),
-        instance_info: Some(json::to_proto(&mask::masked(&spec.instance_info))),
-        properties: Some(json::to_proto(&spec.properties)),
+        driver_info: Some(json::stored_to_proto(&mask::masked(&spec.driver_info))),
+        instance_info: Some(json::stored_to_proto(&mask::masked(&spec.instance_info))),
+        properties: Some(json::stored_to_proto(&spec.properties)),
         resource_class: spec.resource_class.clone(),
         conductor_group: spec.conductor_group.clone(),
         deploy_interface: spec
@@ -44,7 +45,7 @@ fn spec_to_proto(spec: &NodeSpec) -> v1::NodeSpec {
         erase_devices: Some(spec.erase_devices),
         description: spec.description.clone(),
         owner: spec.owner.clone(),
-        extra: Some(json::to_proto(&spec.extra)),
+        extra: Some(json::stored_to_proto(&spec.extra)),
         lessee: spec.lessee.clone(),
         shard: spec.shard.clone(),
         boot_device: spec.boot_device.map_or("", BootOnce::as_str).to_owned(),
@@ -53,8 +54,8 @@ fn spec_to_proto(spec: &NodeSpec) -> v1::NodeSpec {
         target_raid_config: spec
             .target_raid_config
             .as_ref()
-            .map(|config| json::to_proto(&config.to_json())),
-        network_data: Some(json::to_proto(&spec.network_data)),
+            .map(|config| json::stored_to_proto(&config.to_json())),
+        network_data: Some(json::stored_to_proto(&spec.network_data)),
         traits: spec.traits.iter().map(ToString::to_string).collect(),
         protected: spec.protected.is_some(),
         protected_reason: spec.protected.clone().unwrap_or_default(),
@@ -65,6 +66,7 @@ fn spec_to_proto(spec: &NodeSpec) -> v1::NodeSpec {
 
 fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
     let target = node.power.request.as_ref().map(|request| request.target.state());
+    let identity = node.identity();
     v1::NodeStatus {
         provision_state: node.provision.state.to_string(),
         provision_state_since: Some(time::to_proto(node.provision.since)),
@@ -99,6 +101,13 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
         fault: node.fault.map_or_else(String::new, |fault| fault.as_str().to_owned()),
         raid: node.raid.iter().map(raid_to_proto).collect(),
         management: Some(management_to_proto(&node.management)),
+        boot_mode: node.machine.boot_mode.map_or("", BootMode::as_str).to_owned(),
+        secure_boot: node.machine.secure_boot,
+        system_uuid: identity.uuid.unwrap_or_default(),
+        serial_numbers: identity.serials,
+        lookup_conflict: node.machine.lookup_conflict.clone().unwrap_or_default(),
+        problems: Vec::new(),
+        has_unsealed_secrets: false,
     }
 }
 

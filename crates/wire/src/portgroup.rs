@@ -26,10 +26,10 @@ pub fn to_proto(group: &Portgroup) -> v1::Portgroup {
             address: spec.address.map(|address| address.to_string()).unwrap_or_default(),
             mode: spec.mode.clone(),
             standalone_ports_supported: Some(spec.standalone_ports_supported),
-            properties: Some(json::to_proto(&spec.properties)),
+            properties: Some(json::stored_to_proto(&spec.properties)),
             physical_network: spec.physical_network.clone(),
             category: spec.category.clone(),
-            extra: Some(json::to_proto(&spec.extra)),
+            extra: Some(json::stored_to_proto(&spec.extra)),
         }),
         version: group.version,
     }

@@ -21,7 +21,7 @@ pub(crate) fn requested_to_proto(step: &RequestedStep) -> v1::RequestedStep {
     v1::RequestedStep {
         interface: interface.to_owned(),
         step: name.to_owned(),
-        args: (!step.args.is_empty()).then(|| json::to_proto(&step.args)),
+        args: (!step.args.is_empty()).then(|| json::stored_to_proto(&step.args)),
         priority: Some(step.priority),
         limit_seconds: step.limit_seconds.unwrap_or_default(),
     }

@@ -28,7 +28,7 @@ pub fn spec_to_proto(spec: &TemplateSpec) -> v1::TemplateSpec {
         steps: spec.steps.iter().map(step::requested_to_proto).collect(),
         traits: spec.traits.iter().map(ToString::to_string).collect(),
         owner: spec.owner.clone(),
-        extra: Some(json::to_proto(&spec.extra)),
+        extra: Some(json::stored_to_proto(&spec.extra)),
     }
 }
 

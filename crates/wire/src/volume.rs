@@ -22,7 +22,7 @@ pub fn connector_to_proto(connector: &VolumeConnector) -> v1::VolumeConnector {
             node_id: spec.node.to_string(),
             r#type: spec.connector_type.clone(),
             connector_id: spec.connector_id.clone(),
-            extra: Some(json::to_proto(&spec.extra)),
+            extra: Some(json::stored_to_proto(&spec.extra)),
         }),
         version: connector.version,
     }
@@ -56,8 +56,8 @@ pub fn target_to_proto(target: &VolumeTarget) -> v1::VolumeTarget {
             volume_type: spec.volume_type.clone(),
             boot_index: spec.boot_index,
             volume_id: spec.volume_id.clone(),
-            properties: Some(json::to_proto(&mask::masked(&spec.properties))),
-            extra: Some(json::to_proto(&spec.extra)),
+            properties: Some(json::stored_to_proto(&mask::masked(&spec.properties))),
+            extra: Some(json::stored_to_proto(&spec.extra)),
         }),
         version: target.version,
     }

@@ -69,6 +69,13 @@ pub fn describe(kind: &str, data: &Value) -> String {
             "fetched" => "installer has its kickstart".to_owned(),
             status => format!("installer says `{status}`: {}", text("message")),
         },
+        "node.identity_recorded" => "the BMC reported the machine's identity".to_owned(),
+        "node.boot_token_issued" => "a boot token was issued for its virtual media".to_owned(),
+        "node.lookup_conflict_recorded" => format!("an agent was refused: {}", text("message")),
+        "node.boot_mode_changed" => format!("boot mode is {}{}", text("mode"), boot_cause(data)),
+        "node.secure_boot_changed" => {
+            format!("{}{}", secure_boot(&data["enabled"]), boot_cause(data))
+        }
         "node.inventory_recorded" => "inventory recorded".to_owned(),
         "node.firmware_recorded" => "firmware and its settings recorded".to_owned(),
         "port.created" => {
@@ -97,10 +104,20 @@ pub fn describe(kind: &str, data: &Value) -> String {
     }
 }
 
-/// What the indicator is to do, or the virtual CD drive to hold.
+fn secure_boot(enabled: &Value) -> &'static str {
+    if *enabled == true { "Secure Boot enabled" } else { "Secure Boot disabled" }
+}
+
+fn boot_cause(data: &Value) -> &'static str {
+    if data["cause"] == "deployment" { ", for the deployment" } else { ", as observed" }
+}
+
+/// The change in a management request.
 fn managed(data: &Value) -> String {
     match (data["change"]["type"].as_str(), data["change"]["data"].as_str()) {
         (Some("indicator"), state) => format!("indicator {}", state.unwrap_or("?")),
+        (Some("boot_mode"), mode) => format!("boot mode {}", mode.unwrap_or("?")),
+        (Some("secure_boot"), _) => secure_boot(&data["change"]["data"]).to_owned(),
         (_, Some(url)) => format!("virtual CD {url}"),
         (_, None) => "no virtual CD".to_owned(),
     }

@@ -18,7 +18,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::disk::OpenDisk;
 use crate::machine::{FoundDisk, Machine};
-use crate::root_device;
 use crate::task::{Meter, TaskError, blocking};
 
 /// Above what any installation takes: the step's own limit is the conductor's.
@@ -44,7 +43,7 @@ pub(crate) async fn install(
     let started = Instant::now();
     let container = task.container.clone().unwrap_or_default();
     let options = task.options.clone().unwrap_or_default();
-    let root = root_device::choose(&machine.disks(), &task.root_device)?;
+    let root = machine.root_device(&task.root_device)?;
     let size_mib = OpenDisk::open(&root.path)?.size_bytes() >> 20;
     let needed_mib = left_free_mib(&options);
     let root_mib = size_mib.checked_sub(needed_mib).filter(|left| *left > 0);

@@ -15,7 +15,6 @@ use crate::filesystem::FileSystemError;
 use crate::filesystem::fat::{self, Fat};
 use crate::machine::Machine;
 use crate::partition;
-use crate::root_device;
 use crate::task::TaskError;
 
 /// Where the primary volume descriptor of ISO 9660 is, in bytes.
@@ -43,7 +42,7 @@ pub(crate) fn write(
         let reason = format!("is not within 1..={MAX_SIZE_BYTES}");
         return Err(TaskError::invalid("iso length", drive_bytes.to_string(), reason));
     }
-    let root = root_device::choose(&machine.disks(), &task.root_device)?;
+    let root = machine.root_device(&task.root_device)?;
     write_to(&OpenDisk::open(&root.path)?, &task.iso)
 }
 
@@ -221,7 +220,10 @@ mod tests {
         let arguments =
             [Path::new("agent"), Path::new("--api-url=unused"), Path::new("--disk"), disk];
         let machine = Machine::new(&Config::parse_from(arguments));
-        write(&machine, &WriteConfigDriveTask { iso, root_device: Default::default() })
+        write(
+            &machine,
+            &WriteConfigDriveTask { disk_policy: None, iso, root_device: Default::default() },
+        )
     }
 
     fn name_on(disk: &Path, report: &ConfigDriveReport) -> String {

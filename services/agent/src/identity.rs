@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use bessemer_wire::format_version::FormatVersion;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -32,6 +33,9 @@ pub(crate) struct Identity {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Kept {
+    /// Files without it are of version 1.
+    #[serde(default)]
+    version: FormatVersion<1>,
     token: String,
     epoch: u64,
 }
@@ -50,7 +54,10 @@ impl Identity {
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 std::fs::create_dir_all(state_dir).map_err(|source| fault("create", source))?;
-                let identity = Self { path, kept: Kept { token: draw_token(), epoch: 0 } };
+                let identity = Self {
+                    path,
+                    kept: Kept { version: FormatVersion, token: draw_token(), epoch: 0 },
+                };
                 identity.keep()?;
                 Ok(identity)
             }

@@ -9,6 +9,7 @@ mod bootc;
 mod config;
 mod config_drive;
 mod disk;
+mod disk_policy;
 mod erase;
 mod filesystem;
 mod identity;
@@ -26,6 +27,7 @@ mod rescue;
 mod root_device;
 mod session;
 mod task;
+mod wait_for_disks;
 
 use std::sync::Arc;
 

@@ -1,21 +1,29 @@
 //! The machine that the agent runs on: what it was told about it, and what the kernel knows.
 
+use std::collections::HashMap;
 use std::fs::OpenOptions;
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use bessemer_proto::v1::{Disk, Inventory, NetworkInterface};
+use bessemer_domain::node::{BootMode, DiskHints};
+use bessemer_proto::v1::{Disk, DiskPolicy, Inventory, NetworkInterface};
 use bessemer_runtime::tls::Transport;
+use bessemer_wire::inventory::disk_from_proto;
 
 use crate::boot_loader::Variables;
 use crate::config::Config;
-use crate::inventory;
+use crate::disk_policy;
+use crate::inventory::{self, Attachment};
 use crate::plugin::Plugins;
 use crate::task::TaskError;
 
 /// Where the kernel has the firmware's variables.
 const EFI_VARIABLES: &str = "/sys/firmware/efi/efivars";
+
+/// The file in the state directory to which the ramdisk copies the token of its virtual media.
+const BOOT_TOKEN_FILE: &str = "boot-token";
 
 /// A disk and where it is opened.
 #[derive(Debug, Clone)]
@@ -24,8 +32,14 @@ pub(crate) struct FoundDisk {
     pub(crate) disk: Disk,
 }
 
+impl FoundDisk {
+    pub(crate) fn matches(&self, hints: &DiskHints) -> bool {
+        hints.matches(&disk_from_proto(self.disk.clone()))
+    }
+}
+
 /// The machine.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Machine {
     given_mac_addresses: Vec<String>,
     given_system_uuid: Option<String>,
@@ -33,7 +47,8 @@ pub(crate) struct Machine {
     state_dir: PathBuf,
     rescue_program: PathBuf,
     podman: PathBuf,
-    plugins: Plugins,
+    plugins: Arc<Plugins>,
+    disk_policy: DiskPolicy,
     transport: Transport,
 }
 
@@ -46,7 +61,8 @@ impl Machine {
             state_dir: config.state_dir.clone(),
             rescue_program: config.rescue_program.clone(),
             podman: config.podman.clone(),
-            plugins: Plugins::default(),
+            plugins: Arc::default(),
+            disk_policy: DiskPolicy::default(),
             transport: Transport::plain(),
         }
     }
@@ -58,7 +74,17 @@ impl Machine {
 
     /// The same machine, with these plug-ins.
     pub(crate) fn with_plugins(self, plugins: Plugins) -> Self {
-        Self { plugins, ..self }
+        Self { plugins: Arc::new(plugins), ..self }
+    }
+
+    /// The same machine, as a task with this policy sees it.
+    pub(crate) fn with_disk_policy(&self, disk_policy: DiskPolicy) -> Self {
+        Self { disk_policy, ..self.clone() }
+    }
+
+    /// Whether its disks were given, so that its firmware and its other disks are those of a host.
+    pub(crate) fn is_simulated(&self) -> bool {
+        !self.given_disks.is_empty()
     }
 
     /// What is kept until the machine is switched off.
@@ -95,7 +121,7 @@ impl Machine {
         &self.podman
     }
 
-    pub(crate) const fn plugins(&self) -> &Plugins {
+    pub(crate) fn plugins(&self) -> &Plugins {
         &self.plugins
     }
 
@@ -115,15 +141,61 @@ impl Machine {
 
     /// The firmware's UUID; empty when there is none.
     pub(crate) fn system_uuid(&self) -> String {
-        self.given_system_uuid.clone().unwrap_or_else(inventory::system_uuid)
+        let own = || if self.is_simulated() { String::new() } else { inventory::system_uuid() };
+        self.given_system_uuid.clone().unwrap_or_else(own)
     }
 
-    /// The disks that tasks may touch, in the kernel's order, or in the order they were given.
-    pub(crate) fn disks(&self) -> Vec<FoundDisk> {
+    /// The firmware's serial numbers.
+    pub(crate) fn serial_numbers(&self) -> Vec<String> {
+        if self.is_simulated() { Vec::new() } else { inventory::serial_numbers() }
+    }
+
+    /// The token that the ramdisk has copied from the virtual media; empty when there is none.
+    pub(crate) fn boot_token(&self) -> String {
+        let token = std::fs::read_to_string(self.state_dir.join(BOOT_TOKEN_FILE));
+        token.unwrap_or_default().trim().to_owned()
+    }
+
+    /// The mode in which the machine booted the agent; empty for a simulated machine.
+    pub(crate) fn boot_mode(&self) -> &'static str {
+        match (self.is_simulated(), Path::new(EFI_VARIABLES).parent().is_some_and(Path::exists)) {
+            (true, _) => "",
+            (false, true) => BootMode::Uefi.as_str(),
+            (false, false) => BootMode::Bios.as_str(),
+        }
+    }
+
+    /// The disks that the task may erase, test or make arrays of, in the kernel's order or in the order they were given.
+    pub(crate) fn disks(&self) -> Result<Vec<FoundDisk>, TaskError> {
+        disk_policy::erasable(&self.disk_policy, self.all_disks())
+    }
+
+    /// The disk that the hints mean, among those that the task may write to.
+    pub(crate) fn root_device(
+        &self,
+        hints: &HashMap<String, String>,
+    ) -> Result<FoundDisk, TaskError> {
+        disk_policy::root_device(&self.disk_policy, self.all_disks(), hints)
+    }
+
+    /// All disks, whatever the task's policy. They must not be written to.
+    pub(crate) fn all_disks(&self) -> Vec<FoundDisk> {
         if self.given_disks.is_empty() {
             return inventory::disks();
         }
         self.given_disks.iter().map(|path| inventory::disk_at(path)).collect()
+    }
+
+    /// The disks of the inventory: all but the BMC's, which come and go.
+    fn own_disks(&self) -> impl Iterator<Item = FoundDisk> {
+        self.all_disks().into_iter().filter(|found| inventory::attachment(found) != Attachment::Bmc)
+    }
+
+    /// The number of disks in the inventory, with those of an array counted one by one.
+    pub(crate) fn physical_disk_count(&self) -> u32 {
+        let present = self.own_disks().filter(|found| found.disk.size_bytes > 0);
+        let count: usize = present.map(|found| inventory::members(&found).len().max(1)).sum();
+        u32::try_from(count).unwrap_or(u32::MAX)
     }
 
     /// The firmware's variables; none when there are none, or they are those of the host of a simulated machine.
@@ -133,7 +205,7 @@ impl Machine {
 
     /// All that a conductor wants to know.
     pub(crate) fn inventory(&self) -> Inventory {
-        let disks = self.disks().into_iter().map(|found| found.disk).collect();
+        let disks = self.own_disks().map(|found| found.disk).collect();
         let mut inventory = inventory::of(disks);
         // A simulated machine has the interfaces that it was given, not its host's.
         if !self.given_mac_addresses.is_empty() {

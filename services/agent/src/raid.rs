@@ -48,19 +48,29 @@ pub(crate) fn create(
 ) -> Result<RaidReport, TaskError> {
     if resume {
         // What was begun has nothing in it yet; an array that has was there before.
-        arrays().iter().try_for_each(|array| check_empty(Path::new(&array.device)))?;
+        own_arrays(machine)?.iter().try_for_each(|array| check_empty(Path::new(&array.device)))?;
         delete(machine, resume)?;
     }
-    if let Some(array) = arrays().first() {
+    if let Some(array) = own_arrays(machine)?.first() {
         let reason = "exists already; dissolve it first, by clean step delete_configuration";
         return Err(TaskError::invalid("array", &*array.device, reason));
     }
-    let chosen = choose(machine.disks(), wanted)?;
+    let chosen = choose(machine.disks()?, wanted)?;
     chosen.iter().flatten().try_for_each(|found| check_empty(&found.path))?;
-    for (number, (array, disks)) in wanted.iter().zip(&chosen).enumerate() {
+    let protected = arrays();
+    let numbers =
+        (0..).filter(|number| protected.iter().all(|it| it.device != format!("/dev/md{number}")));
+    for (number, (array, disks)) in numbers.zip(wanted.iter().zip(&chosen)) {
         make(number, array, disks)?;
     }
     Ok(RaidReport { arrays: arrays() })
+}
+
+/// The arrays that the task may touch.
+fn own_arrays(machine: &Machine) -> Result<Vec<RaidArray>, TaskError> {
+    let allowed = machine.disks()?;
+    let is_allowed = |array: &RaidArray| allowed.iter().any(|it| it.disk.name == array.device);
+    Ok(arrays().into_iter().filter(is_allowed).collect())
 }
 
 fn check_empty(path: &Path) -> Result<(), TaskError> {
@@ -71,15 +81,15 @@ fn check_empty(path: &Path) -> Result<(), TaskError> {
     }
 }
 
-/// Dissolves all arrays. Their disks are disks again, and hold what the arrays held. With `resume`, also one that an agent
+/// Dissolves the arrays that the task may touch. Their disks are disks again, and hold what the arrays held. With `resume`, also one that an agent
 /// before this one had stopped: it is seen no more, but would be there again after the next boot.
 pub(crate) fn delete(machine: &Machine, resume: bool) -> Result<RaidReport, TaskError> {
-    for RaidArray { device, disks, .. } in arrays() {
+    for RaidArray { device, disks, .. } in own_arrays(machine)? {
         mdadm("stop", &device, Command::new("mdadm").arg("--stop").arg(&device))?;
         let mut forget = Command::new("mdadm");
         mdadm("dissolve", &device, forget.arg("--zero-superblock").args(disks))?;
     }
-    let disks = machine.disks();
+    let disks = machine.disks()?;
     if resume && !disks.is_empty() {
         let names = disks.iter().map(|found| &found.path);
         let mut forget = Command::new("mdadm");

@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, SystemTime};
 
 use bessemer_access::Guard;
+use bessemer_access::Who;
 use bessemer_domain::ids::NodeId;
 use bessemer_domain::lease::Leases;
 use bessemer_domain::node::Node;
@@ -13,7 +14,7 @@ use bessemer_proto::v1;
 use bessemer_runtime::tls::Transport;
 use bessemer_runtime::trace::{self, Trace};
 use bessemer_secrets::KeyRing;
-use bessemer_wire::Failure;
+use bessemer_wire::{Failure, mask};
 use futures::stream::{BoxStream, once};
 use futures::{Stream, StreamExt};
 use tokio::time::Instant;
@@ -28,6 +29,7 @@ use crate::heard::Heard;
 use crate::image::ImageCaches;
 use crate::ironic_agent::IronicAgents;
 use crate::progress;
+use crate::reader::visible_to;
 use crate::{Config, ledger_error};
 
 /// A member of the API. All gRPC services are implemented on it, each in its own module.
@@ -113,6 +115,7 @@ impl Api {
     }
 
     async fn commit(&self, caller: Caller, mut body: CommandBody) -> Result<Accepted, Failure> {
+        mask::check_no_login(&body)?;
         if let Some(keys) = &self.keys {
             keys.seal(&mut body)?;
         }
@@ -122,6 +125,16 @@ impl Api {
         let proposed = proposed.map_err(ledger_error::proposing)?;
         let outcome = proposed.outcomes.into_iter().next();
         Ok(outcome.expect("the ledger gives one outcome for each command")?)
+    }
+
+    /// [`Self::node_message`], redacted for a reader.
+    pub(crate) fn node_message_for(
+        &self,
+        who: &Who,
+        state: &State,
+        node: &Node,
+    ) -> Result<v1::Node, Failure> {
+        Ok(self.node_message(state, visible_to(who, node)?.as_ref()))
     }
 
     /// The node as a message, with where its step stands.

@@ -115,6 +115,8 @@ mutations!(
     ServiceNodeRequest with of_steps(service_steps),
     SetNodePowerRequest,
     SetNodeIndicatorRequest,
+    SetNodeBootModeRequest,
+    SetNodeSecureBootRequest,
     SetNodeVirtualMediaRequest,
     SetNodeMaintenanceRequest,
     CreatePortRequest,

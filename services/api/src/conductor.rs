@@ -115,6 +115,7 @@ impl Api {
             | CommandBody::ReportPower { .. }
             | CommandBody::ReportManagement { .. }
             | CommandBody::ResetAgent { .. }
+            | CommandBody::RecordMachine { .. }
             | CommandBody::ReportInstaller { .. } => Ok(()),
             other => Err(self.denied(caller, &format!("the command {}", other.name()))),
         }

@@ -1,8 +1,8 @@
 //! Machines that call without anybody having enrolled them: where that is wanted, they become nodes.
 
 use bessemer_domain::ids::{NodeId, PortId};
+use bessemer_domain::lookup::{Evidence, identifies};
 use bessemer_domain::node::{JsonMap, NodeSpec};
-use bessemer_domain::port::MacAddress;
 use bessemer_domain::{CommandBody, Invalid, Rejection};
 use bessemer_proto::v1::LookupRequest;
 use bessemer_wire::Failure;
@@ -22,15 +22,20 @@ impl Api {
     pub(crate) async fn discover(
         &self,
         request: &LookupRequest,
-        addresses: &[MacAddress],
+        evidence: &Evidence,
     ) -> Result<bool, Failure> {
         let Some(driver) = &self.config.discovery_driver else { return Ok(false) };
         if request.system_uuid.len() > SYSTEM_UUID_BYTES_MAX {
             let reason = format!("is longer than {SYSTEM_UUID_BYTES_MAX} bytes");
             return Err(Invalid::new("system_uuid", &request.system_uuid, reason).into());
         }
+        let addresses: Vec<_> = evidence.addresses.iter().copied().filter(identifies).collect();
+        // No later lookup would find such a node, so each would enrol another.
+        if addresses.is_empty() && evidence.identity.uuid.is_none() {
+            return Ok(false);
+        }
         let mut properties = JsonMap::new();
-        if !request.system_uuid.is_empty() {
+        if evidence.identity.uuid.is_some() {
             properties.insert("system_uuid".to_owned(), request.system_uuid.clone().into());
         }
         let spec = NodeSpec {

@@ -10,6 +10,7 @@ use bessemer_proto::v1::image_service_server::ImageService;
 use bessemer_proto::v1::prepare_image_response::Update;
 use bessemer_runtime::tls::Transport;
 use bessemer_wire::Failure;
+use bessemer_wire::redact;
 use futures::future::join_all;
 use futures::{Stream, StreamExt, TryStreamExt};
 use tokio::sync::mpsc;
@@ -20,6 +21,8 @@ use tonic_types::StatusExt;
 
 use crate::StartError;
 use crate::api::{Answers, Api};
+use crate::caller::who;
+use crate::reader::is_reader;
 
 /// A cache that does not accept a connection in this time is passed over.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -314,7 +317,7 @@ impl ImageService for Api {
 
     async fn list_images(
         &self,
-        _request: Request<v1::ListImagesRequest>,
+        request: Request<v1::ListImagesRequest>,
     ) -> Result<Response<v1::ListImagesResponse>, Status> {
         let lists = self
             .image_caches
@@ -322,7 +325,14 @@ impl ImageService for Api {
                 |mut cache| async move { cache.list_images(v1::ListImagesRequest {}).await },
             )
             .await?;
-        Ok(Response::new(v1::ListImagesResponse { images: merged(lists) }))
+        let mut images = merged(lists);
+        if is_reader(&who(&request)) {
+            for spec in images.iter_mut().filter_map(|image| image.spec.as_mut()) {
+                (spec.source, spec.checksum) =
+                    (redact::text(&spec.source), redact::text(&spec.checksum));
+            }
+        }
+        Ok(Response::new(v1::ListImagesResponse { images }))
     }
 
     async fn verify_image(

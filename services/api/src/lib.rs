@@ -31,6 +31,7 @@ mod port;
 mod portgroup;
 mod progress;
 mod project;
+mod reader;
 mod reference;
 mod rescue;
 mod resource;

@@ -1,11 +1,9 @@
 //! How an agent finds its node and the conductor that drives it.
 
-use std::collections::BTreeSet;
-
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::Node;
-use bessemer_domain::port::{LinkKey, MacAddress};
-use bessemer_domain::{CommandBody, Invalid, Rejection, State};
+use bessemer_domain::lookup::{self, Evidence, Lookup};
+use bessemer_domain::node::{Node, SystemIdentity};
+use bessemer_domain::port::MacAddress;
+use bessemer_domain::{CommandBody, Invalid, State};
 use bessemer_proto::v1;
 use bessemer_proto::v1::agent_lookup_service_server::AgentLookupService;
 use bessemer_wire::Failure;
@@ -47,17 +45,43 @@ impl Api {
         &self,
         request: &v1::LookupRequest,
     ) -> Result<(State, Node), Failure> {
-        let addresses = addresses(request);
+        let evidence = evidence(request)?;
         let mut state = self.state(Freshness::Latest).await?;
-        let is_unknown = matches!(
-            find(&state, request, &addresses),
-            Err(Failure::Rejected(Rejection::NotFound { .. }))
-        );
-        if is_unknown && self.discover(request, &addresses).await? {
+        if lookup::find(&state, &evidence) == Lookup::Unknown
+            && self.discover(request, &evidence).await?
+        {
             state = self.state(Freshness::Latest).await?;
         }
-        let node = find(&state, request, &addresses)?.clone();
-        Ok((state, node))
+        let described = || described(&evidence.addresses, request);
+        match lookup::find(&state, &evidence) {
+            Lookup::Found(node) => Ok((state.clone(), node.clone())),
+            Lookup::Unknown => Err(Failure::not_found("node", &described())),
+            Lookup::Conflict { nodes, message } => {
+                self.record_conflict(&state, &nodes, &message).await;
+                Err(Invalid::new(
+                    "mac_addresses",
+                    &described(),
+                    format!("identify no node: {message}"),
+                )
+                .into())
+            }
+        }
+    }
+
+    /// Shows the conflict on the nodes concerned. Agents retry for ever, so it is proposed only while a node shows none.
+    async fn record_conflict(&self, state: &State, nodes: &[&Node], message: &str) {
+        let nodes = nodes.iter().filter(|node| node.machine.lookup_conflict.is_none());
+        let nodes: Vec<_> = nodes.map(|node| node.id).collect();
+        if nodes.is_empty() {
+            return;
+        }
+        tracing::warn!(conflict = message, "an agent's lookup was refused");
+        let body = CommandBody::RecordLookupConflict { nodes, message: message.to_owned() };
+        if state.feature_level() >= body.feature_level()
+            && let Err(failure) = self.propose(Caller::once("lookup".to_owned()), body).await
+        {
+            tracing::warn!(%failure, "cannot record a lookup conflict");
+        }
     }
 
     /// The token with which the agent speaks for the node. A token that the agent presents becomes the one that is
@@ -84,37 +108,21 @@ impl Api {
     }
 }
 
-/// Those of the machine's Ethernet interfaces; others have addresses of other kinds.
-fn addresses(request: &v1::LookupRequest) -> Vec<MacAddress> {
+fn evidence(request: &v1::LookupRequest) -> Result<Evidence, Invalid> {
+    // Other interfaces than Ethernet have addresses of other kinds.
     let given = request.mac_addresses.iter().take(ADDRESSES_MAX);
-    given.filter_map(|address| address.parse().ok()).collect()
-}
-
-/// The one node that has a port with one of the addresses, or else the system UUID.
-fn find<'a>(
-    state: &'a State,
-    request: &v1::LookupRequest,
-    addresses: &[MacAddress],
-) -> Result<&'a Node, Failure> {
-    if addresses.is_empty() && request.system_uuid.is_empty() {
-        let given = request.mac_addresses.join(",");
-        return Err(Invalid::new("mac_addresses", &given, "holds no MAC address").into());
+    let addresses: Vec<_> = given.filter_map(|address| address.parse().ok()).collect();
+    let token = request.boot_token.split_once('.');
+    let boot_token = token.and_then(|(node, secret)| Some((node.parse().ok()?, digest(secret))));
+    if addresses.is_empty() && request.system_uuid.is_empty() && boot_token.is_none() {
+        return Err(Invalid::new(
+            "mac_addresses",
+            &request.mac_addresses.join(","),
+            "holds no MAC address",
+        ));
     }
-    let with = |address: &MacAddress| state.ports().find(&LinkKey::Address(*address));
-    let ports = addresses.iter().filter_map(with);
-    let mut nodes: BTreeSet<NodeId> = ports.map(|port| port.spec.node).collect();
-    if nodes.is_empty() && !request.system_uuid.is_empty() {
-        nodes.extend(state.nodes_by_system_uuid(&request.system_uuid).map(|node| node.id));
-    }
-    let mut found = nodes.iter().filter_map(|id| state.node(*id));
-    match (found.next(), found.next()) {
-        (Some(node), None) => Ok(node),
-        (None, _) => Err(Failure::not_found("node", &described(addresses, request))),
-        (Some(one), Some(other)) => {
-            let reason = format!("belong to several nodes: {} and {}", one.label(), other.label());
-            Err(Invalid::new("mac_addresses", &described(addresses, request), reason).into())
-        }
-    }
+    let identity = SystemIdentity::new(&request.system_uuid, &request.serial_numbers);
+    Ok(Evidence { boot_token, identity, addresses })
 }
 
 fn described(addresses: &[MacAddress], request: &v1::LookupRequest) -> String {

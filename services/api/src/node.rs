@@ -11,7 +11,7 @@ use bessemer_domain::port::MacAddress;
 use bessemer_domain::{CommandBody, Invalid, Rejection, State, Subject};
 use bessemer_proto::v1;
 use bessemer_proto::v1::node_service_server::NodeService;
-use bessemer_wire::{Failure, deployment, node, plan, spec, step};
+use bessemer_wire::{Failure, deployment, node, plan, redact, spec, step};
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
@@ -19,7 +19,6 @@ use crate::api::{Api, Freshness};
 use crate::caller::{Caller, identify, who};
 use crate::reference::{NodeReference, new_id};
 use crate::resource::expected;
-use crate::validation::verdicts;
 use crate::{project, rescue, template};
 
 /// Most ports of a new node; a machine with more interfaces gets the rest one by one.
@@ -49,7 +48,7 @@ impl NodeService for Api {
                 let now = |state: &State| {
                     let node = reference.find(state)?;
                     project::check_look(who.project(), node)?;
-                    Ok(self.node_message(state, node))
+                    self.node_message_for(&who, state, node)
                 };
                 self.look(freshness, now).await?
             }
@@ -59,7 +58,7 @@ impl NodeService for Api {
                     // Who has lost it sees nothing of it any more.
                     project::check_look(who.project(), reference.find(&state)?)?;
                 }
-                self.past_node(&state, &reference, revision, who.project())
+                self.past_node(&state, &reference, revision, &who)
             }
         };
         Ok(Response::new(node?))
@@ -89,13 +88,13 @@ impl NodeService for Api {
         let verdicts = |state: &State| {
             let node = reference.find(state)?;
             project::check_look(who.project(), node)?;
-            Ok::<_, Failure>(verdicts(state, node, request.deployment.as_ref()))
+            Ok::<_, Failure>(self.verdicts(state, node, request.deployment.as_ref()))
         };
         let verdicts = self.look(Freshness::Latest, verdicts).await??;
         let interfaces = verdicts.map(|(interface, verdict)| v1::InterfaceVerdict {
             interface: interface.to_owned(),
             result: verdict.is_ok(),
-            reason: verdict.err().unwrap_or_default(),
+            reason: verdict.err().map(|reason| redact::text(&reason)).unwrap_or_default(),
         });
         Ok(Response::new(v1::ValidateNodeResponse { interfaces: interfaces.into() }))
     }
@@ -105,7 +104,7 @@ impl NodeService for Api {
         request: Request<v1::ListNodesRequest>,
     ) -> Result<Response<v1::ListNodesResponse>, Status> {
         let who = who(&request);
-        Ok(Response::new(self.node_page(request.into_inner(), who.project()).await?))
+        Ok(Response::new(self.node_page(request.into_inner(), &who).await?))
     }
 
     async fn update_node(
@@ -317,6 +316,25 @@ impl NodeService for Api {
     ) -> Result<Response<v1::Node>, Status> {
         let (caller, request) = identify("set_node_indicator", request).map_err(Failure::from)?;
         let change = ManagementChange::Indicator(request.state.parse().map_err(Failure::Invalid)?);
+        Ok(self.set_management(caller, &request.node, request.version, change).await?)
+    }
+
+    async fn set_node_boot_mode(
+        &self,
+        request: Request<v1::SetNodeBootModeRequest>,
+    ) -> Result<Response<v1::Node>, Status> {
+        let (caller, request) = identify("set_node_boot_mode", request).map_err(Failure::from)?;
+        let change =
+            ManagementChange::BootMode(request.boot_mode.parse().map_err(Failure::Invalid)?);
+        Ok(self.set_management(caller, &request.node, request.version, change).await?)
+    }
+
+    async fn set_node_secure_boot(
+        &self,
+        request: Request<v1::SetNodeSecureBootRequest>,
+    ) -> Result<Response<v1::Node>, Status> {
+        let (caller, request) = identify("set_node_secure_boot", request).map_err(Failure::from)?;
+        let change = ManagementChange::SecureBoot(request.enabled);
         Ok(self.set_management(caller, &request.node, request.version, change).await?)
     }
 

@@ -12,8 +12,10 @@ use bessemer_wire::{Failure, deployment, rollout};
 use tonic::{Request, Response, Status};
 
 use crate::api::{Api, Freshness, now};
+use crate::caller::who;
 use crate::caller::{Caller, identify};
 use crate::project;
+use crate::reader::visible_to;
 use crate::reference::{NodeReference, new_id};
 use crate::template::add_steps_of_traits;
 
@@ -40,21 +42,27 @@ impl RolloutService for Api {
         &self,
         request: Request<v1::GetRolloutRequest>,
     ) -> Result<Response<v1::Rollout>, Status> {
+        let who = who(&request);
         let request = request.into_inner();
         // Thousands of nodes take their time: no command waits for them.
         let state = self.state(Freshness::unless_stale_ok(request.stale_ok)).await?;
         let found = find(&state, &request.rollout)?;
-        Ok(Response::new(rollout::whole_to_proto(&state, found)))
+        Ok(Response::new(rollout::whole_to_proto(&state, visible_to(&who, found)?.as_ref())))
     }
 
     async fn list_rollouts(
         &self,
         request: Request<v1::ListRolloutsRequest>,
     ) -> Result<Response<v1::ListRolloutsResponse>, Status> {
+        let who = who(&request);
         let freshness = Freshness::unless_stale_ok(request.into_inner().stale_ok);
         let state = self.state(freshness).await?;
-        let rollouts = newest_first(&state).into_iter().map(|it| rollout::to_proto(&state, it));
-        Ok(Response::new(v1::ListRolloutsResponse { rollouts: rollouts.collect() }))
+        let rollouts = newest_first(&state)
+            .into_iter()
+            .map(|it| Ok(rollout::to_proto(&state, visible_to(&who, it)?.as_ref())));
+        Ok(Response::new(v1::ListRolloutsResponse {
+            rollouts: rollouts.collect::<Result<_, Failure>>()?,
+        }))
     }
 
     async fn pause_rollout(

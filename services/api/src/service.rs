@@ -26,14 +26,14 @@ use bessemer_proto::v1::rollout_service_server::RolloutServiceServer;
 use bessemer_proto::v1::template_service_server::TemplateServiceServer;
 use bessemer_proto::v1::volume_service_server::VolumeServiceServer;
 use bessemer_runtime::monitor;
+use bessemer_runtime::server::{self, Protocol};
 use bessemer_runtime::tls::{InvalidTls, InvalidUrl, Listener, Transport};
 use bessemer_secrets::{InvalidKeyRing, KeyRing};
 use tokio::net::TcpListener;
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
-use tonic::transport::Server;
-use tonic::transport::server::Router;
-use tower::layer::util::{Identity, Stack};
+use tonic::service::Routes;
+use tower::Layer;
 
 use crate::api::Api;
 use crate::commit::Commits;
@@ -55,14 +55,8 @@ const STREAMS_PER_CONNECTION_MAX: u32 = 4096;
 /// Largest frame that peers may send: entries of the log have up to half a MiB, and each frame is a system call at both ends.
 const FRAME_BYTES_MAX: u32 = 256 << 10;
 
-/// A peer is asked for a sign of life this often, so that a watcher that is gone does not stay for ever.
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
-
 /// How long calls in progress may go on once the member is told to stop.
 const GRACE: Duration = Duration::from_secs(3);
-
-/// What stands before the services.
-type Guarded = Stack<GuardLayer, Identity>;
 
 /// A member could not be started.
 #[derive(Debug, thiserror::Error)]
@@ -310,18 +304,19 @@ async fn run(
         tasks.spawn(retention::run(Arc::clone(&api), retention));
     }
     let (stopping, ledger) = (api.stopping.clone(), api.ledger.clone());
-    let router = router(api, raft).add_service(health);
-    let stopped = stopping.clone().cancelled_owned();
-    let serving = router.serve_with_incoming_shutdown(listener.incoming(), stopped);
+    let service =
+        GuardLayer(api.guard.clone()).layer(routes(api, raft).add_service(health).prepare());
+    let protocol = Protocol::Grpc {
+        streams: Some(STREAMS_PER_CONNECTION_MAX),
+        frame_bytes: Some(FRAME_BYTES_MAX),
+    };
+    let serving = server::serve(listener, protocol, service, stopping.clone());
     let mut server = ledger.serve(serving);
 
     let ended = tokio::select! {
         () = stopping.cancelled() => Ok(()),
         reason = ledger.failed() => Err(ServeError::Ledger { reason }),
-        served = &mut server => match served {
-            Ok(served) => served.map_err(ServeError::from),
-            Err(panicked) => Err(panicked.into()),
-        },
+        served = &mut server => served.map_err(ServeError::from),
         Some(Err(panicked)) = tasks.join_next() => Err(panicked.into()),
         Some(ended) = http.join_next() => match ended {
             Ok(served) => served.map_err(ServeError::from),
@@ -339,7 +334,7 @@ async fn run(
     ended
 }
 
-fn router(api: Arc<Api>, raft: RaftServiceServer) -> Router<Guarded> {
+fn routes(api: Arc<Api>, raft: RaftServiceServer) -> Routes {
     /// The generated server of a service, with our limits.
     macro_rules! serve {
         ($server:ident) => {
@@ -353,13 +348,7 @@ fn router(api: Arc<Api>, raft: RaftServiceServer) -> Router<Guarded> {
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
         .build_v1()
         .expect("the descriptors were encoded by our own build");
-    Server::builder()
-        .max_concurrent_streams(STREAMS_PER_CONNECTION_MAX)
-        .max_frame_size(FRAME_BYTES_MAX)
-        .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
-        .http2_keepalive_timeout(Some(KEEPALIVE_INTERVAL))
-        .layer(GuardLayer(api.guard.clone()))
-        .add_service(raft)
+    Routes::new(raft)
         .add_service(reflection)
         .add_service(serve!(NodeServiceServer))
         .add_service(serve!(PortServiceServer))

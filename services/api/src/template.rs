@@ -161,9 +161,23 @@ pub(crate) fn add_template_steps(
         Some(allocation.spec.traits.iter().cloned().collect::<Vec<_>>())
     };
     if !traits.is_empty() {
+        check_known(state, node, traits)?;
         return add_steps_of_traits(state, traits, spec);
     }
     add_steps_of(state, &of_allocation().unwrap_or_default(), spec)
+}
+
+/// Refuses a trait that would select nothing and that the node does not have: most likely it is misspelt.
+fn check_known(state: &State, node: NodeId, traits: &[String]) -> Result<(), Invalid> {
+    for text in traits {
+        let name: Trait = text.parse().map_err(|invalid: Invalid| invalid.under("deployment"))?;
+        let is_of_node = state.node(node).is_some_and(|node| node.spec.traits.contains(&name));
+        if !is_of_node && state.templates().find(&(TemplateKind::DeployTemplate, name)).is_none() {
+            let reason = "is neither a trait of the node nor the name of a deploy template";
+            return Err(Invalid::new("deployment.traits", text, reason));
+        }
+    }
+    Ok(())
 }
 
 /// The same for the traits of the request alone.

@@ -2,30 +2,82 @@
 //! Told alike by the gRPC API and by Ironic's.
 
 use bessemer_domain::State;
-use bessemer_domain::node::{BootInterface, Node};
+use bessemer_domain::node::{Node, key_problems};
+use bessemer_domain::readiness::{self, Ramdisks};
 use bessemer_proto::v1;
-use bessemer_wire::{Failure, deployment};
+use bessemer_wire::machine::ramdisks_from_proto;
+use bessemer_wire::{Failure, deployment, redact};
+use tokio::time::Instant;
 
-use crate::rest::described_deployment;
+use crate::api::Api;
+use crate::rest::{described_deployment, describes_deployment};
 use crate::template::add_template_steps;
 
 /// An interface, and why it would not do its work.
 pub(crate) type Verdict = (&'static str, Result<(), String>);
 
-/// Of every interface that has work to do. The deployment is the one that is given, else that of `instance_info`, else the one
-/// that the node holds.
-pub(crate) fn verdicts(
-    state: &State,
-    node: &Node,
-    given: Option<&v1::DeploymentSpec>,
-) -> [Verdict; 5] {
-    [
-        ("boot", driven(state, node).and_then(|()| boot(state, node))),
-        ("deploy", deploy(state, node, given)),
-        ("inspect", driven(state, node)),
-        ("management", driven(state, node)),
-        ("power", power(node)),
-    ]
+impl Api {
+    /// Of every interface that has work to do. The deployment is the one that is given, else that of `instance_info`, else the
+    /// one that the node holds.
+    pub(crate) fn verdicts(
+        &self,
+        state: &State,
+        node: &Node,
+        given: Option<&v1::DeploymentSpec>,
+    ) -> [Verdict; 5] {
+        let missing = || {
+            Err("no deployment is given, nor does instance_info describe one (image_source, …)"
+                .to_owned())
+        };
+        let deploy = deploy(state, node, given).unwrap_or_else(missing);
+        let keys = key_problems(&node.spec);
+        let verdict = |interface: &'static str, results: &[Result<(), String>]| {
+            let keys = keys
+                .iter()
+                .filter(|problem| problem.interface == interface)
+                .map(|problem| problem.message.as_str());
+            let failures = results.iter().filter_map(|it| it.as_ref().err()).map(String::as_str);
+            let reasons: Vec<&str> = keys.chain(failures).collect();
+            (interface, if reasons.is_empty() { Ok(()) } else { Err(reasons.join("; ")) })
+        };
+        [
+            verdict("boot", &[driven(state, node).and_then(|()| self.agent(state, node))]),
+            verdict("deploy", &[settings(node, given), deploy]),
+            verdict("inspect", &[driven(state, node)]),
+            verdict("management", &[driven(state, node)]),
+            verdict("power", &[power(node)]),
+        ]
+    }
+
+    /// The faults in a node's settings. Unlike [`Self::verdicts`], nothing that is merely still to be done.
+    pub(crate) fn problems(&self, state: &State, node: &Node) -> Vec<String> {
+        let deploy = if describes_deployment(node) { deploy(state, node, None) } else { None };
+        let results = [self.agent(state, node), settings(node, None), deploy.unwrap_or(Ok(()))];
+        let keys = key_problems(&node.spec).into_iter().map(|problem| problem.message);
+        keys.chain(results.into_iter().filter_map(Result::err))
+            .map(|problem| redact::text(&problem))
+            .collect()
+    }
+
+    /// Whether the machine has a ramdisk to boot, and its agent could be identified.
+    fn agent(&self, state: &State, node: &Node) -> Result<(), String> {
+        readiness::check_agent(state, node, self.ramdisks(state, node))
+            .map_err(|problem| problem.message)
+    }
+
+    /// The deploy ramdisks of the node's conductor, if it has reported them.
+    fn ramdisks(&self, state: &State, node: &Node) -> Option<Ramdisks> {
+        let conditions = self.conditions.lock().expect("nothing panics while it holds the lock");
+        let condition = conditions.of(&state.owner(node)?.to_string(), Instant::now())?;
+        condition.ramdisks.map(ramdisks_from_proto)
+    }
+}
+
+/// The node's own boot settings, disk policy and root device hints, unless a given deployment has hints instead.
+fn settings(node: &Node, given: Option<&v1::DeploymentSpec>) -> Result<(), String> {
+    let has_own_hints = given.is_some_and(|given| !given.root_device.is_empty());
+    let deployment = if has_own_hints { Ok(()) } else { readiness::check_deployment(node, None) };
+    deployment.and_then(|()| readiness::check_disks(node)).map_err(|problem| problem.message)
 }
 
 /// Whether there is anybody to do it.
@@ -36,38 +88,39 @@ fn driven(state: &State, node: &Node) -> Result<(), String> {
     }
 }
 
-/// Whether what the machine boots would be known for this node's.
-fn boot(state: &State, node: &Node) -> Result<(), String> {
-    let is_known = state.ports().of(node.id).next().is_some();
-    let by_uuid = node.spec.properties.contains_key("system_uuid");
-    let boots_script = node.spec.boot_interface() == BootInterface::Ipxe;
-    if is_known || (by_uuid && !boots_script) {
-        return Ok(());
-    }
-    Err("it has no port, by whose address the machine is known".to_owned())
+/// Whether a deployment would be accepted, were the node available; `None` if there is none to check.
+fn deploy(
+    state: &State,
+    node: &Node,
+    given: Option<&v1::DeploymentSpec>,
+) -> Option<Result<(), String>> {
+    let described = match (given, &node.deployment) {
+        (Some(given), _) => Ok(given.clone()),
+        (None, Some(held)) if !describes_deployment(node) => {
+            Ok(deployment::spec_to_proto(&held.asked()))
+        }
+        (None, None) if node.spec.instance_info.is_empty() => return None,
+        (None, _) => described_deployment(node),
+    };
+    Some(described.and_then(|described| check_deployment(state, node, &described)))
 }
 
-/// Whether a deployment would be accepted, were the node available.
-fn deploy(state: &State, node: &Node, given: Option<&v1::DeploymentSpec>) -> Result<(), String> {
-    let described = match (given, &node.deployment) {
-        (Some(given), _) => given.clone(),
-        (None, Some(held)) if node.spec.instance_info.is_empty() => {
-            deployment::spec_to_proto(&held.asked())
-        }
-        (None, _) if node.spec.instance_info.is_empty() => {
-            return Err(
-                "no deployment is given, nor does instance_info describe one (image_source, …)"
-                    .to_owned(),
-            );
-        }
-        (None, _) => described_deployment(node)?,
-    };
-    let check = || {
-        let mut spec = deployment::spec_from_proto(&described, node.spec.deploy_interface())?;
+fn check_deployment(
+    state: &State,
+    node: &Node,
+    described: &v1::DeploymentSpec,
+) -> Result<(), String> {
+    let accepted = || {
+        let mut spec = deployment::spec_from_proto(described, node.spec.deploy_interface())?;
         add_template_steps(state, node.id, &described.traits, &mut spec)?;
-        node.check_deployment(&spec).map_err(|invalid| invalid.under("deployment"))
+        node.check_deployment(&spec).map_err(|invalid| invalid.under("deployment")).map(|()| spec)
     };
-    check().map_err(|invalid| Failure::from(invalid).to_string())
+    let spec = accepted().map_err(|invalid| Failure::from(invalid).to_string())?;
+    match readiness::check_deployment(node, Some(&spec)) {
+        // Reported with the node's settings.
+        Err(problem) if settings(node, Some(described)).as_ref() == Err(&problem.message) => Ok(()),
+        checked => checked.map_err(|problem| problem.message),
+    }
 }
 
 /// Whether the power was ever seen: credentials are tried by `manage`.

@@ -1,8 +1,10 @@
 //! Orders to a machine's BMC, none of which leaves without the right to give it.
 
 use bessemer_domain::ids::NodeId;
+use bessemer_domain::node::BootMode;
 use bessemer_hardware::{
-    BootDevice, Firmware, FirmwareChange, HardwareError, Indicator, SerialConsole,
+    self as hardware, BootDevice, Firmware, FirmwareChange, HardwareError, Indicator,
+    SerialConsole, SystemInfo,
 };
 use futures::FutureExt;
 
@@ -35,6 +37,16 @@ impl<'a> Bmc<'a> {
     pub(crate) async fn set_boot_device(&self, device: BootDevice) -> Result<(), HardwareError> {
         let entitled = || self.context.entitled(self.node, self.epoch).boxed();
         self.machine.set_boot_device(device, &entitled).await
+    }
+
+    /// The machine's identity and boot settings. Changes nothing.
+    pub(crate) async fn system_info(&self) -> Result<SystemInfo, HardwareError> {
+        self.machine.system_info().await
+    }
+
+    pub(crate) async fn set_boot_mode(&self, mode: BootMode) -> Result<(), HardwareError> {
+        let entitled = || self.context.entitled(self.node, self.epoch).boxed();
+        self.machine.set_boot_mode(boot_mode_to_hardware(mode), &entitled).await
     }
 
     pub(crate) async fn set_boot_iso(
@@ -96,5 +108,19 @@ impl<'a> Bmc<'a> {
         take_over: bool,
     ) -> Result<SerialConsole, HardwareError> {
         self.machine.serial_console(take_over).await
+    }
+}
+
+pub(crate) const fn boot_mode_to_hardware(mode: BootMode) -> hardware::BootMode {
+    match mode {
+        BootMode::Bios => hardware::BootMode::Bios,
+        BootMode::Uefi => hardware::BootMode::Uefi,
+    }
+}
+
+pub(crate) const fn boot_mode_from_hardware(mode: hardware::BootMode) -> BootMode {
+    match mode {
+        hardware::BootMode::Bios => BootMode::Bios,
+        hardware::BootMode::Uefi => BootMode::Uefi,
     }
 }

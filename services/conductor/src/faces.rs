@@ -2,17 +2,19 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bessemer_access::{Guard, GuardLayer};
 use bessemer_proto::v1::agent_session_service_server::AgentSessionServiceServer;
 use bessemer_proto::v1::conductor_console_service_server::ConductorConsoleServiceServer;
-use bessemer_runtime::chain;
 use bessemer_runtime::monitor::{self, Monitor};
+use bessemer_runtime::server::{self, Protocol};
 use bessemer_runtime::tls::{Listener, Transport};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
+use tonic::service::Routes;
+use tower::Layer;
 
 use crate::config::{Config, HttpConfig};
 use crate::consoles::Consoles;
@@ -22,9 +24,6 @@ use crate::{Context, StartError, config_drives, kickstart, metrics};
 
 /// Largest message of an agent: its inventory.
 const AGENT_MESSAGE_BYTES_MAX: usize = 1024 * 1024;
-
-/// How often a silent peer is asked whether it is there, and how long it may take to answer. A member that is gone holds consoles.
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// All that it listens at.
 pub(crate) struct Faces {
@@ -167,12 +166,7 @@ async fn serve_files(files: Files, context: Arc<Context>) {
     let router = config_drives::router(replica.clone())
         .merge(network_boot::router(replica, files.url, files.ramdisk))
         .merge(kickstart::router(context));
-    if let Err(error) = axum::serve(files.listener, router).await {
-        tracing::error!(
-            error = chain(&error),
-            "config drives, boot scripts and kickstarts can no longer be served"
-        );
-    }
+    server::serve(files.listener, Protocol::HTTP, router, CancellationToken::new()).await;
 }
 
 async fn serve_monitor(transport: Transport, listener: TcpListener, monitor: Monitor) {
@@ -187,18 +181,11 @@ async fn serve_agents(listener: Listener, guard: Guard, sessions: Sessions, cons
     health.set_serving::<AgentSessionServiceServer<Sessions>>().await;
     let service =
         AgentSessionServiceServer::new(sessions).max_decoding_message_size(AGENT_MESSAGE_BYTES_MAX);
-    let served = tonic::transport::Server::builder()
-        .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
-        .http2_keepalive_timeout(Some(KEEPALIVE_INTERVAL))
-        .layer(GuardLayer(guard))
-        .add_service(health_service)
+    let routes = Routes::new(health_service)
         .add_service(service)
-        .add_service(ConductorConsoleServiceServer::new(consoles))
-        .serve_with_incoming(listener.incoming())
-        .await;
-    if let Err(error) = served {
-        tracing::error!(error = chain(&error), "agent sessions can no longer be served");
-    }
+        .add_service(ConductorConsoleServiceServer::new(consoles));
+    let service = GuardLayer(guard).layer(routes.prepare());
+    server::serve(listener, Protocol::GRPC, service, CancellationToken::new()).await;
 }
 
 #[cfg(test)]

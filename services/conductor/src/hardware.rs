@@ -2,6 +2,7 @@
 
 use bessemer_domain::State;
 use bessemer_domain::ids::{ConductorId, NodeId};
+use bessemer_domain::node::{BootMode, BootRequest, Node};
 use bessemer_hardware::fake::{AgentRunner, Fake};
 use bessemer_hardware::ipmi::Ipmi;
 use bessemer_hardware::redfish::Redfish;
@@ -10,6 +11,7 @@ use bessemer_hardware::{Bmc, HardwareError};
 use bessemer_secrets::{self as secrets, KeyRing};
 
 use crate::Config;
+use crate::bmc::boot_mode_to_hardware;
 
 /// What reaches machines.
 pub(crate) struct HardwareTypes {
@@ -68,7 +70,10 @@ impl HardwareTypes {
                 let machine = fake.machine(&node.to_string(), driver_info, ports.collect())?;
                 Ok(Box::new(machine.on_behalf_of(own.as_str(), epoch)))
             }
-            ("ipmi", _, Some(driver_info)) => Ok(Box::new(self.ipmi.machine(driver_info)?)),
+            ("ipmi", _, Some(driver_info)) => {
+                let mode = state.node(node).and_then(known_boot_mode).map(boot_mode_to_hardware);
+                Ok(Box::new(self.ipmi.machine(driver_info)?.with_boot_mode(mode)))
+            }
             ("redfish", _, Some(driver_info)) => Ok(Box::new(self.redfish.machine(driver_info)?)),
             _ => Err(HardwareError::UnknownDriver {
                 driver: driver.to_owned(),
@@ -76,4 +81,9 @@ impl HardwareTypes {
             }),
         }
     }
+}
+
+/// The machine's boot mode as it was recorded, else as the node names it.
+fn known_boot_mode(node: &Node) -> Option<BootMode> {
+    node.machine.boot_mode.or_else(|| BootRequest::of(&node.spec).ok()?.mode)
 }

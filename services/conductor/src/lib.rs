@@ -36,6 +36,7 @@ use bessemer_domain::conductor::Registration;
 use bessemer_domain::ids::{ClusterId, ConductorId, Incarnation, NodeId};
 use bessemer_domain::lease::OwnLease;
 use bessemer_domain::outbox::Notice;
+use bessemer_domain::readiness::Ramdisks;
 use bessemer_domain::turn::AtOnce;
 use bessemer_domain::{Rejection, Subject};
 use bessemer_hardware::HardwareError;
@@ -97,8 +98,8 @@ pub(crate) struct Context {
     pub(crate) inspection: InspectionConfig,
     /// Where BMCs find what this conductor serves them.
     pub(crate) http_url: Option<String>,
-    /// Whether the deploy ramdisk is among that.
-    pub(crate) has_ramdisk: bool,
+    /// The deploy ramdisks that it has for nodes that name none.
+    pub(crate) ramdisks: Ramdisks,
     pub(crate) metrics: Metrics,
     /// Open the secrets of nodes, if there are any.
     pub(crate) keys: Option<KeyRing>,
@@ -276,6 +277,14 @@ pub async fn check(config: &Config) -> Result<(), StartError> {
     Parts::new(config).await.map(drop)
 }
 
+fn ramdisks(config: &Config, has_iso: bool) -> Ramdisks {
+    Ramdisks {
+        iso: has_iso,
+        own_iso: has_iso && config.redfish.deploy_iso.is_none(),
+        network: config.http.as_ref().is_some_and(|http| http.ramdisk_dir.is_some()),
+    }
+}
+
 /// Starts a conductor. `runner` starts the agents of `fake` machines; it is used only if the configuration has them.
 ///
 /// # Errors
@@ -292,6 +301,7 @@ pub async fn start(
     let (address, metrics_address) = (faces.address, faces.metrics_address());
     let (proposals, send_proposals) = Proposals::new(Arc::clone(&members), &own.id);
     let deploy_iso = faces.deploy_iso(config.redfish.deploy_iso.clone());
+    let ramdisks = ramdisks(&config, deploy_iso.is_some());
     let hardware = HardwareTypes::new(&config, deploy_iso, runner, keys.clone());
     let registration = Registration {
         incarnation: own.incarnation,
@@ -319,7 +329,7 @@ pub async fn start(
         anaconda: config.anaconda.clone(),
         inspection: config.inspection.clone(),
         http_url: faces.http_url(),
-        has_ramdisk: config.http.as_ref().is_some_and(|http| http.ramdisk_dir.is_some()),
+        ramdisks,
         metrics: metrics.clone(),
         keys,
         lease: lease.clone(),

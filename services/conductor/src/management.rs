@@ -1,11 +1,11 @@
-//! Carrying out what is asked of a machine's indicator and of its virtual CD drive.
+//! Carrying out requests for a machine's indicator, virtual CD drive, boot mode and Secure Boot.
 
 use std::time::SystemTime;
 
 use bessemer_domain::Timestamp;
 use bessemer_domain::ids::NodeId;
 use bessemer_domain::node::{IndicatorState, ManagementChange, ManagementRequest};
-use bessemer_hardware::{HardwareError, Indicator};
+use bessemer_hardware::{FirmwareChange, HardwareError, Indicator};
 use bessemer_image::permit::masked;
 use bessemer_runtime::chain;
 
@@ -52,5 +52,9 @@ async fn order(
             bmc.set_indicator(indicator).await
         }
         ManagementChange::VirtualMedia(image) => bmc.set_virtual_media(image.as_deref()).await,
+        ManagementChange::BootMode(mode) => bmc.set_boot_mode(*mode).await,
+        ManagementChange::SecureBoot(enabled) => {
+            bmc.change_firmware(FirmwareChange::SecureBoot(*enabled)).await
+        }
     }
 }

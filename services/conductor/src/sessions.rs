@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use bessemer_domain::Invalid;
 use bessemer_domain::ids::NodeId;
 use bessemer_domain::lease::OwnLease;
-use bessemer_domain::node::{Inventory, Node, OfferedStep};
+use bessemer_domain::node::{BootMode, Inventory, Node, OfferedStep};
 use bessemer_proto::v1::agent_message::Message as FromAgent;
 use bessemer_proto::v1::agent_session_service_server::AgentSessionService;
 use bessemer_proto::v1::conductor_message::Message as ToAgent;
@@ -68,6 +68,10 @@ pub(crate) struct Session {
     pub(crate) steps: Arc<[OfferedStep]>,
     /// Plug-ins that cannot be used, and why.
     pub(crate) plugin_faults: Arc<[String]>,
+    /// The mode in which the machine booted the agent, if the agent can tell.
+    pub(crate) boot_mode: Option<BootMode>,
+    pub(crate) honours_disk_policy: bool,
+    pub(crate) can_wait_for_disks: bool,
     outbox: mpsc::Sender<Result<ConductorMessage, Status>>,
     updates: watch::Receiver<Option<TaskUpdate>>,
     end: CancellationToken,
@@ -243,6 +247,9 @@ impl AgentSessionService for Sessions {
             inventory,
             steps: steps.collect(),
             plugin_faults: hello.plugin_faults.into(),
+            boot_mode: hello.boot_mode.parse().ok(),
+            honours_disk_policy: hello.honours_disk_policy,
+            can_wait_for_disks: hello.can_wait_for_disks,
             outbox,
             updates,
             end: end.clone(),

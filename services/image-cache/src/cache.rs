@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::os::unix::fs::MetadataExt as _;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bessemer_image::checksum_file::{self, MAX_CHECKSUM_FILE_BYTES};
 use bessemer_image::digest::{Algorithm, Digest};
@@ -21,7 +21,7 @@ use crate::heal::Healer;
 use crate::layout::Layout;
 use crate::manifests::Manifests;
 use crate::metrics::{Lookup, Metrics};
-use crate::prepare::{Begun, Jobs, Joined, Preparation, Progress};
+use crate::prepare::{Begun, Jobs, Joined, Phase, Preparation, Progress};
 use crate::registry;
 use crate::replicas::Replicas;
 use crate::request::{Checksum, MD5_REFUSED, Request, Source};
@@ -34,6 +34,14 @@ const MAX_PREPARATIONS: usize = 2;
 
 /// Of these, how many may be of images that nobody waits for, which takes long. The rest is for deployments that wait.
 const MAX_PREFETCHES: usize = MAX_PREPARATIONS - 1;
+
+/// A download that gains less than this within [`SLOW_INTERVAL`] waits for its origin, not for a processor. It gives its slot
+/// to the next image.
+const SLOW_BYTES: u64 = 4 << 20;
+const SLOW_INTERVAL: Duration = Duration::from_secs(3);
+
+/// Slow downloads that run beside the other preparations. Each holds a few threads and a connection.
+const MAX_SLOW_DOWNLOADS: usize = 64;
 
 /// What all parts of the cache work on.
 pub(crate) struct Shared {
@@ -53,6 +61,7 @@ pub(crate) struct Shared {
     jobs: Jobs,
     slots: Semaphore,
     prefetch_slots: Semaphore,
+    slow_slots: Semaphore,
     tasks: TaskTracker,
     cancelled: CancellationToken,
 }
@@ -81,6 +90,7 @@ impl Shared {
             jobs: Jobs::default(),
             slots: Semaphore::new(MAX_PREPARATIONS),
             prefetch_slots: Semaphore::new(MAX_PREFETCHES),
+            slow_slots: Semaphore::new(MAX_SLOW_DOWNLOADS),
             tasks: TaskTracker::new(),
             config,
             base_url,
@@ -156,18 +166,34 @@ impl Shared {
 
     async fn run(self: Arc<Self>, preparation: Preparation) -> Result<Entry, PrepareError> {
         let waiting = self.metrics.waiting();
+        let progress = preparation.progress.clone();
+        progress.report(Phase::Queued, 0, 0);
         // A deployment may come to want what was to be prepared ahead, and is not to wait for other such images.
-        let _prefetch_slot = tokio::select! {
+        let prefetch_slot = tokio::select! {
             biased;
-            () = preparation.progress.awaited() => None,
+            () = progress.awaited() => None,
             slot = self.prefetch_slots.acquire() => Some(slot),
         };
-        let Ok(_slot) = self.slots.acquire().await else { return Err(PrepareError::Lost) };
+        let Ok(slot) = self.slots.acquire().await else { return Err(PrepareError::Lost) };
         drop(waiting);
+        progress.report(Phase::Resolving, 0, 0);
         let _running = self.metrics.running();
+        let is_download = !matches!(preparation.request.source, Source::File(_));
+        let hold_slot = async {
+            let slots = (prefetch_slot, slot);
+            let _slow_slot = if is_download {
+                progress.slower_than(SLOW_BYTES, SLOW_INTERVAL).await;
+                let slow_slot = self.slow_slots.acquire().await;
+                drop(slots);
+                Some(slow_slot)
+            } else {
+                None
+            };
+            self.cancelled.cancelled().await;
+        };
         tokio::select! {
             entry = preparation.run() => entry,
-            () = self.cancelled.cancelled() => Err(PrepareError::Lost),
+            () = hold_slot => Err(PrepareError::Lost),
         }
     }
 

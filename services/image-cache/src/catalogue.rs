@@ -8,19 +8,19 @@ use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use bessemer_image::pack::{CHUNK_BYTES, ManifestDigest};
+use bessemer_image::boot::Boot;
+use bessemer_image::pack::{CHUNK_BYTES, Manifest, ManifestDigest};
 use bessemer_proto::v1;
 use serde::{Deserialize, Serialize};
 
-use crate::durable;
 use crate::layout::Layout;
 use crate::request::ImageSpec;
 use crate::retention::{NoRoom, Retention, Usage};
+use crate::{boot, durable};
 
 /// Digits of an id that name an image: 32 bits tell a few thousand images apart.
 const MIN_ID_DIGITS: usize = 8;
-/// The format of entries that this build writes and reads. Another one is an image to prepare
-/// again, not an error: the catalogue is a cache's.
+/// The format of entries that this build writes and reads. An entry of another version is left alone, with its image.
 const ENTRY_VERSION: u32 = 1;
 /// An entry's file is touched at most so often when it is used; restarts need no finer order.
 const TOUCH_INTERVAL: Duration = Duration::from_secs(60);
@@ -75,6 +75,9 @@ pub(crate) struct Entry {
     /// Its source was fetched with a caller's login, which is not kept.
     #[serde(default)]
     pub(crate) needs_pull_secret: bool,
+    /// How it can boot. Entries of older versions lack it, and are examined when the cache starts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) boot: Option<Boot>,
 }
 
 impl Entry {
@@ -106,6 +109,7 @@ impl Entry {
             urls: vec![format!("{base_url}/v1/images/{}", self.id)],
             manifest_digest: self.id.clone(),
             pinned: self.pinned,
+            boot: self.boot.as_ref().map(boot::to_proto),
         }
     }
 }
@@ -162,36 +166,62 @@ pub(crate) struct Catalogue {
     layout: Layout,
     retention: Retention,
     kept: Mutex<BTreeMap<Key, Kept>>,
+    foreign: Foreign,
+}
+
+/// The entries of unknown versions, which a newer cache wrote before a downgrade.
+#[derive(Default)]
+struct Foreign {
+    /// The id of each entry's image, where it can be read.
+    images: BTreeMap<Key, Option<String>>,
+}
+
+impl Foreign {
+    /// Whether the file is an entry of an unknown version.
+    fn add_if_unknown(&mut self, path: &Path, key: &Key) -> bool {
+        let bytes = fs::read(path).unwrap_or_default();
+        let entry: serde_json::Value = serde_json::from_slice(&bytes).unwrap_or_default();
+        let is_unknown =
+            entry.get("entry_version").is_some_and(|version| *version != ENTRY_VERSION);
+        if is_unknown {
+            self.images.insert(key.clone(), entry["id"].as_str().map(str::to_owned));
+        }
+        is_unknown
+    }
+
+    /// Whether the files of an image may belong to such an entry.
+    fn may_need(&self, id: &str) -> bool {
+        self.images.values().any(|image| image.as_deref().is_none_or(|image| image == id))
+    }
 }
 
 impl Catalogue {
-    /// Reads the entries, drops those whose files are not there as they should be, and removes the
-    /// files that no entry needs.
+    /// Reads the entries, drops those whose files are not there as they should be, and removes the files that no entry
+    /// needs. Entries of unknown versions are neither used nor touched.
     pub(crate) fn open(layout: Layout, retention: Retention) -> io::Result<Self> {
-        let mut kept = BTreeMap::new();
+        let (mut kept, mut foreign) = (BTreeMap::new(), Foreign::default());
         for file in fs::read_dir(layout.catalogue_dir())? {
             let path = file?.path();
             let key = path.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
             let key = Key(key.to_owned());
-            match read_entry(&layout, &key) {
-                Some(entry) => {
-                    kept.insert(key, entry);
-                }
-                None => {
-                    tracing::warn!(entry = %path.display(), "catalogue entry is unusable, dropped");
-                    durable::remove(&path)?;
-                }
+            if foreign.add_if_unknown(&path, &key) {
+                tracing::warn!(entry = %path.display(), "catalogue entry has an unknown version, left alone");
+            } else if let Some(entry) = read_entry(&layout, &key) {
+                kept.insert(key, entry);
+            } else {
+                tracing::warn!(entry = %path.display(), "catalogue entry is unusable, dropped");
+                durable::remove(&path)?;
             }
         }
         let ids: BTreeSet<_> = kept.values().map(|kept| kept.entry.id.clone()).collect();
         for file in fs::read_dir(layout.images_dir())? {
             let path = file?.path();
             let id = path.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
-            if !ids.contains(id) {
+            if !ids.contains(id) && !foreign.may_need(id) {
                 durable::remove(&path)?;
             }
         }
-        Ok(Self { layout, retention, kept: Mutex::new(kept) })
+        Ok(Self { layout, retention, kept: Mutex::new(kept), foreign })
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Key, Kept>> {
@@ -228,7 +258,7 @@ impl Catalogue {
     fn mark_used(&self, key: &Key, kept: &mut Kept) -> io::Result<()> {
         kept.used_at = SystemTime::now();
         let since_touched = kept.used_at.duration_since(kept.touched_at).unwrap_or_default();
-        if since_touched >= TOUCH_INTERVAL {
+        if since_touched >= TOUCH_INTERVAL && !self.foreign.images.contains_key(key) {
             kept.touched_at = kept.used_at;
             File::open(self.layout.entry(key))?.set_modified(kept.used_at)?;
         }
@@ -297,8 +327,13 @@ impl Catalogue {
             all.iter().filter(|(_, kept)| kept.id == id).map(|(key, _)| key.clone()).collect();
         // Entries first: an entry without image would be an answer that is not true.
         for key in keys {
-            durable::remove(&self.layout.entry(&key))?;
+            if !self.foreign.images.contains_key(&key) {
+                durable::remove(&self.layout.entry(&key))?;
+            }
             all.remove(&key);
+        }
+        if self.foreign.may_need(&id.to_string()) {
+            return Ok(());
         }
         durable::remove(&self.layout.pack(id))?;
         durable::remove(&self.layout.manifest(id))
@@ -362,6 +397,10 @@ impl Catalogue {
     }
 
     fn write(&self, key: &Key, entry: &Entry) -> io::Result<()> {
+        // The image was prepared again under the key of a foreign entry. Ours lasts until the cache stops.
+        if self.foreign.images.contains_key(key) {
+            return Ok(());
+        }
         let json = serde_json::to_vec_pretty(entry).map_err(io::Error::other)?;
         durable::replace(&self.layout.entry(key), &self.layout.staged(key, "json"), &json)
     }
@@ -383,12 +422,17 @@ fn usage(all: &BTreeMap<Key, Kept>) -> Vec<Usage> {
 /// An entry that can be read and whose files are there with the right lengths.
 fn read_entry(layout: &Layout, key: &Key) -> Option<Kept> {
     let path = layout.entry(key);
-    let entry: Entry = serde_json::from_slice(&fs::read(&path).ok()?).ok()?;
+    let mut entry: Entry = serde_json::from_slice(&fs::read(&path).ok()?).ok()?;
     let id: ManifestDigest = entry.id.parse().ok()?;
     let has_length = |path, bytes| fs::metadata(path).is_ok_and(|found| found.len() == bytes);
     let is_whole = entry.entry_version == ENTRY_VERSION
         && has_length(layout.pack(id), entry.pack_bytes)
         && has_length(layout.manifest(id), entry.manifest_bytes);
     let used_at = fs::metadata(&path).and_then(|file| file.modified()).ok()?;
+    if is_whole && entry.boot.is_none() {
+        let manifest = fs::read(layout.manifest(id)).ok();
+        let manifest = manifest.and_then(|bytes| Manifest::parse(bytes, Some(&id)).ok());
+        entry.boot = manifest.and_then(|manifest| boot::examine(&manifest, &layout.pack(id)));
+    }
     is_whole.then_some(Kept { entry, id, used_at, touched_at: used_at })
 }

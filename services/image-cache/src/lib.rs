@@ -8,6 +8,7 @@
 //! [`start`] runs a cache within a process; `main` is a thin shell around it. A program that does so asks [`is_decoder`]
 //! before anything else.
 
+mod boot;
 mod cache;
 mod catalogue;
 mod config;

@@ -4,17 +4,19 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use axum::serve::ListenerExt as _;
 use bessemer_access::{Guard, GuardLayer};
 use bessemer_image::permit::{PermitKey, WeakSecret};
 use bessemer_proto::v1::container_service_server::ContainerServiceServer;
 use bessemer_proto::v1::image_replica_service_server::ImageReplicaServiceServer;
 use bessemer_proto::v1::image_service_server::ImageServiceServer;
 use bessemer_runtime::monitor;
-use bessemer_runtime::tls::{InvalidTls, Listener, Peer, Transport};
+use bessemer_runtime::server::{self, Protocol};
+use bessemer_runtime::tls::{InvalidTls, Listener, Transport};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
+use tonic::service::Routes;
+use tower::Layer;
 
 use crate::cache::Shared;
 use crate::config::{Config, InvalidConfig};
@@ -201,14 +203,12 @@ async fn serve_grpc(
 ) -> Result<(), StartError> {
     let (health, health_service) = tonic_health::server::health_reporter();
     health.set_serving::<ImageServiceServer<Images>>().await;
-    let server = tonic::transport::Server::builder()
-        .layer(GuardLayer(guard))
-        .add_service(health_service)
+    let routes = Routes::new(health_service)
         .add_service(ImageReplicaServiceServer::new(Images(Arc::clone(&shared))))
         .add_service(ContainerServiceServer::new(Containers(Arc::clone(&shared))))
-        .add_service(ImageServiceServer::new(Images(shared)))
-        .serve_with_incoming_shutdown(listener.incoming(), stop.cancelled_owned());
-    server.await.map_err(|error| StartError::Serve { server: "gRPC", source: error.into() })
+        .add_service(ImageServiceServer::new(Images(shared)));
+    server::serve(listener, Protocol::GRPC, GuardLayer(guard).layer(routes.prepare()), stop).await;
+    Ok(())
 }
 
 async fn serve_metrics(
@@ -233,18 +233,16 @@ async fn serve_http(
     shared: Arc<Shared>,
     stop: CancellationToken,
 ) -> Result<(), StartError> {
-    let listener = listener.tap_io(|connection| {
-        // Only less fair without.
-        let _ = socket2::SockRef::from(connection.tcp()).set_tcp_notsent_lowat(UNSENT_BYTES);
-    });
-    let service = router(shared).into_make_service_with_connect_info::<Peer>();
+    let protocol = Protocol::Http { unsent_bytes: Some(UNSENT_BYTES) };
     // Not graceful: agents resume, and a transfer can take longer than anybody wants to wait.
-    tokio::select! {
-        served = std::future::IntoFuture::into_future(axum::serve(listener, service)) => {
-            served.map_err(|error| StartError::Serve { server: "HTTP", source: error.into() })
-        }
-        () = stop.cancelled() => Ok(()),
-    }
+    stop.run_until_cancelled(server::serve(
+        listener,
+        protocol,
+        router(shared),
+        CancellationToken::new(),
+    ))
+    .await;
+    Ok(())
 }
 
 #[cfg(test)]

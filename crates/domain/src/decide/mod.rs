@@ -6,6 +6,7 @@ mod chassis;
 mod conductor;
 mod inspection_rule;
 mod installer;
+mod machine;
 mod management;
 mod node;
 mod port;
@@ -127,6 +128,12 @@ pub(crate) fn decide(state: &State, command: &Command) -> Decision {
             step::report(state, command, claimed(state, *node, *epoch)?, *plan, *index, report)
         }
         Body::ResetAgent { node, epoch } => Ok(agent::reset(claimed(state, *node, *epoch)?)),
+        Body::RecordMachine { node, epoch, facts } => {
+            Ok(machine::record(claimed(state, *node, *epoch)?, facts))
+        }
+        Body::RecordLookupConflict { nodes, message } => {
+            Ok(machine::lookup_conflict(state, nodes, message))
+        }
         Body::BindAgent { node, token_digest, held_digest } => {
             agent::bind(known(state, *node)?, token_digest, held_digest.as_deref())
         }

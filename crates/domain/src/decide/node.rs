@@ -8,7 +8,7 @@ use crate::event::{Event, Subject};
 use crate::ids::{NodeId, NodeName, PortId};
 use crate::node::{FieldChange, Node, NodeSpec, ProvisionState, StepStatus};
 use crate::port::{MacAddress, PortSpec};
-use crate::{Invalid, Rejection, State, Timestamp};
+use crate::{FeatureLevel, Invalid, Rejection, State, Timestamp};
 
 pub(super) fn create(
     state: &State,
@@ -57,6 +57,9 @@ pub(super) fn update(state: &State, node: &Node, changes: &[FieldChange]) -> Dec
     check_name(state, node.id, name.as_ref())?;
     check_spec(state, &spec)?;
     rules::check(state, node, &spec)?;
+    if state.feature_level >= FeatureLevel::LIMITS_RESULTS {
+        spec.check_limits(&node.spec)?;
+    }
     // As in Ironic: Metal3 names the deploy ramdisk anew while an inspection waits for it.
     let is_open = node.provision.state == ProvisionState::InspectWait;
     let moves = spec.driver != node.spec.driver

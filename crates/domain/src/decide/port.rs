@@ -4,7 +4,7 @@ use super::{Decision, known};
 use crate::event::{Event, Subject};
 use crate::ids::{NodeId, PortId, PortgroupId};
 use crate::port::{Port, PortChange, PortSpec};
-use crate::{Invalid, Rejection, State};
+use crate::{FeatureLevel, Invalid, Rejection, State, json_limits};
 
 pub(super) fn create(state: &State, id: PortId, spec: &PortSpec) -> Decision {
     known(state, spec.node)?;
@@ -19,12 +19,16 @@ pub(super) fn update(
     expected: Option<u64>,
     changes: &[PortChange],
 ) -> Decision {
-    let mut spec = state.ports.existing(id)?.spec.clone();
+    let before = &state.ports.existing(id)?.spec;
+    let mut spec = before.clone();
     changes.iter().for_each(|change| change.apply(&mut spec));
     if !state.ports.check_change(id, expected, &spec)? {
         return Ok(Vec::new());
     }
     check_group(state, id, &spec)?;
+    if state.feature_level >= FeatureLevel::LIMITS_RESULTS {
+        json_limits::check_change("spec.extra", &before.extra, &spec.extra)?;
+    }
     Ok(vec![(Subject::Port(id), Event::PortUpdated { spec: Box::new(spec) })])
 }
 

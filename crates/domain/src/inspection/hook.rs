@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::lookup;
 use crate::node::{FieldChange, Inventory};
 use crate::port::MacAddress;
 
@@ -35,7 +36,8 @@ impl Hook {
     }
 }
 
-/// Interfaces without an Ethernet address are no ports.
+/// The interfaces that become ports: those with an Ethernet address that can identify the machine.
 pub(super) fn ports(inventory: &Inventory) -> Vec<MacAddress> {
-    inventory.interfaces.iter().filter_map(|it| it.mac_address.parse().ok()).collect()
+    let addresses = inventory.interfaces.iter().filter_map(|it| it.mac_address.parse().ok());
+    addresses.filter(lookup::identifies).collect()
 }

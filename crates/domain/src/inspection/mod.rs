@@ -123,6 +123,7 @@ pub fn findings<'a>(
     node: &Node,
     inventory: &Inventory,
 ) -> Result<Findings, String> {
+    let before = Arc::clone(&node.spec);
     let mut node = node.clone();
     let mut findings = Findings::default();
     let mut change = |node: &mut Node, change: FieldChange| {
@@ -150,6 +151,9 @@ pub fn findings<'a>(
     if node.spec.traits.len() > TRAITS_MAX {
         return Err(format!("inspection rules give the node more than {TRAITS_MAX} traits"));
     }
+    node.spec
+        .check_limits(&before)
+        .map_err(|invalid| format!("after the inspection rules, {invalid}"))?;
     findings.ports = if hooks.contains(&Hook::Ports) { hook::ports(inventory) } else { Vec::new() };
     Ok(findings)
 }

@@ -1,5 +1,5 @@
 //! What is asked of a BMC beside power and outside of plans, of Ironic's interface `management`: the light by which a machine is
-//! found in its rack, and an image in its virtual CD drive.
+//! found in its rack, an image in its virtual CD drive, its boot mode, and Secure Boot.
 
 use std::fmt;
 use std::mem::discriminant;
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::choice;
+use super::{BootMode, choice};
 use crate::{Invalid, Timestamp};
 
 /// How long a change is tried: a BMC may take a minute to let go of one medium, and another to show the next.
@@ -57,6 +57,10 @@ pub enum ManagementChange {
     Indicator(IndicatorState),
     /// The virtual CD drive is to hold the image at this URL, which the BMC fetches; or nothing.
     VirtualMedia(Option<String>),
+    /// The machine is to boot in this mode.
+    BootMode(BootMode),
+    /// Secure Boot is to be enabled or disabled.
+    SecureBoot(bool),
 }
 
 /// In Ironic's words, which its clients look for in errors; without the URL, whose query may be a secret.
@@ -66,6 +70,8 @@ impl fmt::Display for ManagementChange {
             Self::Indicator(state) => write!(f, "set the indicator {}", state.as_str()),
             Self::VirtualMedia(Some(_)) => f.write_str("attach virtual media"),
             Self::VirtualMedia(None) => f.write_str("detach virtual media"),
+            Self::BootMode(mode) => write!(f, "change boot mode to {mode}"),
+            Self::SecureBoot(enabled) => write!(f, "change secure boot state to {enabled}"),
         }
     }
 }
@@ -113,6 +119,7 @@ impl Management {
         match change {
             ManagementChange::Indicator(state) => self.indicator = Some(*state),
             ManagementChange::VirtualMedia(url) => self.virtual_media.clone_from(url),
+            ManagementChange::BootMode(_) | ManagementChange::SecureBoot(_) => {}
         }
     }
 

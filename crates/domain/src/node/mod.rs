@@ -1,14 +1,20 @@
 //! The node aggregate: a machine, what was asked of it and where it stands.
 
+mod boot;
 mod boot_interface;
 mod choice;
 mod container;
 mod deploy_interface;
 mod deployment;
+mod disk_hint;
+mod disk_policy;
 mod firmware;
+mod identity;
 mod installation;
 mod inventory;
 mod kernel_arguments;
+mod keys;
+mod machine;
 mod management;
 mod offered_step;
 mod partitions;
@@ -30,6 +36,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{AllocationId, ConductorId, Incarnation, NodeId, NodeName, PlanId};
 use crate::{Invalid, Revision, Timestamp};
 
+pub use boot::{BootMode, BootRequest, ImageBoot, SKIP_BOOT_CHECK, Unbootable, capabilities};
 pub use boot_interface::BootInterface;
 pub use container::{
     AUTHORIZED_KEYS_BYTES_MAX, BootcOptions, INSTALL_LOG_BYTES_MAX, InstallReport, PinnedContainer,
@@ -40,13 +47,18 @@ pub use deployment::{
     ImageChecksum, ImageDownloadSource, ImageInput, ImageSpec, ImageType, KernelAndRamdisk,
     ResolvedImage, WriteReport,
 };
+pub use disk_hint::DiskHints;
+pub use disk_policy::DiskPolicy;
 pub use firmware::{Firmware, FirmwareComponent, FirmwareImage, FirmwareStep};
+pub use identity::SystemIdentity;
 pub use installation::{
     INSTALLER_MESSAGE_CHARACTERS_MAX, InstallSource, Installation, InstallationInput,
     InstallerReport, InstallerStatus, KS_TEMPLATE_BYTES_MAX, KsTemplate, kickstart_disk,
 };
 pub use inventory::{Disk, Inventory, NetworkInterface};
 pub use kernel_arguments::KernelArguments;
+pub use keys::{KEYS, Key, KeyProblem, Support, key_problems};
+pub use machine::{BootChangeCause, Machine, MachineFact};
 pub(crate) use management::MANAGEMENT_LIMIT;
 pub use management::{IndicatorState, Management, ManagementChange, ManagementRequest};
 pub use offered_step::{Argument, ArgumentType, NotOffered, OfferedStep, check_offered};
@@ -121,6 +133,9 @@ pub struct Node {
     /// Its indicator and its virtual CD drive.
     #[serde(default, skip_serializing_if = "Management::is_empty")]
     pub management: Management,
+    /// The machine's identity and boot settings.
+    #[serde(default, skip_serializing_if = "Machine::is_unknown")]
+    pub machine: Machine,
 }
 
 /// What is wrong with a machine. Names are Ironic's, and stored.
@@ -225,6 +240,19 @@ impl Node {
         let plan = self.plan.as_ref()?;
         let (index, step) = plan.current()?;
         Some((plan, index, step))
+    }
+
+    /// The machine's identity: the operator's values in `properties`, else the BMC's.
+    #[must_use]
+    pub fn identity(&self) -> SystemIdentity {
+        let serial = self.spec.properties.get("system_serial").and_then(boot::text_of);
+        let given = SystemIdentity::new("", serial).serials;
+        let serials = if given.is_empty() { self.machine.identity.serials.clone() } else { given };
+        SystemIdentity { uuid: self.system_uuid(), serials }
+    }
+
+    pub(crate) fn system_uuid(&self) -> Option<String> {
+        self.spec.system_uuid().or_else(|| self.machine.identity.uuid.clone())
     }
 
     /// Whether an agent is expected on the machine now.

@@ -300,7 +300,8 @@ impl Plan {
     }
 
     /// Whether any of its steps does something to the machine.
-    pub(crate) fn touches_machine(&self) -> bool {
+    #[must_use]
+    pub fn touches_machine(&self) -> bool {
         self.steps.iter().any(|planned| planned.step.touches_machine())
     }
 

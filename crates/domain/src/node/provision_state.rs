@@ -377,7 +377,7 @@ impl ProvisionState {
         }
     }
 
-    /// Whether work is in progress: such a state has a plan, an owner and a deadline.
+    /// Whether work is in progress: such a state has a plan.
     #[must_use]
     pub const fn is_transient(self) -> bool {
         self.target().is_some()

@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::{BootInterface, BootOnce, DeployInterface, RaidConfig, Trait};
 use crate::Invalid;
 use crate::ids::{ChassisId, NodeId, NodeName};
+use crate::json_limits::check_change;
 
 /// A JSON object.
 pub type JsonMap = serde_json::Map<String, Value>;
@@ -112,9 +113,25 @@ impl NodeSpec {
         hints.iter().map(text).collect()
     }
 
-    /// The system UUID that its properties have, in small letters.
+    /// The system UUID in its properties, in lower case, unless it is a placeholder.
     pub(crate) fn system_uuid(&self) -> Option<String> {
-        self.properties.get("system_uuid")?.as_str().map(str::to_ascii_lowercase)
+        super::identity::real_uuid(self.properties.get("system_uuid")?.as_str()?)
+    }
+
+    /// Checks the size and nesting of the objects that differ from those of `before`.
+    ///
+    /// # Errors
+    /// [`Invalid`] naming the object and the limit.
+    pub fn check_limits(&self, before: &Self) -> Result<(), Invalid> {
+        let objects = [
+            ("spec.driver_info", &before.driver_info, &self.driver_info),
+            ("spec.instance_info", &before.instance_info, &self.instance_info),
+            ("spec.properties", &before.properties, &self.properties),
+            ("spec.extra", &before.extra, &self.extra),
+        ];
+        objects
+            .into_iter()
+            .try_for_each(|(field, before, after)| check_change(field, before, after))
     }
 }
 

@@ -11,9 +11,9 @@ use bessemer_domain::ids::{
 };
 use bessemer_domain::inspection::InspectionRuleSpec;
 use bessemer_domain::node::{
-    BootOnce, ConfigDrive, DeployInterface, DeploymentSpec, FieldChange, FirmwareStep, Inspected,
-    InstallerStatus, PowerState, PowerTarget, RaidConfig, RequestedStep, Step, StepReport,
-    StepResult, Verb,
+    BootChangeCause, BootMode, BootOnce, ConfigDrive, DeployInterface, DeploymentSpec, FieldChange,
+    FirmwareStep, Inspected, InstallerStatus, MachineFact, ManagementChange, PowerState,
+    PowerTarget, RaidConfig, RequestedStep, Step, StepReport, StepResult, SystemIdentity, Verb,
 };
 use bessemer_domain::outcome::RETENTION;
 use bessemer_domain::port::{PortChange, PortSpec};
@@ -40,7 +40,7 @@ use crate::world::{
 /// A life and the directory that holds it.
 type Life = (&'static str, fn() -> World);
 
-pub(crate) const LIVES: [Life; 19] = [
+pub(crate) const LIVES: [Life; 20] = [
     ("first", life),
     ("rescue", rescued_life),
     ("allocation", allocated_life),
@@ -60,6 +60,7 @@ pub(crate) const LIVES: [Life; 19] = [
     ("late_repeat", life_with_late_repeat),
     ("management", managed_life),
     ("deploy_interfaces", every_deploy_interface),
+    ("machine", recorded_machine),
 ];
 
 fn conductor(name: &str) -> ConductorId {
@@ -594,5 +595,28 @@ fn every_deploy_interface() -> World {
         deploy(&mut world, spec);
     }
     world.verb(ProvisionVerb::Deploy(Box::new(with_drive(deployment())))).unwrap();
+    world
+}
+
+/// A machine's identity and boot settings, as conductors report them and operators change them.
+fn recorded_machine() -> World {
+    let mut world = World::active(deployment());
+    world.expect(CommandBody::RaiseFeatureLevel { to: FeatureLevel(5) });
+    world.record(vec![
+        MachineFact::Identity(SystemIdentity::new(
+            "4C4C4544-0042-3510-8052-B4C04F564433",
+            ["B5R4VD3"],
+        )),
+        MachineFact::BootToken("ab".repeat(32)),
+        MachineFact::BootMode(BootMode::Bios, BootChangeCause::Observed),
+        MachineFact::SecureBoot(true, BootChangeCause::Deployment),
+    ]);
+    management::ask(&mut world, ManagementChange::BootMode(BootMode::Uefi)).unwrap();
+    management::ask(&mut world, ManagementChange::SecureBoot(false)).unwrap();
+    world.settle();
+    world.expect(CommandBody::RecordLookupConflict {
+        nodes: vec![node_id()],
+        message: "another machine".to_owned(),
+    });
     world
 }

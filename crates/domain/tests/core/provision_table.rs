@@ -6,6 +6,8 @@ use std::path::Path;
 
 use bessemer_domain::node::{ProvisionState, TRANSITIONS, Trigger, Verb};
 
+use crate::generated::assert_stored;
+
 fn table() -> String {
     let verbs = Verb::ALL.iter().copied().map(Trigger::Verb);
     let outcomes = [
@@ -28,7 +30,7 @@ fn table() -> String {
     table
 }
 
-/// The same for people: what the operator guide refers to.
+/// The same for people: what the page on provision states refers to.
 fn page() -> String {
     let mut page = String::from(
         "# Provision states\n\n\
@@ -62,14 +64,6 @@ fn page() -> String {
 /// The state as an identifier of the diagram.
 fn name(state: ProvisionState) -> String {
     state.as_str().replace([' ', '-'], "_")
-}
-
-fn assert_stored(path: &Path, made: &str) {
-    if std::env::var_os("BLESS").is_some() {
-        std::fs::write(path, made).unwrap();
-    }
-    let stored = std::fs::read_to_string(path).unwrap_or_default();
-    assert_eq!(made, stored, "run with BLESS=1 to store the new one, and look at its diff");
 }
 
 #[test]

@@ -5,10 +5,11 @@ use bessemer_domain::conductor::Registration;
 use bessemer_domain::effects::{Effect, effect};
 use bessemer_domain::ids::{ClusterId, CommandId, ConductorId, Incarnation, NodeId, NodeName};
 use bessemer_domain::node::{
-    BootcOptions, DeployInterface, DeploymentSpec, DiskFormat, Firmware, FirmwareComponent,
-    ImageDownloadSource, ImageInput, ImageSpec, InstallReport, Installation, InstallationInput,
-    Inventory, Node, NodeSpec, PinnedContainer, PowerState, ProvisionState, RaidArray, RaidLevel,
-    RequestedStep, ResolvedImage, Step, StepReport, StepResult, WriteReport,
+    BootcOptions, DeployInterface, DeploymentSpec, DiskFormat, FieldChange, Firmware,
+    FirmwareComponent, ImageDownloadSource, ImageInput, ImageSpec, InstallReport, Installation,
+    InstallationInput, Inventory, MachineFact, Node, NodeSpec, PinnedContainer, PowerState,
+    PowerTarget, ProvisionState, RaidArray, RaidLevel, RequestedStep, ResolvedImage, Step,
+    StepReport, StepResult, WriteReport,
 };
 use bessemer_domain::{
     Command, CommandBody, Event, FeatureLevel, Outcome, SealedEvent, State, Timestamp,
@@ -73,6 +74,40 @@ impl World {
         world
     }
 
+    /// The same at the newest feature level.
+    pub(crate) fn upgraded(mut self) -> Self {
+        self.expect(CommandBody::RaiseFeatureLevel { to: FeatureLevel::SUPPORTED });
+        self
+    }
+
+    pub(crate) fn update(&mut self, change: FieldChange) -> Outcome {
+        self.send(CommandBody::UpdateNode {
+            node: self.subject,
+            expected_version: None,
+            changes: vec![change],
+        })
+    }
+
+    pub(crate) fn set_property(&mut self, key: &str, value: serde_json::Value) {
+        self.update(FieldChange::PropertiesKey(key.to_owned(), Some(value))).unwrap();
+    }
+
+    /// Reports facts about the machine, under a claim that is taken for the purpose.
+    pub(crate) fn record(&mut self, facts: Vec<MachineFact>) {
+        let node = self.subject;
+        let target = PowerTarget::Reboot;
+        self.expect(CommandBody::SetPower {
+            node,
+            expected_version: None,
+            target,
+            limit_seconds: None,
+            boot_device: None,
+        });
+        assert!(self.work());
+        self.expect(CommandBody::RecordMachine { node, epoch: self.node().epoch(), facts });
+        self.settle();
+    }
+
     /// The node is `available`.
     pub(crate) fn available() -> Self {
         let mut world = Self::new();
@@ -103,7 +138,7 @@ impl World {
         self.register_for(name, incarnation, &["fake"]);
     }
 
-    fn register_for(&mut self, name: &str, incarnation: u128, hardware_types: &[&str]) {
+    pub(crate) fn register_for(&mut self, name: &str, incarnation: u128, hardware_types: &[&str]) {
         self.expect(CommandBody::RegisterConductor {
             conductor: ConductorId::try_new(name).unwrap(),
             registration: Box::new(Registration {

@@ -4,9 +4,11 @@
 use serde_json::{Value, json};
 
 use super::Machine;
-use crate::{Firmware, FirmwareChange, HardwareError};
+use crate::{BootMode, Firmware, FirmwareChange, HardwareError, SystemInfo};
 
 const FILE: &str = "firmware";
+
+pub(super) const BOOT_MODE_FILE: &str = "boot_mode";
 
 /// As it comes.
 fn usual() -> Value {
@@ -19,6 +21,20 @@ fn usual() -> Value {
 }
 
 impl Machine {
+    /// A simulated machine has no identity, and reports a boot mode only once one was set.
+    pub(super) fn read_system_info(&self) -> Result<SystemInfo, HardwareError> {
+        let boot_mode = match self.read(BOOT_MODE_FILE).as_deref().map(str::trim) {
+            Ok("Bios") => Some(BootMode::Bios),
+            Ok("Uefi") => Some(BootMode::Uefi),
+            _ => None,
+        };
+        Ok(SystemInfo {
+            boot_mode,
+            secure_boot: self.read_firmware()?.secure_boot,
+            ..SystemInfo::default()
+        })
+    }
+
     pub(super) fn read_firmware(&self) -> Result<Firmware, HardwareError> {
         let stored = self.stored_firmware()?;
         let object = |key: &str| stored[key].as_object().cloned().unwrap_or_default();

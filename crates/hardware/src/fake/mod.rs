@@ -18,7 +18,8 @@ use futures::future::BoxFuture;
 use serde_json::{Map, Value};
 
 use crate::{
-    Bmc, BootDevice, Entitled, Firmware, FirmwareChange, HardwareError, Indicator, SerialConsole,
+    Bmc, BootDevice, BootMode, Entitled, Firmware, FirmwareChange, HardwareError, Indicator,
+    SerialConsole, SystemInfo,
 };
 
 /// Disk of a machine that does not say how large its disk is.
@@ -400,6 +401,22 @@ impl Bmc for Machine {
         async move {
             entitled().await;
             self.interrupt()
+        }
+        .boxed()
+    }
+
+    fn system_info(&self) -> BoxFuture<'_, Result<SystemInfo, HardwareError>> {
+        async { self.read_system_info() }.boxed()
+    }
+
+    fn set_boot_mode<'a>(
+        &'a self,
+        mode: BootMode,
+        entitled: Entitled<'a>,
+    ) -> BoxFuture<'a, Result<(), HardwareError>> {
+        async move {
+            entitled().await;
+            self.keep(firmware::BOOT_MODE_FILE, &format!("{mode:?}"))
         }
         .boxed()
     }

@@ -1,6 +1,8 @@
 //! Hardware type `ipmi`: machines driven over IPMI 2.0 (RMCP+) by the program `ipmitool`, as Ironic does it. The deploy
 //! ramdisk comes from the network: IPMI has no virtual media.
 
+mod boot;
+mod bridging;
 mod console;
 mod tool;
 
@@ -13,8 +15,8 @@ use serde_json::{Map, Value};
 use crate::driver_info::{number, required, text, wrong};
 use crate::poll::{POWER_LIMIT, until};
 use crate::{
-    Bmc, BootDevice, Entitled, Firmware, FirmwareChange, HardwareError, Indicator, NetworkProtocol,
-    SerialConsole,
+    Bmc, BootDevice, BootMode, Entitled, Firmware, FirmwareChange, HardwareError, Indicator,
+    SerialConsole, SystemInfo,
 };
 use tool::Tool;
 
@@ -49,11 +51,13 @@ impl Default for Ipmi {
 #[derive(Debug)]
 pub struct Machine {
     tool: Tool,
+    /// See [`Machine::with_boot_mode`].
+    boot_mode: Option<BootMode>,
 }
 
 impl Ipmi {
     /// The machine that a node's `driver_info` names, by Ironic's keys: `ipmi_address`, `ipmi_port`, `ipmi_username`,
-    /// `ipmi_password`, `ipmi_cipher_suite`, `ipmi_priv_level`.
+    /// `ipmi_password`, `ipmi_cipher_suite`, `ipmi_priv_level`, and `ipmi_bridging` with its addresses and channels.
     ///
     /// # Errors
     /// [`HardwareError::DriverInfo`] and [`HardwareError::DriverInfoMissing`].
@@ -73,37 +77,10 @@ impl Ipmi {
                 password: text(driver_info, "ipmi_password")?.unwrap_or_default().to_owned(),
                 cipher_suite: cipher_suite.unwrap_or(CIPHER_SUITE_DEFAULT),
                 priv_level: level.to_owned(),
+                bridging: bridging::options(driver_info)?,
             },
+            boot_mode: None,
         })
-    }
-}
-
-/// Set System Boot Options (IPMI 2.0, 28.12), parameter 3: "boot flag valid bit clearing", bit 3: do not forget the boot
-/// flags when no chassis control follows within 60 s. A machine may take longer to be powered off first.
-const KEEP_BOOT_FLAGS: [&str; 5] = ["raw", "0x00", "0x08", "0x03", "0x08"];
-
-/// The same, parameter 5: boot flags. Sent raw, as Ironic does: `chassis bootdev … options=` of many versions of
-/// `ipmitool` keeps only the last of several options.
-const SET_BOOT_FLAGS: [&str; 4] = ["raw", "0x00", "0x08", "0x05"];
-
-/// Get System Boot Options (28.13), parameter 5.
-const GET_BOOT_FLAGS: [&str; 6] = ["raw", "0x00", "0x09", "0x05", "0x00", "0x00"];
-
-/// Bits of the second data byte that hold the boot device.
-const DEVICE_BITS: u8 = 0x3c;
-
-/// What parameter 5 is for a boot device (table 28-14): the flags (valid 0x80, persistent 0x40, UEFI 0x20) and the device.
-fn boot_flags(device: BootDevice) -> Result<(u8, u8), HardwareError> {
-    let cannot = |operation| Err(HardwareError::NotSupported { driver: "ipmi", operation });
-    match device {
-        BootDevice::Ramdisk => cannot("boot from a virtual CD: IPMI has no virtual media"),
-        BootDevice::Network { protocol: NetworkProtocol::UefiHttp, .. } => {
-            cannot("boot over HTTP: IPMI has no such boot device")
-        }
-        BootDevice::Network { protocol: NetworkProtocol::Pxe, lasting: false } => Ok((0xa0, 0x04)),
-        BootDevice::Network { protocol: NetworkProtocol::Pxe, lasting: true } => Ok((0xe0, 0x04)),
-        BootDevice::Disk => Ok((0xe0, 0x08)),
-        BootDevice::Setup => Ok((0xa0, 0x18)),
     }
 }
 
@@ -171,35 +148,20 @@ impl Machine {
         Ok(Firmware { components: components.into_iter().collect(), ..Firmware::default() })
     }
 
-    async fn boot_from(
-        &self,
-        device: BootDevice,
-        entitled: Entitled<'_>,
-    ) -> Result<(), HardwareError> {
-        let (flags, selector) = boot_flags(device)?;
-        entitled().await;
-        // What a BMC that lacks this forgets, it forgets; most have it.
-        if let Err(error) = self.tool.run(&KEEP_BOOT_FLAGS).await {
-            tracing::debug!(%error, "the boot device may be forgotten after 60 s");
-        }
-        let data = [format!("{flags:#04x}"), format!("{selector:#04x}")];
-        let zeros = ["0x00", "0x00", "0x00"];
-        let order: Vec<_> = SET_BOOT_FLAGS
-            .into_iter()
-            .chain(data.iter().map(String::as_str))
-            .chain(zeros)
-            .collect();
-        entitled().await;
-        self.tool.run(&order).await?;
-        let said = self.tool.run(&GET_BOOT_FLAGS).await?;
-        // Parameter version, parameter selector, then the data.
-        let kept =
-            said.split_whitespace().nth(3).and_then(|byte| u8::from_str_radix(byte, 16).ok());
-        if kept.map(|byte| byte & DEVICE_BITS) == Some(selector) {
-            return Ok(());
-        }
-        let answer = format!("accepted, but the boot flags are `{}` afterwards", said.trim());
-        Err(self.tool.failed(&order, answer, true))
+    /// Get System GUID (IPMI 2.0, 22.14) and the FRU's serial numbers. BMCs need not have either.
+    async fn read_system_info(&self) -> Result<SystemInfo, HardwareError> {
+        let boot_mode = self.reported_mode().await?;
+        let guid = self.tool.run(&["raw", "0x06", "0x37"]).await.unwrap_or_default();
+        let uuid: String = guid.split_whitespace().collect();
+        let fru = self.tool.run(&["fru", "print", "0"]).await.unwrap_or_default();
+        let fields = fru.lines().filter_map(|line| line.split_once(':'));
+        let serials = fields.filter(|(name, _)| name.trim_end().ends_with(" Serial"));
+        Ok(SystemInfo {
+            uuid: if uuid.len() == 32 { uuid } else { String::new() },
+            serials: serials.map(|(_, serial)| serial.trim().to_owned()).collect(),
+            boot_mode,
+            secure_boot: None,
+        })
     }
 }
 
@@ -262,6 +224,18 @@ impl Bmc for Machine {
         entitled: Entitled<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
         self.pulse(entitled).boxed()
+    }
+
+    fn system_info(&self) -> BoxFuture<'_, Result<SystemInfo, HardwareError>> {
+        self.read_system_info().boxed()
+    }
+
+    fn set_boot_mode<'a>(
+        &'a self,
+        mode: BootMode,
+        entitled: Entitled<'a>,
+    ) -> BoxFuture<'a, Result<(), HardwareError>> {
+        self.change_mode(mode, entitled).boxed()
     }
 
     fn firmware(&self) -> BoxFuture<'_, Result<Firmware, HardwareError>> {

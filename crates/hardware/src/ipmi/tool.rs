@@ -45,6 +45,8 @@ pub(super) struct Tool {
     pub(super) password: String,
     pub(super) cipher_suite: u64,
     pub(super) priv_level: String,
+    /// The options that route commands to a controller behind the BMC.
+    pub(super) bridging: Vec<String>,
 }
 
 impl std::fmt::Debug for Tool {
@@ -92,6 +94,7 @@ impl Tool {
             .args(["-I", "lanplus", "-H", &self.address, "-p", &self.port.to_string()])
             .args(["-U", &self.username, "-L", &self.priv_level])
             .args(["-C", &self.cipher_suite.to_string(), "-N", seconds, "-R", times])
+            .args(&self.bridging)
             // The password by the environment: command lines are for everybody to read.
             .arg("-E")
             .args(command)

@@ -1,12 +1,12 @@
 //! What the machine boots next (DSP0268, `Boot` of `ComputerSystem`).
 
 use reqwest::StatusCode;
-use serde_json::{Map, Value, json};
+use serde_json::json;
 
 use super::quirks::{self, Quirks};
 use super::resource::Resource;
 use super::service::Service;
-use crate::{BootDevice, Entitled, HardwareError, NetworkProtocol};
+use crate::{BootDevice, BootMode, Entitled, HardwareError, NetworkProtocol};
 
 /// What is booted, and for how long.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,10 +62,76 @@ impl Source {
     }
 }
 
-/// Ironic's default boot mode.
-const BOOT_MODE: &str = "UEFI";
+const MODE: &str = "/Boot/BootSourceOverrideMode";
 
-/// Sets the boot source override. It is not read back: some BMCs show it from the next boot on only.
+/// Redfish's name for a boot mode.
+const fn mode_name(mode: BootMode) -> &'static [&'static str] {
+    match mode {
+        BootMode::Bios => &["Legacy"],
+        BootMode::Uefi => &["UEFI"],
+    }
+}
+
+/// The resource that takes changes for the next boot, on BMCs that have one beside the system (DSP0266 9.10).
+async fn settings(service: &Service, system: &Resource) -> Result<Option<Resource>, HardwareError> {
+    let settings = match system.link("/@Redfish.Settings/SettingsObject")? {
+        Some(path) => service.find(path).await?,
+        None => None,
+    };
+    Ok(settings.filter(|it| it.body.pointer("/Boot/BootSourceOverrideTarget").is_some()))
+}
+
+/// The mode of the next boot: a pending one, else the current one.
+fn next_mode(system: &Resource, settings: Option<&Resource>) -> Option<BootMode> {
+    let mode_of = |resource: &Resource| {
+        let name = resource.body.pointer(MODE)?.as_str()?;
+        let modes = [BootMode::Bios, BootMode::Uefi];
+        modes.into_iter().find(|mode| mode_name(*mode)[0].eq_ignore_ascii_case(name))
+    };
+    settings.and_then(mode_of).or_else(|| mode_of(system))
+}
+
+/// The mode of the next boot; `None` if the BMC reports none.
+pub(super) async fn mode(
+    service: &Service,
+    system: &Resource,
+) -> Result<Option<BootMode>, HardwareError> {
+    Ok(next_mode(system, settings(service, system).await?.as_ref()))
+}
+
+/// Sets the boot mode. A BMC without the property has a machine with one mode, which is taken to be UEFI.
+pub(super) async fn set_mode(
+    service: &Service,
+    system: &Resource,
+    mode: BootMode,
+    entitled: Entitled<'_>,
+) -> Result<(), HardwareError> {
+    let settings = settings(service, system).await?;
+    let has_property = system.body.pointer(MODE).is_some();
+    match next_mode(system, settings.as_ref()) {
+        Some(next) if next == mode => return Ok(()),
+        None if !has_property && mode == BootMode::Uefi => return Ok(()),
+        None if !has_property => {
+            let answer =
+                "the BMC has no BootSourceOverrideMode; set legacy mode in the firmware's menus";
+            return Err(system.request.failed(answer, false));
+        }
+        Some(_) | None => {}
+    }
+    let mut boot = json!({"BootSourceOverrideMode": allowed(system, "BootSourceOverrideMode", mode_name(mode))?});
+    let place = settings.as_ref().unwrap_or(system);
+    if quirks::of(system)?.repeats_settings {
+        for key in ["BootSourceOverrideTarget", "BootSourceOverrideEnabled"] {
+            if let Some(value) = place.text(&format!("/Boot/{key}"))? {
+                boot[key] = value.into();
+            }
+        }
+    }
+    service.patch(place, &json!({"Boot": boot}), entitled).await?.accepted().map(drop)
+}
+
+/// Sets the boot source override, and leaves the boot mode as it is. It is not read back: some BMCs show it from the next
+/// boot on only.
 pub(super) async fn set_override(
     service: &Service,
     system: &Resource,
@@ -73,32 +139,23 @@ pub(super) async fn set_override(
     entitled: Entitled<'_>,
 ) -> Result<(), HardwareError> {
     let quirks = quirks::of(system)?;
-    // BMCs that take changes for the next boot in a resource of their own say so (DSP0266 9.10).
-    let settings = match system.link("/@Redfish.Settings/SettingsObject")? {
-        Some(path) => service.find(path).await?,
-        None => None,
-    };
-    let settings =
-        settings.filter(|it| it.body.pointer("/Boot/BootSourceOverrideTarget").is_some());
+    let settings = settings(service, system).await?;
     let place = settings.as_ref().unwrap_or(system);
 
     let target = allowed(system, "BootSourceOverrideTarget", source.targets(quirks))?;
     let mut refused = None;
     for duration in source.durations() {
-        let mut boot = Map::from_iter([("BootSourceOverrideTarget".to_owned(), json!(target))]);
-        let mut set = |key: &str, value: &str, if_absent: bool| -> Result<(), HardwareError> {
-            let current = system.text(&format!("/Boot/{key}"))?;
-            let differs = current.map_or(if_absent, |current| current != value);
-            if differs || (quirks.repeats_settings && current.is_some()) {
-                boot.insert(key.to_owned(), json!(value));
-            }
-            Ok(())
-        };
-        set("BootSourceOverrideEnabled", duration, true)?;
-        // A machine that says nothing of its boot mode has but one.
-        set("BootSourceOverrideMode", BOOT_MODE, false)?;
-        let body = json!({"Boot": Value::Object(boot)});
-        let answer = service.patch(place, &body, entitled).await?;
+        let mut boot = json!({"BootSourceOverrideTarget": target});
+        if quirks.repeats_settings
+            || system.text("/Boot/BootSourceOverrideEnabled")? != Some(duration)
+        {
+            boot["BootSourceOverrideEnabled"] = json!(duration);
+        }
+        if let Some(mode) = next_mode(system, settings.as_ref()).filter(|_| quirks.repeats_settings)
+        {
+            boot["BootSourceOverrideMode"] = json!(mode_name(mode)[0]);
+        }
+        let answer = service.patch(place, &json!({"Boot": boot}), entitled).await?;
         if answer.status != StatusCode::BAD_REQUEST {
             return answer.accepted().map(drop);
         }

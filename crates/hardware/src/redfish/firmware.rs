@@ -29,9 +29,7 @@ pub(super) async fn read(service: &Service, system: &Resource) -> Result<Firmwar
         let settings = settings.filter(|(_, value)| is_value(value)).take(ENTRIES_MAX);
         firmware.bios = settings.map(|(name, value)| (name.clone(), value.clone())).collect();
     }
-    if let Some(secure_boot) = linked(service, system, "/SecureBoot").await? {
-        firmware.secure_boot = secure_boot.flag("/SecureBootEnable")?;
-    }
+    firmware.secure_boot = secure_boot(service, system).await?;
     // Ironic's names for the two that every machine has; each BMC has its own in the inventory.
     let bios = system.text("/BiosVersion")?;
     firmware.components.extend(bios.map(|it| ("bios".to_owned(), it.to_owned())));
@@ -48,6 +46,17 @@ pub(super) async fn read(service: &Service, system: &Resource) -> Result<Firmwar
         }
     }
     Ok(firmware)
+}
+
+/// Whether the next boot uses Secure Boot; `None` if the BMC does not report it.
+pub(super) async fn secure_boot(
+    service: &Service,
+    system: &Resource,
+) -> Result<Option<bool>, HardwareError> {
+    match linked(service, system, "/SecureBoot").await? {
+        Some(resource) => resource.flag("/SecureBootEnable"),
+        None => Ok(None),
+    }
 }
 
 /// Has the BMC change something.

@@ -24,7 +24,8 @@ use serde_json::{Map, Value};
 use crate::driver_info::text;
 use crate::ipmi::Ipmi;
 use crate::{
-    Bmc, BootDevice, Entitled, Firmware, FirmwareChange, HardwareError, Indicator, SerialConsole,
+    Bmc, BootDevice, BootMode, Entitled, Firmware, FirmwareChange, HardwareError, Indicator,
+    SerialConsole, SystemInfo,
 };
 use access::Access;
 use boot::Source;
@@ -91,7 +92,8 @@ impl Redfish {
     /// file of `redfish_verify_ca` cannot be read.
     pub fn machine(&self, driver_info: &Map<String, Value>) -> Result<Machine, HardwareError> {
         let access = Access::read(driver_info)?;
-        let own_iso = text(driver_info, "deploy_iso")?.map(str::to_owned);
+        let own_iso = [text(driver_info, "deploy_iso")?, text(driver_info, "redfish_deploy_iso")?];
+        let own_iso = own_iso.into_iter().flatten().find(|iso| !iso.is_empty()).map(str::to_owned);
         let deploy_iso = own_iso.or_else(|| self.deploy_iso.clone());
         let http = self.clients.get(&access.trust)?;
         let service = Service::new(&access, http, self.sessions.clone(), deploy_iso.as_deref());
@@ -117,7 +119,7 @@ impl Machine {
             (BootDevice::Ramdisk, None) => {
                 return Err(HardwareError::DriverInfoMissing {
                     key: "deploy_iso",
-                    hint: ", and so is deploy_iso in [redfish] of the conductor's configuration",
+                    hint: ", and the conductor's configuration has neither ramdisk_dir in [http] nor deploy_iso in [redfish]",
                 });
             }
         };
@@ -230,6 +232,19 @@ impl Bmc for Machine {
         entitled: Entitled<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
         async move { power::inject_nmi(&self.service, self.system().await?, entitled).await }
+            .boxed()
+    }
+
+    fn system_info(&self) -> BoxFuture<'_, Result<SystemInfo, HardwareError>> {
+        self.read_system_info().boxed()
+    }
+
+    fn set_boot_mode<'a>(
+        &'a self,
+        mode: BootMode,
+        entitled: Entitled<'a>,
+    ) -> BoxFuture<'a, Result<(), HardwareError>> {
+        async move { boot::set_mode(&self.service, &self.system().await?, mode, entitled).await }
             .boxed()
     }
 

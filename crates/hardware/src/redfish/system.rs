@@ -1,14 +1,35 @@
-//! Finding the machine among what a BMC serves.
+//! Finding the machine among what a BMC serves, and reading its identity.
 
-use super::Machine;
+use serde_json::Value;
+
 use super::resource::Resource;
 use super::session::SERVICE_ROOT;
-use crate::HardwareError;
+use super::{Machine, boot, firmware};
+use crate::{HardwareError, SystemInfo};
 
 /// Where the systems are when the service root does not say.
 const SYSTEMS_USUAL: &str = "/redfish/v1/Systems";
 
 impl Machine {
+    pub(super) async fn read_system_info(&self) -> Result<SystemInfo, HardwareError> {
+        let system = self.system().await?;
+        let text = |key: &str| system.body.get(key).and_then(Value::as_str).map(str::to_owned);
+        // Dell reports the board's number as `SerialNumber`, and the service tag, which its firmware reports, as `SKU`.
+        let is_dell = text("Manufacturer").is_some_and(|name| name.starts_with("Dell"));
+        let serials = text("SerialNumber").into_iter().chain(text("SKU").filter(|_| is_dell));
+        // Some BMCs link to the resource and refuse to serve it, for lack of a licence.
+        let secure_boot = match firmware::secure_boot(&self.service, &system).await {
+            Err(error) if !error.is_retryable() => None,
+            read => read?,
+        };
+        Ok(SystemInfo {
+            uuid: text("UUID").unwrap_or_default(),
+            serials: serials.collect(),
+            boot_mode: boot::mode(&self.service, &system).await?,
+            secure_boot,
+        })
+    }
+
     /// The machine's `ComputerSystem`: the one that `redfish_system_id` names, or the only one that there is.
     pub(super) async fn system(&self) -> Result<Resource, HardwareError> {
         if let Some(path) = &self.system_path

@@ -21,7 +21,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tonic::transport::server::Connected;
 
-use super::places::{PLACES, Place, Places};
+use super::places::{Place, Places};
 use super::{Answering, Transport};
 
 /// How long a caller may take for its handshake.
@@ -36,6 +36,10 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_time(Duration::from_secs(60))
     .with_interval(Duration::from_secs(10))
     .with_retries(3);
+
+/// A gRPC listener may use a quarter of the process's files, and an HTTP listener an eighth. A process has at most three of those.
+const GRPC_FILE_PARTS: u64 = 4;
+const HTTP_FILE_PARTS: u64 = 8;
 
 /// A pause after the system refused a connection: it lacks files or memory.
 const REFUSED_PAUSE: Duration = Duration::from_millis(100);
@@ -66,7 +70,7 @@ enum Io {
 /// Takes connections. A caller whose handshake fails is logged and forgotten, and holds nobody up.
 pub struct Listener {
     tcp: TcpListener,
-    places: &'static Places,
+    places: Arc<Places>,
     acceptor: Option<TlsAcceptor>,
     handshakes: FuturesUnordered<BoxFuture<'static, Option<Stream>>>,
 }
@@ -81,18 +85,19 @@ impl Transport {
     /// Takes connections of gRPC from `tcp` in this transport's way.
     #[must_use]
     pub fn grpc(&self, tcp: TcpListener) -> Listener {
-        self.listener(tcp, |answering| &answering.grpc)
+        self.listener(tcp, Places::part_of_files(GRPC_FILE_PARTS), |answering| &answering.grpc)
     }
 
     /// Takes connections of HTTP from `tcp` in this transport's way.
     #[must_use]
     pub fn http(&self, tcp: TcpListener) -> Listener {
-        self.listener(tcp, |answering| &answering.http)
+        self.listener(tcp, Places::part_of_files(HTTP_FILE_PARTS), |answering| &answering.http)
     }
 
     fn listener(
         &self,
         tcp: TcpListener,
+        places: Arc<Places>,
         protocol: fn(&Answering) -> &Arc<ServerConfig>,
     ) -> Listener {
         let acceptor = self.0.as_ref().map(|secure| {
@@ -100,7 +105,7 @@ impl Transport {
             let answering = answering.expect("who listens by TLS was opened as a service");
             TlsAcceptor::from(Arc::clone(protocol(answering)))
         });
-        Listener { tcp, places: &PLACES, acceptor, handshakes: FuturesUnordered::new() }
+        Listener { tcp, places, acceptor, handshakes: FuturesUnordered::new() }
     }
 }
 
@@ -190,6 +195,10 @@ impl Stream {
     fn plain(connection: TcpStream, address: SocketAddr, place: Place) -> Self {
         let peer = Peer { address, uris: Arc::default() };
         Self { peer, io: Io::Plain(connection), _place: place }
+    }
+
+    pub(crate) const fn peer(&self) -> &Peer {
+        &self.peer
     }
 
     /// The connection below.
@@ -290,18 +299,15 @@ impl AsyncWrite for Stream {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::LazyLock;
-
     use futures::FutureExt;
 
     use super::*;
 
     #[tokio::test]
     async fn who_finds_no_place_has_the_next_that_is_free() {
-        static ONE: LazyLock<Places> = LazyLock::new(|| Places::new(1));
         let tcp = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = tcp.local_addr().unwrap();
-        let mut listener = Listener { places: &ONE, ..Transport::plain().http(tcp) };
+        let mut listener = Listener { places: Places::new(1), ..Transport::plain().http(tcp) };
         let _callers = [
             TcpStream::connect(address).await.unwrap(),
             TcpStream::connect(address).await.unwrap(),

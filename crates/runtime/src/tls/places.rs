@@ -1,25 +1,22 @@
-//! How many connections a process takes: fewer than it may have files open, for its log and its store need some, too.
+//! Each listener's connection limit: a fraction of the files that the process may have open, so that neither another listener
+//! nor the log and the store run out.
 
 use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Files that a process asks to have open: as many as its systemd unit lets it.
 const FILES: u64 = 65_536;
 
-/// Those of all listeners of the process: half of its files.
-pub(super) static PLACES: LazyLock<Places> =
-    LazyLock::new(|| Places::new(usize::try_from(files() / 2).unwrap_or(Semaphore::MAX_PERMITS)));
-
 /// Places for connections.
 #[derive(Debug)]
 pub(super) struct Places {
-    free: Semaphore,
+    free: Arc<Semaphore>,
     /// What one network may take, so that it leaves some to others.
     share: usize,
     taken: Mutex<HashMap<IpAddr, usize>>,
@@ -28,19 +25,30 @@ pub(super) struct Places {
 /// The place of a connection, which has it until this is dropped.
 #[derive(Debug)]
 pub(super) struct Place {
-    places: &'static Places,
+    places: Arc<Places>,
     network: IpAddr,
-    _permit: SemaphorePermit<'static>,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl Places {
-    pub(super) fn new(count: usize) -> Self {
-        Self { free: Semaphore::new(count), share: count / 4, taken: Mutex::default() }
+    pub(super) fn new(count: usize) -> Arc<Self> {
+        Arc::new(Self {
+            free: Arc::new(Semaphore::new(count)),
+            share: count / 4,
+            taken: Mutex::default(),
+        })
+    }
+
+    /// Places for one in `parts` of the process's files.
+    pub(super) fn part_of_files(parts: u64) -> Arc<Self> {
+        Self::new(
+            usize::try_from(files() / parts).unwrap_or(usize::MAX).clamp(1, Semaphore::MAX_PERMITS),
+        )
     }
 
     /// The next connection for which there is a place. May be dropped and called again.
     pub(super) async fn accept(
-        &'static self,
+        self: &Arc<Self>,
         tcp: &TcpListener,
     ) -> io::Result<(TcpStream, SocketAddr, Place)> {
         loop {
@@ -53,16 +61,16 @@ impl Places {
         }
     }
 
-    async fn permit(&'static self) -> SemaphorePermit<'static> {
-        if let Ok(permit) = self.free.try_acquire() {
+    async fn permit(&self) -> OwnedSemaphorePermit {
+        if let Ok(permit) = Arc::clone(&self.free).try_acquire_owned() {
             return permit;
         }
-        tracing::warn!("as many connections are open as this process takes; others wait");
-        self.free.acquire().await.expect("the semaphore is never closed")
+        tracing::warn!("as many connections are open as this listener takes; others wait");
+        Arc::clone(&self.free).acquire_owned().await.expect("the semaphore is never closed")
     }
 
     /// None when the address has its share. This computer itself may take all.
-    fn take(&'static self, permit: SemaphorePermit<'static>, address: IpAddr) -> Option<Place> {
+    fn take(self: &Arc<Self>, permit: OwnedSemaphorePermit, address: IpAddr) -> Option<Place> {
         let network = network_of(address);
         let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
         let count = taken.entry(network).or_default();
@@ -70,7 +78,7 @@ impl Places {
             return None;
         }
         *count += 1;
-        Some(Place { places: self, network, _permit: permit })
+        Some(Place { places: Arc::clone(self), network, _permit: permit })
     }
 }
 
@@ -112,8 +120,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_network_leaves_places_to_others() {
-        static EIGHT: LazyLock<Places> = LazyLock::new(|| Places::new(8));
-        let take = async |address: &str| EIGHT.take(EIGHT.permit().await, address.parse().unwrap());
+        let eight = Places::new(8);
+        let take = async |address: &str| eight.take(eight.permit().await, address.parse().unwrap());
         let held = [take("2001:db8::1").await, take("2001:db8::2").await];
         assert!(held.iter().all(Option::is_some));
         assert!(take("2001:db8::3").await.is_none(), "of the same network");

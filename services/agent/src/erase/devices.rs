@@ -32,14 +32,14 @@ const SAMPLES: u64 = 256;
 /// How the content goes of a drive that does not erase itself. It is written to: a discard may leave it in the flash.
 const OVERWRITE: &str = "overwrite";
 
-/// Erases all disks. The first that fails stops the others.
+/// Erases the disks that the task may touch. The first that fails stops the others.
 pub(crate) fn erase_devices(
     machine: &Machine,
     task_id: &str,
     meter: &Meter,
     stop: &CancellationToken,
 ) -> Result<EraseReport, TaskError> {
-    let found = machine.disks();
+    let found = machine.disks()?;
     let disks = OpenDisk::open_all(found.iter().map(|found| &*found.path))?;
     meter.set_total(disks.iter().map(OpenDisk::size_bytes).sum());
     let left = Left::of_task(machine.state_dir(), task_id);
@@ -172,6 +172,8 @@ struct Left {
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Known {
+    #[serde(default)]
+    version: bessemer_wire::format_version::FormatVersion<1>,
     task_id: String,
     /// From the start of each disk on, in bytes.
     left_bytes: BTreeMap<String, u64>,

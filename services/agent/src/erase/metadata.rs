@@ -20,20 +20,31 @@ const START_BYTES: u64 = 8 * 1024 * 1024;
 /// second copies all lie within the last MiB.
 const END_BYTES: u64 = 4 * 1024 * 1024;
 
-/// Where else a file system is recognised: btrfs keeps copies of its superblock at 64 MiB and
-/// 256 GiB, in bytes.
-const COPIES_AT_BYTES: [u64; 2] = [64 << 20, 256 << 30];
+/// Offsets of further copies, in bytes. Btrfs keeps copies of its superblock at 64 MiB and 256 GiB. Ceph keeps copies of its
+/// BlueStore label at 1, 10, 100 and 1000 GiB of its device, which in a logical volume begins 1 MiB later.
+const COPIES_AT_BYTES: [u64; 10] = [
+    64 << 20,
+    256 << 30,
+    1 << 30,
+    10 << 30,
+    100 << 30,
+    1000 << 30,
+    (1 << 30) + (1 << 20),
+    (10 << 30) + (1 << 20),
+    (100 << 30) + (1 << 20),
+    (1000 << 30) + (1 << 20),
+];
 
 /// Length of such a copy, in bytes.
 const COPY_BYTES: u64 = 4096;
 
-/// Erases the metadata of all disks and reads back that it is gone.
+/// Erases the metadata of the disks that the task may touch, and reads back that it is gone.
 pub(crate) fn erase_devices_metadata(
     machine: &Machine,
     meter: &Meter,
     stop: &CancellationToken,
 ) -> Result<EraseReport, TaskError> {
-    let disks = OpenDisk::open_all(machine.disks().iter().map(|found| &*found.path))?;
+    let disks = OpenDisk::open_all(machine.disks()?.iter().map(|found| &*found.path))?;
     let plans: Vec<_> = disks.iter().map(plan).collect();
     meter.set_total(plans.iter().flatten().map(|extent| extent.size_bytes).sum());
     for (disk, extents) in disks.iter().zip(plans) {
@@ -64,9 +75,18 @@ fn plan(disk: &OpenDisk) -> Vec<Extent> {
         Ok(())
     };
     let Ok(table) = Table::read(disk.geometry(), read);
-    let partitions = table.map(|table| table.partitions()).unwrap_or_default();
-    let inside = partitions.into_iter().filter_map(|partition| partition.clipped_to(whole));
-    inside.chain([whole]).flat_map(metadata_of).collect()
+    let Ok(logical) = match &table {
+        Some(Table::Mbr(mbr)) => mbr.logical_partitions(disk.geometry(), read),
+        Some(Table::Gpt(_)) | None => Ok(Vec::new()),
+    };
+    let primary = table.map(|table| table.partitions()).unwrap_or_default();
+    let metadata = |area: Extent| area.clipped_to(whole).map(metadata_of).unwrap_or_default();
+    // The chain of boot records goes from its end, so that a cut leaves the rest of it readable.
+    let logical = logical
+        .iter()
+        .rev()
+        .flat_map(|it| metadata(it.extent).into_iter().chain(it.record.clipped_to(whole)));
+    logical.chain(primary.into_iter().chain([whole]).flat_map(metadata)).collect()
 }
 
 /// Where the metadata of a disk or partition may be.
@@ -176,13 +196,34 @@ mod tests {
         };
         assert_eq!(places(MIB, 100), [(MIB, MIB + 100), (MIB, MIB + 100)]);
         assert_eq!(
-            places(0, 1 << 40),
+            places(0, 1 << 30),
             [
-                ((1 << 40) - END_BYTES, 1 << 40),
+                ((1 << 30) - END_BYTES, 1 << 30),
                 (64 << 20, (64 << 20) + COPY_BYTES),
-                (256 << 30, (256 << 30) + COPY_BYTES),
-                (0, START_BYTES),
+                (0, START_BYTES)
             ]
         );
+    }
+
+    #[test]
+    fn logical_partitions_and_ceph_labels_are_erased() {
+        const LABEL: &[u8; 22] = b"bluestore block device";
+        let disk = tempfile::NamedTempFile::new().unwrap();
+        disk.as_file().set_len(12 << 30).unwrap();
+        let table =
+            "printf 'label: dos\\n1M,,E\\n2M,40M,L\\n50M,40M,L\\n100M,,L\\n' | sfdisk -q \"$0\"";
+        let made = Command::new("sh").args(["-c", table]).arg(disk.path()).output().unwrap();
+        assert!(made.status.success(), "{made:?}");
+        let in_last = [0, 1 << 30, 10 << 30, (10 << 30) + MIB].map(|at| 100 * MIB + at);
+        let labels = [2 * MIB, 50 * MIB, 1 << 30].into_iter().chain(in_last);
+        labels.clone().for_each(|at| disk.as_file().write_all_at(LABEL, at).unwrap());
+
+        erase(disk.path(), &CancellationToken::new()).unwrap();
+
+        for at in labels {
+            let mut left = [1; LABEL.len()];
+            disk.as_file().read_exact_at(&mut left, at).unwrap();
+            assert_eq!(left, [0; LABEL.len()], "at {at}");
+        }
     }
 }

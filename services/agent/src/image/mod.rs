@@ -32,7 +32,6 @@ use tokio_util::sync::CancellationToken;
 use crate::disk::OpenDisk;
 use crate::machine::Machine;
 use crate::memory;
-use crate::root_device;
 use crate::task::{Meter, TaskError, blocking};
 use pack::PackWriter;
 use server::HttpClient;
@@ -51,14 +50,20 @@ pub(crate) async fn write(
     stop: &CancellationToken,
 ) -> Result<WriteReport, TaskError> {
     let began = Instant::now();
-    let root = root_device::choose(&machine.disks(), &task.root_device)?;
+    let root = machine.root_device(&task.root_device)?;
     let target = Arc::new(target_of(&task, OpenDisk::open(&root.path)?)?);
     let client = HttpClient::new(machine.transport(), meter)?;
     let report = match task.source {
         Some(Source::Pack(pack)) => {
             write_pack(&target, &pack, resume, urls, &client, meter, stop).await?
         }
-        Some(Source::Raw(source)) => raw::write(&target, &source, client, meter, stop).await?,
+        Some(Source::Raw(source)) => {
+            let report = raw::write(&target, &source, client, meter, stop).await?;
+            // No image cache has examined it.
+            let (target, image_bytes) = (Arc::clone(&target), report.image_bytes);
+            let boot = blocking(move || target.examine(image_bytes)).await?;
+            WriteReport { boot: boot.map(boot_to_proto), ..report }
+        }
         None => return Err(TaskError::invalid("source", "", "is missing")),
     };
     if let Some(variables) = machine.efi_variables() {
@@ -67,6 +72,7 @@ pub(crate) async fn write(
     }
     Ok(WriteReport {
         device: target.device(),
+        disk_sector_bytes: root.disk.logical_sector_bytes,
         wire_bytes: meter.wire_bytes(),
         duration: began.elapsed().try_into().ok(),
         agent_peak_rss_bytes: memory::peak_resident_bytes(),
@@ -74,8 +80,21 @@ pub(crate) async fn write(
     })
 }
 
+fn boot_to_proto(boot: bessemer_image::boot::Boot) -> bessemer_proto::v1::ImageBoot {
+    bessemer_proto::v1::ImageBoot {
+        partition_table: boot.partition_table,
+        sector_bytes: boot.sector_bytes.unwrap_or_default(),
+        bios: boot.bios,
+        uefi: boot.uefi,
+        architectures: boot.architectures,
+        summary: boot.summary,
+    }
+}
+
 fn target_of(task: &WriteImageTask, disk: OpenDisk) -> Result<Target, TaskError> {
-    let Some(layout) = &task.partitions else { return Ok(Target::whole(disk)) };
+    let Some(layout) = &task.partitions else {
+        return Ok(Target::whole(disk).skipping_boot_check(task.skip_boot_check));
+    };
     let layout = partitions_from_proto(layout)
         .map_err(|invalid| TaskError::invalid("partitions", "", invalid.to_string()))?;
     Target::divided(disk, &layout)

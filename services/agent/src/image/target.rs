@@ -3,9 +3,12 @@
 use std::sync::Arc;
 
 use bessemer_domain::node::{EphemeralFormat, PartitionLayout};
+use bessemer_image::ReadAt;
+use bessemer_image::boot::{self, Boot};
 use bessemer_image::format::{Content, gpt_sector_bytes, probe};
 use bessemer_image::pack::CHUNK_BYTES;
 use bessemer_image::partition::{Extent, Geometry, Gpt, Mbr, NoFreeEntry, PartitionType, Table};
+use bessemer_runtime::chain;
 use uuid::Uuid;
 
 use crate::boot_loader::{self, Variables};
@@ -24,6 +27,8 @@ pub(super) struct Target {
     disk: Arc<OpenDisk>,
     place: Arc<OpenDisk>,
     division: Option<Division>,
+    /// Whether the operator wants a whole-disk image written although it cannot boot.
+    skips_boot_check: bool,
 }
 
 #[derive(Debug)]
@@ -37,7 +42,19 @@ impl Target {
     /// All of the disk: the image brings its own partitions.
     pub(super) fn whole(disk: OpenDisk) -> Self {
         let disk = Arc::new(disk);
-        Self { place: Arc::clone(&disk), disk, division: None }
+        Self { place: Arc::clone(&disk), disk, division: None, skips_boot_check: false }
+    }
+
+    /// The same target, without the checks of a whole-disk image if `skips_boot_check`.
+    pub(super) fn skipping_boot_check(self, skips_boot_check: bool) -> Self {
+        Self { skips_boot_check, ..self }
+    }
+
+    /// How the whole-disk image that was written can boot; `None` for a partition image.
+    pub(super) fn examine(&self, image_bytes: u64) -> Result<Option<Boot>, TaskError> {
+        let written = Written { disk: &self.disk, image_bytes };
+        let examined = self.division.is_none().then(|| boot::examine(&written)).transpose();
+        examined.map_err(|error| TaskError::Internal { message: chain(&error) })
     }
 
     /// The root partition of a disk with this layout.
@@ -56,7 +73,7 @@ impl Target {
         let ephemeral = asked.ephemeral.as_ref().filter(|_| !preserved);
         let place = Arc::new(disk.part(layout.root.range())?);
         let division = Division { layout, ephemeral: ephemeral.map(|it| it.format) };
-        Ok(Self { disk: Arc::new(disk), place, division: Some(division) })
+        Ok(Self { disk: Arc::new(disk), place, division: Some(division), skips_boot_check: false })
     }
 
     /// The disk or partition that gets the image's bytes.
@@ -87,7 +104,7 @@ impl Target {
         if self.division.is_some() {
             return check_is_file_system(start, self.disk.sector_bytes());
         }
-        match gpt_sector_bytes(start) {
+        match gpt_sector_bytes(start).filter(|_| !self.skips_boot_check) {
             Some(image_sector_bytes)
                 if u64::from(image_sector_bytes) != self.disk.sector_bytes() =>
             {
@@ -163,7 +180,7 @@ impl Target {
             }
             // What is between an MBR and the first partition is nobody's, and may look like anything.
             Some(Table::Gpt(_) | Table::Mbr(_)) => Ok(()),
-            None => match filesystem::probe(disk)? {
+            None => match filesystem::probe(disk)?.filter(|_| !self.skips_boot_check) {
                 Some(found) => Err(TaskError::ImageType {
                     content: format!("a file system ({}) without a partition table", found.name),
                     image_type: "partition",
@@ -192,6 +209,22 @@ impl Target {
         disk.flush()?;
         write_gpt(&table(disk, layout).map_err(no_entry)?, disk)?;
         Ok(root_uuid)
+    }
+}
+
+/// An image on the disk that it was written to.
+struct Written<'a> {
+    disk: &'a OpenDisk,
+    image_bytes: u64,
+}
+
+impl ReadAt for Written<'_> {
+    fn source_bytes(&self) -> u64 {
+        self.image_bytes
+    }
+
+    fn read_exact_at(&self, offset_bytes: u64, into: &mut [u8]) -> std::io::Result<()> {
+        self.disk.read_at(into, offset_bytes).map_err(std::io::Error::other)
     }
 }
 

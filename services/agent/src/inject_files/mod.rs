@@ -26,7 +26,6 @@ use crate::filesystem;
 use crate::filesystem::mounted::MountedFs;
 use crate::inventory;
 use crate::machine::Machine;
-use crate::root_device;
 use crate::task::{Meter, TaskError, blocking};
 use request::{Content, InjectedFile, Request};
 
@@ -75,7 +74,7 @@ pub(crate) async fn run(
     stop: &CancellationToken,
 ) -> Result<Map<String, Value>, TaskError> {
     let Request { files, verify_ca } = Request::read(&task.input)?;
-    let root = root_device::choose(&machine.disks(), &task.root_device)?;
+    let root = machine.root_device(&task.root_device)?;
     let injection = Injection {
         disk: root.path,
         http: client(machine, verify_ca)?,

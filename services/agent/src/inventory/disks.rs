@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use bessemer_proto::v1::Disk;
 
+use super::attachment::{self, Attachment};
 use super::attribute;
 use crate::machine::FoundDisk;
 
@@ -44,10 +45,7 @@ pub(crate) fn disk_at(path: &Path) -> FoundDisk {
         // Reported with no size; opening it will say what is wrong.
         return FoundDisk { path: path.to_owned(), disk: Disk { name, ..Disk::default() } };
     };
-    if metadata.file_type().is_block_device() {
-        let (major, minor) =
-            (rustix::fs::major(metadata.rdev()), rustix::fs::minor(metadata.rdev()));
-        let sysfs = PathBuf::from(format!("/sys/dev/block/{major}:{minor}"));
+    if let Some(sysfs) = sysfs_of(path) {
         let found = block_device(&sysfs);
         return FoundDisk { path: path.to_owned(), disk: Disk { name, ..found.disk } };
     }
@@ -58,6 +56,29 @@ pub(crate) fn disk_at(path: &Path) -> FoundDisk {
         ..Disk::default()
     };
     FoundDisk { path: path.to_owned(), disk }
+}
+
+/// How the disk is attached.
+pub(crate) fn attachment(found: &FoundDisk) -> Attachment {
+    sysfs_of(&found.path).map_or(Attachment::Local, |sysfs| attachment::of(&sysfs, &found.disk))
+}
+
+/// The disks that an array is made of; none for other disks.
+pub(crate) fn members(found: &FoundDisk) -> Vec<FoundDisk> {
+    let slaves = sysfs_of(&found.path).and_then(|it| std::fs::read_dir(it.join("slaves")).ok());
+    let whole_disk = |member: PathBuf| {
+        if member.join("partition").exists() { member.join("..") } else { member }
+    };
+    slaves.into_iter().flatten().flatten().map(|it| block_device(&whole_disk(it.path()))).collect()
+}
+
+/// The directory of a block device in sysfs.
+fn sysfs_of(path: &Path) -> Option<PathBuf> {
+    let device = std::fs::metadata(path).ok().filter(|it| it.file_type().is_block_device())?.rdev();
+    Some(
+        format!("/sys/dev/block/{}:{}", rustix::fs::major(device), rustix::fs::minor(device))
+            .into(),
+    )
 }
 
 fn is_disk(sysfs: &Path) -> bool {
@@ -102,7 +123,12 @@ fn block_device(sysfs: &Path) -> FoundDisk {
             read("serial"),
             scsi_serial(&std::fs::read(sysfs.join("device/vpd_pg80")).unwrap_or_default()),
         ]),
-        wwn: first_of([known("ID_WWN"), wwn(&read("wwid")), wwn(&read("device/wwid"))]),
+        wwn: first_of([
+            known("ID_WWN_WITH_EXTENSION"),
+            known("ID_WWN"),
+            wwn(&read("wwid")),
+            wwn(&read("device/wwid")),
+        ]),
         rotational: number("queue/rotational") == 1,
         by_path: Some(known("ID_PATH"))
             .filter(|path| !path.is_empty())

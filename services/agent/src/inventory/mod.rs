@@ -2,6 +2,7 @@
 //! inventory with holes is better than an agent that does not start.
 
 mod addresses;
+mod attachment;
 mod disks;
 mod interfaces;
 mod partitions;
@@ -11,10 +12,11 @@ use std::path::Path;
 
 use bessemer_proto::v1::{Disk, Inventory};
 
-pub(crate) use disks::{disk_at, disks};
+pub(crate) use attachment::Attachment;
+pub(crate) use disks::{attachment, disk_at, disks, members};
 pub(crate) use interfaces::network_interfaces;
 pub(crate) use partitions::partitions;
-pub(crate) use system::system_uuid;
+pub(crate) use system::{serial_numbers, system_uuid};
 
 /// The inventory of this machine, with `disks` as its disks.
 pub(crate) fn of(disks: Vec<Disk>) -> Inventory {

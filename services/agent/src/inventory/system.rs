@@ -15,6 +15,11 @@ pub(crate) fn system_uuid() -> String {
     dmi("product_uuid").to_ascii_lowercase()
 }
 
+/// The serial numbers of the product, the board and the chassis; only root may read them.
+pub(crate) fn serial_numbers() -> Vec<String> {
+    ["product_serial", "board_serial", "chassis_serial"].map(dmi).into()
+}
+
 /// The first processor's name in the text of /proc/cpuinfo.
 pub(super) fn cpu_model(cpu_info: &str) -> String {
     let names = cpu_info.lines().filter_map(|line| line.split_once(':'));

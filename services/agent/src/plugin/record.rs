@@ -4,6 +4,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use bessemer_wire::format_version::Versioned;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -73,7 +74,7 @@ impl RecordFile {
 
     pub(super) fn read(&self) -> io::Result<Option<Record>> {
         match std::fs::read(&self.path) {
-            Ok(bytes) => Ok(Some(serde_json::from_slice(&bytes)?)),
+            Ok(bytes) => Ok(Some(serde_json::from_slice::<Versioned<Record>>(&bytes)?.content)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error),
         }
@@ -85,7 +86,7 @@ impl RecordFile {
             std::fs::create_dir_all(directory)?;
         }
         let next = self.path.with_extension("next");
-        std::fs::write(&next, serde_json::to_vec(record)?)?;
+        std::fs::write(&next, serde_json::to_vec(&Versioned::new(record))?)?;
         std::fs::rename(next, &self.path)
     }
 

@@ -15,7 +15,6 @@ use super::Plugin;
 use super::record::{Record, RecordFile, Running};
 use crate::inject_files;
 use crate::machine::Machine;
-use crate::root_device;
 use crate::task::{Meter, TaskError};
 
 /// Limit of a step whose conductor gives none.
@@ -141,7 +140,7 @@ fn input(machine: &Machine, task: &PluginTask, begun: bool) -> Result<Vec<u8>, T
     let parsed = serde_json::from_str(&task.input);
     let mut input: Map<String, Value> =
         parsed.map_err(|error| TaskError::invalid("input", "", error.to_string()))?;
-    let disks = machine.disks();
+    let disks = machine.disks()?;
     let described = disks.iter().map(|found| {
         json!({
             "path": found.path,
@@ -154,7 +153,7 @@ fn input(machine: &Machine, task: &PluginTask, begun: bool) -> Result<Vec<u8>, T
     });
     input.insert("disks".to_owned(), described.collect());
     // Where there is none, or several may be meant, the plug-in has to choose, or to fail.
-    let root = root_device::choose(&disks, &task.root_device).ok();
+    let root = machine.root_device(&task.root_device).ok();
     input.insert("root_device".to_owned(), json!(root.map(|found| found.path)));
     input.insert("was_interrupted".to_owned(), begun.into());
     let mut line = serde_json::to_vec(&input)

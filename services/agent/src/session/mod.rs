@@ -55,6 +55,8 @@ pub(crate) async fn serve(machine: Arc<Machine>, identity: Identity, api_urls: &
         let request = || LookupRequest {
             mac_addresses: machine.mac_addresses(),
             system_uuid: machine.system_uuid(),
+            serial_numbers: machine.serial_numbers(),
+            boot_token: machine.boot_token(),
             token: sessions.agent().identity.token().to_owned(),
             agent_version: AGENT_VERSION.to_owned(),
         };
@@ -81,5 +83,8 @@ fn hello(machine: &Machine, found: LookupResponse) -> AgentHello {
         inventory: Some(machine.inventory()),
         steps: machine.plugins().steps().map(offered_to_proto).collect(),
         plugin_faults: machine.plugins().faults().to_vec(),
+        honours_disk_policy: true,
+        can_wait_for_disks: true,
+        boot_mode: machine.boot_mode().to_owned(),
     }
 }

@@ -19,6 +19,7 @@ use bessemer_proto::v1::{
 use bessemer_runtime::trace::{self, Trace};
 use bessemer_runtime::{chain, telemetry};
 use bessemer_session::step_of;
+use bessemer_wire::machine::disk_policy_of;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -26,7 +27,7 @@ use tracing::Instrument;
 
 use crate::disk::OpenDisk;
 use crate::machine::Machine;
-use crate::{bootc, config_drive, erase, image, plugin, raid, rescue};
+use crate::{bootc, config_drive, erase, image, plugin, raid, rescue, wait_for_disks};
 pub(crate) use error::TaskError;
 pub(crate) use meter::Meter;
 use meter::Reporter;
@@ -141,8 +142,13 @@ async fn perform(
     meter: Arc<Meter>,
     stop: CancellationToken,
 ) -> Result<TaskResult, TaskError> {
-    let Start { task_id, resume, task, .. } = start;
+    let Start { task_id, resume, mut task, .. } = start;
+    let policy = task.as_mut().and_then(disk_policy_of).and_then(Option::take);
+    let machine = machine.with_disk_policy(policy.unwrap_or_default());
     match task {
+        Some(Task::WaitForDisks(task)) => {
+            wait_for_disks::run(&machine, &task, &meter, &stop).await.map(TaskResult::Disks)
+        }
         Some(Task::WriteImage(task)) => {
             let write = image::write(&machine, task, resume, urls, &meter, &stop);
             Box::pin(write).await.map(TaskResult::WriteImage)
@@ -198,7 +204,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
 /// Makes all disks durable, but for those that cannot be opened: a dead one may have no part in the deployment.
 fn flush_disks(machine: &Machine) -> Result<(), TaskError> {
     let mut flushed = Ok(());
-    for found in machine.disks() {
+    for found in machine.all_disks() {
         match OpenDisk::open(&found.path) {
             Ok(disk) => {
                 let done = disk.flush();

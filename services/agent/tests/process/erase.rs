@@ -20,7 +20,7 @@ const PIECE_BYTES: usize = 64 * MIB;
 const MARKED_AT: u64 = (DISK_BYTES - 2 * MIB - 4096) as u64;
 
 fn erase(resume: bool) -> StartTask {
-    let task = Some(Task::EraseDevices(EraseDevicesTask {}));
+    let task = Some(Task::EraseDevices(EraseDevicesTask::default()));
     StartTask { task_id: "plan/2".to_owned(), resume, task, ..StartTask::default() }
 }
 

@@ -28,7 +28,8 @@ use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::middleware;
 use axum::routing::{get, post};
-use bessemer_runtime::tls::{Listener, Peer};
+use bessemer_runtime::server::{self, Protocol};
+use bessemer_runtime::tls::Listener;
 
 use self::problem::Problem;
 use self::samples::Samples;
@@ -52,12 +53,12 @@ type Shared = axum::extract::State<Arc<Dashboard>>;
 /// # Errors
 /// When the listener fails.
 pub(crate) async fn serve(api: Arc<Api>, listener: Listener) -> std::io::Result<()> {
-    let stopped = api.stopping.clone().cancelled_owned();
+    let stop = api.stopping.clone();
     let dashboard = Arc::new(Dashboard { samples: Samples::default(), api });
     let sampling = samples::run(Arc::clone(&dashboard));
     let serving = async {
-        let service = router(dashboard).into_make_service_with_connect_info::<Peer>();
-        axum::serve(listener, service).with_graceful_shutdown(stopped).await
+        server::serve(listener, Protocol::HTTP, router(dashboard), stop).await;
+        Ok(())
     };
     tokio::select! {
         served = serving => served,

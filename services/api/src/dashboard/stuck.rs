@@ -148,7 +148,8 @@ fn waiting(dashboard: &Dashboard, state: &ClusterState) -> Waiting {
 
 /// Its place in line, if its conductor has told one.
 fn in_line(dashboard: &Dashboard, state: &ClusterState, node: &Node) -> Option<String> {
-    let status = dashboard.api.node_message(state, node).status?;
+    let status =
+        dashboard.api.node_message(state, &bessemer_wire::redact::copy(node).ok()?).status?;
     status.progress.as_ref()?.turn?;
     Some(status.waiting_on?.what)
 }

@@ -21,6 +21,10 @@ use serde_json::{Value, json};
 use super::commands::{CommandError, Commands};
 use crate::api::Api;
 
+/// Steps in which the agent writes to disks that `skip_block_devices` names.
+const STEPS_IGNORING_SKIPPED_DISKS: [&str; 4] =
+    ["burnin_disk", "apply_configuration", "create_configuration", "delete_configuration"];
+
 /// Why a task was not done.
 #[derive(Debug)]
 pub(super) struct Refusal {
@@ -101,6 +105,17 @@ pub(super) async fn perform(
             Done::Erase(EraseReport::default())
         }
         Some(Task::Plugin(task)) => {
+            let skips_disks =
+                task.disk_policy.as_ref().is_some_and(|policy| !policy.skip.is_empty());
+            if skips_disks
+                && STEPS_IGNORING_SKIPPED_DISKS.iter().any(|step| task.step.ends_with(step))
+            {
+                let message = format!(
+                    "ironic-python-agent ignores properties.skip_block_devices in {}; use Bessemer's deploy ramdisk",
+                    task.step
+                );
+                return Err(Refusal { reason: "NOT_SUPPORTED", message });
+            }
             let input: Value = serde_json::from_str(&task.input).unwrap_or_default();
             let said = step(api, node, commands, &task.step, input["args"].clone()).await?;
             let result = json!({ "result": said["clean_result"] }).to_string();

@@ -27,7 +27,9 @@ impl Api {
         };
         let record = stored.first().map(filter::record).transpose()?;
         Ok(record.and_then(|record| match record.event {
-            Event::FirmwareRecorded { firmware } => {
+            Event::FirmwareRecorded { mut firmware } => {
+                // Earlier versions recorded password hashes.
+                bessemer_wire::redact::bios(&mut firmware.bios);
                 Some(Told { firmware: *firmware, at: record.at, revision })
             }
             _ => None,

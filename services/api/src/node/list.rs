@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use bessemer_access::Who;
 use bessemer_domain::ids::NodeId;
 use bessemer_domain::node::{Fault, Node, ProvisionState, Trait};
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
+use bessemer_secrets::has_unsealed;
 use bessemer_wire::Failure;
 
 use crate::api::{Api, Freshness};
@@ -15,18 +17,38 @@ impl Api {
     pub(super) async fn node_page(
         &self,
         request: v1::ListNodesRequest,
-        project: Option<&str>,
+        who: &Who,
     ) -> Result<v1::ListNodesResponse, Failure> {
         let size = page::size(request.page_size);
         let after = page::after(&request.page_token)?.map(NodeId::new);
         let filter = Filter::try_new(request.filter.unwrap_or_default())?;
         let state = self.state(Freshness::unless_stale_ok(request.stale_ok)).await?;
+        let mut failure = None;
         let nodes = state
             .nodes_after(after)
-            .filter(|node| project::is_seen(project, node) && filter.matches(&state, node))
-            .map(|node| (node.id.as_uuid(), self.node_message(&state, node)));
+            .filter(|node| project::is_seen(who.project(), node) && filter.matches(&state, node))
+            .map_while(|node| {
+                let message = self.listed(who, &state, node, request.with_problems);
+                Some((node.id.as_uuid(), message.map_err(|error| failure = Some(error)).ok()?))
+            });
         let (nodes, next_page_token) = page::fill(nodes, size);
-        Ok(v1::ListNodesResponse { nodes, next_page_token })
+        failure.map_or(Ok(v1::ListNodesResponse { nodes, next_page_token }), Err)
+    }
+
+    fn listed(
+        &self,
+        who: &Who,
+        state: &State,
+        node: &Node,
+        with_problems: bool,
+    ) -> Result<v1::Node, Failure> {
+        let mut message = self.node_message_for(who, state, node)?;
+        if let Some(status) = message.status.as_mut().filter(|_| with_problems) {
+            status.problems = self.problems(state, node);
+            status.has_unsealed_secrets =
+                [&node.spec.driver_info, &node.spec.instance_info].into_iter().any(has_unsealed);
+        }
+        Ok(message)
     }
 }
 

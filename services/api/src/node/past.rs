@@ -1,5 +1,6 @@
 //! Nodes as they were, folded anew from the events they had until then.
 
+use bessemer_access::Who;
 use bessemer_domain::ids::NodeId;
 use bessemer_domain::{EventRecord, Invalid, Revision, State, Subject};
 use bessemer_proto::v1;
@@ -9,20 +10,21 @@ use crate::api::Api;
 use crate::event::{filter, reached};
 use crate::ledger_error;
 use crate::project::check_look;
+use crate::reader::visible_to;
 use crate::reference::NodeReference;
 
 /// Events read from the store at once.
 const BATCH: usize = 1000;
 
 impl Api {
-    /// The node as it was when history had come to `revision`, if it was a node of `project` then. Where the conductors of that
+    /// The node as it was when history had come to `revision`, if it was a node of the caller's then. Where the conductors of that
     /// time are known too, it also says who drove the node and what it was waiting for.
     pub(super) fn past_node(
         &self,
         state: &State,
         reference: &NodeReference,
         revision: u64,
-        project: Option<&str>,
+        who: &Who,
     ) -> Result<v1::Node, Failure> {
         let revision = reached("at_revision", revision, state)?;
         let id = reference.id(state)?;
@@ -39,8 +41,8 @@ impl Api {
         }
         let past = State::of_subjects(&records);
         let Some(node) = past.node(id) else { return Err(self.absent(id, revision, &records)?) };
-        check_look(project, node)?;
-        let mut message = bessemer_wire::node::to_proto(&past, node);
+        check_look(who.project(), node)?;
+        let mut message = bessemer_wire::node::to_proto(&past, visible_to(who, node)?.as_ref());
         if !knows_conductors && let Some(status) = &mut message.status {
             (status.conductor, status.waiting_on) = (String::new(), None);
         }

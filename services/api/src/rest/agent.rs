@@ -82,7 +82,12 @@ pub(super) async fn continue_inspection(
     };
     let inventory = inventory::read(&sent)?;
     let addresses = inventory.interfaces.iter().map(|it| it.mac_address.clone());
-    let machine = machine(&rest, addresses.collect(), node_uuid)?;
+    let mut machine = machine(&rest, addresses.collect(), node_uuid)?;
+    machine.serial_numbers.push(inventory.system_serial.clone());
+    sent["system_vendor"]["system_uuid"]
+        .as_str()
+        .unwrap_or_default()
+        .clone_into(&mut machine.system_uuid);
     let (node, token) = rest.api.hear_inventory(&machine, inventory).await?;
     let is_welcomed = asked.version.0 >= WELCOME_AFTER_INSPECTION_SINCE;
     let said = if is_welcomed { welcome(&rest, node, &token) } else { json!({ "uuid": node }) };

@@ -29,7 +29,7 @@ pub(super) struct Asked {
     pub(super) version: Microversion,
     /// Where the client reaches us: what links begin with.
     pub(super) base: String,
-    who: Who,
+    pub(super) who: Who,
     method: Method,
     path: String,
     request_id: Option<String>,

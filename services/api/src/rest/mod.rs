@@ -39,11 +39,11 @@ mod volume;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use axum::extract::Request;
 use axum::http::{Method, Uri};
 use axum::routing::{delete, get, post, put};
-use axum::{Router, ServiceExt, middleware};
-use bessemer_runtime::tls::{Listener, Peer};
+use axum::{Router, middleware};
+use bessemer_runtime::server::{self, Protocol};
+use bessemer_runtime::tls::Listener;
 use reqwest::Url;
 use tower_http::normalize_path::NormalizePath;
 
@@ -54,8 +54,8 @@ use self::collection::{create, detail, list, list_of_node, remove, show, update}
 use self::fault::Fault;
 use self::inspection_rule::InspectionRules;
 pub use self::keystone::KeystoneConfig;
-pub(crate) use self::node::described_deployment;
 use self::node::{absent, management};
+pub(crate) use self::node::{described_deployment, describes_deployment};
 use self::port::Ports;
 use self::portgroup::Portgroups;
 use self::template::{DeployTemplates, Runbooks};
@@ -132,14 +132,14 @@ pub(crate) async fn serve(
     settings: Settings,
     listener: Listener,
 ) -> std::io::Result<()> {
-    let stopped = api.stopping.clone().cancelled_owned();
+    let stop = api.stopping.clone();
     let Settings { auth, public_endpoint, config_drive_urls, is_secure } = settings;
     let router =
         router(Arc::new(Rest { api, auth, public_endpoint, config_drive_urls, is_secure }));
     // Clients write `/v1/nodes/` as well as `/v1/nodes`.
     let service = NormalizePath::trim_trailing_slash(router);
-    let service = ServiceExt::<Request>::into_make_service_with_connect_info::<Peer>(service);
-    axum::serve(listener, service).with_graceful_shutdown(stopped).await
+    server::serve(listener, Protocol::HTTP, service, stop).await;
+    Ok(())
 }
 
 fn router(rest: Arc<Rest>) -> Router {
@@ -213,7 +213,7 @@ fn nodes() -> Router<Arc<Rest>> {
         .route("/{node}/portgroups", get(list_of_node::<Portgroups>))
         .route("/{node}/ports", get(list_of_node::<Ports>))
         .route("/{node}/states", get(node::states::show))
-        .route("/{node}/states/boot_mode", put(absent::boot_mode))
+        .route("/{node}/states/boot_mode", put(management::boot_mode))
         .route("/{node}/states/console", get(absent::console).put(absent::set_console))
         .route("/{node}/states/power", put(node::states::power))
         .route("/{node}/states/provision", put(node::states::provision))

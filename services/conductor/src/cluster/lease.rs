@@ -108,6 +108,7 @@ fn condition(context: &Context) -> ConductorCondition {
         unpublished_since: behind_for.map(|behind_for| (now - behind_for).into()),
         certificate_expires_at: context.transport.certificate_expires_at().map(Into::into),
         said_at: Some(now.into()),
+        ramdisks: Some(bessemer_wire::machine::ramdisks_to_proto(context.ramdisks)),
     }
 }
 

@@ -100,6 +100,8 @@ fn variables(node: &Node, installation: &Installation, heartbeat_url: &str, toke
         "node": {
             "uuid": node.id,
             "name": node.label(),
+            // A node's name may have characters that Anaconda refuses in a host name.
+            "hostname": node.label().replace(['_', '~'], "-").trim_matches(['-', '.']),
             "properties": node.spec.properties,
             "extra": node.spec.extra,
             "resource_class": node.spec.resource_class,

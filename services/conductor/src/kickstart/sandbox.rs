@@ -7,7 +7,7 @@ use std::io::{self, Read as _, Write as _};
 use std::process::{ExitCode, Stdio};
 use std::time::Duration;
 
-use minijinja::{Environment, UndefinedBehavior};
+use minijinja::{Environment, Error, ErrorKind, UndefinedBehavior};
 use rustix::process::{Resource, Rlimit, setrlimit};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -106,12 +106,29 @@ fn answer() -> io::Result<()> {
     io::stdout().write_all(&answer)
 }
 
+/// The filter `quote`: a value as one word of a kickstart command or of the shell.
+fn quote(value: &str) -> Result<String, Error> {
+    // pykickstart splits lines first, wherever Python does, and then words as a shell does.
+    if value.contains(|it: char| it.is_control() || ['\u{2028}', '\u{2029}'].contains(&it)) {
+        return Err(Error::new(
+            ErrorKind::InvalidOperation,
+            "a value with a control character cannot be quoted",
+        ));
+    }
+    let is_plain = |it: char| it.is_ascii_alphanumeric() || "%+,-./:=@_".contains(it);
+    if !value.is_empty() && value.chars().all(is_plain) {
+        return Ok(value.to_owned());
+    }
+    Ok(format!("'{}'", value.replace('\'', r#"'"'"'"#)))
+}
+
 fn evaluate(job: &Job) -> Result<String, String> {
     let mut environment = Environment::new();
     // A name that is misspelt is an error, but `{% if ks_options.liveimg_url %}` may ask for what is not there.
     environment.set_undefined_behavior(UndefinedBehavior::SemiStrict);
     environment.set_fuel(Some(FUEL));
     environment.set_keep_trailing_newline(true);
+    environment.add_filter("quote", quote);
     let text = environment.render_str(&job.template, &job.variables).map_err(|error| {
         let line = error.line().map_or_else(String::new, |line| format!("line {line}: "));
         let detail = error.detail().map_or_else(String::new, |detail| format!(": {detail}"));
@@ -150,5 +167,21 @@ mod tests {
             "{% for a in range(9999) %}{% for b in range(9999) %}{% endfor %}{% endfor %}";
         assert!(of(endless).unwrap_err().contains("fuel"));
         assert!(of("{{ 'a' * 2000000 }}").unwrap_err().contains("more than"));
+    }
+
+    #[test]
+    fn quote_keeps_a_value_one_word() {
+        let rendered = |url: &str| {
+            let template = "url --url={{ url | quote }}".to_owned();
+            evaluate(&Job { template, variables: serde_json::json!({"url": url}) })
+        };
+        assert_eq!(rendered("http://a/os").unwrap(), "url --url=http://a/os");
+        assert_eq!(rendered("http://a/#x --proxy=b").unwrap(), "url --url='http://a/#x --proxy=b'");
+        assert_eq!(rendered("it's").unwrap(), r#"url --url='it'"'"'s'"#);
+        for line_end in ["\n", "\r", "\u{85}", "\u{2028}"] {
+            assert!(
+                rendered(&format!("a{line_end}%post")).unwrap_err().contains("control character")
+            );
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! The deploy ISO for one machine, with the network that the machine is to have where there is no DHCP.
+//! The deploy ISO for one machine, with its static network, if it has one, and the token by which its agent is identified.
 //!
 //! `deploy/ramdisk/build` leaves room for it: a file of the ISO that begins with [`MARK`]. What is there is replaced while the ISO
 //! is read, so nothing is written, and any conductor serves any node's.
@@ -19,6 +19,7 @@ use bessemer_domain::node::StaticNetwork;
 use futures::stream::try_unfold;
 use http::{HeaderMap, StatusCode};
 use tokio::task::spawn_blocking;
+use uuid::Uuid;
 
 use crate::ranges;
 use crate::replica::Replica;
@@ -35,9 +36,18 @@ const SECTOR_BYTES: usize = 2048;
 /// How much is read at once, in bytes.
 const PIECE_BYTES: u64 = 256 << 10;
 
-/// Where BMCs find the ISO for a node.
-pub(crate) fn path(node: NodeId) -> String {
-    format!("/v1/deploy-isos/{node}.iso")
+/// Where BMCs find the ISO for a node. `secret` goes into its boot token, which a lookup checks.
+pub(crate) fn path(node: NodeId, secret: Option<Uuid>) -> String {
+    let secret = secret.map_or_else(String::new, |secret| format!("_{}", secret.simple()));
+    format!("/v1/deploy-isos/{node}{secret}.iso")
+}
+
+/// The content of the file that is replaced.
+#[derive(Debug)]
+struct NodeFile {
+    content: Bytes,
+    /// Whether the machine cannot do without it.
+    has_network: bool,
 }
 
 /// What serves it.
@@ -46,7 +56,7 @@ pub(super) struct Isos {
     replica: Replica,
     path: PathBuf,
     /// Where the file is that is replaced, in the ISO of that time and length.
-    place: Mutex<Option<(SystemTime, u64, u64)>>,
+    place: Mutex<Option<(SystemTime, u64, Option<u64>)>>,
 }
 
 impl Isos {
@@ -54,15 +64,26 @@ impl Isos {
         Self { replica, path: directory.join(NAME), place: Mutex::default() }
     }
 
-    fn network_of(&self, name: &str) -> Option<Bytes> {
-        let id: NodeId = name.strip_suffix(".iso")?.parse().ok()?;
-        let network = StaticNetwork::read(&self.replica.state().node(id)?.spec.network_data);
-        let mut text = network.ok()??.to_string().into_bytes();
-        text.resize(StaticNetwork::BYTES_MAX, b'\n');
-        Some(text.into())
+    fn file_of(&self, name: &str) -> Option<NodeFile> {
+        let name = name.strip_suffix(".iso")?;
+        let (id, secret): (NodeId, Option<Uuid>) = match name.split_once('_') {
+            Some((id, secret)) => (id.parse().ok()?, Some(secret.parse().ok()?)),
+            None => (name.parse().ok()?, None),
+        };
+        let network =
+            StaticNetwork::read(&self.replica.state().node(id)?.spec.network_data).ok()?;
+        if network.is_none() && secret.is_none() {
+            return None;
+        }
+        let mut text = network.as_ref().map(ToString::to_string).unwrap_or_default();
+        let token = secret.map(|secret| format!("\ntoken {id}.{}\n", secret.simple()));
+        text.extend(token.filter(|token| text.len() + token.len() <= StaticNetwork::BYTES_MAX));
+        let mut content = text.into_bytes();
+        content.resize(StaticNetwork::BYTES_MAX, b'\n');
+        Some(NodeFile { content: content.into(), has_network: network.is_some() })
     }
 
-    fn open(&self) -> io::Result<Iso> {
+    fn open(&self, needs_room: bool) -> io::Result<Iso> {
         let file = File::open(&self.path)?;
         let metadata = file.metadata()?;
         let (changed, size_bytes) = (metadata.modified()?, metadata.len());
@@ -72,6 +93,11 @@ impl Isos {
             Some(_) | None => find(&file, size_bytes)?,
         };
         *known = Some((changed, size_bytes, place));
+        if needs_room && place.is_none() {
+            let reason =
+                "has no room for a machine's network; rebuild it with deploy/ramdisk/build";
+            return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
+        }
         Ok(Iso { file: Arc::new(file), size_bytes, place })
     }
 }
@@ -81,7 +107,7 @@ impl Isos {
 struct Iso {
     file: Arc<File>,
     size_bytes: u64,
-    place: u64,
+    place: Option<u64>,
 }
 
 pub(super) async fn serve(
@@ -89,11 +115,11 @@ pub(super) async fn serve(
     Path(name): Path<String>,
     headers: HeaderMap,
 ) -> Response {
-    let Some(network) = isos.network_of(&name) else {
+    let Some(NodeFile { content: network, has_network }) = isos.file_of(&name) else {
         return StatusCode::NOT_FOUND.into_response();
     };
     let path = isos.path.display().to_string();
-    let opened = spawn_blocking(move || isos.open()).await;
+    let opened = spawn_blocking(move || isos.open(has_network)).await;
     match opened.unwrap_or_else(|lost| Err(lost.into())) {
         Ok(iso) => {
             ranges::answer(iso.size_bytes, &headers, |range| content(iso.clone(), range, network))
@@ -116,7 +142,9 @@ fn content(iso: Iso, range: Range<u64>, network: Bytes) -> Body {
             let piece = spawn_blocking(move || {
                 let mut piece = vec![0; usize::try_from(length).map_err(io::Error::other)?];
                 iso.file.read_exact_at(&mut piece, at)?;
-                replace(&mut piece, at, &network, iso.place);
+                if let Some(place) = iso.place {
+                    replace(&mut piece, at, &network, place);
+                }
                 io::Result::Ok(Bytes::from(piece))
             });
             Ok(Some((piece.await??, at + length)))
@@ -135,18 +163,17 @@ fn replace(piece: &mut [u8], at: u64, new: &[u8], place: u64) {
     }
 }
 
-fn find(file: &File, size_bytes: u64) -> io::Result<u64> {
+fn find(file: &File, size_bytes: u64) -> io::Result<Option<u64>> {
     let mut piece = vec![0; PIECE_BYTES as usize];
     for at in (0..size_bytes).step_by(PIECE_BYTES as usize) {
         let length = (size_bytes - at).min(PIECE_BYTES) as usize;
         file.read_exact_at(&mut piece[..length], at)?;
         let mut sectors = piece[..length].chunks(SECTOR_BYTES);
         if let Some(sector) = sectors.position(|sector| sector.starts_with(MARK)) {
-            return Ok(at + (sector * SECTOR_BYTES) as u64);
+            return Ok(Some(at + (sector * SECTOR_BYTES) as u64));
         }
     }
-    let reason = "has no room for a machine's network; build it anew with deploy/ramdisk/build";
-    Err(io::Error::new(io::ErrorKind::InvalidData, reason))
+    Ok(None)
 }
 
 #[cfg(test)]
@@ -174,9 +201,9 @@ mod tests {
         let mut file = tempfile::tempfile().unwrap();
         file.write_all(&vec![0; 3 * PIECE_BYTES as usize]).unwrap();
         let size_bytes = 3 * PIECE_BYTES;
-        assert!(find(&file, size_bytes).unwrap_err().to_string().contains("build it anew"));
+        assert_eq!(find(&file, size_bytes).unwrap(), None);
         let place = PIECE_BYTES + 5 * SECTOR_BYTES as u64;
         file.write_all_at(MARK, place).unwrap();
-        assert_eq!(find(&file, size_bytes).unwrap(), place);
+        assert_eq!(find(&file, size_bytes).unwrap(), Some(place));
     }
 }

@@ -16,9 +16,9 @@ use axum::Router;
 use axum::extract::{Query, State};
 use axum::response::IntoResponse;
 use axum::routing::get;
-use bessemer_domain::Invalid;
 use bessemer_domain::node::{JsonMap, KernelAndRamdisk, Node, Step};
 use bessemer_domain::port::{LinkKey, MacAddress};
+use bessemer_domain::{Invalid, lookup};
 use http::header;
 use tower_http::services::ServeDir;
 
@@ -127,6 +127,7 @@ impl Face {
         let node = addresses
             .into_iter()
             .filter_map(|address| address.parse::<MacAddress>().ok())
+            .filter(lookup::identifies)
             .filter_map(|address| state.ports().find(&LinkKey::Address(address)))
             .find_map(|port| state.node(port.spec.node));
         let Some(node) = node else { return Script::Disk { of: None } };
@@ -197,7 +198,8 @@ fn deploy_ramdisk(
             return Err("driver_info has one of deploy_kernel and deploy_ramdisk; give both".into());
         }
     };
-    let more = text("kernel_append_params").unwrap_or_default();
+    // Ironic's `%default%` stands for the default parameters, which are always kept here.
+    let more = text("kernel_append_params").unwrap_or_default().replace("%default%", "");
     boot.arguments = format!("{} {more}", boot.arguments)
         .parse()
         .map_err(|invalid: Invalid| format!("driver_info.kernel_append_params: {invalid}"))?;

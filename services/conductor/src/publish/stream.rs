@@ -12,6 +12,7 @@ use bessemer_domain::ids::ClusterId;
 use bessemer_domain::outbox::{Acknowledgement, Cursor};
 use bessemer_domain::{SealedEvent, Subject, Timestamp};
 use bessemer_proto::v1::Event;
+use bessemer_wire::redact;
 use bessemer_wire::time;
 use bytes::Bytes;
 
@@ -156,7 +157,7 @@ impl EventStream {
             .ping_interval(PING_EVERY)
             .connect(config.url.split(',').map(str::trim).collect::<Vec<_>>())
             .await
-            .map_err(|source| PublishError::Connect { url: config.url.clone(), source })?;
+            .map_err(|source| PublishError::Connect { url: redact::text(&config.url), source })?;
         let mut jetstream = jetstream::new(client);
         jetstream.set_timeout(ANSWER_LIMIT);
         let wanted = Config {

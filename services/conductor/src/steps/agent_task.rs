@@ -9,7 +9,7 @@ use bessemer_proto::v1::{
 };
 use tokio::sync::watch;
 
-use super::{Failure, Job, boot_agent};
+use super::{Failure, Job, boot_agent, disks, node_of};
 use crate::Context;
 
 /// Has the agent do a task to its end, whatever becomes of sessions meanwhile. An agent that is gone for good is
@@ -34,11 +34,12 @@ pub(super) async fn perform_newest(
     loop {
         let session = boot_agent::connected(context, job, context.limits.silence()).await?;
         loop {
+            let newest = task.borrow_and_update().clone();
             let start = StartTask {
                 task_id: job.task_id(),
                 epoch: job.epoch,
                 resume,
-                task: Some(task.borrow_and_update().clone()),
+                task: Some(disks::with_policy(newest, &node_of(context, job)?, &session)?),
             };
             // Whoever answers next may find work half done.
             resume = true;
@@ -82,7 +83,7 @@ pub(super) async fn erase_metadata(
     job: &Job,
     resume: bool,
 ) -> Result<StepResult, Failure> {
-    let task = Task::EraseDevicesMetadata(EraseDevicesMetadataTask {});
+    let task = Task::EraseDevicesMetadata(EraseDevicesMetadataTask::default());
     match perform(context, job, resume, task).await? {
         Some(TaskResult::Erase(report)) => Ok(StepResult::Erased(report.devices)),
         other => Err(unexpected(job, other.as_ref())),
@@ -94,7 +95,7 @@ pub(super) async fn erase(
     job: &Job,
     resume: bool,
 ) -> Result<StepResult, Failure> {
-    let task = Task::EraseDevices(EraseDevicesTask {});
+    let task = Task::EraseDevices(EraseDevicesTask::default());
     match perform(context, job, resume, task).await? {
         Some(TaskResult::Erase(report)) => {
             let erased = report.erased.into_iter().map(|it| ErasedDevice {

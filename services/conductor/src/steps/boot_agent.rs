@@ -3,12 +3,18 @@
 use std::time::Duration;
 
 use bessemer_domain::command::CommandBody;
-use bessemer_domain::node::{BootInterface, BootOnce, Node, StepResult};
+use bessemer_domain::node::{
+    BootChangeCause, BootInterface, BootOnce, MachineFact, Node, Step, StepResult,
+};
+use bessemer_domain::readiness::boots_own_iso;
 use bessemer_hardware::BootDevice;
+use sha2::{Digest, Sha256};
 use tokio::time::timeout;
+use uuid::Uuid;
 
+use super::boot_settings::{self, Booting};
 use super::hardware::{bmc, once};
-use super::{Failure, Job, node_of, plugin};
+use super::{Failure, Job, boot_check, disks, machine, node_of, plugin};
 use crate::Context;
 use crate::network_boot::iso_path;
 use crate::sessions::Session;
@@ -25,8 +31,15 @@ pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<St
         // One that is there already was booted for something else, and others may have had the machine since.
         booted(context, job).await?
     };
-    plugin::check_offered_by(context, &session, &node_of(context, job)?)?;
-    Ok(StepResult::Agent(session.inventory))
+    let node = node_of(context, job)?;
+    plugin::check_offered_by(context, &session, &node)?;
+    if job.step == Step::Deploy {
+        boot_check::before_write(context, job, &session).await?;
+    } else if let Some(mode) = session.boot_mode.filter(|_| node.machine.boot_mode.is_none()) {
+        machine::record(context, job, vec![MachineFact::BootMode(mode, BootChangeCause::Observed)])
+            .await?;
+    }
+    Ok(StepResult::Agent(disks::inventory(context, job, session).await?))
 }
 
 /// The node's session. A machine whose agent does not show up within `patience` is booted into a new one.
@@ -58,14 +71,14 @@ pub(super) async fn booted(context: &Context, job: &Job) -> Result<Session, Fail
 
 /// Starts the machine afresh from what it is to boot instead of its disk. Whatever ran on it is no longer trusted.
 pub(super) async fn boot(context: &Context, job: &Job) -> Result<(), Failure> {
-    let bmc = bmc(context, job)?;
     let node = node_of(context, job)?;
     let device = match node.spec.boot_interface() {
         BootInterface::Fake | BootInterface::RedfishVirtualMedia => BootDevice::Ramdisk,
         BootInterface::Ipxe | BootInterface::Http => once(&node, BootOnce::Network),
     };
-    let own_iso = own_iso(context, &node)?;
-    job.persist(async || bmc.power_off().await).await?;
+    let own_iso = own_iso(context, job, &node).await?;
+    let powering_off = bmc(context, job)?;
+    job.persist(async || powering_off.power_off().await).await?;
     // Not before: an agent that still runs would look up its node again, and bind the token that is the new one's.
     let reset = CommandBody::ResetAgent { node: job.node, epoch: job.epoch };
     context
@@ -73,6 +86,9 @@ pub(super) async fn boot(context: &Context, job: &Job) -> Result<(), Failure> {
         .await
         .map_err(|rejection| Failure::new("CLAIM_LOST", rejection.to_string()))?;
     context.sessions.end(job.node);
+    boot_settings::apply(context, job, Booting::Agent).await?;
+    // Made after that: an IPMI client states the recorded boot mode with every boot device.
+    let bmc = bmc(context, job)?;
     // Again from the first, if the last fails: a BMC that was restarted in between holds no medium any more.
     job.persist(async || {
         match &own_iso {
@@ -84,13 +100,13 @@ pub(super) async fn boot(context: &Context, job: &Job) -> Result<(), Failure> {
     .await
 }
 
-/// Where the BMC finds the deploy ISO with the machine's network in it; none when the machine asks DHCP.
-fn own_iso(context: &Context, node: &Node) -> Result<Option<String>, Failure> {
-    let boots_iso = node.spec.boot_interface() == BootInterface::RedfishVirtualMedia;
-    if !boots_iso || node.spec.network_data.is_empty() {
+/// The URL of the node's own deploy ISO, with its static network and a new boot token; `None` if it boots another.
+async fn own_iso(context: &Context, job: &Job, node: &Node) -> Result<Option<String>, Failure> {
+    let has_token = machine::can_record(context);
+    if !boots_own_iso(node, context.ramdisks) || (!has_token && node.spec.network_data.is_empty()) {
         return Ok(None);
     }
-    let url = context.http_url.as_ref().filter(|_| context.has_ramdisk);
+    let url = context.http_url.as_ref().filter(|_| context.ramdisks.network);
     let url = url.ok_or_else(|| {
         let id = &context.own.id;
         let message = format!(
@@ -99,5 +115,10 @@ fn own_iso(context: &Context, node: &Node) -> Result<Option<String>, Failure> {
         );
         Failure::new("NOT_SERVED", message)
     })?;
-    Ok(Some(format!("{url}{}", iso_path(node.id))))
+    let secret = has_token.then(Uuid::new_v4);
+    if let Some(secret) = secret {
+        let digest = hex::encode(Sha256::digest(secret.simple().to_string()));
+        machine::record(context, job, vec![MachineFact::BootToken(digest)]).await?;
+    }
+    Ok(Some(format!("{url}{}", iso_path(node.id, secret))))
 }

@@ -41,6 +41,7 @@ pub(super) async fn install(
         pull_secret: pull_secret(context, &node_of(context, job)?, image_of(&spec)?)?,
         options: spec.bootc.as_ref().map(options_to_proto),
         root_device: spec.root_device.into_iter().collect(),
+        disk_policy: None,
     };
     match agent_task::perform(context, job, resume, Task::BootcInstall(task)).await? {
         Some(TaskResult::BootcInstall(report)) => {

@@ -10,10 +10,11 @@ use bessemer_domain::node::{
 use bessemer_hardware::{self as hardware, FirmwareChange};
 use bessemer_image::permit::masked;
 use bessemer_runtime::chain;
+use bessemer_wire::redact;
 use tokio::time::{sleep, timeout};
 
 use super::hardware::bmc;
-use super::{Failure, Job, Trouble, boot_agent, node_of, universal};
+use super::{Failure, Job, Trouble, boot_agent, machine, node_of, universal};
 use crate::Context;
 use crate::bmc::Bmc;
 
@@ -61,6 +62,7 @@ pub(super) async fn run(
             return Err(Failure::new("STEP_UNKNOWN", message));
         }
     }
+    machine::observe(context, job).await?;
     let firmware = told(job.persist(async || bmc.firmware().await).await?);
     let on = job.persist(async || bmc.is_on().await).await?;
     let power = if on { PowerState::On } else { PowerState::Off };
@@ -140,6 +142,9 @@ async fn apply(
 /// The first setting that is not as wanted, in words.
 fn difference(wanted: &JsonMap, found: &JsonMap) -> Option<String> {
     let (name, value) = wanted.iter().find(|(name, value)| found.get(*name) != Some(value))?;
+    if redact::is_bios_password(name, value) {
+        return Some(format!("BIOS setting {name} is not as requested"));
+    }
     let now = found.get(name).map_or_else(|| "absent".to_owned(), ToString::to_string);
     Some(format!("BIOS setting {name} is {now}, not {value}"))
 }
@@ -165,7 +170,8 @@ async fn update(
     Ok(())
 }
 
-fn told(firmware: hardware::Firmware) -> Firmware {
+fn told(mut firmware: hardware::Firmware) -> Firmware {
+    redact::bios(&mut firmware.bios);
     let component = |(name, version)| FirmwareComponent { name, version };
     Firmware {
         bios: firmware.bios,

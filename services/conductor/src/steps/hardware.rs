@@ -4,7 +4,8 @@ use bessemer_domain::node::{BootInterface, BootOnce, Node, PowerState, StepResul
 use bessemer_hardware::{BootDevice, HardwareError, NetworkProtocol};
 use bessemer_runtime::chain;
 
-use super::{Failure, Job, Trouble};
+use super::boot_settings::{self, Booting};
+use super::{Failure, Job, Trouble, machine, node_of};
 use crate::Context;
 use crate::bmc::Bmc;
 
@@ -22,6 +23,9 @@ impl From<HardwareError> for Trouble {
 pub(super) async fn verify_power(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     let bmc = bmc(context, job)?;
     let on = job.persist(async || bmc.is_on().await).await?;
+    if !machine::is_simulated(&node_of(context, job)?) {
+        machine::observe(context, job).await?;
+    }
     Ok(StepResult::Power(if on { PowerState::On } else { PowerState::Off }))
 }
 
@@ -36,6 +40,7 @@ pub(super) async fn power_off(context: &Context, job: &Job) -> Result<StepResult
 /// Boots what was deployed. Not what the boot device was set to last: when an agent was lost between that and here, the
 /// machine was booted into another one, from the ramdisk.
 pub(super) async fn boot_instance(context: &Context, job: &Job) -> Result<StepResult, Failure> {
+    boot_settings::apply(context, job, Booting::Instance).await?;
     let bmc = bmc(context, job)?;
     job.persist(async || bmc.set_boot_device(BootDevice::Disk).await).await?;
     job.persist(async || bmc.power_on().await).await?;

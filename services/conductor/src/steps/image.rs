@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use bessemer_configdrive::ConfigDrive as Volume;
 use bessemer_domain::ids::CommandId;
 use bessemer_domain::node::{
-    ConfigDrive, Deployment, DeploymentSpec, ImageChecksum, ImageDownloadSource, ImageSpec, Node,
-    StepResult,
+    BootRequest, ConfigDrive, Deployment, DeploymentSpec, ImageChecksum, ImageDownloadSource,
+    ImageSpec, Node, StepResult,
 };
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
@@ -23,7 +23,7 @@ use serde_json::Value;
 use tokio::sync::watch;
 
 use super::pull_secret::pull_secret;
-use super::{Failure, Job, Trouble, agent_task, node_of};
+use super::{Failure, Job, Trouble, agent_task, boot_check, boot_settings, node_of};
 use crate::Context;
 use crate::images::PrepareError;
 
@@ -74,6 +74,10 @@ pub(super) async fn prepare(context: &Context, job: &Job) -> Result<StepResult, 
     };
     let image =
         job.persist(async || context.images.prepare(job.trace(), &request, note).await).await?;
+    let node = node_of(context, job)?;
+    if let Some(disk) = boot_check::disk_of(&node, image.boot)? {
+        boot_check::before_boot(&node, &disk)?;
+    }
     Ok(StepResult::Image(resolved_image_from_proto(image.resolved.unwrap_or_default())))
 }
 
@@ -93,6 +97,8 @@ pub(super) async fn write(
         source: Some(source),
         root_device: deployment.spec.root_device.clone().into_iter().collect(),
         partitions: deployment.spec.partitions.as_ref().map(partitions_to_proto),
+        disk_policy: None,
+        skip_boot_check: BootRequest::of(&node_of(context, job)?.spec)?.skips_check,
     };
     let (newest, task) = watch::channel(Task::WriteImage(task));
     let written = tokio::select! {
@@ -101,6 +107,12 @@ pub(super) async fn write(
     };
     match written {
         Some(TaskResult::WriteImage(report)) => {
+            let node = node_of(context, job)?;
+            if deployment.image.is_none()
+                && let Some(mode) = boot_check::after_write(&node, &report)?
+            {
+                boot_settings::set_mode(context, job, node.machine.boot_mode, mode).await?;
+            }
             Ok(StepResult::Written(write_report_from_proto(report)))
         }
         other => Err(agent_task::unexpected(job, other.as_ref())),
@@ -221,6 +233,7 @@ pub(super) async fn write_config_drive(
     let task = WriteConfigDriveTask {
         iso,
         root_device: deployment.spec.root_device.into_iter().collect(),
+        disk_policy: None,
     };
     match agent_task::perform(context, job, resume, Task::WriteConfigDrive(task)).await? {
         Some(TaskResult::ConfigDrive(_)) => Ok(StepResult::Done),

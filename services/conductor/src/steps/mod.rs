@@ -4,14 +4,19 @@
 
 mod agent_task;
 mod boot_agent;
+mod boot_check;
+mod boot_settings;
 mod container;
+mod disks;
 mod firmware;
 mod hardware;
 mod image;
 mod inspection;
 mod installer;
+mod machine;
 mod playbook;
 mod plugin;
+mod preflight;
 mod pull_secret;
 mod raid;
 mod ramdisk;
@@ -29,7 +34,7 @@ use bessemer_domain::effects::{Begun, begun};
 use bessemer_domain::ids::{NodeId, PlanId};
 use bessemer_domain::node::{Node, Step, StepReport, StepResult};
 use bessemer_domain::task::task_id;
-use bessemer_domain::{Rejection, Timestamp};
+use bessemer_domain::{Invalid, Rejection, Timestamp};
 use bessemer_image::permit::masked;
 use bessemer_runtime::trace::{self, Trace};
 use tracing::Instrument;
@@ -66,6 +71,12 @@ pub(crate) struct Failure {
 impl Failure {
     fn new(reason: &str, message: impl Into<String>) -> Self {
         Self { reason: reason.to_owned(), message: message.into() }
+    }
+}
+
+impl From<Invalid> for Failure {
+    fn from(invalid: Invalid) -> Self {
+        Self::new("INVALID_NODE", invalid.to_string())
     }
 }
 
@@ -141,6 +152,10 @@ pub(crate) async fn run(context: &Context, job: &Job) {
 /// Does a step from report to report. Ends without a word when the claim or the plan is gone: whoever holds them now
 /// goes on.
 async fn from_report_to_report(context: &Context, job: &Job) {
+    // Reported before the step starts, so that the failure does not power the machine off.
+    if let Err(Failure { reason, message }) = preflight::check(context, job).await {
+        return finish(context, job, StepReport::Failed { reason, message }).await;
+    }
     if let Err(rejection) = report(context, job, StepReport::Started).await {
         tracing::info!(node.id = %job.node, %rejection, "step not begun");
         tokio::time::sleep(RETRY_PAUSE).await;
@@ -151,9 +166,15 @@ async fn from_report_to_report(context: &Context, job: &Job) {
     context.progress.clear(job.node);
     let last = match outcome {
         Ok(Ok(result)) => StepReport::Completed(Box::new(result)),
-        Ok(Err(Failure { reason, message })) => StepReport::Failed { reason, message },
-        Err(_) => timed_out(job),
+        Ok(Err(Failure { reason, message })) => {
+            StepReport::Failed { reason, message: masked(&message) }
+        }
+        Err(_) => timed_out(context, job),
     };
+    finish(context, job, last).await;
+}
+
+async fn finish(context: &Context, job: &Job, last: StepReport) {
     let mut told = report(context, job, last).await;
     if let Err(Rejection::Invalid(invalid)) = &told {
         // Done once more, the step would end with the same.
@@ -166,9 +187,12 @@ async fn from_report_to_report(context: &Context, job: &Job) {
     }
 }
 
-fn timed_out(job: &Job) -> StepReport {
+fn timed_out(context: &Context, job: &Job) -> StepReport {
     let limit = job.step.limit().as_secs();
-    let because = job.trouble().map_or_else(String::new, |trouble| format!("; last: {trouble}"));
+    let conflict = node_of(context, job).ok().and_then(|node| node.machine.lookup_conflict);
+    let because = conflict
+        .or_else(|| job.trouble())
+        .map_or_else(String::new, |trouble| format!("; last: {trouble}"));
     StepReport::Failed {
         reason: "TIMED_OUT".to_owned(),
         message: format!(

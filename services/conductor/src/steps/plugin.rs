@@ -16,7 +16,7 @@ use bessemer_secrets::opened_step;
 use serde_json::{Value, json};
 
 use super::agent_task::{follow, unexpected};
-use super::{Failure, Job, boot_agent, node_of};
+use super::{Failure, Job, boot_agent, disks, node_of};
 use crate::Context;
 use crate::sessions::Session;
 
@@ -48,11 +48,12 @@ pub(super) async fn run(
         let session = boot_agent::connected(context, job, context.limits.silence()).await?;
         let node = node_of(context, job)?;
         check_offered_by(context, &session, &node)?;
+        let task = Task::Plugin(task(&node, &opened(context, &node, step)?));
         let start = StartTask {
             task_id: job.task_id(),
             epoch: job.epoch,
             resume: began_before_boot(&node),
-            task: Some(Task::Plugin(task(&node, &opened(context, &node, step)?))),
+            task: Some(disks::with_policy(task, &node, &session)?),
         };
         context.entitled(job.node, job.epoch).await;
         if let Some(updates) = session.start(start).await
@@ -88,6 +89,7 @@ fn task(node: &Node, step: &RequestedStep) -> PluginTask {
         input: input(node, step).to_string(),
         limit: left.and_then(|left| left.try_into().ok()),
         root_device: root_device.collect(),
+        disk_policy: None,
     }
 }
 

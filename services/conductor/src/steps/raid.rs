@@ -19,7 +19,8 @@ pub(super) async fn create(
         return Err(Failure::new("NO_RAID_CONFIG", message));
     };
     let arrays = config.logical_disks.into_iter().map(wanted).collect();
-    now_formed(context, job, resume, Task::CreateRaid(CreateRaidTask { arrays })).await
+    now_formed(context, job, resume, Task::CreateRaid(CreateRaidTask { disk_policy: None, arrays }))
+        .await
 }
 
 pub(super) async fn delete(
@@ -27,7 +28,7 @@ pub(super) async fn delete(
     job: &Job,
     resume: bool,
 ) -> Result<StepResult, Failure> {
-    now_formed(context, job, resume, Task::DeleteRaid(DeleteRaidTask {})).await
+    now_formed(context, job, resume, Task::DeleteRaid(DeleteRaidTask::default())).await
 }
 
 async fn now_formed(

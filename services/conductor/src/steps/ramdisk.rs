@@ -4,6 +4,7 @@
 use bessemer_domain::node::{Node, PowerState, StepResult};
 use bessemer_hardware::{BootDevice, NetworkProtocol};
 
+use super::boot_settings::{self, Booting};
 use super::hardware::{bmc, power_off};
 use super::{Failure, Job, node_of};
 use crate::{Context, config_drives};
@@ -18,6 +19,7 @@ pub(super) async fn boot(context: &Context, job: &Job) -> Result<StepResult, Fai
     }
     let config_drive = config_drive_url(context, &node)?;
     power_off(context, job).await?;
+    boot_settings::apply(context, job, Booting::Instance).await?;
     let bmc = bmc(context, job)?;
     match iso {
         Some(iso) => {
@@ -37,6 +39,7 @@ pub(super) async fn boot(context: &Context, job: &Job) -> Result<StepResult, Fai
 /// Switches off what was deployed, and has the machine boot from its disk again if it ran from something else.
 pub(super) async fn tear_down(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     let result = power_off(context, job).await?;
+    boot_settings::restore(context, job).await?;
     let node = node_of(context, job)?;
     let spec = node.deployment.as_ref().map(|deployment| &deployment.spec);
     if spec.is_some_and(|spec| spec.boot_iso.is_some() || spec.network_boot.is_some()) {

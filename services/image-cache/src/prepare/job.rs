@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
@@ -13,6 +13,7 @@ use crate::error::PrepareError;
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Phase {
     Resolving,
+    Queued,
     Copying,
     Downloading,
     Converting,
@@ -23,6 +24,7 @@ impl Phase {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Resolving => "resolving",
+            Self::Queued => "queued",
             Self::Copying => "copying",
             Self::Downloading => "downloading",
             Self::Converting => "converting",
@@ -87,6 +89,22 @@ impl Progress {
     pub(crate) async fn awaited(&self) {
         // Fails without a sender only, and that is here.
         let _ = self.0.subscribe().wait_for(|state| state.is_awaited).await;
+    }
+
+    /// Returns once the preparation has advanced by less than `bytes` within one `interval`.
+    pub(crate) async fn slower_than(&self, bytes: u64, interval: Duration) {
+        let position = || {
+            let state = self.0.borrow();
+            (state.phase, state.done_bytes)
+        };
+        loop {
+            let (phase, before) = position();
+            tokio::time::sleep(interval).await;
+            let (phase_now, now) = position();
+            if phase == phase_now && now.saturating_sub(before) < bytes {
+                return;
+            }
+        }
     }
 
     fn finish(&self, outcome: Outcome) {

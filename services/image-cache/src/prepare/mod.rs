@@ -213,6 +213,7 @@ impl Preparation {
             prepared_at_unix_seconds: now.as_secs(),
             pinned: false,
             needs_pull_secret: self.request.has_own_login(),
+            boot: crate::boot::examine(manifest, &staged.pack),
         };
         self.shared
             .catalogue

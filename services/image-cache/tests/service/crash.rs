@@ -39,6 +39,26 @@ async fn prepared_images_survive_a_restart_and_debris_does_not() {
     assert_eq!(id(&cache.prepare(lost).await.unwrap()), id(&lost_image));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn entry_of_an_unknown_version_is_left_alone() {
+    let cache = Cache::start().await;
+    let source = spec(&cache.local("disk", &disk(52)), "");
+    cache.prepare(source.clone()).await.unwrap();
+    let (entry, images) =
+        (cache.data("catalogue").join(&cache.stored("catalogue")[0]), cache.stored("images"));
+    let directory = cache.stop().await;
+    let newer = std::fs::read_to_string(&entry)
+        .unwrap()
+        .replace(r#""entry_version": 1"#, r#""entry_version": 2"#);
+    assert!(newer.contains(r#""entry_version": 2"#));
+    std::fs::write(&entry, &newer).unwrap();
+
+    let cache = Cache::start_in(directory, |_| {}).await;
+    assert_eq!(cache.stored("images"), images);
+    cache.prepare(source).await.unwrap();
+    assert_eq!(std::fs::read_to_string(&entry).unwrap(), newer);
+}
+
 /// The image as a restarted cache, which listens elsewhere, names it.
 fn image_at(cache: &Cache, mut image: bessemer_proto::v1::Image) -> bessemer_proto::v1::Image {
     image.urls = vec![cache.url(id(&image))];

@@ -3,7 +3,8 @@
 use bessemer_proto::v1;
 
 use crate::client::{Cache, error_info, spec, wait_for};
-use crate::images::disk;
+use crate::images::{disk, sha256};
+use crate::origin::{Origin, Served};
 
 /// A cache with room for one image.
 async fn small(keep_used_seconds: u64) -> Cache {
@@ -97,4 +98,26 @@ async fn a_pinned_image_is_kept_and_one_in_use_is_evicted_by_force_only() {
     assert_eq!(cache.stored("images").len(), 2);
     let error = cache.grpc.evict_image(evict("third", true)).await.unwrap_err();
     assert_eq!(error.code(), tonic::Code::NotFound);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stalled_downloads_do_not_block_other_images() {
+    let (cache, origin, disk) = (Cache::start().await, Origin::start().await, disk(70));
+    let stalled =
+        Served { content: disk.clone().into(), stall_after: Some(1 << 20), ..Served::default() };
+    let names = ["first", "second"];
+    let stalling = names.map(|name| {
+        Box::pin(cache.prepare(spec(&origin.put(name, stalled.clone()), &sha256(&disk))))
+    });
+    let other = async {
+        wait_for("both downloads", || async {
+            names.iter().all(|name| !origin.requests(name).is_empty()).then_some(())
+        })
+        .await;
+        prepare(&cache, "other", 71).await.unwrap()
+    };
+    tokio::select! {
+        image = other => assert_eq!(image.name, "other"),
+        (ended, ..) = futures::future::select_all(stalling) => panic!("a stalled download ended first: {ended:?}"),
+    }
 }

@@ -158,6 +158,7 @@ async fn images_are_read_by_signed_urls_only_where_that_is_asked_for() {
 
 #[tokio::test]
 async fn a_key_that_is_too_short_is_named_before_anything_is_served() {
+    bessemer_runtime::install_tls_provider();
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("short");
     std::fs::write(&path, "secret").unwrap();

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bessemer_hardware::ipmi::{Ipmi, Machine};
-use bessemer_hardware::{Bmc, BootDevice, NetworkProtocol, unclaimed};
+use bessemer_hardware::{Bmc, BootDevice, BootMode, NetworkProtocol, unclaimed};
 use bessemer_testkit::{IpmiSimulator, wait_for};
 use serde_json::{Value, json};
 
@@ -188,4 +188,40 @@ async fn a_host_without_ipmitool_says_which_package_has_it() {
     let error = machine.is_on().await.unwrap_err();
     assert!(!error.is_retryable());
     assert!(error.to_string().contains("it is in the package of the same name"));
+}
+
+/// The simulator does not keep the mode's bit, so a script stands in for `ipmitool`. It logs its arguments, and keeps the flags.
+#[tokio::test]
+async fn requests_state_the_boot_mode_and_the_bridge() {
+    let home = tempfile::tempdir().unwrap();
+    let program = home.path().join("ipmitool");
+    let script = r#"#!/bin/sh
+cd "$(dirname "$0")"
+echo "$*" >> log
+case "$*" in
+    *"raw 0x00 0x08 0x05 "*) echo "$*" | sed 's/.*0x08 0x05 //; s/0x//g' > flags ;;
+    *"raw 0x00 0x09 0x05 "*) echo " 01 05 $(cat flags)" ;;
+esac
+"#;
+    fs::write(&program, script).unwrap();
+    fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
+    let info = json!({
+        "ipmi_address": "127.0.0.1", "ipmi_cipher_suite": "3",
+        "ipmi_bridging": "single", "ipmi_target_channel": "7", "ipmi_target_address": "0x72",
+    });
+    let ipmi = Ipmi { program };
+    let flags = home.path().join("flags");
+    for (before, known, expected) in [
+        ("00 00", Some(BootMode::Bios), "c0 08"),
+        ("00 00", None, "e0 08"),
+        ("80 04", None, "c0 08"),
+        ("80 04", Some(BootMode::Uefi), "e0 08"),
+    ] {
+        fs::write(&flags, before).unwrap();
+        let machine = ipmi.machine(info.as_object().unwrap()).unwrap().with_boot_mode(known);
+        machine.set_boot_device(BootDevice::Disk, &unclaimed).await.unwrap();
+        assert_eq!(&fs::read_to_string(&flags).unwrap()[..5], expected, "{before} {known:?}");
+    }
+    let log = fs::read_to_string(home.path().join("log")).unwrap();
+    assert!(log.lines().all(|line| line.contains("-b 0x07 -t 0x72")), "{log}");
 }

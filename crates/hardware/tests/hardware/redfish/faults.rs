@@ -218,7 +218,7 @@ async fn an_iso_that_nobody_named_is_missing_by_name() {
     let machine = server.machine_with(&Redfish::default(), json!({}));
     let error = machine.set_boot_device(BootDevice::Ramdisk, &unclaimed).await.unwrap_err();
     assert!(!error.is_retryable());
-    let expected = "driver_info.deploy_iso is missing, and so is deploy_iso in [redfish] of the conductor's configuration";
+    let expected = "driver_info.deploy_iso is missing, and the conductor's configuration has neither ramdisk_dir in [http] nor deploy_iso in [redfish]";
     assert_eq!(error.to_string(), expected);
     assert!(server.orders().is_empty());
     // The node's own comes before the conductor's.

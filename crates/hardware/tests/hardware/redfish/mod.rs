@@ -1,5 +1,6 @@
 //! Hardware type `redfish` against BMCs of many shapes, and against faults that sushy-tools does not have.
 
+mod boot_mode;
 mod claim;
 mod faults;
 mod firmware;

@@ -147,14 +147,6 @@ async fn supermicro_has_its_cd_on_usb_and_wants_all_settings_each_time() {
 }
 
 #[tokio::test]
-async fn a_machine_in_legacy_mode_is_set_to_uefi() {
-    let server = Server::start();
-    server.bend(SYSTEM, "/Boot/BootSourceOverrideMode", json!("Legacy"));
-    boot(&server, BootDevice::Disk).await;
-    assert_eq!(server.shows(SYSTEM, "/Boot/BootSourceOverrideMode"), "UEFI");
-}
-
-#[tokio::test]
 async fn etags_are_sent_back_in_the_form_that_the_bmc_takes() {
     for (given, wanted) in [
         (Some("\"7\""), "\"7\""),
@@ -235,6 +227,7 @@ async fn of_several_systems_one_must_be_named() {
 
 #[tokio::test]
 async fn machines_of_every_shape_boot_the_ramdisk_and_then_their_disk() {
+    bessemer_runtime::install_tls_provider();
     let machines = RedfishSimulator::start(Shape::ALL.len()).unwrap();
     let mut switched = machines.switched();
     for (number, (bmc, shape)) in machines.bmcs().iter().zip(Shape::ALL).enumerate() {

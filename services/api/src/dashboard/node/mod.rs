@@ -107,7 +107,11 @@ fn known(dashboard: &Dashboard, id: NodeId) -> Result<Known, Problem> {
     let (node, ports, version) = api.ledger.look(|state| {
         let node = state.node(id).ok_or_else(|| Failure::not_found("node", &id.to_string()))?;
         let ports = state.ports().of(id).map(|port| port.spec.address.to_string()).collect();
-        Ok::<_, Failure>((api.node_message(state, node), ports, node.version))
+        Ok::<_, Failure>((
+            api.node_message(state, &bessemer_wire::redact::copy(node)?),
+            ports,
+            node.version,
+        ))
     })?;
     let subject = Subject::Node(id);
     let (mut after, mut events) = (version.saturating_sub(EVENTS_SHOWN), Vec::new());

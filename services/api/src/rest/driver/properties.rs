@@ -17,6 +17,12 @@ const IPMI: &[Property] = &[
     ("ipmi_password", "Its password. Optional."),
     ("ipmi_cipher_suite", "17 unless told; old BMCs have 3. Optional."),
     ("ipmi_priv_level", "ADMINISTRATOR (the default), OPERATOR, USER or CALLBACK. Optional."),
+    ("ipmi_bridging", "no (the default), single or dual. Optional."),
+    ("ipmi_target_channel", "Channel of the bridged controller; needed with bridging. Optional."),
+    ("ipmi_target_address", "Address of the bridged controller; needed with bridging. Optional."),
+    ("ipmi_transit_channel", "Channel of the first hop; needed with dual bridging. Optional."),
+    ("ipmi_transit_address", "Address of the first hop; needed with dual bridging. Optional."),
+    ("ipmi_local_address", "Local address for bridged requests. Optional."),
 ];
 
 const REDFISH: &[Property] = &[

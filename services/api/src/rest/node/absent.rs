@@ -1,5 +1,5 @@
-//! Paths of what no node has here, answered as Ironic does for a node without it: a console on a port of its own, vendors' methods,
-//! and another boot mode than UEFI.
+//! Paths of what no node has here, answered as Ironic does for a node without it: a console on a port of its own, and vendors'
+//! methods.
 
 use axum::extract::Path;
 use axum::http::StatusCode;
@@ -9,13 +9,10 @@ use serde_json::json;
 
 use super::reference;
 use crate::api::Freshness;
-use crate::rest::asked::Asked;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;
 use crate::rest::value::Fields;
 use crate::rest::{Shared, answer};
-
-const BOOT_MODE_SINCE: u16 = 76;
 
 async fn check_known(rest: &Shared, node: &str) -> Result<(), Fault> {
     let node = reference(node)?;
@@ -45,23 +42,6 @@ pub(in crate::rest) async fn set_console(
              opens the serial console"
         ))),
         None => Err(Fault::bad_request("enabled is required, and is true or false")),
-    }
-}
-
-/// `PUT /v1/nodes/{node}/states/boot_mode`
-pub(in crate::rest) async fn boot_mode(
-    rest: Shared,
-    asked: Asked,
-    Path(node): Path<String>,
-    body: Body,
-) -> Result<StatusCode, Fault> {
-    asked.version.has("boot modes", BOOT_MODE_SINCE)?;
-    check_known(&rest, &node).await?;
-    match Fields(body.object()?).text("target")?.as_str() {
-        "uefi" => Ok(StatusCode::ACCEPTED),
-        other => Err(Fault::bad_request(format!(
-            "target `{other}` can only be `uefi`: a machine is set to that whenever it is told what to boot"
-        ))),
     }
 }
 

@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::config_drive;
 use crate::rest::fault::Fault;
+use crate::rest::value::texts;
 use crate::rest::value::whole;
 
 /// What a provision request brings along.
@@ -51,7 +52,7 @@ pub(super) fn described(node: &Node, brought: Brought) -> Result<v1::DeploymentS
     let boots_kernel = installs || (boots_ramdisk && !detects_iso);
     let booted = |key| if boots_kernel { info.text(key) } else { Ok(String::new()) };
     Ok(v1::DeploymentSpec {
-        traits: Vec::new(),
+        traits: texts("instance_info.traits", info.0.get("traits").unwrap_or(&Value::Null))?,
         image,
         deploy_interface: interface.as_str().to_owned(),
         image_download_source: download_source(node)?,
@@ -69,7 +70,7 @@ pub(super) fn described(node: &Node, brought: Brought) -> Result<v1::DeploymentS
 }
 
 /// Whether `instance_info` says what the machine is to run.
-fn is_described(node: &Node) -> bool {
+pub(crate) fn is_described(node: &Node) -> bool {
     let info = &node.spec.instance_info;
     ["image_source", "boot_iso", "kernel"].iter().any(|key| info.contains_key(*key))
 }

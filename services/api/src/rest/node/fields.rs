@@ -2,14 +2,15 @@
 
 use bessemer_domain::Timestamp;
 use bessemer_domain::node::{
-    Fault, Node, PlanKind, PowerState, PowerTarget, ProvisionState, StepStatus,
+    BootMode, Fault, JsonMap, Node, PlanKind, PowerState, PowerTarget, ProvisionState, StepStatus,
 };
-use bessemer_wire::mask;
+use bessemer_wire::{mask, redact};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::interfaces::{hardware_type, implementation};
 use super::raid;
+use crate::reader::is_reader;
 use crate::rest::resource::{Context, Field, Resource};
 use crate::rest::shown::{Links, Shown, optional, text, texts};
 
@@ -62,11 +63,12 @@ const FIELDS: &[F] = &[
     F::new("conductor", 49, |node, context| optional(context.state.owner(node))).unsortable(),
     F::new("conductor_group", 46, |node, _| node.spec.conductor_group.as_str().into()),
     F::new("driver", 1, |node, _| hardware_type(&node.spec.driver).into()),
-    F::new("driver_info", 1, |node, _| mask::masked(&node.spec.driver_info).into()).unsortable(),
+    F::new("driver_info", 1, |node, context| masked(&node.spec.driver_info, context).into())
+        .unsortable(),
     F::new("driver_internal_info", 3, |node, _| found_out(node).into()).unsortable(),
-    F::new("instance_info", 1, |node, _| instance_info(node).into()).unsortable(),
-    F::new("properties", 1, |node, _| Shown::Object(&node.spec.properties)).unsortable(),
-    F::new("extra", 1, |node, _| Shown::Object(&node.spec.extra)).unsortable(),
+    F::new("instance_info", 1, |node, context| instance_info(node, context).into()).unsortable(),
+    F::new("properties", 1, |node, context| free_form(&node.spec.properties, context)).unsortable(),
+    F::new("extra", 1, |node, context| free_form(&node.spec.extra, context)).unsortable(),
     F::new("resource_class", 21, |node, _| text(&node.spec.resource_class)),
     F::new("description", 51, |node, _| text(&node.spec.description)),
     F::new("owner", 50, |node, _| text(&node.spec.owner)),
@@ -107,8 +109,10 @@ const FIELDS: &[F] = &[
     // What a node of this cluster never has.
     F::new("instance_name", 104, |_, _| Shown::Nothing),
     F::new("network_data", 66, |node, _| Shown::Object(&node.spec.network_data)).unsortable(),
-    F::new("boot_mode", 75, |_, _| Shown::Nothing),
-    F::new("secure_boot", 75, |_, _| Shown::Nothing),
+    F::new("boot_mode", 75, |node, _| node.machine.boot_mode.map(BootMode::as_str).into()),
+    F::new("secure_boot", 75, |node, _| {
+        node.machine.secure_boot.map_or(Shown::Nothing, Shown::from)
+    }),
     F::new("disable_power_off", 95, |_, _| false.into()),
     F::new("health", 109, |_, _| Shown::Nothing),
     F::new("console_enabled", 1, |_, _| false.into()),
@@ -123,10 +127,13 @@ const FIELDS: &[F] = &[
 fn last_error(node: &Node) -> Shown<'_> {
     let error =
         node.last_error.as_ref().map(|it| it.replace("was ended by `abort`", "was aborted"));
-    let errors = error.into_iter().chain(node.management.failure.clone());
+    let errors = error
+        .into_iter()
+        .chain(node.management.failure.clone())
+        .chain(node.machine.lookup_conflict.clone());
     errors
         .reduce(|one, other| format!("{one}; {other}"))
-        .map_or(Shown::Nothing, |it| Shown::Made(it.into()))
+        .map_or(Shown::Nothing, |it| Shown::Made(redact::text(&it).into()))
 }
 
 /// In Ironic there is one only with maintenance: clients end that, and wait until the fault is gone.
@@ -173,13 +180,32 @@ fn target_power_state(node: &Node) -> Option<&'static str> {
     })
 }
 
+/// The object without the secrets that the caller may not see.
+fn masked(object: &JsonMap, context: &Context<'_>) -> Value {
+    let mut object = mask::masked(object).into();
+    if is_reader(&context.asked.who) {
+        redact::value(&mut object);
+    }
+    object
+}
+
+/// An object without secret keys, whose URLs may still have secrets.
+fn free_form<'a>(object: &'a JsonMap, context: &Context<'_>) -> Shown<'a> {
+    if !is_reader(&context.asked.who) {
+        return Shown::Object(object);
+    }
+    let mut object = object.clone();
+    redact::object(&mut object);
+    Value::from(object).into()
+}
+
 /// What the client said, its config drive hidden.
-fn instance_info(node: &Node) -> Value {
-    let mut info = mask::masked(&node.spec.instance_info);
+fn instance_info(node: &Node, context: &Context<'_>) -> Value {
+    let mut info = masked(&node.spec.instance_info, context);
     if let Some(drive) = info.get_mut("configdrive") {
         *drive = mask::MASK.into();
     }
-    info.into()
+    info
 }
 
 /// What was found out about the deployment: never mixed with what was asked for.

@@ -92,7 +92,8 @@ pub(in crate::rest) async fn components(
     Ok(answer::ok(&json!({ "firmware": components })))
 }
 
-/// `PUT /v1/nodes/{node}/states/secure_boot`: a step of cleaning or, on a machine that is somebody's, of a service.
+/// `PUT /v1/nodes/{node}/states/secure_boot`: a step of cleaning or, on a deployed machine, of a service. Where neither can
+/// run, the setting is changed without a reboot.
 pub(in crate::rest) async fn secure_boot(
     rest: Shared,
     asked: Asked,
@@ -116,14 +117,16 @@ pub(in crate::rest) async fn secure_boot(
             return Ok(None);
         }
         let known = node.find(state)?;
-        let is_unused = known.provision.state == ProvisionState::Manageable;
-        Ok::<_, Fault>(Some((known.id.to_string(), is_unused)))
+        Ok::<_, Fault>(Some((known.id.to_string(), known.provision.state)))
     };
-    let Some((node, is_unused)) = rest.api.look(Freshness::Latest, look).await?? else {
+    let Some((node, provision_state)) = rest.api.look(Freshness::Latest, look).await?? else {
         return Ok(StatusCode::ACCEPTED);
     };
     let (command_id, version) = (asked.command_id(&body.0, ""), asked.expected_version());
-    if is_unused {
+    if [ProvisionState::Enroll, ProvisionState::Available].contains(&provision_state) {
+        let request = v1::SetNodeSecureBootRequest { command_id, node, version, enabled };
+        rest.api.set_node_secure_boot(asked.by(request)).await?;
+    } else if provision_state == ProvisionState::Manageable {
         let plugin_steps = vec![step];
         let clean =
             v1::CleanNodeRequest { command_id, node, version, plugin_steps, ..Default::default() };

@@ -91,6 +91,12 @@ fn of(inventory: &Inventory) -> Value {
     })
 }
 
+/// Whether an interface has one of the drivers for the USB interfaces of BMCs, whose addresses are not unique.
+fn is_usb(interface: &Value) -> bool {
+    let drivers = ["cdc_eem", "cdc_ether", "cdc_ncm", "cdc_subset", "rndis_host"];
+    interface["driver"].as_str().is_some_and(|driver| drivers.contains(&driver))
+}
+
 /// What an agent has sent. What it has not found out is left empty.
 pub(in crate::rest) fn read(sent: &Value) -> Result<v1::Inventory, Fault> {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
@@ -127,7 +133,7 @@ pub(in crate::rest) fn read(sent: &Value) -> Result<v1::Inventory, Fault> {
         cpu_count: whole(&cpu["count"]).unwrap_or_default(),
         memory_bytes: installed.or_else(|| memory["total"].as_u64()).unwrap_or_default(),
         disks: items("disks").map(disk).collect(),
-        interfaces: items("interfaces").map(interface).collect(),
+        interfaces: items("interfaces").filter(|it| !is_usb(it)).map(interface).collect(),
         system_vendor: text(&system["manufacturer"]),
         system_product: text(&system["product_name"]),
         system_serial: text(&system["serial_number"]),

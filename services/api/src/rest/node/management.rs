@@ -1,4 +1,4 @@
-//! `…/management/indicators` and `…/vmedia`: the light by which a machine is found, and its virtual CD drive.
+//! `…/management/indicators`, `…/vmedia` and `…/states/boot_mode`: a machine's indicator, virtual CD drive and boot mode.
 
 use axum::extract::{Path, Query as Pairs};
 use axum::http::StatusCode;
@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use super::reference;
 use crate::api::Freshness;
+use crate::reader::visible_to;
 use crate::rest::asked::Asked;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;
@@ -23,6 +24,7 @@ use crate::rest::{Shared, answer};
 const INDICATOR: &str = "led@system";
 
 /// Versions of the API with which these came.
+const BOOT_MODE_SINCE: u16 = 76;
 const MEDIA_SINCE: u16 = 89;
 const MEDIA_SHOWN_SINCE: u16 = 93;
 
@@ -60,7 +62,9 @@ pub(in crate::rest) async fn indicator(
     let management = management(&rest, &node).await?;
     let asked_for = management.requests.iter().find_map(|request| match request.change {
         ManagementChange::Indicator(state) => Some(state),
-        ManagementChange::VirtualMedia(_) => None,
+        ManagementChange::VirtualMedia(_)
+        | ManagementChange::BootMode(_)
+        | ManagementChange::SecureBoot(_) => None,
     });
     let state = asked_for.or(management.indicator).map_or("unknown", IndicatorState::as_str);
     Ok(answer::ok(&json!({ "state": state })))
@@ -91,6 +95,24 @@ fn check_indicator(name: &str) -> Result<(), Fault> {
     Err(Fault::bad_request(format!("indicator `{name}` is not known; there is `{INDICATOR}`")))
 }
 
+/// `PUT /v1/nodes/{node}/states/boot_mode`
+pub(in crate::rest) async fn boot_mode(
+    rest: Shared,
+    asked: Asked,
+    Path(node): Path<String>,
+    body: Body,
+) -> Result<StatusCode, Fault> {
+    asked.version.has("boot modes", BOOT_MODE_SINCE)?;
+    let message = v1::SetNodeBootModeRequest {
+        command_id: asked.command_id(&body.0, ""),
+        node: reference(&node)?.to_string(),
+        version: asked.expected_version(),
+        boot_mode: Fields(body.object()?).text("target")?,
+    };
+    rest.api.set_node_boot_mode(asked.by(message)).await?;
+    Ok(StatusCode::ACCEPTED)
+}
+
 /// `GET /v1/nodes/{node}/vmedia`
 pub(in crate::rest) async fn media(
     rest: Shared,
@@ -99,6 +121,7 @@ pub(in crate::rest) async fn media(
 ) -> Result<Response, Fault> {
     asked.version.has("lists of virtual media", MEDIA_SHOWN_SINCE)?;
     let image = management(&rest, &node).await?.virtual_media;
+    let image = visible_to(&asked.who, &image)?;
     let drive =
         json!({ "media_types": ["CD", "DVD"], "inserted": image.is_some(), "image": image });
     Ok(answer::ok(&[drive]))

@@ -33,7 +33,7 @@ use bessemer_wire::ErrorCode;
 use prost_types::FieldMask;
 use serde_json::{Value, json};
 
-pub(crate) use self::deployment::described_deployment;
+pub(crate) use self::deployment::{described_deployment, is_described as describes_deployment};
 use self::fields::NODE;
 use self::filter::Filter;
 use self::settings::{Draft, setting};

@@ -3,6 +3,7 @@
 use axum::extract::Path;
 use axum::response::Response;
 use bessemer_domain::node::Node;
+use bessemer_wire::redact;
 use serde_json::{Map, Value, json};
 
 use super::interfaces::{KINDS, implementation};
@@ -12,7 +13,6 @@ use crate::rest::Shared;
 use crate::rest::answer;
 use crate::rest::asked::Asked;
 use crate::rest::fault::Fault;
-use crate::validation::verdicts;
 
 /// `GET /v1/nodes/{node}/validate`
 pub(in crate::rest) async fn validate(
@@ -25,14 +25,14 @@ pub(in crate::rest) async fn validate(
     let node = node.find(&state)?;
     let shown = KINDS.iter().filter(|(_, since)| *since <= asked.version.0);
     let mut told: Map<_, _> = shown.map(|(field, _)| without_work(node, field)).collect();
-    for (interface, verdict) in verdicts(&state, node, None) {
+    for (interface, verdict) in rest.api.verdicts(&state, node, None) {
         let is_shown = ["boot", "deploy"].contains(&interface) || told.contains_key(interface);
         if is_shown {
             told.insert(
                 interface.to_owned(),
                 match verdict {
                     Ok(()) => json!({ "result": true }),
-                    Err(reason) => json!({ "result": false, "reason": reason }),
+                    Err(reason) => json!({ "result": false, "reason": redact::text(&reason) }),
                 },
             );
         }

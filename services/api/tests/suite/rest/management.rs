@@ -104,7 +104,7 @@ async fn what_no_node_has_is_refused_with_what_there_is_instead() {
     ironic.create("n1").await;
     let refused = ironic.put("/v1/nodes/n1/states/console", json!({"enabled": true})).await;
     assert!(refused.expect(400).message().contains("bessemer node console n1"));
-    let refused = ironic.put("/v1/nodes/n1/states/boot_mode", json!({"target": "bios"})).await;
+    let refused = ironic.put("/v1/nodes/n1/states/boot_mode", json!({"target": "legacy"})).await;
     assert!(refused.expect(400).message().contains("uefi"));
     for of in ["nodes/n1", "drivers/fake-hardware"] {
         let path = format!("/v1/{of}/vendor_passthru");
@@ -112,4 +112,13 @@ async fn what_no_node_has_is_refused_with_what_there_is_instead() {
         ironic.post(&format!("{path}?method=x"), json!({})).await.expect(400);
         ironic.post(&path.replace("/vendor", "x/vendor"), json!({})).await.expect(404);
     }
+}
+
+#[tokio::test]
+async fn boot_mode_is_requested_from_the_bmc() {
+    let ironic = Ironic::start().await;
+    ironic.create("n1").await;
+    ironic.put("/v1/nodes/n1/states/boot_mode", json!({"target": "bios"})).await.expect(202);
+    let waiting = ironic.running.get("n1").await.status.unwrap().waiting_on;
+    assert!(waiting.is_some(), "the request is pending");
 }

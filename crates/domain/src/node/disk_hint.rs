@@ -1,18 +1,59 @@
 //! Root device hints: Ironic's names, operators and comparisons.
 
-use bessemer_proto::v1::Disk;
-
-use crate::task::TaskError;
+use super::Disk;
+use super::boot::parse_bool;
+use crate::Invalid;
 
 /// The unit of the hint `size`, in bytes.
 const GIB: u64 = 1 << 30;
 
-/// The hint that only udev can tell the value of.
-pub(super) const BY_PATH: &str = "by_path";
+/// Length of `0x` and the 16 digits of a world wide name without its vendor extension.
+const SHORT_WWN_CHARACTERS: usize = 18;
 
-/// One hint, ready to be compared with disks.
+/// A set of hints. It matches the disks that all of them match.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Hint {
+pub struct DiskHints(Vec<Hint>);
+
+impl DiskHints {
+    /// Parses pairs of name and value.
+    ///
+    /// # Errors
+    /// [`Invalid`] for `field`, with the first hint that cannot be parsed.
+    pub fn parse<'a>(
+        field: &str,
+        hints: impl IntoIterator<Item = (&'a String, &'a String)>,
+    ) -> Result<Self, Invalid> {
+        let parse = |(name, value): (&String, &String)| {
+            Hint::parse(name, value)
+                .map_err(|reason| Invalid::new(field, &format!("{name}: {value}"), reason))
+        };
+        hints.into_iter().map(parse).collect::<Result<_, _>>().map(Self)
+    }
+
+    /// Whether all hints match the disk.
+    #[must_use]
+    pub fn matches(&self, disk: &Disk) -> bool {
+        self.0.iter().all(|hint| hint.matches(disk))
+    }
+
+    /// Whether the hints name a particular disk, as opposed to a kind of disk.
+    #[must_use]
+    pub fn name_one_disk(&self) -> bool {
+        self.0.iter().any(|hint| match hint {
+            Hint::Text { property, condition } => {
+                ![TextProperty::Model, TextProperty::Vendor].contains(property)
+                    && matches!(
+                        condition,
+                        TextCondition::Compare(Comparison::Equal, _) | TextCondition::Or(_)
+                    )
+            }
+            Hint::Size(_) | Hint::Rotational(_) => false,
+        })
+    }
+}
+
+#[derive(Debug, Clone, PartialEq)]
+enum Hint {
     Text {
         property: TextProperty,
         condition: TextCondition,
@@ -24,18 +65,20 @@ pub(super) enum Hint {
 
 /// Properties that are compared as text, without regard to case.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum TextProperty {
+enum TextProperty {
     Model,
     Vendor,
     Serial,
     Wwn,
+    WwnWithExtension,
+    WwnVendorExtension,
     Name,
     ByPath,
     Hctl,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum TextCondition {
+enum TextCondition {
     Compare(Comparison, String),
     /// The value is part of the disk's.
     In(String),
@@ -46,13 +89,13 @@ pub(super) enum TextCondition {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum NumberCondition {
+enum NumberCondition {
     Compare(Comparison, u64),
     Or(Vec<u64>),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Comparison {
+enum Comparison {
     Equal,
     NotEqual,
     Less,
@@ -82,20 +125,21 @@ const TEXT_OPERATORS: [(&str, Comparison); 6] = [
     ("s>=", Comparison::GreaterOrEqual),
 ];
 
-const NAMES: &str = "model, vendor, serial, wwn, name, by_path, hctl, size, rotational";
+const NAMES: &str = "model, vendor, serial, wwn, wwn_with_extension, wwn_vendor_extension, name, by_path, hctl, size, rotational";
 
 impl Hint {
     /// Reads the hint `name` with `value`.
-    pub(super) fn parse(name: &str, value: &str) -> Result<Self, TaskError> {
-        let invalid =
-            |reason: &str| TaskError::invalid("root_device", format!("{name}: {value}"), reason);
+    fn parse(name: &str, value: &str) -> Result<Self, String> {
+        let invalid = str::to_owned;
         let property = match name {
             "model" => TextProperty::Model,
             "vendor" => TextProperty::Vendor,
             "serial" => TextProperty::Serial,
             "wwn" => TextProperty::Wwn,
             "name" => TextProperty::Name,
-            BY_PATH => TextProperty::ByPath,
+            "wwn_with_extension" => TextProperty::WwnWithExtension,
+            "wwn_vendor_extension" => TextProperty::WwnVendorExtension,
+            "by_path" => TextProperty::ByPath,
             "hctl" => TextProperty::Hctl,
             "size" => {
                 return parse_size(value).map(Self::Size).ok_or_else(|| {
@@ -114,10 +158,10 @@ impl Hint {
     }
 
     /// Whether `disk` is what the hint means.
-    pub(super) fn matches(&self, disk: &Disk) -> bool {
+    fn matches(&self, disk: &Disk) -> bool {
         match self {
             Self::Text { property, condition } => {
-                condition.holds(&property.of(disk).to_lowercase())
+                condition.holds(&property.of(disk, condition).to_lowercase())
             }
             Self::Size(condition) => condition.holds(disk.size_bytes / GIB),
             Self::Rotational(rotational) => disk.rotational == *rotational,
@@ -126,20 +170,36 @@ impl Hint {
 }
 
 impl TextProperty {
-    fn of(self, disk: &Disk) -> &str {
+    fn of(self, disk: &Disk, condition: &TextCondition) -> String {
+        let split = disk.wwn.split_at_checked(SHORT_WWN_CHARACTERS);
+        let (short, extension) =
+            split.filter(|_| disk.wwn.starts_with("0x")).unwrap_or((&disk.wwn, ""));
         match self {
-            Self::Model => &disk.model,
-            Self::Vendor => &disk.vendor,
-            Self::Serial => &disk.serial,
-            Self::Wwn => &disk.wwn,
-            Self::Name => &disk.name,
-            Self::ByPath => &disk.by_path,
-            Self::Hctl => &disk.hctl,
+            Self::Model => disk.model.clone(),
+            Self::Vendor => disk.vendor.clone(),
+            Self::Serial => disk.serial.clone(),
+            // Ironic's `wwn` has no extension; the one in our inventory has.
+            Self::Wwn if condition.values().iter().all(|value| value.len() == short.len()) => {
+                short.to_owned()
+            }
+            Self::Wwn | Self::WwnWithExtension => disk.wwn.clone(),
+            Self::WwnVendorExtension if extension.is_empty() => String::new(),
+            Self::WwnVendorExtension => format!("0x{extension}"),
+            Self::Name => disk.name.clone(),
+            Self::ByPath => disk.by_path.clone(),
+            Self::Hctl => disk.hctl.clone(),
         }
     }
 }
 
 impl TextCondition {
+    fn values(&self) -> &[String] {
+        match self {
+            Self::Compare(_, value) | Self::In(value) => std::slice::from_ref(value),
+            Self::AllIn(values) | Self::Or(values) => values,
+        }
+    }
+
     fn holds(&self, found: &str) -> bool {
         match self {
             Self::Compare(comparison, value) => comparison.holds(found, value.as_str()),
@@ -208,7 +268,9 @@ fn parse_text(value: &str) -> Option<TextCondition> {
 /// A bare number has to be equal.
 fn parse_size(value: &str) -> Option<NumberCondition> {
     let value = value.trim();
-    let (operator, rest) = split_operator(value);
+    // The space after the operator is optional.
+    let (operator, rest) = value.split_at(value.find(|c: char| c.is_ascii_digit())?);
+    let operator = operator.trim();
     if operator == "<or>" {
         let numbers = rest.split("<or>").map(|number| number.trim().parse().ok());
         return numbers.collect::<Option<_>>().map(NumberCondition::Or);
@@ -217,14 +279,6 @@ fn parse_size(value: &str) -> Option<NumberCondition> {
         return rest.parse().ok().map(|number| NumberCondition::Compare(comparison, number));
     }
     value.parse().ok().map(|number| NumberCondition::Compare(Comparison::Equal, number))
-}
-
-fn parse_bool(value: &str) -> Option<bool> {
-    match value.trim().to_ascii_lowercase().as_str() {
-        "true" | "t" | "yes" | "y" | "on" | "1" => Some(true),
-        "false" | "f" | "no" | "n" | "off" | "0" => Some(false),
-        _ => None,
-    }
 }
 
 #[cfg(test)]
@@ -270,6 +324,7 @@ mod tests {
             ("size", "== 64", true),
             ("size", "!= 64", false),
             ("size", ">= 64", true),
+            ("size", ">=64", true),
             ("size", "> 64", false),
             ("size", "< 65", true),
             ("size", "<= 63", false),
@@ -295,9 +350,29 @@ mod tests {
             ("colour", "blue"),
         ];
         for (name, value) in wrong {
-            let error = Hint::parse(name, value).unwrap_err();
-            assert_eq!(error.reason(), "INVALID_TASK");
+            let hints = [(name.to_owned(), value.to_owned())];
+            let pairs = hints.iter().map(|(name, value)| (name, value));
+            let error = DiskHints::parse("root_device", pairs).unwrap_err();
             assert!(error.to_string().contains(&format!("{name}: {value}")), "{error}");
+        }
+    }
+
+    #[test]
+    fn wwn_matches_with_and_without_its_extension() {
+        let disk = Disk { wwn: "0x6d0946606b2a1c002a3b4c5d6e7f8091".to_owned(), ..disk() };
+        for (name, value, expected) in [
+            ("wwn", "0x6d0946606b2a1c00", true),
+            ("wwn", "s!= 0x6d0946606b2a1c00", false),
+            ("wwn", disk.wwn.as_str(), true),
+            ("wwn_with_extension", disk.wwn.as_str(), true),
+            ("wwn_with_extension", "0x6d0946606b2a1c00", false),
+            ("wwn_vendor_extension", "0x2a3b4c5d6e7f8091", true),
+        ] {
+            assert_eq!(
+                Hint::parse(name, value).unwrap().matches(&disk),
+                expected,
+                "{name} {value}"
+            );
         }
     }
 }

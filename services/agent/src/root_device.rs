@@ -1,12 +1,11 @@
 //! Which disk is the root device.
 
-mod hint;
-
 use std::collections::HashMap;
+
+use bessemer_domain::node::DiskHints;
 
 use crate::machine::FoundDisk;
 use crate::task::TaskError;
-use hint::{BY_PATH, Hint};
 
 /// Without hints, smaller disks are passed over where there are several: boot media and caches.
 /// Ironic's figure, in bytes.
@@ -25,17 +24,9 @@ pub(crate) fn choose(
     disks: &[FoundDisk],
     hints: &HashMap<String, String>,
 ) -> Result<FoundDisk, TaskError> {
-    let parsed: Vec<Hint> =
-        hints.iter().map(|(name, value)| Hint::parse(name, value)).collect::<Result<_, _>>()?;
-    if let Some(path) = hints.get(BY_PATH)
-        && !disks.is_empty()
-        && disks.iter().all(|found| found.disk.by_path.is_empty())
-    {
-        let reason = "no disk is known by: the ramdisk has no udev; use wwn, serial or hctl";
-        return Err(TaskError::invalid("root_device", format!("{BY_PATH}: {path}"), reason));
-    }
-    if !parsed.is_empty() {
-        let matches = |found: &&FoundDisk| parsed.iter().all(|hint| hint.matches(&found.disk));
+    if !hints.is_empty() {
+        let parsed = parse_hints("root_device", hints, disks)?;
+        let matches = |found: &&FoundDisk| found.matches(&parsed);
         // Arrays come first; disks that do not say which they are, as those on USB often, last.
         let chosen = disks.iter().filter(matches).min_by_key(|FoundDisk { disk, path }| {
             let (wwn, serial) = (&disk.wwn, &disk.serial);
@@ -61,6 +52,32 @@ pub(crate) fn choose(
             Err(TaskError::AmbiguousRootDevice { candidates: described(several.iter().copied()) })
         }
     }
+}
+
+/// Parses hints, and refuses those that could not match any of `disks` for lack of udev.
+pub(crate) fn parse_hints(
+    field: &'static str,
+    hints: &HashMap<String, String>,
+    disks: &[FoundDisk],
+) -> Result<DiskHints, TaskError> {
+    let needs_udev = |name: &str, value: &str| {
+        let reason = "cannot be evaluated: the ramdisk has no udev; use wwn, serial or hctl";
+        TaskError::invalid(field, format!("{name}: {value}"), reason)
+    };
+    if let Some(path) = hints.get("by_path")
+        && !disks.is_empty()
+        && disks.iter().all(|found| found.disk.by_path.is_empty())
+    {
+        return Err(needs_udev("by_path", path));
+    }
+    let mut hints = hints.clone();
+    if let Some(name) = hints.get_mut("name")
+        && let Some(start) = name.find("/dev/disk/")
+    {
+        let device = std::fs::canonicalize(&name[start..]).map_err(|_| needs_udev("name", name))?;
+        name.replace_range(start.., &device.to_string_lossy());
+    }
+    DiskHints::parse(field, &hints).map_err(|it| TaskError::invalid(field, it.value, it.reason))
 }
 
 fn none(disks: &[FoundDisk], hints: &HashMap<String, String>) -> TaskError {

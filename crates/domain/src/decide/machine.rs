@@ -1,0 +1,30 @@
+//! Facts about a machine: its identity, its boot settings, and lookups that could not be resolved.
+
+use crate::State;
+use crate::event::{Event, Subject};
+use crate::ids::NodeId;
+use crate::node::{MachineFact, Node};
+
+/// Records the facts that are new.
+pub(super) fn record(node: &Node, facts: &[MachineFact]) -> Vec<(Subject, Event)> {
+    let event = |fact: MachineFact| match fact {
+        MachineFact::Identity(identity) => Event::IdentityRecorded { identity },
+        MachineFact::BootToken(token_digest) => Event::BootTokenIssued { token_digest },
+        MachineFact::BootMode(mode, cause) => Event::BootModeChanged { mode, cause },
+        MachineFact::SecureBoot(enabled, cause) => Event::SecureBootChanged { enabled, cause },
+    };
+    let new = facts.iter().filter(|fact| fact.is_new_to(&node.machine)).cloned();
+    new.map(|fact| (Subject::Node(node.id), event(fact))).collect()
+}
+
+/// A node keeps its first conflict: lookups are unauthenticated, and must not be able to fill the history.
+pub(super) fn lookup_conflict(
+    state: &State,
+    nodes: &[NodeId],
+    message: &str,
+) -> Vec<(Subject, Event)> {
+    let nodes = nodes.iter().filter_map(|id| state.node(*id));
+    let event = || Event::LookupConflictRecorded { message: message.to_owned() };
+    let without = nodes.filter(|node| node.machine.lookup_conflict.is_none());
+    without.map(|node| (Subject::Node(node.id), event())).collect()
+}

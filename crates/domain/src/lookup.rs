@@ -1,0 +1,132 @@
+//! Decides which node a machine is, from the evidence that its agent presents.
+//!
+//! From strongest to weakest: the token in the machine's virtual media, the system UUID and serial numbers, MAC addresses.
+//! A serial number confirms or contradicts but never identifies by itself: the machines of one chassis can share it.
+
+use std::collections::BTreeMap;
+
+use crate::State;
+use crate::ids::NodeId;
+use crate::node::{BootInterface, Node, SystemIdentity};
+use crate::port::{LinkKey, MacAddress};
+
+/// The addresses of the USB network interface that Supermicro BMCs present to the host. They are the same on every board.
+const SHARED_ADDRESSES: [&str; 2] = ["b0:3a:f2:b6:05:9f", "be:3a:f2:b6:05:9f"];
+
+/// Whether an address can identify a machine. Agents leave out USB interfaces; this catches those that do not.
+#[must_use]
+pub fn identifies(address: &MacAddress) -> bool {
+    !SHARED_ADDRESSES.contains(&address.to_string().as_str())
+}
+
+/// The evidence of an agent.
+#[derive(Debug, Clone, Default)]
+pub struct Evidence {
+    /// The node that the token in its virtual media names, and the token's SHA-256 in hexadecimal.
+    pub boot_token: Option<(NodeId, String)>,
+    /// The identity in its firmware.
+    pub identity: SystemIdentity,
+    /// Its MAC addresses.
+    pub addresses: Vec<MacAddress>,
+}
+
+/// The result of a lookup.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Lookup<'a> {
+    /// The machine is this node's.
+    Found(&'a Node),
+    /// Nothing points to a node.
+    Unknown,
+    /// The evidence points to nodes, but does not establish any of them.
+    Conflict {
+        /// The nodes concerned.
+        nodes: Vec<&'a Node>,
+        /// The conflict and its remedy.
+        message: String,
+    },
+}
+
+/// Finds the node that the evidence establishes.
+#[must_use]
+pub fn find<'a>(state: &'a State, evidence: &Evidence) -> Lookup<'a> {
+    if let Some((id, digest)) = &evidence.boot_token
+        && let Some(node) = state.node(*id)
+        && node.machine.boot_token_digest.as_ref() == Some(digest)
+    {
+        return Lookup::Found(node);
+    }
+    let addresses = evidence.addresses.iter().filter(|address| identifies(address));
+    let ports = addresses.filter_map(|address| state.ports().find(&LinkKey::Address(*address)));
+    let by_address = distinct(ports.filter_map(|port| state.node(port.spec.node)));
+    let forms = evidence.identity.uuid_forms();
+    let by_uuid = distinct(forms.iter().flat_map(|uuid| state.nodes_by_system_uuid(uuid)));
+
+    let (mut candidates, mut contradicted): (Vec<_>, Vec<_>) =
+        by_address.into_iter().partition(|node| !contradicts(node, &evidence.identity));
+    if !by_uuid.is_empty() {
+        // Addresses only decide between nodes with the same UUID.
+        candidates.retain(|node| by_uuid.iter().any(|other| other.id == node.id));
+        if candidates.is_empty() {
+            // Boards exist that share a UUID, so it is not enough against both the addresses and the serial number.
+            let is_plausible =
+                |node: &&Node| node.identity().same_serial(&evidence.identity) != Some(false);
+            (candidates, contradicted) = by_uuid.into_iter().partition(is_plausible);
+        }
+    }
+    let confirmed = |node: &Node| node.identity().same_serial(&evidence.identity) == Some(true);
+    if candidates.iter().any(|node| confirmed(node)) {
+        candidates.retain(|node| confirmed(node));
+    }
+    match (candidates.as_slice(), contradicted.as_slice()) {
+        ([node], _) => Lookup::Found(node),
+        ([], []) => Lookup::Unknown,
+        ([], [node, ..]) => Lookup::Conflict {
+            message: format!(
+                "a machine with {} has a MAC address or the system UUID of node {}, which has {}. If it is this node's \
+                 machine, set properties.system_uuid or properties.system_serial to its value; otherwise delete the \
+                 port, if the node has one with its address",
+                describe(&evidence.identity),
+                node.label(),
+                describe(&node.identity()),
+            ),
+            nodes: contradicted,
+        },
+        (_, _) => Lookup::Conflict {
+            message: format!(
+                "the MAC addresses or the system UUID of one machine belong to several nodes: {}. Delete the ports or \
+                 the node that are not its own",
+                candidates.iter().map(|node| node.label()).collect::<Vec<_>>().join(" and ")
+            ),
+            nodes: candidates,
+        },
+    }
+}
+
+/// Whether a lookup could establish this node without a token in its virtual media.
+#[must_use]
+pub fn can_be_found(state: &State, node: &Node) -> bool {
+    let has_port = state.ports().of(node.id).any(|port| identifies(&port.spec.address));
+    // iPXE asks for its boot script by MAC address.
+    has_port || (node.system_uuid().is_some() && node.spec.boot_interface() != BootInterface::Ipxe)
+}
+
+/// Whether the machine is certainly not the node's. Some BMCs report a UUID that the firmware does not have, so a matching
+/// serial number outweighs the BMC's UUID, though not the operator's.
+fn contradicts(node: &Node, machine: &SystemIdentity) -> bool {
+    let known = node.identity();
+    match (known.same_uuid(machine), known.same_serial(machine)) {
+        (Some(false), Some(true)) => node.spec.system_uuid().is_some(),
+        (Some(same), _) | (None, Some(same)) => !same,
+        (None, None) => false,
+    }
+}
+
+fn distinct<'a>(nodes: impl Iterator<Item = &'a Node>) -> Vec<&'a Node> {
+    nodes.map(|node| (node.id, node)).collect::<BTreeMap<_, _>>().into_values().collect()
+}
+
+fn describe(identity: &SystemIdentity) -> String {
+    let uuid = identity.uuid.iter().map(|uuid| format!("system UUID {uuid}"));
+    let serials = identity.serials.iter().map(|serial| format!("serial number {serial}"));
+    uuid.chain(serials).collect::<Vec<_>>().join(", ")
+}

@@ -1,0 +1,171 @@
+//! Finds what would make work on a node fail, without touching the machine.
+//!
+//! `validate` and `doctor` report these problems, and a conductor fails a plan with them before its first step.
+
+use crate::node::{
+    BootInterface, BootRequest, DeployInterface, DeploymentSpec, Disk, DiskHints, DiskPolicy, Node,
+    Plan, PlanKind, Step,
+};
+use crate::{FeatureLevel, Invalid, State, lookup};
+
+/// The deploy ramdisks that a conductor has for nodes that name none.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Ramdisks {
+    /// An ISO for virtual media, configured or served.
+    pub iso: bool,
+    /// An ISO that it serves itself, and so can add a node's token and network to.
+    pub own_iso: bool,
+    /// A kernel and initramfs for network boot.
+    pub network: bool,
+}
+
+/// A reason why work would fail.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Problem {
+    /// Stable, such as `NO_DEPLOY_RAMDISK`.
+    pub reason: &'static str,
+    /// The problem and its remedy.
+    pub message: String,
+}
+
+impl From<Invalid> for Problem {
+    fn from(invalid: Invalid) -> Self {
+        Self { reason: "INVALID_NODE", message: invalid.to_string() }
+    }
+}
+
+/// Whether the node boots the ISO that its conductor builds for it, which carries a token that identifies it.
+#[must_use]
+pub fn boots_own_iso(node: &Node, ramdisks: Ramdisks) -> bool {
+    node.spec.boot_interface() == BootInterface::RedfishVirtualMedia
+        && (!node.spec.network_data.is_empty() || (ramdisks.own_iso && !names_iso(node)))
+}
+
+/// Checks that the machine has a deploy ramdisk to boot, and that its agent could be identified. `ramdisks` is `None` when
+/// the conductor has not reported them.
+///
+/// # Errors
+/// The first [`Problem`].
+pub fn check_agent(state: &State, node: &Node, ramdisks: Option<Ramdisks>) -> Result<(), Problem> {
+    if let Some(remedy) = ramdisks.and_then(|ramdisks| missing_ramdisk(node, ramdisks)) {
+        let message = format!("there is no deploy ramdisk for this node: {remedy}");
+        return Err(Problem { reason: "NO_DEPLOY_RAMDISK", message });
+    }
+    let has_token = state.feature_level() >= FeatureLevel::RECORDS_MACHINES
+        && ramdisks.is_some_and(|it| it.own_iso && boots_own_iso(node, it));
+    if has_token || lookup::can_be_found(state, node) {
+        return Ok(());
+    }
+    let message = "the node has no port, so its agent could not be identified: add one of the machine's MAC \
+                   addresses with `bessemer port create`";
+    Err(Problem { reason: "NODE_NOT_IDENTIFIABLE", message: message.to_owned() })
+}
+
+/// Checks the properties that tell an agent which disks it may touch.
+///
+/// # Errors
+/// The first [`Problem`].
+pub fn check_disks(node: &Node) -> Result<(), Problem> {
+    DiskPolicy::of(&node.spec)?;
+    Ok(())
+}
+
+/// Checks the node's boot settings, and the root device hints of `deployment` or else of the node.
+///
+/// # Errors
+/// The first [`Problem`].
+pub fn check_deployment(node: &Node, deployment: Option<&DeploymentSpec>) -> Result<(), Problem> {
+    BootRequest::of(&node.spec)?;
+    let hints = match deployment.filter(|spec| !spec.root_device.is_empty()) {
+        Some(spec) => DiskHints::parse("root_device", &spec.root_device)?,
+        None => DiskHints::parse("properties.root_device", &node.spec.root_device()?)?,
+    };
+    match deployment.map(|spec| spec.deploy_interface) {
+        Some(interface @ (DeployInterface::Anaconda | DeployInterface::Ansible)) => {
+            check_protected_disks(node, interface, &hints)
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// An installer or a playbook chooses disks by itself, so only hints that name another disk keep it off a protected one.
+fn check_protected_disks(
+    node: &Node,
+    interface: DeployInterface,
+    hints: &DiskHints,
+) -> Result<(), Problem> {
+    let policy = DiskPolicy::of(&node.spec)?;
+    let is_skipped = |disk: &Disk| {
+        policy
+            .skip
+            .iter()
+            .any(|skip| DiskHints::parse("", skip).is_ok_and(|skip| skip.matches(disk)))
+    };
+    let mut disks = node.inventory.iter().flat_map(|inventory| &inventory.disks);
+    let names_protected = disks.any(|disk| hints.matches(disk) && is_skipped(disk));
+    if !policy.protects_disks() || (hints.name_one_disk() && !names_protected) {
+        return Ok(());
+    }
+    let message = format!(
+        "deploy interface `{interface}` does not read properties.skip_block_devices: give root device hints that name one \
+         unprotected disk"
+    );
+    Err(Problem { reason: "PROTECTED_DISK_AT_RISK", message })
+}
+
+/// Checks everything that a plan depends on.
+///
+/// # Errors
+/// The first [`Problem`].
+pub fn check_plan(
+    state: &State,
+    node: &Node,
+    plan: &Plan,
+    ramdisks: Ramdisks,
+) -> Result<(), Problem> {
+    let installs = plan.steps.iter().any(|planned| planned.step == Step::RunInstaller);
+    if plan.kind == PlanKind::Deploy && (installs || plan.uses_agent()) {
+        check_deployment(node, node.deployment.as_ref().map(|deployment| &deployment.spec))?;
+    } else if plan.kind == PlanKind::Deploy && plan.touches_machine() {
+        BootRequest::of(&node.spec)?;
+    }
+    if !plan.uses_agent() {
+        return Ok(());
+    }
+    check_agent(state, node, Some(ramdisks))?;
+    // A rescue or an inspection writes to no disk.
+    if [PlanKind::Rescue, PlanKind::Inspect].contains(&plan.kind) {
+        Ok(())
+    } else {
+        check_disks(node)
+    }
+}
+
+fn names_iso(node: &Node) -> bool {
+    ["deploy_iso", "redfish_deploy_iso"].iter().any(|key| has_text(node, key))
+}
+
+fn has_text(node: &Node, key: &str) -> bool {
+    node.spec.driver_info.get(key).and_then(|value| value.as_str()).is_some_and(|it| !it.is_empty())
+}
+
+/// The remedy, if the node has no ramdisk. With `http` the DHCP server names what the machine boots.
+fn missing_ramdisk(node: &Node, ramdisks: Ramdisks) -> Option<&'static str> {
+    match node.spec.boot_interface() {
+        BootInterface::Fake | BootInterface::Http => None,
+        BootInterface::RedfishVirtualMedia => {
+            let has_own = ramdisks.network && !node.spec.network_data.is_empty();
+            (!ramdisks.iso && !names_iso(node) && !has_own).then_some(
+                "set `ramdisk_dir` in [http] or `deploy_iso` in [redfish] of the conductor's configuration, or set \
+                 driver_info.deploy_iso",
+            )
+        }
+        BootInterface::Ipxe => {
+            let names_own = has_text(node, "deploy_kernel") && has_text(node, "deploy_ramdisk");
+            (!ramdisks.network && !names_own).then_some(
+                "set `ramdisk_dir` in [http] of the conductor's configuration, or set driver_info.deploy_kernel and \
+                 driver_info.deploy_ramdisk",
+            )
+        }
+    }
+}

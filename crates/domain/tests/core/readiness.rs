@@ -1,0 +1,79 @@
+//! Problems that are found before a machine is touched.
+
+use bessemer_domain::CommandBody;
+use bessemer_domain::ids::PortId;
+use bessemer_domain::node::{DeploymentSpec, FieldChange};
+use bessemer_domain::port::PortSpec;
+use bessemer_domain::readiness::{Ramdisks, check_agent, check_deployment, check_disks};
+use serde_json::json;
+use uuid::Uuid;
+
+use crate::world::{World, anaconda, deployment};
+
+const NONE: Ramdisks = Ramdisks { iso: false, own_iso: false, network: false };
+const ALL: Ramdisks = Ramdisks { iso: true, own_iso: true, network: true };
+
+fn agent_problem(world: &World, ramdisks: Ramdisks) -> Option<&'static str> {
+    check_agent(&world.state, world.node(), Some(ramdisks)).err().map(|problem| problem.reason)
+}
+
+fn add_port(world: &mut World, number: u128, address: &str) {
+    let spec = Box::new(PortSpec::new(world.subject, address.parse().unwrap()));
+    world.expect(CommandBody::CreatePort { port: PortId::new(Uuid::from_u128(number)), spec });
+}
+
+#[test]
+fn network_boot_needs_a_ramdisk_and_a_port_that_identifies() {
+    let mut world = World::with_ipmi();
+    assert_eq!(agent_problem(&world, NONE), Some("NO_DEPLOY_RAMDISK"));
+    world.set_property("system_uuid", json!("4c4c4544-0042-3510-8052-b4c04f564433"));
+    add_port(&mut world, 1, "be:3a:f2:b6:05:9f");
+    assert_eq!(agent_problem(&world, ALL), Some("NODE_NOT_IDENTIFIABLE"));
+    add_port(&mut world, 2, "3c:ec:ef:00:00:0a");
+    assert_eq!(agent_problem(&world, ALL), None);
+    for key in ["deploy_kernel", "deploy_ramdisk"] {
+        assert_eq!(agent_problem(&world, NONE), Some("NO_DEPLOY_RAMDISK"));
+        world
+            .update(FieldChange::DriverInfoKey(key.to_owned(), Some(json!("http://a/b"))))
+            .unwrap();
+    }
+    assert_eq!(agent_problem(&world, NONE), None);
+}
+
+#[test]
+fn boot_token_replaces_a_port_once_the_cluster_records_tokens() {
+    let mut world = World::new();
+    world.register_for("c1", 1, &["fake", "redfish"]);
+    world.update(FieldChange::Driver("redfish".to_owned())).unwrap();
+    assert_eq!(agent_problem(&world, ALL), Some("NODE_NOT_IDENTIFIABLE"));
+    let world = world.upgraded();
+    assert_eq!(agent_problem(&world, ALL), None);
+    assert_eq!(
+        agent_problem(&world, Ramdisks { own_iso: false, ..ALL }),
+        Some("NODE_NOT_IDENTIFIABLE")
+    );
+}
+
+#[test]
+fn hints_that_cannot_be_parsed_are_reported_by_field() {
+    let mut world = World::new();
+    world.set_property("root_device", json!({"size": "big"}));
+    let problem = check_deployment(world.node(), None).unwrap_err();
+    assert!(problem.message.contains("properties.root_device"), "{problem:?}");
+    let root_device = [("serial".to_owned(), "S1".to_owned())].into();
+    check_deployment(world.node(), Some(&DeploymentSpec { root_device, ..deployment() })).unwrap();
+
+    world.set_property("skip_block_devices", json!([{"seriel": "S1"}]));
+    let problem = check_disks(world.node()).unwrap_err();
+    assert!(problem.message.contains("properties.skip_block_devices"), "{problem:?}");
+}
+
+#[test]
+fn installer_needs_hints_where_a_disk_is_protected() {
+    let mut world = World::new();
+    world.set_property("skip_block_devices", json!([{"serial": "DATA"}]));
+    let problem = check_deployment(world.node(), Some(&anaconda())).unwrap_err();
+    assert_eq!(problem.reason, "PROTECTED_DISK_AT_RISK");
+    world.set_property("root_device", json!({"serial": "SYSTEM"}));
+    check_deployment(world.node(), Some(&anaconda())).unwrap();
+}

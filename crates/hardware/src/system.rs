@@ -1,0 +1,23 @@
+//! A machine's identity and boot settings, as its BMC reports them.
+
+/// How firmware starts an operating system.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BootMode {
+    /// Legacy BIOS.
+    Bios,
+    /// UEFI.
+    Uefi,
+}
+
+/// A BMC's report on its machine. Values that it does not report are empty or `None`.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct SystemInfo {
+    /// The system UUID, in the BMC's byte order.
+    pub uuid: String,
+    /// Every serial number that the machine's firmware may report.
+    pub serials: Vec<String>,
+    /// The mode of the next boot.
+    pub boot_mode: Option<BootMode>,
+    /// Whether the next boot uses Secure Boot.
+    pub secure_boot: Option<bool>,
+}

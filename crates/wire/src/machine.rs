@@ -1,0 +1,60 @@
+//! The messages about a machine's disks and about how an image can boot.
+
+use bessemer_domain::node::{DiskPolicy, ImageBoot};
+use bessemer_domain::readiness::Ramdisks;
+use bessemer_proto::v1;
+use bessemer_proto::v1::start_task::Task;
+
+/// The policy as a message.
+#[must_use]
+pub fn disk_policy_to_proto(policy: DiskPolicy) -> v1::DiskPolicy {
+    let skip =
+        policy.skip.into_iter().map(|hints| v1::DiskHints { hints: hints.into_iter().collect() });
+    v1::DiskPolicy {
+        skip: skip.collect(),
+        skip_volumes: policy.skip_volumes,
+        erase_remote_devices: policy.erase_remote_devices,
+    }
+}
+
+/// The place of the disk policy in a task; `None` for a task that writes to no disk.
+pub const fn disk_policy_of(task: &mut Task) -> Option<&mut Option<v1::DiskPolicy>> {
+    match task {
+        Task::WriteImage(task) => Some(&mut task.disk_policy),
+        Task::EraseDevicesMetadata(task) => Some(&mut task.disk_policy),
+        Task::WriteConfigDrive(task) => Some(&mut task.disk_policy),
+        Task::EraseDevices(task) => Some(&mut task.disk_policy),
+        Task::Plugin(task) => Some(&mut task.disk_policy),
+        Task::BootcInstall(task) => Some(&mut task.disk_policy),
+        Task::CreateRaid(task) => Some(&mut task.disk_policy),
+        Task::DeleteRaid(task) => Some(&mut task.disk_policy),
+        Task::Sync(_) | Task::Rescue(_) | Task::WaitForDisks(_) => None,
+    }
+}
+
+/// How an image can boot.
+#[must_use]
+pub fn image_boot_from_proto(boot: v1::ImageBoot) -> ImageBoot {
+    ImageBoot {
+        has_table: !boot.partition_table.is_empty(),
+        sector_bytes: Some(boot.sector_bytes).filter(|bytes| *bytes != 0),
+        bios: boot.bios,
+        uefi: boot.uefi,
+        architectures: boot.architectures,
+        summary: boot.summary,
+    }
+}
+
+/// A conductor's deploy ramdisks as a message.
+#[must_use]
+pub const fn ramdisks_to_proto(Ramdisks { iso, own_iso, network }: Ramdisks) -> v1::DeployRamdisks {
+    v1::DeployRamdisks { iso, own_iso, network }
+}
+
+/// The deploy ramdisks in a message.
+#[must_use]
+pub const fn ramdisks_from_proto(
+    v1::DeployRamdisks { iso, own_iso, network }: v1::DeployRamdisks,
+) -> Ramdisks {
+    Ramdisks { iso, own_iso, network }
+}

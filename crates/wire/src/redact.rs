@@ -1,0 +1,164 @@
+//! Removes secrets that are not under a secret's key: logins and tokens in URLs, config drives, and BIOS passwords.
+//!
+//! [`crate::mask`] hides values from everybody, and restores them on the way in. What is removed here cannot be restored, so it
+//! is removed only for those who write nothing back: readers, logs, pages and support bundles.
+
+use bessemer_domain::node::JsonMap;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::Failure;
+use crate::mask::MASK;
+
+/// [`MASK`] in base64, the encoding of user data.
+const MASK_BASE64: &str = "KioqKioq";
+
+/// The text without the login and the query of any URL in it.
+#[must_use]
+pub fn text(text: &str) -> String {
+    text.split_inclusive([' ', '\n', '\t']).flat_map(urls).map(word).collect()
+}
+
+/// Splits a list of URLs at each comma before a scheme. Other commas may be part of a password or a query.
+fn urls(list: &str) -> impl Iterator<Item = &str> {
+    let begins_url = |rest: &str| {
+        let after_scheme =
+            rest.trim_start_matches(|it: char| it.is_ascii_alphanumeric() || "+-\"'".contains(it));
+        after_scheme.starts_with("://")
+    };
+    let ends =
+        list.match_indices(',').map(|(at, _)| at + 1).filter(move |at| begins_url(&list[*at..]));
+    ends.chain([list.len()]).scan(0, |start, end| Some(&list[std::mem::replace(start, end)..end]))
+}
+
+fn word(word: &str) -> String {
+    let Some((scheme, rest)) = word.split_once("://") else { return word.to_owned() };
+    let rest = without_login(rest);
+    let Some((place, query)) = rest.split_once('?') else { return format!("{scheme}://{rest}") };
+    let secret = query.trim_end_matches(|it: char| !it.is_alphanumeric() && !"*=%-_".contains(it));
+    format!("{scheme}://{place}?{MASK}{}", &query[secret.len()..])
+}
+
+/// An address, with or without a scheme, without its login.
+#[must_use]
+pub fn without_login(address: &str) -> String {
+    let start = address.find("://").map_or(0, |at| at + "://".len());
+    let (scheme, rest) = address.split_at(start);
+    let authority = rest.split('/').next().unwrap_or_default();
+    // A password with an unescaped slash looks like a port that is no number.
+    let port = authority.rsplit(['@', ']']).next().and_then(|host| host.split_once(':'));
+    let is_cut = port.is_some_and(|(_, port)| port.parse::<u16>().is_err());
+    match if is_cut { rest } else { authority }.rfind('@') {
+        Some(at) => format!("{scheme}{MASK}{}", &rest[at..]),
+        None => address.to_owned(),
+    }
+}
+
+/// Redacts a JSON object in place, however deep.
+pub fn object(object: &mut JsonMap) {
+    for (key, member) in object {
+        match (key.as_str(), member) {
+            (_, Value::Null) => {}
+            ("user_data", Value::String(data)) if !data.is_empty() => MASK_BASE64.clone_into(data),
+            ("configdrive", drive) => *drive = MASK.into(),
+            ("meta_data" | "vendor_data", Value::Object(data)) => {
+                data.values_mut().for_each(|it| *it = MASK.into())
+            }
+            (_, member) => value(member),
+        }
+    }
+}
+
+/// Redacts a JSON value in place.
+pub fn value(json: &mut Value) {
+    match json {
+        Value::String(string) if string.contains("://") => *string = text(string),
+        Value::Array(items) => items.iter_mut().for_each(value),
+        Value::Object(members) => object(members),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+    }
+}
+
+/// A redacted copy of a stored object, such as a node.
+///
+/// # Errors
+/// [`Failure::Stored`] if the copy is not valid.
+pub fn copy<T: Serialize + DeserializeOwned>(stored: &T) -> Result<T, Failure> {
+    let failed =
+        |_| Failure::Stored { what: "an object cannot be shown without its secrets".to_owned() };
+    let mut json = serde_json::to_value(stored).map_err(failed)?;
+    value(&mut json);
+    serde_json::from_value(json).map_err(failed)
+}
+
+/// Whether a BIOS setting is a password, or its hash or salt, as opposed to a switch such as `PasswordStatus`.
+#[must_use]
+pub fn is_bios_password(name: &str, value: &Value) -> bool {
+    const SWITCH_VALUES: [&str; 7] = ["", "enabled", "disabled", "locked", "unlocked", "yes", "no"];
+    let name = name.to_ascii_lowercase();
+    ["password", "passwd", "passphrase"].iter().any(|word| name.contains(word))
+        && value
+            .as_str()
+            .is_some_and(|it| !SWITCH_VALUES.contains(&it.to_ascii_lowercase().as_str()))
+}
+
+/// Masks the passwords among BIOS settings.
+pub fn bios(settings: &mut JsonMap) {
+    for (name, value) in settings {
+        if is_bios_password(name, value) {
+            *value = MASK.into();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn urls_lose_their_login_and_query() {
+        for (given, expected) in [
+            ("nats://a:p@ss@one:4222,nats://b:pw@two", "nats://******@one:4222,nats://******@two"),
+            (
+                "source `https://s3/i?X-Amz-Signature=ab%3D`: 403",
+                "source `https://s3/i?******`: 403",
+            ),
+            ("nats://a:pa,ss@one", "nats://******@one"),
+            ("https://root:pa/ss@bmc/redfish", "https://******@bmc/redfish"),
+            ("http://a/i?parts=1,TOKEN, then", "http://a/i?******, then"),
+            ("oci://[::1]:5000/os@sha256:ab", "oci://[::1]:5000/os@sha256:ab"),
+            ("oci://registry/os@sha256:ab", "oci://registry/os@sha256:ab"),
+            ("why? ask ann@example.org", "why? ask ann@example.org"),
+        ] {
+            assert_eq!(text(given), expected);
+            assert_eq!(text(expected), expected);
+        }
+        assert_eq!(without_login("root:pw@10.0.0.1"), "******@10.0.0.1");
+    }
+
+    #[test]
+    fn config_drives_are_removed() {
+        let mut spec = json!({
+            "config_drive": {"user_data": "c2VjcmV0", "meta_data": {"admin_pass": "secret"}},
+            "instance_info": {"configdrive": {"user_data": "secret"}, "image_source": "http://a/i?sig=secret"},
+        });
+        value(&mut spec);
+        assert!(
+            !spec.to_string().contains("secret") && !spec.to_string().contains("c2VjcmV0"),
+            "{spec}"
+        );
+    }
+
+    #[test]
+    fn bios_password_hashes_are_masked_and_switches_are_kept() {
+        let mut settings = json!({"SHA256SystemPasswordSalt": "9f", "PasswordStatus": "Unlocked", "SetupPassword": null});
+        bios(settings.as_object_mut().unwrap());
+        assert_eq!(
+            settings,
+            json!({"SHA256SystemPasswordSalt": MASK, "PasswordStatus": "Unlocked", "SetupPassword": null})
+        );
+    }
+}

@@ -1,0 +1,63 @@
+//! Waits for disks that appear late: a controller may take a while after its driver is loaded.
+
+use std::time::Duration;
+
+use bessemer_proto::v1::{DisksReport, WaitForDisksTask};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use crate::machine::Machine;
+use crate::task::{Meter, TaskError};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How long the number of disks must stay the same on a real machine: there may be more than are known to exist.
+const SETTLE_TIME: Duration = Duration::from_secs(3);
+
+/// Returns when the machine has enough disks, or when the task's limit has passed.
+pub(crate) async fn run(
+    machine: &Machine,
+    task: &WaitForDisksTask,
+    meter: &Meter,
+    stop: &CancellationToken,
+) -> Result<DisksReport, TaskError> {
+    let limit: Duration = task.limit.and_then(|limit| limit.try_into().ok()).unwrap_or_default();
+    let settle_time = if machine.is_simulated() { Duration::ZERO } else { SETTLE_TIME };
+    let started = Instant::now();
+    let (mut count, mut changed) = (machine.physical_disk_count(), started);
+    while (count < task.count || changed.elapsed() < settle_time) && started.elapsed() < limit {
+        meter.set_message(&format!("{count} of {} disks found", task.count));
+        let pause = stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL));
+        pause.await.ok_or(TaskError::Cancelled)?;
+        let now = machine.physical_disk_count();
+        if now != count {
+            (count, changed) = (now, Instant::now());
+        }
+    }
+    Ok(DisksReport { count, inventory: Some(machine.inventory()) })
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+    use crate::config::Config;
+
+    #[tokio::test]
+    async fn waits_for_a_late_disk_and_reports_a_missing_one() {
+        let directory = tempfile::tempdir().unwrap();
+        let disk = directory.path().join("late");
+        let arguments = ["agent", "--api-url=unused", "--disk", disk.to_str().unwrap()];
+        let machine = Machine::new(&Config::parse_from(arguments));
+        let wait = async |seconds| {
+            let task =
+                WaitForDisksTask { count: 1, limit: Duration::from_secs(seconds).try_into().ok() };
+            run(&machine, &task, &Meter::default(), &CancellationToken::new()).await.unwrap()
+        };
+        assert_eq!(wait(0).await.count, 0);
+        let (report, ()) =
+            tokio::join!(biased; wait(600), async { std::fs::write(&disk, [0; 512]).unwrap() });
+        assert_eq!((report.count, report.inventory.unwrap().disks[0].size_bytes), (1, 512));
+    }
+}

@@ -1,0 +1,141 @@
+//! Checks that a deployment's image can boot on its machine, and chooses the boot mode for it.
+
+use bessemer_domain::node::{
+    BootChangeCause, BootMode, BootRequest, DeployInterface, Disk, DiskHints, ImageBoot, Inventory,
+    MachineFact, Node, SKIP_BOOT_CHECK, Unbootable,
+};
+use bessemer_proto::v1;
+use bessemer_wire::machine::image_boot_from_proto;
+use serde_json::Value;
+
+use super::{Failure, Job, image, machine, node_of};
+use crate::Context;
+use crate::sessions::Session;
+
+impl From<Unbootable> for Failure {
+    fn from(Unbootable { reason, message }: Unbootable) -> Self {
+        Self::new(reason, message)
+    }
+}
+
+/// How the disk will boot once an image has been written to it. `None` where that is not known or not to be checked: other
+/// deploy interfaces than `direct` do with an image what they like.
+pub(super) fn disk_of(
+    node: &Node,
+    image: Option<v1::ImageBoot>,
+) -> Result<Option<ImageBoot>, Failure> {
+    let Some(deployment) = &node.deployment else { return Ok(None) };
+    if deployment.spec.deploy_interface != DeployInterface::Direct
+        || BootRequest::of(&node.spec)?.skips_check
+    {
+        return Ok(None);
+    }
+    Ok(match deployment.spec.partitions {
+        Some(_) => Some(ImageBoot::of_partition_image()),
+        None => image.map(image_boot_from_proto),
+    })
+}
+
+/// [`disk_of`] for the deployment's prepared image, if it has one.
+pub(super) async fn prepared_disk(
+    context: &Context,
+    job: &Job,
+) -> Result<Option<ImageBoot>, Failure> {
+    let node = node_of(context, job)?;
+    let Some(deployment) = node.deployment.as_ref().filter(|it| it.image.is_some()) else {
+        return disk_of(&node, None);
+    };
+    let request = image::prepare_request(context, &node, image::image_of(&deployment.spec)?)?;
+    let image =
+        job.persist(async || context.images.prepare(job.trace(), &request, |_| {}).await).await?;
+    disk_of(&node, image.boot)
+}
+
+/// Checks an image against what is recorded of the machine.
+pub(super) fn before_boot(node: &Node, disk: &ImageBoot) -> Result<(), Failure> {
+    disk.check_layout(candidates(node, node.inventory.as_deref()))?;
+    choose_mode(node, node.machine.boot_mode, Some(disk)).map(drop)
+}
+
+/// The mode for the node's deployment. `None` leaves the machine's mode as it is.
+pub(super) fn choose_mode(
+    node: &Node,
+    current: Option<BootMode>,
+    disk: Option<&ImageBoot>,
+) -> Result<Option<BootMode>, Failure> {
+    let named = BootRequest::of(&node.spec)?.mode;
+    match disk.filter(|_| !machine::is_simulated(node)) {
+        Some(disk) => Ok(Some(disk.choose_mode(
+            named,
+            current,
+            architecture(node, node.inventory.as_deref()),
+        )?)),
+        None => Ok(named),
+    }
+}
+
+/// Checks the deployment against what the agent found, before anything is written. Some BMCs accept a boot mode and ignore it.
+pub(super) async fn before_write(
+    context: &Context,
+    job: &Job,
+    session: &Session,
+) -> Result<(), Failure> {
+    let node = node_of(context, job)?;
+    let disk = prepared_disk(context, job).await?;
+    if let Some(disk) = &disk {
+        disk.check_layout(candidates(&node, Some(&session.inventory)))?;
+    }
+    if machine::is_simulated(&node) {
+        return Ok(());
+    }
+    let request = BootRequest::of(&node.spec)?;
+    if let Some(actual) = session.boot_mode {
+        machine::record(
+            context,
+            job,
+            vec![MachineFact::BootMode(actual, BootChangeCause::Observed)],
+        )
+        .await?;
+        if let Some(named) = request.mode.filter(|named| *named != actual && !request.skips_check) {
+            let message = format!(
+                "boot_mode is `{named}`, but the machine booted in {actual} mode: its BMC does not apply the mode. Change \
+                 it in the firmware's menus. To deploy anyway, set {SKIP_BOOT_CHECK}=true in instance_info or properties"
+            );
+            return Err(Failure::new("BOOT_MODE_NOT_APPLIED", message));
+        }
+    }
+    if let (Some(disk), Some(mode)) = (disk, session.boot_mode.or(node.machine.boot_mode)) {
+        disk.check_mode(mode, architecture(&node, Some(&session.inventory)))?;
+    }
+    Ok(())
+}
+
+/// Checks an image that the agent fetched itself, which nobody could examine before. Returns the mode that it needs.
+pub(super) fn after_write(
+    node: &Node,
+    report: &v1::WriteReport,
+) -> Result<Option<BootMode>, Failure> {
+    let Some(disk) = disk_of(node, report.boot.clone())? else { return Ok(None) };
+    let written = Disk {
+        name: report.device.clone(),
+        logical_sector_bytes: report.disk_sector_bytes,
+        ..Disk::default()
+    };
+    disk.check_layout([&written])?;
+    choose_mode(node, node.machine.boot_mode, Some(&disk))
+}
+
+/// The disks that the deployment's root device hints allow.
+fn candidates<'a>(node: &Node, inventory: Option<&'a Inventory>) -> impl Iterator<Item = &'a Disk> {
+    let hints = node
+        .deployment
+        .as_ref()
+        .and_then(|it| DiskHints::parse("root_device", &it.spec.root_device).ok());
+    let disks = inventory.into_iter().flat_map(|inventory| &inventory.disks);
+    disks.filter(move |disk| hints.as_ref().is_some_and(|hints| hints.matches(disk)))
+}
+
+fn architecture<'a>(node: &'a Node, inventory: Option<&'a Inventory>) -> &'a str {
+    let named = node.spec.properties.get("cpu_arch").and_then(Value::as_str);
+    named.or_else(|| Some(inventory?.cpu_architecture.as_str())).unwrap_or_default()
+}

@@ -1,0 +1,153 @@
+//! Sets the boot mode and Secure Boot before a machine is powered on. Only a deployment changes the mode.
+
+use bessemer_domain::node::{
+    BootChangeCause, BootMode, BootRequest, MachineFact, Node, PlanKind, Step,
+};
+use bessemer_hardware::{FirmwareChange, SystemInfo};
+
+use super::hardware::bmc;
+use super::{Failure, Job, boot_check, machine, node_of};
+use crate::Context;
+use crate::bmc::boot_mode_from_hardware;
+
+/// What a machine is about to boot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Booting {
+    /// The deploy ramdisk or an installer, which need not be signed.
+    Agent,
+    /// The deployed system.
+    Instance,
+}
+
+/// Records what the BMC reports, and changes the settings that the plan needs changed.
+pub(super) async fn apply(context: &Context, job: &Job, booting: Booting) -> Result<(), Failure> {
+    let node = node_of(context, job)?;
+    let deploys = node.plan.as_ref().is_some_and(|plan| plan.kind == PlanKind::Deploy);
+    let request = match BootRequest::of(&node.spec) {
+        Err(invalid) if deploys => return Err(invalid.into()),
+        request => request.unwrap_or_default(),
+    };
+    let is_asked = request.mode.is_some()
+        || request.secure_boot.is_some()
+        || node.machine.secure_boot_by_deployment;
+    if machine::is_simulated(&node) && !is_asked {
+        return Ok(());
+    }
+    let info = machine::observe(context, job).await?.unwrap_or_default();
+    let secure_boot = match booting {
+        Booting::Instance => request.secure_boot,
+        Booting::Agent => {
+            let must_be_off = node.machine.secure_boot_by_deployment
+                || (deploys && request.secure_boot == Some(false));
+            must_be_off.then_some(false)
+        }
+    };
+    // Firmware refuses legacy mode while Secure Boot is on, and Secure Boot in legacy mode.
+    if secure_boot == Some(false) {
+        disable_secure_boot(context, job, &info).await?;
+    }
+    if deploys {
+        let current = info.boot_mode.map(boot_mode_from_hardware).or(node.machine.boot_mode);
+        if let Some(mode) = deployment_mode(context, job, &node, current).await? {
+            set_mode(context, job, current, mode).await?;
+        }
+    }
+    if secure_boot == Some(true) && info.secure_boot != Some(true) {
+        enable_secure_boot(context, job).await?;
+    }
+    Ok(())
+}
+
+/// The mode is chosen for a deployment's first boot. Later boots repeat it: some BMCs forget it with a one-time override.
+async fn deployment_mode(
+    context: &Context,
+    job: &Job,
+    node: &Node,
+    current: Option<BootMode>,
+) -> Result<Option<BootMode>, Failure> {
+    if matches!(job.step, Step::Deploy | Step::RunInstaller | Step::BootRamdisk) {
+        boot_check::choose_mode(
+            node,
+            current,
+            boot_check::prepared_disk(context, job).await?.as_ref(),
+        )
+    } else {
+        Ok(BootRequest::of(&node.spec)?.mode.or(node.machine.boot_mode))
+    }
+}
+
+/// Changes the boot mode for a deployment, unless it is `current`.
+pub(super) async fn set_mode(
+    context: &Context,
+    job: &Job,
+    current: Option<BootMode>,
+    mode: BootMode,
+) -> Result<(), Failure> {
+    if current == Some(mode) {
+        return Ok(());
+    }
+    if current.is_some() {
+        check_recordable(context, "boot mode")?;
+    }
+    let bmc = bmc(context, job)?;
+    match job.persist(async || bmc.set_boot_mode(mode).await).await {
+        Ok(()) => {
+            machine::record(
+                context,
+                job,
+                vec![MachineFact::BootMode(mode, BootChangeCause::Deployment)],
+            )
+            .await
+        }
+        // A BMC that knows no modes may well have a machine in this one. The agent reports how it booted.
+        Err(failure) if current.is_none() && job.step == Step::Deploy => {
+            tracing::warn!(node.id = %job.node, error = failure.message, "boot mode not set");
+            Ok(())
+        }
+        Err(failure) => Err(failure),
+    }
+}
+
+/// Disables Secure Boot if a deployment enabled it.
+pub(super) async fn restore(context: &Context, job: &Job) -> Result<(), Failure> {
+    if !node_of(context, job)?.machine.secure_boot_by_deployment {
+        return Ok(());
+    }
+    let info = machine::observe(context, job).await?.unwrap_or_default();
+    disable_secure_boot(context, job, &info).await
+}
+
+async fn enable_secure_boot(context: &Context, job: &Job) -> Result<(), Failure> {
+    check_recordable(context, "Secure Boot setting")?;
+    // Recorded first: a conductor that takes over must know that tear-down has to undo it.
+    machine::record(context, job, vec![MachineFact::SecureBoot(true, BootChangeCause::Deployment)])
+        .await?;
+    let bmc = bmc(context, job)?;
+    job.persist(async || bmc.change_firmware(FirmwareChange::SecureBoot(true)).await).await
+}
+
+async fn disable_secure_boot(
+    context: &Context,
+    job: &Job,
+    info: &SystemInfo,
+) -> Result<(), Failure> {
+    if info.secure_boot.or(node_of(context, job)?.machine.secure_boot) != Some(true) {
+        return Ok(());
+    }
+    check_recordable(context, "Secure Boot setting")?;
+    let bmc = bmc(context, job)?;
+    job.persist(async || bmc.change_firmware(FirmwareChange::SecureBoot(false)).await).await?;
+    machine::record(context, job, vec![MachineFact::SecureBoot(false, BootChangeCause::Deployment)])
+        .await
+}
+
+/// Every change of a boot setting is an event.
+fn check_recordable(context: &Context, setting: &str) -> Result<(), Failure> {
+    if machine::can_record(context) {
+        return Ok(());
+    }
+    let message = format!(
+        "the deployment must change the machine's {setting}, which the cluster can record only once all members are upgraded"
+    );
+    Err(Failure::new("FEATURE_LEVEL_TOO_LOW", message))
+}

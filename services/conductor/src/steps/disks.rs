@@ -1,0 +1,77 @@
+//! The disks that an agent may touch, and the disks that cleaning must find.
+
+use std::time::Duration;
+
+use bessemer_domain::node::{DiskPolicy, Inventory, Node, Step};
+use bessemer_proto::v1::WaitForDisksTask;
+use bessemer_proto::v1::start_task::Task;
+use bessemer_proto::v1::task_succeeded::Result as TaskResult;
+use bessemer_wire::machine::{disk_policy_of, disk_policy_to_proto};
+
+use super::{Failure, Job, agent_task, node_of};
+use crate::Context;
+use crate::sessions::Session;
+
+/// How long disks have to appear after the agent has started. Controllers that spin up disks one by one take half of it.
+const APPEAR_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The same for a simulated machine, whose disks are files.
+const SIMULATED_APPEAR_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Adds the node's disk policy to a task that writes to disks. Every task passes through here.
+pub(super) fn with_policy(mut task: Task, node: &Node, session: &Session) -> Result<Task, Failure> {
+    let Some(place) = disk_policy_of(&mut task) else { return Ok(task) };
+    let policy = DiskPolicy::of(&node.spec)?;
+    if policy.protects_disks() && !session.honours_disk_policy {
+        let message = "the agent is too old to honour properties.skip_block_devices; rebuild the deploy ramdisk";
+        return Err(Failure::new("AGENT_TOO_OLD", message));
+    }
+    *place = Some(disk_policy_to_proto(policy));
+    Ok(task)
+}
+
+/// The machine's inventory. For a plan that erases, waits until all disks have appeared: one that is missed keeps its data.
+pub(super) async fn inventory(
+    context: &Context,
+    job: &Job,
+    session: Session,
+) -> Result<Inventory, Failure> {
+    let node = node_of(context, job)?;
+    let mut steps = node.plan.iter().flat_map(|plan| &plan.steps);
+    if !steps.any(|planned| matches!(planned.step, Step::EraseDevicesMetadata | Step::EraseDevices))
+    {
+        return Ok(session.inventory);
+    }
+    let policy = DiskPolicy::of(&node.spec)?;
+    if !session.can_wait_for_disks {
+        // Such an agent reports an array as one disk, or no inventory at all.
+        if session.inventory != Inventory::default() && node.raid.is_empty() {
+            let found = u32::try_from(session.inventory.disks.len()).unwrap_or(u32::MAX);
+            check_count(found, policy.disks_to_find(&node))?;
+        }
+        return Ok(session.inventory);
+    }
+    let count = policy.disks_to_find(&node);
+    let limit =
+        if super::machine::is_simulated(&node) { SIMULATED_APPEAR_TIMEOUT } else { APPEAR_TIMEOUT };
+    let task = Task::WaitForDisks(WaitForDisksTask { count, limit: limit.try_into().ok() });
+    match agent_task::perform(context, job, false, task).await? {
+        Some(TaskResult::Disks(report)) => {
+            check_count(report.count, count)?;
+            Ok(bessemer_wire::inventory::from_proto(report.inventory.unwrap_or_default()))
+        }
+        other => Err(agent_task::unexpected(job, other.as_ref())),
+    }
+}
+
+fn check_count(found: u32, expected: u32) -> Result<(), Failure> {
+    if found >= expected {
+        return Ok(());
+    }
+    let message = format!(
+        "cleaning found {found} of {expected} expected disks, and a missing disk would keep its data. Check the disks, and \
+         that the ramdisk has their driver. If the machine is diskless or disks were removed, set \
+         properties.expected_disks={found}"
+    );
+    Err(Failure::new("DISKS_MISSING", message))
+}

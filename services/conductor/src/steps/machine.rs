@@ -1,0 +1,72 @@
+//! Reads a machine's identity and boot settings from its BMC, and records facts about the machine.
+
+use bessemer_domain::FeatureLevel;
+use bessemer_domain::command::CommandBody;
+use bessemer_domain::node::{BootChangeCause, MachineFact, Node, SystemIdentity};
+use bessemer_hardware::SystemInfo;
+use bessemer_runtime::chain;
+
+use super::{Failure, Job, RETRY_PAUSE, node_of};
+use crate::Context;
+use crate::bmc::boot_mode_from_hardware;
+
+/// Attempts to read the BMC's report. Work goes on without it, with the facts that were recorded before.
+const ATTEMPTS: u32 = 3;
+
+/// Whether the node is a simulation, which has no identity and boots nothing.
+pub(super) fn is_simulated(node: &Node) -> bool {
+    node.spec.driver == "fake"
+}
+
+/// Whether every member can store facts about machines.
+pub(super) fn can_record(context: &Context) -> bool {
+    context.replica.state().feature_level() >= FeatureLevel::RECORDS_MACHINES
+}
+
+/// Reads the BMC's report and records what is new in it. `None` if the BMC gives none.
+pub(super) async fn observe(context: &Context, job: &Job) -> Result<Option<SystemInfo>, Failure> {
+    let Some(info) = read(context, job).await else { return Ok(None) };
+    let cause = BootChangeCause::Observed;
+    let mut facts = vec![MachineFact::Identity(SystemIdentity::new(&info.uuid, &info.serials))];
+    facts.extend(
+        info.boot_mode.map(|mode| MachineFact::BootMode(boot_mode_from_hardware(mode), cause)),
+    );
+    facts.extend(info.secure_boot.map(|enabled| MachineFact::SecureBoot(enabled, cause)));
+    record(context, job, facts).await?;
+    Ok(Some(info))
+}
+
+async fn read(context: &Context, job: &Job) -> Option<SystemInfo> {
+    let bmc = context.bmc(job.node, job.epoch).ok()?;
+    for attempt in 1..=ATTEMPTS {
+        match bmc.system_info().await {
+            Ok(info) => return Some(info),
+            Err(error) if error.is_retryable() && attempt < ATTEMPTS => {
+                tokio::time::sleep(RETRY_PAUSE * attempt).await;
+            }
+            Err(error) => {
+                tracing::warn!(node.id = %job.node, error = chain(&error), "cannot read the machine's identity and boot mode");
+                break;
+            }
+        }
+    }
+    None
+}
+
+/// Records the facts that are new, unless a member is too old to store them.
+pub(super) async fn record(
+    context: &Context,
+    job: &Job,
+    mut facts: Vec<MachineFact>,
+) -> Result<(), Failure> {
+    let machine = node_of(context, job)?.machine;
+    facts.retain(|fact| fact.is_new_to(&machine));
+    if facts.is_empty() || !can_record(context) {
+        return Ok(());
+    }
+    let command = CommandBody::RecordMachine { node: job.node, epoch: job.epoch, facts };
+    context
+        .propose(command)
+        .await
+        .map_err(|rejection| Failure::new("CLAIM_LOST", rejection.to_string()))
+}

@@ -1,0 +1,56 @@
+//! The checks before a plan's first step. A plan that fails here has not touched the machine.
+
+use bessemer_domain::node::{BootRequest, Node, PlanKind, PlannedStep, StepStatus};
+use bessemer_domain::readiness::{self, Problem};
+
+use super::{Failure, Job, machine, node_of};
+use crate::Context;
+
+impl From<Problem> for Failure {
+    fn from(Problem { reason, message }: Problem) -> Self {
+        Self::new(reason, message)
+    }
+}
+
+/// Checks the job's plan, if none of its steps has started.
+pub(super) async fn check(context: &Context, job: &Job) -> Result<(), Failure> {
+    let Ok(node) = node_of(context, job) else { return Ok(()) };
+    let is_first = |(_, index, step): (_, usize, &PlannedStep)| {
+        index == 0 && step.status == StepStatus::Pending
+    };
+    if !node.current_step().is_some_and(is_first) {
+        return Ok(());
+    }
+    if check_plan(context, job).is_err() && !machine::is_simulated(&node) {
+        // The BMC may know a system UUID by which a node without ports can be identified.
+        machine::observe(context, job).await?;
+    }
+    check_plan(context, job)?;
+    check_secure_boot(context, job, &node).await
+}
+
+fn check_plan(context: &Context, job: &Job) -> Result<(), Problem> {
+    let state = context.replica.state();
+    match state.node(job.node).and_then(|node| Some((node, node.plan.as_ref()?))) {
+        Some((node, plan)) => readiness::check_plan(&state, node, plan, context.ramdisks),
+        None => Ok(()),
+    }
+}
+
+async fn check_secure_boot(context: &Context, job: &Job, node: &Node) -> Result<(), Failure> {
+    let deploys = node
+        .plan
+        .as_ref()
+        .is_some_and(|plan| plan.kind == PlanKind::Deploy && plan.touches_machine());
+    if !deploys || BootRequest::of(&node.spec)?.secure_boot != Some(true) {
+        return Ok(());
+    }
+    match machine::observe(context, job).await? {
+        Some(info) if info.secure_boot.is_none() => Err(Failure::new(
+            "SECURE_BOOT_UNSUPPORTED",
+            "capabilities.secure_boot is true, but this BMC cannot control Secure Boot. Remove the capability, and \
+             enable Secure Boot in the firmware's menus",
+        )),
+        Some(_) | None => Ok(()),
+    }
+}

@@ -1,0 +1,85 @@
+//! Examines how a prepared image can boot, by reading from its pack.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::sync::{Mutex, PoisonError};
+
+use bessemer_image::ReadAt;
+use bessemer_image::boot::{self, Boot};
+use bessemer_image::pack::{ChunkDecoder, ChunkIndex, Manifest};
+use bessemer_proto::v1;
+
+/// Examines an image. A pack that cannot be read gives `None`; serving it will find the damage and heal it.
+pub(crate) fn examine(manifest: &Manifest, pack: &Path) -> Option<Boot> {
+    let examined = File::open(pack).and_then(|file| {
+        let reading = Mutex::new(Reading { decoder: ChunkDecoder::new()?, last: None });
+        boot::examine(&RawImage { manifest, file, reading })
+    });
+    let warn =
+        |error: &io::Error| tracing::warn!(pack = %pack.display(), %error, "image not examined");
+    examined.inspect_err(warn).ok()
+}
+
+pub(crate) fn to_proto(boot: &Boot) -> v1::ImageBoot {
+    v1::ImageBoot {
+        partition_table: boot.partition_table.clone(),
+        sector_bytes: boot.sector_bytes.unwrap_or_default(),
+        bios: boot.bios,
+        uefi: boot.uefi,
+        architectures: boot.architectures.clone(),
+        summary: boot.summary.clone(),
+    }
+}
+
+/// The raw image in a pack.
+struct RawImage<'a> {
+    manifest: &'a Manifest,
+    file: File,
+    reading: Mutex<Reading>,
+}
+
+struct Reading {
+    decoder: ChunkDecoder,
+    /// The chunk that was read last.
+    last: Option<(ChunkIndex, Vec<u8>)>,
+}
+
+impl RawImage<'_> {
+    fn decode(&self, index: ChunkIndex, decoder: &mut ChunkDecoder) -> io::Result<Vec<u8>> {
+        let chunk = self.manifest.chunk(index).ok_or(io::ErrorKind::UnexpectedEof)?;
+        let mut raw = vec![0; chunk.raw_bytes];
+        if !chunk.is_zero {
+            let mut frame = vec![0; chunk.frame_bytes];
+            self.file.read_exact_at(&mut frame, chunk.frame_offset_bytes)?;
+            decoder.decode(self.manifest, index, &frame, &mut raw).map_err(io::Error::other)?;
+        }
+        Ok(raw)
+    }
+}
+
+impl ReadAt for RawImage<'_> {
+    fn source_bytes(&self) -> u64 {
+        self.manifest.raw_bytes()
+    }
+
+    fn read_exact_at(&self, mut offset_bytes: u64, mut into: &mut [u8]) -> io::Result<()> {
+        let mut reading = self.reading.lock().unwrap_or_else(PoisonError::into_inner);
+        let Reading { decoder, last } = &mut *reading;
+        while !into.is_empty() {
+            let index = ChunkIndex::at(offset_bytes);
+            let (_, raw) = match last {
+                Some(last) if last.0 == index => last,
+                _ => last.insert((index, self.decode(index, decoder)?)),
+            };
+            let rest = raw.get((offset_bytes - index.raw_offset_bytes()) as usize..);
+            let rest = rest.filter(|rest| !rest.is_empty()).ok_or(io::ErrorKind::UnexpectedEof)?;
+            let (now, later) = into.split_at_mut(rest.len().min(into.len()));
+            now.copy_from_slice(&rest[..now.len()]);
+            offset_bytes += now.len() as u64;
+            into = later;
+        }
+        Ok(())
+    }
+}
