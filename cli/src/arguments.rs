@@ -3,10 +3,16 @@
 use std::str::FromStr;
 use std::time::Duration;
 
+use bessemer_domain::json_limits::DEPTH_MAX;
 use prost_types::value::Kind;
 use prost_types::{ListValue, Struct, Value};
 use serde::de::DeserializeOwned;
 use uuid::Uuid;
+
+use crate::input::{self, yaml};
+
+/// Longest duration: ten years.
+const DURATION_DAYS_MAX: u64 = 3650;
 
 /// `KEY=VALUE`. The value is JSON when it reads as such, as in Ironic's client, and text otherwise. `KEY=@FILE` takes the text of
 /// a file, without the white space at its end: others on the machine see arguments, which are no place for a password.
@@ -24,12 +30,15 @@ impl FromStr for KeyValue {
     fn from_str(text: &str) -> Result<Self, String> {
         let (key, value) = Self::split(text)?;
         let value = match value.strip_prefix('@') {
-            Some(path) => std::fs::read_to_string(path)
+            Some(path) => input::value(path)
                 .map_err(|error| format!("cannot read {path}: {error}"))?
                 .trim_end()
                 .into(),
             None => serde_json::from_str(value).unwrap_or_else(|_| value.into()),
         };
+        if depth(&value) >= DEPTH_MAX {
+            return Err(format!("is nested deeper than {DEPTH_MAX} levels"));
+        }
         Ok(Self { key: key.to_owned(), value })
     }
 }
@@ -40,6 +49,14 @@ impl KeyValue {
         text.split_once('=')
             .filter(|(key, _)| !key.is_empty())
             .ok_or_else(|| "is not of the form KEY=VALUE".to_owned())
+    }
+}
+
+fn depth(value: &serde_json::Value) -> usize {
+    match value {
+        serde_json::Value::Array(items) => 1 + items.iter().map(depth).max().unwrap_or(0),
+        serde_json::Value::Object(object) => 1 + object.values().map(depth).max().unwrap_or(0),
+        _ => 0,
     }
 }
 
@@ -86,13 +103,13 @@ pub(crate) fn to_struct(object: &serde_json::Map<String, serde_json::Value>) -> 
 /// A list as JSON or YAML, or from the file that is named; `what` says what is in it.
 pub(crate) fn list<T: DeserializeOwned>(text: &str, what: &str) -> Result<Vec<T>, String> {
     let list = given_or_in_file(text, '[')?;
-    serde_norway::from_str(&list).map_err(|error| format!("is no list of {what}: {error}"))
+    yaml::parse(&list).map_err(|error| format!("is no list of {what}: {error}"))
 }
 
 /// An object as JSON or YAML, or from the file that is named.
 pub(crate) fn read_object(text: &str) -> Result<Struct, String> {
     let object = given_or_in_file(text, '{')?;
-    let object = serde_norway::from_str(&object);
+    let object = yaml::parse(&object);
     object.map(|it| to_struct(&it)).map_err(|error| format!("is no JSON object: {error}"))
 }
 
@@ -101,7 +118,7 @@ fn given_or_in_file(text: &str, first: char) -> Result<String, String> {
     if text.trim_start().starts_with(first) {
         return Ok(text.to_owned());
     }
-    std::fs::read_to_string(text).map_err(|error| format!("cannot be read: {error}"))
+    input::value(text).map_err(|error| format!("cannot be read: {error}"))
 }
 
 /// `90`, `90s`, `10m`, `2h` or `30d`.
@@ -117,7 +134,12 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     };
     let number: u64 =
         number.parse().map_err(|_| "is not of the form 90, 90s, 10m, 2h or 30d".to_owned())?;
-    Ok(Duration::from_secs(number.saturating_mul(seconds_each)))
+    let seconds = number
+        .checked_mul(seconds_each)
+        .filter(|seconds| *seconds <= DURATION_DAYS_MAX * 24 * 3600);
+    seconds
+        .map(Duration::from_secs)
+        .ok_or_else(|| format!("is longer than the limit of {DURATION_DAYS_MAX}d"))
 }
 
 /// What every request that changes something takes.

@@ -189,7 +189,9 @@ impl CommandLine {
             Command::Doctor(doctor) => doctor.run(&session()?).await,
             Command::Pki(command) => command.run(),
             Command::Secrets(SecretsCommand::Key) => SecretsCommand::key(),
-            Command::Secrets(SecretsCommand::Rotate) => SecretsCommand::rotate(&session()?).await,
+            Command::Secrets(SecretsCommand::Rotate) => {
+                Box::pin(SecretsCommand::rotate(&session()?)).await
+            }
             Command::Token(command) => command.run(self.global.output),
             Command::Dev(dev) => Box::pin(dev.run()).await,
             Command::Demo(demo) => demo.run().await,

@@ -8,6 +8,7 @@ use serde::Deserialize;
 
 use crate::arguments::{KeyValue, to_proto, to_struct};
 use crate::failure::Failure;
+use crate::input;
 
 /// Largest file that is read for a config drive; the ledger takes no more than 1 MiB in all.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
@@ -103,8 +104,9 @@ fn from_directory(path: &Path) -> Result<ConfigDrive, Failure> {
 
 fn json_file(path: &Path) -> Result<Option<Struct>, Failure> {
     let Some(bytes) = if_there(path)? else { return Ok(None) };
-    let object: serde_json::Map<_, _> = serde_json::from_slice(&bytes)
-        .map_err(|error| Failure::refused(format!("{} is wrong: {error}", path.display())))?;
+    let object: serde_json::Map<_, _> = serde_json::from_slice(&bytes).map_err(|error| {
+        Failure::refused(format!("{} is wrong: {}", path.display(), input::without_value(&error)))
+    })?;
     Ok(Some(to_struct(&object)))
 }
 
@@ -125,7 +127,7 @@ fn read(path: &Path) -> Result<Vec<u8>, Failure> {
             Failure::refused(message).hint("put it behind a URL and name that in user data")
         );
     }
-    std::fs::read(path)
+    input::bytes(path, FILE_BYTES_MAX)
         .map_err(|error| Failure::refused(format!("cannot read {}: {error}", path.display())))
 }
 

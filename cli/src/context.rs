@@ -5,10 +5,12 @@ use std::env;
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
+use bessemer_wire::format_version::TextFormat;
 use clap::Subcommand;
 use serde::{Deserialize, Serialize};
 
 use crate::failure::Failure;
+use crate::input;
 use crate::output::{Format, Table, Unfinished, print};
 
 /// Names the context of a call that names neither one nor a cluster. No option reads it: it would win over `--api`.
@@ -19,6 +21,8 @@ const FILE_VARIABLE: &str = "BESSEMER_CONTEXTS_FILE";
 
 /// In the directory for configuration of whoever runs the program.
 const DEFAULT_FILE: &str = "bessemer/contexts.toml";
+
+const FORMAT: TextFormat = TextFormat { name: "bessemer-contexts", version: 1 };
 
 /// One cluster, and who one is there.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, Serialize)]
@@ -127,8 +131,19 @@ impl Contexts {
         let wrong = |error: &dyn std::fmt::Display| {
             Failure::refused(format!("cannot read {}: {error}", file.display()))
         };
-        match std::fs::read_to_string(file) {
-            Ok(text) => toml::from_str(&text).map_err(|error| wrong(&error)),
+        match input::value(file) {
+            Ok(text) => {
+                FORMAT.check(&text).map_err(|reason| wrong(&format!("it {reason}")))?;
+                toml::from_str(&text).map_err(|error| {
+                    let before =
+                        error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
+                    wrong(&format!(
+                        "line {}: {}",
+                        before.matches('\n').count() + 1,
+                        input::without_value(&error.message())
+                    ))
+                })
+            }
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(Self::default()),
             Err(error) => Err(wrong(&error)),
         }
@@ -138,7 +153,7 @@ impl Contexts {
         let failed = |error: &dyn std::fmt::Display| {
             Failure::failed(format!("cannot write {}: {error}", file.display()))
         };
-        let text = toml::to_string(self).map_err(|error| failed(&error))?;
+        let text = FORMAT.marker() + &toml::to_string(self).map_err(|error| failed(&error))?;
         if let Some(directory) = file.parent() {
             std::fs::create_dir_all(directory).map_err(|error| failed(&error))?;
         }

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::process::ExitCode;
 
+use crate::output::escaped;
+
 /// Why the program ends. The numbers are the exit codes that `--help` documents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Exit {
@@ -73,7 +75,7 @@ impl Failure {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "error: {}", self.message)?;
-        self.hints.iter().try_for_each(|hint| write!(f, "\nhint: {hint}"))
+        write!(f, "error: {}", escaped(&self.message))?;
+        self.hints.iter().try_for_each(|hint| write!(f, "\nhint: {}", escaped(hint)))
     }
 }

@@ -16,6 +16,7 @@ mod event;
 mod failure;
 mod image;
 mod image_argument;
+mod input;
 mod inspection_rule;
 mod machines;
 mod node;

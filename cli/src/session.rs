@@ -76,7 +76,7 @@ impl Credentials {
     fn token(&self) -> Result<Option<String>, Failure> {
         let token = match &self.token_file {
             None => std::env::var(TOKEN_VARIABLE).ok(),
-            Some(path) => Some(std::fs::read_to_string(path).map_err(|error| {
+            Some(path) => Some(crate::input::value(path).map_err(|error| {
                 Failure::refused(format!("cannot read --token-file {}: {error}", path.display()))
             })?),
         };
@@ -168,6 +168,7 @@ impl From<Error> for Failure {
             ),
             Error::Refused(refusal) => {
                 let exit = match refusal.code {
+                    Code::Internal if refusal.message.contains("recursion limit") => Exit::Refused,
                     Code::Internal | Code::DataLoss | Code::Unknown | Code::Unavailable => {
                         Exit::Failed
                     }

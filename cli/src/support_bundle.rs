@@ -10,7 +10,7 @@ use bessemer_proto::v1::{
     GetStatusRequest, ListConductorsRequest, ListEventsRequest, ListImagesRequest,
     ListMembersRequest, NodeFilter,
 };
-use bessemer_wire::ErrorCode;
+use bessemer_wire::{ErrorCode, redact};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde::Serialize;
@@ -112,7 +112,11 @@ impl Bundle {
         found: Result<impl Serialize, E>,
     ) -> io::Result<()> {
         let found = match found {
-            Ok(found) => serde_json::to_vec_pretty(&found)?,
+            Ok(found) => {
+                let mut found = serde_json::to_value(found)?;
+                redact::value(&mut found);
+                serde_json::to_vec_pretty(&found)?
+            }
             Err(failure) => {
                 self.missing.push(format!("{name}: {}", failure.into()));
                 return Ok(());

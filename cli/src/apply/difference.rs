@@ -3,10 +3,12 @@
 
 use std::fmt;
 
+use bessemer_domain::node::capabilities;
 use bessemer_proto::v1::{DeploymentSpec, Node, NodeSpec, PowerState};
 use serde_json::{Map, Value};
 
-use super::{Machine, deployment_id};
+use super::{Machine, Usage, deployment_id};
+use crate::arguments::to_proto;
 use crate::output::json;
 use crate::secrets::masked;
 
@@ -37,6 +39,8 @@ pub(super) enum Step {
     Wait(String),
     /// Take it under management.
     Manage,
+    /// Take it over with what runs on it.
+    Adopt,
     /// Clean and offer it.
     Provide,
     /// Put the deployment on it.
@@ -55,6 +59,7 @@ impl fmt::Display for Step {
             Self::AddPort(address) => write!(f, "add port {address}"),
             Self::Wait(state) => write!(f, "wait: it is `{state}`"),
             Self::Manage => f.write_str("take it under management"),
+            Self::Adopt => f.write_str("adopt it as it runs"),
             Self::Provide => f.write_str("clean and offer it"),
             Self::Deploy(what) => write!(f, "deploy {what}"),
             Self::Rebuild(what) => write!(f, "deploy {what} OVER WHAT RUNS ON IT"),
@@ -72,6 +77,9 @@ pub(super) fn steps(
     node: Option<&Node>,
     ports: &[String],
 ) -> Result<Vec<Step>, String> {
+    if matches!(machine.usage, Usage::LeftAlone(_)) {
+        return Ok(Vec::new());
+    }
     let Some(node) = node else {
         let mut steps = vec![Step::Create];
         steps.extend(way(machine, &Node::default(), "enroll")?);
@@ -82,23 +90,74 @@ pub(super) fn steps(
     if !status.target_provision_state.is_empty() {
         steps.push(Step::Wait(status.provision_state.clone()));
     }
+    let state = match status.target_provision_state.as_str() {
+        "" => &status.provision_state,
+        target => target,
+    };
+    let way = way(machine, node, state)?;
     let current = node.spec.clone().unwrap_or_default();
-    let paths = changed(&machine.spec, &machine.named, &current);
+    let mut paths = changed(&wanted_spec(machine, node), &machine.named, &current);
+    // The first release did not store `bootMode: UEFI`. Its deployed hosts need it only for their next deployment.
+    let stays_deployed =
+        state == "active" && !way.iter().any(|step| matches!(step, Step::Rebuild(_)));
+    if stays_deployed && adds_only_uefi(machine, &current) {
+        paths.retain(|path| path != "spec.properties.capabilities");
+    }
     if !paths.is_empty() {
         steps.push(Step::Set(paths));
     }
     let missing = machine.ports.iter().filter(|port| !ports.contains(port));
     steps.extend(missing.cloned().map(Step::AddPort));
-    let state = match status.target_provision_state.as_str() {
-        "" => &status.provision_state,
-        target => target,
-    };
-    steps.extend(way(machine, node, state)?);
+    steps.extend(way);
     Ok(steps)
+}
+
+fn adds_only_uefi(machine: &Machine, current: &NodeSpec) -> bool {
+    let capabilities_of = |spec: &NodeSpec| json(spec)["properties"]["capabilities"].clone();
+    machine.named.is_empty()
+        && capabilities_of(&machine.spec) == "boot_mode:uefi"
+        && capabilities_of(current).is_null()
+}
+
+/// The manifest's spec. A BareMetalHost speaks only of the boot settings among the capabilities, so the node keeps its others.
+pub(super) fn wanted_spec(machine: &Machine, node: &Node) -> NodeSpec {
+    let mut spec = machine.spec.clone();
+    let capabilities_of = |spec: &NodeSpec| {
+        let properties = json(spec)["properties"].as_object().cloned().unwrap_or_default();
+        (capabilities(&properties).unwrap_or_default(), properties.get("capabilities").cloned())
+    };
+    let (wanted, _) = capabilities_of(&spec);
+    let (current, as_stored) = capabilities_of(&node.spec.clone().unwrap_or_default());
+    // Our own kind names its fields, and means the whole value.
+    if wanted.is_empty() || !machine.named.is_empty() {
+        return spec;
+    }
+    let mut merged = current.clone();
+    merged.remove("secure_boot");
+    merged.extend(wanted);
+    let pair = |(name, value): (&String, &Value)| {
+        format!("{name}:{}", value.as_str().map_or_else(|| value.to_string(), str::to_owned))
+    };
+    let text = || merged.iter().map(pair).collect::<Vec<_>>().join(",").into();
+    let value = as_stored.filter(|_| merged == current).unwrap_or_else(text);
+    spec.properties
+        .get_or_insert_default()
+        .fields
+        .insert("capabilities".to_owned(), to_proto(&value));
+    spec
 }
 
 /// From a state to the one that is wanted.
 fn way(machine: &Machine, node: &Node, state: &str) -> Result<Vec<Step>, String> {
+    if machine.usage == Usage::InUse {
+        return Ok(match state {
+            "enroll" | "verifying" | "adopt failed" | "inspect failed" => {
+                vec![Step::Manage, Step::Adopt]
+            }
+            "manageable" => vec![Step::Adopt],
+            _ => Vec::new(),
+        });
+    }
     let status = node.status.clone().unwrap_or_default();
     let deploy = || machine.deployment.as_ref().map(|spec| Step::Deploy(what(spec)));
     let mut steps = match state {
@@ -243,6 +302,7 @@ mod tests {
             name: "m1".to_owned(),
             spec: NodeSpec { driver: "fake".to_owned(), ..NodeSpec::default() },
             named: Vec::new(),
+            usage: Usage::Free,
             ports: vec!["52:54:00:00:00:01".to_owned()],
             deployment: Some(DeploymentSpec {
                 boot_iso: "http://a/b".into(),

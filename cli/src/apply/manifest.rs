@@ -1,14 +1,14 @@
 //! Manifests as Kubernetes has them: documents with a kind, a name and what else the kind has.
 
 use std::collections::BTreeMap;
-use std::io::Read;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use crate::failure::Failure;
+use crate::input::{self, MANIFEST_BYTES_MAX, without_value, yaml};
 
 /// A document.
 #[derive(Debug, Clone)]
@@ -17,6 +17,8 @@ pub(super) struct Manifest {
     place: String,
     pub(super) kind: String,
     pub(super) name: String,
+    /// Empty if it names none.
+    pub(super) namespace: String,
     pub(super) labels: BTreeMap<String, String>,
     /// All of it.
     pub(super) body: Map<String, Value>,
@@ -32,24 +34,28 @@ struct Head {
 struct Metadata {
     name: String,
     #[serde(default)]
+    namespace: Option<String>,
+    #[serde(default)]
     labels: BTreeMap<String, String>,
 }
 
 impl Manifest {
     fn read(place: String, body: Value) -> Result<Self, Failure> {
-        let head: Head = serde_json::from_value(body.clone())
-            .map_err(|error| Failure::refused(format!("{place} is no manifest: {error}")))?;
+        let head: Head = Head::deserialize(&body).map_err(|error| {
+            Failure::refused(format!("{place} is no manifest: {}", without_value(&error)))
+        })?;
         let Value::Object(body) = body else {
             return Err(Failure::refused(format!("{place} is no manifest: it is no object")));
         };
-        let Head { kind, metadata: Metadata { name, labels } } = head;
-        Ok(Self { place, kind, name, labels, body })
+        let Head { kind, metadata: Metadata { name, namespace, labels } } = head;
+        Ok(Self { place, kind, name, namespace: namespace.unwrap_or_default(), labels, body })
     }
 
     /// A part of it, of which nothing may be unknown: what is not understood would silently not be done.
     pub(super) fn part<T: DeserializeOwned>(&self, key: &str) -> Result<T, Failure> {
         let part = self.body.get(key).cloned().unwrap_or_else(|| Value::Object(Map::new()));
-        serde_json::from_value(part).map_err(|error| self.refused(&format!("{key}: {error}")))
+        serde_json::from_value(part)
+            .map_err(|error| self.refused(&format!("{key}: {}", without_value(&error))))
     }
 
     /// The failure for something in it that cannot be.
@@ -63,7 +69,7 @@ pub(super) fn read(files: &[PathBuf]) -> Result<Vec<Manifest>, Failure> {
     let mut manifests = Vec::new();
     for file in files {
         let shown = file.display().to_string();
-        let text = text(file)
+        let text = input::file_or_stdin(file, MANIFEST_BYTES_MAX)
             .map_err(|error| Failure::refused(format!("cannot read {shown}: {error}")))?;
         documents(&shown, &text, &mut manifests)?;
     }
@@ -73,20 +79,12 @@ pub(super) fn read(files: &[PathBuf]) -> Result<Vec<Manifest>, Failure> {
     Ok(manifests)
 }
 
-fn text(file: &Path) -> std::io::Result<String> {
-    if file != Path::new("-") {
-        return std::fs::read_to_string(file);
-    }
-    let mut text = String::new();
-    std::io::stdin().read_to_string(&mut text)?;
-    Ok(text)
-}
-
 fn documents(file: &str, text: &str, into: &mut Vec<Manifest>) -> Result<(), Failure> {
-    for (document, number) in serde_norway::Deserializer::from_str(text).zip(1..) {
+    let bodies = yaml::documents(text).map_err(|(number, reason)| {
+        Failure::refused(format!("{file}, document {number} is no YAML that can be used: {reason}"))
+    })?;
+    for (body, number) in bodies.into_iter().zip(1..) {
         let place = format!("{file}, document {number}");
-        let body = Value::deserialize(document)
-            .map_err(|error| Failure::refused(format!("{place} is no YAML: {error}")))?;
         match body.get("items").and_then(Value::as_array) {
             _ if body.is_null() => {}
             // What `kubectl get -o yaml` prints of several.

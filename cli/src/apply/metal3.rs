@@ -3,25 +3,23 @@
 
 use std::collections::BTreeMap;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use bessemer_domain::port::MacAddress;
 use bessemer_proto::v1::{ConfigDrive, DeploymentSpec, ImageSpec, NodeSpec};
+use bessemer_wire::redact::without_login;
 use prost_types::Struct;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use url::Url;
 
 use super::manifest::Manifest;
-use super::{Claim, Machine};
+use super::secrets::Secrets;
+use super::{Claim, Machine, Usage};
 use crate::arguments::to_struct;
 use crate::failure::Failure;
+use crate::input::yaml;
 
 /// The resource class of hosts, from which machines are given one.
 pub(super) const RESOURCE_CLASS: &str = "baremetal";
-
-/// Secrets by name, each with its texts.
-pub(super) type Secrets = BTreeMap<String, BTreeMap<String, String>>;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -32,6 +30,8 @@ struct HostSpec {
     #[serde(default)]
     boot_mode: String,
     bmc: Bmc,
+    #[serde(default)]
+    externally_provisioned: bool,
     #[serde(default)]
     root_device_hints: Option<RootDeviceHints>,
     #[serde(default)]
@@ -77,8 +77,8 @@ struct Image {
 #[serde(deny_unknown_fields)]
 struct SecretReference {
     name: String,
-    #[serde(rename = "namespace", default)]
-    _namespace: String,
+    #[serde(default)]
+    namespace: String,
 }
 
 #[derive(Deserialize)]
@@ -159,38 +159,32 @@ impl RootDeviceHints {
     }
 }
 
-/// The secrets among the manifests.
-pub(super) fn secrets(manifests: &[Manifest]) -> Result<Secrets, Failure> {
-    let mut secrets = Secrets::new();
-    for manifest in manifests.iter().filter(|manifest| manifest.kind == "Secret") {
-        let mut texts: BTreeMap<String, String> = manifest.part("stringData")?;
-        for (key, value) in manifest.part::<BTreeMap<String, String>>("data")? {
-            let text = STANDARD.decode(value.split_whitespace().collect::<String>()).ok();
-            let text = text.and_then(|bytes| String::from_utf8(bytes).ok());
-            let text =
-                text.ok_or_else(|| manifest.refused(&format!("data.{key} is no base64 text")))?;
-            texts.entry(key).or_insert(text);
-        }
-        secrets.insert(manifest.name.clone(), texts);
-    }
-    Ok(secrets)
-}
-
 /// The machine that a BareMetalHost describes.
 pub(super) fn host(manifest: &Manifest, secrets: &Secrets) -> Result<Machine, Failure> {
-    let spec: HostSpec = manifest.part("spec")?;
-    if !["", "UEFI"].contains(&spec.boot_mode.as_str()) {
-        let reason = format!("spec.bootMode is {}; machines boot by UEFI here", spec.boot_mode);
-        return Err(manifest.refused(&reason));
+    if let Some(reason) = hands_off(manifest) {
+        return Ok(Machine {
+            name: manifest.name.clone(),
+            usage: Usage::LeftAlone(reason),
+            ..Machine::default()
+        });
     }
+    let spec: HostSpec = manifest.part("spec")?;
+    let usage = if spec.externally_provisioned || is_provisioned(manifest) {
+        Usage::InUse
+    } else {
+        Usage::Free
+    };
     let credentials = match spec.bmc.credentials_name.as_str() {
         "" => BTreeMap::new(),
-        name => secret(manifest, secrets, "spec.bmc.credentialsName", name)?.clone(),
+        name => secrets.find(manifest, "spec.bmc.credentialsName", "", name)?.clone(),
     };
     let hints = spec.root_device_hints.map(RootDeviceHints::for_ironic).unwrap_or_default();
     let mut properties = Map::new();
     if !hints.is_empty() {
         properties.insert("root_device".to_owned(), json!(hints));
+    }
+    if let Some(capabilities) = capabilities(manifest, &spec.boot_mode)? {
+        properties.insert("capabilities".to_owned(), capabilities.into());
     }
     let mut node = NodeSpec {
         resource_class: RESOURCE_CLASS.to_owned(),
@@ -221,7 +215,44 @@ pub(super) fn host(manifest: &Manifest, secrets: &Secrets) -> Result<Machine, Fa
         ports: spec.boot_mac_address.iter().map(MacAddress::to_string).collect(),
         deployment: deployment.transpose()?,
         is_on: spec.online,
+        usage,
     })
+}
+
+/// The annotation by which a host tells every controller to leave it alone.
+fn hands_off(manifest: &Manifest) -> Option<&'static str> {
+    let annotations = manifest.body.get("metadata")?.get("annotations")?;
+    ["detached", "paused"]
+        .into_iter()
+        .find(|name| annotations.get(format!("baremetalhost.metal3.io/{name}")).is_some())
+}
+
+/// Whether the host's status says that something may run on it. A host that is being moved has its status in an annotation.
+fn is_provisioned(manifest: &Manifest) -> bool {
+    let annotation = manifest
+        .body
+        .get("metadata")
+        .and_then(|it| it["annotations"]["baremetalhost.metal3.io/status"].as_str());
+    let moved: Option<Value> = annotation.and_then(|text| serde_json::from_str(text).ok());
+    let is_in_use = |status: &Value| {
+        let state = status["provisioning"]["state"].as_str().unwrap_or_default();
+        ["provisioned", "externally provisioned", "provisioning", "unmanaged"].contains(&state)
+            || status["operationalStatus"] == "detached"
+    };
+    manifest.body.get("status").into_iter().chain(&moved).any(is_in_use)
+}
+
+/// `spec.bootMode` as `properties.capabilities`.
+fn capabilities(manifest: &Manifest, boot_mode: &str) -> Result<Option<&'static str>, Failure> {
+    match boot_mode {
+        "" => Ok(None),
+        "UEFI" => Ok(Some("boot_mode:uefi")),
+        "UEFISecureBoot" => Ok(Some("boot_mode:uefi,secure_boot:true")),
+        "legacy" => Ok(Some("boot_mode:bios")),
+        other => Err(manifest.refused(&format!(
+            "spec.bootMode `{other}` is none of UEFI, UEFISecureBoot and legacy"
+        ))),
+    }
 }
 
 /// The deployment that a Metal3Machine asks a host for.
@@ -271,8 +302,12 @@ fn reach(
     node: &mut NodeSpec,
 ) -> Result<(), Failure> {
     let refuse = |reason: &str| {
-        Err(manifest.refused(&format!("spec.bmc.address `{}` {reason}", bmc.address)))
+        Err(manifest
+            .refused(&format!("spec.bmc.address `{}` {reason}", without_login(&bmc.address))))
     };
+    if bmc.address.contains('@') {
+        return refuse("has a login in it; put that into the Secret of spec.bmc.credentialsName");
+    }
     let (scheme, rest) = bmc.address.split_once("://").unwrap_or(("ipmi", &bmc.address));
     let (kind, transport) = scheme.split_once('+').unwrap_or((scheme, "https"));
     let (driver, boot_interface) = match kind {
@@ -363,13 +398,13 @@ fn config_drive(
             texts.push(None);
             continue;
         };
-        let found = secret(manifest, secrets, key, &reference.name)?;
+        let found = secrets.find(manifest, key, &reference.namespace, &reference.name)?;
         let text = found.get(key).or_else(|| found.get("value"));
         let missing = || manifest.refused(&format!("secret `{}` has no {key}", reference.name));
         texts.push(Some(text.ok_or_else(missing)?));
     }
     let document = |key: &str, text: Option<&String>| -> Result<Option<Struct>, Failure> {
-        let object = text.map(|text| serde_norway::from_str::<Map<String, Value>>(text));
+        let object = text.map(|text| yaml::parse::<Map<String, Value>>(text));
         let wrong = |error| manifest.refused(&format!("{key} is neither YAML nor JSON: {error}"));
         Ok(object.transpose().map_err(wrong)?.map(|object| to_struct(&object)))
     };
@@ -380,18 +415,6 @@ fn config_drive(
         vendor_data: None,
     };
     Ok(Some(drive).filter(|drive| *drive != ConfigDrive::default()))
-}
-
-fn secret<'a>(
-    manifest: &Manifest,
-    secrets: &'a Secrets,
-    field: &str,
-    name: &str,
-) -> Result<&'a BTreeMap<String, String>, Failure> {
-    secrets.get(name).ok_or_else(|| {
-        manifest
-            .refused(&format!("{field} names secret `{name}`, which is not among the manifests"))
-    })
 }
 
 #[cfg(test)]
@@ -525,7 +548,7 @@ spec:
             ("{bmc: {address: 'telnet://a'}}", "`telnet://a` begins with no protocol"),
             ("{bmc: {address: 'ipmi://a', credentialsName: s}}", "secret `s`, which is not among"),
             ("{bmc: {address: 'ipmi://a'}, raid: {}}", "unknown field `raid`"),
-            ("{bmc: {address: 'ipmi://a'}, bootMode: legacy}", "spec.bootMode is legacy"),
+            ("{bmc: {address: 'ipmi://a'}, bootMode: bios}", "spec.bootMode `bios` is none of"),
             (
                 "{bmc: {address: 'ipmi://a'}, rootDeviceHints: {wwnWithExtension: a}}",
                 "unknown field `wwnWithExtension`",
@@ -538,5 +561,52 @@ spec:
         }
         let error = Wanted::read(&of("kind: Pod\nmetadata: {name: p}")).unwrap_err().to_string();
         assert!(error.contains("kind `Pod` is none of"), "{error}");
+    }
+
+    #[test]
+    fn hosts_in_use_are_recognised() {
+        let annotated = |annotation: &str| {
+            HOST.replace(
+                "{name: host-0, ",
+                &format!("{{name: host-0, annotations: {{{annotation}}}, "),
+            )
+        };
+        for (text, expected) in [
+            (HOST.to_owned(), Usage::Free),
+            (format!("{HOST}status: {{provisioning: {{state: available}}}}"), Usage::Free),
+            (format!("{HOST}status: {{provisioning: {{state: provisioned}}}}"), Usage::InUse),
+            (format!("{HOST}  externallyProvisioned: true"), Usage::InUse),
+            (
+                annotated(
+                    r#"baremetalhost.metal3.io/status: '{"provisioning": {"state": "provisioned"}}'"#,
+                ),
+                Usage::InUse,
+            ),
+            (annotated("baremetalhost.metal3.io/detached: ''"), Usage::LeftAlone("detached")),
+            (annotated("baremetalhost.metal3.io/paused: ''"), Usage::LeftAlone("paused")),
+        ] {
+            assert_eq!(Wanted::read(&of(&text)).unwrap().machines[0].usage, expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn secrets_are_matched_by_namespace_and_name() {
+        let secret = |namespace: &str| {
+            format!(
+                "kind: Secret\nmetadata: {{name: bmc, namespace: {namespace}}}\nstringData: {{username: u, password: of-{namespace}}}\n---\n"
+            )
+        };
+        let read = |namespace: &str| {
+            let host = format!(
+                "kind: BareMetalHost\nmetadata: {{name: h, namespace: {namespace}}}\nspec: {{bmc: {{address: 'ipmi://a', credentialsName: bmc}}}}"
+            );
+            Wanted::read(&of(&format!("{}{}{host}", secret("a"), secret("b"))))
+        };
+        for namespace in ["a", "b"] {
+            let spec = shown(&read(namespace).unwrap().machines[0].spec);
+            assert_eq!(spec["driver_info"]["ipmi_password"], format!("of-{namespace}"));
+        }
+        let refused = read("c").unwrap_err().to_string();
+        assert!(refused.contains("not in namespace `c` but in `a`, `b`"), "{refused}");
     }
 }

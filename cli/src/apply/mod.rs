@@ -1,11 +1,13 @@
 //! `bessemer apply`: machines and what runs on them as manifests say it, Metal3's or our own. Shows first what would be done; what is
 //! so already is left alone, and nothing is ever taken off a machine because a manifest does not speak of it.
 
+mod confirm;
 mod deployment_id;
 mod difference;
 mod manifest;
 mod metal3;
 mod native;
+mod secrets;
 mod work;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,6 +36,9 @@ pub(crate) struct Apply {
     /// Show what would be done, and do nothing
     #[arg(long)]
     dry_run: bool,
+    /// Do not ask before disks are erased or overwritten. Without a terminal nothing is asked anyway
+    #[arg(short, long)]
+    yes: bool,
     /// Refuse to begin if more machines than that are to be changed
     #[arg(long, value_name = "N", default_value_t = 100)]
     max_nodes: usize,
@@ -57,6 +62,18 @@ struct Machine {
     deployment: Option<DeploymentSpec>,
     /// Whether it is to be on once something runs on it, if the manifest says.
     is_on: Option<bool>,
+    usage: Usage,
+}
+
+/// Whether a manifest says that its machine is in use.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+enum Usage {
+    #[default]
+    Free,
+    /// Something runs on it. It is adopted, and never cleaned, deployed or powered.
+    InUse,
+    /// It has this annotation, and nothing is done for it.
+    LeftAlone(&'static str),
 }
 
 /// A deployment for whichever machine fits.
@@ -78,7 +95,7 @@ struct Wanted {
 
 impl Wanted {
     fn read(manifests: &[Manifest]) -> Result<Self, Failure> {
-        let secrets = metal3::secrets(manifests)?;
+        let secrets = secrets::Secrets::read(manifests)?;
         let mut wanted = Self::default();
         for manifest in manifests {
             match manifest.kind.as_str() {
@@ -114,14 +131,29 @@ struct Planned {
     /// Whether what runs on the machine is overwritten. It never is where this has not told so.
     #[serde(skip)]
     is_rebuild: bool,
+    #[serde(skip)]
+    destroys_data: bool,
+    /// Why nothing is done, though the node may differ from its manifest.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    left_alone: Option<&'static str>,
 }
 
 impl Planned {
-    fn new(name: &str, steps: &[Step]) -> Self {
+    fn new(name: &str, machine: &Machine, steps: &[Step]) -> Self {
+        let destroys = |step: &Step| match step {
+            Step::Provide => machine.spec.automated_clean != Some(false),
+            step => matches!(step, Step::Deploy(_) | Step::Rebuild(_)),
+        };
         Self {
             name: name.to_owned(),
             steps: steps.iter().map(Step::to_string).collect(),
             is_rebuild: steps.iter().any(|step| matches!(step, Step::Rebuild(_))),
+            destroys_data: steps.iter().any(destroys),
+            left_alone: match machine.usage {
+                Usage::Free => None,
+                Usage::InUse => steps.is_empty().then_some("in use"),
+                Usage::LeftAlone(reason) => Some(reason),
+            },
         }
     }
 }
@@ -133,7 +165,7 @@ impl Apply {
         let applied = Applied { session, timeout: self.timeout };
         let mut plan = Vec::new();
         for machine in &wanted.machines {
-            plan.push(Planned::new(&machine.name, &applied.steps(machine).await?));
+            plan.push(Planned::new(&machine.name, machine, &applied.steps(machine).await?));
         }
         for claim in &wanted.claims {
             plan.push(applied.plan_of(claim).await?);
@@ -152,9 +184,14 @@ impl Apply {
             return Err(Failure::refused(message)
                 .hint("nothing was done; raise it if that is what you mean"));
         }
+        if !self.yes {
+            let names: Vec<_> =
+                plan.iter().filter(|it| it.destroys_data).map(|it| it.name.as_str()).collect();
+            confirm::destruction(&names, self.files.iter().any(|file| file.as_os_str() == "-"))?;
+        }
         let began = Instant::now();
         let mut outcomes = applied.machines(&wanted.machines, &plan).await;
-        outcomes.extend(applied.claims(&wanted.claims, &plan).await);
+        outcomes.extend(applied.claims(&wanted, &plan).await);
         report(session, outcomes, began.elapsed())
     }
 }
@@ -171,8 +208,13 @@ fn show(format: Format, plan: &[Planned], is_dry_run: bool) -> Result<(), Failur
         }
     }
     let mut table = Table::new(["NAME", "WHAT"]);
-    for Planned { name, steps, .. } in plan {
-        if steps.is_empty() {
+    for Planned { name, steps, left_alone, .. } in plan {
+        if let Some(reason) = left_alone {
+            table.row(vec![
+                name.clone(),
+                format!("is left alone: its manifest says that it is {reason}"),
+            ]);
+        } else if steps.is_empty() {
             table.row(vec![name.clone(), "is as it is to be".to_owned()]);
         }
         for (place, step) in steps.iter().enumerate() {

@@ -6,9 +6,10 @@ use prost::{Message, Name};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::Machine;
 use super::manifest::Manifest;
+use super::{Machine, Usage};
 use crate::failure::Failure;
+use crate::input::without_value;
 use crate::output::from_json;
 
 #[derive(Deserialize)]
@@ -41,7 +42,7 @@ enum Power {
 /// The machine that a manifest of kind `Node` describes.
 pub(super) fn machine(manifest: &Manifest) -> Result<Machine, Failure> {
     let document: Document = serde_json::from_value(manifest.body.clone().into())
-        .map_err(|error| manifest.refused(&error.to_string()))?;
+        .map_err(|error| manifest.refused(&without_value(&error)))?;
     let deployment = document.deployment.map(|it| message(manifest, "deployment", it));
     let fields = document.spec.as_object().into_iter().flatten();
     let named = fields.filter(|(_, value)| !value.is_null()).map(|(field, _)| field.clone());
@@ -51,6 +52,7 @@ pub(super) fn machine(manifest: &Manifest) -> Result<Machine, Failure> {
         spec: message::<NodeSpec>(manifest, "spec", document.spec)?,
         ports: document.ports.iter().map(MacAddress::to_string).collect(),
         deployment: deployment.transpose()?.map(|it: DeploymentSpec| it),
+        usage: Usage::Free,
         is_on: document.power.map(|power| power == Power::On),
     })
 }
@@ -63,7 +65,8 @@ fn message<M: Message + Name + Default>(
     if value.is_null() {
         return Ok(M::default());
     }
-    from_json(value).map_err(|error| manifest.refused(&format!("{part}: {error}")))
+    from_json(value)
+        .map_err(|error| manifest.refused(&format!("{part}: {}", without_value(&error))))
 }
 
 #[cfg(test)]

@@ -6,9 +6,9 @@ use bessemer_client::Error;
 use bessemer_domain::allocation::CANDIDATE_NODES_MAX;
 use bessemer_proto::v1::{
     Allocation, AllocationSpec, CreateAllocationRequest, CreateNodeRequest, CreatePortRequest,
-    DeleteAllocationRequest, DeployNodeRequest, GetAllocationRequest, GetNodeRequest,
-    ListPortsRequest, Node, NodeFilter, NodeVerbRequest, PortSpec, PowerState, PowerTarget,
-    SetNodePowerRequest, UpdateNodeRequest,
+    DeleteAllocationRequest, DeployNodeRequest, DeploymentSpec, GetAllocationRequest,
+    GetNodeRequest, ListPortsRequest, Node, NodeFilter, NodeVerbRequest, PortSpec, PowerState,
+    PowerTarget, SetNodePowerRequest, UpdateNodeRequest,
 };
 use prost_types::FieldMask;
 use tonic::Code;
@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use super::difference::{self, Step};
 use super::metal3::RESOURCE_CLASS;
-use super::{Claim, Machine, Planned, deployment_id};
+use super::{Claim, Machine, Planned, Usage, Wanted, deployment_id};
 use crate::failure::Failure;
 use crate::node::fan_out::{Outcomes, Show, poll_interval, together};
 use crate::node::query;
@@ -70,18 +70,27 @@ impl Applied<'_> {
     /// What is left to be done for a claim.
     pub(super) async fn plan_of(&self, claim: &Claim) -> Result<Planned, Failure> {
         if let Some(node) = self.allocated(claim).await? {
-            return Ok(Planned::new(&claim.name, &self.steps(&on(claim, node)).await?));
+            let machine = on(claim, node);
+            return Ok(Planned::new(&claim.name, &machine, &self.steps(&machine).await?));
         }
         let labels = claim.labels.iter().map(|(name, value)| format!(" with {name}={value}"));
         let host = format!("take a host{}", labels.collect::<String>());
         let deploy = format!("deploy {}", difference::what(&claim.deployment));
-        Ok(Planned { name: claim.name.clone(), steps: vec![host, deploy], is_rebuild: false })
+        Ok(Planned {
+            name: claim.name.clone(),
+            steps: vec![host, deploy],
+            is_rebuild: false,
+            destroys_data: true,
+            left_alone: None,
+        })
     }
 
     /// Brings all machines to where they are wanted. `plan` is what was shown.
     pub(super) async fn machines(&self, machines: &[Machine], plan: &[Planned]) -> Outcomes {
         let by_name = |name: &str| machines.iter().find(|machine| machine.name == name);
-        let names: Vec<_> = machines.iter().map(|machine| machine.name.clone()).collect();
+        let concerned =
+            machines.iter().filter(|machine| !matches!(machine.usage, Usage::LeftAlone(_)));
+        let names: Vec<_> = concerned.map(|machine| machine.name.clone()).collect();
         let work = async |name: &str, show: Show<'_>| match by_name(name) {
             Some(machine) => self.bring(machine, is_rebuild(plan, name), names.len(), show).await,
             None => Err(Failure::refused(format!("`{name}` is in no manifest"))),
@@ -90,14 +99,15 @@ impl Applied<'_> {
     }
 
     /// Finds a host for each claim, and deploys it. `plan` is what was shown.
-    pub(super) async fn claims(&self, claims: &[Claim], plan: &[Planned]) -> Outcomes {
+    pub(super) async fn claims(&self, wanted: &Wanted, plan: &[Planned]) -> Outcomes {
+        let claims = &wanted.claims;
         let by_name = |name: &str| claims.iter().find(|claim| claim.name == name);
         let names: Vec<_> = claims.iter().map(|claim| claim.name.clone()).collect();
         let work = async |name: &str, show: Show<'_>| match by_name(name) {
             Some(claim) => {
                 let node = match self.allocated(claim).await? {
                     Some(node) => node,
-                    None => self.allocate(claim).await?,
+                    None => self.allocate(claim, &wanted.machines).await?,
                 };
                 let machine = on(claim, node);
                 self.bring(&machine, is_rebuild(plan, name), names.len(), show).await
@@ -182,7 +192,7 @@ impl Applied<'_> {
                 let request = UpdateNodeRequest {
                     command_id,
                     node: name,
-                    spec: Some(machine.spec.clone()),
+                    spec: Some(difference::wanted_spec(machine, &node.unwrap_or_default())),
                     update_mask: Some(FieldMask { paths: paths.clone() }),
                     ..UpdateNodeRequest::default()
                 };
@@ -201,6 +211,7 @@ impl Applied<'_> {
             }
             Step::Wait(_) => (node.unwrap_or_default(), Goal::Rest),
             Step::Manage => (client.manage_node(verb).await?, Goal::State("manageable")),
+            Step::Adopt => (client.adopt_node(adoption(deploy())).await?, Goal::State("active")),
             Step::Provide => (client.provide_node(verb).await?, Goal::State("available")),
             Step::Deploy(_) => (client.deploy_node(deploy()).await?, Goal::State("active")),
             Step::Rebuild(_) => (client.rebuild_node(deploy()).await?, Goal::State("active")),
@@ -228,8 +239,8 @@ impl Applied<'_> {
         Ok(node.filter(|node| !node.is_empty()))
     }
 
-    /// Takes one of the hosts that have the claim's labels.
-    async fn allocate(&self, claim: &Claim) -> Result<String, Failure> {
+    /// Takes one of the hosts that have the claim's labels, but none that is in use according to `machines`.
+    async fn allocate(&self, claim: &Claim, machines: &[Machine]) -> Result<String, Failure> {
         let client = &self.session.client;
         // An earlier attempt that found none holds the name.
         let request =
@@ -239,7 +250,13 @@ impl Applied<'_> {
             NodeFilter { resource_class: RESOURCE_CLASS.to_owned(), ..NodeFilter::default() };
         let hosts = query::all(self.session, &filter).await?;
         let labelled: Vec<_> = hosts.iter().filter(|host| has_labels(host, claim)).collect();
-        let offered = labelled.iter().filter(|host| is_offered(host));
+        let is_in_use = |host: &Node| {
+            let name = host.metadata.as_ref().map(|metadata| &metadata.name);
+            machines
+                .iter()
+                .any(|machine| machine.usage != Usage::Free && Some(&machine.name) == name)
+        };
+        let offered = labelled.iter().filter(|host| is_offered(host) && !is_in_use(host));
         let ids = offered.filter_map(|host| Some(host.metadata.as_ref()?.id.clone()));
         let candidate_nodes: Vec<_> = ids.take(CANDIDATE_NODES_MAX).collect();
         let none = |reason: &str| {
@@ -268,6 +285,20 @@ impl Applied<'_> {
         let Allocation { status, .. } = client.create_allocation(request).await?;
         let status = status.unwrap_or_default();
         if status.node_id.is_empty() { Err(none(&status.last_error)) } else { Ok(status.node_id) }
+    }
+}
+
+/// A host without an image was provisioned by others.
+fn adoption(request: DeployNodeRequest) -> DeployNodeRequest {
+    if request.deployment.is_some() {
+        return request;
+    }
+    let deployment =
+        DeploymentSpec { deploy_interface: "noop".to_owned(), ..DeploymentSpec::default() };
+    DeployNodeRequest {
+        command_id: Uuid::now_v7().to_string(),
+        deployment: Some(deployment),
+        ..request
     }
 }
 

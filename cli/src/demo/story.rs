@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use console::style;
 
 use crate::failure::Failure;
-use crate::output::{print, quantity};
+use crate::output::{print_unescaped, quantity};
 use crate::progress::{Screen, Transfer};
 
 /// Cells of a bar.
@@ -44,7 +44,11 @@ impl Story {
     pub(super) fn done(&mut self, outcome: &str) -> Result<(), Failure> {
         self.clear();
         let took = quantity::duration(self.chapter_began.elapsed());
-        print(&format!("  {} {:<9} {took:>6}  {outcome}\n", style("✓").green(), self.chapter))
+        print_unescaped(&format!(
+            "  {} {:<9} {took:>6}  {outcome}\n",
+            style("✓").green(),
+            self.chapter
+        ))
     }
 
     /// Where live progress is drawn.

@@ -4,6 +4,8 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
 
+use bessemer_wire::format_version::Versioned;
+use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 
 use crate::failure::Failure;
@@ -76,9 +78,18 @@ async fn bind_one(address: SocketAddr) -> Result<TcpListener, Failure> {
     })
 }
 
+#[derive(Serialize, Deserialize)]
+struct Stored {
+    addresses: Vec<SocketAddr>,
+}
+
 fn read(path: &Path) -> io::Result<Option<Vec<SocketAddr>>> {
     match std::fs::read(path) {
-        Ok(bytes) => Ok(Some(serde_json::from_slice(&bytes)?)),
+        // The first release wrote the list alone.
+        Ok(bytes) if bytes.starts_with(b"[") => Ok(Some(serde_json::from_slice(&bytes)?)),
+        Ok(bytes) => {
+            Ok(Some(serde_json::from_slice::<Versioned<Stored>>(&bytes)?.content.addresses))
+        }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     }
@@ -87,7 +98,10 @@ fn read(path: &Path) -> io::Result<Option<Vec<SocketAddr>>> {
 /// Whole or not at all: half a file would lose the cluster its addresses.
 fn write(path: &Path, addresses: &[SocketAddr]) -> io::Result<()> {
     let next = path.with_extension("next");
-    std::fs::write(&next, serde_json::to_vec(addresses)?)?;
+    std::fs::write(
+        &next,
+        serde_json::to_vec(&Versioned::new(Stored { addresses: addresses.to_vec() }))?,
+    )?;
     std::fs::rename(next, path)
 }
 

@@ -80,7 +80,13 @@ pub(super) struct Seen {
 
 /// Everything there is to say, the worst of each subject first.
 pub(super) fn examine(seen: &Seen) -> Vec<Finding> {
-    let subjects = [members(seen), conductors(seen), images(seen), nodes(seen)];
+    let subjects = [
+        members(seen),
+        conductors(seen),
+        images(seen),
+        nodes(seen),
+        super::settings::findings(&seen.nodes),
+    ];
     let mut findings = Vec::new();
     for mut subject in subjects {
         subject.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
@@ -321,12 +327,16 @@ fn nodes(seen: &Seen) -> Vec<Finding> {
         }
     }
     for ((severity, what, advice), labels) in groups {
-        let examples = labels.iter().take(EXAMPLES_MAX);
-        let more = if labels.len() > EXAMPLES_MAX { ", …" } else { "" };
-        let message = format!("{} {what}: {}{more}", labels.len(), listed(examples));
+        let message = format!("{} {what}: {}", labels.len(), examples(&labels));
         subject.note(severity, message, advice);
     }
     subject.or_well(|| format!("{}, none of them failed or late", seen.nodes.len()))
+}
+
+/// The first few names.
+pub(super) fn examples(labels: &[&str]) -> String {
+    let more = if labels.len() > EXAMPLES_MAX { ", …" } else { "" };
+    format!("{}{more}", listed(labels.iter().take(EXAMPLES_MAX)))
 }
 
 fn listed<T: std::fmt::Display>(items: impl IntoIterator<Item = T>) -> String {
@@ -396,7 +406,8 @@ mod tests {
                 "all 3 answer; member 2 leads in term 0",
                 "2 online",
                 "4 prepared",
-                "1, none of them failed or late"
+                "1, none of them failed or late",
+                "default cleaning erases only metadata, and leaves the data on the disks of 1 node"
             ]
         );
         assert!(findings.iter().all(|finding| finding.severity == Severity::Ok));

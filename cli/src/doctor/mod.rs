@@ -1,12 +1,12 @@
 //! `bessemer doctor`: looks at everything that answers, and says what is wrong and what to do about it.
 
 mod examine;
+mod settings;
 
 use std::time::{Duration, SystemTime};
 
 use bessemer_proto::v1::{
     GetStatusRequest, ListConductorsRequest, ListImagesRequest, ListMembersRequest, Member,
-    NodeFilter,
 };
 use console::style;
 use futures::future::join_all;
@@ -14,7 +14,7 @@ use futures::future::join_all;
 use self::examine::{Finding, Said, Seen, SeenMember, Severity, examine};
 use crate::failure::Failure;
 use crate::node;
-use crate::output::print;
+use crate::output::{escaped, print_unescaped};
 use crate::session::Session;
 
 /// How long each member may take.
@@ -31,7 +31,7 @@ impl Doctor {
         if session.format.is_data() {
             session.format.data(&findings)?;
         } else {
-            print(&findings.iter().map(lines).collect::<String>())?;
+            print_unescaped(&findings.iter().map(lines).collect::<String>())?;
         }
         match findings.iter().filter(|finding| finding.severity == Severity::Problem).count() {
             0 => Ok(()),
@@ -58,7 +58,7 @@ async fn look(session: &Session) -> Result<Seen, Failure> {
     Ok(Seen {
         members: members.await,
         conductors: client.list_conductors(ListConductorsRequest {}).await?.conductors,
-        nodes: node::query::all(session, &NodeFilter::default()).await?,
+        nodes: node::query::all_with_problems(session).await?,
         images: images.map(|list| list.images.len()).map_err(|error| error.to_string()),
         now: SystemTime::now(),
     })
@@ -86,9 +86,9 @@ fn lines(finding: &Finding) -> String {
         Severity::Warning => style("warning").yellow(),
         Severity::Problem => style("problem").red(),
     };
-    let mut lines = format!("{severity}  {:<10}  {}\n", finding.about, finding.message);
+    let mut lines = format!("{severity}  {:<10}  {}\n", finding.about, escaped(&finding.message));
     if !finding.advice.is_empty() {
-        lines.push_str(&format!("{:21}{}\n", "", finding.advice));
+        lines.push_str(&format!("{:21}{}\n", "", escaped(&finding.advice)));
     }
     lines
 }

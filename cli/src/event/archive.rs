@@ -5,15 +5,23 @@
 //! ```
 //!
 //! Where the oldest events were kept no more, a line before them names the last of those: `{"after":"HASH@REVISION"}`.
+//!
+//! A first line `{"version":N}` names the format. Version 1 is written without it, because programs that check the hashes
+//! cut every line at fixed places.
 
 use std::fs::File;
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
 use super::chain::{Witness, instant};
 use super::record::Record;
 use crate::failure::Failure;
+use crate::input;
 use bessemer_proto::v1::Event;
+use bessemer_wire::format_version::FormatVersion;
+
+/// Longest line: more than the largest event.
+const LINE_BYTES_MAX: u64 = 64 << 20;
 
 /// What stands before the hash, between it and the record, and behind the record. Always the same: a parser that read
 /// the line as JSON would not give back the bytes that were hashed.
@@ -39,6 +47,8 @@ pub(super) struct Archive {
     path: PathBuf,
     lines: BufReader<File>,
     number: u64,
+    /// The number of the first line after the version.
+    first_line: u64,
     dropped: Option<Witness>,
 }
 
@@ -47,18 +57,40 @@ impl Archive {
         let file = File::open(path).map_err(|error| {
             Failure::refused(format!("cannot read {}: {error}", path.display()))
         })?;
-        Ok(Self { path: path.to_owned(), lines: BufReader::new(file), number: 0, dropped: None })
+        Ok(Self {
+            path: path.to_owned(),
+            lines: BufReader::new(file),
+            number: 0,
+            first_line: 1,
+            dropped: None,
+        })
     }
 
     /// The next event; none at the end.
     pub(super) fn next(&mut self) -> Result<Option<Event>, Failure> {
         let mut text = String::new();
         self.number += 1;
-        let read = self.lines.read_line(&mut text).map_err(|error| self.wrong(&error))?;
+        let read = (&mut self.lines)
+            .take(LINE_BYTES_MAX)
+            .read_line(&mut text)
+            .map_err(|error| self.wrong(&error))?;
         if read == 0 {
             return Ok(None);
         }
-        if self.number == 1 {
+        if read as u64 == LINE_BYTES_MAX {
+            let (path, line) = (self.path.display(), self.number);
+            return Err(Failure::refused(format!(
+                "{path}, line {line} is longer than the limit of {LINE_BYTES_MAX} bytes"
+            )));
+        }
+        if let Some(version) = text.strip_prefix("{\"version\":").filter(|_| self.number == 1) {
+            let version = version.trim_end().trim_end_matches('}');
+            serde_json::from_str::<FormatVersion<1>>(version)
+                .map_err(|error| self.wrong(&input::without_value(&error)))?;
+            self.first_line += 1;
+            return self.next();
+        }
+        if self.number == self.first_line {
             self.dropped = parse_dropped(&text);
             if self.dropped.is_some() {
                 return self.next();
@@ -92,7 +124,7 @@ fn parse(line: &str) -> Result<Event, String> {
         .ok_or("it is cut off, or not of the form {\"hash\":\"…\",\"record\":{…}}")?;
     let hash = hex::decode(hash).map_err(|error| format!("the hash cannot be read: {error}"))?;
     let record: Record = serde_json::from_str(bytes)
-        .map_err(|error| format!("the record cannot be read: {error}"))?;
+        .map_err(|error| format!("the record cannot be read: {}", input::without_value(&error)))?;
     Ok(Event {
         revision: record.revision,
         subject: record.subject,

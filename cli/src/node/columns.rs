@@ -107,6 +107,18 @@ fn details(node: &Node, now: SystemTime) -> Vec<(&'static str, String)> {
         ("ID", metadata.id),
         ("State", state_with_age(node, now)),
         ("Power", power(node)),
+        ("Boot mode", status.boot_mode.clone()),
+        (
+            "Secure Boot",
+            status
+                .secure_boot
+                .map(|on| if on { "on" } else { "off" })
+                .unwrap_or_default()
+                .to_owned(),
+        ),
+        ("System UUID", status.system_uuid.clone()),
+        ("Serial numbers", status.serial_numbers.join(", ")),
+        ("Lookup conflict", status.lookup_conflict.clone()),
         ("Indicator", management.indicator),
         ("Virtual CD", management.virtual_media_url),
         ("BMC's last error", management.last_error),

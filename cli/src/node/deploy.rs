@@ -253,7 +253,7 @@ impl DeploymentArguments {
 
 /// The text of the file that an argument names.
 fn read(argument: &str, path: &Path) -> Result<String, Failure> {
-    std::fs::read_to_string(path)
+    crate::input::value(path)
         .map_err(|error| Failure::refused(format!("{argument} {}: {error}", path.display())))
 }
 

@@ -1,6 +1,9 @@
-//! `node indicator` and `node media`.
+//! `node indicator`, `node media`, `node boot-mode` and `node secure-boot`.
 
-use bessemer_proto::v1::{SetNodeIndicatorRequest, SetNodeVirtualMediaRequest};
+use bessemer_proto::v1::{
+    SetNodeBootModeRequest, SetNodeIndicatorRequest, SetNodeSecureBootRequest,
+    SetNodeVirtualMediaRequest,
+};
 use clap::ArgGroup;
 
 use super::fan_out::{Asked, Verb};
@@ -54,6 +57,50 @@ impl Media {
             let image_url = self.attach.clone().unwrap_or_default();
             let request = SetNodeVirtualMediaRequest { command_id, node, version, image_url };
             Ok((session.client.set_node_virtual_media(request).await?, Goal::Managed))
+        };
+        self.verb.each(session, ask).await
+    }
+}
+
+/// `node boot-mode`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct BootMode {
+    /// The mode of every boot from the next one on
+    #[arg(value_parser = ["bios", "uefi"])]
+    mode: String,
+    #[command(flatten)]
+    verb: Verb,
+}
+
+impl BootMode {
+    /// Requests the mode, and waits if told to.
+    pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
+        let ask = async |Asked { node, command_id, version }| {
+            let request =
+                SetNodeBootModeRequest { command_id, node, version, boot_mode: self.mode.clone() };
+            Ok((session.client.set_node_boot_mode(request).await?, Goal::Managed))
+        };
+        self.verb.each(session, ask).await
+    }
+}
+
+/// `node secure-boot`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct SecureBoot {
+    /// The state for every boot from the next one on
+    #[arg(id = "secure_boot", value_name = "STATE", value_parser = ["on", "off"])]
+    state: String,
+    #[command(flatten)]
+    verb: Verb,
+}
+
+impl SecureBoot {
+    /// Requests the state, and waits if told to.
+    pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
+        let ask = async |Asked { node, command_id, version }| {
+            let request =
+                SetNodeSecureBootRequest { command_id, node, version, enabled: self.state == "on" };
+            Ok((session.client.set_node_secure_boot(request).await?, Goal::Managed))
         };
         self.verb.each(session, ask).await
     }

@@ -73,6 +73,10 @@ pub(crate) enum NodeCommand {
     Indicator(management::Indicator),
     /// Put an image into its virtual CD drive, or take it out
     Media(management::Media),
+    /// Change between legacy BIOS and UEFI, without a reboot
+    BootMode(management::BootMode),
+    /// Enable or disable Secure Boot, without a reboot
+    SecureBoot(management::SecureBoot),
     /// Be at its serial console: what it prints is shown, what you type goes there
     Console(console::Console),
     /// Have conductors leave it alone, or not
@@ -112,6 +116,8 @@ impl NodeCommand {
             Self::Power(power) => power.run(session).await,
             Self::Indicator(indicator) => indicator.run(session).await,
             Self::Media(media) => media.run(session).await,
+            Self::BootMode(mode) => mode.run(session).await,
+            Self::SecureBoot(state) => state.run(session).await,
             Self::Console(console) => console.run(session).await,
             Self::Maintenance(maintenance) => maintenance.run(session).await,
             Self::Validate(validate) => validate.run(session).await,

@@ -1,60 +1,89 @@
 //! Names of nodes as people number them: `rack1-n[01-40]`. Pure.
 
+use std::ops::RangeInclusive;
 use std::str::FromStr;
 
-/// Most names that one argument may stand for.
-const NAMES_MAX: usize = 100_000;
+/// Most names that the arguments of one command may stand for.
+pub(super) const NAMES_MAX: usize = 100_000;
 
-/// One argument, and the names that it stands for: `r[1-2]n[01,03-04]` is r1n01, r1n03, r1n04, r2n01 and so on. Numbers keep
-/// the width that the first one is written with.
+/// Longest name in a range: the longest that a node may have.
+const NAME_BYTES_MAX: usize = 255;
+
+/// One argument: `r[1-2]n[01,03-04]` stands for r1n01, r1n03, r1n04, r2n01 and so on. Numbers keep the width that the first
+/// one is written with.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct NodeRange {
-    /// Whether there are brackets in it.
-    pub is_range: bool,
-    /// In order.
-    pub names: Vec<String>,
+    /// Each pair of brackets, with the text before it.
+    groups: Vec<(String, Vec<Numbers>)>,
+    /// The text after the last.
+    rest: String,
+    /// How many names it stands for.
+    pub(super) count: usize,
 }
+
+/// `01-40`, and its width.
+type Numbers = (RangeInclusive<u32>, usize);
 
 impl FromStr for NodeRange {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let mut names = vec![String::new()];
-        let mut rest = text;
+        let (mut groups, mut count, mut name_bytes, mut rest) = (Vec::new(), 1_usize, 0, text);
         while let Some((before, after)) = rest.split_once('[') {
             let (inside, after) = after.split_once(']').ok_or("has a `[` without its `]`")?;
-            let numbers = numbers(inside, NAMES_MAX / names.len())?;
-            let with = |name: &String| {
-                let name = format!("{name}{before}");
-                numbers.iter().map(move |number| format!("{name}{number}")).collect::<Vec<_>>()
-            };
-            names = names.iter().flat_map(with).collect();
+            let numbers = inside.split(',').map(numbers).collect::<Result<Vec<_>, _>>()?;
+            count = count.saturating_mul(
+                numbers.iter().map(|(range, _)| (range.end() - range.start()) as usize + 1).sum(),
+            );
+            name_bytes +=
+                before.len() + numbers.iter().map(|(_, width)| *width).max().unwrap_or_default();
+            groups.push((before.to_owned(), numbers));
             rest = after;
         }
         if rest.contains(']') {
             return Err("has a `]` without its `[`".to_owned());
         }
-        names.iter_mut().for_each(|name| name.push_str(rest));
-        Ok(Self { is_range: text.contains('['), names })
+        if count > NAMES_MAX {
+            return Err(format!("stands for more than {NAMES_MAX} names"));
+        }
+        if !groups.is_empty() && name_bytes + rest.len() > NAME_BYTES_MAX {
+            return Err(format!("stands for names of more than {NAME_BYTES_MAX} characters"));
+        }
+        Ok(Self { groups, rest: rest.to_owned(), count })
     }
 }
 
-/// What stands between brackets: `01-40,50`.
-fn numbers(inside: &str, count_max: usize) -> Result<Vec<String>, String> {
-    let mut numbers = Vec::new();
-    for part in inside.split(',') {
-        let (first, last) = part.split_once('-').unwrap_or((part, part));
-        let (from, to) = (number(first)?, number(last)?);
-        if from > to {
-            return Err(format!("has the range `{part}`, which goes backwards"));
-        }
-        if (to - from) as usize >= count_max - numbers.len().min(count_max) {
-            return Err(format!("stands for more than {NAMES_MAX} names"));
-        }
-        let width = first.len();
-        numbers.extend((from..=to).map(|number| format!("{number:0width$}")));
+impl NodeRange {
+    /// The argument itself, if it has no brackets.
+    pub(super) fn plain(&self) -> Option<&str> {
+        self.groups.is_empty().then_some(&self.rest)
     }
-    Ok(numbers)
+
+    /// The names, in order.
+    pub(super) fn names(&self) -> Vec<String> {
+        let mut names = vec![String::new()];
+        for (before, numbers) in &self.groups {
+            let endings = numbers.iter().flat_map(|(range, width)| {
+                range.clone().map(move |number| format!("{before}{number:0width$}"))
+            });
+            let endings: Vec<_> = endings.collect();
+            names = names
+                .iter()
+                .flat_map(|name| endings.iter().map(move |ending| format!("{name}{ending}")))
+                .collect();
+        }
+        names.into_iter().map(|name| name + &self.rest).collect()
+    }
+}
+
+/// One item between brackets: `01-40` or `50`.
+fn numbers(part: &str) -> Result<Numbers, String> {
+    let (first, last) = part.split_once('-').unwrap_or((part, part));
+    let (from, to) = (number(first)?, number(last)?);
+    if from > to {
+        return Err(format!("has the range `{part}`, which goes backwards"));
+    }
+    Ok((from..=to, first.len()))
 }
 
 fn number(text: &str) -> Result<u32, String> {
@@ -68,7 +97,7 @@ mod tests {
     use super::*;
 
     fn names(text: &str) -> Vec<String> {
-        text.parse::<NodeRange>().unwrap().names
+        text.parse::<NodeRange>().unwrap().names()
     }
 
     #[test]
@@ -86,8 +115,7 @@ mod tests {
     #[test]
     fn a_name_is_itself() {
         let one: NodeRange = "0192f1a6-0000-7000-8000-000000000001".parse().unwrap();
-        assert!(!one.is_range);
-        assert_eq!(one.names.len(), 1);
+        assert_eq!(one.names(), [one.plain().unwrap()]);
     }
 
     #[test]
@@ -102,6 +130,7 @@ mod tests {
             ("n[0-100000]", "more than 100000"),
             ("n[1-999][1-999]", "more than 100000"),
             ("n[1-4294967295,1-4294967295]", "more than 100000"),
+            (&format!("n[{}1-9]", "0".repeat(70_000)), "more than 255 characters"),
             ("n[99999999999]", "not a number"),
         ];
         for (text, wrong) in cases {

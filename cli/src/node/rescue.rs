@@ -1,6 +1,5 @@
 //! `node rescue`.
 
-use std::io::Read;
 use std::path::PathBuf;
 
 use bessemer_proto::v1::RescueNodeRequest;
@@ -8,6 +7,7 @@ use bessemer_proto::v1::RescueNodeRequest;
 use super::fan_out::{Asked, Verb};
 use super::verdict::Goal;
 use crate::failure::Failure;
+use crate::input;
 use crate::session::Session;
 
 /// `node rescue`. The password is in no argument: those are seen by everybody on the host.
@@ -33,16 +33,11 @@ impl Rescue {
     }
 
     fn password(&self) -> Result<String, Failure> {
-        let mut text = String::new();
-        let read = if self.password_file.as_os_str() == "-" {
-            std::io::stdin().read_to_string(&mut text)
-        } else {
-            std::fs::File::open(&self.password_file).and_then(|mut it| it.read_to_string(&mut text))
-        };
-        read.map_err(|error| {
-            let file = self.password_file.display();
-            Failure::refused(format!("--password-file {file} cannot be read: {error}"))
-        })?;
+        let text =
+            input::file_or_stdin(&self.password_file, input::VALUE_BYTES_MAX).map_err(|error| {
+                let file = self.password_file.display();
+                Failure::refused(format!("--password-file {file} cannot be read: {error}"))
+            })?;
         Ok(text.lines().next().unwrap_or_default().to_owned())
     }
 }

@@ -7,7 +7,7 @@ use bessemer_proto::v1::{GetNodeRequest, Node, NodeFilter};
 use futures::{StreamExt, TryStreamExt, stream};
 
 use super::query;
-use super::range::NodeRange;
+use super::range::{NAMES_MAX, NodeRange};
 use crate::arguments::KeyValue;
 use crate::failure::Failure;
 use crate::session::Session;
@@ -47,7 +47,7 @@ impl Selection {
     /// The one node that is named; none when a range, several names or `--select` may mean more.
     pub(super) fn single(&self) -> Option<&str> {
         match &self.nodes[..] {
-            [NodeRange { is_range: false, names }] => names.first().map(String::as_str),
+            [only] => only.plain(),
             _ => None,
         }
     }
@@ -67,8 +67,13 @@ impl Selection {
             return Ok(Meant::One(name.to_owned()));
         }
         let mut seen = HashSet::new();
-        let names = self.nodes.iter().flat_map(|range| &range.names);
-        Ok(Meant::Many(names.filter(|name| seen.insert(*name)).cloned().collect()))
+        if self.nodes.iter().map(|range| range.count).sum::<usize>() > NAMES_MAX {
+            return Err(Failure::refused(format!(
+                "the arguments stand for more than {NAMES_MAX} names"
+            )));
+        }
+        let names = self.nodes.iter().flat_map(NodeRange::names);
+        Ok(Meant::Many(names.filter(|name| seen.insert(name.clone())).collect()))
     }
 }
 

@@ -11,7 +11,7 @@ pub(crate) enum Goal {
     Rest,
     /// Power in this state, by a change that succeeded.
     Power(PowerState),
-    /// Indicator and virtual media as they were asked for.
+    /// Indicator, virtual media and boot settings as they were requested.
     Managed,
 }
 

@@ -1,5 +1,6 @@
 //! What is printed: one resource or many, as a table for people or as data for programs. Knows no RPC.
 
+mod escape;
 mod file;
 mod message;
 mod table;
@@ -11,6 +12,7 @@ pub(crate) use bessemer_wire::quantity;
 use prost::{Message, Name};
 use serde::Serialize;
 
+pub(crate) use escape::{escaped, escaped_with_styles};
 pub(crate) use file::Unfinished;
 pub(crate) use message::{from_json, json};
 pub(crate) use table::{Table, fields};
@@ -112,12 +114,19 @@ impl Format {
                     .map_err(|error| error.to_string())
             }
         };
-        print(&text.map_err(|error| Failure::failed(format!("cannot print the answer: {error}")))?)
+        let text =
+            text.map_err(|error| Failure::failed(format!("cannot print the answer: {error}")))?;
+        if self == Self::Yaml { print_unescaped(&text) } else { print(&text) }
     }
 }
 
-/// Writes to standard output; a reader that has gone away ends the program quietly.
+/// Writes to standard output, with control characters escaped. A reader that has gone away ends the program quietly.
 pub(crate) fn print(text: &str) -> Result<(), Failure> {
+    print_unescaped(&escaped(text))
+}
+
+/// The same for text with this program's styles, or in a format that has its own escapes.
+pub(crate) fn print_unescaped(text: &str) -> Result<(), Failure> {
     let mut out = std::io::stdout().lock();
     out.write_all(text.as_bytes()).and_then(|()| out.flush()).map_err(Failure::from_output)
 }

@@ -69,7 +69,7 @@ fn one_line(cell: &str) -> String {
     if cell.is_empty() {
         return "-".to_owned();
     }
-    cell.split_whitespace().collect::<Vec<_>>().join(" ")
+    super::escaped(&cell.split_whitespace().collect::<Vec<_>>().join(" ")).into_owned()
 }
 
 #[cfg(test)]
@@ -80,10 +80,10 @@ mod tests {
     fn columns_are_aligned_by_what_is_seen() {
         let mut table = Table::new(["NAME", "STATE", "LAST ERROR"]);
         table.row(vec!["m1".into(), "active".into(), String::new()]);
-        table.row(vec!["größer".into(), "\u{1b}[31mdeploy failed\u{1b}[0m".into(), "a\nb".into()]);
+        table.row(vec!["größer".into(), "deploy failed".into(), "a\nb\u{1b}[2J".into()]);
         let text = "NAME    STATE          LAST ERROR\n\
                     m1      active         -\n\
-                    größer  \u{1b}[31mdeploy failed\u{1b}[0m  a b\n";
+                    größer  deploy failed  a b\\u001b[2J\n";
         assert_eq!(table.render(), text);
     }
 

@@ -134,7 +134,7 @@ impl Authority {
     pub(crate) fn open(dir: &Path) -> Result<Option<Self>, Failure> {
         let read = |name: &str| {
             let path = dir.join(name);
-            std::fs::read_to_string(&path).map_err(|error| {
+            crate::input::value(&path).map_err(|error| {
                 Failure::refused(format!("cannot read {}: {error}", path.display()))
             })
         };

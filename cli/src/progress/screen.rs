@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 
 use console::{Term, truncate_str};
 
+use crate::output::{escaped, escaped_with_styles};
+
 /// How often an unchanged stage is told again where nothing can be drawn in place.
 const PLAIN_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -55,7 +57,10 @@ impl Screen {
                     term.size_checked().map_or(WIDTH_DEFAULT, |(_, columns)| columns.into());
                 let mut text = String::new();
                 for line in live {
-                    text += &format!("\x1b[2K{}\n", truncate_str(line, width, "…"));
+                    text += &format!(
+                        "\x1b[2K{}\n",
+                        truncate_str(&escaped_with_styles(line), width, "…")
+                    );
                 }
                 // What is left of a longer drawing. One write for all, so that nothing flickers. Progress that
                 // cannot be shown must not stop the work that it is about.
@@ -65,7 +70,7 @@ impl Screen {
             }
             Self::Plain(lines) => {
                 for line in lines.news(plain, Instant::now()) {
-                    eprintln!("{line}");
+                    eprintln!("{}", escaped(&line));
                 }
             }
         }

@@ -1,0 +1,38 @@
+//! Asks the person at the terminal before data is destroyed.
+
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, IsTerminal, Read};
+
+use crate::failure::Failure;
+use crate::output::escaped;
+
+/// Names that the question lists.
+const NAMES_MAX: usize = 10;
+
+/// Longest answer that is read.
+const ANSWER_BYTES_MAX: u64 = 256;
+
+/// Returns if the person agrees, if there is no terminal, or if `names` is empty.
+pub(super) fn destruction(names: &[&str], is_stdin_used: bool) -> Result<(), Failure> {
+    if names.is_empty() || !io::stderr().is_terminal() {
+        return Ok(());
+    }
+    let terminal: Box<dyn Read> = match is_stdin_used.then(|| File::open("/dev/tty")) {
+        Some(Ok(terminal)) => Box::new(terminal),
+        None if io::stdin().is_terminal() => Box::new(io::stdin()),
+        Some(Err(_)) | None => return Ok(()),
+    };
+    let listed = names[..names.len().min(NAMES_MAX)].join(", ");
+    let more = if names.len() > NAMES_MAX {
+        format!(" and {} more", names.len() - NAMES_MAX)
+    } else {
+        String::new()
+    };
+    eprint!("This destroys the data on the disks of {}{more}. Continue? [y/N] ", escaped(&listed));
+    let mut answer = String::new();
+    let read = BufReader::new(terminal.take(ANSWER_BYTES_MAX)).read_line(&mut answer);
+    if read.is_ok() && ["y", "yes"].contains(&answer.trim().to_lowercase().as_str()) {
+        return Ok(());
+    }
+    Err(Failure::refused("not confirmed; nothing was done").hint("--yes skips the question"))
+}

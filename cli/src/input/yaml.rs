@@ -1,0 +1,182 @@
+//! Parses YAML and JSON within limits. A text is measured, with its aliases expanded, before anything is built from it.
+
+use std::cell::Cell;
+use std::fmt;
+
+use serde::de::{
+    self, DeserializeOwned, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor,
+};
+use serde_json::Value;
+
+use super::without_value;
+
+/// Most values in a text.
+const VALUES_MAX: usize = 2_000_000;
+
+/// Most bytes of strings in a text.
+const STRING_BYTES_MAX: usize = 64 << 20;
+
+/// Deepest nesting: what a node may hold, with the levels of a manifest around it.
+const DEPTH_MAX: usize = 36;
+
+/// Most open brackets, in strings too. The parser's time grows with their square.
+const OPEN_BRACKETS_MAX: usize = 1000;
+
+/// One document.
+pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {
+    check(text).map_err(|(_, reason)| reason)?;
+    serde_norway::from_str(text).map_err(|error| without_value(&error))
+}
+
+/// All documents. An error has the number of its document, from 1.
+pub(crate) fn documents(text: &str) -> Result<Vec<Value>, (usize, String)> {
+    check(text)?;
+    let parse = |(document, number)| {
+        de::Deserialize::deserialize(document).map_err(|error| (number, without_value(&error)))
+    };
+    serde_norway::Deserializer::from_str(text).zip(1..).map(parse).collect()
+}
+
+fn check(text: &str) -> Result<(), (usize, String)> {
+    check_punctuation(text).map_err(|reason| (1, reason))?;
+    let spent = Cell::new((0, 0));
+    for (document, number) in serde_norway::Deserializer::from_str(text).zip(1..) {
+        Measure { spent: &spent, depth: 0 }
+            .deserialize(document)
+            .map_err(|error| (number, without_value(&error)))?;
+    }
+    Ok(())
+}
+
+/// The parser keeps every token of a document in memory before it yields the first value.
+fn check_punctuation(text: &str) -> Result<(), String> {
+    let (mut items, mut open) = (0_usize, 0_usize);
+    for pair in text.as_bytes().windows(2) {
+        match pair {
+            [b'[' | b'{', _] => (items, open) = (items + 1, open + 1),
+            [b']' | b'}', _] => open = open.saturating_sub(1),
+            [b',' | b'\n' | b'\r', _] | [b'-' | b'?', b' '] => items += 1,
+            _ => {}
+        }
+        if open > OPEN_BRACKETS_MAX {
+            return Err(too_deep());
+        }
+    }
+    if items > VALUES_MAX {
+        Err(format!("it has more than {VALUES_MAX} lines and values"))
+    } else {
+        Ok(())
+    }
+}
+
+fn too_deep() -> String {
+    format!("it is nested deeper than {DEPTH_MAX} levels")
+}
+
+/// Counts values and the bytes of strings.
+#[derive(Clone, Copy)]
+struct Measure<'a> {
+    spent: &'a Cell<(usize, usize)>,
+    depth: usize,
+}
+
+impl Measure<'_> {
+    fn spend<E: de::Error>(self, string_bytes: usize) -> Result<(), E> {
+        let (values, bytes) = self.spent.get();
+        self.spent.set((values + 1, bytes + string_bytes));
+        if values >= VALUES_MAX || bytes + string_bytes > STRING_BYTES_MAX {
+            let mib = STRING_BYTES_MAX >> 20;
+            return Err(E::custom(format!(
+                "with its aliases expanded, it has more than {VALUES_MAX} values or {mib} MiB of text"
+            )));
+        }
+        Ok(())
+    }
+
+    fn nested<E: de::Error>(self) -> Result<Self, E> {
+        self.spend(0)?;
+        if self.depth == DEPTH_MAX {
+            Err(E::custom(too_deep()))
+        } else {
+            Ok(Self { depth: self.depth + 1, ..self })
+        }
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for Measure<'_> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        deserializer.deserialize_any(self)
+    }
+}
+
+macro_rules! scalars {
+    ($($method:ident($($type:ty)?)),+) => {
+        $(fn $method<E: de::Error>(self $(, _: $type)?) -> Result<(), E> {
+            self.spend(0)
+        })+
+    };
+}
+
+impl<'de> Visitor<'de> for Measure<'_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a value without a tag")
+    }
+
+    scalars!(
+        visit_unit(),
+        visit_none(),
+        visit_bool(bool),
+        visit_i64(i64),
+        visit_u64(u64),
+        visit_i128(i128),
+        visit_u128(u128),
+        visit_f64(f64)
+    );
+
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<(), E> {
+        self.spend(text.len())
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
+        let inner = self.nested()?;
+        while items.next_element_seed(inner)?.is_some() {}
+        Ok(())
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<(), A::Error> {
+        let inner = self.nested()?;
+        while entries.next_entry_seed(inner, inner)?.is_some() {}
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn aliases_work_within_the_limits() {
+        let value: Value = parse("a: &a [1, x]\nb: *a").unwrap();
+        assert_eq!(value["b"], serde_json::json!([1, "x"]));
+    }
+
+    #[test]
+    fn texts_that_would_exhaust_memory_or_time_are_refused() {
+        let repeated =
+            |anchor: String, count| format!("a: &a {anchor}\nb: [{}]", vec!["*a"; count].join(","));
+        for (text, reason) in [
+            (repeated("x".repeat(1 << 20), 100), "aliases expanded"),
+            (repeated(format!("[{}]", vec!["~"; 2000].join(",")), 2000), "aliases expanded"),
+            ("[".repeat(100_000), "nested deeper"),
+            (format!("{}1", "- ".repeat(50)), "nested deeper"),
+            (format!("[{}]", "1,".repeat(VALUES_MAX)), "lines and values"),
+        ] {
+            let (_, message) = documents(&text).unwrap_err();
+            assert!(message.contains(reason), "{message}");
+        }
+    }
+}
