@@ -8,7 +8,7 @@ import time
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect, sync_playwright
 
-from fleet import Fleet, SlowImage
+from fleet import MBR, Fleet, SlowImage
 
 PAGES = ["/", "/stuck", "/rollouts", "/images", "/cluster", "/events"]
 FIRST_PAINT_SECONDS = 1.5
@@ -148,7 +148,7 @@ def speed(browser, nodes):
 def screenshots(browser, fleet, free, directory):
     """Those of the documentation."""
     os.makedirs(directory, exist_ok=True)
-    slow = SlowImage(os.urandom(64 << 20))
+    slow = SlowImage(MBR + os.urandom((64 << 20) - len(MBR)))
     for node in free[:5]:
         fleet.bessemer("node", "deploy", node, "--image", slow.url, "--checksum", slow.sha256)
     for name, path, scheme, width, height in [

@@ -14,6 +14,9 @@ BESSEMER = pathlib.Path(__file__).parents[2] / "target/debug/bessemer"
 LIMIT_SECONDS = 180
 CLASSES = ["compute", "storage", "gpu"]
 
+# One Linux partition, from 1 MiB to 2 MiB: an image without a partition table is refused.
+MBR = bytes(446) + bytes.fromhex("00000000830000000008000000080000") + bytes(48) + b"\x55\xaa"
+
 
 class Fleet:
     """Runs until it is closed; everything it made is removed then."""
@@ -27,7 +30,7 @@ class Fleet:
         self.api = self._told("api")
         self.url = self._told("dashboard")
         self.image = pathlib.Path(self.directory.name) / "debian-12.raw"
-        self.image.write_bytes(os.urandom(1 << 20) + bytes(30 << 20) + os.urandom(1 << 20))
+        self.image.write_bytes(MBR + os.urandom((1 << 20) - len(MBR)) + bytes(30 << 20) + os.urandom(1 << 20))
 
     def _told(self, what):
         for line in self.process.stdout:

@@ -158,7 +158,7 @@ pub(crate) fn make_image(path: &Path) -> anyhow::Result<()> {
         word ^= word << 5;
         *byte = word.to_le_bytes()[0];
     }
-    file.write_all(&content)?;
+    file.write_all(&bessemer_testkit::with_partition_table(content))?;
     Ok(file.set_len(IMAGE_BYTES)?)
 }
 

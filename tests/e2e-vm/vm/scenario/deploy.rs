@@ -105,14 +105,7 @@ pub(super) async fn manageable(
     machine: &Domain,
     spec: NodeSpec,
 ) -> anyhow::Result<()> {
-    let Domain { uuid, name, .. } = machine;
-    let driver_info = prost_struct([
-        ("redfish_address", site.lab.bmc_url().as_str()),
-        ("redfish_system_id", format!("/redfish/v1/Systems/{uuid}").as_str()),
-        ("redfish_username", "admin"),
-        ("redfish_password", "password"),
-        ("deploy_iso", site.iso_url.as_str()),
-    ]);
+    let (name, driver_info) = (&machine.name, driver_info(site, machine));
     let spec = NodeSpec { driver: "redfish".to_owned(), driver_info: Some(driver_info), ..spec };
     let request = CreateNodeRequest {
         command_id: Uuid::new_v4().to_string(),
@@ -125,6 +118,16 @@ pub(super) async fn manageable(
     site.cluster.client.manage_node(verb(name)).await?;
     site.cluster.until_state(name, "manageable").await?;
     Ok(())
+}
+
+pub(super) fn driver_info(site: &Site, machine: &Domain) -> Struct {
+    prost_struct([
+        ("redfish_address", site.lab.bmc_url().as_str()),
+        ("redfish_system_id", format!("/redfish/v1/Systems/{}", machine.uuid).as_str()),
+        ("redfish_username", "admin"),
+        ("redfish_password", "password"),
+        ("deploy_iso", site.iso_url.as_str()),
+    ])
 }
 
 /// The operating system, with a host name and the owner's key.

@@ -1,5 +1,6 @@
 //! What is shown, one subject per file.
 
+mod bios;
 mod deploy;
 mod firmware;
 mod ipxe;
@@ -31,11 +32,20 @@ pub(crate) enum Scenario {
     NoDhcp,
     /// Two disks, one of which was encrypted, become a mirror, get the system, boot it, and are two disks again.
     Raid,
+    /// A UEFI machine without a port is identified by its boot token, and switched to BIOS for an MBR image.
+    Bios,
 }
 
 impl Scenario {
-    pub(crate) const ALL: &[Self] =
-        &[Self::Firmware, Self::Deploy, Self::Takeover, Self::Ipxe, Self::NoDhcp, Self::Raid];
+    pub(crate) const ALL: &[Self] = &[
+        Self::Firmware,
+        Self::Deploy,
+        Self::Takeover,
+        Self::Ipxe,
+        Self::NoDhcp,
+        Self::Raid,
+        Self::Bios,
+    ];
 
     pub(crate) async fn run(self, site: &mut Site) -> anyhow::Result<()> {
         match self {
@@ -45,6 +55,7 @@ impl Scenario {
             Self::Ipxe => ipxe::run(site).await,
             Self::NoDhcp => no_dhcp::run(site).await,
             Self::Raid => raid::run(site).await,
+            Self::Bios => bios::run(site).await,
         }
     }
 }

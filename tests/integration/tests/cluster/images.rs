@@ -9,7 +9,7 @@ use bessemer_proto::v1::{DeploymentSpec, Node};
 use bessemer_testkit::{Cluster, PartitionedImage, deployment_of, digest_of_file};
 
 /// Size of the disk in the image.
-pub(crate) const IMAGE_BYTES: u64 = 1 << 30;
+pub(crate) const IMAGE_BYTES: u64 = 256 << 20;
 
 /// Size of machines' disks that are larger than the image.
 pub(crate) const LARGE_DISK_BYTES: u64 = 3 << 30;
@@ -17,7 +17,7 @@ pub(crate) const LARGE_DISK_BYTES: u64 = 3 << 30;
 /// The area at both ends of a disk that a GPT takes: LBA 0 to 33, and 33 more at the end.
 const TABLE_BYTES: u64 = 34 * 512;
 
-/// A gibibyte with 128 MiB of files, and the digest of what `qemu-img` converts it to. Each test is a process; the first
+/// A disk with 128 MiB of files, and the digest of what `qemu-img` converts it to. Each test is a process; the first
 /// one of a run builds it.
 static SHARED: LazyLock<(PartitionedImage, String)> = LazyLock::new(|| {
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("partitioned-image");

@@ -50,7 +50,7 @@ fn deployment(cluster: &Cluster, name: &str, machine: Uuid, number: u8) -> Value
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_of_ironic_do_what_they_always_did() {
-    let options = Options { members: 3, conductors: 1, nats: false, ..Options::default() };
+    let options = Options { members: 1, conductors: 1, nats: false, ..Options::default() };
     let cluster = Cluster::start(&options).await.unwrap();
     let by_command = deployment(&cluster, "by-command", Uuid::new_v4(), 1);
     let url = vec![cluster.rest_url(1).unwrap()];

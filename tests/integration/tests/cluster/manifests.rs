@@ -3,14 +3,14 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::Output;
 
 use bessemer_proto::v1::{GetStatusRequest, NodeStatus};
-use bessemer_testkit::redfish::{Boot, RedfishSimulator, Switched};
-use bessemer_testkit::{Cluster, Options, binary, digest_of_file};
-use tokio::sync::mpsc;
+use bessemer_testkit::redfish::SYSTEM;
+use bessemer_testkit::{Cluster, binary, digest_of_file};
 
-use crate::images::{LARGE_DISK_BYTES, placed};
+use crate::images::placed;
+use crate::redfish_site::{Site, said};
 
 /// Everything that a Metal3 user has in a file. `BMCn` and the image's details are filled in.
 const MANIFESTS: &str = r"
@@ -68,37 +68,6 @@ spec:
     spec: {image: IMAGE, hostSelector: {matchLabels: {rack: '7'}}}
 ";
 
-/// Runs an agent on each machine while that is booted from its virtual CD.
-async fn run_machines(
-    home: std::path::PathBuf,
-    api_urls: Vec<String>,
-    mut switched: mpsc::UnboundedReceiver<Switched>,
-) {
-    let mut agents: [Option<Child>; 3] = [const { None }; 3];
-    while let Some(Switched { machine, boots }) = switched.recv().await {
-        if let Some(mut agent) = agents[machine].take() {
-            agent.kill().unwrap();
-            agent.wait().unwrap();
-        }
-        if boots == Some(Boot::Cd) {
-            let home = home.join(machine.to_string());
-            fs::remove_dir_all(home.join("memory")).ok();
-            fs::create_dir_all(home.join("memory")).unwrap();
-            let disk = home.join("disk.img");
-            if !disk.exists() {
-                fs::File::create(&disk).unwrap().set_len(LARGE_DISK_BYTES).unwrap();
-            }
-            let mut agent = Command::new(binary("bessemer-agent"));
-            agent.arg("--mac").arg(format!("52:54:00:00:03:0{machine}"));
-            agent.arg("--disk").arg(disk).arg("--state-dir").arg(home.join("memory"));
-            for url in &api_urls {
-                agent.arg("--api-url").arg(url);
-            }
-            agents[machine] = Some(agent.stdin(Stdio::null()).spawn().unwrap());
-        }
-    }
-}
-
 async fn apply(cluster: &Cluster, file: &Path, arguments: &[&str]) -> Output {
     let mut command = tokio::process::Command::new(binary("bessemer"));
     command.args(["apply", "-f"]).arg(file).args(arguments);
@@ -106,43 +75,28 @@ async fn apply(cluster: &Cluster, file: &Path, arguments: &[&str]) -> Output {
     command.output().await.unwrap()
 }
 
-fn said(output: &Output) -> String {
-    let text = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it).into_owned());
-    text.concat()
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn metal3s_manifests_deploy_hosts_and_applied_again_they_change_nothing() {
-    let options = Options {
-        members: 1,
-        conductors: 1,
-        nats: false,
-        conductor_config: "[redfish]\ndeploy_iso = \"http://images.example/deploy.iso\"\n".into(),
-        ..Options::default()
-    };
-    let cluster = Cluster::start(&options).await.unwrap();
-    let simulator = RedfishSimulator::start(3).unwrap();
-    let home = cluster.home().join("hosts");
-    let machines =
-        tokio::spawn(run_machines(home, cluster.api_urls().to_vec(), simulator.switched()));
-    let image = placed(&cluster);
+    let site = Site::start(3).await;
+    let cluster = &site.cluster;
+    let image = placed(cluster);
     let digest = digest_of_file(&image).unwrap();
     let image = format!(
         "{{url: 'file://{}', checksum: {digest}, checksumType: sha256, format: qcow2}}",
         image.display()
     );
     let mut manifests = MANIFESTS.replace("IMAGE", &image);
-    for (number, bmc) in simulator.bmcs().iter().enumerate() {
+    for (number, bmc) in site.simulator.bmcs().iter().enumerate() {
         let address = format!("redfish-virtualmedia+{}/redfish/v1/Systems/1", bmc.address);
         manifests = manifests.replace(&format!("BMC{number}"), &address);
     }
     let file = cluster.home().join("manifests.yaml");
     fs::write(&file, manifests).unwrap();
 
-    let few = apply(&cluster, &file, &["--max-nodes", "4"]).await;
+    let few = apply(cluster, &file, &["--max-nodes", "4"]).await;
     assert_eq!(few.status.code(), Some(2), "{}", said(&few));
     assert!(said(&few).contains("5 machines are to be changed"), "{}", said(&few));
-    let applied = apply(&cluster, &file, &["--timeout", "10m"]).await;
+    let applied = apply(cluster, &file, &["--timeout", "10m"]).await;
     assert!(applied.status.success(), "{}", said(&applied));
 
     let status = async |node: &str| -> NodeStatus {
@@ -164,9 +118,30 @@ async fn metal3s_manifests_deploy_hosts_and_applied_again_they_change_nothing() 
 
     let revision = async || cluster.client.get_status(GetStatusRequest {}).await.unwrap().revision;
     let before = revision().await;
-    let again = apply(&cluster, &file, &[]).await;
+    let again = apply(cluster, &file, &[]).await;
     assert!(again.status.success(), "{}", said(&again));
     assert_eq!(said(&again).matches("is as it is to be").count(), 5, "{}", said(&again));
     assert_eq!(revision().await, before);
-    machines.abort();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn host_in_use_is_adopted_and_never_touched() {
+    let site = Site::start(1).await;
+    let bmc = site.bmc(0);
+    bmc.bend(SYSTEM, "/PowerState", "On".into());
+    let file = site.cluster.home().join("host.yaml");
+    for image in ["old", "new"] {
+        let manifest = format!(
+            "kind: BareMetalHost\nmetadata: {{name: running}}\nstatus: {{provisioning: {{state: provisioned}}}}\n\
+             spec:\n  online: false\n  bmc: {{address: 'redfish-virtualmedia+{}{SYSTEM}'}}\n  \
+             image: {{url: 'http://images.example/{image}', checksum: '{}'}}\n",
+            bmc.address,
+            "ab".repeat(32),
+        );
+        fs::write(&file, manifest).unwrap();
+        let applied = apply(&site.cluster, &file, &[]).await;
+        assert!(applied.status.success(), "{}", said(&applied));
+        assert_eq!(site.status("running").await.provision_state, "active");
+    }
+    assert_eq!(bmc.orders(), [""; 0]);
 }

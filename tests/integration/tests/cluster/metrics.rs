@@ -5,7 +5,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use bessemer_proto::v1::{CleanNodeRequest, RequestedStep};
-use bessemer_testkit::{Cluster, Options, Process, deployment_of, free_port, verb, wait_for};
+use bessemer_testkit::{
+    Cluster, Options, Process, deployment_of, free_port, verb, wait_for, with_partition_table,
+};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
@@ -70,7 +72,7 @@ fn alerts_and_the_grafana_dashboard_use_metrics_that_there_are() {
 async fn what_is_served_is_what_is_documented() -> anyhow::Result<()> {
     let options = Options { conductors: 1, ..Options::default() };
     let mut cluster = Cluster::start(&options).await?;
-    let content = vec![7; 1 << 20];
+    let content = with_partition_table(vec![7; 1 << 20]);
     let image = cluster.home().join("disk.raw");
     std::fs::write(&image, &content)?;
     cluster.available_node("m1", 64 << 20).await?;

@@ -12,7 +12,7 @@ use bessemer_proto::v1::{
 use bessemer_testkit::{Cluster, Options, deployment_of, digest_of_file, verb};
 use uuid::Uuid;
 
-use crate::images::{LARGE_DISK_BYTES, placed};
+use crate::images::{IMAGE_BYTES, LARGE_DISK_BYTES, placed};
 
 const NAME: &str = "refuser";
 
@@ -122,12 +122,14 @@ async fn a_replayed_command_id_has_the_first_outcome() {
     assert_refused(&error.into(), "COMMAND_ID_REUSED", &["draw a new one"]);
 }
 
+const SMALL_DISK_BYTES: u64 = 16 << 20;
+
 /// What only the image itself shows: the deployment fails before the machine is touched, and the cache keeps nothing.
 #[tokio::test(flavor = "multi_thread")]
 async fn bad_images_fail_before_the_machine_is_touched() {
     let options = Options { members: 1, conductors: 1, nats: false, ..Options::default() };
     let cluster = Cluster::start(&options).await.unwrap();
-    let node = cluster.available_node(NAME, LARGE_DISK_BYTES).await.unwrap();
+    let node = cluster.available_node(NAME, SMALL_DISK_BYTES).await.unwrap();
     let disk = cluster.disk(&node);
     let untouched = digest_of_file(&disk).unwrap();
     let console_before = fs::read_to_string(disk.with_file_name("console.log")).ok();
@@ -144,7 +146,7 @@ async fn bad_images_fail_before_the_machine_is_touched() {
     }
     let images = cluster.client.list_images(ListImagesRequest {}).await.unwrap().images;
     let names: Vec<_> = images.iter().map(|image| image.name.as_str()).collect();
-    assert!(names.iter().all(|name| *name == "too-large.qcow2"), "kept {names:?}");
+    assert!(names.iter().all(|name| *name == "disk.qcow2"), "kept {names:?}");
     assert_eq!(fs::read_to_string(disk.with_file_name("console.log")).ok(), console_before);
 }
 
@@ -181,8 +183,6 @@ fn bad_images(cluster: &Cluster) -> Vec<BadImage> {
     let data = home.join("external.data");
     let option = format!("data_file={}", data.display());
     qemu_img(&["create", "-q", "-f", "qcow2", "-o", &option, path(&external), "64M"]);
-    let large = home.join("too-large.qcow2");
-    qemu_img(&["create", "-q", "-f", "qcow2", path(&large), "8G"]);
     vec![
         case("wrong checksum", deployment_of(&good, &wrong), &[&wrong, &right]),
         case(
@@ -200,8 +200,8 @@ fn bad_images(cluster: &Cluster) -> Vec<BadImage> {
         ),
         case(
             "larger than the disk",
-            declared(&large, "qcow2"),
-            &["8589934592", &LARGE_DISK_BYTES.to_string()],
+            declared(&good, "qcow2"),
+            &[&IMAGE_BYTES.to_string(), &SMALL_DISK_BYTES.to_string()],
         ),
     ]
 }

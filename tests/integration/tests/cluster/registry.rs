@@ -4,7 +4,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use bessemer_proto::v1::{DeploymentSpec, ImageSpec};
-use bessemer_testkit::{Cluster, Options, Process, digest_of_prefix, free_port, wait_for};
+use bessemer_testkit::{
+    Cluster, Options, Process, digest_of_prefix, free_port, wait_for, with_partition_table,
+};
 use reqwest::header::{CONTENT_TYPE, LOCATION};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -100,7 +102,10 @@ async fn each_node_gets_the_disk_for_its_architecture_by_its_own_pull_secret() {
     let home = tempfile::tempdir().unwrap();
     let registry = Registry::start(home.path()).await;
     let cluster = Cluster::start(&registry.cluster_options()).await.unwrap();
-    let kinds = [("x86_64", "amd64", vec![1; 1 << 20]), ("aarch64", "arm64", vec![2; 1 << 20])];
+    let kinds = [
+        ("x86_64", "amd64", with_partition_table(vec![1; 1 << 20])),
+        ("aarch64", "arm64", with_partition_table(vec![2; 1 << 20])),
+    ];
     let mut images = Vec::new();
     for (_, architecture, disk) in &kinds {
         let (config, layer) = (registry.put_blob(b"{}").await, registry.put_blob(disk).await);

@@ -12,6 +12,7 @@ use bessemer_proto::v1::{
 };
 use bessemer_testkit::{
     Cluster, Options, deployment_of, digest_of_file, prost_struct, settled_history, verb, wait_for,
+    with_partition_table,
 };
 use futures::future::join_all;
 use serde_json::Value;
@@ -56,7 +57,7 @@ async fn fleet(cluster: &Cluster) -> Vec<String> {
 
 fn image(cluster: &Cluster) -> PathBuf {
     let path = cluster.home().join("small.raw");
-    std::fs::write(&path, vec![7; 1 << 20]).unwrap();
+    std::fs::write(&path, with_partition_table(vec![7; 1 << 20])).unwrap();
     path
 }
 

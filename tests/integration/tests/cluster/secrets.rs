@@ -233,3 +233,49 @@ async fn readers_are_told_no_secret_of_old() {
 }
 
 const PATIENCE: std::time::Duration = std::time::Duration::from_secs(60);
+
+#[tokio::test(flavor = "multi_thread")]
+async fn readers_see_no_user_data_and_no_tokens_in_urls() {
+    const SECRET: &str = "pl4nt3d0";
+    let cluster = Cluster::start(&options(false)).await.unwrap();
+    cluster.available_node(NAME, 1 << 26).await.unwrap();
+    let user_data = cluster.home().join("user-data");
+    fs::write(&user_data, format!("#cloud-config\npassword: {SECRET}\n")).unwrap();
+    let origin = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}/os.raw?signature={SECRET}", origin.local_addr().unwrap());
+    tokio::spawn(axum::serve(origin, axum::Router::new()).into_future());
+    run(&cluster, &["node", "set", NAME, "--property", &format!("mirror={url}")]);
+    let (checksum, user_data) = ("ab".repeat(32), user_data.display().to_string());
+    run(
+        &cluster,
+        &[
+            "node",
+            "deploy",
+            NAME,
+            "--image",
+            &url,
+            "--checksum",
+            &checksum,
+            "--user-data",
+            &user_data,
+        ],
+    );
+    cluster.until_state(NAME, "deploy failed").await.unwrap();
+
+    let pki = cluster.pki.as_ref().unwrap();
+    let reader =
+        Client::over(&pki.transport("reader", "looker").unwrap(), cluster.api_urls()).unwrap();
+    let node =
+        reader.get_node(GetNodeRequest { node: NAME.into(), ..Default::default() }).await.unwrap();
+    let events = reader
+        .list_events(ListEventsRequest { page_size: 1000, ..Default::default() })
+        .await
+        .unwrap();
+    let logs = [&cluster.members[0], &cluster.conductors[0], &cluster.caches[0].process]
+        .map(|it| it.last_words());
+    for shown in [format!("{node:?}"), format!("{events:?}"), logs.concat()] {
+        assert!(shown.contains("os.raw") && !shown.contains(SECRET), "{shown}");
+    }
+    let drive = node.status.unwrap().deployment.unwrap().spec.unwrap().config_drive.unwrap();
+    assert_eq!(drive.user_data, b"******");
+}

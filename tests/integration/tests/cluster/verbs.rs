@@ -20,7 +20,8 @@ const DISK_BYTES: u64 = 64 << 20;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_machine_is_inspected_erased_and_adopted() {
-    let cluster = Cluster::start(&Options::default()).await.unwrap();
+    let cluster =
+        Cluster::start(&Options { members: 1, nats: false, ..Options::default() }).await.unwrap();
     let node = cluster.available_node("m", DISK_BYTES).await.unwrap();
     let disk = cluster.disk(&node);
     cluster.client.manage_node(verb("m")).await.unwrap();

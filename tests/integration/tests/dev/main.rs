@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::{Output, Stdio};
 use std::time::Duration;
 
-use bessemer_testkit::binary;
+use bessemer_testkit::{binary, with_partition_table};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
@@ -235,7 +235,7 @@ async fn a_doctor_tells_what_is_wrong() {
     assert!(output.status.success(), "{output:?}");
     assert!(said_to_people.contains("ok       members     all 3 answer"), "{said_to_people}");
     // `dev` runs one conductor, which is worth a warning once there is a node.
-    dev.json("node create --name m1 --driver fake").await;
+    dev.json("node create --name m1 --driver fake --port 52:54:00:00:00:01").await;
     let findings = dev.json("doctor").await;
     let warnings = findings.as_array().unwrap().iter();
     let warnings: Vec<_> = warnings.filter(|finding| finding["severity"] == "warning").collect();
@@ -279,7 +279,7 @@ async fn a_machine_is_deployed_from_the_dashboard_and_followed_until_it_is_activ
     let arguments = ["--listen", "127.0.0.1:0", "--machines", "1"];
     let dev = Dev::start(&arguments, data.path()).await;
     let image = data.path().join("disk.raw");
-    let content: Vec<u8> = (0..1_u32 << 20).map(|at| (at % 251) as u8).collect();
+    let content = with_partition_table((0..1_u32 << 20).map(|at| (at % 251) as u8).collect());
     std::fs::write(&image, &content).unwrap();
     for verb in ["manage", "provide"] {
         let output = dev.bessemer(&format!("node {verb} machine-1 --wait --timeout 50s")).await;

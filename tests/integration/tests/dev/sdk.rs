@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use bessemer_testkit::{binary, python, run};
+use bessemer_testkit::{binary, python, run, with_partition_table};
 
 use crate::{Dev, LIMIT};
 
@@ -14,7 +14,7 @@ async fn deploys(mut example: Command) {
     let data = tempfile::tempdir().unwrap();
     let dev = Dev::start(&["--listen", "127.0.0.1:0"], data.path()).await;
     let image = data.path().join("disk.raw");
-    std::fs::write(&image, vec![7; 1 << 20]).unwrap();
+    std::fs::write(&image, with_partition_table(vec![7; 1 << 20])).unwrap();
     // Nobody listens at the first one.
     example
         .args([&format!("http://127.0.0.1:1,{}", dev.api), "m1"])

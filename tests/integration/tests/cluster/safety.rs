@@ -1,0 +1,100 @@
+//! Only the node's own machine is erased, and only the disks that may be.
+
+use std::fs;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+use bessemer_testkit::redfish::SYSTEM;
+
+use crate::images::{LARGE_DISK_BYTES, placed};
+use crate::redfish_site::{Site, mac_address};
+
+const DATA: &[u8] = b"somebody's data";
+const UUID: &str = "4c4c4544-0042-3510-8052-b4c04f564433";
+const OTHER_UUID: &str = "37383638-3330-4d32-3237-333530333536";
+
+fn write_data(disk: &Path) {
+    let file = fs::File::create(disk).unwrap();
+    file.set_len(LARGE_DISK_BYTES).unwrap();
+    file.write_all_at(DATA, 0).unwrap();
+}
+
+fn has_data(disk: &Path) -> bool {
+    let mut start = [0; DATA.len()];
+    fs::File::open(disk).unwrap().read_exact_at(&mut start, 0).unwrap();
+    start == DATA
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn machine_with_the_address_of_a_node_and_another_uuid_is_not_erased() {
+    let site = Site::start(1).await;
+    let disk = site.file(0, "a.img");
+    write_data(&disk);
+    fs::write(site.file(0, "uuid"), OTHER_UUID).unwrap();
+    site.bmc(0).bend(SYSTEM, "/UUID", UUID.into());
+    site.enroll(0, "n", &format!("--port {}", mac_address(0))).await;
+    site.succeeds("node provide n").await;
+    let status = site.until("n", |status| !status.lookup_conflict.is_empty()).await;
+    assert!(
+        [UUID, OTHER_UUID].iter().all(|uuid| status.lookup_conflict.contains(uuid)),
+        "{status:?}"
+    );
+    site.fails("doctor", &["an agent was refused for n", "leaves the data on the disks"]).await;
+    assert!(has_data(&disk));
+
+    site.succeeds(&format!("node set n --property system_uuid={OTHER_UUID}")).await;
+    site.until("n", |status| status.provision_state == "available").await;
+    assert!(!has_data(&disk));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn skipped_disk_survives_cleaning_and_deployment() {
+    let site = Site::start(1).await;
+    let (protected, other) = (site.file(0, "a.img"), site.file(0, "b.img"));
+    write_data(&protected);
+    write_data(&other);
+    let skip = format!(r#"--property skip_block_devices=[{{"name":"{}"}}]"#, protected.display());
+    site.enroll(0, "n", &format!("--port {} {skip}", mac_address(0))).await;
+    site.succeeds("node provide n --wait").await;
+    assert!(has_data(&protected) && !has_data(&other));
+
+    site.succeeds(&format!(
+        "node deploy n --image file://{} --wait",
+        placed(&site.cluster).display()
+    ))
+    .await;
+    let written = site.status("n").await.deployment.unwrap().write.unwrap();
+    assert_eq!(Path::new(&written.device), other);
+    assert!(has_data(&protected));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_that_cannot_be_identified_fails_before_the_machine_is_touched() {
+    let site = Site::start(1).await;
+    site.enroll(
+        0,
+        "n",
+        "--driver-info redfish_usernam=admin --property root_device={\"size\":\"big\"}",
+    )
+    .await;
+    let problems = ["no port", "did you mean redfish_username?", "properties.root_device"];
+    site.fails("node validate n", &problems).await;
+    site.fails("node provide n --wait", &["no port", "bessemer port create"]).await;
+    assert!(
+        !site.bmc(0).orders().iter().any(|order| order.contains(r#""On""#)),
+        "{:?}",
+        site.bmc(0).orders()
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cleaning_fails_when_a_disk_is_missing() {
+    let site = Site::start(0).await;
+    site.succeeds(
+        "node create --name n --driver fake --port 52:54:00:00:03:ff --property expected_disks=2",
+    )
+    .await;
+    site.succeeds("node manage n --wait").await;
+    site.fails("node provide n --wait", &["1 of 2 expected disks", "properties.expected_disks=1"])
+        .await;
+}
