@@ -165,6 +165,14 @@ impl Shared {
     }
 
     async fn run(self: Arc<Self>, preparation: Preparation) -> Result<Entry, PrepareError> {
+        if preparation.expected.as_ref().is_some_and(|digest| digest.algorithm() == Algorithm::Md5)
+        {
+            let source = masked(&preparation.request.spec.source);
+            tracing::warn!(
+                source,
+                "the checksum is an MD5, which does not protect against a forged image; use SHA-256"
+            );
+        }
         let waiting = self.metrics.waiting();
         let progress = preparation.progress.clone();
         progress.report(Phase::Queued, 0, 0);

@@ -52,7 +52,8 @@ pub struct Config {
     /// Files with secrets of at least 32 bytes. If there are any, images are read only by URLs that a conductor has signed
     /// with one of them; the first is what this cache itself signs with, when it copies from a peer.
     pub url_key_files: Vec<PathBuf>,
-    /// Whether md5 is accepted as a checksum. Not by default, unlike in Ironic: two images with the same md5 can be made at will.
+    /// Whether md5 is accepted as a checksum. It is by default, as in Ironic, with a warning: two images with the same md5 can
+    /// be made at will.
     pub allow_md5: bool,
     /// How sources are fetched over HTTP.
     pub http: HttpConfig,
@@ -99,7 +100,7 @@ impl Default for Config {
             send_limit_bytes_per_second: 0,
             client_limit_bytes_per_second: 0,
             url_key_files: Vec::new(),
-            allow_md5: false,
+            allow_md5: true,
             http: HttpConfig::default(),
             s3: None,
             tls: bessemer_runtime::tls::Config::default(),

@@ -149,8 +149,7 @@ async fn a_fixed_vhd_is_read_as_declared() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_raw_digest_follows_ironics_rule() {
-    let allow_md5 = |config: &mut bessemer_image_cache::Config| config.allow_md5 = true;
-    let (cache, disk) = (Cache::start_in(tempfile::tempdir().unwrap(), allow_md5).await, disk(2));
+    let (cache, disk) = (Cache::start().await, disk(2));
     let image = qcow2(&disk, &[]);
     let (raw_url, qcow2_url) = (cache.local("raw", &disk), cache.local("qcow2", &image));
     let digest = |algorithm: &str, bytes: &[u8]| {

@@ -183,8 +183,10 @@ async fn sources_that_are_too_large_gone_or_out_of_bounds() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_md5_is_refused_unless_it_is_allowed() {
-    let (cache, origin, md5) = (Cache::start().await, Origin::start().await, "a".repeat(32));
+async fn md5_is_refused_when_it_is_switched_off() {
+    let cache =
+        Cache::start_in(tempfile::tempdir().unwrap(), |config| config.allow_md5 = false).await;
+    let (origin, md5) = (Origin::start().await, "a".repeat(32));
     let source = origin.put_bytes("disk", b"never read");
     let listed = origin.put_bytes("MD5SUMS", format!("{md5}  disk\n").as_bytes());
     for checksum in [md5, listed] {
