@@ -73,7 +73,7 @@ pub(crate) async fn render(
     let installation =
         deployment.spec.installation.as_ref().ok_or("the deployment installs nothing")?;
     let heartbeat_url = format!("{base}/v1/heartbeat/{}", node.id);
-    let variables = variables(node, installation, &heartbeat_url, token);
+    let variables = variables(node, installation, template, &heartbeat_url, token);
     let mut text = sandbox::render(template, variables).await?;
     // pykickstart would read the file, or ask the server, on this host. It ends lines in more places than we do, so the word is
     // taken nowhere.
@@ -86,10 +86,25 @@ pub(crate) async fn render(
 }
 
 /// Ironic's names, as far as there is such a thing here.
-fn variables(node: &Node, installation: &Installation, heartbeat_url: &str, token: &str) -> Value {
-    let mut options = json!({"heartbeat_url": heartbeat_url, "agent_token": token});
+fn variables(
+    node: &Node,
+    installation: &Installation,
+    template: &str,
+    heartbeat_url: &str,
+    token: &str,
+) -> Value {
+    // The config drive is part of the conclusion.
+    let mut options =
+        json!({"heartbeat_url": heartbeat_url, "agent_token": token, "config_drive": ""});
     match &installation.source {
-        InstallSource::Tree { url } => options["repo_url"] = json!(url),
+        InstallSource::Tree { url } => {
+            options["repo_url"] = json!(url);
+            // Ironic gives a tree's URL as `liveimg_url`. Other templates tell a tree by the absence of that variable.
+            if template.contains("is_source_a_path") {
+                options["is_source_a_path"] = json!("true");
+                options["liveimg_url"] = json!(url);
+            }
+        }
         InstallSource::LiveImage { url, sha256 } => {
             options["liveimg_url"] = json!(url);
             options["liveimg_checksum"] = json!(sha256);

@@ -131,7 +131,11 @@ fn evaluate(job: &Job) -> Result<String, String> {
     environment.add_filter("quote", quote);
     let text = environment.render_str(&job.template, &job.variables).map_err(|error| {
         let line = error.line().map_or_else(String::new, |line| format!("line {line}: "));
-        let detail = error.detail().map_or_else(String::new, |detail| format!(": {detail}"));
+        let expression = error.range().and_then(|range| job.template.get(range));
+        let undefined = expression.filter(|_| error.kind() == ErrorKind::UndefinedError);
+        let detail = undefined
+            .or_else(|| error.detail())
+            .map_or_else(String::new, |detail| format!(": {detail}"));
         format!("{line}{}{detail}", error.kind())
     })?;
     if text.len() > TEXT_BYTES_MAX {

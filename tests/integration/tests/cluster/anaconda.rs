@@ -21,6 +21,7 @@ const NAME: &str = "to-install";
 const ADDRESS: &str = "52:54:00:0a:0c:0d";
 const TREE: &str = "http://mirror.example/BaseOS/x86_64/os/";
 const PYKICKSTART: &str = "pykickstart==3.78";
+const IRONIC: &str = "ironic==39.0.0";
 const LIMIT: Duration = Duration::from_secs(120);
 
 /// Longer than a test takes.
@@ -61,6 +62,7 @@ print(json.dumps({
     "end": str(handler.reboot).split()[-1],
     "disks": handler.ignoredisk.onlyuse,
     "url": handler.url.url,
+    "liveimg": handler.liveimg.url,
     "packages": handler.packages.packageList,
     "scripts": [[kinds.get(it.type, it.type), it.script] for it in handler.scripts],
 }))
@@ -279,6 +281,78 @@ async fn a_machine_is_installed_by_its_kickstart() {
     assert_eq!(site.say(&text, "late", "error"), "409");
 }
 
+/// The template in Ironic's package, which is installed without its dependencies.
+fn stock_template(python: &Path) -> String {
+    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(IRONIC);
+    let template = directory.join("ironic/drivers/modules/ks.cfg.template");
+    if !template.exists() {
+        let mut pip = Command::new(python);
+        pip.args([
+            "-m",
+            "pip",
+            "install",
+            "--quiet",
+            "--no-deps",
+            "--no-compile",
+            "--upgrade",
+            IRONIC,
+        ]);
+        run(pip.arg("--target").arg(&directory), "pip install ironic");
+    }
+    fs::read_to_string(template).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stock_template_of_ironic_works_for_trees_and_live_images() {
+    const LIVE_IMAGE: &str = "http://mirror.example/root.tar.gz";
+    let site = Site::start(BOOT_SECONDS).await;
+    let ks_template = stock_template(&site.python);
+    let live_image = DeploymentSpec {
+        image: Some(ImageSpec {
+            source: LIVE_IMAGE.to_owned(),
+            checksum: "ab".repeat(32),
+            ..ImageSpec::default()
+        }),
+        kernel: format!("{TREE}vmlinuz"),
+        ramdisk: format!("{TREE}initrd.img"),
+        anaconda: Some(AnacondaOptions {
+            ks_template: ks_template.clone(),
+            stage2: format!("{TREE}install.img"),
+        }),
+        ..from_tree()
+    };
+    for (spec, command, url) in
+        [(by_template(&ks_template), "url", TREE), (live_image, "liveimg", LIVE_IMAGE)]
+    {
+        site.deploy(spec).await;
+        let read = site.read(&site.kickstart().await, "RHEL9");
+        assert_eq!((read[command].as_str(), read["end"].as_str()), (Some(url), Some("shutdown")));
+        // The template's own callbacks, which come before ours.
+        for kind in ["pre", "post"] {
+            let script = read["scripts"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .find(|script| script[0] == kind)
+                .unwrap();
+            run(
+                Command::new("sh").args(["-ec", script[1].as_str().unwrap()]),
+                "apt-get install curl",
+            );
+        }
+        let boots_disk = async || {
+            (site.record("boot").trim() == "default")
+                .then_some(())
+                .ok_or_else(|| site.record("boot"))
+        };
+        wait_for("boot device to be the disk", LIMIT, boots_disk).await.unwrap();
+        fs::write(site.machine.join("power"), "0").unwrap();
+        site.cluster.until_state(NAME, "active").await.unwrap();
+        site.cluster.client.undeploy_node(verb(NAME)).await.unwrap();
+        site.cluster.until_state(NAME, "available").await.unwrap();
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn an_installer_that_gives_up_ends_the_deployment_with_its_words() {
     let site = Site::start(BOOT_SECONDS).await;
@@ -313,7 +387,7 @@ async fn a_template_that_is_no_kickstart_fails_before_the_machine_is_touched() {
     let before = site.record("orders.log");
     let hungry = format!("{{% set a = 'aaaaaaaa' %}}{}", "{% set a = a ~ a %}".repeat(40));
     let cases = [
-        ("cmdline\n{{ ks_options.repo }}\n", "line 2: undefined value"),
+        ("cmdline\n{{ ks_options.repo }}\n", "line 2: undefined value: ks_options.repo"),
         ("cmdline\n%ksappend /etc/passwd\n", "line 2: %ksappend is not taken"),
         ("cmdline\r%ksappend /etc/passwd\n", "line 1: %ksappend is not taken"),
         ("cmdline\nno-such-command\n", "Unknown command: no-such-command"),
