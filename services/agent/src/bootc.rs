@@ -64,12 +64,7 @@ pub(crate) async fn install(
     let keys = machine.keep_secret("authorized-keys", &options.authorized_keys)?;
     let ended = async {
         podman.pull(machine, &container, &task.pull_secret).await?;
-        podman
-            .run(
-                "bootc install",
-                run_arguments(&podman.name, &container, &root, root_mib, &options, &keys),
-            )
-            .await
+        podman.run("bootc install", run_arguments(&podman.name, task, &root, root_mib, &keys)).await
     }
     .await;
     std::fs::remove_file(&keys).ok();
@@ -100,15 +95,15 @@ const fn left_free_mib(options: &BootcOptions) -> u64 {
     if options.tpm2_luks { LEFT_FREE_MIB + BOOT_MIB } else { LEFT_FREE_MIB }
 }
 
-/// What podman is told: `bootc install to-disk` as Ironic's agent runs it.
+/// The arguments with which podman runs `bootc install to-disk`.
 fn run_arguments(
     name: &str,
-    container: &PinnedContainer,
+    task: &BootcInstallTask,
     root: &FoundDisk,
     root_mib: u64,
-    options: &BootcOptions,
     keys: &Path,
 ) -> Vec<String> {
+    let options = task.options.clone().unwrap_or_default();
     let device = root.path.display().to_string();
     let mut arguments: Vec<String> = [
         "run",
@@ -135,12 +130,13 @@ fn run_arguments(
     if !options.authorized_keys.is_empty() {
         arguments.push(format!("--volume={}:{KEYS_INSIDE}:ro", keys.display()));
     }
-    arguments.push(container.reference.clone());
+    arguments.push(task.container.clone().unwrap_or_default().reference);
     arguments
         .extend(["bootc", "install", "to-disk", "--wipe", "--skip-fetch-check"].map(str::to_owned));
     arguments.push(format!("--root-size={root_mib}M"));
-    if !Path::new("/sys/fs/selinux/enforce").exists() {
-        arguments.push("--disable-selinux".to_owned());
+    // The container runs by its digest, which an upgrade would otherwise follow.
+    if !task.upgrade_reference.is_empty() {
+        arguments.push(format!("--target-imgref={}", task.upgrade_reference));
     }
     if options.tpm2_luks {
         arguments.push("--block-setup=tpm2-luks".to_owned());
@@ -303,7 +299,12 @@ mod tests {
             PinnedContainer { reference: "host/os@sha256:ab".to_owned(), insecure: false };
         let root = FoundDisk { path: PathBuf::from("/dev/null"), disk: Default::default() };
         let options = BootcOptions { authorized_keys: "ssh-ed25519 A".to_owned(), tpm2_luks: true };
-        let told = run_arguments("n", &container, &root, 1000, &options, Path::new("/keys"));
+        let task = BootcInstallTask {
+            container: Some(container.clone()),
+            options: Some(options),
+            ..Default::default()
+        };
+        let told = run_arguments("n", &task, &root, 1000, Path::new("/keys"));
         let place = told.iter().position(|it| *it == container.reference).unwrap();
         for given in [
             "--privileged",

@@ -40,6 +40,7 @@ pub(super) async fn install(
         container: Some(pinned_to_proto(&container)),
         pull_secret: pull_secret(context, &node_of(context, job)?, image_of(&spec)?)?,
         options: spec.bootc.as_ref().map(options_to_proto),
+        upgrade_reference: upgrade_reference(&image_of(&spec)?.source).to_owned(),
         root_device: spec.root_device.into_iter().collect(),
         disk_policy: None,
     };
@@ -48,5 +49,32 @@ pub(super) async fn install(
             Ok(StepResult::Installed(report_from_proto(report)))
         }
         other => Err(agent_task::unexpected(job, other.as_ref())),
+    }
+}
+
+/// The source without scheme and digest; empty if it has a digest and no tag.
+fn upgrade_reference(source: &str) -> &str {
+    let reference = source.split_once("://").map_or(source, |(_, reference)| reference);
+    match reference.split_once('@') {
+        Some((name, _)) if name.rsplit('/').next().is_some_and(|last| last.contains(':')) => name,
+        Some(_) => "",
+        None => reference,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn upgrades_follow_the_tag() {
+        for (source, expected) in [
+            ("oci://host:5000/os:42", "host:5000/os:42"),
+            ("oci://host/os", "host/os"),
+            ("oci://host/os:42@sha256:ab", "host/os:42"),
+            ("oci://host:5000/os@sha256:ab", ""),
+        ] {
+            assert_eq!(upgrade_reference(source), expected);
+        }
     }
 }

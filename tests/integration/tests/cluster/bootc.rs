@@ -192,10 +192,12 @@ async fn the_container_that_the_tag_meant_installs_itself() {
         "--skip-fetch-check",
         "--root-size=1280M",
         "--via-loopback",
+        &format!("--target-imgref={}/ship/os:latest", harbour.registry.host),
         "ssh-ed25519 AAAA captain",
     ] {
         assert!(on_disk.contains(told), "{told} in {on_disk}");
     }
+    assert!(!on_disk.contains("--disable-selinux"), "{on_disk}");
     assert_config_drive(&cluster, &node, "pier");
     let events = serde_json::to_string(
         &cluster
