@@ -33,6 +33,11 @@ pub(super) fn described(node: &Node, brought: Brought) -> Result<v1::DeploymentS
     let interface = node.spec.deploy_interface();
     let image = image(&info, interface)?;
     let is_partition = image.as_ref().is_some_and(|it| it.image_type == "partition");
+    let partitions = match interface {
+        _ if is_partition => Some(partitions(&info)?),
+        DeployInterface::Direct => check_whole_disk(&info).map(|()| None)?,
+        _ => None,
+    };
     let config_drive = match brought.config_drive {
         Some(drive) => Some(drive),
         None => match node.spec.instance_info.get("configdrive") {
@@ -58,7 +63,7 @@ pub(super) fn described(node: &Node, brought: Brought) -> Result<v1::DeploymentS
         image_download_source: download_source(node)?,
         config_drive,
         root_device: if boots_ramdisk { BTreeMap::new() } else { root_device(node)? },
-        partitions: is_partition.then(|| partitions(&info)).transpose()?,
+        partitions,
         deploy_steps: brought.deploy_steps,
         boot_iso,
         bootc: bootc(&info, interface)?,
@@ -155,9 +160,11 @@ fn image(info: &Info<'_>, interface: DeployInterface) -> Result<Option<v1::Image
     // Clients often leave there what is said of images of disks.
     let installs = interface == DeployInterface::Anaconda;
     let of_disk = |key| if installs { Ok(String::new()) } else { info.text(key) };
-    // What a ramdisk boots is not an image that is written; Ironic's clients often leave both there.
+    // Ironic's clients repeat the ramdisk's URL as `image_source`, which older versions of Ironic required.
     let needs_image = [DeployInterface::Direct, DeployInterface::Bootc, DeployInterface::Anaconda];
-    if source.is_empty() && !needs_image.contains(&interface) {
+    let is_unused =
+        interface == DeployInterface::Ramdisk && (info.has("kernel") || info.has("boot_iso"));
+    if is_unused || (source.is_empty() && !needs_image.contains(&interface)) {
         return Ok(None);
     }
     let mut image_type = of_disk("image_type")?;
@@ -198,6 +205,20 @@ fn partitions(info: &Info<'_>) -> Result<v1::PartitionLayout, Fault> {
         ephemeral_format: info.text("ephemeral_format")?,
         preserve_ephemeral: info.flag("preserve_ephemeral")?,
     })
+}
+
+/// A whole-disk image fills the disk, so `root_gb`, which Nova always sends, is the only size that it accepts.
+fn check_whole_disk(info: &Info<'_>) -> Result<(), Fault> {
+    for key in ["swap_mb", "ephemeral_gb"] {
+        let size = info.number(key)?;
+        if size > 0 {
+            return Err(Fault::bad_request(format!(
+                "instance_info/{key} is {size}, but a whole-disk image has its own partitions; remove it, or set \
+                 image_type to `partition` if the image is a file system"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// That of the instance, else that of the machine.
@@ -279,13 +300,17 @@ mod tests {
 
     /// What a node with `autodetect` and a hint for its disk is to get.
     fn detected(instance_info: &Value) -> v1::DeploymentSpec {
+        described_for(DeployInterface::Autodetect, instance_info).unwrap()
+    }
+
+    fn described_for(
+        interface: DeployInterface,
+        instance_info: &Value,
+    ) -> Result<v1::DeploymentSpec, String> {
         let mut instance_info = instance_info.as_object().unwrap().clone();
         instance_info.insert("root_device".to_owned(), json!({"size": 40}));
-        let spec = NodeSpec {
-            deploy_interface: Some(DeployInterface::Autodetect),
-            instance_info,
-            ..NodeSpec::default()
-        };
+        let spec =
+            NodeSpec { deploy_interface: Some(interface), instance_info, ..NodeSpec::default() };
         let id = NodeId::new(Uuid::nil());
         let created = EventRecord {
             revision: Revision(1),
@@ -296,7 +321,7 @@ mod tests {
             command_id: CommandId::new(Uuid::nil()),
             event: Event::NodeCreated { name: None, spec: Arc::new(spec) },
         };
-        described_deployment(State::of_subjects([&created]).node(id).unwrap()).unwrap()
+        described_deployment(State::of_subjects([&created]).node(id).unwrap())
     }
 
     #[test]
@@ -311,6 +336,28 @@ mod tests {
             [(from_iso, "", 0), (from_kernel, "http://a/k", 0), (written, "", 1)]
         {
             assert_eq!((spec.kernel.as_str(), spec.root_device.len()), (kernel, hints));
+        }
+    }
+
+    #[test]
+    fn ramdisk_ignores_the_image_source_beside_its_kernel() {
+        let info =
+            json!({"kernel": "http://a/k", "ramdisk": "http://a/r", "image_source": "http://a/r"});
+        let spec = described_for(DeployInterface::Ramdisk, &info).unwrap();
+        assert_eq!(
+            (spec.image, spec.partitions, spec.ramdisk.as_str()),
+            (None, None, "http://a/r")
+        );
+    }
+
+    #[test]
+    fn whole_disk_image_accepts_only_a_root_size() {
+        let mut info = json!({"image_source": "http://a/i", "root_gb": "10", "swap_mb": "0", "ephemeral_gb": 0});
+        assert_eq!(described_for(DeployInterface::Direct, &info).unwrap().partitions, None);
+        for key in ["ephemeral_gb", "swap_mb"] {
+            info[key] = json!(2);
+            let refused = described_for(DeployInterface::Direct, &info).unwrap_err();
+            assert!(refused.contains(&format!("instance_info/{key} is 2")), "{refused}");
         }
     }
 }
