@@ -168,7 +168,7 @@ impl Apply {
             plan.push(Planned::new(&machine.name, machine, &applied.steps(machine).await?));
         }
         for claim in &wanted.claims {
-            plan.push(applied.plan_of(claim).await?);
+            plan.push(applied.plan_of(claim, &wanted.machines).await?);
         }
         let count = plan.iter().filter(|planned| !planned.steps.is_empty()).count();
         show(session.format, &plan, self.dry_run)?;

@@ -68,9 +68,13 @@ impl Applied<'_> {
     }
 
     /// What is left to be done for a claim.
-    pub(super) async fn plan_of(&self, claim: &Claim) -> Result<Planned, Failure> {
+    pub(super) async fn plan_of(
+        &self,
+        claim: &Claim,
+        machines: &[Machine],
+    ) -> Result<Planned, Failure> {
         if let Some(node) = self.allocated(claim).await? {
-            let machine = on(claim, node);
+            let machine = self.host_of(claim, node, machines).await?;
             return Ok(Planned::new(&claim.name, &machine, &self.steps(&machine).await?));
         }
         let labels = claim.labels.iter().map(|(name, value)| format!(" with {name}={value}"));
@@ -109,7 +113,7 @@ impl Applied<'_> {
                     Some(node) => node,
                     None => self.allocate(claim, &wanted.machines).await?,
                 };
-                let machine = on(claim, node);
+                let machine = self.host_of(claim, node, &wanted.machines).await?;
                 self.bring(&machine, is_rebuild(plan, name), names.len(), show).await
             }
             None => Err(Failure::refused(format!("`{name}` is in no manifest"))),
@@ -231,6 +235,23 @@ impl Applied<'_> {
         })
     }
 
+    /// The claim's deployment, as what is wanted of the host that it has.
+    async fn host_of(
+        &self,
+        claim: &Claim,
+        node: String,
+        machines: &[Machine],
+    ) -> Result<Machine, Failure> {
+        let request = GetNodeRequest { node: node.clone(), ..GetNodeRequest::default() };
+        let usage = usage(&self.session.client.get_node(request).await?, machines);
+        Ok(Machine {
+            name: node,
+            deployment: Some(claim.deployment.clone()),
+            usage,
+            ..Machine::default()
+        })
+    }
+
     /// The host that a claim has.
     async fn allocated(&self, claim: &Claim) -> Result<Option<String>, Failure> {
         let request = GetAllocationRequest { allocation: claim.name.clone(), ..Default::default() };
@@ -250,13 +271,8 @@ impl Applied<'_> {
             NodeFilter { resource_class: RESOURCE_CLASS.to_owned(), ..NodeFilter::default() };
         let hosts = query::all(self.session, &filter).await?;
         let labelled: Vec<_> = hosts.iter().filter(|host| has_labels(host, claim)).collect();
-        let is_in_use = |host: &Node| {
-            let name = host.metadata.as_ref().map(|metadata| &metadata.name);
-            machines
-                .iter()
-                .any(|machine| machine.usage != Usage::Free && Some(&machine.name) == name)
-        };
-        let offered = labelled.iter().filter(|host| is_offered(host) && !is_in_use(host));
+        let offered =
+            labelled.iter().filter(|host| is_offered(host) && usage(host, machines) == Usage::Free);
         let ids = offered.filter_map(|host| Some(host.metadata.as_ref()?.id.clone()));
         let candidate_nodes: Vec<_> = ids.take(CANDIDATE_NODES_MAX).collect();
         let none = |reason: &str| {
@@ -307,9 +323,13 @@ fn is_rebuild(plan: &[Planned], name: &str) -> bool {
     plan.iter().any(|planned| planned.name == name && planned.is_rebuild)
 }
 
-/// The claim's deployment as what is wanted of the host that it has.
-fn on(claim: &Claim, node: String) -> Machine {
-    Machine { name: node, deployment: Some(claim.deployment.clone()), ..Machine::default() }
+/// Whether the host is in use, according to its own manifest.
+fn usage(host: &Node, machines: &[Machine]) -> Usage {
+    let name = host.metadata.as_ref().map(|metadata| &metadata.name);
+    machines
+        .iter()
+        .find(|machine| Some(&machine.name) == name)
+        .map_or(Usage::Free, |machine| machine.usage)
 }
 
 /// Whether an allocation may have it.

@@ -25,13 +25,13 @@ pub(crate) fn erasable(
     Ok(disks)
 }
 
-/// The root device. Hints that name a disk may choose a remote one: the operator has asked for it then.
+/// The root device. Hints that identify a disk may choose a remote one: the operator has asked for it then.
 pub(crate) fn root_device(
     policy: &DiskPolicy,
     disks: Vec<FoundDisk>,
     hints: &HashMap<String, String>,
 ) -> Result<FoundDisk, TaskError> {
-    let names_one = root_device::parse_hints("root_device", hints, &disks)?.name_one_disk();
+    let names_one = root_device::parse_hints("root_device", hints, &disks)?.identify_one_disk();
     let all = disks.clone();
     let allowed = if names_one { unprotected(policy, disks)? } else { erasable(policy, disks)? };
     root_device::choose(&allowed, hints).map_err(|error| match error {

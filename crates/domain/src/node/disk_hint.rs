@@ -39,9 +39,24 @@ impl DiskHints {
     /// Whether the hints name a particular disk, as opposed to a kind of disk.
     #[must_use]
     pub fn name_one_disk(&self) -> bool {
+        self.name_by_other_than(&[TextProperty::Model, TextProperty::Vendor])
+    }
+
+    /// The same, by a property that does not depend on the order in which disks appear.
+    #[must_use]
+    pub fn identify_one_disk(&self) -> bool {
+        self.name_by_other_than(&[
+            TextProperty::Model,
+            TextProperty::Vendor,
+            TextProperty::Name,
+            TextProperty::Hctl,
+        ])
+    }
+
+    fn name_by_other_than(&self, ignored: &[TextProperty]) -> bool {
         self.0.iter().any(|hint| match hint {
             Hint::Text { property, condition } => {
-                ![TextProperty::Model, TextProperty::Vendor].contains(property)
+                !ignored.contains(property)
                     && matches!(
                         condition,
                         TextCondition::Compare(Comparison::Equal, _) | TextCondition::Or(_)
@@ -372,6 +387,22 @@ mod tests {
                 Hint::parse(name, value).unwrap().matches(&disk),
                 expected,
                 "{name} {value}"
+            );
+        }
+    }
+
+    #[test]
+    fn device_names_do_not_identify_a_disk() {
+        for (hint, identifies) in
+            [("name", false), ("hctl", false), ("serial", true), ("wwn", true)]
+        {
+            let given =
+                std::collections::BTreeMap::from([(hint.to_owned(), "/dev/sda".to_owned())]);
+            let hints = DiskHints::parse("root_device", &given).unwrap();
+            assert_eq!(
+                (hints.name_one_disk(), hints.identify_one_disk()),
+                (true, identifies),
+                "{hint}"
             );
         }
     }

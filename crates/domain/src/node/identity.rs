@@ -4,7 +4,9 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 /// UUIDs that firmware vendors ship in every board whose maker did not set one.
-const PLACEHOLDER_UUIDS: [u128; 3] = [
+const PLACEHOLDER_UUIDS: [u128; 4] = [
+    // Dell, for a blank service tag.
+    0x4c4c4544_0000_2010_8020_80c04f202020,
     0x03000200_0400_0500_0006_000700080009,
     0x12345678_1234_5678_90ab_cddeefaabbcc,
     0x01234567_89ab_cdef_0123_456789abcdef,

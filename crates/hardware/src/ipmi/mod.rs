@@ -155,7 +155,9 @@ impl Machine {
         let uuid: String = guid.split_whitespace().collect();
         let fru = self.tool.run(&["fru", "print", "0"]).await.unwrap_or_default();
         let fields = fru.lines().filter_map(|line| line.split_once(':'));
-        let serials = fields.filter(|(name, _)| name.trim_end().ends_with(" Serial"));
+        // Not the chassis's, which its machines share.
+        let serials =
+            fields.filter(|(name, _)| ["Board Serial", "Product Serial"].contains(&name.trim()));
         Ok(SystemInfo {
             uuid: if uuid.len() == 32 { uuid } else { String::new() },
             serials: serials.map(|(_, serial)| serial.trim().to_owned()).collect(),

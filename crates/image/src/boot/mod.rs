@@ -2,6 +2,7 @@
 //!
 //! The image is untrusted, so every read is bounded. A boot mode is ruled out only where that is certain.
 
+mod el_torito;
 mod fat;
 
 use std::io;
@@ -17,6 +18,9 @@ const SECTOR_SIZES: [u32; 2] = [512, 4096];
 
 /// The part of the first sector that a BIOS executes, in bytes.
 const BOOT_CODE_BYTES: usize = 440;
+
+/// The start of the code that parted puts into every new MBR. It only starts the active partition's boot sector.
+const PARTED_BOOT_CODE: [u8; 9] = [0xfa, 0xb8, 0x00, 0x10, 0x8e, 0xd0, 0xbc, 0x00, 0xb0];
 
 /// Partitions that are searched for loaders.
 const PARTITIONS_MAX: usize = 32;
@@ -77,6 +81,7 @@ pub fn examine(image: &(impl ReadAt + ?Sized)) -> io::Result<Boot> {
     let content = probe(&start);
     let has_signature = start.get(510..512) == Some(&[0x55, 0xaa]);
     let is_iso = start.get(0x8001..0x8006) == Some(b"CD001");
+    let is_efi_iso = is_iso && el_torito::has_efi_entry(image)?;
     let Some(layout) = layout(image, &start)? else {
         let file_system = recognise(image, 0)?;
         // The boot sector of a FAT or NTFS has code too, if only to say that it does not boot.
@@ -89,9 +94,12 @@ pub fn examine(image: &(impl ReadAt + ?Sized)) -> io::Result<Boot> {
             }
             None => "data of no known format".to_owned(),
         };
-        return Ok(Boot { bios, uefi: is_iso, summary, ..Boot::default() });
+        return Ok(Boot { bios, uefi: is_efi_iso, summary, ..Boot::default() });
     };
-    let bios = has_signature && has_boot_code(&start);
+    let bios = has_signature
+        && has_boot_code(&start)
+        && (!start.starts_with(&PARTED_BOOT_CODE)
+            || active_partition_boots(image, &start, &layout)?);
     let (uefi, architectures, efi_summary) = loaders(image, &layout.partitions)?;
     let sectors = layout.sector_bytes.map(|bytes| format!(" for {bytes}-byte sectors"));
     let summary = format!(
@@ -105,7 +113,7 @@ pub fn examine(image: &(impl ReadAt + ?Sized)) -> io::Result<Boot> {
         sector_bytes: layout.sector_bytes,
         bios,
         // Firmware can also start the El Torito image of a hybrid ISO.
-        uefi: uefi || is_iso,
+        uefi: uefi || is_efi_iso,
         architectures,
         summary,
     })
@@ -113,6 +121,29 @@ pub fn examine(image: &(impl ReadAt + ?Sized)) -> io::Result<Boot> {
 
 fn has_boot_code(start: &[u8]) -> bool {
     start.iter().take(BOOT_CODE_BYTES).any(|byte| *byte != 0)
+}
+
+/// Whether an active partition of the MBR has a boot sector, other than the one of `mkfs.fat`, which only prints a message.
+fn active_partition_boots(
+    image: &(impl ReadAt + ?Sized),
+    mbr: &[u8],
+    layout: &Layout,
+) -> io::Result<bool> {
+    const MESSAGE: &[u8] = b"not a bootable disk";
+    for entry in mbr[446..510].chunks_exact(16).filter(|entry| entry[0] == 0x80) {
+        let first_sector = u32::from_le_bytes([entry[8], entry[9], entry[10], entry[11]]);
+        let sector = read(
+            image,
+            u64::from(first_sector) * u64::from(layout.sector_bytes.unwrap_or(512)),
+            512,
+        )?;
+        if sector.ends_with(&[0x55, 0xaa])
+            && !sector.windows(MESSAGE.len()).any(|text| text == MESSAGE)
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn layout(image: &(impl ReadAt + ?Sized), start: &[u8]) -> io::Result<Option<Layout>> {

@@ -72,6 +72,25 @@ fn sector_size_of_an_mbr_follows_from_its_content() {
 }
 
 #[test]
+fn boot_code_of_parted_counts_only_with_a_boot_sector_to_start() {
+    let by_parted = "truncate -s 8M disk; parted -s disk mklabel msdos mkpart primary fat16 1MiB 7MiB set 1 boot on";
+    assert!(!boot(&format!("{by_parted}; esp 12 2; place esp 1")).bios);
+    assert!(boot(&format!(r"{by_parted}; printf '%510s\125\252' > sector; place sector 1")).bios);
+}
+
+#[test]
+fn iso_boots_only_with_an_efi_entry() {
+    let iso = |options: &str| {
+        boot(&format!(
+            "mkdir tree; esp 12 2; mv esp tree; genisoimage -quiet {options} -o disk tree"
+        ))
+    };
+    assert!(!iso("").uefi && !iso("-b esp -no-emul-boot").uefi);
+    assert!(iso("-e esp -no-emul-boot").uefi);
+    assert!(iso("-b esp -no-emul-boot -eltorito-alt-boot -e esp -no-emul-boot").uefi);
+}
+
+#[test]
 fn images_without_a_table_are_described() {
     for (script, summary) in [
         ("mke2fs -q disk 2M", "a bare ext4 volume"),

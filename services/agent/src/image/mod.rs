@@ -93,7 +93,7 @@ fn boot_to_proto(boot: bessemer_image::boot::Boot) -> bessemer_proto::v1::ImageB
 
 fn target_of(task: &WriteImageTask, disk: OpenDisk) -> Result<Target, TaskError> {
     let Some(layout) = &task.partitions else {
-        return Ok(Target::whole(disk).skipping_boot_check(task.skip_boot_check));
+        return Ok(Target::whole(disk).checked_as(task));
     };
     let layout = partitions_from_proto(layout)
         .map_err(|invalid| TaskError::invalid("partitions", "", invalid.to_string()))?;

@@ -8,6 +8,7 @@ use bessemer_image::boot::{self, Boot};
 use bessemer_image::format::{Content, gpt_sector_bytes, probe};
 use bessemer_image::pack::CHUNK_BYTES;
 use bessemer_image::partition::{Extent, Geometry, Gpt, Mbr, NoFreeEntry, PartitionType, Table};
+use bessemer_proto::v1::WriteImageTask;
 use bessemer_runtime::chain;
 use uuid::Uuid;
 
@@ -29,6 +30,7 @@ pub(super) struct Target {
     division: Option<Division>,
     /// Whether the operator wants a whole-disk image written although it cannot boot.
     skips_boot_check: bool,
+    needs_table: bool,
 }
 
 #[derive(Debug)]
@@ -42,12 +44,22 @@ impl Target {
     /// All of the disk: the image brings its own partitions.
     pub(super) fn whole(disk: OpenDisk) -> Self {
         let disk = Arc::new(disk);
-        Self { place: Arc::clone(&disk), disk, division: None, skips_boot_check: false }
+        Self {
+            place: Arc::clone(&disk),
+            disk,
+            division: None,
+            skips_boot_check: false,
+            needs_table: false,
+        }
     }
 
-    /// The same target, without the checks of a whole-disk image if `skips_boot_check`.
-    pub(super) fn skipping_boot_check(self, skips_boot_check: bool) -> Self {
-        Self { skips_boot_check, ..self }
+    /// The same target, with the checks of a whole-disk image that the task asks for.
+    pub(super) fn checked_as(self, task: &WriteImageTask) -> Self {
+        Self {
+            skips_boot_check: task.skip_boot_check,
+            needs_table: task.needs_partition_table,
+            ..self
+        }
     }
 
     /// How the whole-disk image that was written can boot; `None` for a partition image.
@@ -73,7 +85,13 @@ impl Target {
         let ephemeral = asked.ephemeral.as_ref().filter(|_| !preserved);
         let place = Arc::new(disk.part(layout.root.range())?);
         let division = Division { layout, ephemeral: ephemeral.map(|it| it.format) };
-        Ok(Self { disk: Arc::new(disk), place, division: Some(division), skips_boot_check: false })
+        Ok(Self {
+            disk: Arc::new(disk),
+            place,
+            division: Some(division),
+            skips_boot_check: false,
+            needs_table: false,
+        })
     }
 
     /// The disk or partition that gets the image's bytes.
@@ -103,6 +121,9 @@ impl Target {
     pub(super) fn check_start(&self, start: &[u8]) -> Result<(), TaskError> {
         if self.division.is_some() {
             return check_is_file_system(start, self.disk.sector_bytes());
+        }
+        if self.needs_table && probe(start) == Content::Plain {
+            return Err(TaskError::NoPartitionTable);
         }
         match gpt_sector_bytes(start).filter(|_| !self.skips_boot_check) {
             Some(image_sector_bytes)

@@ -51,6 +51,11 @@ pub(crate) enum TaskError {
          was made for such disks"
     )]
     SectorSize { image_sector_bytes: u32, disk: String, disk_sector_bytes: u64 },
+    #[error(
+        "the image has no partition table. For a single file system, use image_type `partition`. To deploy it anyway, set \
+         skip_boot_check=true in instance_info or properties"
+    )]
+    NoPartitionTable,
     #[error("{url}: {refused}; correct image.disk_format, or use image_download_source `local`")]
     Format { url: String, refused: FormatRefused },
     #[error("{url}: {error}")]
@@ -122,6 +127,7 @@ impl TaskError {
             Self::NoRootDevice { .. } => "NO_ROOT_DEVICE",
             Self::AmbiguousRootDevice { .. } => "AMBIGUOUS_ROOT_DEVICE",
             Self::ImageLargerThanDisk { .. } => "IMAGE_LARGER_THAN_DISK",
+            Self::NoPartitionTable => "IMAGE_NO_PARTITION_TABLE",
             Self::SectorSize { .. } => "IMAGE_SECTOR_SIZE",
             Self::PartitionsLargerThanDisk { .. } => "PARTITIONS_LARGER_THAN_DISK",
             Self::NoEphemeral { .. } => "EPHEMERAL_NOT_FOUND",

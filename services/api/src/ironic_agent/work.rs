@@ -96,7 +96,13 @@ pub(super) async fn perform(
             commands.run("standby.sync", json!({})).await?;
             Done::Sync(SyncReport {})
         }
-        Some(Task::EraseDevicesMetadata(_)) => {
+        Some(Task::EraseDevicesMetadata(task)) => {
+            let mut skipped = task.disk_policy.iter().flat_map(|policy| &policy.skip);
+            if skipped.any(|skip| skip.hints.contains_key("name")) {
+                let message = "ironic-python-agent erases the partitions of a disk that properties.skip_block_devices gives \
+                               by name; give its serial or wwn, or use Bessemer's deploy ramdisk";
+                return Err(Refusal { reason: "NOT_SUPPORTED", message: message.to_owned() });
+            }
             step(api, node, commands, "erase_devices_metadata", Value::Null).await?;
             Done::Erase(EraseReport::default())
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bessemer_domain::node::{DiskPolicy, Inventory, Node, Step};
+use bessemer_domain::node::{DiskPolicy, Inventory, Node, PlanKind, Step};
 use bessemer_proto::v1::WaitForDisksTask;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
@@ -30,36 +30,57 @@ pub(super) fn with_policy(mut task: Task, node: &Node, session: &Session) -> Res
     Ok(task)
 }
 
-/// The machine's inventory. For a plan that erases, waits until all disks have appeared: one that is missed keeps its data.
+/// The inventory to record. A plan that erases needs all disks: one that is missed keeps its data. Other plans do without a
+/// missing disk, but only an inspection may make the node forget it.
 pub(super) async fn inventory(
     context: &Context,
     job: &Job,
     session: Session,
 ) -> Result<Inventory, Failure> {
     let node = node_of(context, job)?;
-    let mut steps = node.plan.iter().flat_map(|plan| &plan.steps);
-    if !steps.any(|planned| matches!(planned.step, Step::EraseDevicesMetadata | Step::EraseDevices))
+    let Some(plan) = &node.plan else { return Ok(session.inventory) };
+    if plan
+        .steps
+        .iter()
+        .any(|planned| matches!(planned.step, Step::EraseDevicesMetadata | Step::EraseDevices))
     {
-        return Ok(session.inventory);
+        let expected = DiskPolicy::of(&node.spec)?.disks_to_find(&node);
+        let (found, inventory) = find_disks(context, job, &node, session, expected).await?;
+        return check_count(found.unwrap_or(expected), expected).map(|()| inventory);
     }
-    let policy = DiskPolicy::of(&node.spec)?;
+    let shrinks = |known: &&Inventory| session.inventory.disks.len() < known.disks.len();
+    let Some(known) =
+        node.inventory.as_deref().filter(shrinks).filter(|_| plan.kind != PlanKind::Inspect)
+    else {
+        return Ok(session.inventory);
+    };
+    let expected = DiskPolicy::of(&node.spec).unwrap_or_default().disks_to_find(&node);
+    let (found, inventory) = find_disks(context, job, &node, session, expected).await?;
+    Ok(if found.is_some_and(|found| found < expected) { known.clone() } else { inventory })
+}
+
+/// Waits for the expected number of disks. Returns the number found, if it can be told, and the inventory with them.
+async fn find_disks(
+    context: &Context,
+    job: &Job,
+    node: &Node,
+    session: Session,
+    count: u32,
+) -> Result<(Option<u32>, Inventory), Failure> {
     if !session.can_wait_for_disks {
         // Such an agent reports an array as one disk, or no inventory at all.
-        if session.inventory != Inventory::default() && node.raid.is_empty() {
-            let found = u32::try_from(session.inventory.disks.len()).unwrap_or(u32::MAX);
-            check_count(found, policy.disks_to_find(&node))?;
-        }
-        return Ok(session.inventory);
+        let is_countable = session.inventory != Inventory::default() && node.raid.is_empty();
+        let found = u32::try_from(session.inventory.disks.len()).ok().filter(|_| is_countable);
+        return Ok((found, session.inventory));
     }
-    let count = policy.disks_to_find(&node);
     let limit =
-        if super::machine::is_simulated(&node) { SIMULATED_APPEAR_TIMEOUT } else { APPEAR_TIMEOUT };
+        if super::machine::is_simulated(node) { SIMULATED_APPEAR_TIMEOUT } else { APPEAR_TIMEOUT };
     let task = Task::WaitForDisks(WaitForDisksTask { count, limit: limit.try_into().ok() });
     match agent_task::perform(context, job, false, task).await? {
-        Some(TaskResult::Disks(report)) => {
-            check_count(report.count, count)?;
-            Ok(bessemer_wire::inventory::from_proto(report.inventory.unwrap_or_default()))
-        }
+        Some(TaskResult::Disks(report)) => Ok((
+            Some(report.count),
+            bessemer_wire::inventory::from_proto(report.inventory.unwrap_or_default()),
+        )),
         other => Err(agent_task::unexpected(job, other.as_ref())),
     }
 }

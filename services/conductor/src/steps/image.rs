@@ -93,12 +93,14 @@ pub(super) async fn write(
         }
         ImageDownloadSource::Http => Source::Raw(raw_source(&deployment.spec)?),
     };
+    let skip_boot_check = BootRequest::of(&node_of(context, job)?.spec)?.skips_check;
     let task = WriteImageTask {
+        needs_partition_table: !skip_boot_check && matches!(source, Source::Raw(_)),
         source: Some(source),
         root_device: deployment.spec.root_device.clone().into_iter().collect(),
         partitions: deployment.spec.partitions.as_ref().map(partitions_to_proto),
         disk_policy: None,
-        skip_boot_check: BootRequest::of(&node_of(context, job)?.spec)?.skips_check,
+        skip_boot_check,
     };
     let (newest, task) = watch::channel(Task::WriteImage(task));
     let written = tokio::select! {

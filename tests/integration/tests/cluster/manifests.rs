@@ -91,7 +91,7 @@ async fn metal3s_manifests_deploy_hosts_and_applied_again_they_change_nothing() 
         manifests = manifests.replace(&format!("BMC{number}"), &address);
     }
     let file = cluster.home().join("manifests.yaml");
-    fs::write(&file, manifests).unwrap();
+    fs::write(&file, &manifests).unwrap();
 
     let few = apply(cluster, &file, &["--max-nodes", "4"]).await;
     assert_eq!(few.status.code(), Some(2), "{}", said(&few));
@@ -121,6 +121,21 @@ async fn metal3s_manifests_deploy_hosts_and_applied_again_they_change_nothing() 
     let again = apply(cluster, &file, &[]).await;
     assert!(again.status.success(), "{}", said(&again));
     assert_eq!(said(&again).matches("is as it is to be").count(), 5, "{}", said(&again));
+    assert_eq!(revision().await, before);
+
+    // A paused host is not rebuilt for its Metal3Machine either.
+    let paused = manifests
+        .replace(
+            "{name: host-2, ",
+            "{name: host-2, annotations: {baremetalhost.metal3.io/paused: ''}, ",
+        )
+        .replace(
+            &format!("{image}\n  hostSelector"),
+            &format!("{}\n  hostSelector", image.replace("disk.qcow2", "other.qcow2")),
+        );
+    fs::write(&file, paused).unwrap();
+    let skipped = apply(cluster, &file, &[]).await;
+    assert_eq!(said(&skipped).matches("it is paused").count(), 2, "{}", said(&skipped));
     assert_eq!(revision().await, before);
 }
 

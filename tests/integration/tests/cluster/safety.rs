@@ -98,3 +98,19 @@ async fn cleaning_fails_when_a_disk_is_missing() {
     site.fails("node provide n --wait", &["1 of 2 expected disks", "properties.expected_disks=1"])
         .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deployment_that_misses_a_disk_does_not_forget_it() {
+    let site = Site::start(1).await;
+    let second = site.file(0, "b.img");
+    write_data(&second);
+    site.enroll(0, "n", &format!("--port {}", mac_address(0))).await;
+    site.succeeds("node provide n --wait").await;
+    fs::remove_file(second).unwrap();
+    site.succeeds(&format!(
+        "node deploy n --image file://{} --wait",
+        placed(&site.cluster).display()
+    ))
+    .await;
+    assert_eq!(site.status("n").await.inventory.unwrap().disks.len(), 2);
+}

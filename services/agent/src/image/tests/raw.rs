@@ -127,3 +127,16 @@ async fn a_container_of_an_image_is_refused_before_anything_of_it_is_written() {
         assert!(std::fs::read(disk.path()).unwrap() == before, "something was written");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn image_without_a_table_leaves_the_disk_as_it_was() {
+    let raw = vec![7; MIB];
+    let (origin, disk) = (Origin::start([("/raw", raw.clone())]).await, used_disk(4));
+    let before = std::fs::read(disk.path()).unwrap();
+    let task = WriteImageTask {
+        needs_partition_table: true,
+        ..task(&origin, digest_of(&raw, Algorithm::Sha256))
+    };
+    assert_eq!(write_to(disk.path(), task).await.unwrap_err().reason(), "IMAGE_NO_PARTITION_TABLE");
+    assert!(std::fs::read(disk.path()).unwrap() == before);
+}
