@@ -69,7 +69,11 @@ impl ConfigDriveArguments {
 
 fn from_document(path: &Path) -> Result<ConfigDrive, Failure> {
     let document: Document = serde_json::from_slice(&read(path)?).map_err(|error| {
-        Failure::refused(format!("config drive {} is wrong: {error}", path.display()))
+        Failure::refused(format!(
+            "config drive {} is wrong: {}",
+            path.display(),
+            input::without_value(&error)
+        ))
     })?;
     let user_data = match document.user_data {
         None | Some(serde_json::Value::Null) => Vec::new(),

@@ -6,6 +6,8 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
+pub(crate) use bessemer_runtime::without_value;
+
 /// Largest file that holds one value, such as a password, a template or a list of steps.
 pub(crate) const VALUE_BYTES_MAX: u64 = 1 << 20;
 
@@ -47,33 +49,8 @@ fn text(bytes: Vec<u8>) -> io::Result<String> {
         .map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "it is not UTF-8 text"))
 }
 
-/// A parser's message without the value that it quotes.
-pub(crate) fn without_value(error: &dyn std::fmt::Display) -> String {
-    /// A longer name is no misspelt field, but the content of another kind of file.
-    const NAME_BYTES_MAX: usize = 40;
-    let message = error.to_string();
-    let end = message
-        .rfind(", expected ")
-        .or_else(|| message.rfind(", there are no "))
-        .unwrap_or(message.len());
-    for (lead, kept_bytes) in [
-        ("invalid type: ", 0),
-        ("invalid value: ", 0),
-        ("unknown variant ", NAME_BYTES_MAX),
-        ("unknown field ", NAME_BYTES_MAX),
-    ] {
-        let quote =
-            message.find(lead).and_then(|at| Some(at + message.get(at..end)?.find(['"', '`'])?));
-        if let Some(quote) = quote.filter(|quote| end - quote > kept_bytes) {
-            return format!("{}{}", message[..quote].trim_end(), &message[end..]);
-        }
-    }
-    message
-}
-
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
 
     use super::*;
 
@@ -82,18 +59,5 @@ mod tests {
         let error = value("/dev/zero").unwrap_err().to_string();
         assert_eq!(error, "it is larger than the limit of 1048576 bytes");
         assert_eq!(read([7; 4].as_slice(), 4).unwrap(), [7; 4]);
-    }
-
-    #[test]
-    fn errors_quote_no_value() {
-        for json in [r#""hunter2, expected `x`""#, r#"{"password": 2222}"#] {
-            let message =
-                without_value(&serde_json::from_str::<BTreeMap<String, String>>(json).unwrap_err());
-            assert!(!message.contains("hunter2") && !message.contains("2222"), "{message}");
-            assert!(
-                message.starts_with("invalid type: ") && message.contains(", expected a"),
-                "{message}"
-            );
-        }
     }
 }

@@ -19,7 +19,7 @@ const STRING_BYTES_MAX: usize = 64 << 20;
 /// Deepest nesting: what a node may hold, with the levels of a manifest around it.
 const DEPTH_MAX: usize = 36;
 
-/// Most open brackets, in strings too. The parser's time grows with their square.
+/// Most open brackets. The parser's time grows with their square.
 const OPEN_BRACKETS_MAX: usize = 1000;
 
 /// One document.
@@ -50,23 +50,42 @@ fn check(text: &str) -> Result<(), (usize, String)> {
 
 /// The parser keeps every token of a document in memory before it yields the first value.
 fn check_punctuation(text: &str) -> Result<(), String> {
-    let (mut items, mut open) = (0_usize, 0_usize);
-    for pair in text.as_bytes().windows(2) {
-        match pair {
-            [b'[' | b'{', _] => (items, open) = (items + 1, open + 1),
-            [b']' | b'}', _] => open = open.saturating_sub(1),
-            [b',' | b'\n' | b'\r', _] | [b'-' | b'?', b' '] => items += 1,
-            _ => {}
+    let is_item = |pair: &&[u8]| {
+        matches!(pair, [b'[' | b'{' | b',' | b'\n' | b'\r', _] | [b'-' | b'?', b' '])
+    };
+    if text.as_bytes().windows(2).filter(is_item).count() > VALUES_MAX {
+        return Err(format!("it has more than {VALUES_MAX} lines and values"));
+    }
+    let mut open = 0;
+    for (line, number) in text.lines().zip(1_usize..) {
+        open = open_brackets(line, if line.starts_with("---") { 0 } else { open }).ok_or_else(
+            || format!("line {number} is nested deeper than {OPEN_BRACKETS_MAX} brackets"),
+        )?;
+    }
+    Ok(())
+}
+
+/// The brackets that are open after a line, or `None` above the limit. Brackets and quotes open only where a value can begin.
+fn open_brackets(line: &str, mut open: usize) -> Option<usize> {
+    let (mut bytes, mut before, mut quote) = (line.bytes(), b',', None);
+    while let Some(byte) = bytes.next() {
+        let begins_value = b"[{,:-?".contains(&before);
+        match (quote, byte) {
+            (Some(b'"'), b'\\') => drop(bytes.next()),
+            (Some(closing), _) => quote = quote.filter(|_| byte != closing),
+            (None, b'"' | b'\'') if begins_value => quote = Some(byte),
+            (None, b'[' | b'{') if begins_value || open > 0 => open += 1,
+            (None, b']' | b'}') => open = open.saturating_sub(1),
+            (None, _) => {}
         }
         if open > OPEN_BRACKETS_MAX {
-            return Err(too_deep());
+            return None;
+        }
+        if !byte.is_ascii_whitespace() {
+            before = byte;
         }
     }
-    if items > VALUES_MAX {
-        Err(format!("it has more than {VALUES_MAX} lines and values"))
-    } else {
-        Ok(())
-    }
+    Some(open)
 }
 
 fn too_deep() -> String {
@@ -172,11 +191,18 @@ mod tests {
             (repeated("x".repeat(1 << 20), 100), "aliases expanded"),
             (repeated(format!("[{}]", vec!["~"; 2000].join(",")), 2000), "aliases expanded"),
             ("[".repeat(100_000), "nested deeper"),
+            (r#"["]","#.repeat(100_000), "1000 brackets"),
             (format!("{}1", "- ".repeat(50)), "nested deeper"),
             (format!("[{}]", "1,".repeat(VALUES_MAX)), "lines and values"),
         ] {
             let (_, message) = documents(&text).unwrap_err();
             assert!(message.contains(reason), "{message}");
         }
+    }
+
+    #[test]
+    fn brackets_in_scripts_are_text() {
+        let script = "  printf \"\\033[1mready\\033[0m\"\n".repeat(2000);
+        assert_eq!(documents(&format!("script: |\n{script}")).unwrap().len(), 1);
     }
 }

@@ -106,17 +106,22 @@ impl Format {
 
     /// Prints data: YAML when asked for, else JSON.
     pub(crate) fn data(self, data: &impl Serialize) -> Result<(), Failure> {
+        let json = || {
+            serde_json::to_string_pretty(data)
+                .map(|text| text + "\n")
+                .map_err(|error| error.to_string())
+        };
         let text = match self {
-            Self::Yaml => serde_norway::to_string(data).map_err(|error| error.to_string()),
-            Self::Json | Self::Table | Self::Wide | Self::Name => {
-                serde_json::to_string_pretty(data)
-                    .map(|text| text + "\n")
-                    .map_err(|error| error.to_string())
-            }
+            Self::Yaml => match serde_norway::to_string(data) {
+                // The writer leaves characters that reverse the direction of text as they are. JSON, which is YAML, escapes them.
+                Ok(text) if escaped(&text) != text => json(),
+                written => written.map_err(|error| error.to_string()),
+            },
+            Self::Json | Self::Table | Self::Wide | Self::Name => json(),
         };
         let text =
             text.map_err(|error| Failure::failed(format!("cannot print the answer: {error}")))?;
-        if self == Self::Yaml { print_unescaped(&text) } else { print(&text) }
+        print(&text)
     }
 }
 
@@ -125,7 +130,7 @@ pub(crate) fn print(text: &str) -> Result<(), Failure> {
     print_unescaped(&escaped(text))
 }
 
-/// The same for text with this program's styles, or in a format that has its own escapes.
+/// The same for text with this program's styles.
 pub(crate) fn print_unescaped(text: &str) -> Result<(), Failure> {
     let mut out = std::io::stdout().lock();
     out.write_all(text.as_bytes()).and_then(|()| out.flush()).map_err(Failure::from_output)

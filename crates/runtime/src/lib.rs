@@ -2,6 +2,7 @@
 
 pub mod config;
 pub mod monitor;
+mod parse_error;
 pub mod server;
 mod shutdown;
 pub mod telemetry;
@@ -11,6 +12,7 @@ pub mod trace;
 use std::error::Error;
 use std::iter::successors;
 
+pub use parse_error::without_value;
 pub use shutdown::on_signal;
 
 /// An error with its causes, in one line.

@@ -21,7 +21,7 @@ pub fn is_secret(key: &str) -> bool {
 
 /// Whether a key holds the address of a BMC. Earlier versions stored one with a login in it.
 fn is_address(key: &str) -> bool {
-    key.ends_with("_address")
+    ["ipmi_address", "redfish_address"].contains(&key)
 }
 
 /// Refuses a BMC address with a login: it would be stored in the clear, and never used.
@@ -176,5 +176,16 @@ mod tests {
     #[test]
     fn six_stars_where_no_secret_is_are_six_stars() {
         assert!(!holds_mask("description", &MASK.into()));
+    }
+
+    #[test]
+    fn only_the_addresses_of_bmcs_lose_their_login() {
+        let info =
+            serde_json::json!({"ipmi_address": "root:pw@bmc", "admin_address": "ann@example.org"});
+        let shown = Value::from(masked(info.as_object().unwrap()));
+        assert_eq!(
+            shown,
+            serde_json::json!({"ipmi_address": "******@bmc", "admin_address": "ann@example.org"})
+        );
     }
 }

@@ -55,6 +55,19 @@ pub fn without_login(address: &str) -> String {
     }
 }
 
+/// A value that is one HTTP URL may have an unescaped space or slash in its password.
+fn without_any_login(value: &str) -> String {
+    let url = value
+        .split_once("://")
+        .filter(|(scheme, rest)| ["http", "https"].contains(scheme) && !rest.contains("://"));
+    let Some((scheme, rest)) = url else { return value.to_owned() };
+    let has_colon = rest.split('/').next().is_some_and(|authority| authority.contains(':'));
+    match rest.split('?').next().and_then(|place| place.rfind('@')).filter(|_| has_colon) {
+        Some(at) => format!("{scheme}://{MASK}{}", &rest[at..]),
+        None => value.to_owned(),
+    }
+}
+
 /// Redacts a JSON object in place, however deep.
 pub fn object(object: &mut JsonMap) {
     for (key, member) in object {
@@ -73,7 +86,9 @@ pub fn object(object: &mut JsonMap) {
 /// Redacts a JSON value in place.
 pub fn value(json: &mut Value) {
     match json {
-        Value::String(string) if string.contains("://") => *string = text(string),
+        Value::String(string) if string.contains("://") => {
+            *string = text(&without_any_login(string))
+        }
         Value::Array(items) => items.iter_mut().for_each(value),
         Value::Object(members) => object(members),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
@@ -144,6 +159,7 @@ mod tests {
         let mut spec = json!({
             "config_drive": {"user_data": "c2VjcmV0", "meta_data": {"admin_pass": "secret"}},
             "instance_info": {"configdrive": {"user_data": "secret"}, "image_source": "http://a/i?sig=secret"},
+            "urls": ["http://u:12/secret@h/x", "http://u:a secret@h/x"],
         });
         value(&mut spec);
         assert!(

@@ -1,5 +1,6 @@
 //! Deploy templates and runbooks.
 
+use bessemer_access::Who;
 use bessemer_domain::ids::{NodeId, TemplateId};
 use bessemer_domain::node::{DeploymentSpec, RequestedStep, Trait};
 use bessemer_domain::resource::Edit;
@@ -11,8 +12,9 @@ use bessemer_wire::{Failure, template};
 use tonic::{Request, Response, Status};
 
 use crate::api::{Api, Freshness};
-use crate::caller::identify;
+use crate::caller::{identify, who};
 use crate::page;
+use crate::reader::visible_to;
 use crate::reference::new_id;
 use crate::resource::{Kind, expected};
 
@@ -45,10 +47,9 @@ impl TemplateService for Api {
         &self,
         request: Request<v1::GetTemplateRequest>,
     ) -> Result<Response<v1::Template>, Status> {
-        let request = request.into_inner();
+        let (who, request) = (who(&request), request.into_inner());
         let freshness = Freshness::unless_stale_ok(request.stale_ok);
-        let look =
-            |state: &State| find(state, &request.template, &request.kind).map(template::to_proto);
+        let look = |state: &State| shown(&who, find(state, &request.template, &request.kind)?);
         Ok(Response::new(self.look(freshness, look).await??))
     }
 
@@ -56,7 +57,7 @@ impl TemplateService for Api {
         &self,
         request: Request<v1::ListTemplatesRequest>,
     ) -> Result<Response<v1::ListTemplatesResponse>, Status> {
-        Ok(Response::new(self.template_page(request.into_inner()).await?))
+        Ok(Response::new(self.template_page(&who(&request), request.into_inner()).await?))
     }
 
     async fn update_template(
@@ -89,6 +90,7 @@ impl TemplateService for Api {
 impl Api {
     async fn template_page(
         &self,
+        who: &Who,
         request: v1::ListTemplatesRequest,
     ) -> Result<v1::ListTemplatesResponse, Failure> {
         let size = page::size(request.page_size);
@@ -100,10 +102,16 @@ impl Api {
         let state = self.state(Freshness::unless_stale_ok(request.stale_ok)).await?;
         let all = state.templates().after(after);
         let of_kind = all.filter(|it| kind.is_none_or(|kind| it.spec.kind == kind));
-        let templates = of_kind.map(|it| (it.id.as_uuid(), template::to_proto(it)));
-        let (templates, next_page_token) = page::fill(templates, size);
+        let templates =
+            of_kind.take(size.saturating_add(1)).map(|it| Ok((it.id.as_uuid(), shown(who, it)?)));
+        let (templates, next_page_token) =
+            page::fill(templates.collect::<Result<Vec<_>, Failure>>()?.into_iter(), size);
         Ok(v1::ListTemplatesResponse { templates, next_page_token })
     }
+}
+
+fn shown(who: &Who, stored: &Template) -> Result<v1::Template, Failure> {
+    Ok(template::to_proto(visible_to(who, stored)?.as_ref()))
 }
 
 /// A list of steps by its id, or by kind and name.

@@ -145,15 +145,15 @@ pub fn findings<'a>(
                 .perform(&document)
                 .map_err(|reason| format!("inspection rule {}: {reason}", rule.name))?;
             change(&mut node, changed);
+            // At once: each action can double a value.
+            let checked = node.spec.check_limits(&before);
+            checked.map_err(|invalid| format!("inspection rule {}: {invalid}", rule.name))?;
             document = self::document(&node, inventory);
         }
     }
     if node.spec.traits.len() > TRAITS_MAX {
         return Err(format!("inspection rules give the node more than {TRAITS_MAX} traits"));
     }
-    node.spec
-        .check_limits(&before)
-        .map_err(|invalid| format!("after the inspection rules, {invalid}"))?;
     findings.ports = if hooks.contains(&Hook::Ports) { hook::ports(inventory) } else { Vec::new() };
     Ok(findings)
 }

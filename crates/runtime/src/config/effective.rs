@@ -64,7 +64,7 @@ fn without_passwords(text: &str) -> String {
     let mut parts = text.split("://");
     let mut shown = parts.next().unwrap_or_default().to_owned();
     for part in parts {
-        let end = part.find(['/', '"']).unwrap_or(part.len());
+        let end = part.find('"').unwrap_or(part.len());
         let host = part[..end].rfind('@').map_or(0, |at| at + 1);
         shown.push_str(if host > 0 { "://***@" } else { "://" });
         shown.push_str(&part[host..]);

@@ -33,11 +33,11 @@ impl Settings {
                 Ok(_) => break,
                 Err(error) => error,
             };
-            let message = error.message();
+            let message = &crate::without_value(&error.message());
             let place = error.span().unwrap_or_else(|| document.span());
             if place == document.span() {
                 let Some(field) = missing(message) else {
-                    problems.push((place.end, message.to_owned()));
+                    problems.push((place.end, message.clone()));
                     break;
                 };
                 if !taken_out.contains(field) {
@@ -180,12 +180,12 @@ mod tests {
             [tls]\ninsecure = 'yes'\n";
         let told = problems(text, &[("BESSEMER__TLS__NAMES", "7"), ("BESSEMER__TSL", "1")]);
         let expected = [
-            "line 1, `id`: invalid type: string \"one\", expected u64",
+            "line 1, `id`: invalid type: string, expected u64",
             "line 2, `lsiten`: unknown field `lsiten`, expected one of `id`",
             "line 3, `members`: missing field `address`",
             "line 7, `members.address`: invalid socket address syntax",
-            "line 9, `tls.insecure`: invalid type: string \"yes\", expected a boolean",
-            "BESSEMER__TLS__NAMES, `tls.names`: invalid type: integer `7`, expected a sequence",
+            "line 9, `tls.insecure`: invalid type: string, expected a boolean",
+            "BESSEMER__TLS__NAMES, `tls.names`: invalid type: integer, expected a sequence",
             "BESSEMER__TSL, `tsl`: unknown field `tsl`",
             "`data_dir` is missing",
         ];

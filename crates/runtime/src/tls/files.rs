@@ -1,6 +1,7 @@
 //! Certificates, keys and authorities, as their files have them now.
 
 use std::fmt;
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -170,7 +171,7 @@ impl Paths {
         let mut problems = Vec::new();
         let mut contents = Vec::new();
         for path in self.all() {
-            match std::fs::read(path) {
+            match read_limited(path) {
                 Ok(content) => contents.push(content),
                 Err(error) => problems.push(format!("cannot read {}: {error}", path.display())),
             }
@@ -241,4 +242,25 @@ fn authorities(path: &Path, pem: &[u8]) -> Result<Verifiers, String> {
         servers.build().map_err(|error| wrong(&error))?,
         callers.build().map_err(|error| wrong(&error))?,
     ))
+}
+
+/// Reads a PEM file. The largest bundles of authorities are a quarter of the limit.
+fn read_limited(path: &Path) -> std::io::Result<Vec<u8>> {
+    const BYTES_MAX: u64 = 1 << 20;
+    let mut content = Vec::new();
+    if std::fs::File::open(path)?.take(BYTES_MAX + 1).read_to_end(&mut content)? as u64 > BYTES_MAX
+    {
+        return Err(std::io::Error::other("it is larger than 1 MiB"));
+    }
+    Ok(content)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn endless_file_is_refused() {
+        assert!(read_limited(Path::new("/dev/zero")).unwrap_err().to_string().contains("1 MiB"));
+    }
 }

@@ -1,5 +1,6 @@
 //! Deploy templates and runbooks: the same lists of steps, told in two ways.
 
+use bessemer_access::Who;
 use bessemer_domain::State;
 use bessemer_domain::template::{Template, TemplateKind, TemplateSpec};
 use bessemer_proto::v1;
@@ -13,6 +14,7 @@ use super::query::Query;
 use super::resource::{Field, Resource};
 use super::shown::{Shown, text, texts};
 use super::value::{self, Fields};
+use crate::reader::is_reader;
 use crate::resource::Kind;
 use crate::template::{TEMPLATES, find};
 
@@ -29,9 +31,11 @@ const DEPLOY_TEMPLATE: Resource<Template> = Resource::new(
         F::new("name", DEPLOY_TEMPLATES_SINCE, |it, _| it.spec.name.as_str().into())
             .summary()
             .settable(),
-        F::new("steps", DEPLOY_TEMPLATES_SINCE, |it, _| steps(&it.spec).into())
-            .unsortable()
-            .settable(),
+        F::new("steps", DEPLOY_TEMPLATES_SINCE, |it, context| {
+            visible_steps(&it.spec, &context.asked.who).into()
+        })
+        .unsortable()
+        .settable(),
         F::new("extra", DEPLOY_TEMPLATES_SINCE, |it, _| Shown::Object(&it.spec.extra))
             .unsortable()
             .settable(),
@@ -48,7 +52,11 @@ const RUNBOOK: Resource<Template> = Resource::new(
         F::new("name", RUNBOOKS_SINCE, |it, _| it.spec.name.as_str().into()).summary().settable(),
         F::new("description", RUNBOOKS_SINCE, |it, _| it.spec.description.as_str().into())
             .settable(),
-        F::new("steps", RUNBOOKS_SINCE, |it, _| steps(&it.spec).into()).unsortable().settable(),
+        F::new("steps", RUNBOOKS_SINCE, |it, context| {
+            visible_steps(&it.spec, &context.asked.who).into()
+        })
+        .unsortable()
+        .settable(),
         // Everybody who may see nodes sees them.
         F::new("public", RUNBOOKS_SINCE, |_, _| true.into()).settable(),
         F::new("disable_ramdisk", RUNBOOKS_SINCE, |_, _| false.into()).settable(),
@@ -64,6 +72,14 @@ const RUNBOOK: Resource<Template> = Resource::new(
     ],
     |it| it.id.to_string(),
 );
+
+fn visible_steps(spec: &TemplateSpec, who: &Who) -> Value {
+    let mut steps = steps(spec);
+    if is_reader(who) {
+        bessemer_wire::redact::value(&mut steps);
+    }
+    steps
+}
 
 /// By their priorities in a template, by their places in a runbook.
 fn steps(spec: &TemplateSpec) -> Value {
