@@ -93,7 +93,7 @@ impl Lab {
              SUSHY_EMULATOR_STATE_DIR = '{state}'\n\
              SUSHY_EMULATOR_BOOT_LOADER_MAP = {{\n\
              \x20 'UEFI': {{'x86_64': '/usr/share/OVMF/OVMF_CODE_4M.fd'}},\n\
-             \x20 'Legacy': {{'x86_64': None}},\n\
+             \x20 'Legacy': {{'x86_64': '/usr/share/seabios/bios-256k.bin'}},\n\
              }}\n\
              SUSHY_EMULATOR_SECURE_BOOT_ENABLED_NVRAM = '/usr/share/OVMF/OVMF_VARS_4M.ms.fd'\n\
              SUSHY_EMULATOR_SECURE_BOOT_DISABLED_NVRAM = '/usr/share/OVMF/OVMF_VARS_4M.fd'\n",

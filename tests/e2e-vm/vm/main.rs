@@ -26,6 +26,9 @@ struct Arguments {
     /// Only these scenarios.
     #[arg(value_enum)]
     scenarios: Vec<Scenario>,
+    /// Leaves out this scenario.
+    #[arg(long, value_enum, value_name = "SCENARIO")]
+    skip: Vec<Scenario>,
     /// Another agent than the one that was built with the tests, such as a smaller one.
     #[arg(long, value_name = "PATH", default_value_os_t = binary("bessemer-agent"))]
     agent: PathBuf,
@@ -62,7 +65,7 @@ async fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let mut site = Site::prepare(arguments).await?;
     println!("set-up: {:.1} s", began.elapsed().as_secs_f64());
     let wanted = if arguments.scenarios.is_empty() { Scenario::ALL } else { &arguments.scenarios };
-    for scenario in wanted {
+    for scenario in wanted.iter().filter(|scenario| !arguments.skip.contains(scenario)) {
         let began = Instant::now();
         let outcome = scenario.run(&mut site).await;
         outcome.with_context(|| format!("scenario {scenario:?}\n{}", site.last_words()))?;

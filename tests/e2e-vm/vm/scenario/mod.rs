@@ -18,7 +18,7 @@ use crate::site::Site;
 const BOOT_LIMIT: Duration = Duration::from_secs(90);
 
 /// Something to be shown.
-#[derive(Debug, Clone, Copy, ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Scenario {
     /// The ISO boots by BIOS and by UEFI, and its agent reaches the API.
     Firmware,
