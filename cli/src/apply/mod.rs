@@ -133,7 +133,7 @@ struct Planned {
     is_rebuild: bool,
     #[serde(skip)]
     destroys_data: bool,
-    /// Why nothing is done, though the node may differ from its manifest.
+    /// The reason that nothing is done, though the node may differ from its manifest.
     #[serde(skip_serializing_if = "Option::is_none")]
     left_alone: Option<&'static str>,
 }

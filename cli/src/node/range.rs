@@ -17,7 +17,7 @@ pub(crate) struct NodeRange {
     groups: Vec<(String, Vec<Numbers>)>,
     /// The text after the last.
     rest: String,
-    /// How many names it stands for.
+    /// The number of names that it expands to.
     pub(super) count: usize,
 }
 

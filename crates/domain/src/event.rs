@@ -192,7 +192,7 @@ pub enum Event {
     BootModeChanged {
         /// The mode from now on.
         mode: BootMode,
-        /// How the change came about.
+        /// The cause of the change.
         cause: BootChangeCause,
     },
     /// The same for Secure Boot.
@@ -200,7 +200,7 @@ pub enum Event {
     SecureBootChanged {
         /// Whether it is enabled from now on.
         enabled: bool,
-        /// How the change came about.
+        /// The cause of the change.
         cause: BootChangeCause,
     },
     /// A deployment was accepted.

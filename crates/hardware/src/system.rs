@@ -1,6 +1,6 @@
 //! A machine's identity and boot settings, as its BMC reports them.
 
-/// How firmware starts an operating system.
+/// The way in which firmware starts an operating system.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BootMode {
     /// Legacy BIOS.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bessemer_domain::{FeatureLevel, Revision};
 
-/// What to do about a member whose stored data is damaged.
+/// The remedy for a member whose stored data is damaged.
 pub(crate) const REMEDY: &str = "keep a copy of the data directory, then restore this member from another one (`bessemer cluster \
                                  remove ID`, empty the directory, `bessemer cluster add`), or from a backup (`bessemer cluster restore`)";
 

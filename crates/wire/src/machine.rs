@@ -32,7 +32,7 @@ pub const fn disk_policy_of(task: &mut Task) -> Option<&mut Option<v1::DiskPolic
     }
 }
 
-/// How an image can boot.
+/// The boot capabilities of an image.
 #[must_use]
 pub fn image_boot_from_proto(boot: v1::ImageBoot) -> ImageBoot {
     ImageBoot {

@@ -11,7 +11,7 @@ use crate::machine::FoundDisk;
 use crate::task::TaskError;
 use crate::{partition, root_device};
 
-/// How an md superblock of version 1 begins, and where in it the array's name is, as `host:name`.
+/// The magic number of an md superblock of version 1, and the position of the array's name in it, as `host:name`.
 const MD_MAGIC: [u8; 4] = 0xa92b_4efc_u32.to_le_bytes();
 const MD_NAME: std::ops::Range<usize> = 32..64;
 

@@ -11,7 +11,7 @@ use crate::task::{Meter, TaskError};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How long the number of disks must stay the same on a real machine: there may be more than are known to exist.
+/// The time for which the number of disks must stay the same on a real machine: there may be more than are known to exist.
 const SETTLE_TIME: Duration = Duration::from_secs(3);
 
 /// Returns when the machine has enough disks, or when the task's limit has passed.

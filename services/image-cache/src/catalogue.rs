@@ -75,7 +75,7 @@ pub(crate) struct Entry {
     /// Its source was fetched with a caller's login, which is not kept.
     #[serde(default)]
     pub(crate) needs_pull_secret: bool,
-    /// How it can boot. Entries of older versions lack it, and are examined when the cache starts.
+    /// Its boot capabilities. Entries of older versions lack it, and are examined when the cache starts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) boot: Option<Boot>,
 }

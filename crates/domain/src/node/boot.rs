@@ -12,7 +12,7 @@ use crate::Invalid;
 /// The key of `instance_info` or `properties` that switches the checks of an image off.
 pub const SKIP_BOOT_CHECK: &str = "skip_boot_check";
 
-/// How firmware starts an operating system. The names are Ironic's, and stored.
+/// The way in which firmware starts an operating system. The names are Ironic's, and stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum BootMode {
@@ -152,7 +152,7 @@ pub(super) fn parse_bool(text: &str) -> Option<bool> {
     }
 }
 
-/// How a whole-disk image can boot. A mode is ruled out only where that is certain.
+/// The boot capabilities of a whole-disk image. A mode is ruled out only where that is certain.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ImageBoot {
     /// Whether it has a partition table.

@@ -15,7 +15,7 @@ const NEAR_MISS_CHARACTERS_MIN: usize = 8;
 /// Edits that turn a misspelt key into a known one.
 const NEAR_MISS_EDITS_MAX: usize = 2;
 
-/// How a key is treated.
+/// The level of support for a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Support {
     /// It has its documented effect.
@@ -33,7 +33,7 @@ pub struct Key {
     pub section: &'static str,
     /// The key, or a prefix followed by `*`.
     pub name: &'static str,
-    /// How it is treated.
+    /// Its level of support.
     pub support: Support,
     /// The hardware type that reads it; empty for all.
     pub hardware_type: &'static str,

@@ -12,7 +12,7 @@ pub struct Machine {
     pub identity: SystemIdentity,
     /// SHA-256 of the token in the virtual media of the last agent boot, in hexadecimal.
     pub boot_token_digest: Option<String>,
-    /// Why an agent's lookup could not be resolved to this node. Cleared when an agent binds, a plan starts or the node is
+    /// The reason that an agent's lookup could not be resolved to this node. Cleared when an agent binds, a plan starts or the node is
     /// updated.
     pub lookup_conflict: Option<String>,
     /// The boot mode, if it is known.
@@ -29,7 +29,7 @@ impl Machine {
     }
 }
 
-/// How a change of boot mode or Secure Boot came about. Operators' requests have events of their own.
+/// The cause of a change of boot mode or Secure Boot. Operators' requests have events of their own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum BootChangeCause {

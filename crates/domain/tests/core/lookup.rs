@@ -1,4 +1,4 @@
-//! Which node a machine is taken for.
+//! Matching a machine to its node.
 
 use bessemer_domain::CommandBody;
 use bessemer_domain::ids::{NodeId, NodeName, PortId};

@@ -42,7 +42,7 @@ const SIGNATURES: [(u64, &[u8], &str); 10] = [
     (4086, b"SWAPSPACE2", "swap"),
 ];
 
-/// How a disk image can boot.
+/// The boot capabilities of a disk image.
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Boot {
     /// `gpt` or `mbr`; empty when there is no partition table.

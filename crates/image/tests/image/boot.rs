@@ -1,4 +1,4 @@
-//! How images can boot, with partition tables by `sfdisk` and file systems by `mkfs.fat`, `mke2fs` and mtools.
+//! Boot capabilities of images, with partition tables by `sfdisk` and file systems by `mkfs.fat`, `mke2fs` and mtools.
 
 use std::process::Command;
 

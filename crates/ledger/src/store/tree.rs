@@ -49,7 +49,7 @@ pub(super) struct Tree {
 /// The result of opening a tree.
 pub(super) enum Opened {
     Whole(Tree),
-    /// Why it cannot be read.
+    /// The reason that it cannot be read.
     Damaged(String),
 }
 

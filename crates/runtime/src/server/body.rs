@@ -14,7 +14,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep, sleep_until};
 use tonic::Status;
 
-/// How long a body may take, plus a second for every [`BYTES_PER_SECOND_MIN`] that have arrived.
+/// The timeout of a body, plus a second for every [`BYTES_PER_SECOND_MIN`] that have arrived.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const BYTES_PER_SECOND_MIN: usize = 256 << 10;
 

@@ -29,23 +29,23 @@ use self::activity::Activity;
 use self::body::{Budget, Limited};
 use crate::tls::{Listener, Peer};
 
-/// How long a new HTTP connection has to send its first headers.
+/// The timeout for the first headers of a new HTTP connection.
 const HTTP_HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long an HTTP connection may go without a request: longer than the minute after which most clients and proxies close it.
+/// The idle timeout of an HTTP connection: longer than the minute after which most clients and proxies close it.
 const HTTP_IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 
 /// The same two for gRPC, whose clients connect before they have a call.
 const GRPC_HEADER_TIMEOUT: Duration = Duration::from_secs(30);
 const GRPC_IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// How often a gRPC client is pinged, and how long it has to answer.
+/// The interval and the timeout of pings to a gRPC client.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How long an HTTP client may leave a response unread.
+/// The timeout for an HTTP client that does not read its response.
 const SEND_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// How long an idle connection has to close in an orderly way.
+/// The grace period for closing an idle connection.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Most bytes of a call's metadata.
@@ -55,7 +55,7 @@ const HEADER_BYTES_MAX: u32 = 64 << 10;
 const STREAMING_METHODS: [&str; 4] =
     ["/OpenConsole", "/Session", "/StreamAppend", "/InstallSnapshot"];
 
-/// What a listener speaks.
+/// The protocol of a listener.
 #[derive(Debug, Clone, Copy)]
 pub enum Protocol {
     /// HTTP/1.1.

@@ -31,7 +31,7 @@ async fn send(server: &Arc<Server>, bytes: &[u8]) -> DuplexStream {
     client
 }
 
-/// What the server sends until it closes the connection, and the seconds that this takes.
+/// The server's output until it closes the connection, and the seconds that this takes.
 async fn rest(mut client: DuplexStream) -> (String, u64) {
     let (began, mut bytes) = (Instant::now(), Vec::new());
     client.read_to_end(&mut bytes).await.unwrap();

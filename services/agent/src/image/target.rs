@@ -62,7 +62,7 @@ impl Target {
         }
     }
 
-    /// How the whole-disk image that was written can boot; `None` for a partition image.
+    /// The boot capabilities of the whole-disk image that was written; `None` for a partition image.
     pub(super) fn examine(&self, image_bytes: u64) -> Result<Option<Boot>, TaskError> {
         let written = Written { disk: &self.disk, image_bytes };
         let examined = self.division.is_none().then(|| boot::examine(&written)).transpose();

@@ -1,4 +1,4 @@
-//! How a disk is attached: inside the machine, over a storage network, or by the BMC.
+//! The attachment of a disk: inside the machine, over a storage network, or by the BMC.
 
 use std::path::Path;
 
@@ -12,7 +12,7 @@ const BMC_WORDS: [&str; 11] = [
     "xcc",
 ];
 
-/// How a disk is attached.
+/// The attachment of a disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Attachment {
     /// A disk of this machine.

@@ -58,7 +58,7 @@ pub(crate) fn disk_at(path: &Path) -> FoundDisk {
     FoundDisk { path: path.to_owned(), disk }
 }
 
-/// How the disk is attached.
+/// The disk's attachment.
 pub(crate) fn attachment(found: &FoundDisk) -> Attachment {
     sysfs_of(&found.path).map_or(Attachment::Local, |sysfs| attachment::of(&sysfs, &found.disk))
 }

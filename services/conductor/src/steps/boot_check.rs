@@ -18,7 +18,7 @@ impl From<Unbootable> for Failure {
     }
 }
 
-/// How the disk will boot once an image has been written to it. `None` where that is not known or not to be checked: other
+/// The boot capabilities of the disk once an image has been written to it. `None` where that is not known or not to be checked: other
 /// deploy interfaces than `direct` do with an image what they like.
 pub(super) fn disk_of(
     node: &Node,

@@ -10,7 +10,7 @@ use super::{Failure, Job, boot_check, machine, node_of};
 use crate::Context;
 use crate::bmc::boot_mode_from_hardware;
 
-/// What a machine is about to boot.
+/// The system that a machine is about to boot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Booting {
     /// The deploy ramdisk or an installer, which need not be signed.

@@ -12,7 +12,7 @@ use super::{Failure, Job, agent_task, node_of};
 use crate::Context;
 use crate::sessions::Session;
 
-/// How long disks have to appear after the agent has started. Controllers that spin up disks one by one take half of it.
+/// The timeout for disks to appear after the agent has started. Controllers that spin up disks one by one take half of it.
 const APPEAR_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The same for a simulated machine, whose disks are files.
