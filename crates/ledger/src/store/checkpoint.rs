@@ -52,9 +52,13 @@ impl Checkpoint {
         self.snapshot.as_ref().map_or(Revision(0), |record| record.tip.revision)
     }
 
-    fn is_ahead_of(&self, other: &Self) -> bool {
+    fn is_ahead_of(&self, other: &Self, dir: &Path) -> bool {
+        // A snapshot can be replaced by another one of the same entry.
+        let has_file =
+            |it: &Self| it.snapshot.as_ref().is_some_and(|record| dir.join(&record.file).exists());
         let entry = |it: &Self| it.snapshot.as_ref().map(|record| record.meta.last_log_id);
-        entry(self) > entry(other) || self.dropped.revision > other.dropped.revision
+        (entry(self), has_file(self)) > (entry(other), has_file(other))
+            || self.dropped.revision > other.dropped.revision
     }
 }
 
@@ -71,7 +75,7 @@ pub(super) fn open_history(
         Opened::Damaged(reason) => reason,
         Opened::Whole(tree) => {
             let indexed = Checkpoint::of(&tree)?;
-            if !stored.as_ref().is_some_and(|stored| stored.is_ahead_of(&indexed)) {
+            if !stored.as_ref().is_some_and(|stored| stored.is_ahead_of(&indexed, dir)) {
                 let history = History::open(dir, tree, indexed.synced(), file_bytes)?;
                 if stored.unwrap_or_default() != indexed {
                     indexed.write(history.tree())?;
@@ -109,4 +113,24 @@ fn rebuild(
         snapshot::index(history.tree(), record)?;
     }
     Ok(history)
+}
+
+#[cfg(test)]
+mod tests {
+    use bessemer_domain::State;
+
+    use super::*;
+    use crate::raft::SnapshotMeta;
+    use crate::store::fixture::open;
+
+    #[test]
+    fn index_that_names_a_replaced_snapshot_is_rebuilt() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = open(dir.path());
+        let write = || store.write_snapshot(&State::default(), SnapshotMeta::default()).unwrap();
+        let (first, second) = (write(), write());
+        snapshot::index(store.tree(), &first.record).unwrap();
+        drop(store);
+        assert_eq!(open(dir.path()).snapshot().unwrap().unwrap().record, second.record);
+    }
 }

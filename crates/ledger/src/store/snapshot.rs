@@ -57,7 +57,7 @@ pub(super) fn index(tree: &Tree, record: &SnapshotRecord) -> Result<(), StoreErr
 pub(crate) struct SnapshotRecord {
     format: u8,
     /// Name in the data directory.
-    file: String,
+    pub(super) file: String,
     /// What the log has given up to it.
     pub(crate) meta: SnapshotMeta,
     /// The newest event up to it.
