@@ -1,7 +1,7 @@
 //! How machines are reached from outside: power, boot device, virtual media, indicator, firmware and serial console. One module for each hardware type;
 //! knows nothing of deployments.
 //!
-//! What every hardware type must do is the contract of [`Bmc`]; `tests/hardware/conformance` holds each of them against it, with
+//! Every hardware type implements the contract of [`Bmc`]; `tests/hardware/conformance` holds each of them against it, with
 //! a peer that others wrote.
 
 mod bmc;

@@ -1,4 +1,4 @@
-//! What the documentation has people type is typed here, in its order: the tour at one cluster, the pages of the guide at another.
+//! Runs the documentation's commands in order: the README's tour against one cluster, the manual's pages against another.
 //!
 //! A block of commands that cannot be run here says so, with the reason, in a comment before it that readers do not see:
 //! `<!-- not run: REASON -->`. `<!-- first: COMMANDS -->` holds what has to be so before a block: machines that are there, or what
