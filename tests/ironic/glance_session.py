@@ -1,0 +1,352 @@
+"""Deploys Glance images to simulated machines with openstacksdk, and verifies their disks.
+
+    glance_session.py PROGRAMS HOME
+
+Runs under keystone.py and glance_server.py, which describe their servers in environment variables. Runs every check
+even if one fails.
+"""
+
+# The OpenStack packages are not installed where mypy runs, and the older helpers have no annotations.
+# mypy: disable-error-code="import-not-found, no-untyped-call"
+
+import contextlib
+import os
+import re
+import secrets
+import socket
+import subprocess
+import sys
+import time
+import traceback
+import uuid
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import openstack
+from glance_images import (
+    MIB,
+    SECTOR_BYTES,
+    Image,
+    file_system,
+    partitions,
+    upload,
+    upload_kernel_and_ramdisk,
+    whole_disk,
+)
+from keystone_session import LIMIT_SECONDS, free_port, of_project, wait_for
+from peer import die_with_parent
+
+API = """
+member_id = 1
+data_dir = "{home}/api"
+listen = "127.0.0.1:{api}"
+rest_listen = "127.0.0.1:{rest}"
+rest_auth_strategy = "noauth"
+image_caches = ["http://127.0.0.1:{cache}"]
+[[members]]
+id = 1
+address = "127.0.0.1:{api}"
+"""
+
+IMAGE_CACHE = """
+data_dir = "{home}/image-cache"
+grpc_listen = "127.0.0.1:{cache}"
+http_listen = "127.0.0.1:{cache_http}"
+advertised_url = "http://127.0.0.1:{cache_http}"
+[glance]
+auth_url = "{env[OS_AUTH_URL]}"
+username = "ironic"
+password_file = "{home}/password"
+project_name = "service"
+[glance.swift]
+endpoint_url = "{env[SWIFT_URL]}"
+account = "{env[SWIFT_ACCOUNT]}"
+container = "{env[SWIFT_CONTAINER]}"
+temp_url_key_file = "{home}/temp-url-key"
+"""
+
+CONDUCTOR = """
+id = "c1"
+api_urls = ["http://127.0.0.1:{api}"]
+image_caches = ["http://127.0.0.1:{cache}"]
+listen = "127.0.0.1:{conductor}"
+[fake]
+machines_dir = "{home}/machines"
+agent_program = "{programs}/bessemer-agent"
+"""
+
+SERVICES = {"bessemer-image-cache": IMAGE_CACHE, "bessemer-api": API, "bessemer-conductor": CONDUCTOR}
+
+# The fields that Nova's Ironic driver sets for a flavor without swap or ephemeral storage. Numbers are strings.
+NOVA_INSTANCE_INFO = {
+    "root_gb": "1",
+    "swap_mb": "0",
+    "local_gb": "4",
+    "memory_mb": "4096",
+    "vcpus": "2",
+    "display_name": "server-1",
+    "nova_host_id": "compute-1",
+}
+
+
+class Site:
+    """Clients for Keystone, Glance and Bessemer, and the operations that the checks share."""
+
+    def __init__(self, home: Path, rest_url: str) -> None:
+        self.home = home
+        self.admin = of_project("admin", os.environ["OS_PASSWORD"], "admin")
+        self.bessemer = openstack.connect(
+            auth_type="none", endpoint=rest_url, baremetal_endpoint_override=rest_url, baremetal_api_version="1.115"
+        )
+        self.password = secrets.token_hex(16)
+        identity = self.admin.identity
+        self.user = identity.create_user(name="ironic", password=self.password, domain_id="default")
+        # Glance shows no images to `service` alone. It lets `admin` download even a deactivated image, so with this
+        # role a refusal must come from Bessemer.
+        for role in ("service", "admin"):
+            identity.assign_project_role_to_user(identity.find_project("service"), self.user, identity.find_role(role))
+        self.kernel_and_ramdisk = upload_kernel_and_ramdisk(self.admin, home)
+
+    @property
+    def baremetal(self) -> Any:
+        """The bare metal client. The first access discovers API versions, so the API must be running by then."""
+        return self.bessemer.baremetal
+
+    def upload(self, image: Image, **properties: str) -> str:
+        return upload(self.admin, image.file, image.disk_format, **properties)
+
+    def node(self, instance_info: dict[str, str]) -> Any:
+        """Returns a new available node with an empty disk."""
+        node = self.baremetal.create_node(
+            driver="fake-hardware", driver_info={"disk_bytes": str(4096 * MIB)}, provision_state="enroll"
+        )
+        self.baremetal.create_port(node_id=node.id, address=f"52:54:00:{secrets.token_bytes(3).hex(':')}")
+        self.baremetal.update_node(node, is_automated_clean_enabled=False)
+        for target in ("manage", "provide"):
+            self.baremetal.set_node_provision_state(node, target, wait=True, timeout=LIMIT_SECONDS)
+        return self.baremetal.update_node(node.id, instance_info=instance_info)
+
+    def deploy(self, image: Image, instance_info: dict[str, str], config_drive: Any = None) -> dict[str, int]:
+        """Deploys to a new node and compares its root partition with the image. Returns partition sizes by name."""
+        node = self.node(instance_info)
+        self.baremetal.validate_node(node, required=("boot", "deploy", "power"))
+        self.baremetal.set_node_provision_state(
+            node, "active", config_drive=config_drive, wait=True, timeout=LIMIT_SECONDS
+        )
+        stored = self.baremetal.get_node(node.id).instance_info
+        assert stored["image_source"] == instance_info["image_source"], stored
+        disk = self.home / "machines" / node.id / "disk.img"
+        table = partitions(disk)
+        # The whole-disk images have an MBR, whose entries have no names, and the root partition comes first.
+        table[0].setdefault("name", "root")
+        named = {entry["name"]: entry for entry in table if "name" in entry}
+        with disk.open("rb") as file:
+            file.seek(named["root"]["start"] * SECTOR_BYTES)
+            assert file.read(len(image.root)) == image.root, f"the root partition differs from {image.file.name}"
+        return {name: entry["size"] * SECTOR_BYTES for name, entry in named.items()}
+
+    def assert_refused(self, instance_info: dict[str, str], *keywords: str) -> None:
+        """Checks that validation and the provision request both fail, with one of `keywords` in the message."""
+        node = self.node(instance_info)
+        validation = self.baremetal.validate_node(node, required=None)["deploy"]
+        assert validation.result is False, f"validation accepted {instance_info}"
+        response = self.baremetal.put(f"/nodes/{node.id}/states/provision", json={"target": "active"})
+        assert response.status_code == 400, f"{instance_info}: {response.status_code} {response.text}"
+        for message in (validation.reason, response.text):
+            assert any(keyword in message for keyword in keywords), f"none of {keywords} is in: {message}"
+        state = self.baremetal.get_node(node.id).provision_state
+        assert state == "available", state
+
+
+def statuses(log_variable: str, path_pattern: str) -> list[int]:
+    """Returns the status of each GET request in a server's log whose path matches the pattern."""
+    log = Path(os.environ[log_variable]).read_text()
+    return [int(status) for status in re.findall(rf'"GET {path_pattern} HTTP/[\d.]+" (\d+)', log)]
+
+
+def glance_downloads(image_id: str) -> int:
+    return sum(status in (200, 206) for status in statuses("GLANCE_LOG", f"/v2/images/{image_id}/file"))
+
+
+def swift_downloads(image_id: str) -> int:
+    return sum(status in (200, 206) for status in statuses("SWIFT_LOG", rf"\S+/{image_id}\?\S+"))
+
+
+def deploy_whole_disk_by_uuid_and_url(site: Site) -> None:
+    image = whole_disk(site.home, "whole-disk")
+    image_id = site.upload(image)
+    assert list(site.deploy(image, {"image_source": image_id})) == ["root"]
+    downloads = glance_downloads(image_id)
+    assert downloads > 0
+    assert list(site.deploy(image, {"image_source": f"glance://{image_id}"})) == ["root"]
+    assert glance_downloads(image_id) == downloads, "the cached image was downloaded again"
+
+
+def deploy_whole_disk_like_nova(site: Site) -> None:
+    image = whole_disk(site.home, "nova", "raw")
+    instance_info = {**NOVA_INSTANCE_INFO, "image_source": site.upload(image)}
+    sizes = site.deploy(image, instance_info, config_drive={"meta_data": {"hostname": "server-1"}})
+    assert sizes == {"root": len(image.root)}, sizes
+
+
+def deploy_partition_image_with_kernel_and_ramdisk(site: Site) -> None:
+    image = file_system(site.home, "kernel-and-ramdisk")
+    image_id = site.upload(image, **site.kernel_and_ramdisk)
+    sizes = site.deploy(image, {**NOVA_INSTANCE_INFO, "image_source": image_id, "swap_mb": "64", "ephemeral_gb": "1"})
+    assert list(sizes) == ["esp", "ephemeral0", "swap", "root"], sizes
+    assert (sizes["ephemeral0"], sizes["swap"], sizes["root"]) == (1024 * MIB, 64 * MIB, 1024 * MIB), sizes
+
+
+def deploy_partition_image_with_img_type(site: Site) -> None:
+    image = file_system(site.home, "img-type-partition")
+    sizes = site.deploy(image, {**NOVA_INSTANCE_INFO, "image_source": site.upload(image, img_type="partition")})
+    assert list(sizes) == ["esp", "root"], sizes
+
+
+def deploy_prefers_img_type_to_kernel_id(site: Site) -> None:
+    image = whole_disk(site.home, "img-type-whole-disk")
+    image_id = site.upload(image, img_type="whole-disk", **site.kernel_and_ramdisk)
+    assert list(site.deploy(image, {"image_source": image_id})) == ["root"]
+
+
+def deploy_with_http_source_uses_cache(site: Site) -> None:
+    image = whole_disk(site.home, "http")
+    image_id = site.upload(image)
+    instance_info = {"image_source": image_id, "image_download_source": "http"}
+    site.deploy(image, instance_info)
+    downloads = glance_downloads(image_id)
+    site.deploy(image, instance_info)
+    assert glance_downloads(image_id) == downloads > 0, "the second deployment bypassed the cache"
+    assert swift_downloads(image_id) == 0
+
+
+def deploy_with_swift_source_uses_temporary_url(site: Site) -> None:
+    image = whole_disk(site.home, "swift")
+    image_id = site.upload(image)
+    site.deploy(image, {"image_source": image_id, "image_download_source": "swift"})
+    assert swift_downloads(image_id) > 0
+    assert glance_downloads(image_id) == 0
+
+
+def deploy_fails_if_data_differs_from_glance_hash(site: Site) -> None:
+    image = whole_disk(site.home, "corrupt", "raw")
+    image_id = site.upload(image)
+    with (Path(os.environ["GLANCE_STORE"]) / image_id).open("r+b") as file:
+        file.seek(MIB)
+        file.write(bytes(SECTOR_BYTES))
+    for source in ("local", "swift"):
+        node = site.node({"image_source": image_id, "image_download_source": source})
+        site.baremetal.set_node_provision_state(node, "active")
+        site.baremetal.wait_for_nodes_provision_state(
+            [node], "deploy failed", timeout=LIMIT_SECONDS, abort_on_failed_state=False
+        )
+        error = site.baremetal.get_node(node.id).last_error
+        assert re.search(r"checksum|digest|sha-?512", error, re.IGNORECASE), f"{source}: {error}"
+
+
+def deploy_refuses_whole_disk_with_swap_or_ephemeral(site: Site) -> None:
+    image_id = site.upload(whole_disk(site.home, "no-layout"))
+    for field in ("swap_mb", "ephemeral_gb"):
+        site.assert_refused({**NOVA_INSTANCE_INFO, "image_source": image_id, field: "1"}, field, "whole")
+
+
+def deploy_refuses_unknown_image(site: Site) -> None:
+    image_id = str(uuid.uuid4())
+    site.assert_refused({"image_source": image_id}, image_id)
+
+
+def deploy_refuses_queued_image(site: Site) -> None:
+    response = site.admin.image.post("/images", json={"name": "no-data", "visibility": "public"})
+    site.assert_refused({"image_source": response.json()["id"]}, "queued")
+
+
+def deploy_refuses_deactivated_image_even_if_cached(site: Site) -> None:
+    image = whole_disk(site.home, "withdrawn")
+    image_id = site.upload(image)
+    site.deploy(image, {"image_source": image_id})
+    site.admin.image.deactivate_image(image_id)
+    site.assert_refused({"image_source": image_id}, "deactivated")
+
+
+def deploy_renews_revoked_token(site: Site) -> None:
+    before, after = whole_disk(site.home, "before-revocation"), whole_disk(site.home, "after-revocation")
+    before_id, after_id = site.upload(before), site.upload(after)
+    site.deploy(before, {"image_source": before_id})
+    # Setting the password revokes all of the user's tokens, including any issued later in the same second.
+    site.admin.identity.update_user(site.user.id, password=site.password)
+    time.sleep(2)
+    site.deploy(after, {"image_source": after_id})
+    assert 401 in statuses("GLANCE_LOG", rf"/v2/images/{after_id}\S*"), "the image cache did not reuse its token"
+
+
+CHECKS = [
+    deploy_whole_disk_by_uuid_and_url,
+    deploy_whole_disk_like_nova,
+    deploy_partition_image_with_kernel_and_ramdisk,
+    deploy_partition_image_with_img_type,
+    deploy_prefers_img_type_to_kernel_id,
+    deploy_with_http_source_uses_cache,
+    deploy_with_swift_source_uses_temporary_url,
+    deploy_fails_if_data_differs_from_glance_hash,
+    deploy_refuses_whole_disk_with_swap_or_ephemeral,
+    deploy_refuses_unknown_image,
+    deploy_refuses_queued_image,
+    deploy_refuses_deactivated_image_even_if_cached,
+    deploy_renews_revoked_token,
+]
+
+
+@contextlib.contextmanager
+def services(programs: Path, home: Path, ports: dict[str, int]) -> Iterator[None]:
+    """Runs Bessemer's services for the duration of the context, and prints the end of each log on failure."""
+    processes = []
+    try:
+        for name, template in SERVICES.items():
+            config = home / f"{name}.toml"
+            config.write_text(template.format(home=home, programs=programs, env=os.environ, **ports))
+            command: list[str | Path] = [programs / name, "--config", config]
+            subprocess.run([*command, "--check-config"], check=True, stdout=subprocess.DEVNULL)
+            with (home / f"{name}.log").open("w") as log:
+                processes.append(subprocess.Popen(command, stdout=log, stderr=log, preexec_fn=die_with_parent))
+        yield
+    except BaseException:
+        for path in [*home.glob("*.log"), Path(os.environ["GLANCE_LOG"]), Path(os.environ["SWIFT_LOG"])]:
+            print(f"--- {path.name}", path.read_text()[-3000:], sep="\n", file=sys.stderr)
+        raise
+    finally:
+        for process in reversed(processes):
+            process.terminate()
+            process.wait(30)
+
+
+def is_listening(port: int) -> bool:
+    with socket.socket() as connection:
+        return connection.connect_ex(("127.0.0.1", port)) == 0
+
+
+def main() -> None:
+    programs, home = (Path(argument) for argument in sys.argv[1:])
+    ports = {name: free_port() for name in ("api", "rest", "cache", "cache_http", "conductor")}
+    site = Site(home, f"http://127.0.0.1:{ports['rest']}")
+    for name, secret in [("password", site.password), ("temp-url-key", os.environ["SWIFT_TEMP_URL_KEY"])]:
+        (home / name).touch(mode=0o600)
+        (home / name).write_text(f"{secret}\n")
+    with services(programs, home, ports):
+        wait_for("the REST API", lambda: is_listening(ports["rest"]))
+        wait_for("the image cache", lambda: is_listening(ports["cache"]))
+        wait_for("the conductor", lambda: any(driver.name == "fake-hardware" for driver in site.baremetal.drivers()))
+        failed = []
+        for check in CHECKS:
+            try:
+                check(site)
+            except Exception:
+                traceback.print_exc()
+                failed.append(check.__name__)
+            print(f"{check.__name__}: {'FAILED' if check.__name__ in failed else 'ok'}", flush=True)
+        if failed:
+            sys.exit(f"failed: {', '.join(failed)}")
+
+
+if __name__ == "__main__":
+    main()
