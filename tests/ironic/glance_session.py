@@ -9,51 +9,23 @@ even if one fails.
 # The OpenStack packages are not installed where mypy runs, and the older helpers have no annotations.
 # mypy: disable-error-code="import-not-found, no-untyped-call"
 
-import contextlib
 import os
 import re
 import secrets
-import socket
-import subprocess
 import sys
 import time
-import traceback
 import uuid
-from collections.abc import Iterator
+from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any
 
 import openstack
-from glance_images import (
-    MIB,
-    SECTOR_BYTES,
-    Image,
-    file_system,
-    partitions,
-    upload,
-    upload_kernel_and_ramdisk,
-    whole_disk,
-)
-from keystone_session import LIMIT_SECONDS, free_port, of_project, wait_for
-from peer import die_with_parent
-
-API = """
-member_id = 1
-data_dir = "{home}/api"
-listen = "127.0.0.1:{api}"
-rest_listen = "127.0.0.1:{rest}"
-rest_auth_strategy = "noauth"
-image_caches = ["http://127.0.0.1:{cache}"]
-[[members]]
-id = 1
-address = "127.0.0.1:{api}"
-"""
+from cluster import Cluster, run_checks
+from disks import assert_deployed, named_partitions
+from glance_images import MIB, SECTOR_BYTES, Image, file_system, upload, upload_kernel_and_ramdisk, whole_disk
+from keystone_session import LIMIT_SECONDS, of_project
 
 IMAGE_CACHE = """
-data_dir = "{home}/image-cache"
-grpc_listen = "127.0.0.1:{cache}"
-http_listen = "127.0.0.1:{cache_http}"
-advertised_url = "http://127.0.0.1:{cache_http}"
 [glance]
 auth_url = "{env[OS_AUTH_URL]}"
 username = "ironic"
@@ -65,18 +37,6 @@ account = "{env[SWIFT_ACCOUNT]}"
 container = "{env[SWIFT_CONTAINER]}"
 temp_url_key_file = "{home}/temp-url-key"
 """
-
-CONDUCTOR = """
-id = "c1"
-api_urls = ["http://127.0.0.1:{api}"]
-image_caches = ["http://127.0.0.1:{cache}"]
-listen = "127.0.0.1:{conductor}"
-[fake]
-machines_dir = "{home}/machines"
-agent_program = "{programs}/bessemer-agent"
-"""
-
-SERVICES = {"bessemer-image-cache": IMAGE_CACHE, "bessemer-api": API, "bessemer-conductor": CONDUCTOR}
 
 # The fields that Nova's Ironic driver sets for a flavor without swap or ephemeral storage. Numbers are strings.
 NOVA_INSTANCE_INFO = {
@@ -93,8 +53,10 @@ NOVA_INSTANCE_INFO = {
 class Site:
     """Clients for Keystone, Glance and Bessemer, and the operations that the checks share."""
 
-    def __init__(self, home: Path, rest_url: str) -> None:
-        self.home = home
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
+        self.home = home = cluster.home
+        rest_url = cluster.rest_url
         self.admin = of_project("admin", os.environ["OS_PASSWORD"], "admin")
         self.bessemer = openstack.connect(
             auth_type="none", endpoint=rest_url, baremetal_endpoint_override=rest_url, baremetal_api_version="1.115"
@@ -107,6 +69,15 @@ class Site:
         for role in ("service", "admin"):
             identity.assign_project_role_to_user(identity.find_project("service"), self.user, identity.find_role(role))
         self.kernel_and_ramdisk = upload_kernel_and_ramdisk(self.admin, home)
+        for name, secret in [("password", self.password), ("temp-url-key", os.environ["SWIFT_TEMP_URL_KEY"])]:
+            (home / name).touch(mode=0o600)
+            (home / name).write_text(f"{secret}\n")
+
+    def running(self, api: str) -> AbstractContextManager[None]:
+        """Runs the cluster with access to Glance. `api` is appended to the API member's configuration."""
+        image_cache = IMAGE_CACHE.format(home=self.home, env=os.environ)
+        logs = [Path(os.environ[variable]) for variable in ("GLANCE_LOG", "SWIFT_LOG")]
+        return self.cluster.running(self.bessemer, api, image_cache, logs)
 
     @property
     def baremetal(self) -> Any:
@@ -136,15 +107,9 @@ class Site:
         )
         stored = self.baremetal.get_node(node.id).instance_info
         assert stored["image_source"] == instance_info["image_source"], stored
-        disk = self.home / "machines" / node.id / "disk.img"
-        table = partitions(disk)
-        # The whole-disk images have an MBR, whose entries have no names, and the root partition comes first.
-        table[0].setdefault("name", "root")
-        named = {entry["name"]: entry for entry in table if "name" in entry}
-        with disk.open("rb") as file:
-            file.seek(named["root"]["start"] * SECTOR_BYTES)
-            assert file.read(len(image.root)) == image.root, f"the root partition differs from {image.file.name}"
-        return {name: entry["size"] * SECTOR_BYTES for name, entry in named.items()}
+        disk = self.cluster.machine(node.id) / "disk.img"
+        assert_deployed(disk, image)
+        return {name: entry["size"] * SECTOR_BYTES for name, entry in named_partitions(disk).items()}
 
     def assert_refused(self, instance_info: dict[str, str], *keywords: str) -> None:
         """Checks that validation and the provision request both fail, with one of `keywords` in the message."""
@@ -297,55 +262,10 @@ CHECKS = [
 ]
 
 
-@contextlib.contextmanager
-def services(programs: Path, home: Path, ports: dict[str, int]) -> Iterator[None]:
-    """Runs Bessemer's services for the duration of the context, and prints the end of each log on failure."""
-    processes = []
-    try:
-        for name, template in SERVICES.items():
-            config = home / f"{name}.toml"
-            config.write_text(template.format(home=home, programs=programs, env=os.environ, **ports))
-            command: list[str | Path] = [programs / name, "--config", config]
-            subprocess.run([*command, "--check-config"], check=True, stdout=subprocess.DEVNULL)
-            with (home / f"{name}.log").open("w") as log:
-                processes.append(subprocess.Popen(command, stdout=log, stderr=log, preexec_fn=die_with_parent))
-        yield
-    except BaseException:
-        for path in [*home.glob("*.log"), Path(os.environ["GLANCE_LOG"]), Path(os.environ["SWIFT_LOG"])]:
-            print(f"--- {path.name}", path.read_text()[-3000:], sep="\n", file=sys.stderr)
-        raise
-    finally:
-        for process in reversed(processes):
-            process.terminate()
-            process.wait(30)
-
-
-def is_listening(port: int) -> bool:
-    with socket.socket() as connection:
-        return connection.connect_ex(("127.0.0.1", port)) == 0
-
-
 def main() -> None:
-    programs, home = (Path(argument) for argument in sys.argv[1:])
-    ports = {name: free_port() for name in ("api", "rest", "cache", "cache_http", "conductor")}
-    site = Site(home, f"http://127.0.0.1:{ports['rest']}")
-    for name, secret in [("password", site.password), ("temp-url-key", os.environ["SWIFT_TEMP_URL_KEY"])]:
-        (home / name).touch(mode=0o600)
-        (home / name).write_text(f"{secret}\n")
-    with services(programs, home, ports):
-        wait_for("the REST API", lambda: is_listening(ports["rest"]))
-        wait_for("the image cache", lambda: is_listening(ports["cache"]))
-        wait_for("the conductor", lambda: any(driver.name == "fake-hardware" for driver in site.baremetal.drivers()))
-        failed = []
-        for check in CHECKS:
-            try:
-                check(site)
-            except Exception:
-                traceback.print_exc()
-                failed.append(check.__name__)
-            print(f"{check.__name__}: {'FAILED' if check.__name__ in failed else 'ok'}", flush=True)
-        if failed:
-            sys.exit(f"failed: {', '.join(failed)}")
+    site = Site(Cluster(Path(sys.argv[1]), Path(sys.argv[2])))
+    with site.running('rest_auth_strategy = "noauth"'):
+        run_checks(CHECKS, site)
 
 
 if __name__ == "__main__":
