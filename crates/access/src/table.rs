@@ -94,7 +94,9 @@ pub const RPCS: &[(&str, Need)] = &[
     ("bessemer.v1.ConductorService/Propose", CONDUCT),
     ("bessemer.v1.ConductorService/Replicate", CONDUCT),
     ("bessemer.v1.ConsoleService/OpenConsole", WORK_WITH_NODES),
+    ("bessemer.v1.ContainerService/GetContainerManifest", CONDUCT),
     ("bessemer.v1.ContainerService/PinContainer", CONDUCT),
+    ("bessemer.v1.ImageSourceService/DescribeSource", whole(&[Member, Conductor])),
     ("bessemer.v1.EventService/ListEvents", LOOK_OR_CONDUCT),
     ("bessemer.v1.EventService/Watch", LOOK),
     ("bessemer.v1.ImageReplicaService/FindPreparedImage", COPY),
@@ -419,7 +421,9 @@ mod tests {
                 "bessemer.v1.ConductorService/Heartbeat",
                 "bessemer.v1.ConductorService/Propose",
                 "bessemer.v1.ConductorService/Replicate",
+                "bessemer.v1.ContainerService/GetContainerManifest",
                 "bessemer.v1.ContainerService/PinContainer",
+                "bessemer.v1.ImageSourceService/DescribeSource",
                 "bessemer.v1.EventService/ListEvents",
                 "bessemer.v1.ImageService/PrepareImage",
             ])
@@ -427,7 +431,12 @@ mod tests {
         assert!(of(Role::Agent).is_empty());
         for name in of(Role::Member) {
             let (service, _) = name.split_once('/').unwrap();
-            let services = [".RaftService", ".ImageService", ".ConductorConsoleService"];
+            let services = [
+                ".RaftService",
+                ".ImageService",
+                ".ImageSourceService",
+                ".ConductorConsoleService",
+            ];
             assert!(services.iter().any(|its| service.ends_with(its)), "{name}");
         }
     }

@@ -1,11 +1,14 @@
 //! From the documents of a deployment to the bytes of its config drive.
 
+use std::collections::HashMap;
+use std::sync::Arc;
+
 use hadris_fs::{Content, ErrorKind, Node, Tree};
 use hadris_iso::{IsoId, IsoLevel, IsoOptions};
 use hadris_storage::{BlockSize, MemDevice};
 use serde_json::{Map, Value};
 
-use crate::{BLOCK_SIZE_BYTES, LABEL, MAX_SIZE_BYTES};
+use crate::{BLOCK_SIZE_BYTES, Files, LABEL, MAX_SIZE_BYTES};
 
 /// The metadata versions the documents are filed under. `latest` is what guests read today,
 /// `2012-08-10` what the oldest ones look for; Ironic writes the same two.
@@ -66,34 +69,21 @@ impl ConfigDrive {
     /// # Errors
     /// [`BuildError::TooLarge`] beyond [`MAX_SIZE_BYTES`], found before memory is taken for it.
     pub fn build(&self) -> Result<Vec<u8>, BuildError> {
-        let tree = self.tree()?;
-        let options = IsoOptions::new()
-            .with_id(IsoId::Volume, LABEL)
-            .with_level(IsoLevel::L3)
-            .with_joliet()
-            .with_rock_ridge();
+        build_volume(&self.files())
+    }
 
-        let size_bytes = hadris_iso::plan(&tree, &options)?.size();
-        let too_large = BuildError::TooLarge {
-            size_bytes,
-            limit_bytes: MAX_SIZE_BYTES,
-            user_data_bytes: self.user_data.len() as u64,
-        };
-        if size_bytes > MAX_SIZE_BYTES {
-            return Err(too_large);
+    /// The documents under every metadata version.
+    #[must_use]
+    pub fn files(&self) -> Files {
+        let mut files = Files::new();
+        for (name, content) in self.documents() {
+            let content: Arc<[u8]> = content.into();
+            files.extend(
+                VERSIONS
+                    .map(|version| (format!("openstack/{version}/{name}"), Arc::clone(&content))),
+            );
         }
-        let Ok(size) = usize::try_from(size_bytes) else {
-            return Err(too_large);
-        };
-
-        let block_size = BlockSize::new(BLOCK_SIZE_BYTES).expect("2048 is a power of two");
-        let mut volume = vec![0; size];
-        hadris_iso::sync::write(
-            MemDevice::new(volume.as_mut_slice(), block_size),
-            &tree,
-            &options,
-        )?;
-        Ok(volume)
+        files
     }
 
     /// The files of the newest version by their names, for those who have no drive to read them from.
@@ -111,19 +101,50 @@ impl ConfigDrive {
         }
         documents
     }
+}
 
-    fn tree(&self) -> Result<Tree, BuildError> {
-        let [first, rest @ ..] = VERSIONS;
-        let mut tree = Tree::new();
-        for (name, content) in self.documents() {
-            let original = format!("openstack/{first}/{name}");
-            tree.insert(&original, Node::file(Content::bytes(content)))?;
-            for version in rest {
-                tree.link(&original, format!("openstack/{version}/{name}"))?;
+/// Builds a volume of these files. The same files always give the same bytes, and equal contents are stored once.
+///
+/// # Errors
+/// [`BuildError::TooLarge`] beyond [`MAX_SIZE_BYTES`], found before memory is taken for it.
+pub fn build_volume(files: &Files) -> Result<Vec<u8>, BuildError> {
+    let tree = tree(files)?;
+    let options = IsoOptions::new()
+        .with_id(IsoId::Volume, LABEL)
+        .with_level(IsoLevel::L3)
+        .with_joliet()
+        .with_rock_ridge();
+
+    let size_bytes = hadris_iso::plan(&tree, &options)?.size();
+    let Some(size) = usize::try_from(size_bytes).ok().filter(|_| size_bytes <= MAX_SIZE_BYTES)
+    else {
+        let user_data = files.get("openstack/latest/user_data");
+        let user_data_bytes = user_data.map_or(0, |content| content.len() as u64);
+        return Err(BuildError::TooLarge {
+            size_bytes,
+            limit_bytes: MAX_SIZE_BYTES,
+            user_data_bytes,
+        });
+    };
+    let block_size = BlockSize::new(BLOCK_SIZE_BYTES).expect("2048 is a power of two");
+    let mut volume = vec![0; size];
+    hadris_iso::sync::write(MemDevice::new(volume.as_mut_slice(), block_size), &tree, &options)?;
+    Ok(volume)
+}
+
+fn tree(files: &Files) -> Result<Tree, BuildError> {
+    let mut tree = Tree::new();
+    let mut first_paths: HashMap<&[u8], &str> = HashMap::new();
+    for (path, content) in files {
+        match first_paths.get(&**content) {
+            Some(original) => tree.link(original, path)?,
+            None => {
+                tree.insert(path, Node::file(Content::bytes(&**content)))?;
+                first_paths.insert(content, path);
             }
         }
-        Ok(tree)
     }
+    Ok(tree)
 }
 
 fn document(fields: &Map<String, Value>) -> Vec<u8> {

@@ -7,8 +7,17 @@
 mod build;
 mod read;
 
-pub use build::{BuildError, ConfigDrive};
-pub use read::{ReadError, read_file};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+pub use build::{BuildError, ConfigDrive, build_volume};
+pub use read::{ReadError, read_file, read_files};
+
+/// The contents of a volume's files by their relative paths.
+pub type Files = BTreeMap<String, Arc<[u8]>>;
+
+/// The document that every config drive has.
+pub const META_DATA: &str = "openstack/latest/meta_data.json";
 
 /// The volume label by which the guest finds its config drive; also the name of the partition
 /// that holds it.

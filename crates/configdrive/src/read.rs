@@ -1,11 +1,20 @@
 //! From the bytes of a config drive back to its documents.
 
+use std::collections::HashSet;
+use std::sync::Arc;
+
 use hadris_fs::sync::Volume;
-use hadris_fs::{ErrorKind, MountOptions};
+use hadris_fs::{ErrorKind, FileType, MountOptions};
 use hadris_iso::sync::IsoFs;
 use hadris_storage::{BlockSize, MemDevice};
 
-use crate::BLOCK_SIZE_BYTES;
+use crate::{BLOCK_SIZE_BYTES, Files, MAX_SIZE_BYTES};
+
+/// Most directory entries that are read. It also ends the walk of a volume whose directories form a loop.
+const ENTRIES_MAX: usize = 2048;
+
+/// Most bytes that are read for all files together. Files may share their blocks, so this can exceed the volume.
+const READ_BYTES_MAX: u64 = 2 * MAX_SIZE_BYTES;
 
 /// Why a file could not be read out of a config drive.
 #[derive(Debug, thiserror::Error)]
@@ -56,4 +65,43 @@ pub fn read_file(iso: &[u8], path: &str) -> Result<Vec<u8>, ReadError> {
         return Err(ReadError::Implausible { path: path.to_owned(), size_bytes, volume_bytes });
     }
     volume.read(path).map_err(|error| at_fault(error.kind()))
+}
+
+/// Reads every file of the volume `iso`. Files with equal contents share their memory.
+///
+/// # Errors
+/// [`ReadError`], also for a link or device, or for more entries or bytes than a config drive can have.
+pub fn read_files(iso: &[u8]) -> Result<Files, ReadError> {
+    let block_size = BlockSize::new(BLOCK_SIZE_BYTES).expect("2048 is a power of two");
+    let mounted = IsoFs::mount(MemDevice::new(iso, block_size), MountOptions::new());
+    let volume = Volume::new(mounted.map_err(|error| ReadError::Volume { kind: error.kind() })?);
+    let at = |path: &str, kind| ReadError::File { path: path.to_owned(), kind };
+
+    let (mut files, mut contents) = (Files::new(), HashSet::<Arc<[u8]>>::new());
+    let (mut directories, mut entries, mut read_bytes) = (vec![String::new()], 0, 0_u64);
+    while let Some(directory) = directories.pop() {
+        let listing = volume.read_dir(format!("/{directory}").as_str());
+        for entry in listing.map_err(|error| at(&directory, error.kind()))? {
+            let entry = entry.map_err(|error| at(&directory, error.kind()))?;
+            let path = format!("{directory}{}", String::from_utf8_lossy(entry.name().as_bytes()));
+            entries += 1;
+            read_bytes = read_bytes.saturating_add(entry.metadata().len());
+            if entries > ENTRIES_MAX || read_bytes > READ_BYTES_MAX {
+                return Err(at(&path, ErrorKind::LimitExceeded));
+            }
+            match entry.file_type() {
+                FileType::Dir => directories.push(format!("{path}/")),
+                FileType::File => {
+                    let content =
+                        volume.read(path.as_str()).map_err(|error| at(&path, error.kind()))?;
+                    let content =
+                        contents.get(content.as_slice()).cloned().unwrap_or_else(|| content.into());
+                    contents.insert(Arc::clone(&content));
+                    files.insert(path, content);
+                }
+                _ => return Err(at(&path, ErrorKind::Unsupported)),
+            }
+        }
+    }
+    Ok(files)
 }

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::allocation::AllocationSpec;
 use crate::chassis::ChassisSpec;
+use crate::cleaning::CleaningPolicy;
 use crate::conductor::Registration;
 use crate::ids::{
     AllocationId, ClusterId, CommandId, ConductorId, Incarnation, InspectionRuleId, NodeId,
@@ -65,6 +66,22 @@ pub enum CommandBody {
     RaiseFeatureLevel {
         /// The highest that all of them have said to support.
         to: FeatureLevel,
+    },
+    /// Sets the site's erase priorities for cleanings that start from now on.
+    ConfigureCleaning {
+        /// From the leader's configuration.
+        policy: CleaningPolicy,
+    },
+    /// Adds the agent's own steps to a `custom-agent` deployment.
+    ExtendPlan {
+        /// The node.
+        node: NodeId,
+        /// Epoch of the conductor's claim.
+        epoch: u64,
+        /// The plan in progress.
+        plan: PlanId,
+        /// With the priorities that the agent gives them.
+        steps: Vec<RequestedStep>,
     },
     /// Enrols a machine.
     CreateNode {
@@ -433,6 +450,8 @@ impl CommandBody {
         match self {
             Self::InitialiseCluster { .. } => "initialise_cluster",
             Self::RaiseFeatureLevel { .. } => "raise_feature_level",
+            Self::ConfigureCleaning { .. } => "configure_cleaning",
+            Self::ExtendPlan { .. } => "extend_plan",
             Self::CreateNode { .. } => "create_node",
             Self::UpdateNode { .. } => "update_node",
             Self::DeleteNode { .. } => "delete_node",

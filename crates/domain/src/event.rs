@@ -11,6 +11,7 @@ pub use self::record::{EventHash, EventRecord, Revision, SealedEvent};
 pub use self::subject::Subject;
 use crate::allocation::{AllocationOutcome, AllocationSpec};
 use crate::chassis::ChassisSpec;
+use crate::cleaning::CleaningPolicy;
 use crate::conductor::Registration;
 use crate::ids::{
     AllocationId, ClusterId, ConductorId, Incarnation, NodeId, NodeName, RestorationId,
@@ -19,7 +20,7 @@ use crate::inspection::InspectionRuleSpec;
 use crate::node::{
     BootChangeCause, BootMode, BootOnce, Deployment, Fault, Firmware, InstallerStatus, Inventory,
     ManagementChange, NodeSpec, Plan, PowerCause, PowerState, PowerTarget, ProvisionState,
-    StepResult, SystemIdentity, Trigger,
+    RequestedStep, StepResult, SystemIdentity, Trigger,
 };
 use crate::port::PortSpec;
 use crate::portgroup::PortgroupSpec;
@@ -46,6 +47,18 @@ pub enum Event {
     FeatureLevelRaised {
         /// What the cluster uses from now on.
         to: FeatureLevel,
+    },
+    /// The site's erase priorities changed.
+    #[serde(rename = "cluster.cleaning_configured")]
+    CleaningConfigured {
+        /// Applies to cleanings that start from now on.
+        policy: CleaningPolicy,
+    },
+    /// The agent's own steps were added to the plan in progress.
+    #[serde(rename = "node.plan_extended")]
+    PlanExtended {
+        /// Each goes among the pending steps by its priority.
+        steps: Vec<RequestedStep>,
     },
     /// The cluster was restored from a backup: what came after it is lost.
     #[serde(rename = "cluster.restored")]
@@ -484,6 +497,8 @@ impl Event {
         match self {
             Self::ClusterInitialised { .. } => "cluster.initialised",
             Self::FeatureLevelRaised { .. } => "cluster.feature_level_raised",
+            Self::CleaningConfigured { .. } => "cluster.cleaning_configured",
+            Self::PlanExtended { .. } => "node.plan_extended",
             Self::ClusterRestored { .. } => "cluster.restored",
             Self::NodeCreated { .. } => "node.created",
             Self::NodeUpdated { .. } => "node.updated",

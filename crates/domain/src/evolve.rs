@@ -86,6 +86,9 @@ impl State {
         if let Event::FeatureLevelRaised { to } = &record.event {
             self.feature_level = *to;
         }
+        if let Event::CleaningConfigured { policy } = &record.event {
+            self.cleaning = *policy;
+        }
         if let Event::ClusterRestored { restoration, from_revision } = &record.event {
             self.restored = Some(Restored { id: *restoration, from_revision: *from_revision });
         }
@@ -281,6 +284,9 @@ impl Node {
             }
             Event::DeploymentCleared {} => self.deployment = None,
             Event::PlanStarted { plan } => self.fold_plan(plan, at),
+            Event::PlanExtended { steps } => {
+                self.plan.iter_mut().for_each(|plan| plan.extend(steps))
+            }
             Event::PlanAborted { message } => {
                 self.last_error = Some(message.clone());
                 self.agent = None;
@@ -306,6 +312,7 @@ impl Node {
             | Event::NodeDeleted {}
             | Event::ClusterInitialised { .. }
             | Event::FeatureLevelRaised { .. }
+            | Event::CleaningConfigured { .. }
             | Event::ClusterRestored { .. }
             | Event::PortCreated { .. }
             | Event::PortUpdated { .. }

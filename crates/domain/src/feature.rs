@@ -9,6 +9,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::CommandBody;
+use crate::command::ProvisionVerb;
 use crate::node::{FieldChange, ManagementChange};
 use crate::port::PortChange;
 
@@ -39,6 +40,13 @@ impl FeatureLevel {
     /// From here on size and nesting limits apply to the result of a change.
     pub(crate) const LIMITS_RESULTS: Self = Self(5);
 
+    /// From here on deployments can use Glance, config drive files, the agent's own steps, and every `ramdisk` source with
+    /// iPXE and virtual media.
+    pub const EXTENDS_DEPLOYMENTS: Self = Self(5);
+
+    /// From here on the site's erase priorities are part of the state.
+    pub const CONFIGURES_CLEANING: Self = Self(5);
+
     /// Whether it is that of clusters from before there were levels.
     pub(crate) const fn is_first(&self) -> bool {
         self.0 == 0
@@ -67,6 +75,18 @@ impl CommandBody {
         let of_first_level = match self {
             Self::RecordMachine { .. } | Self::RecordLookupConflict { .. } => {
                 return FeatureLevel::RECORDS_MACHINES;
+            }
+            Self::ConfigureCleaning { .. } => return FeatureLevel::CONFIGURES_CLEANING,
+            Self::ExtendPlan { .. } => return FeatureLevel::EXTENDS_DEPLOYMENTS,
+            Self::Provision {
+                verb:
+                    ProvisionVerb::Deploy(spec)
+                    | ProvisionVerb::Adopt(spec)
+                    | ProvisionVerb::Rebuild(Some(spec)),
+                ..
+            } if spec.is_extended() => return FeatureLevel::EXTENDS_DEPLOYMENTS,
+            Self::CreateRollout { spec, .. } if spec.deployment.is_extended() => {
+                return FeatureLevel::EXTENDS_DEPLOYMENTS;
             }
             Self::SetManagement { change, .. } => return change.feature_level(),
             Self::ReportManagement { request, .. } => return request.change.feature_level(),

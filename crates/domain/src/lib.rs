@@ -12,6 +12,7 @@
 pub mod allocation;
 pub mod chain;
 pub mod chassis;
+pub mod cleaning;
 pub mod command;
 pub mod conductor;
 pub mod decide;

@@ -9,7 +9,7 @@ use crate::node::{
 use crate::{FeatureLevel, Invalid, State, lookup};
 
 /// The deploy ramdisks that a conductor has for nodes that name none.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Ramdisks {
     /// An ISO for virtual media, configured or served.
     pub iso: bool,
@@ -17,6 +17,12 @@ pub struct Ramdisks {
     pub own_iso: bool,
     /// A kernel and initramfs for network boot.
     pub network: bool,
+    /// The ramdisk that it serves was built without the bootc tool set.
+    pub lacks_bootc: bool,
+    /// Boot loaders for an ISO with a user's kernel.
+    pub loaders: bool,
+    /// A listener for BMCs and firmware.
+    pub serves_files: bool,
 }
 
 /// A reason why work would fail.
@@ -113,6 +119,65 @@ fn check_protected_disks(
     Err(Problem { reason: "PROTECTED_DISK_AT_RISK", message })
 }
 
+/// Checks that the node's conductor can serve what a deployment boots.
+///
+/// # Errors
+/// The first [`Problem`].
+pub fn check_boot_files(
+    node: &Node,
+    spec: &DeploymentSpec,
+    ramdisks: Ramdisks,
+) -> Result<(), Problem> {
+    let boot = node.spec.boot_interface();
+    let problem = |reason, message: &str| Err(Problem { reason, message: message.to_owned() });
+    match spec.detected().deploy_interface {
+        DeployInterface::Bootc if ramdisks.lacks_bootc && boots_served_ramdisk(node, ramdisks) => {
+            problem(
+                "NO_DEPLOY_RAMDISK",
+                "the deploy ramdisk has no bootc tool set: build it with `deploy/ramdisk/build --bootc`, and restart the conductors",
+            )
+        }
+        DeployInterface::Ramdisk => {
+            let builds_iso =
+                boot == BootInterface::RedfishVirtualMedia && spec.network_boot.is_some();
+            let is_served = builds_iso
+                || boot == BootInterface::Ipxe
+                || spec.config_drive.is_some()
+                || (boot != BootInterface::Fake && spec.boots_local_file());
+            if is_served && !ramdisks.serves_files {
+                problem(
+                    "NOT_SERVED",
+                    "the conductor has to serve the boot script, ISO or config drive of this deployment: add [http] to its configuration",
+                )
+            } else if builds_iso && !ramdisks.loaders {
+                problem(
+                    "NO_BOOT_LOADERS",
+                    "the conductor has no boot loaders for an ISO with this kernel: set `ramdisk_dir` in its [http] to the output of a \
+                     current `deploy/ramdisk/build`, or give boot_iso",
+                )
+            } else {
+                Ok(())
+            }
+        }
+        DeployInterface::Direct
+        | DeployInterface::CustomAgent
+        | DeployInterface::Ansible
+        | DeployInterface::Bootc
+        | DeployInterface::Anaconda
+        | DeployInterface::Noop
+        | DeployInterface::Autodetect => Ok(()),
+    }
+}
+
+/// Whether the node's agent comes from the conductor's `ramdisk_dir`.
+fn boots_served_ramdisk(node: &Node, ramdisks: Ramdisks) -> bool {
+    match node.spec.boot_interface() {
+        BootInterface::RedfishVirtualMedia => boots_own_iso(node, ramdisks),
+        BootInterface::Ipxe => !has_text(node, "deploy_ramdisk"),
+        BootInterface::Fake | BootInterface::Http => false,
+    }
+}
+
 /// Checks everything that a plan depends on.
 ///
 /// # Errors
@@ -128,6 +193,9 @@ pub fn check_plan(
         check_deployment(node, node.deployment.as_ref().map(|deployment| &deployment.spec))?;
     } else if plan.kind == PlanKind::Deploy && plan.touches_machine() {
         BootRequest::of(&node.spec)?;
+    }
+    if let Some(deployment) = node.deployment.as_ref().filter(|_| plan.kind == PlanKind::Deploy) {
+        check_boot_files(node, &deployment.spec, ramdisks)?;
     }
     if !plan.uses_agent() {
         return Ok(());

@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use crate::allocation::Allocation;
 use crate::chassis::ChassisSpec;
+use crate::cleaning::CleaningPolicy;
 use crate::conductor::Conductor;
 use crate::decide::{self, decide};
 use crate::event::{Event, EventHash, EventRecord, Revision, SealedEvent, Subject};
@@ -53,6 +54,7 @@ pub struct State {
     pub(crate) cluster_id: Option<ClusterId>,
     pub(crate) cluster_version: u64,
     pub(crate) feature_level: FeatureLevel,
+    pub(crate) cleaning: CleaningPolicy,
     pub(crate) restored: Option<Restored>,
     pub(crate) tip: Tip,
     pub(crate) now: Timestamp,
@@ -236,6 +238,12 @@ impl State {
     #[must_use]
     pub const fn feature_level(&self) -> FeatureLevel {
         self.feature_level
+    }
+
+    /// The site's erase priorities.
+    #[must_use]
+    pub const fn cleaning_policy(&self) -> CleaningPolicy {
+        self.cleaning
     }
 
     /// Its newest restoration from a backup, if there was one.

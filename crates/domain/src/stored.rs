@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::allocation::Allocation;
 use crate::chassis::Chassis;
+use crate::cleaning::CleaningPolicy;
 use crate::conductor::Conductor;
 use crate::ids::{
     AllocationId, ChassisId, ClusterId, ConductorId, InspectionRuleId, NodeId, PortId, PortgroupId,
@@ -32,6 +33,8 @@ pub(crate) struct Stored {
     cluster_version: u64,
     #[serde(default, skip_serializing_if = "FeatureLevel::is_first")]
     feature_level: FeatureLevel,
+    #[serde(default, skip_serializing_if = "CleaningPolicy::is_default")]
+    cleaning: CleaningPolicy,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     restored: Option<Restored>,
     tip: Tip,
@@ -84,6 +87,7 @@ impl From<State> for Stored {
             cluster_id: state.cluster_id,
             cluster_version: state.cluster_version,
             feature_level: state.feature_level,
+            cleaning: state.cleaning,
             restored: state.restored,
             tip: state.tip,
             now: state.now,
@@ -120,6 +124,7 @@ impl From<Stored> for State {
             cluster_id: stored.cluster_id,
             cluster_version: stored.cluster_version,
             feature_level: stored.feature_level,
+            cleaning: stored.cleaning,
             restored: stored.restored,
             tip: stored.tip,
             now: stored.now,

@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::compression::Compression;
 
+/// The `disk_format` with which a conductor has an image cache store a file unchanged: a kernel, an ISO or a container's blob.
+pub const VERBATIM: &str = "file";
+
 /// How much of a source's beginning [`probe`] wants, in bytes: up to ISO 9660's first volume
 /// descriptor at 32 KiB, the farthest mark it looks at. A shorter source is probed as it is.
 pub const PROBE_BYTES: usize = 36 << 10;

@@ -61,6 +61,8 @@ struct Platform {
 #[serde(rename_all = "camelCase")]
 struct Configuration {
     #[serde(default)]
+    digest: String,
+    #[serde(default)]
     media_type: String,
 }
 
@@ -155,6 +157,24 @@ impl Document {
                 media_types: listed(layers, |layer| layer.media_type.clone()),
             }),
         }
+    }
+
+    /// The blobs of a container's manifest: its configuration, then its layers from the lowest.
+    ///
+    /// # Errors
+    /// When it is no container, or has no layer.
+    pub fn container_blobs(&self) -> Result<Vec<Digest>, Refused> {
+        self.check_container()?;
+        if self.layers.is_empty() {
+            return Err(Refused::NoLayer);
+        }
+        let layers = self.layers.iter().map(|layer| &layer.digest);
+        self.config
+            .iter()
+            .map(|config| &config.digest)
+            .chain(layers)
+            .map(|it| parse_digest(it))
+            .collect()
     }
 
     /// Refuses what is no container: an index is taken for one, as its images are not known here.

@@ -1,20 +1,32 @@
 //! Containers that install themselves, as deploy interface `bootc` has them.
 
-use bessemer_domain::node::{BootcOptions, INSTALL_LOG_BYTES_MAX, InstallReport, PinnedContainer};
+use bessemer_domain::Invalid;
+use bessemer_domain::node::{
+    BootcOptions, INSTALL_LOG_BYTES_MAX, InstallReport, PinnedContainer, RootFilesystem,
+};
 use bessemer_proto::v1;
 
 /// What the container is told, as a message.
 #[must_use]
 pub fn options_to_proto(options: &BootcOptions) -> v1::BootcOptions {
-    let BootcOptions { authorized_keys, tpm2_luks } = options.clone();
-    v1::BootcOptions { authorized_keys, tpm2_luks }
+    let BootcOptions { authorized_keys, tpm2_luks, filesystem } = options.clone();
+    let filesystem = filesystem.map_or("", RootFilesystem::as_str).to_owned();
+    v1::BootcOptions { authorized_keys, tpm2_luks, filesystem }
 }
 
 /// What the container is told. The request as a whole is checked elsewhere.
 #[must_use]
 pub fn options_from_proto(options: &v1::BootcOptions) -> BootcOptions {
-    let v1::BootcOptions { authorized_keys, tpm2_luks } = options.clone();
-    BootcOptions { authorized_keys, tpm2_luks }
+    let v1::BootcOptions { authorized_keys, tpm2_luks, filesystem } = options.clone();
+    BootcOptions { authorized_keys, tpm2_luks, filesystem: filesystem.parse().ok() }
+}
+
+/// [`options_from_proto`] for a request, in which an unknown file system is an error.
+pub(crate) fn checked_options(options: &v1::BootcOptions) -> Result<BootcOptions, Invalid> {
+    if !options.filesystem.is_empty() {
+        options.filesystem.parse::<RootFilesystem>()?;
+    }
+    Ok(options_from_proto(options))
 }
 
 /// The container that is meant, as a message.
@@ -64,7 +76,11 @@ mod tests {
 
     #[test]
     fn they_come_back_and_a_long_log_ends_where_it_ended() {
-        let options = BootcOptions { authorized_keys: "ssh-rsa A".to_owned(), tpm2_luks: true };
+        let options = BootcOptions {
+            authorized_keys: "ssh-rsa A".to_owned(),
+            tpm2_luks: true,
+            filesystem: None,
+        };
         assert_eq!(options_from_proto(&options_to_proto(&options)), options);
         let container = PinnedContainer { reference: "h/r@sha256:ab".to_owned(), insecure: true };
         assert_eq!(pinned_from_proto(pinned_to_proto(&container)), container);

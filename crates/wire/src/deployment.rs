@@ -1,11 +1,13 @@
 //! Deployments: requests in, requests and what was found out about them out.
 
+use std::collections::BTreeMap;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bessemer_domain::Invalid;
 use bessemer_domain::node::{
-    ConfigDrive, DeployInterface, Deployment, DeploymentSpec, DiskFormat, EphemeralFormat,
-    ImageChecksum, ImageDownloadSource, ImageInput, ImageSpec, ImageType, JsonMap,
+    ConfigDrive, ConfigDriveFile, DeployInterface, Deployment, DeploymentSpec, DiskFormat,
+    EphemeralFormat, ImageChecksum, ImageDownloadSource, ImageInput, ImageSpec, ImageType, JsonMap,
     KernelAndRamdisk, PartitionInput, PartitionLayout, ResolvedImage, WriteReport,
 };
 use bessemer_proto::v1;
@@ -123,23 +125,23 @@ fn checked_spec(
     // What an installer installs is no image of a disk, and has rules of its own.
     let installs = deploy_interface == DeployInterface::Anaconda;
     let image = spec.image.as_ref().filter(|_| !installs);
+    let checked_image =
+        image.map(image_spec_from_proto).transpose().map_err(|invalid| invalid.under("image"))?;
+    let download_source: ImageDownloadSource = match spec.image_download_source.as_str() {
+        "" => ImageDownloadSource::default(),
+        name => name.parse()?,
+    };
     let checked = DeploymentSpec {
-        image: image
-            .map(image_spec_from_proto)
-            .transpose()
-            .map_err(|invalid| invalid.under("image"))?,
+        image_download_source: download_source.effective_for(checked_image.as_ref()),
+        image: checked_image,
         deploy_interface,
-        image_download_source: match spec.image_download_source.as_str() {
-            "" => ImageDownloadSource::default(),
-            name => name.parse()?,
-        },
         config_drive: spec.config_drive.as_ref().map(config_drive_from_proto).transpose()?,
         root_device: spec.root_device.clone().into_iter().collect(),
         partitions: checked_partitions(image, spec.partitions.as_ref())?,
         deploy_steps: step::requested_from_proto("deploy_steps", &spec.deploy_steps)?,
         boot_iso: Some(bounded("boot_iso", &spec.boot_iso, URL_CHARACTERS_MAX)?)
             .filter(|iso| !iso.is_empty()),
-        bootc: spec.bootc.as_ref().map(container::options_from_proto),
+        bootc: spec.bootc.as_ref().map(container::checked_options).transpose()?,
         network_boot: if installs { None } else { network_boot(spec)? },
         installation: if installs { Some(installation::from_proto(spec)?) } else { None },
     };
@@ -250,6 +252,14 @@ fn config_drive_to_proto(drive: &ConfigDrive) -> v1::ConfigDrive {
             .and_then(|encoded| BASE64.decode(encoded).ok())
             .unwrap_or_default(),
         vendor_data: drive.vendor_data.as_ref().map(json::stored_to_proto),
+        files: drive
+            .files
+            .iter()
+            .map(|file| v1::ConfigDriveFile {
+                paths: file.paths.clone(),
+                content: BASE64.decode(&file.file_content).unwrap_or_default(),
+            })
+            .collect(),
     }
 }
 
@@ -266,7 +276,28 @@ fn config_drive_from_proto(drive: &v1::ConfigDrive) -> Result<ConfigDrive, Inval
             .filter(|bytes| !bytes.is_empty())
             .map(|bytes| BASE64.encode(bytes)),
         vendor_data: object("vendor_data", &drive.vendor_data)?,
+        files: drive
+            .files
+            .iter()
+            .map(|file| ConfigDriveFile {
+                paths: file.paths.clone(),
+                file_content: BASE64.encode(&file.content),
+            })
+            .collect(),
     })
+}
+
+/// Files by their paths as messages, with each distinct content once.
+#[must_use]
+pub fn config_drive_files(files: BTreeMap<String, impl AsRef<[u8]>>) -> Vec<v1::ConfigDriveFile> {
+    let mut by_content: BTreeMap<&[u8], Vec<String>> = BTreeMap::new();
+    for (path, content) in &files {
+        by_content.entry(content.as_ref()).or_default().push(path.clone());
+    }
+    by_content
+        .into_iter()
+        .map(|(content, paths)| v1::ConfigDriveFile { paths, content: content.to_vec() })
+        .collect()
 }
 
 /// What the image cache made of a source, as a message.

@@ -47,14 +47,14 @@ pub fn image_boot_from_proto(boot: v1::ImageBoot) -> ImageBoot {
 
 /// A conductor's deploy ramdisks as a message.
 #[must_use]
-pub const fn ramdisks_to_proto(Ramdisks { iso, own_iso, network }: Ramdisks) -> v1::DeployRamdisks {
-    v1::DeployRamdisks { iso, own_iso, network }
+pub const fn ramdisks_to_proto(ramdisks: Ramdisks) -> v1::DeployRamdisks {
+    let Ramdisks { iso, own_iso, network, lacks_bootc, loaders, serves_files } = ramdisks;
+    v1::DeployRamdisks { iso, own_iso, network, lacks_bootc, loaders, serves_files }
 }
 
 /// The deploy ramdisks in a message.
 #[must_use]
-pub const fn ramdisks_from_proto(
-    v1::DeployRamdisks { iso, own_iso, network }: v1::DeployRamdisks,
-) -> Ramdisks {
-    Ramdisks { iso, own_iso, network }
+pub const fn ramdisks_from_proto(message: v1::DeployRamdisks) -> Ramdisks {
+    let v1::DeployRamdisks { iso, own_iso, network, lacks_bootc, loaders, serves_files } = message;
+    Ramdisks { iso, own_iso, network, lacks_bootc, loaders, serves_files }
 }

@@ -73,7 +73,9 @@ pub fn object(object: &mut JsonMap) {
     for (key, member) in object {
         match (key.as_str(), member) {
             (_, Value::Null) => {}
-            ("user_data", Value::String(data)) if !data.is_empty() => MASK_BASE64.clone_into(data),
+            ("user_data" | "file_content", Value::String(data)) if !data.is_empty() => {
+                MASK_BASE64.clone_into(data)
+            }
             ("configdrive", drive) => *drive = MASK.into(),
             ("meta_data" | "vendor_data", Value::Object(data)) => {
                 data.values_mut().for_each(|it| *it = MASK.into())

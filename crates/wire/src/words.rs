@@ -18,6 +18,21 @@ pub fn describe(kind: &str, data: &Value) -> String {
         "cluster.feature_level_raised" => {
             format!("every member supports feature level {}", number("to"))
         }
+        "cluster.cleaning_configured" => {
+            let priority = |key: &str| {
+                data["policy"][key].as_u64().map_or_else(|| "unset".to_owned(), |it| it.to_string())
+            };
+            format!(
+                "erase_devices_priority is {}, erase_devices_metadata_priority is {}",
+                priority("erase_devices_priority"),
+                priority("erase_devices_metadata_priority")
+            )
+        }
+        "node.plan_extended" => {
+            let steps = data["steps"].as_array().into_iter().flatten();
+            let names: Vec<_> = steps.filter_map(|step| step["step"].as_str()).collect();
+            format!("the agent added its steps: {}", names.join(", "))
+        }
         "cluster.initialised" => format!("cluster {} was formed", text("cluster_id")),
         "node.created" => {
             let driver = data.pointer("/spec/driver").and_then(Value::as_str).unwrap_or("?");

@@ -37,6 +37,10 @@ pub(crate) fn decide(state: &State, command: &Command) -> Decision {
             initialise(state, *cluster_id, *feature_level)
         }
         Body::RaiseFeatureLevel { to } => Ok(raise(state, *to)),
+        Body::ConfigureCleaning { policy } => {
+            let event = (Subject::Cluster, Event::CleaningConfigured { policy: *policy });
+            Ok((*policy != state.cleaning).then_some(event).into_iter().collect())
+        }
         Body::CreateNode { node, name, spec, ports } => {
             node::create(state, *node, name.as_ref(), spec, ports)
         }
@@ -126,6 +130,9 @@ pub(crate) fn decide(state: &State, command: &Command) -> Decision {
         Body::ReleaseNode { node, epoch } => Ok(conductor::release(claimed(state, *node, *epoch)?)),
         Body::ReportStep { node, epoch, plan, index, report } => {
             step::report(state, command, claimed(state, *node, *epoch)?, *plan, *index, report)
+        }
+        Body::ExtendPlan { node, epoch, plan, steps } => {
+            step::extend_plan(claimed(state, *node, *epoch)?, *plan, steps)
         }
         Body::ResetAgent { node, epoch } => Ok(agent::reset(claimed(state, *node, *epoch)?)),
         Body::RecordMachine { node, epoch, facts } => {

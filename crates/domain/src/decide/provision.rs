@@ -4,6 +4,7 @@ use uuid::{Builder, Uuid, Version};
 
 use super::Decision;
 use super::node::refuse_protected;
+use crate::cleaning::CleaningPolicy;
 use crate::command::ProvisionVerb;
 use crate::event::{Event, Subject};
 use crate::ids::{CommandId, PlanId};
@@ -45,12 +46,12 @@ pub(super) fn decide(
             refuse_in_maintenance(node, name)?;
             clean(command, node, to, steps)?
         }
-        ProvisionVerb::Provide => provide(command, node, to)?,
+        ProvisionVerb::Provide => provide(state, command, node, to)?,
         ProvisionVerb::Deploy(spec) => deploy(state, command.id, node, name, command.id, spec)?,
         ProvisionVerb::Rebuild(spec) => rebuild(state, command, node, spec.as_deref())?,
         ProvisionVerb::Undeploy => {
             refuse_protected(node, name.as_str())?;
-            replaced(node, name, to, Plan::undeploy(command.id, is_left_running(node)))
+            replaced(node, name, to, Plan::undeploy(command.id, is_left_running(state, node)))
         }
         ProvisionVerb::Rescue { password_hash } => {
             refuse_in_maintenance(node, name)?;
@@ -69,7 +70,7 @@ pub(super) fn decide(
             let (interface, runs_instance) = (interface_of(node), runs_instance(node));
             replaced(node, name, to, Plan::service(command.id, steps, interface, runs_instance))
         }
-        ProvisionVerb::Unhold => super::step::unheld(command, node)?,
+        ProvisionVerb::Unhold => super::step::unheld(state, command, node)?,
         ProvisionVerb::Abort => abort(state, command, node, to)?,
     };
     Ok(events.into_iter().map(|event| (Subject::Node(node.id), event)).collect())
@@ -87,13 +88,20 @@ fn after(node: &Node, verb: Verb) -> Result<ProvisionState, Rejection> {
 }
 
 /// What would keep a node from getting a deployment that is right in itself, if a rollout came to it now.
-pub(super) fn check_turn(node: &Node, verb: Verb, spec: &DeploymentSpec) -> Result<(), Rejection> {
+pub(super) fn check_turn(
+    state: &State,
+    node: &Node,
+    verb: Verb,
+    spec: &DeploymentSpec,
+) -> Result<(), Rejection> {
     after(node, verb)?;
     if verb == Verb::Rebuild {
         refuse_protected(node, verb.as_str())?;
     }
     refuse_in_maintenance(node, verb)?;
-    let fits = spec.check_writes().and_then(|()| node.check_fit(spec));
+    let fits = spec
+        .check_writes(state.feature_level)
+        .and_then(|()| node.check_fit(state.feature_level, spec));
     Ok(fits.map_err(|invalid| invalid.under("deployment"))?)
 }
 
@@ -105,7 +113,7 @@ pub(super) fn deploy_in_turn(
     verb: Verb,
     spec: &DeploymentSpec,
 ) -> Result<Vec<Event>, Rejection> {
-    check_turn(node, verb, spec)?;
+    check_turn(state, node, verb, spec)?;
     deploy(state, id, node, verb, id, spec)
 }
 
@@ -197,7 +205,12 @@ const fn verb_of(verb: &ProvisionVerb) -> Verb {
     }
 }
 
-fn provide(command: &Command, node: &Node, to: ProvisionState) -> Result<Vec<Event>, Rejection> {
+fn provide(
+    state: &State,
+    command: &Command,
+    node: &Node,
+    to: ProvisionState,
+) -> Result<Vec<Event>, Rejection> {
     if let Some(reason) = &node.spec.retired {
         return Err(Rejection::Retired {
             node: node.label(),
@@ -206,7 +219,7 @@ fn provide(command: &Command, node: &Node, to: ProvisionState) -> Result<Vec<Eve
         });
     }
     let into = change(node, Verb::Provide, to);
-    if !is_cleaned(node) {
+    if !is_cleaned(state.cleaning, node) {
         return Ok(vec![
             into,
             Event::ProvisionStateChanged {
@@ -217,16 +230,18 @@ fn provide(command: &Command, node: &Node, to: ProvisionState) -> Result<Vec<Eve
             },
         ]);
     }
-    Ok(vec![into, started(Plan::clean(command.id, node.spec.erase_devices))])
+    Ok(vec![into, started(Plan::clean_by(command.id, state.cleaning, node.spec.erase_devices))])
 }
 
 /// Whether a node is cleaned on its way to `available`. A node whose disks are left to others is left to them; a tenant who
 /// deploys with `noop` on another one hides nothing from cleaning.
-pub(super) fn is_cleaned(node: &Node) -> bool {
+pub(super) fn is_cleaned(policy: CleaningPolicy, node: &Node) -> bool {
     let is_left_to_others = [interface_of(node), node.spec.deploy_interface()]
         .iter()
         .all(|interface| *interface == DeployInterface::Noop);
-    node.spec.automated_clean != Some(false) && !is_left_to_others
+    node.spec.automated_clean != Some(false)
+        && !is_left_to_others
+        && !policy.steps(node.spec.erase_devices).is_empty()
 }
 
 /// How what the node holds got onto it.
@@ -249,8 +264,10 @@ fn runs_instance(node: &Node) -> bool {
 
 /// Whether the machine is left running when its deployment is taken off: what `noop` left to others is left to them, unless
 /// cleaning comes next.
-fn is_left_running(node: &Node) -> bool {
-    interface_of(node) == DeployInterface::Noop && runs_instance(node) && !is_cleaned(node)
+fn is_left_running(state: &State, node: &Node) -> bool {
+    interface_of(node) == DeployInterface::Noop
+        && runs_instance(node)
+        && !is_cleaned(state.cleaning, node)
 }
 
 /// Cleaning of the operator's choice: it leads back to where it began.
@@ -298,7 +315,7 @@ fn deploy(
     spec: &DeploymentSpec,
 ) -> Result<Vec<Event>, Rejection> {
     refuse_in_maintenance(node, verb)?;
-    spec.check_writes().map_err(|invalid| invalid.under("deployment"))?;
+    spec.check_writes(state.feature_level).map_err(|invalid| invalid.under("deployment"))?;
     Ok(vec![
         requested(state, id, node, spec)?,
         change(node, verb, ProvisionState::Deploying),
@@ -326,7 +343,8 @@ fn requested(
 ) -> Result<Event, Rejection> {
     let hints_at_none = spec.root_device.is_empty();
     let spec = spec.on(&node.spec)?;
-    node.check_deployment(&spec).map_err(|invalid| invalid.under("deployment"))?;
+    node.check_deployment_at(state.feature_level, &spec)
+        .map_err(|invalid| invalid.under("deployment"))?;
     let deployment = Deployment {
         id,
         hinted_by_node: hints_at_none && !spec.root_device.is_empty(),

@@ -83,7 +83,7 @@ pub(crate) fn plan(
         let inventory = node.inventory.as_deref();
         match inventory.and_then(|inventory| inventory.too_small_for(image_bytes?)) {
             Some(reason) => Err(reason),
-            None => provision::check_turn(node, spec.verb, &spec.deployment)
+            None => provision::check_turn(state, node, spec.verb, &spec.deployment)
                 .map_err(|rejection| rejection.to_string()),
         }
     };

@@ -6,11 +6,13 @@ use std::sync::Arc;
 use super::Decision;
 use super::allocation::released;
 use super::provision::{is_cleaned, power_off};
+use crate::cleaning::CleaningPolicy;
 use crate::event::{Event, Subject};
 use crate::ids::{PlanId, PortId};
 use crate::node::{
     FieldChange, Firmware, Inventory, JsonMap, Node, NodeSpec, Plan, PlanKind, PlannedStep,
-    PowerState, ProvisionState, Step, StepReport, StepResult, StepStatus, Trigger, Verb,
+    PowerState, ProvisionState, RequestedStep, Step, StepReport, StepResult, StepStatus, Trigger,
+    Verb, check_agent_steps,
 };
 use crate::port::{MacAddress, PortSpec};
 use crate::{Command, Rejection, State};
@@ -27,7 +29,7 @@ pub(super) fn report(
     let Some((plan, _, step)) = current else {
         return Err(Rejection::StepNotInProgress { plan: plan_id, index });
     };
-    let place = Place { node, plan, index, step };
+    let place = Place { node, plan, index, step, cleaning: state.cleaning };
     let events = match report {
         StepReport::Started => place.started(state),
         StepReport::Completed(result) => match place.refusal(result) {
@@ -49,14 +51,34 @@ pub(super) fn report(
     Ok(all)
 }
 
+/// Adds the steps that the agent offers to a deployment that has just booted it. A repeat adds nothing.
+pub(super) fn extend_plan(node: &Node, plan_id: PlanId, steps: &[RequestedStep]) -> Decision {
+    let current = node.current_step().filter(|(plan, _, planned)| {
+        plan.id == plan_id && planned.step == Step::Deploy && planned.status != StepStatus::Pending
+    });
+    let Some((plan, ..)) = current else {
+        return Err(Rejection::StepNotInProgress { plan: plan_id, index: 0 });
+    };
+    check_agent_steps(steps)?;
+    if steps.is_empty() || plan.plugin_steps().next().is_some() {
+        return Ok(Vec::new());
+    }
+    Ok(vec![(Subject::Node(node.id), Event::PlanExtended { steps: steps.to_vec() })])
+}
+
 /// A person ends a hold: the step is done, and the plan goes on.
-pub(super) fn unheld(command: &Command, node: &Node) -> Result<Vec<Event>, Rejection> {
+pub(super) fn unheld(
+    state: &State,
+    command: &Command,
+    node: &Node,
+) -> Result<Vec<Event>, Rejection> {
     let held = node.current_step().filter(|(.., planned)| matches!(planned.step, Step::Hold(_)));
     let Some((plan, index, step)) = held else {
         let plan = node.plan.as_ref().map_or(command.id, |plan| plan.id);
         return Err(Rejection::StepNotInProgress { plan, index: 0 });
     };
-    Ok(Place { node, plan, index, step }.completed(command, &StepResult::Done))
+    Ok(Place { node, plan, index, step, cleaning: state.cleaning }
+        .completed(command, &StepResult::Done))
 }
 
 /// The step that a report is about.
@@ -65,6 +87,7 @@ struct Place<'a> {
     plan: &'a Plan,
     index: usize,
     step: &'a PlannedStep,
+    cleaning: CleaningPolicy,
 }
 
 impl Place<'_> {
@@ -136,10 +159,11 @@ impl Place<'_> {
                 let mut events = vec![Event::DeploymentCleared {}];
                 events.extend(instance_info_cleared(self.node));
                 events.extend(moved(state, Trigger::Clean));
-                if !is_cleaned(self.node) {
+                if !is_cleaned(self.cleaning, self.node) {
                     events.extend(self.done(ProvisionState::Cleaning));
                 } else {
-                    let plan = Plan::clean(command.id, self.node.spec.erase_devices);
+                    let plan =
+                        Plan::clean_by(command.id, self.cleaning, self.node.spec.erase_devices);
                     events.push(Event::PlanStarted { plan: Box::new(plan) });
                 }
                 events

@@ -75,17 +75,16 @@ impl BootInterface {
         Err(Invalid::new("boot_interface", self.as_str(), reason))
     }
 
-    /// Whether the machine can be shown somebody's ISO.
+    /// Whether the machine can boot a user's ISO. With `http`, the DHCP server names one program for all machines.
     #[must_use]
     pub const fn boots_iso(self) -> bool {
-        matches!(self, Self::Fake | Self::RedfishVirtualMedia)
+        !matches!(self, Self::Http)
     }
 
-    /// Whether the machine can be told to boot a kernel and a ramdisk of somebody's. The program that firmware fetches by
-    /// HTTP is the same for every machine.
+    /// Whether the machine can boot a user's kernel and ramdisk.
     #[must_use]
     pub const fn boots_kernel(self) -> bool {
-        matches!(self, Self::Ipxe)
+        !matches!(self, Self::Http)
     }
 }
 

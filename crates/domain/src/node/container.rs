@@ -23,6 +23,44 @@ pub struct BootcOptions {
     /// Whether the root file system is encrypted with a key that the machine's TPM holds.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub tpm2_luks: bool,
+    /// Type of the root file system; unset takes the container's default, or else ext4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub filesystem: Option<RootFilesystem>,
+}
+
+/// A root file system that bootc can create.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[expect(missing_docs, reason = "the variants are the names of the file systems")]
+pub enum RootFilesystem {
+    Ext4,
+    Xfs,
+    Btrfs,
+}
+
+impl RootFilesystem {
+    /// The name that bootc takes.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Ext4 => "ext4",
+            Self::Xfs => "xfs",
+            Self::Btrfs => "btrfs",
+        }
+    }
+}
+
+impl std::str::FromStr for RootFilesystem {
+    type Err = Invalid;
+
+    fn from_str(text: &str) -> Result<Self, Invalid> {
+        super::choice::named(
+            "bootc.filesystem",
+            text,
+            &[Self::Ext4, Self::Xfs, Self::Btrfs],
+            Self::as_str,
+        )
+    }
 }
 
 /// Which container a deployment's tag meant when it began.

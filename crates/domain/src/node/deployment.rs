@@ -8,17 +8,14 @@ use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
 use super::container::{BootcOptions, InstallReport, PinnedContainer};
 use super::installation::{Installation, InstallerReport, InstallerStatus};
 use super::partitions::PartitionLayout;
-use super::spec::JsonMap;
-use super::{DeployInterface, KernelArguments, RequestedStep};
+use super::{ConfigDrive, DeployInterface, KernelArguments, RequestedStep};
 use crate::ids::CommandId;
 use crate::{Invalid, Timestamp};
-
-/// Largest config drive content that is taken into the ledger. User data beyond it belongs behind a URL.
-pub const CONFIG_DRIVE_BYTES_MAX: usize = 1024 * 1024;
 
 /// A deployment that a node holds or is getting.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -105,7 +102,7 @@ pub struct DeploymentSpec {
 /// A kernel and its initial ramdisk.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KernelAndRamdisk {
-    /// `http://` or `https://` URL of the kernel.
+    /// URL of the kernel.
     pub kernel: String,
     /// The same of the ramdisk.
     pub ramdisk: String,
@@ -123,6 +120,8 @@ pub enum ImageDownloadSource {
     Local,
     /// From the source itself; raw images only, verified as a whole.
     Http,
+    /// From a Swift temporary URL of a Glance image, verified as a whole.
+    Swift,
 }
 
 impl ImageDownloadSource {
@@ -132,6 +131,20 @@ impl ImageDownloadSource {
         match self {
             Self::Local => "local",
             Self::Http => "http",
+            Self::Swift => "swift",
+        }
+    }
+
+    /// The download source that applies to `image`: the agent can download only HTTP URLs, and Glance images from Swift.
+    #[must_use]
+    pub fn effective_for(self, image: Option<&ImageSpec>) -> Self {
+        match (self, image) {
+            (Self::Swift, Some(image)) if image.is_in_glance() => Self::Swift,
+            (Self::Http | Self::Swift, Some(image)) if image.source.starts_with("http") => {
+                Self::Http
+            }
+            (Self::Http, None) => Self::Http,
+            (Self::Local | Self::Http | Self::Swift, _) => Self::Local,
         }
     }
 }
@@ -143,7 +156,8 @@ impl FromStr for ImageDownloadSource {
         match text {
             "local" => Ok(Self::Local),
             "http" => Ok(Self::Http),
-            _ => Err(Invalid::new("image_download_source", text, "is neither `local` nor `http`")),
+            "swift" => Ok(Self::Swift),
+            _ => Err(Invalid::new("image_download_source", text, "is none of: local, http, swift")),
         }
     }
 }
@@ -265,9 +279,9 @@ pub enum ImageChecksum {
 /// An image, checked as far as it can be without reading it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImageSpec {
-    /// `http://`, `https://`, `s3://`, `file://` or `oci://` URL.
+    /// `http://`, `https://`, `s3://`, `file://`, `oci://` or `glance://` URL.
     pub source: String,
-    /// Required unless the source is a local file or in a registry.
+    /// Required unless the source is a local file, or in a registry or Glance.
     pub checksum: Option<ImageChecksum>,
     /// What the content must be; none leaves it to the cache to find out.
     pub disk_format: Option<DiskFormat>,
@@ -340,8 +354,9 @@ impl ImageSpec {
             })?),
         };
         let checksum = parse_checksum(input)?;
-        // A registry knows its images' digests.
-        let is_known = ["file://", "oci://"].iter().any(|scheme| source.starts_with(scheme));
+        // A registry and Glance know the digests of their images.
+        let is_known =
+            ["file://", "oci://", GLANCE_SCHEME].iter().any(|scheme| source.starts_with(scheme));
         if checksum.is_none() && !is_known {
             return Err(Invalid::new(
                 "checksum",
@@ -353,11 +368,28 @@ impl ImageSpec {
         }
         Ok(Self { source, checksum, disk_format })
     }
+
+    /// Whether the source is a Glance image.
+    #[must_use]
+    pub fn is_in_glance(&self) -> bool {
+        self.source.starts_with(GLANCE_SCHEME)
+    }
+}
+
+const GLANCE_SCHEME: &str = "glance://";
+
+/// The id of the Glance image that a source names, as a UUID or as `glance://UUID`.
+#[must_use]
+pub fn glance_image(source: &str) -> Option<Uuid> {
+    source.strip_prefix(GLANCE_SCHEME).unwrap_or(source).parse().ok()
 }
 
 fn check_source(source: &str) -> Result<String, Invalid> {
     if source.is_empty() {
         return Err(Invalid::new("source", "", "is required: the URL of the image"));
+    }
+    if let Some(id) = glance_image(source) {
+        return Ok(format!("{GLANCE_SCHEME}{id}"));
     }
     let known = ["http://", "https://", "s3://", "file://", "oci://"];
     let rest = known.iter().find_map(|scheme| source.strip_prefix(scheme));
@@ -368,7 +400,7 @@ fn check_source(source: &str) -> Result<String, Invalid> {
         None => Err(Invalid::new(
             "source",
             source,
-            "is not a URL that begins with http://, https://, s3://, file:// or oci://",
+            "is not a URL that begins with http://, https://, s3://, file:// or oci://, nor the UUID of a Glance image",
         )),
     }
 }
@@ -453,31 +485,6 @@ fn digest(field: &str, algorithm: HashAlgorithm, value: &str) -> Result<ImageChe
         ));
     }
     Ok(ImageChecksum::Digest { algorithm, value: value.to_ascii_lowercase() })
-}
-
-/// First-boot configuration, in OpenStack's layout.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct ConfigDrive {
-    /// `meta_data.json`.
-    pub meta_data: JsonMap,
-    /// `network_data.json`.
-    pub network_data: Option<JsonMap>,
-    /// `user_data`, base64.
-    pub user_data: Option<String>,
-    /// `vendor_data.json`.
-    pub vendor_data: Option<JsonMap>,
-}
-
-impl ConfigDrive {
-    pub(super) fn size_bytes(&self) -> usize {
-        let maps = [Some(&self.meta_data), self.network_data.as_ref(), self.vendor_data.as_ref()];
-        let json: usize = maps
-            .into_iter()
-            .flatten()
-            .map(|map| serde_json::to_vec(map).map_or(0, |bytes| bytes.len()))
-            .sum();
-        json + self.user_data.as_ref().map_or(0, String::len)
-    }
 }
 
 /// What the image cache made of the source.

@@ -3,6 +3,7 @@
 mod boot;
 mod boot_interface;
 mod choice;
+mod config_drive;
 mod container;
 mod deploy_interface;
 mod deployment;
@@ -34,18 +35,19 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{AllocationId, ConductorId, Incarnation, NodeId, NodeName, PlanId};
-use crate::{Invalid, Revision, Timestamp};
+use crate::{FeatureLevel, Invalid, Revision, Timestamp};
 
 pub use boot::{BootMode, BootRequest, ImageBoot, SKIP_BOOT_CHECK, Unbootable, capabilities};
 pub use boot_interface::BootInterface;
+pub use config_drive::{CONFIG_DRIVE_BYTES_MAX, ConfigDrive, ConfigDriveFile};
 pub use container::{
     AUTHORIZED_KEYS_BYTES_MAX, BootcOptions, INSTALL_LOG_BYTES_MAX, InstallReport, PinnedContainer,
+    RootFilesystem,
 };
 pub use deploy_interface::DeployInterface;
 pub use deployment::{
-    CONFIG_DRIVE_BYTES_MAX, ConfigDrive, Deployment, DeploymentSpec, DiskFormat, HashAlgorithm,
-    ImageChecksum, ImageDownloadSource, ImageInput, ImageSpec, ImageType, KernelAndRamdisk,
-    ResolvedImage, WriteReport,
+    Deployment, DeploymentSpec, DiskFormat, HashAlgorithm, ImageChecksum, ImageDownloadSource,
+    ImageInput, ImageSpec, ImageType, KernelAndRamdisk, ResolvedImage, WriteReport, glance_image,
 };
 pub use disk_hint::DiskHints;
 pub use disk_policy::DiskPolicy;
@@ -71,11 +73,11 @@ pub use power::{BootOnce, Power, PowerCause, PowerRequest, PowerState, PowerTarg
 pub use provision_state::{ProvisionState, TRANSITIONS, Transition, Trigger, Verb};
 pub use raid::{LogicalDisk, Max, RaidArray, RaidConfig, RaidController, RaidLevel, RaidSize};
 pub(crate) use request::check_boot_url;
-pub(crate) use requested_step::check_template_steps;
 pub use requested_step::{
     AGENT_PRIORITIES, REQUESTED_STEPS_MAX, RequestedStep, STEP_ARGS_BYTES_MAX,
     STEP_LIMIT_SECONDS_MAX, UniversalStep, check_clean_steps, check_service_steps,
 };
+pub(crate) use requested_step::{check_agent_steps, check_template_steps};
 pub(crate) use spec::set_key;
 pub use spec::{FieldChange, JsonMap, NodeSpec};
 pub use static_network::StaticNetwork;
@@ -272,13 +274,29 @@ impl Node {
     /// # Errors
     /// [`Invalid`] with the field's path from the deployment.
     pub fn check_deployment(&self, spec: &DeploymentSpec) -> Result<(), Invalid> {
+        self.check_deployment_at(FeatureLevel::SUPPORTED, spec)
+    }
+
+    /// The same by the rules of a feature level.
+    pub(crate) fn check_deployment_at(
+        &self,
+        level: FeatureLevel,
+        spec: &DeploymentSpec,
+    ) -> Result<(), Invalid> {
         spec.on(&self.spec)?.check()?;
-        self.check_fit(spec)
+        self.check_fit(level, spec)
     }
 
     /// The same for a deployment that is right in itself.
-    pub(crate) fn check_fit(&self, spec: &DeploymentSpec) -> Result<(), Invalid> {
+    pub(crate) fn check_fit(
+        &self,
+        level: FeatureLevel,
+        spec: &DeploymentSpec,
+    ) -> Result<(), Invalid> {
         let spec = spec.on(&self.spec)?;
+        if level < FeatureLevel::EXTENDS_DEPLOYMENTS {
+            spec.check_bootable_before_level_5(self.spec.boot_interface())?;
+        }
         spec.check_bootable_by(self.spec.boot_interface())?;
         spec.check_disks(self.inventory.as_deref())
     }

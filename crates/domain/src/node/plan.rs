@@ -14,6 +14,7 @@ use super::{
     DeployInterface, DeploymentSpec, FieldChange, Firmware, JsonMap, PlanId, RequestedStep,
 };
 use crate::Timestamp;
+use crate::cleaning::CleaningPolicy;
 use crate::ids::PortId;
 use crate::port::MacAddress;
 
@@ -195,10 +196,24 @@ impl Plan {
     /// Erases what the last user left: the disks' metadata and, where the node is to `erase_devices`, their content.
     #[must_use]
     pub fn clean(id: PlanId, erase_devices: bool) -> Self {
-        let mut steps =
-            vec![Step::PrepareCleaning, Step::EraseDevicesMetadata, Step::TearDownCleaning];
-        steps.extend(erase_devices.then_some(Step::EraseDevices));
-        Self::new(id, PlanKind::Clean, steps)
+        Self::clean_by(id, CleaningPolicy::default(), erase_devices)
+    }
+
+    /// The same with the site's priorities.
+    pub(crate) fn clean_by(id: PlanId, policy: CleaningPolicy, erase_devices: bool) -> Self {
+        let mut steps = vec![PlannedStep::new(Step::PrepareCleaning)];
+        steps.extend(policy.steps(erase_devices));
+        steps.push(PlannedStep::new(Step::TearDownCleaning));
+        Self { id, kind: PlanKind::Clean, steps }
+    }
+
+    /// Inserts steps by priority among those that have not started.
+    pub(crate) fn extend(&mut self, steps: &[RequestedStep]) {
+        let started = self.steps.iter().take_while(|it| it.status != StepStatus::Pending).count();
+        self.steps.extend(
+            steps.iter().map(|step| PlannedStep::new(Step::Plugin(Box::new(step.clone())))),
+        );
+        self.steps[started..].sort_by_key(|step| std::cmp::Reverse(step.priority()));
     }
 
     /// Does these steps of cleaning, in the order of their priorities. The agent is booted if one of them needs it.

@@ -2,13 +2,15 @@
 
 use super::container::BootcOptions;
 use super::deployment::{
-    CONFIG_DRIVE_BYTES_MAX, DeploymentSpec, ImageChecksum, ImageDownloadSource, ImageSpec,
-    KernelAndRamdisk, refuse_password,
+    DeploymentSpec, ImageChecksum, ImageDownloadSource, ImageSpec, KernelAndRamdisk,
+    refuse_password,
 };
 use super::installation::kickstart_disk;
 use super::inventory::Inventory;
-use super::{BootInterface, DeployInterface, NodeSpec};
+use super::{BootInterface, ConfigDrive, DeployInterface, NodeSpec};
 use crate::Invalid;
+
+const FILE_SCHEME: &str = "file://";
 
 impl DeploymentSpec {
     /// Checks what concerns several fields at once.
@@ -19,16 +21,31 @@ impl DeploymentSpec {
     pub fn check(&self) -> Result<(), Invalid> {
         self.check_content()?;
         self.check_steps(self.detected_interface())?;
-        if let Some(drive) = &self.config_drive
-            && drive.size_bytes() > CONFIG_DRIVE_BYTES_MAX
-        {
-            return Err(Invalid::new(
-                "config_drive",
-                &format!("{} bytes", drive.size_bytes()),
-                format!("is larger than {CONFIG_DRIVE_BYTES_MAX} bytes"),
-            ));
-        }
-        Ok(())
+        self.config_drive.as_ref().map_or(Ok(()), ConfigDrive::check)
+    }
+
+    /// Whether the request uses something that members below feature level 5 do not know or accept.
+    pub(crate) fn is_extended(&self) -> bool {
+        let has_checksum_file = self
+            .image
+            .as_ref()
+            .is_some_and(|image| matches!(image.checksum, Some(ImageChecksum::File { .. })));
+        let is_direct = self.detected_interface() == DeployInterface::Direct;
+        self.image.as_ref().is_some_and(ImageSpec::is_in_glance)
+            || (is_direct
+                && self.image_download_source == ImageDownloadSource::Http
+                && has_checksum_file)
+            || self.config_drive.as_ref().is_some_and(|drive| !drive.files.is_empty())
+            || self.bootc.as_ref().is_some_and(|options| options.filesystem.is_some())
+            || self.boots_local_file()
+            || (self.network_boot.is_some() && self.config_drive.is_some())
+    }
+
+    /// Whether a `ramdisk` deployment boots a file:// URL, which a conductor has to serve.
+    #[must_use]
+    pub fn boots_local_file(&self) -> bool {
+        let files = self.network_boot.iter().flat_map(|boot| [&boot.kernel, &boot.ramdisk]);
+        files.chain(&self.boot_iso).any(|url| url.starts_with(FILE_SCHEME))
     }
 
     /// The same request with the deploy interface that it means.
@@ -79,7 +96,7 @@ impl DeploymentSpec {
                         Err(Invalid::new("image", "", "is required with deploy_interface `direct`"))
                     }
                     (Some(_), ImageDownloadSource::Local) => Ok(()),
-                    (Some(image), ImageDownloadSource::Http) => image.check_http(),
+                    (Some(image), source) => image.check_download_source(source),
                 }
             }
             DeployInterface::CustomAgent | DeployInterface::Ansible => {
@@ -129,12 +146,11 @@ impl DeploymentSpec {
                     "is required with deploy_interface `ramdisk`, or kernel and ramdisk are";
                 Err(Invalid::new("boot_iso", "", reason))
             }
-            (Some(iso), None) => check_boot_url("boot_iso", iso),
-            (None, Some(_)) if self.config_drive.is_some() => {
-                let reason = "can be had with boot_iso only: it comes by virtual media";
-                Err(Invalid::new("config_drive", "", reason))
+            (Some(iso), None) => check_instance_url("boot_iso", iso),
+            (None, Some(boot)) => {
+                check_instance_url("kernel", &boot.kernel)?;
+                check_instance_url("ramdisk", &boot.ramdisk)
             }
-            (None, Some(boot)) => boot.check_urls(),
             (Some(_), Some(boot)) => {
                 let reason = "is given together with boot_iso: the machine can boot one of them";
                 Err(Invalid::new("kernel", &boot.kernel, reason))
@@ -147,17 +163,31 @@ impl DeploymentSpec {
     /// # Errors
     /// [`Invalid`] with the boot interface that would be needed.
     pub fn check_bootable_by(&self, boot: BootInterface) -> Result<(), Invalid> {
-        let refuse = |field, value: &str, needed: BootInterface| {
-            let reason = format!("needs boot_interface `{needed}`, and the node's is `{boot}`");
-            Err(Invalid::new(field, value, reason))
-        };
-        let installer = self.installation.as_ref().map(|installation| &installation.boot);
-        match (&self.boot_iso, self.network_boot.as_ref().or(installer)) {
-            (Some(iso), _) if !boot.boots_iso() => {
-                refuse("boot_iso", iso, BootInterface::RedfishVirtualMedia)
+        const EITHER: &str = "`ipxe` or `redfish-virtual-media`";
+        let is_ramdisk = self.boot_iso.is_some() || self.network_boot.is_some();
+        match (&self.boot_iso, &self.network_boot, &self.installation) {
+            (Some(iso), ..) if !boot.boots_iso() => needs_interface("boot_iso", iso, EITHER, boot),
+            (_, Some(asked), _) if !boot.boots_kernel() => {
+                needs_interface("kernel", &asked.kernel, EITHER, boot)
             }
-            (_, Some(asked)) if !boot.boots_kernel() => {
-                refuse("kernel", &asked.kernel, BootInterface::Ipxe)
+            (.., Some(installation)) if boot != BootInterface::Ipxe => {
+                needs_interface("kernel", &installation.boot.kernel, "`ipxe`", boot)
+            }
+            _ if is_ramdisk && self.config_drive.is_some() && !boot.is_virtual_media() => {
+                needs_interface("config_drive", "", "`redfish-virtual-media`", boot)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The stricter rule by which commands were decided below feature level 5.
+    pub(super) fn check_bootable_before_level_5(&self, boot: BootInterface) -> Result<(), Invalid> {
+        match (&self.boot_iso, &self.network_boot) {
+            (Some(iso), _) if !boot.is_virtual_media() => {
+                needs_interface("boot_iso", iso, "`redfish-virtual-media`", boot)
+            }
+            (_, Some(asked)) if boot != BootInterface::Ipxe => {
+                needs_interface("kernel", &asked.kernel, "`ipxe`", boot)
             }
             _ => Ok(()),
         }
@@ -185,6 +215,35 @@ impl DeploymentSpec {
         let Some(value) = given else { return Ok(()) };
         let reason = format!("is nothing that deploy_interface `{}` uses", self.deploy_interface);
         Err(Invalid::new(field, value, reason))
+    }
+}
+
+fn needs_interface(
+    field: &str,
+    value: &str,
+    needed: &str,
+    actual: BootInterface,
+) -> Result<(), Invalid> {
+    Err(Invalid::new(
+        field,
+        value,
+        format!("needs boot_interface {needed}, and the node's is `{actual}`"),
+    ))
+}
+
+/// A file that a `ramdisk` deployment boots may also be on the image cache's host.
+fn check_instance_url(field: &'static str, url: &str) -> Result<(), Invalid> {
+    match url.strip_prefix(FILE_SCHEME) {
+        Some(path) if path.len() > 1 && path.starts_with('/') => Ok(()),
+        Some(_) => {
+            Err(Invalid::new(field, url, "names no absolute path, as file:///srv/live.iso does"))
+        }
+        None if url.starts_with("http") => check_boot_url(field, url),
+        None => Err(Invalid::new(
+            field,
+            url,
+            "is not a URL that begins with http://, https:// or file://",
+        )),
     }
 }
 
@@ -216,15 +275,8 @@ impl KernelAndRamdisk {
 
 impl ImageSpec {
     /// Whether the agent could read the image from its source.
-    fn check_http(&self) -> Result<(), Invalid> {
-        if !matches!(self.checksum, Some(ImageChecksum::Digest { .. })) {
-            return Err(Invalid::new(
-                "image.checksum",
-                "",
-                "must be a digest with image_download_source `http`",
-            ));
-        }
-        if !self.source.starts_with("http") {
+    fn check_download_source(&self, source: ImageDownloadSource) -> Result<(), Invalid> {
+        if source.effective_for(Some(self)) != source {
             return Err(Invalid::new(
                 "image.source",
                 &self.source,

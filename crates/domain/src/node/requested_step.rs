@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::step::{Step, own_steps};
 use super::{DeployInterface, DeploymentSpec, FirmwareStep, JsonMap};
-use crate::Invalid;
+use crate::{FeatureLevel, Invalid};
 
 /// Most steps in one request.
 pub const REQUESTED_STEPS_MAX: usize = 64;
@@ -257,24 +257,34 @@ impl DeploymentSpec {
         })
     }
 
-    /// Checks that something writes the disk. A machine that is taken over with what runs on it needs no such thing.
+    /// Whether the agent's own steps write the disk: the interface is `custom-agent`, and the request names no plug-in step.
+    #[must_use]
+    pub fn runs_agent_steps(&self) -> bool {
+        let interface = self.detected_interface();
+        let is_plugin = |step: &RequestedStep| {
+            UniversalStep::named(&step.step).is_none() && !FirmwareStep::is_name(&step.step)
+        };
+        interface == DeployInterface::CustomAgent
+            && !self.added_steps(own_steps(interface)).any(is_plugin)
+    }
+
+    /// Below feature level 5, a plan cannot take steps from the agent, so the request must name one that writes the disk.
     ///
     /// # Errors
     /// [`Invalid`] with the field's path from the request.
-    pub(crate) fn check_writes(&self) -> Result<(), Invalid> {
-        let interface = self.detected_interface();
-        let writes = |step: &RequestedStep| {
-            UniversalStep::named(&step.step).is_none() && !FirmwareStep::is_name(&step.step)
-        };
-        if interface != DeployInterface::CustomAgent
-            || self.added_steps(own_steps(interface)).any(writes)
-        {
+    pub(crate) fn check_writes(&self, level: FeatureLevel) -> Result<(), Invalid> {
+        if level >= FeatureLevel::EXTENDS_DEPLOYMENTS || !self.runs_agent_steps() {
             return Ok(());
         }
         let reason =
             "is required with deploy_interface `custom-agent`, for nothing else writes the disk";
         Err(Invalid::new("deploy_steps", "", reason))
     }
+}
+
+/// Checks the steps that an agent adds to a deployment.
+pub(crate) fn check_agent_steps(steps: &[RequestedStep]) -> Result<(), Invalid> {
+    check_list("agent_steps", steps, |step| step.check_placed(&AGENT_PRIORITIES))
 }
 
 /// Checks the steps that a cleaning is asked for beside those of its own. They come between those that erase the disks'

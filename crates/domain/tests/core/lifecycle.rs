@@ -75,6 +75,7 @@ fn the_steps_of_a_deployment_are_in_irons_order() {
         network_data: None,
         user_data: None,
         vendor_data: None,
+        files: Vec::new(),
     });
     world.verb(ProvisionVerb::Deploy(Box::new(spec))).unwrap();
     let plan = world.node().plan.as_ref().unwrap();

@@ -40,7 +40,7 @@ use crate::world::{
 /// A life and the directory that holds it.
 type Life = (&'static str, fn() -> World);
 
-pub(crate) const LIVES: [Life; 20] = [
+pub(crate) const LIVES: [Life; 21] = [
     ("first", life),
     ("rescue", rescued_life),
     ("allocation", allocated_life),
@@ -61,6 +61,7 @@ pub(crate) const LIVES: [Life; 20] = [
     ("management", managed_life),
     ("deploy_interfaces", every_deploy_interface),
     ("machine", recorded_machine),
+    ("extended_deployments", crate::extended_deployments::scenario),
 ];
 
 fn conductor(name: &str) -> ConductorId {
@@ -565,6 +566,7 @@ fn every_deploy_interface() -> World {
         network_data: object(json!({"links": [], "networks": [], "services": []})),
         user_data: Some("I2Nsb3VkLWNvbmZpZwo=".to_owned()),
         vendor_data: object(json!({"ratio": 2.5, "nothing": null})),
+        files: Vec::new(),
     };
     let by = |deploy_interface| DeploymentSpec { deploy_interface, ..deployment() };
     let root_device = [("serial".to_owned(), "S3Z".to_owned())].into();

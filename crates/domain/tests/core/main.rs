@@ -5,6 +5,8 @@
 mod allocations;
 mod chassis;
 mod claims;
+mod cleaning;
+mod extended_deployments;
 mod fields;
 mod firmware;
 mod frozen;

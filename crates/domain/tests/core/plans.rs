@@ -36,6 +36,7 @@ fn with_drive(spec: DeploymentSpec) -> DeploymentSpec {
         network_data: None,
         user_data: None,
         vendor_data: None,
+        files: Vec::new(),
     };
     DeploymentSpec { config_drive: Some(drive), ..spec }
 }
@@ -192,12 +193,16 @@ fn each_interface_wants_what_it_needs() {
     assert_eq!(from_kernel().check(), Ok(()));
     assert_eq!(from_kernel().check_bootable_by(BootInterface::Ipxe), Ok(()));
     assert_eq!(ramdisk().check_bootable_by(BootInterface::RedfishVirtualMedia), Ok(()));
-    for boot in [BootInterface::Ipxe, BootInterface::Http] {
-        assert_eq!(ramdisk().check_bootable_by(boot).unwrap_err().field, "boot_iso");
-        assert_eq!(deployment().check_bootable_by(boot), Ok(()));
-    }
-    for boot in [BootInterface::RedfishVirtualMedia, BootInterface::Http] {
-        assert_eq!(from_kernel().check_bootable_by(boot).unwrap_err().field, "kernel");
+    assert_eq!(from_kernel().check_bootable_by(BootInterface::RedfishVirtualMedia), Ok(()));
+    assert_eq!(ramdisk().check_bootable_by(BootInterface::Ipxe), Ok(()));
+    assert_eq!(deployment().check_bootable_by(BootInterface::Http), Ok(()));
+    for (spec, boot, field) in [
+        (ramdisk(), BootInterface::Http, "boot_iso"),
+        (from_kernel(), BootInterface::Http, "kernel"),
+        (with_drive(from_kernel()), BootInterface::Ipxe, "config_drive"),
+        (anaconda(), BootInterface::RedfishVirtualMedia, "kernel"),
+    ] {
+        assert_eq!(spec.check_bootable_by(boot).unwrap_err().field, field);
     }
     let autodetected =
         DeploymentSpec { deploy_interface: DeployInterface::Autodetect, ..from_kernel() };
@@ -207,9 +212,8 @@ fn each_interface_wants_what_it_needs() {
         (DeploymentSpec { network_boot: boots("http://a/k"), ..deployment() }, "kernel"),
         (DeploymentSpec { network_boot: boots("http://a/ k"), ..from_kernel() }, "kernel"),
         (DeploymentSpec { network_boot: boots("http://a/${k}"), ..from_kernel() }, "kernel"),
-        (with_drive(from_kernel()), "config_drive"),
         (DeploymentSpec { boot_iso: None, ..ramdisk() }, "boot_iso"),
-        (DeploymentSpec { boot_iso: Some("file:///a.iso".to_owned()), ..ramdisk() }, "boot_iso"),
+        (DeploymentSpec { boot_iso: Some("file://a.iso".to_owned()), ..ramdisk() }, "boot_iso"),
         (DeploymentSpec { boot_iso: Some("http://".to_owned()), ..ramdisk() }, "boot_iso"),
         (
             DeploymentSpec { boot_iso: Some("http://me:secret@images/a".to_owned()), ..ramdisk() },
@@ -234,7 +238,8 @@ fn a_container_is_in_a_registry_and_nothing_of_a_disk_image_is_told_of_it() {
     let detected = DeploymentSpec { deploy_interface: DeployInterface::Autodetect, ..bootc() };
     assert_eq!(detected.detected(), bootc());
     let keys = |keys: &str| {
-        let options = BootcOptions { authorized_keys: keys.to_owned(), tpm2_luks: false };
+        let options =
+            BootcOptions { authorized_keys: keys.to_owned(), tpm2_luks: false, filesystem: None };
         DeploymentSpec { bootc: Some(options), ..bootc() }
     };
     let with_format = || {

@@ -10,8 +10,22 @@ use uuid::Uuid;
 
 use crate::world::{World, anaconda, deployment};
 
-const NONE: Ramdisks = Ramdisks { iso: false, own_iso: false, network: false };
-const ALL: Ramdisks = Ramdisks { iso: true, own_iso: true, network: true };
+const NONE: Ramdisks = Ramdisks {
+    iso: false,
+    own_iso: false,
+    network: false,
+    lacks_bootc: false,
+    loaders: false,
+    serves_files: false,
+};
+const ALL: Ramdisks = Ramdisks {
+    iso: true,
+    own_iso: true,
+    network: true,
+    lacks_bootc: false,
+    loaders: true,
+    serves_files: true,
+};
 
 fn agent_problem(world: &World, ramdisks: Ramdisks) -> Option<&'static str> {
     check_agent(&world.state, world.node(), Some(ramdisks)).err().map(|problem| problem.reason)

@@ -336,6 +336,7 @@ pub(crate) fn bootc() -> DeploymentSpec {
         bootc: Some(BootcOptions {
             authorized_keys: "ssh-ed25519 AAAA me\n".to_owned(),
             tpm2_luks: true,
+            filesystem: None,
         }),
         ..deployment()
     }

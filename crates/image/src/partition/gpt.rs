@@ -241,6 +241,17 @@ impl Gpt {
         self.set(field::LAST_USABLE_LBA, &last_usable.to_le_bytes());
     }
 
+    /// Moves the end of the last partition on the disk to `end_bytes`, unless it ends later, and returns that partition.
+    pub fn extend_last(&mut self, end_bytes: u64) -> Option<GptPartition> {
+        let mut last = self.partitions().max_by_key(|partition| partition.extent.end_bytes())?;
+        let end_bytes = end_bytes.min(self.usable().end).max(last.extent.end_bytes());
+        let start = (last.number as usize - 1) * self.entry_size() as usize;
+        let end_lba = end_bytes / self.sector_bytes;
+        self.entries[start + 40..start + 48].copy_from_slice(&(end_lba - 1).to_le_bytes());
+        last.extent.size_bytes = end_lba * self.sector_bytes - last.extent.offset_bytes;
+        Some(last)
+    }
+
     /// Adds a Linux partition in the first free entry. Its GUID follows from the disk's and its name, so
     /// that a repeated step makes the same one.
     ///

@@ -157,6 +157,32 @@ impl RedfishBmc {
         service.resources.get(path).and_then(|it| it.pointer(pointer)).cloned().unwrap_or_default()
     }
 
+    /// The URLs of the inserted media, by the paths of their drives.
+    #[must_use]
+    pub fn media(&self) -> Vec<String> {
+        let service = self.service();
+        let mut drives: Vec<_> =
+            service.resources.iter().filter(|(_, it)| it["Inserted"] == true).collect();
+        drives.sort_by_key(|(path, _)| *path);
+        drives
+            .into_iter()
+            .filter_map(|(_, drive)| drive["Image"].as_str().map(str::to_owned))
+            .collect()
+    }
+
+    /// Adds a second drive, for USB sticks, to the system's CD drive.
+    pub fn add_usb_drive(&self) {
+        let media = format!("{SYSTEM}/VirtualMedia");
+        let (path, mut members) = (format!("{media}/Usb"), self.shows(&media, "/Members"));
+        members
+            .as_array_mut()
+            .expect("a collection has members")
+            .push(serde_json::json!({"@odata.id": path}));
+        self.bend(&media, "/Members", members);
+        self.service().resources.insert(path.clone(), shape::drive(&path).into());
+        self.bend(&path, "/MediaTypes", serde_json::json!(["USBStick"]));
+    }
+
     /// The requests that changed something, or were to: `METHOD path body`.
     #[must_use]
     pub fn orders(&self) -> Vec<String> {

@@ -1,0 +1,42 @@
+//! The site's erase priorities.
+
+use bessemer_domain::CommandBody;
+use bessemer_domain::cleaning::CleaningPolicy;
+use bessemer_domain::command::ProvisionVerb;
+use bessemer_domain::node::{FieldChange, PlanKind, ProvisionState};
+
+use crate::world::{World, deployment};
+
+/// The erase steps of the cleaning after an undeploy.
+fn erase_steps(devices: Option<u32>, metadata: Option<u32>, node_erases: bool) -> Vec<String> {
+    let mut world = World::active(deployment()).upgraded();
+    let policy = CleaningPolicy {
+        erase_devices_priority: devices,
+        erase_devices_metadata_priority: metadata,
+    };
+    world.expect(CommandBody::ConfigureCleaning { policy });
+    world.update(FieldChange::EraseDevices(node_erases)).unwrap();
+    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.settle();
+    assert_eq!(world.node().provision.state, ProvisionState::Available);
+    let plan = world.node().plan.as_ref().filter(|plan| plan.kind == PlanKind::Clean);
+    let steps = plan.map_or(&[][..], |plan| &plan.steps[1..plan.steps.len() - 1]);
+    steps.iter().map(|planned| format!("{} {}", planned.step.name(), planned.priority())).collect()
+}
+
+#[test]
+fn cleaning_orders_and_omits_steps_by_priority() {
+    assert_eq!(erase_steps(None, None, false), ["erase_devices_metadata 99"]);
+    assert_eq!(erase_steps(Some(0), Some(10), false), ["erase_devices_metadata 10"]);
+    assert_eq!(
+        erase_steps(Some(500), None, false),
+        ["erase_devices 500", "erase_devices_metadata 99"]
+    );
+    assert_eq!(erase_steps(Some(10), Some(0), false), ["erase_devices 10"]);
+    assert_eq!(erase_steps(Some(0), Some(0), false), [""; 0]);
+}
+
+#[test]
+fn cleaning_overwrites_a_node_that_asks_for_it_whatever_the_site_sets() {
+    assert_eq!(erase_steps(Some(0), Some(0), true), ["erase_devices 10"]);
+}

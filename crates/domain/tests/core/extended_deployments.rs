@@ -1,0 +1,124 @@
+//! Deployments that need feature level 5.
+
+use bessemer_domain::command::ProvisionVerb;
+use bessemer_domain::node::{
+    BootcOptions, ConfigDrive, ConfigDriveFile, DeploymentSpec, ImageDownloadSource, ImageInput,
+    ImageSpec, JsonMap, KernelAndRamdisk, RequestedStep, RootFilesystem, Step,
+};
+use bessemer_domain::{CommandBody, FeatureLevel, Outcome};
+
+use crate::world::{World, bootc, custom_agent, deployment, node_id, ramdisk, requested};
+
+fn deploy(spec: DeploymentSpec) -> ProvisionVerb {
+    ProvisionVerb::Deploy(Box::new(spec))
+}
+
+fn without_steps() -> DeploymentSpec {
+    DeploymentSpec { deploy_steps: Vec::new(), ..custom_agent() }
+}
+
+/// One deployment for each field or value that older members do not know.
+fn extended() -> [DeploymentSpec; 4] {
+    let input =
+        ImageInput { source: "E31F568C-BB50-4F1A-ADD1-6D1005ABFBBE", ..ImageInput::default() };
+    let files = vec![ConfigDriveFile {
+        paths: vec!["openstack/content/0000".to_owned()],
+        file_content: "YQ==".to_owned(),
+    }];
+    let drive = ConfigDrive {
+        meta_data: JsonMap::new(),
+        network_data: None,
+        user_data: None,
+        vendor_data: None,
+        files,
+    };
+    [
+        DeploymentSpec {
+            image: Some(ImageSpec::try_new(&input).unwrap()),
+            image_download_source: ImageDownloadSource::Swift,
+            ..deployment()
+        },
+        DeploymentSpec { config_drive: Some(drive), ..deployment() },
+        DeploymentSpec {
+            bootc: Some(BootcOptions {
+                filesystem: Some(RootFilesystem::Xfs),
+                ..BootcOptions::default()
+            }),
+            ..bootc()
+        },
+        DeploymentSpec { boot_iso: Some("file:///srv/live.iso".to_owned()), ..ramdisk() },
+    ]
+}
+
+fn extend(world: &mut World, steps: Vec<RequestedStep>) -> Outcome {
+    let (epoch, plan) = (world.node().epoch(), world.node().plan.as_ref().unwrap().id);
+    world.send(CommandBody::ExtendPlan { node: node_id(), epoch, plan, steps })
+}
+
+#[test]
+fn new_fields_wait_for_every_member() {
+    let level = |spec| {
+        CommandBody::Provision { node: node_id(), expected_version: None, verb: deploy(spec) }
+            .feature_level()
+    };
+    for spec in extended() {
+        assert_eq!(level(spec), FeatureLevel(5));
+    }
+    assert_eq!(level(deployment()), FeatureLevel(0));
+}
+
+#[test]
+fn relaxed_rules_apply_only_from_level_5() {
+    let boot = KernelAndRamdisk {
+        kernel: "http://a/k".into(),
+        ramdisk: "http://a/r".into(),
+        arguments: Default::default(),
+    };
+    for spec in
+        [without_steps(), DeploymentSpec { boot_iso: None, network_boot: Some(boot), ..ramdisk() }]
+    {
+        assert!(World::available().verb(deploy(spec.clone())).is_err());
+        assert!(World::available().upgraded().verb(deploy(spec)).is_ok());
+    }
+}
+
+#[test]
+fn extend_plan_inserts_steps_by_priority_once() {
+    let mut world = World::available().upgraded();
+    world.verb(deploy(without_steps())).unwrap();
+    world.begin(Step::Deploy);
+    assert!(extend(&mut world, vec![requested("too_early", 100)]).is_err());
+    for _ in 0..2 {
+        extend(&mut world, vec![requested("late", 50), requested("write", 80)]).unwrap();
+    }
+    let steps: Vec<_> =
+        world.node().plan.as_ref().unwrap().steps.iter().map(|it| it.step.name()).collect();
+    assert_eq!(
+        steps,
+        ["deploy", "write", "prepare_instance_boot", "late", "tear_down_agent", "boot_instance"]
+    );
+    world.settle();
+    assert!(extend(&mut world, vec![requested("write", 80)]).is_err(), "the plan is over");
+}
+
+/// The frozen scenario with these deployments and the site's erase priorities.
+pub(crate) fn scenario() -> World {
+    let mut world = World::available();
+    world.expect(CommandBody::RaiseFeatureLevel { to: FeatureLevel(5) });
+    let policy = bessemer_domain::cleaning::CleaningPolicy {
+        erase_devices_priority: Some(20),
+        erase_devices_metadata_priority: Some(10),
+    };
+    world.expect(CommandBody::ConfigureCleaning { policy });
+    for spec in extended() {
+        for verb in [deploy(spec), ProvisionVerb::Undeploy] {
+            world.verb(verb).unwrap();
+            world.settle();
+        }
+    }
+    world.verb(deploy(without_steps())).unwrap();
+    world.begin(Step::Deploy);
+    extend(&mut world, vec![requested("write", 80)]).unwrap();
+    world.settle();
+    world
+}
