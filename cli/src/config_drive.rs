@@ -1,8 +1,10 @@
 //! The config drive on the command line: a JSON file, a directory in OpenStack's layout, or its parts.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use bessemer_proto::v1::ConfigDrive;
+use bessemer_wire::deployment::config_drive_files;
 use prost_types::Struct;
 use serde::Deserialize;
 
@@ -17,7 +19,7 @@ const FILE_BYTES_MAX: u64 = 1024 * 1024;
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct ConfigDriveArguments {
     /// JSON file with meta_data, network_data, user_data and vendor_data, or a directory with meta_data.json, user_data
-    /// and so on, in it or in openstack/latest
+    /// and so on, in it or in openstack/latest; in the latter case its other files are included
     #[arg(long, value_name = "FILE.json|DIR", help_heading = "Config drive")]
     config_drive: Option<PathBuf>,
     /// User data, such as a cloud-config
@@ -85,17 +87,20 @@ fn from_document(path: &Path) -> Result<ConfigDrive, Failure> {
         network_data: document.network_data.as_ref().map(to_struct),
         user_data,
         vendor_data: document.vendor_data.as_ref().map(to_struct),
+        files: Vec::new(),
     })
 }
 
 fn from_directory(path: &Path) -> Result<ConfigDrive, Failure> {
     let latest = path.join("openstack/latest");
-    let directory = if latest.is_dir() { latest } else { path.to_owned() };
+    let is_volume = latest.is_dir();
+    let directory = if is_volume { latest } else { path.to_owned() };
     let drive = ConfigDrive {
         meta_data: json_file(&directory.join("meta_data.json"))?,
         network_data: json_file(&directory.join("network_data.json"))?,
         user_data: if_there(&directory.join("user_data"))?.unwrap_or_default(),
         vendor_data: json_file(&directory.join("vendor_data.json"))?,
+        files: if is_volume { config_drive_files(other_files(path)?) } else { Vec::new() },
     };
     if drive == ConfigDrive::default() {
         return Err(Failure::refused(format!(
@@ -104,6 +109,34 @@ fn from_directory(path: &Path) -> Result<ConfigDrive, Failure> {
         )));
     }
     Ok(drive)
+}
+
+/// The files below `root`, except the three documents that the conductor writes from the request's fields. Their dated
+/// versions are left out too: cloud-init would prefer them to `latest`, which `--meta-data` and `--user-data` change.
+fn other_files(root: &Path) -> Result<BTreeMap<String, Vec<u8>>, Failure> {
+    let (mut files, mut directories) = (BTreeMap::new(), vec![String::new()]);
+    while let Some(directory) = directories.pop() {
+        let path = root.join(&directory);
+        let unreadable =
+            |error| Failure::refused(format!("cannot read {}: {error}", path.display()));
+        for entry in std::fs::read_dir(&path).map_err(unreadable)? {
+            let entry = entry.map_err(unreadable)?;
+            let name = entry.file_name().to_string_lossy().into_owned();
+            let is_dated =
+                directory == "openstack/" && name.starts_with(|it: char| it.is_ascii_digit());
+            let is_document = directory == "openstack/latest/"
+                && ["meta_data.json", "network_data.json", "user_data"].contains(&name.as_str());
+            if is_dated || is_document || name.starts_with('.') {
+                continue;
+            }
+            if entry.file_type().map_err(unreadable)?.is_dir() {
+                directories.push(format!("{directory}{name}/"));
+            } else {
+                files.insert(format!("{directory}{name}"), read(&entry.path())?);
+            }
+        }
+    }
+    Ok(files)
 }
 
 fn json_file(path: &Path) -> Result<Option<Struct>, Failure> {

@@ -71,13 +71,20 @@ pub(crate) async fn resolve(
     if let Some(source) = source_url(image)? {
         return Ok(digest.of(source));
     }
+    let prepared = || session.client.get_image(GetImageRequest { image: image.to_owned() });
+    if bessemer_domain::node::glance_image(image).is_some() {
+        // A prepared image from another source may have a UUID as its name.
+        let named = prepared().await.ok().and_then(|found| found.spec);
+        let named = named.filter(|spec| digest.is_empty() && !spec.source.starts_with("glance://"));
+        return Ok(named.unwrap_or_else(|| digest.of(image.to_owned())));
+    }
     if !digest.is_empty() {
         return Err(Failure::refused(format!(
             "checksum and format cannot be given for the prepared image `{image}`, which has its own"
         ))
         .hint("give the image's URL, or its path beginning with `./` or `/`"));
     }
-    let image = session.client.get_image(GetImageRequest { image: image.to_owned() }).await?;
+    let image = prepared().await?;
     Ok(image.spec.unwrap_or_default())
 }
 

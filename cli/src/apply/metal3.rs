@@ -412,7 +412,7 @@ fn config_drive(
         user_data: texts[0].map(|text| text.clone().into_bytes()).unwrap_or_default(),
         network_data: document("networkData", texts[1])?,
         meta_data: document("metaData", texts[2])?,
-        vendor_data: None,
+        ..ConfigDrive::default()
     };
     Ok(Some(drive).filter(|drive| *drive != ConfigDrive::default()))
 }

@@ -153,7 +153,7 @@ impl Applied<'_> {
                     "somebody else may want it otherwise; `bessemer node history` tells who",
                 ));
             }
-            let (node, goal) = self.take(machine, node, &step).await?;
+            let (node, goal) = Box::pin(self.take(machine, node, &step)).await?;
             follow(self.session, node, &goal, self.timeout, poll_interval(count), show).await?;
             last = Some(step);
         }

@@ -19,7 +19,7 @@ use crate::step_argument::RequestedSteps;
 /// `node deploy`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Deploy {
-    /// URL, path on the image cache's host, or name or id of a prepared image
+    /// URL, path on the image cache's host, UUID of a Glance image, or name or id of a prepared image
     #[arg(long, value_name = "URL|PATH|NAME|ID", help_heading = "Image")]
     image: Option<String>,
     #[command(flatten)]
@@ -57,7 +57,7 @@ pub(crate) struct Adopt {
 pub(crate) struct DeploymentArguments {
     #[command(flatten)]
     digest: ImageDigest,
-    /// `local`: through the image cache (default); `http`: the agent reads the source itself, if it is not compressed as a whole
+    /// `local`: through the image cache; `http`: the agent downloads an HTTP source itself; `swift`: also a Glance image, by a temporary URL. Default: the node's, or the site's
     #[arg(long, default_value = "", hide_default_value = true, help_heading = "Image")]
     image_download_source: String,
     /// `direct`, `custom-agent`, `ramdisk`, `ansible`, `bootc`, `anaconda`, `noop` or `autodetect`; the node's when not given
@@ -72,6 +72,15 @@ pub(crate) struct DeploymentArguments {
     /// Encrypt the root file system with a key that the machine's TPM holds; with `bootc`
     #[arg(long, help_heading = "Container")]
     bootc_tpm2_luks: bool,
+    /// `ext4`, `xfs` or `btrfs`; with `bootc`. Default: the container's, or else `ext4`
+    #[arg(
+        long,
+        default_value = "",
+        hide_default_value = true,
+        value_name = "TYPE",
+        help_heading = "Container"
+    )]
+    bootc_filesystem: String,
     /// URL of the installer's second stage, with `anaconda`; an install tree has its own
     #[arg(
         long,
@@ -90,7 +99,7 @@ pub(crate) struct DeploymentArguments {
         help_heading = "Installer"
     )]
     ks_template: String,
-    /// URL of the kernel that the machine boots over the network, with `ramdisk` and `anaconda`, and the boot interface `ipxe`
+    /// URL of the kernel that the machine boots, with `ramdisk` and `anaconda`
     #[arg(long, default_value = "", hide_default_value = true, value_name = "URL")]
     kernel: String,
     /// URL of that kernel's ramdisk
@@ -226,7 +235,11 @@ impl DeploymentArguments {
             None => String::new(),
             Some(path) => read("--bootc-authorized-keys", path)?,
         };
-        let options = BootcOptions { authorized_keys, tpm2_luks: self.bootc_tpm2_luks };
+        let options = BootcOptions {
+            authorized_keys,
+            tpm2_luks: self.bootc_tpm2_luks,
+            filesystem: self.bootc_filesystem.clone(),
+        };
         Ok(Some(options).filter(|options| *options != BootcOptions::default()))
     }
 
@@ -242,6 +255,7 @@ impl DeploymentArguments {
             && self.boot_iso.is_empty()
             && self.bootc_authorized_keys.is_none()
             && !self.bootc_tpm2_luks
+            && self.bootc_filesystem.is_empty()
             && self.stage2.is_empty()
             && self.ks_template.is_empty()
             && self.kernel.is_empty()

@@ -1,12 +1,13 @@
 //! Writing a config drive: an ISO 9660 volume in a partition at the end of the root device. Where Linux could not mount
-//! that, it is a FAT with the same documents.
+//! that, it is a FAT with the same files.
 //!
 //! The content is written before the table that makes it a partition, so whoever finds the
 //! partition finds it whole. Repeated, it writes the same content to the same place.
 
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 
-use bessemer_configdrive::{LABEL, MAX_SIZE_BYTES, ReadError, read_file};
+use bessemer_configdrive::{LABEL, MAX_SIZE_BYTES, read_files};
 use bessemer_image::partition::{Extent, Table};
 use bessemer_proto::v1::{ConfigDriveReport, WriteConfigDriveTask};
 
@@ -22,15 +23,6 @@ const DESCRIPTOR_OFFSET_BYTES: u64 = 32 * 1024;
 
 /// The largest sectors, in bytes, of a disk on which Linux mounts an ISO 9660: its own blocks.
 const ISO_SECTOR_BYTES_MAX: u64 = 2048;
-
-/// Where guests look for documents, and which there may be.
-const DIRECTORIES: [&str; 2] = ["openstack", "openstack/latest"];
-const DOCUMENTS: [&str; 4] = [
-    "openstack/latest/meta_data.json",
-    "openstack/latest/network_data.json",
-    "openstack/latest/user_data",
-    "openstack/latest/vendor_data2.json",
-];
 
 /// Writes the task's volume.
 pub(crate) fn write(
@@ -130,13 +122,19 @@ fn fill(disk: &OpenDisk, extent: Extent, iso: &[u8]) -> Result<(), TaskError> {
 
 /// Makes a place a FAT with the documents of the volume.
 fn fill_with_fat(part: &OpenDisk, iso: &[u8]) -> Result<(), TaskError> {
-    let documents = documents(iso)?;
+    let files = read_files(iso)
+        .map_err(|error| TaskError::invalid("iso", "", format!("cannot be read: {error}")))?;
+    // Sorted, so that a directory comes before those in it.
+    let directories: BTreeSet<_> = files
+        .keys()
+        .flat_map(|path| path.match_indices('/').map(|(end, _)| &path[..end]))
+        .collect();
     part.zero(0, part.size_bytes())?;
     fat::make(part, LABEL)?;
     let volume = Fat::on(part);
     let copy = || -> io::Result<()> {
-        DIRECTORIES.iter().try_for_each(|path| volume.create_dir(path))?;
-        documents
+        directories.iter().try_for_each(|path| volume.create_dir(path))?;
+        files
             .iter()
             .try_for_each(|(path, content)| volume.write(path, |target| target.write_all(content)))
     };
@@ -146,17 +144,6 @@ fn fill_with_fat(part: &OpenDisk, iso: &[u8]) -> Result<(), TaskError> {
         source,
     })?;
     Ok(part.flush()?)
-}
-
-/// The documents of a volume, each with its path.
-fn documents(iso: &[u8]) -> Result<Vec<(&'static str, Vec<u8>)>, TaskError> {
-    let read = |path| match read_file(iso, path) {
-        Ok(content) => Some(Ok((path, content))),
-        // Only those that were given are there.
-        Err(ReadError::File { .. }) => None,
-        Err(error) => Some(Err(TaskError::invalid("iso", "", format!("cannot be read: {error}")))),
-    };
-    DOCUMENTS.into_iter().filter_map(read).collect()
 }
 
 /// Why a partition was not added.
@@ -183,6 +170,7 @@ fn add(disk: &OpenDisk, table: Table, extent: Extent) -> Result<(), AddError> {
 
 #[cfg(test)]
 mod tests {
+    use bessemer_configdrive::read_file;
     use std::path::Path;
     use std::process::{Command, Stdio};
 

@@ -116,6 +116,7 @@ impl Api {
             | CommandBody::ReportManagement { .. }
             | CommandBody::ResetAgent { .. }
             | CommandBody::RecordMachine { .. }
+            | CommandBody::ExtendPlan { .. }
             | CommandBody::ReportInstaller { .. } => Ok(()),
             other => Err(self.denied(caller, &format!("the command {}", other.name()))),
         }

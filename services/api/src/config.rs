@@ -1,5 +1,7 @@
 //! What a member is told when it starts.
 
+mod site;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::num::NonZeroU32;
@@ -7,11 +9,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bessemer_access::{RateLimits, oidc};
+use bessemer_domain::node::DeployInterface;
 use bessemer_ledger::MemberId;
 use bessemer_runtime::{telemetry, tls};
 use serde::{Deserialize, Serialize};
 
 use crate::{AuthStrategy, KeystoneConfig};
+pub use site::{AgentConfig, DeployConfig};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -86,9 +90,21 @@ pub struct Config {
     #[serde(default)]
     pub discovery_driver: Option<String>,
     /// What new nodes get whose makers do not say whether automated cleaning erases the content of all disks, too; the same for
-    /// all members. Ironic's `[deploy] erase_devices_priority`.
+    /// all members. For existing nodes too, see `deploy.erase_devices_priority`.
     #[serde(default)]
     pub erase_devices: bool,
+    /// The deploy interfaces that nodes and deployments may use; all by default.
+    #[serde(default = "site::all_interfaces", deserialize_with = "site::interfaces")]
+    pub enabled_deploy_interfaces: Vec<DeployInterface>,
+    /// Has no effect: the image cache always converts to raw, and an agent that downloads an image converts it while writing.
+    #[serde(default = "enabled")]
+    pub force_raw_images: bool,
+    /// Defaults for the agent's downloads.
+    #[serde(default)]
+    pub agent: AgentConfig,
+    /// Priorities of automated cleaning.
+    #[serde(default)]
+    pub deploy: DeployConfig,
     /// Certificates, for every listener and for what the member asks of others. Callers must then be somebody.
     #[serde(default)]
     pub tls: tls::Config,
@@ -111,6 +127,10 @@ pub struct Member {
     pub id: u64,
     /// `host:port` of its listener.
     pub address: String,
+}
+
+const fn enabled() -> bool {
+    true
 }
 
 fn default_listen() -> SocketAddr {
@@ -148,6 +168,10 @@ impl Config {
             secret_keys_file: None,
             discovery_driver: None,
             erase_devices: false,
+            enabled_deploy_interfaces: site::all_interfaces(),
+            force_raw_images: true,
+            agent: AgentConfig::default(),
+            deploy: DeployConfig::default(),
             tls: tls::Config::default(),
             metrics_listen: None,
             conductor_lease_milliseconds: default_lease(),

@@ -7,6 +7,7 @@ use bessemer_domain::rendezvous::preference;
 use bessemer_proto::v1;
 use bessemer_proto::v1::image_service_client::ImageServiceClient;
 use bessemer_proto::v1::image_service_server::ImageService;
+use bessemer_proto::v1::image_source_service_client::ImageSourceServiceClient;
 use bessemer_proto::v1::prepare_image_response::Update;
 use bessemer_runtime::tls::Transport;
 use bessemer_wire::Failure;
@@ -37,6 +38,9 @@ const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// How long a cache may take to list its images for somebody who looks at a page.
 const LIST_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// How long a cache may take to ask Keystone and Glance about an image.
+const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Connections to the image caches.
 #[derive(Clone, Debug)]
@@ -83,6 +87,41 @@ impl ImageCaches {
             Held { url: url.clone(), images }
         });
         join_all(asked).await
+    }
+
+    /// Has the first cache that answers describe a source.
+    pub(crate) async fn describe(
+        &self,
+        request: &v1::DescribeSourceRequest,
+    ) -> Result<v1::DescribeSourceResponse, Status> {
+        let mut last = Status::unavailable("none is configured");
+        for place in
+            preference(request.image.as_ref().map_or("", |image| &image.source), &self.urls)
+        {
+            let mut cache = ImageSourceServiceClient::new(self.channels[place].clone());
+            match tokio::time::timeout(DESCRIBE_TIMEOUT, cache.describe_source(request.clone()))
+                .await
+            {
+                Ok(Ok(response)) => return Ok(response.into_inner()),
+                Ok(Err(status))
+                    if matches!(status.code(), Code::Unavailable | Code::Unimplemented) =>
+                {
+                    last = status
+                }
+                Ok(Err(status)) => return Err(status),
+                Err(_) => {
+                    last = Status::unavailable(format!(
+                        "no answer about the source within {DESCRIBE_TIMEOUT:?}"
+                    ))
+                }
+            }
+        }
+        Err(last)
+    }
+
+    /// The failure of a request that no cache could answer.
+    pub(crate) fn unavailable(&self, last: &str) -> Failure {
+        Failure::NoImageCache { configured: self.channels.len(), last: last.to_owned() }
     }
 
     /// The answer of the first cache that can be reached, of those that are to be asked for an image of `source`.

@@ -11,7 +11,7 @@ use bessemer_domain::port::MacAddress;
 use bessemer_domain::{CommandBody, Invalid, Rejection, State, Subject};
 use bessemer_proto::v1;
 use bessemer_proto::v1::node_service_server::NodeService;
-use bessemer_wire::{Failure, deployment, node, plan, redact, spec, step};
+use bessemer_wire::{Failure, node, plan, redact, spec, step};
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
@@ -85,12 +85,11 @@ impl NodeService for Api {
         let who = who(&request);
         let request = request.into_inner();
         let reference: NodeReference = request.node.parse().map_err(Failure::Invalid)?;
-        let verdicts = |state: &State| {
-            let node = reference.find(state)?;
-            project::check_look(who.project(), node)?;
-            Ok::<_, Failure>(self.verdicts(state, node, request.deployment.as_ref()))
-        };
-        let verdicts = self.look(Freshness::Latest, verdicts).await??;
+        let state = self.state(Freshness::Latest).await?;
+        let node = reference.find(&state)?;
+        project::check_look(who.project(), node)?;
+        let verdicts =
+            self.verdicts(who.project(), &state, node, request.deployment.as_ref()).await;
         let interfaces = verdicts.map(|(interface, verdict)| v1::InterfaceVerdict {
             interface: interface.to_owned(),
             result: verdict.is_ok(),
@@ -122,6 +121,13 @@ impl NodeService for Api {
                 let current =
                     if depends_on_current { &known(state, node)?.spec } else { &untouched };
                 let changes = spec::changes_from_proto(&request, current)?;
+                for change in &changes {
+                    if let FieldChange::DeployInterface(Some(interface)) = change
+                        && known(state, node)?.spec.deploy_interface != Some(*interface)
+                    {
+                        self.check_enabled("spec.deploy_interface", *interface)?;
+                    }
+                }
                 let mut expected_version = expected(request.version);
                 if is_held {
                     spec::check_destination(&request, &changes, current)?;
@@ -384,10 +390,14 @@ impl Api {
             self.fill_in(spec);
         }
         let node = NodeId::new(new_id(&request.id)?);
+        let spec = spec::from_proto(request.spec.as_ref())?;
+        if let Some(interface) = spec.deploy_interface {
+            self.check_enabled("spec.deploy_interface", interface)?;
+        }
         let body = CommandBody::CreateNode {
             node,
             name: spec::name_from_proto(&request.name)?,
-            spec: Box::new(spec::from_proto(request.spec.as_ref())?),
+            spec: Box::new(spec),
             ports: ports(&request.port_addresses)?,
         };
         let accepted = self.propose(caller, body).await?;
@@ -451,15 +461,28 @@ impl Api {
     ) -> Result<Response<v1::Node>, Failure> {
         let (caller, request) = identify(operation, request)?;
         let expected_version = expected(request.version);
+        // Its error counts only if the request is not a retry of one that has an outcome.
+        let examined = match request.deployment {
+            Some(given) => self.examine_image(caller.project.as_deref(), given).await.map(Some),
+            None => Ok(None),
+        };
         let node = self
             .mutate(caller, &request.node, Freshness::Latest, |state, node| {
-                let default = state.node(node).map(|node| node.spec.deploy_interface());
-                let spec = request.deployment.as_ref().map(|given| {
-                    let mut spec = deployment::spec_from_proto(given, default.unwrap_or_default())?;
-                    template::add_template_steps(state, node, &given.traits, &mut spec)?;
-                    Ok::<_, Invalid>(Box::new(spec))
-                });
+                let current = known(state, node)?;
+                let spec = examined?
+                    .map(|given| self.deployment_for(state, current, &given).map(Box::new));
                 let verb = verb(spec.transpose()?)?;
+                let deployed = match &verb {
+                    ProvisionVerb::Deploy(spec) | ProvisionVerb::Rebuild(Some(spec)) => {
+                        Some(&**spec)
+                    }
+                    ProvisionVerb::Rebuild(None) => {
+                        current.deployment.as_ref().map(|held| &held.spec)
+                    }
+                    // An adoption deploys nothing.
+                    _ => None,
+                };
+                deployed.map_or(Ok(()), |spec| self.check_deployment_enabled(spec))?;
                 Ok(CommandBody::Provision { node, expected_version, verb })
             })
             .await?;

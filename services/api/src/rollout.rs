@@ -155,7 +155,13 @@ impl Api {
         let given = request.spec.as_ref().and_then(|spec| spec.deployment.as_ref());
         let is_named = given.is_none_or(|given| !given.deploy_interface.is_empty());
         let interface = if is_named { None } else { interface_of(state, &nodes)? };
-        let mut spec = rollout::spec_from_proto(request, interface.unwrap_or_default())?;
+        let mut completed = request.clone();
+        if let (Some(given), Some(spec)) = (given, &mut completed.spec) {
+            spec.deployment =
+                Some(self.examine_image(None, self.with_download_source(given, None)).await?);
+        }
+        let mut spec = rollout::spec_from_proto(&completed, interface.unwrap_or_default())?;
+        self.check_deployment_enabled(&spec.deployment).map_err(|invalid| invalid.under("spec"))?;
         let traits = given.map(|given| given.traits.as_slice()).unwrap_or_default();
         add_steps_of_traits(state, traits, &mut spec.deployment)
             .map_err(|invalid| invalid.under("spec"))?;

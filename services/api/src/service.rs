@@ -41,7 +41,7 @@ use crate::heard::Heard;
 use crate::image::ImageCaches;
 use crate::ironic_agent::IronicAgents;
 use crate::metrics::CommandMetrics;
-use crate::{Config, dashboard, expiry, health, metrics, rest, retention};
+use crate::{Config, cleaning, dashboard, expiry, health, metrics, rest, retention};
 
 /// Largest message taken or sent, as clients have it.
 const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -234,6 +234,17 @@ pub async fn start_on(
         %address, dashboard = ?dashboard_address, rest = ?rest_address, metrics = ?metrics_address,
         member.id = config.member_id, "listening"
     );
+    for (setting, value) in [
+        ("force_raw_images", config.force_raw_images),
+        ("agent.stream_raw_images", config.agent.stream_raw_images),
+    ] {
+        if !value {
+            tracing::warn!(
+                setting,
+                "this setting has no effect: images are always converted and streamed to the disk"
+            );
+        }
+    }
     let commands = CommandMetrics::default();
     let api = Arc::new(Api {
         config,
@@ -299,6 +310,7 @@ async fn run(
     let (reporter, health) = tonic_health::server::health_reporter();
     let mut tasks = JoinSet::new();
     tasks.spawn(expiry::run(Arc::clone(&api)));
+    tasks.spawn(cleaning::run(Arc::clone(&api)));
     tasks.spawn(health::report(api.ledger.clone(), reporter));
     if let Some(retention) = api.config.event_retention() {
         tasks.spawn(retention::run(Arc::clone(&api), retention));

@@ -1,9 +1,9 @@
 //! What a node lacks for what may be asked of it, interface by interface, as far as that is known without touching the machine.
 //! Told alike by the gRPC API and by Ironic's.
 
-use bessemer_domain::State;
-use bessemer_domain::node::{Node, key_problems};
+use bessemer_domain::node::{Node, glance_image, key_problems};
 use bessemer_domain::readiness::{self, Ramdisks};
+use bessemer_domain::{FeatureLevel, State};
 use bessemer_proto::v1;
 use bessemer_wire::machine::ramdisks_from_proto;
 use bessemer_wire::{Failure, deployment, redact};
@@ -11,7 +11,6 @@ use tokio::time::Instant;
 
 use crate::api::Api;
 use crate::rest::{described_deployment, describes_deployment};
-use crate::template::add_template_steps;
 
 /// An interface, and why it would not do its work.
 pub(crate) type Verdict = (&'static str, Result<(), String>);
@@ -19,17 +18,24 @@ pub(crate) type Verdict = (&'static str, Result<(), String>);
 impl Api {
     /// Of every interface that has work to do. The deployment is the one that is given, else that of `instance_info`, else the
     /// one that the node holds.
-    pub(crate) fn verdicts(
+    pub(crate) async fn verdicts(
         &self,
+        project: Option<&str>,
         state: &State,
         node: &Node,
         given: Option<&v1::DeploymentSpec>,
     ) -> [Verdict; 5] {
-        let missing = || {
-            Err("no deployment is given, nor does instance_info describe one (image_source, …)"
-                .to_owned())
+        let deploy = match requested(node, given) {
+            None => {
+                Err("no deployment is given, nor does instance_info describe one (image_source, …)"
+                    .to_owned())
+            }
+            Some(Err(problem)) => Err(problem),
+            Some(Ok(spec)) => match self.examine_image(project, spec).await {
+                Ok(spec) => self.check_deployment(state, node, &spec),
+                Err(failure) => Err(failure.to_string()),
+            },
         };
-        let deploy = deploy(state, node, given).unwrap_or_else(missing);
         let keys = key_problems(&node.spec);
         let verdict = |interface: &'static str, results: &[Result<(), String>]| {
             let keys = keys
@@ -51,12 +57,43 @@ impl Api {
 
     /// The faults in a node's settings. Unlike [`Self::verdicts`], nothing that is merely still to be done.
     pub(crate) fn problems(&self, state: &State, node: &Node) -> Vec<String> {
-        let deploy = if describes_deployment(node) { deploy(state, node, None) } else { None };
+        let described = describes_deployment(node).then(|| described_deployment(node));
+        let deploy =
+            described.map(|spec| self.check_deployment(state, node, &without_glance_layout(spec?)));
         let results = [self.agent(state, node), settings(node, None), deploy.unwrap_or(Ok(()))];
         let keys = key_problems(&node.spec).into_iter().map(|problem| problem.message);
         keys.chain(results.into_iter().filter_map(Result::err))
             .map(|problem| redact::text(&problem))
             .collect()
+    }
+
+    /// Whether a deployment would be accepted, were the node available.
+    fn check_deployment(
+        &self,
+        state: &State,
+        node: &Node,
+        given: &v1::DeploymentSpec,
+    ) -> Result<(), String> {
+        let accepted = || {
+            let spec = self.deployment_for(state, node, given)?;
+            self.check_deployment_enabled(&spec)?;
+            node.check_deployment(&spec)
+                .map_err(|invalid| invalid.under("deployment"))
+                .map(|()| spec)
+        };
+        let spec = accepted().map_err(|invalid| Failure::from(invalid).to_string())?;
+        if let Some(ramdisks) = self
+            .ramdisks(state, node)
+            .filter(|_| state.feature_level() >= FeatureLevel::EXTENDS_DEPLOYMENTS)
+        {
+            readiness::check_boot_files(node, &spec, ramdisks)
+                .map_err(|problem| problem.message)?;
+        }
+        match readiness::check_deployment(node, Some(&spec)) {
+            // Reported with the node's settings.
+            Err(problem) if settings(node, Some(given)).as_ref() == Err(&problem.message) => Ok(()),
+            checked => checked.map_err(|problem| problem.message),
+        }
     }
 
     /// Whether the machine has a ramdisk to boot, and its agent could be identified.
@@ -88,39 +125,31 @@ fn driven(state: &State, node: &Node) -> Result<(), String> {
     }
 }
 
-/// Whether a deployment would be accepted, were the node available; `None` if there is none to check.
-fn deploy(
-    state: &State,
+/// The deployment to validate; `None` if there is none.
+fn requested(
     node: &Node,
     given: Option<&v1::DeploymentSpec>,
-) -> Option<Result<(), String>> {
-    let described = match (given, &node.deployment) {
-        (Some(given), _) => Ok(given.clone()),
+) -> Option<Result<v1::DeploymentSpec, String>> {
+    match (given, &node.deployment) {
+        (Some(given), _) => Some(Ok(given.clone())),
         (None, Some(held)) if !describes_deployment(node) => {
-            Ok(deployment::spec_to_proto(&held.asked()))
+            Some(Ok(deployment::spec_to_proto(&held.asked())))
         }
-        (None, None) if node.spec.instance_info.is_empty() => return None,
-        (None, _) => described_deployment(node),
-    };
-    Some(described.and_then(|described| check_deployment(state, node, &described)))
+        (None, None) if node.spec.instance_info.is_empty() => None,
+        (None, _) => Some(described_deployment(node)),
+    }
 }
 
-fn check_deployment(
-    state: &State,
-    node: &Node,
-    described: &v1::DeploymentSpec,
-) -> Result<(), String> {
-    let accepted = || {
-        let mut spec = deployment::spec_from_proto(described, node.spec.deploy_interface())?;
-        add_template_steps(state, node.id, &described.traits, &mut spec)?;
-        node.check_deployment(&spec).map_err(|invalid| invalid.under("deployment")).map(|()| spec)
-    };
-    let spec = accepted().map_err(|invalid| Failure::from(invalid).to_string())?;
-    match readiness::check_deployment(node, Some(&spec)) {
-        // Reported with the node's settings.
-        Err(problem) if settings(node, Some(described)).as_ref() == Err(&problem.message) => Ok(()),
-        checked => checked.map_err(|problem| problem.message),
+/// Only Glance knows whether one of its images takes a partition layout, and a list of all nodes does not ask it.
+fn without_glance_layout(mut spec: v1::DeploymentSpec) -> v1::DeploymentSpec {
+    if spec
+        .image
+        .as_ref()
+        .is_some_and(|image| image.image_type.is_empty() && glance_image(&image.source).is_some())
+    {
+        spec.partitions = None;
     }
+    spec
 }
 
 /// Whether the power was ever seen: credentials are tried by `manage`.

@@ -20,7 +20,7 @@ use crate::config::{Config, HttpConfig};
 use crate::consoles::Consoles;
 use crate::network_boot::{self, DeployRamdisk};
 use crate::sessions::Sessions;
-use crate::{Context, StartError, config_drives, kickstart, metrics};
+use crate::{Context, StartError, boot_media, config_drives, kickstart, metrics};
 
 /// Largest message of an agent: its inventory.
 const AGENT_MESSAGE_BYTES_MAX: usize = 1024 * 1024;
@@ -165,6 +165,7 @@ async fn serve_files(files: Files, context: Arc<Context>) {
     let replica = context.replica.clone();
     let router = config_drives::router(replica.clone())
         .merge(network_boot::router(replica, files.url, files.ramdisk))
+        .merge(boot_media::router(Arc::clone(&context)))
         .merge(kickstart::router(context));
     server::serve(files.listener, Protocol::HTTP, router, CancellationToken::new()).await;
 }

@@ -8,8 +8,10 @@ use bessemer_domain::rendezvous::preference;
 use bessemer_image::permit::{Permit, PermitKey, masked};
 use bessemer_proto::v1::container_service_client::ContainerServiceClient;
 use bessemer_proto::v1::image_service_client::ImageServiceClient;
+use bessemer_proto::v1::image_source_service_client::ImageSourceServiceClient;
 use bessemer_proto::v1::prepare_image_response::Update;
 use bessemer_proto::v1::{
+    ContainerManifest, DescribeSourceRequest, DescribeSourceResponse, GetContainerManifestRequest,
     Image, PinContainerRequest, PinnedContainer, PrepareImageRequest, PrepareProgress,
 };
 use bessemer_runtime::tls::{InvalidUrl, Transport};
@@ -55,7 +57,13 @@ pub(crate) enum PrepareError {
         /// In its words.
         message: String,
     },
-    /// The cache cannot be reached, or has trouble of its own.
+    /// The cache reports a transient error, such as a source that it cannot reach.
+    #[error("{message}")]
+    Transient {
+        /// The cache's message.
+        message: String,
+    },
+    /// The cache cannot be reached.
     #[error("image cache {url} does not answer: {message}")]
     Unreachable {
         /// Which one.
@@ -106,6 +114,33 @@ impl ImageCaches {
         self.first_answer(&request.source, |channel| pin(channel, request.clone())).await
     }
 
+    /// The manifest and the blobs of a container.
+    pub(crate) async fn container_manifest(
+        &self,
+        request: &GetContainerManifestRequest,
+    ) -> Result<ContainerManifest, PrepareError> {
+        self.first_answer(&request.source, |channel| async move {
+            let response =
+                ContainerServiceClient::new(channel).get_container_manifest(request.clone()).await;
+            response.map(tonic::Response::into_inner)
+        })
+        .await
+    }
+
+    /// Checks and completes a source that the agent is to download itself.
+    pub(crate) async fn describe_source(
+        &self,
+        request: &DescribeSourceRequest,
+    ) -> Result<DescribeSourceResponse, PrepareError> {
+        let source = request.image.as_ref().map_or("", |image| &image.source);
+        self.first_answer(source, |channel| async move {
+            let response =
+                ImageSourceServiceClient::new(channel).describe_source(request.clone()).await;
+            response.map(tonic::Response::into_inner)
+        })
+        .await
+    }
+
     /// What the first cache that answers says of a source.
     async fn first_answer<T, F: Future<Output = Result<T, Status>>>(
         &self,
@@ -127,6 +162,13 @@ impl ImageCaches {
                     .get_details_error_info()
                     .map_or_else(|| "IMAGE_REFUSED".to_owned(), |info| info.reason);
                 return Err(PrepareError::Refused { reason, message: status.message().to_owned() });
+            }
+            if status
+                .get_details_error_info()
+                .is_some_and(|info| info.reason == "IMAGE_SOURCE_UNREACHABLE")
+            {
+                last = PrepareError::Transient { message: status.message().to_owned() };
+                continue;
             }
             self.lock()[place] = Some(Instant::now());
             let url = self.urls[place].clone();

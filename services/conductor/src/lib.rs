@@ -5,6 +5,7 @@
 //! computes the same effects from the same state.
 
 mod bmc;
+mod boot_media;
 mod cluster;
 mod config;
 mod config_drives;
@@ -61,6 +62,7 @@ pub use config::{
 pub use kickstart::{is_renderer, render_kickstart};
 
 use bmc::Bmc;
+use boot_media::BootMedia;
 use cluster::{Followers, Members, Proposals};
 use consoles::Consoles;
 use faces::Faces;
@@ -100,6 +102,7 @@ pub(crate) struct Context {
     pub(crate) http_url: Option<String>,
     /// The deploy ramdisks that it has for nodes that name none.
     pub(crate) ramdisks: Ramdisks,
+    pub(crate) boot_media: BootMedia,
     pub(crate) metrics: Metrics,
     /// Open the secrets of nodes, if there are any.
     pub(crate) keys: Option<KeyRing>,
@@ -277,12 +280,19 @@ pub async fn check(config: &Config) -> Result<(), StartError> {
     Parts::new(config).await.map(drop)
 }
 
-fn ramdisks(config: &Config, has_iso: bool) -> Ramdisks {
-    Ramdisks {
+/// The files that a conductor with this configuration has for machines to boot.
+fn boot_files(config: &Config, has_iso: bool, lacks_bootc: bool) -> (Ramdisks, BootMedia) {
+    let directory = config.http.as_ref().and_then(|http| http.ramdisk_dir.as_deref());
+    let boot_media = BootMedia::new(directory);
+    let ramdisks = Ramdisks {
         iso: has_iso,
         own_iso: has_iso && config.redfish.deploy_iso.is_none(),
-        network: config.http.as_ref().is_some_and(|http| http.ramdisk_dir.is_some()),
-    }
+        network: directory.is_some(),
+        lacks_bootc,
+        loaders: boot_media.has_loaders(),
+        serves_files: config.http.is_some(),
+    };
+    (ramdisks, boot_media)
 }
 
 /// Starts a conductor. `runner` starts the agents of `fake` machines; it is used only if the configuration has them.
@@ -297,11 +307,12 @@ pub async fn start(
 ) -> Result<Handle, StartError> {
     let Parts { id, transport, members, images, keys, ramdisk } = Parts::new(&config).await?;
     let own = Arc::new(Identity { id, incarnation: Incarnation::new(Uuid::new_v4()) });
+    let lacks_bootc = ramdisk.as_ref().is_some_and(DeployRamdisk::lacks_bootc);
     let faces = Faces::bind(&config, transport.clone(), ramdisk).await?;
     let (address, metrics_address) = (faces.address, faces.metrics_address());
     let (proposals, send_proposals) = Proposals::new(Arc::clone(&members), &own.id);
     let deploy_iso = faces.deploy_iso(config.redfish.deploy_iso.clone());
-    let ramdisks = ramdisks(&config, deploy_iso.is_some());
+    let (ramdisks, boot_media) = boot_files(&config, deploy_iso.is_some(), lacks_bootc);
     let hardware = HardwareTypes::new(&config, deploy_iso, runner, keys.clone());
     let registration = Registration {
         incarnation: own.incarnation,
@@ -330,6 +341,7 @@ pub async fn start(
         inspection: config.inspection.clone(),
         http_url: faces.http_url(),
         ramdisks,
+        boot_media,
         metrics: metrics.clone(),
         keys,
         lease: lease.clone(),

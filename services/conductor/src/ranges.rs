@@ -35,3 +35,32 @@ pub(crate) fn answer(
         Some(Ok(_)) | None => (accepts, length(&all), content(all)).into_response(),
     }
 }
+
+/// Copies into `piece`, which begins at offset `at`, the overlapping part of `new`, which begins at offset `place`.
+pub(crate) fn overlay(piece: &mut [u8], at: u64, new: &[u8], place: u64) {
+    let begin = at.max(place);
+    let end = (at + piece.len() as u64).min(place + new.len() as u64);
+    if begin < end {
+        let within = |from: u64| (begin - from) as usize..(end - from) as usize;
+        piece[within(at)].copy_from_slice(&new[within(place)]);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn overlay_copies_the_overlap_for_every_range() {
+        let old: Vec<u8> = (0..60).collect();
+        let mut expected = old.clone();
+        expected[20..30].fill(0xff);
+        for at in 0..60_usize {
+            for end in at..=60 {
+                let mut piece = old[at..end].to_vec();
+                overlay(&mut piece, at as u64, &[0xff; 10], 20);
+                assert_eq!(piece, expected[at..end], "{at}..{end}");
+            }
+        }
+    }
+}

@@ -1,30 +1,26 @@
 //! The cache itself: finds prepared images and starts preparations.
 
-use std::fs::File;
-use std::os::unix::fs::MetadataExt as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bessemer_image::checksum_file::{self, MAX_CHECKSUM_FILE_BYTES};
-use bessemer_image::digest::{Algorithm, Digest};
 use bessemer_image::permit::{PermitKey, masked};
 use bessemer_proto::v1;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::catalogue::{Catalogue, Entry, Key};
+use crate::catalogue::{Catalogue, Entry};
 use crate::config::Config;
 use crate::error::PrepareError;
-use crate::fetch::{Origins, S3_SCHEME, check_root, fetch_small, open_local};
+use crate::fetch::Origins;
 use crate::heal::Healer;
 use crate::layout::Layout;
 use crate::manifests::Manifests;
 use crate::metrics::{Lookup, Metrics};
 use crate::prepare::{Begun, Jobs, Joined, Phase, Preparation, Progress};
-use crate::registry;
 use crate::replicas::Replicas;
-use crate::request::{Checksum, MD5_REFUSED, Request, Source};
+use crate::request::{Request, Source};
+use crate::resolve;
 use crate::retention::Retention;
 use crate::serve::{BlockLists, Shares};
 
@@ -110,7 +106,7 @@ impl Shared {
         level: i32,
     ) -> Result<Joined, PrepareError> {
         let origins = request.origins(&self.origins)?;
-        let (key, expected) = self.resolve(&mut request, &origins).await?;
+        let (key, expected) = resolve::key(self, &mut request, &origins).await?;
         let this = Arc::clone(self);
         // Looking up an entry may write it (name, time of use).
         let join = move || {
@@ -165,14 +161,7 @@ impl Shared {
     }
 
     async fn run(self: Arc<Self>, preparation: Preparation) -> Result<Entry, PrepareError> {
-        if preparation.expected.as_ref().is_some_and(|digest| digest.algorithm() == Algorithm::Md5)
-        {
-            let source = masked(&preparation.request.spec.source);
-            tracing::warn!(
-                source,
-                "the checksum is an MD5, which does not protect against a forged image; use SHA-256"
-            );
-        }
+        resolve::warn_of_md5(&preparation.request, preparation.expected);
         let waiting = self.metrics.waiting();
         let progress = preparation.progress.clone();
         progress.report(Phase::Queued, 0, 0);
@@ -256,99 +245,4 @@ impl Shared {
     pub(crate) fn stopping(&self) -> CancellationToken {
         self.cancelled.clone()
     }
-
-    /// What makes the request the same as another, and the digest that its source must have. A source in a
-    /// registry is pinned, so the registry says each time whether the caller may have it.
-    async fn resolve(
-        self: &Arc<Self>,
-        request: &mut Request,
-        origins: &Arc<Origins>,
-    ) -> Result<(Key, Option<Digest>), PrepareError> {
-        if let Source::File(path) = &request.source {
-            check_root(&self.config.file_roots, path)?;
-        }
-        if let Source::Http(url) = &request.source
-            && url.scheme() == S3_SCHEME
-            && !self.origins.has_s3()
-        {
-            return Err(PrepareError::InvalidField {
-                field: "image.source",
-                value: request.spec.source.clone(),
-                message: "the image cache has no [s3] in its configuration".to_owned(),
-            });
-        }
-        let expected = match &request.checksum {
-            Checksum::Unknown => None,
-            Checksum::Digest(digest) => Some(*digest),
-            Checksum::Listed(url) => Some(self.listed(request, url).await?),
-        };
-        let expected = match &request.source {
-            Source::Oci(reference) => {
-                let architecture = request.architecture.as_deref();
-                let found = registry::resolve(origins, reference, architecture).await?;
-                request.pin(found.manifest);
-                same_digest(request, expected, found.layer)?
-            }
-            Source::File(_) | Source::Http(_) => expected,
-        };
-        let content = match (&expected, &request.source) {
-            (Some(digest), _) => format!("{}:{digest}", digest.algorithm()),
-            (None, Source::File(path)) => {
-                let (this, path) = (Arc::clone(self), path.clone());
-                let source_url = request.spec.source.clone();
-                let version = move || {
-                    let file = open_local(&this.config.file_roots, &path)?;
-                    file_version(&file).map_err(|error| PrepareError::SourceUnreachable {
-                        source_url,
-                        message: error.to_string(),
-                    })
-                };
-                tokio::task::spawn_blocking(version).await.map_err(|_| PrepareError::Lost)??
-            }
-            (None, Source::Http(_) | Source::Oci(_)) => {
-                let source_url = request.spec.source.clone();
-                return Err(PrepareError::ChecksumMissing { source_url });
-            }
-        };
-        Ok((request.key(&content), expected))
-    }
-
-    /// The source's digest in a checksum file.
-    async fn listed(&self, request: &Request, url: &url::Url) -> Result<Digest, PrepareError> {
-        let file = fetch_small(&self.origins, url, MAX_CHECKSUM_FILE_BYTES as u64, None).await?;
-        let invalid = |message| PrepareError::ChecksumInvalid {
-            field: "image.checksum",
-            value: url.to_string(),
-            message,
-        };
-        let digest = checksum_file::find(&file, &request.file_name())
-            .map_err(|error| invalid(error.to_string()))?;
-        if digest.algorithm() == Algorithm::Md5 && !self.config.allow_md5 {
-            return Err(invalid(format!("it lists only {MD5_REFUSED}")));
-        }
-        Ok(digest)
-    }
-}
-
-/// The digest that a registry has for an image, if it is the one that was asked for.
-fn same_digest(
-    request: &Request,
-    asked: Option<Digest>,
-    found: Digest,
-) -> Result<Option<Digest>, PrepareError> {
-    match asked {
-        Some(expected) if expected != found => Err(PrepareError::ChecksumMismatch {
-            source_url: request.spec.source.clone(),
-            expected: Box::new(expected),
-            found: Box::new(found),
-        }),
-        Some(_) | None => Ok(Some(found)),
-    }
-}
-
-/// What changes when a file's content does, or when another file takes its name.
-pub(crate) fn file_version(file: &File) -> std::io::Result<String> {
-    let file = file.metadata()?;
-    let (inode, bytes) = (file.ino(), file.len());
-    Ok(format!("{inode}/{bytes}/{}.{:09}", file.mtime(), file.mtime_nsec()))
 }

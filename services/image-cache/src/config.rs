@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use url::Url;
 
 use crate::fetch::{HttpConfig, S3Config};
+use crate::glance::GlanceConfig;
 
 /// Configuration of an image cache, one TOML file.
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -59,6 +60,8 @@ pub struct Config {
     pub http: HttpConfig,
     /// Where `s3://` sources are; unset, there are none.
     pub s3: Option<S3Config>,
+    /// Access to Glance; unset, `glance://` sources are refused.
+    pub glance: Option<GlanceConfig>,
     /// Certificates, for every listener and for what the cache asks of its peers.
     pub tls: bessemer_runtime::tls::Config,
     /// Where metrics and health are served; unset serves none.
@@ -103,6 +106,7 @@ impl Default for Config {
             allow_md5: true,
             http: HttpConfig::default(),
             s3: None,
+            glance: None,
             tls: bessemer_runtime::tls::Config::default(),
             metrics_listen: None,
             // The one that runs, also when its file was replaced since.

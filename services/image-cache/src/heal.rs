@@ -101,6 +101,8 @@ enum HealError {
     Different { index: u64 },
     #[error("its source takes a pull secret, which only the next request for it brings")]
     PullSecret,
+    #[error("it is a file that is stored unchanged, which the next request fetches again")]
+    Verbatim,
 }
 
 impl HealError {
@@ -111,7 +113,8 @@ impl HealError {
             Self::Source(PrepareError::Lost)
             | Self::Pack(_)
             | Self::Different { .. }
-            | Self::PullSecret => false,
+            | Self::PullSecret
+            | Self::Verbatim => false,
             // Space may be lacking for ever, and all the while readers would be told to come again.
             Self::Source(error) => error.code() == Code::Unavailable,
         }
@@ -122,7 +125,7 @@ impl HealError {
         let reason = match self {
             Self::Source(error) => error.reason(),
             Self::Pack(_) => "STORAGE_FAILED",
-            Self::Different { .. } | Self::PullSecret => return None,
+            Self::Different { .. } | Self::PullSecret | Self::Verbatim => return None,
         };
         Some(GivenUp { reason, message: self.to_string() })
     }
@@ -211,6 +214,9 @@ async fn heal(shared: &Arc<Shared>, id: ManifestDigest, entry: &Entry) -> Result
         return Err(HealError::PullSecret);
     }
     let request = Request::try_new(entry.spec.clone(), entry.name.clone(), true)?;
+    if request.is_verbatim {
+        return Err(HealError::Verbatim);
+    }
     let expected = entry.source_digest.as_deref().and_then(|digest| Digest::parse(digest).ok());
     let key = Key::of(&["heal", &entry.id]);
     let staged = shared.layout.staged(&key, "source");

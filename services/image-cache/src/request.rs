@@ -4,15 +4,17 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bessemer_image::digest::{Algorithm, Digest};
-use bessemer_image::format::DiskFormat;
+use bessemer_image::format::{DiskFormat, VERBATIM};
 use bessemer_proto::v1;
 use percent_encoding::percent_decode_str;
 use serde::{Deserialize, Serialize};
 use url::Url;
+use uuid::Uuid;
 
 use crate::catalogue::Key;
 use crate::error::PrepareError;
 use crate::fetch::{Origins, S3_SCHEME};
+use crate::glance::{GLANCE_SCHEME, image_id};
 use crate::registry::{PullSecret, Reference};
 
 /// Longest text that is taken as a URL or a name: what servers and proxies commonly accept.
@@ -59,7 +61,7 @@ impl From<ImageSpec> for v1::ImageSpec {
 /// Where a source is.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum Source {
-    /// By HTTP; an object in S3 too.
+    /// By HTTP, which includes S3 and Glance.
     Http(Url),
     File(PathBuf),
     /// In a container registry, which knows its digest.
@@ -86,6 +88,8 @@ pub(crate) struct Request {
     pub(crate) source: Source,
     pub(crate) checksum: Checksum,
     pub(crate) declared: Option<DiskFormat>,
+    /// Whether the source is a file to be stored unchanged, and not a disk image.
+    pub(crate) is_verbatim: bool,
     pub(crate) spec: ImageSpec,
     /// Of the machines that it is for, where a registry has images for several.
     pub(crate) architecture: Option<String>,
@@ -113,8 +117,18 @@ impl Request {
         }
         let (source, file_name) = source(&spec.source)?;
         let checksum = checksum(&spec)?;
+        let is_verbatim = spec.disk_format == VERBATIM;
         match &checksum {
-            Checksum::Unknown if matches!(source, Source::Http(_)) => {
+            Checksum::Listed(url)
+                if spec.os_hash_algo.eq_ignore_ascii_case("md5") && !allow_md5 =>
+            {
+                return Err(PrepareError::ChecksumInvalid {
+                    field: "image.checksum",
+                    value: url.to_string(),
+                    message: format!("it lists {MD5_REFUSED}"),
+                });
+            }
+            Checksum::Unknown if matches!(source, Source::Http(_)) && !is_verbatim => {
                 return Err(PrepareError::ChecksumMissing { source_url: spec.source });
             }
             Checksum::Digest(_) | Checksum::Listed(_)
@@ -138,6 +152,7 @@ impl Request {
         }
         let declared = match spec.disk_format.as_str() {
             "" => None,
+            VERBATIM => Some(DiskFormat::Raw),
             name => {
                 Some(name.parse().map_err(|error: bessemer_image::format::UnknownDiskFormat| {
                     invalid("image.disk_format", name, error.to_string())
@@ -156,6 +171,7 @@ impl Request {
             source,
             checksum,
             declared,
+            is_verbatim,
             spec,
             architecture: None,
             pull_secret: PullSecret::default(),
@@ -186,8 +202,14 @@ impl Request {
 
     /// What it has in common with all requests for the same image; `content` stands for that of the source.
     pub(crate) fn key(&self, content: &str) -> Key {
-        let declared = self.declared.map_or("", DiskFormat::name);
+        let declared =
+            if self.is_verbatim { VERBATIM } else { self.declared.map_or("", DiskFormat::name) };
         Key::of(&[&self.spec.source, content, declared])
+    }
+
+    /// The id of its source, if that is in Glance.
+    pub(crate) fn glance_image(&self) -> Option<Uuid> {
+        glance_image(&self.spec.source)
     }
 
     /// The name under which a checksum file lists the source.
@@ -200,6 +222,11 @@ impl Request {
             }
         }
     }
+}
+
+/// The id in a source that is a UUID or `glance://UUID`.
+pub(crate) fn glance_image(source: &str) -> Option<Uuid> {
+    source.strip_prefix("glance://").unwrap_or(source).parse().ok()
 }
 
 fn is_sha256(checksum: &Checksum) -> bool {
@@ -233,15 +260,19 @@ fn source(text: &str) -> Result<(Source, String), PrepareError> {
             Err(refused("it is not `s3://BUCKET/KEY`".to_owned()))
         }
         S3_SCHEME => Ok((Source::Http(url), file_name)),
+        GLANCE_SCHEME => match image_id(&url) {
+            Some(id) => Ok((Source::Http(url), id.to_string())),
+            None => Err(refused("it is not `glance://UUID`".to_owned())),
+        },
         "file" => {
             let path = url
                 .to_file_path()
                 .map_err(|()| refused("a file URL names a path on this host".to_owned()))?;
             Ok((Source::File(path), file_name))
         }
-        scheme => {
-            Err(refused(format!("scheme `{scheme}` is not one of http, https, s3, file, oci")))
-        }
+        scheme => Err(refused(format!(
+            "scheme `{scheme}` is not one of http, https, s3, file, oci, glance"
+        ))),
     }
 }
 

@@ -9,6 +9,7 @@ use bessemer_image::permit::{PermitKey, WeakSecret};
 use bessemer_proto::v1::container_service_server::ContainerServiceServer;
 use bessemer_proto::v1::image_replica_service_server::ImageReplicaServiceServer;
 use bessemer_proto::v1::image_service_server::ImageServiceServer;
+use bessemer_proto::v1::image_source_service_server::ImageSourceServiceServer;
 use bessemer_runtime::monitor;
 use bessemer_runtime::server::{self, Protocol};
 use bessemer_runtime::tls::{InvalidTls, Listener, Transport};
@@ -23,7 +24,7 @@ use crate::config::{Config, InvalidConfig};
 use crate::fetch::Origins;
 use crate::metrics;
 use crate::replicas::Replicas;
-use crate::serve::{Containers, Images, router};
+use crate::serve::{Containers, Images, Sources, router};
 
 /// What waits in the kernel to be sent on one connection. By default it would be megabytes, which hundreds of connections
 /// would take of the memory and, when they begin at different times, of each other's share.
@@ -51,7 +52,7 @@ pub enum StartError {
     Listen { address: SocketAddr, source: std::io::Error },
     #[error("cannot use data directory `{}`", data_dir.display())]
     DataDir { data_dir: PathBuf, source: std::io::Error },
-    #[error("the configuration's [http], [s3] or peers cannot be used")]
+    #[error("the configuration's [http], [s3], [glance] or peers cannot be used")]
     Http { source: std::io::Error },
     #[error("the {server} server failed")]
     Serve { server: &'static str, source: Box<dyn std::error::Error + Send + Sync> },
@@ -115,7 +116,9 @@ impl Parts {
         ])?;
         let failed = |source| StartError::Http { source };
         Ok(Self {
-            origins: Origins::new(&config.http, config.s3.as_ref(), None).map_err(failed)?,
+            origins: Origins::new(&config.http, config.s3.as_ref(), None)
+                .and_then(|origins| origins.with_glance(&config.http, config.glance.as_ref()))
+                .map_err(failed)?,
             replicas: Replicas::new(&config.peers, config.copies, &transport).map_err(failed)?,
             permit_keys: config
                 .url_key_files
@@ -205,6 +208,7 @@ async fn serve_grpc(
     health.set_serving::<ImageServiceServer<Images>>().await;
     let routes = Routes::new(health_service)
         .add_service(ImageReplicaServiceServer::new(Images(Arc::clone(&shared))))
+        .add_service(ImageSourceServiceServer::new(Sources(Arc::clone(&shared))))
         .add_service(ContainerServiceServer::new(Containers(Arc::clone(&shared))))
         .add_service(ImageServiceServer::new(Images(shared)));
     server::serve(listener, Protocol::GRPC, GuardLayer(guard).layer(routes.prepare()), stop).await;

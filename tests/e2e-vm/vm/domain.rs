@@ -26,6 +26,7 @@ pub(crate) struct Domain {
     pub(crate) name: String,
     pub(crate) uuid: Uuid,
     pub(crate) link: Link,
+    memory_mib: u32,
     pub(crate) mac_address: String,
     pub(crate) disks: Vec<PathBuf>,
     pub(crate) nvme: Option<PathBuf>,
@@ -51,11 +52,20 @@ impl Domain {
             name: name.to_owned(),
             uuid,
             link,
+            memory_mib: 1024,
             mac_address: format!("52:54:00:{a:02x}:{b:02x}:{c:02x}"),
             disks,
             nvme: None,
             console: Console::new(directory.join(format!("{name}.console"))),
         })
+    }
+
+    /// With other sizes of memory and disks.
+    pub(crate) fn with_sizes(self, memory_mib: u32, disk_bytes: u64) -> anyhow::Result<Self> {
+        for disk in &self.disks {
+            File::create(disk)?.set_len(disk_bytes)?;
+        }
+        Ok(Self { memory_mib, ..self })
     }
 
     /// With an NVMe drive, too.
@@ -87,6 +97,7 @@ impl Domain {
             .replace("@NVME@", &nvme.unwrap_or_default())
             .replace("@INTERFACE@", &interface)
             .replace("@NAME@", &self.name)
+            .replace("@MEMORY@", &self.memory_mib.to_string())
             .replace("@UUID@", &self.uuid.to_string())
             .replace("@MAC@", &self.mac_address)
             .replace("@DIRECTORY@", &directory.display().to_string())

@@ -1,7 +1,7 @@
 <domain type='qemu' xmlns:qemu='http://libvirt.org/schemas/domain/qemu/1.0'>
   <name>@NAME@</name>
   <uuid>@UUID@</uuid>
-  <memory unit='MiB'>1024</memory>
+  <memory unit='MiB'>@MEMORY@</memory>
   <vcpu>1</vcpu>
   <os>
     <type arch='x86_64' machine='q35'>hvm</type>

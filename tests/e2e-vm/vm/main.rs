@@ -17,7 +17,7 @@ use anyhow::Context;
 use bessemer_testkit::{binary, enter_own_network};
 use clap::Parser;
 
-use crate::scenario::Scenario;
+use crate::scenario::{ContainerArguments, Scenario};
 use crate::site::Site;
 
 /// What `run` passes on.
@@ -38,6 +38,16 @@ struct Arguments {
     /// Debian package of the ramdisk's kernel. The default has few drivers and starts faster.
     #[arg(long, value_name = "NAME", default_value = "linux-image-cloud-amd64")]
     kernel_package: String,
+    #[command(flatten)]
+    container: ContainerArguments,
+}
+
+impl Arguments {
+    /// The scenarios to run, in order.
+    fn wanted(&self) -> impl Iterator<Item = &Scenario> {
+        let named = if self.scenarios.is_empty() { Scenario::ALL } else { &self.scenarios };
+        named.iter().filter(|scenario| !self.skip.contains(scenario))
+    }
 }
 
 /// A scenario may take that long.
@@ -64,10 +74,9 @@ async fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let began = Instant::now();
     let mut site = Site::prepare(arguments).await?;
     println!("set-up: {:.1} s", began.elapsed().as_secs_f64());
-    let wanted = if arguments.scenarios.is_empty() { Scenario::ALL } else { &arguments.scenarios };
-    for scenario in wanted.iter().filter(|scenario| !arguments.skip.contains(scenario)) {
+    for scenario in arguments.wanted() {
         let began = Instant::now();
-        let outcome = scenario.run(&mut site).await;
+        let outcome = scenario.run(&mut site, arguments).await;
         outcome.with_context(|| format!("scenario {scenario:?}\n{}", site.last_words()))?;
         let took = began.elapsed();
         println!("{scenario:?}: passed, {:.1} s", took.as_secs_f64());

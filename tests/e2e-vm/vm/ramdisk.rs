@@ -7,6 +7,7 @@ use anyhow::Context;
 use tokio::process::Command;
 
 use crate::Arguments;
+use crate::scenario::{ContainerArguments, Scenario};
 
 pub(crate) fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
@@ -23,6 +24,7 @@ pub(crate) async fn build_ramdisk(
     command.arg("--agent").arg(&arguments.agent).arg("--cache").arg(cache());
     command.arg("--output").arg(directory);
     command.arg("--step-plugin").arg(repository().join("tests/e2e-vm/os/boot-entry"));
+    command.args(arguments.wanted().any(|it| *it == Scenario::Bootc).then_some("--bootc"));
     for url in api_urls {
         command.args(["--api-url", url]);
     }
@@ -38,6 +40,40 @@ pub(crate) async fn build_image(directory: &Path) -> anyhow::Result<PathBuf> {
     Ok(directory.join("os.qcow2"))
 }
 
+/// Builds `live.vmlinuz` and `live.initramfs` in `directory`.
+pub(crate) async fn build_live_system(directory: &Path) -> anyhow::Result<()> {
+    let mut command = script("tests/e2e-vm/os/build-live");
+    command.arg(cache()).arg(directory);
+    run(command).await.map(drop)
+}
+
+/// Builds the test container below `home`, or copies the one that the arguments name there.
+pub(crate) async fn container_directory(
+    home: &Path,
+    arguments: &ContainerArguments,
+) -> anyhow::Result<PathBuf> {
+    let directory = home.join("container");
+    let mut command;
+    if let Some(image) = &arguments.bootc_image {
+        command = on_host_network("skopeo");
+        command.args(["copy", "--quiet", image, &format!("dir:{}", directory.display())]);
+    } else {
+        command = script("tests/e2e-vm/container/build");
+        command.arg(&directory).arg("--cache").arg(cache());
+        command.args(["--padding-mib", &arguments.bootc_padding_mib.to_string()]);
+    }
+    run(command).await.map(|_| directory)
+}
+
+/// Pushes a container to a registry of the test's, and deletes its directory.
+pub(crate) async fn push_container(directory: &Path, reference: &str) -> anyhow::Result<()> {
+    let mut command = Command::new("skopeo");
+    command.args(["copy", "--quiet", "--dest-tls-verify=false"]);
+    command.args([format!("dir:{}", directory.display()), format!("docker://{reference}")]);
+    run(command).await?;
+    Ok(std::fs::remove_dir_all(directory)?)
+}
+
 /// Where the content of a Debian package is.
 pub(crate) async fn package(name: &str) -> anyhow::Result<PathBuf> {
     let mut command = script("deploy/ramdisk/fetch");
@@ -47,8 +83,12 @@ pub(crate) async fn package(name: &str) -> anyhow::Result<PathBuf> {
 
 /// A script of the repository in the computer's network: it may have to fetch packages.
 fn script(path: &str) -> Command {
+    on_host_network(repository().join(path))
+}
+
+fn on_host_network(program: impl AsRef<std::ffi::OsStr>) -> Command {
     let mut command = Command::new("nsenter");
-    command.args(["--net", "--target", &parent_id().to_string()]).arg(repository().join(path));
+    command.args(["--net", "--target", &parent_id().to_string()]).arg(program);
     command
 }
 

@@ -14,6 +14,9 @@ use crate::ramdisk::{build_image, build_ramdisk};
 /// Where conductors serve scripts and ramdisk; the DHCP server's configuration that we ship has the same port.
 pub(crate) const FILES_PORT: u16 = 6387;
 
+/// The address of the `bootc` scenario's registry, which is the test's own on the bridge.
+pub(crate) const REGISTRY: &str = "10.231.0.1:5000";
+
 /// A data centre with one machine.
 #[derive(Debug)]
 pub(crate) struct Site {
@@ -34,8 +37,14 @@ pub(crate) struct Site {
 
 impl Site {
     pub(crate) async fn prepare(arguments: &Arguments) -> anyhow::Result<Self> {
-        let options =
-            Options { conductors: 2, nats: false, network: Network::Hosts, ..Options::default() };
+        let cache_config = format!("[http]\ninsecure_registries = [\"{REGISTRY}\"]\n");
+        let options = Options {
+            conductors: 2,
+            nats: false,
+            cache_config,
+            network: Network::Hosts,
+            ..Options::default()
+        };
         let cluster = Cluster::start(&options).await?;
         let home = cluster.home().to_owned();
         // The test's own among the cluster's hosts.

@@ -14,6 +14,10 @@ const BESIDE_SHIM: [&str; 2] = ["grub", "mm"];
 /// Where firmware looks for a loader that it was told nothing about.
 const REMOVABLE: &str = "EFI/BOOT/";
 
+/// The Windows boot manager, and the label under which Windows and firmware expect its entry.
+const WINDOWS_LOADER: &str = "EFI/Microsoft/Boot/bootmgfw.efi";
+const WINDOWS_LABEL: &str = "Windows Boot Manager";
+
 /// A loader that a system has installed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Loader {
@@ -53,7 +57,14 @@ pub(super) fn installed(
             return Ok(Some(Loader { path, label, has_substitute }));
         }
     }
-    Ok(None)
+    // Last, because a Linux loader beside it can start Windows, but not the reverse.
+    Ok(find(paths, WINDOWS_LOADER).map(|path| Loader {
+        path: path.clone(),
+        label: WINDOWS_LABEL.to_owned(),
+        has_substitute: ARCHITECTURES
+            .iter()
+            .any(|it| find(paths, &format!("{REMOVABLE}BOOT{it}.EFI")).is_some()),
+    }))
 }
 
 /// A path's directory, with the slash behind it, and its name.
@@ -190,5 +201,26 @@ mod tests {
             });
             assert_eq!(found, expected, "{paths:?}");
         }
+    }
+
+    #[test]
+    fn installed_finds_the_windows_boot_manager() {
+        let found = |paths: &[&str]| {
+            let paths: Vec<_> = paths.iter().map(|path| (*path).to_owned()).collect();
+            installed(&paths, |_| Ok(Vec::new())).unwrap().unwrap()
+        };
+        let windows = [
+            "EFI/Boot/bootx64.efi",
+            "EFI/Microsoft/Boot/bootmgr.efi",
+            "EFI/Microsoft/Boot/bootmgfw.efi",
+        ];
+        let expected = Loader {
+            path: windows[2].into(),
+            label: "Windows Boot Manager".into(),
+            has_substitute: true,
+        };
+        assert_eq!(found(&windows), expected);
+        assert!(!found(&windows[1..]).has_substitute);
+        assert_eq!(found(&[windows[2], "EFI/debian/shimx64.efi"]).label, "debian");
     }
 }

@@ -4,6 +4,7 @@
 //! then old partition tables go, then the image is written except for what holds its own tables,
 //! and these last. A disk that was left half way has no table by which a machine would boot it.
 
+mod blob;
 mod crew;
 mod decoded;
 mod fetch;
@@ -33,6 +34,7 @@ use crate::disk::OpenDisk;
 use crate::machine::Machine;
 use crate::memory;
 use crate::task::{Meter, TaskError, blocking};
+pub(crate) use blob::BlobReader;
 use pack::PackWriter;
 use server::HttpClient;
 pub(crate) use server::http_client;

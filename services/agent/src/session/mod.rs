@@ -84,6 +84,7 @@ fn hello(machine: &Machine, found: LookupResponse) -> AgentHello {
         steps: machine.plugins().steps().map(offered_to_proto).collect(),
         plugin_faults: machine.plugins().faults().to_vec(),
         honours_disk_policy: true,
+        installs_cached_containers: true,
         can_wait_for_disks: true,
         boot_mode: machine.boot_mode().to_owned(),
     }

@@ -103,16 +103,18 @@ pub(crate) enum TaskError {
     #[error("rescue program {} {how}", program.display())]
     Rescue { program: PathBuf, how: String },
     #[error(
-        "deploy interface `bootc` needs podman, and this ramdisk has no program {}; use a ramdisk with podman in it",
+        "deploy interface `bootc` needs podman, and this ramdisk has no program {}; build it with `deploy/ramdisk/build --bootc`",
         program.display()
     )]
     NoPodman { program: PathBuf },
     #[error("{message}")]
     ContainerFailed { message: String },
     #[error(
-        "disk {disk} of {disk_mib} MiB is too small: the container's root file system leaves {needed_mib} MiB free"
+        "disk {disk} of {disk_mib} MiB is too small: the container needs more than {needed_mib} MiB"
     )]
     DiskTooSmall { disk: String, disk_mib: u64, needed_mib: u64 },
+    #[error("bootc_tpm2_luks cannot be used, and the disk was not changed: {reason}")]
+    NoEncryption { reason: String },
     /// A defect of the agent.
     #[error("task ended abnormally: {message}")]
     Internal { message: String },
@@ -123,6 +125,7 @@ impl TaskError {
     pub(crate) fn reason(&self) -> &'static str {
         match self {
             Self::Cancelled => "CANCELLED",
+            Self::NoEncryption { .. } => "TPM2_LUKS_UNAVAILABLE",
             Self::Invalid { .. } => "INVALID_TASK",
             Self::NoRootDevice { .. } => "NO_ROOT_DEVICE",
             Self::AmbiguousRootDevice { .. } => "AMBIGUOUS_ROOT_DEVICE",

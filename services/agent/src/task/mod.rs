@@ -182,9 +182,11 @@ async fn perform(
         Some(Task::Rescue(task)) => rescue::admit(&machine, &task, &stop)
             .await
             .map(|message| TaskResult::Rescue(RescueReport { message })),
-        Some(Task::BootcInstall(task)) => bootc::install(&machine, &task_id, &task, &meter, &stop)
-            .await
-            .map(TaskResult::BootcInstall),
+        Some(Task::BootcInstall(task)) => {
+            Box::pin(bootc::install(&machine, &task_id, &task, &meter, &stop))
+                .await
+                .map(TaskResult::BootcInstall)
+        }
         Some(Task::Plugin(task)) => plugin::run(&machine, &task_id, &task, resume, &meter, &stop)
             .await
             .map(TaskResult::Plugin),

@@ -137,7 +137,13 @@ async fn offered(
         let listed = commands.run(command, work::node_and_ports(api, node)).await?;
         let managers = listed[key].as_object().into_iter().flatten();
         let steps = managers.flat_map(|(_, steps)| steps.as_array().into_iter().flatten());
-        by_name.extend(steps.filter_map(offered_step).map(|step| (step.name.clone(), step)));
+        for mut step in steps.filter_map(offered_step) {
+            // A priority makes a step part of a `custom-agent` deployment, which a clean step must never be.
+            if key == "clean_steps" {
+                step.priority = 0;
+            }
+            by_name.insert(step.name.clone(), step);
+        }
     }
     Ok(by_name.into_values().collect())
 }

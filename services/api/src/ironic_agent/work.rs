@@ -6,6 +6,7 @@ use std::time::Instant;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bessemer_domain::ids::NodeId;
+use bessemer_domain::node::{JsonMap, Node, PlanKind};
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as Done;
 use bessemer_proto::v1::write_image_task::Source;
@@ -14,6 +15,7 @@ use bessemer_proto::v1::{
     WriteReport,
 };
 use bessemer_runtime::chain;
+use bessemer_wire::mask;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde_json::{Value, json};
@@ -55,7 +57,7 @@ pub(super) fn node_and_ports(api: &Api, node: NodeId) -> Value {
 }
 
 /// A node as the agent knows it: with the root device that the deployment wants.
-pub(crate) fn described(node: &bessemer_domain::node::Node) -> Value {
+pub(crate) fn described(node: &Node) -> Value {
     let mut properties = node.spec.properties.clone();
     let deployment = node.deployment.as_ref().filter(|it| !it.spec.root_device.is_empty());
     if let Some(deployment) = deployment {
@@ -123,8 +125,19 @@ pub(super) async fn perform(
                 return Err(Refusal { reason: "NOT_SUPPORTED", message });
             }
             let input: Value = serde_json::from_str(&task.input).unwrap_or_default();
-            let said = step(api, node, commands, &task.step, input["args"].clone()).await?;
-            let result = json!({ "result": said["clean_result"] }).to_string();
+            let args = input["args"].clone();
+            let deploys = api.ledger.look(|state| {
+                state
+                    .node(node)
+                    .and_then(|node| node.plan.as_ref())
+                    .is_some_and(|plan| plan.kind == PlanKind::Deploy)
+            });
+            let result = if deploys {
+                deploy_step(api, node, commands, &task.step, args).await?["deploy_result"].take()
+            } else {
+                step(api, node, commands, &task.step, args).await?["clean_result"].take()
+            };
+            let result = json!({ "result": result }).to_string();
             Done::Plugin(PluginReport { result })
         }
         other => {
@@ -151,6 +164,33 @@ async fn step(
     Ok(commands.run("clean.execute_clean_step", params).await?)
 }
 
+/// An in-band deploy step. It gets the node's `instance_info`, from which such steps read their image.
+async fn deploy_step(
+    api: &Api,
+    node: NodeId,
+    commands: &Commands,
+    name: &str,
+    args: Value,
+) -> Result<Value, Refusal> {
+    let mut params = node_and_ports(api, node);
+    params["node"]["instance_info"] =
+        api.ledger.look(|state| state.node(node).map(instance_info).unwrap_or_default()).into();
+    params["step"] = json!({ "interface": "deploy", "step": name, "args": args, "priority": 1 });
+    Ok(commands.run("deploy.execute_deploy_step", params).await?)
+}
+
+/// The node's `instance_info` without its secrets, and with the deployment's image.
+fn instance_info(node: &Node) -> JsonMap {
+    let mut info = node.spec.instance_info.clone();
+    info.retain(|key, _| !mask::is_secret(key));
+    if let Some(image) =
+        node.deployment.as_ref().and_then(|deployment| deployment.spec.image.as_ref())
+    {
+        info.insert("image_source".to_owned(), image.source.clone().into());
+    }
+    info
+}
+
 /// What the agent is told of an image. From our cache it streams the raw bytes; anything else it reads itself.
 fn image_info(api: &Api, node: NodeId, task: &WriteImageTask) -> Result<Value, Refusal> {
     if task.partitions.is_some() {
@@ -166,8 +206,10 @@ fn image_info(api: &Api, node: NodeId, task: &WriteImageTask) -> Result<Value, R
             image["urls"] = json!([raw.url]);
             image["os_hash_algo"] = raw.hash_algo.as_str().into();
             image["os_hash_value"] = raw.hash_value.as_str().into();
+            // The agent streams a raw image unchecked. It finds out the format only of an image that it has downloaded.
+            image["stream_raw_images"] = (raw.disk_format == "raw").into();
             image["disk_format"] =
-                if raw.disk_format.is_empty() { "raw" } else { &raw.disk_format }.into();
+                Some(raw.disk_format.as_str()).filter(|format| !format.is_empty()).into();
         }
         None => {
             let message = "the task has no source".to_owned();
@@ -183,7 +225,8 @@ fn last_image(api: &Api, node: NodeId) -> Result<Value, Refusal> {
         let deployment = state.node(node)?.deployment.as_ref()?;
         let (algorithm, value) = match &deployment.image {
             Some(image) => (image.raw_hash_algo.clone(), image.raw_hash_value.clone()),
-            None => Default::default(),
+            // The agent requires a checksum even for the call that only adds the config drive.
+            None => ("sha256".to_owned(), "0".repeat(64)),
         };
         Some(json!({
             "id": deployment.id,

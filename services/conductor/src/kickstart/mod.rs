@@ -7,6 +7,7 @@
 mod sandbox;
 mod serve;
 
+use std::collections::HashMap;
 use std::fmt::Write as _;
 
 use base64::Engine;
@@ -17,7 +18,7 @@ use bessemer_domain::node::{
 };
 use serde_json::{Value, json};
 
-use crate::steps::config_drive;
+use crate::steps::config_drive_files;
 
 pub use sandbox::{is_renderer, render_kickstart};
 pub(crate) use serve::router;
@@ -26,7 +27,7 @@ pub(crate) use serve::router;
 pub(crate) const DEFAULT_TEMPLATE: &str = include_str!("default.ks.j2");
 
 /// Where cloud-init looks for a config drive that is a directory.
-const SEED: &str = "/var/lib/cloud/seed/config_drive/openstack/latest";
+const SEED: &str = "/var/lib/cloud/seed/config_drive";
 
 /// For an hour, so that a conductor may be gone for a while.
 const CURL: &str = "curl --silent --show-error --fail --retry 720 --retry-delay 5 --retry-connrefused --connect-timeout 10 \
@@ -155,12 +156,21 @@ fn conclusion(
 
 /// Puts the config drive where cloud-init finds it; there is no agent to write it.
 fn seed(node: &Node) -> Result<String, String> {
-    let Some(drive) = config_drive(node) else { return Ok(String::new()) };
-    let mut script = format!("\n%post\numask 077\nmkdir -p {SEED}\n");
-    for (name, content) in drive?.documents() {
-        let content = BASE64.encode(content);
-        writeln!(script, "base64 --decode > {SEED}/{name} <<END\n{content}\nEND")
+    let Some(drive) = config_drive_files(node) else { return Ok(String::new()) };
+    let mut script = "\n%post\numask 077\n".to_owned();
+    let files = drive?;
+    let mut written: HashMap<&[u8], String> = HashMap::new();
+    // In reverse, so that `latest` comes before the dated versions, which are copies of it.
+    for (path, content) in files.iter().rev() {
+        let target =
+            sandbox::quote(&format!("{SEED}/{path}")).map_err(|error| error.to_string())?;
+        let write = match written.get(&**content) {
+            Some(first) => format!("cp {first} {target}"),
+            None => format!("base64 --decode > {target} <<END\n{}\nEND", BASE64.encode(content)),
+        };
+        writeln!(script, "mkdir -p \"$(dirname {target})\"\n{write}")
             .expect("text can be written to");
+        written.entry(content).or_insert(target);
     }
     script.push_str("%end\n");
     Ok(script)

@@ -107,7 +107,7 @@ fn answer() -> io::Result<()> {
 }
 
 /// The filter `quote`: a value as one word of a kickstart command or of the shell.
-fn quote(value: &str) -> Result<String, Error> {
+pub(super) fn quote(value: &str) -> Result<String, Error> {
     // pykickstart splits lines first, wherever Python does, and then words as a shell does.
     if value.contains(|it: char| it.is_control() || ['\u{2028}', '\u{2029}'].contains(&it)) {
         return Err(Error::new(

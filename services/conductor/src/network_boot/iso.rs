@@ -3,6 +3,7 @@
 //! `deploy/ramdisk/build` leaves room for it: a file of the ISO that begins with [`MARK`]. What is there is replaced while the ISO
 //! is read, so nothing is written, and any conductor serves any node's.
 
+use std::collections::HashMap;
 use std::fs::File;
 use std::io;
 use std::ops::Range;
@@ -21,6 +22,7 @@ use http::{HeaderMap, StatusCode};
 use tokio::task::spawn_blocking;
 use uuid::Uuid;
 
+use super::DeployRamdisk;
 use crate::ranges;
 use crate::replica::Replica;
 
@@ -45,23 +47,27 @@ pub(crate) fn path(node: NodeId, secret: Option<Uuid>) -> String {
 /// The content of the file that is replaced.
 #[derive(Debug)]
 struct NodeFile {
+    /// The ISO that the node boots.
+    path: PathBuf,
     content: Bytes,
     /// Whether the machine cannot do without it.
     has_network: bool,
 }
 
-/// What serves it.
+/// The time and length of an ISO, and where the file is in it that is replaced.
+type Place = (SystemTime, u64, Option<u64>);
+
+/// Serves the deploy ISOs.
 #[derive(Debug)]
 pub(super) struct Isos {
     replica: Replica,
-    path: PathBuf,
-    /// Where the file is that is replaced, in the ISO of that time and length.
-    place: Mutex<Option<(SystemTime, u64, Option<u64>)>>,
+    ramdisk: DeployRamdisk,
+    places: Mutex<HashMap<PathBuf, Place>>,
 }
 
 impl Isos {
-    pub(super) fn new(replica: Replica, directory: &std::path::Path) -> Self {
-        Self { replica, path: directory.join(NAME), place: Mutex::default() }
+    pub(super) fn new(replica: Replica, ramdisk: DeployRamdisk) -> Self {
+        Self { replica, ramdisk, places: Mutex::default() }
     }
 
     fn file_of(&self, name: &str) -> Option<NodeFile> {
@@ -70,8 +76,9 @@ impl Isos {
             Some((id, secret)) => (id.parse().ok()?, Some(secret.parse().ok()?)),
             None => (name.parse().ok()?, None),
         };
-        let network =
-            StaticNetwork::read(&self.replica.state().node(id)?.spec.network_data).ok()?;
+        let state = self.replica.state();
+        let node = state.node(id)?;
+        let network = StaticNetwork::read(&node.spec.network_data).ok()?;
         if network.is_none() && secret.is_none() {
             return None;
         }
@@ -80,19 +87,20 @@ impl Isos {
         text.extend(token.filter(|token| text.len() + token.len() <= StaticNetwork::BYTES_MAX));
         let mut content = text.into_bytes();
         content.resize(StaticNetwork::BYTES_MAX, b'\n');
-        Some(NodeFile { content: content.into(), has_network: network.is_some() })
+        let path = self.ramdisk.directory.join(self.ramdisk.prefix_for(node)).join(NAME);
+        Some(NodeFile { path, content: content.into(), has_network: network.is_some() })
     }
 
-    fn open(&self, needs_room: bool) -> io::Result<Iso> {
-        let file = File::open(&self.path)?;
+    fn open(&self, path: PathBuf, needs_room: bool) -> io::Result<Iso> {
+        let file = File::open(&path)?;
         let metadata = file.metadata()?;
         let (changed, size_bytes) = (metadata.modified()?, metadata.len());
-        let mut known = self.place.lock().unwrap_or_else(PoisonError::into_inner);
-        let place = match *known {
+        let mut known = self.places.lock().unwrap_or_else(PoisonError::into_inner);
+        let place = match known.get(&path).copied() {
             Some((at, bytes, place)) if (at, bytes) == (changed, size_bytes) => place,
             Some(_) | None => find(&file, size_bytes)?,
         };
-        *known = Some((changed, size_bytes, place));
+        known.insert(path, (changed, size_bytes, place));
         if needs_room && place.is_none() {
             let reason =
                 "has no room for a machine's network; rebuild it with deploy/ramdisk/build";
@@ -115,11 +123,11 @@ pub(super) async fn serve(
     Path(name): Path<String>,
     headers: HeaderMap,
 ) -> Response {
-    let Some(NodeFile { content: network, has_network }) = isos.file_of(&name) else {
+    let Some(NodeFile { path: file, content: network, has_network }) = isos.file_of(&name) else {
         return StatusCode::NOT_FOUND.into_response();
     };
-    let path = isos.path.display().to_string();
-    let opened = spawn_blocking(move || isos.open(has_network)).await;
+    let path = file.display().to_string();
+    let opened = spawn_blocking(move || isos.open(file, has_network)).await;
     match opened.unwrap_or_else(|lost| Err(lost.into())) {
         Ok(iso) => {
             ranges::answer(iso.size_bytes, &headers, |range| content(iso.clone(), range, network))
@@ -143,7 +151,7 @@ fn content(iso: Iso, range: Range<u64>, network: Bytes) -> Body {
                 let mut piece = vec![0; usize::try_from(length).map_err(io::Error::other)?];
                 iso.file.read_exact_at(&mut piece, at)?;
                 if let Some(place) = iso.place {
-                    replace(&mut piece, at, &network, place);
+                    ranges::overlay(&mut piece, at, &network, place);
                 }
                 io::Result::Ok(Bytes::from(piece))
             });
@@ -151,16 +159,6 @@ fn content(iso: Iso, range: Range<u64>, network: Bytes) -> Body {
         }
     });
     Body::from_stream(pieces)
-}
-
-/// Puts into `piece`, which begins at `at`, the part of `new` that belongs there; all of it belongs at `place`.
-fn replace(piece: &mut [u8], at: u64, new: &[u8], place: u64) {
-    let begin = at.max(place);
-    let end = (at + piece.len() as u64).min(place + new.len() as u64);
-    if begin < end {
-        let within = |from: u64| (begin - from) as usize..(end - from) as usize;
-        piece[within(at)].copy_from_slice(&new[within(place)]);
-    }
 }
 
 fn find(file: &File, size_bytes: u64) -> io::Result<Option<u64>> {
@@ -181,20 +179,6 @@ mod tests {
     use std::io::Write;
 
     use super::*;
-
-    #[test]
-    fn whatever_is_read_has_the_new_text_in_its_place() {
-        let old: Vec<u8> = (0..60).collect();
-        let mut expected = old.clone();
-        expected[20..30].fill(0xff);
-        for at in 0..60_usize {
-            for end in at..=60 {
-                let mut piece = old[at..end].to_vec();
-                replace(&mut piece, at as u64, &[0xff; 10], 20);
-                assert_eq!(piece, expected[at..end], "{at}..{end}");
-            }
-        }
-    }
 
     #[test]
     fn the_room_is_found_by_its_first_words() {

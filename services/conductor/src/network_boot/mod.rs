@@ -16,12 +16,15 @@ use axum::Router;
 use axum::extract::{Query, State};
 use axum::response::IntoResponse;
 use axum::routing::get;
-use bessemer_domain::node::{JsonMap, KernelAndRamdisk, Node, Step};
+use bessemer_domain::node::{
+    BootInterface, DeployInterface, JsonMap, KernelAndRamdisk, Node, PlanKind, Step,
+};
 use bessemer_domain::port::{LinkKey, MacAddress};
 use bessemer_domain::{Invalid, lookup};
 use http::header;
 use tower_http::services::ServeDir;
 
+use crate::boot_media::Part;
 use crate::kickstart;
 use crate::replica::Replica;
 use script::Script;
@@ -38,6 +41,8 @@ pub(crate) struct DeployRamdisk {
     directory: PathBuf,
     /// Network boot does without.
     has_iso: bool,
+    /// Whether the directory has a second ramdisk, with the bootc tool set.
+    has_bootc: bool,
 }
 
 impl DeployRamdisk {
@@ -48,13 +53,29 @@ impl DeployRamdisk {
     pub(crate) async fn open(directory: PathBuf) -> Result<Self, String> {
         let iso = directory.join(iso::NAME);
         let has_iso = tokio::fs::try_exists(&iso).await.map_err(|error| unusable(&iso, &error))?;
-        let ramdisk = Self { directory, has_iso };
+        let has_bootc = tokio::fs::metadata(directory.join(BOOTC).join(RAMDISK)).await.is_ok();
+        let ramdisk = Self { directory, has_iso, has_bootc };
         for name in [KERNEL, RAMDISK] {
             let path = ramdisk.directory.join(name);
             tokio::fs::metadata(&path).await.map_err(|error| unusable(&path, &error))?;
         }
-        ramdisk.files().await?;
+        ramdisk.files("").await?;
         Ok(ramdisk)
+    }
+
+    /// Whether it is known to lack the bootc tool set. A ramdisk from another builder, which writes no `inputs`, may have one.
+    pub(crate) fn lacks_bootc(&self) -> bool {
+        !self.has_bootc && self.directory.join("inputs").exists()
+    }
+
+    /// The subdirectory with the ramdisk for the node's present work: empty, or ending in a slash.
+    fn prefix_for(&self, node: &Node) -> &'static str {
+        let deploys = node.current_step().is_some_and(|(plan, ..)| plan.kind == PlanKind::Deploy);
+        let is_bootc = node
+            .deployment
+            .as_ref()
+            .is_some_and(|it| it.spec.deploy_interface == DeployInterface::Bootc);
+        if self.has_bootc && deploys && is_bootc { BOOTC } else { "" }
     }
 
     /// Where the deploy ISO is found by those who reach this conductor at `url`; none when the directory had none at the start.
@@ -63,15 +84,15 @@ impl DeployRamdisk {
     }
 
     /// What machines boot, as a script names it: relative to its own URL, so that it comes from whoever gave the script.
-    async fn files(&self) -> Result<KernelAndRamdisk, String> {
-        let path = self.directory.join("cmdline");
+    async fn files(&self, prefix: &str) -> Result<KernelAndRamdisk, String> {
+        let path = self.directory.join(prefix).join("cmdline");
         let words =
             tokio::fs::read_to_string(&path).await.map_err(|error| unusable(&path, &error))?;
         let arguments =
             words.trim().parse().map_err(|invalid: Invalid| unusable(&path, &invalid))?;
         Ok(KernelAndRamdisk {
-            kernel: format!("ramdisk/{KERNEL}"),
-            ramdisk: format!("ramdisk/{RAMDISK}"),
+            kernel: format!("ramdisk/{prefix}{KERNEL}"),
+            ramdisk: format!("ramdisk/{prefix}{RAMDISK}"),
             arguments,
         })
     }
@@ -81,6 +102,7 @@ fn unusable(path: &Path, reason: &dyn std::fmt::Display) -> String {
     format!("http.ramdisk_dir: {}: {reason}", path.display())
 }
 
+const BOOTC: &str = "bootc/";
 const KERNEL: &str = "vmlinuz";
 const RAMDISK: &str = "initramfs.zst";
 
@@ -93,7 +115,7 @@ struct Face {
 
 pub(crate) fn router(replica: Replica, url: String, ramdisk: Option<DeployRamdisk>) -> Router {
     let files = ramdisk.as_ref().map(|it| {
-        let isos = Arc::new(iso::Isos::new(replica.clone(), &it.directory));
+        let isos = Arc::new(iso::Isos::new(replica.clone(), it.clone()));
         let isos = Router::new().route("/v1/deploy-isos/{name}", get(iso::serve)).with_state(isos);
         (isos, ServeDir::new(&it.directory))
     });
@@ -135,10 +157,10 @@ impl Face {
             return installer_script(node, &self.url);
         }
         let own = match &self.ramdisk {
-            Some(ramdisk) => ramdisk.files().await.map(Some),
+            Some(ramdisk) => ramdisk.files(ramdisk.prefix_for(node)).await.map(Some),
             None => Ok(None),
         };
-        script_of(node, own)
+        script_of(node, &self.url, own)
     }
 }
 
@@ -154,20 +176,33 @@ fn installer_script(node: &Node, url: &str) -> Script {
 }
 
 /// What the node is to boot; `own` is the deploy ramdisk of this conductor, if it has one.
-fn script_of(node: &Node, own: Result<Option<KernelAndRamdisk>, String>) -> Script {
+fn script_of(node: &Node, url: &str, own: Result<Option<KernelAndRamdisk>, String>) -> Script {
     let label = node.label();
-    let runs = node.deployment.as_ref().and_then(|it| it.spec.network_boot.as_ref());
     // The plan that an agent was for is over only when the machine has been switched on to boot what was deployed.
     let boots_instance = node.current_step().is_some_and(|(.., planned)| {
         matches!(planned.step, Step::BootInstance | Step::BootRamdisk)
     });
-    match (node.expects_agent() && !boots_instance, runs) {
-        (true, _) => match own.and_then(|own| deploy_ramdisk(&node.spec.driver_info, own)) {
+    if node.expects_agent() && !boots_instance {
+        return match own.and_then(|own| deploy_ramdisk(&node.spec.driver_info, own)) {
             Ok(boot) => Script::Boot { of: label, boot },
             Err(reason) => Script::Wait { of: label, reason },
-        },
-        (false, Some(boot)) => Script::Boot { of: label, boot: boot.clone() },
-        (false, None) => Script::Disk { of: Some(label) },
+        };
+    }
+    // The URLs reveal the deployment's id, which protects the config drive of a node that boots by virtual media.
+    let deployment =
+        node.deployment.as_deref().filter(|_| node.spec.boot_interface() == BootInterface::Ipxe);
+    let Some(deployment) = deployment else { return Script::Disk { of: Some(label) } };
+    let url_of = |part: Part| part.url(url, node.id, deployment);
+    match (&deployment.spec.network_boot, &deployment.spec.boot_iso) {
+        (Some(boot), _) => {
+            let (kernel, ramdisk) = (url_of(Part::Kernel), url_of(Part::Ramdisk));
+            Script::Boot {
+                of: label,
+                boot: KernelAndRamdisk { kernel, ramdisk, arguments: boot.arguments.clone() },
+            }
+        }
+        (None, Some(_)) => Script::Iso { of: label, url: url_of(Part::Iso) },
+        (None, None) => Script::Disk { of: Some(label) },
     }
 }
 

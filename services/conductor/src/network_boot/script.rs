@@ -23,6 +23,13 @@ pub(super) enum Script {
         /// What.
         boot: KernelAndRamdisk,
     },
+    /// To boot an ISO, which iPXE reads over HTTP as a CD.
+    Iso {
+        /// The node.
+        of: String,
+        /// The ISO.
+        url: String,
+    },
     /// To go on to its disk.
     Disk {
         /// The node, if it is one.
@@ -52,6 +59,11 @@ impl fmt::Display for Script {
                 )?;
                 writeln!(f, "initrd --name initrd {ramdisk} || goto again")?;
                 writeln!(f, "boot || goto again")?;
+                again(f)
+            }
+            Self::Iso { of, url } => {
+                writeln!(f, "echo Bessemer: node {} boots an ISO over the network", words(of))?;
+                writeln!(f, "sanboot --no-describe {url} || goto again")?;
                 again(f)
             }
             Self::Disk { of } => {

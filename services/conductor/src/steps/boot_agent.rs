@@ -35,6 +35,7 @@ pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<St
     plugin::check_offered_by(context, &session, &node)?;
     if job.step == Step::Deploy {
         boot_check::before_write(context, job, &session).await?;
+        plugin::add_agent_steps(context, job, &session, &node).await?;
     } else if let Some(mode) = session.boot_mode.filter(|_| node.machine.boot_mode.is_none()) {
         machine::record(context, job, vec![MachineFact::BootMode(mode, BootChangeCause::Observed)])
             .await?;

@@ -135,7 +135,7 @@ fn candidates<'a>(node: &Node, inventory: Option<&'a Inventory>) -> impl Iterato
     disks.filter(move |disk| hints.as_ref().is_some_and(|hints| hints.matches(disk)))
 }
 
-fn architecture<'a>(node: &'a Node, inventory: Option<&'a Inventory>) -> &'a str {
+pub(super) fn architecture<'a>(node: &'a Node, inventory: Option<&'a Inventory>) -> &'a str {
     let named = node.spec.properties.get("cpu_arch").and_then(Value::as_str);
     named.or_else(|| Some(inventory?.cpu_architecture.as_str())).unwrap_or_default()
 }

@@ -1,16 +1,20 @@
 //! Deploy interface `bootc`: which container is meant is looked up once, and the agent runs that one.
 
+use bessemer_domain::ids::CommandId;
 use bessemer_domain::node::{Deployment, StepResult};
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
-use bessemer_proto::v1::{BootcInstallTask, PinContainerRequest};
+use bessemer_proto::v1::{
+    BootcInstallTask, ContainerBlob, GetContainerManifestRequest, PinContainerRequest,
+    PrepareImageRequest, Progress,
+};
 use bessemer_wire::container::{
     options_to_proto, pinned_from_proto, pinned_to_proto, report_from_proto,
 };
 
 use super::image::{deployment_of, image_of};
 use super::pull_secret::pull_secret;
-use super::{Failure, Job, agent_task, node_of};
+use super::{Failure, Job, agent_task, boot_agent, boot_check, node_of};
 use crate::Context;
 
 /// Looks up which container the deployment's tag means. A conductor that takes over before that was recorded looks anew.
@@ -25,31 +29,83 @@ pub(super) async fn pin(context: &Context, job: &Job) -> Result<StepResult, Fail
     Ok(StepResult::Pinned(pinned_from_proto(container)))
 }
 
-/// Has the agent run it.
+/// Has the image caches fetch the container's blobs, and the agent install it from there.
 pub(super) async fn install(
     context: &Context,
     job: &Job,
     resume: bool,
 ) -> Result<StepResult, Failure> {
-    let deployment = deployment_of(context, job)?;
-    let Deployment { spec, container, .. } = deployment;
+    let (node, deployment) = (node_of(context, job)?, deployment_of(context, job)?);
+    let Deployment { id, spec, container, .. } = deployment;
     let container = container.ok_or_else(|| {
         Failure::new("CONTAINER_NOT_PINNED", "the plan has not looked up which container is meant")
     })?;
-    let task = BootcInstallTask {
+    let pull_secret = pull_secret(context, &node, image_of(&spec)?)?;
+    let mut task = BootcInstallTask {
         container: Some(pinned_to_proto(&container)),
-        pull_secret: pull_secret(context, &node_of(context, job)?, image_of(&spec)?)?,
         options: spec.bootc.as_ref().map(options_to_proto),
         upgrade_reference: upgrade_reference(&image_of(&spec)?.source).to_owned(),
         root_device: spec.root_device.into_iter().collect(),
-        disk_policy: None,
+        ..BootcInstallTask::default()
     };
+    let session = boot_agent::connected(context, job, context.limits.silence()).await?;
+    if session.installs_cached_containers {
+        let request = GetContainerManifestRequest {
+            source: format!("oci://{}", container.reference),
+            pull_secret,
+            architecture: boot_check::architecture(&node, Some(&session.inventory)).to_owned(),
+        };
+        (task.manifest, task.blobs) = cache_blobs(context, job, id, &request).await?;
+    } else if spec.bootc.is_some_and(|options| options.filesystem.is_some()) {
+        return Err(Failure::new(
+            "AGENT_TOO_OLD",
+            "this agent cannot choose bootc's file system; rebuild the deploy ramdisk",
+        ));
+    } else {
+        task.pull_secret = pull_secret;
+    }
     match agent_task::perform(context, job, resume, Task::BootcInstall(task)).await? {
         Some(TaskResult::BootcInstall(report)) => {
             Ok(StepResult::Installed(report_from_proto(report)))
         }
         other => Err(agent_task::unexpected(job, other.as_ref())),
     }
+}
+
+/// Returns the manifest, and where each blob is. The registry is asked for the manifest every time, which checks the pull secret,
+/// but only for blobs that no cache has.
+async fn cache_blobs(
+    context: &Context,
+    job: &Job,
+    deployment: CommandId,
+    request: &GetContainerManifestRequest,
+) -> Result<(Vec<u8>, Vec<ContainerBlob>), Failure> {
+    let container = job.persist(async || context.images.container_manifest(request).await).await?;
+    let (count, mut blobs) = (container.blobs.len(), Vec::new());
+    for blob in container.blobs {
+        let message = format!("caching blob {} of {count}", blobs.len() + 1);
+        context.progress.note(
+            job.node,
+            Progress { step: job.step.to_string(), message, ..Progress::default() },
+        );
+        let digest = blob.checksum.clone();
+        let prepare = PrepareImageRequest {
+            name: format!("blob-{}", digest.get(..12).unwrap_or_default()),
+            image: Some(blob),
+            pull_secret: request.pull_secret.clone(),
+            ..PrepareImageRequest::default()
+        };
+        let file = job
+            .persist(async || context.images.prepare(job.trace(), &prepare, |_| {}).await)
+            .await?;
+        let urls = context.images.urls_for(deployment, &file);
+        blobs.push(ContainerBlob {
+            digest,
+            size_bytes: file.resolved.unwrap_or_default().raw_size_bytes,
+            urls,
+        });
+    }
+    Ok((container.manifest, blobs))
 }
 
 /// The source without scheme and digest; empty if it has a digest and no tag.

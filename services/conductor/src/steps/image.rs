@@ -1,18 +1,16 @@
-//! Steps around the image: having it prepared, written, and a config drive put beside it.
+//! Steps around the image: having it prepared and written.
 
 use std::time::{Duration, Instant};
 
-use bessemer_configdrive::ConfigDrive as Volume;
-use bessemer_domain::ids::CommandId;
 use bessemer_domain::node::{
-    BootRequest, ConfigDrive, Deployment, DeploymentSpec, ImageChecksum, ImageDownloadSource,
-    ImageSpec, Node, StepResult,
+    BootRequest, Deployment, DeploymentSpec, ImageChecksum, ImageDownloadSource, ImageSpec, Node,
+    StepResult,
 };
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::write_image_task::Source;
 use bessemer_proto::v1::{
-    PackSource, PrepareImageRequest, PrepareProgress, Progress, RawSource, WriteConfigDriveTask,
+    DescribeSourceRequest, PackSource, PrepareImageRequest, PrepareProgress, Progress, RawSource,
     WriteImageTask,
 };
 use bessemer_wire::deployment::{
@@ -38,7 +36,9 @@ impl From<PrepareError> for Trouble {
     fn from(error: PrepareError) -> Self {
         match error {
             PrepareError::Refused { reason, message } => Self::Final(Failure { reason, message }),
-            PrepareError::Unreachable { .. } => Self::Passing(error.to_string()),
+            PrepareError::Transient { .. } | PrepareError::Unreachable { .. } => {
+                Self::Passing(error.to_string())
+            }
         }
     }
 }
@@ -91,7 +91,9 @@ pub(super) async fn write(
         ImageDownloadSource::Local => {
             Source::Pack(job.persist(async || pack_source(context, job, &deployment).await).await?)
         }
-        ImageDownloadSource::Http => Source::Raw(raw_source(&deployment.spec)?),
+        ImageDownloadSource::Http | ImageDownloadSource::Swift => {
+            Source::Raw(raw_source(context, job, &deployment.spec).await?)
+        }
     };
     let skip_boot_check = BootRequest::of(&node_of(context, job)?.spec)?.skips_check;
     let task = WriteImageTask {
@@ -129,7 +131,7 @@ async fn keep_supplied(
     deployment: &Deployment,
     task: &watch::Sender<Task>,
 ) -> Failure {
-    if deployment.spec.image_download_source == ImageDownloadSource::Http {
+    if deployment.spec.image_download_source != ImageDownloadSource::Local {
         return std::future::pending().await;
     }
     let (mut before, mut hopeless_since) = (None, None);
@@ -205,82 +207,41 @@ async fn pack_source(
     Ok(PackSource { urls, manifest_digest, raw_size_bytes: found.raw_size_bytes })
 }
 
-fn raw_source(spec: &DeploymentSpec) -> Result<RawSource, Failure> {
+/// The URL and digest of an image that the agent downloads itself. A cache reads the checksum file and signs the temporary URL,
+/// where those are needed.
+pub(super) async fn raw_source(
+    context: &Context,
+    job: &Job,
+    spec: &DeploymentSpec,
+) -> Result<RawSource, Failure> {
     let image = image_of(spec)?;
-    let Some(ImageChecksum::Digest { algorithm, value }) = &image.checksum else {
-        return Err(Failure::new("IMAGE_CHECKSUM_MISSING", "image.checksum is not a digest"));
-    };
+    let temporary_url = spec.image_download_source == ImageDownloadSource::Swift;
+    let (mut given, mut url) = (image_spec_to_proto(image), image.source.clone());
+    if temporary_url || !matches!(image.checksum, Some(ImageChecksum::Digest { .. })) {
+        let request = DescribeSourceRequest {
+            image: Some(given),
+            read_checksum_file: true,
+            temporary_url,
+            project: String::new(),
+        };
+        let described =
+            job.persist(async || context.images.describe_source(&request).await).await?;
+        given = described.image.unwrap_or_default();
+        if temporary_url {
+            url = described.temporary_url;
+        }
+    }
     Ok(RawSource {
-        url: image.source.clone(),
-        hash_algo: algorithm.to_string(),
-        hash_value: value.clone(),
-        disk_format: image.disk_format.map_or_else(String::new, |it| it.as_str().to_owned()),
+        url,
+        hash_algo: given.os_hash_algo,
+        hash_value: given.os_hash_value,
+        disk_format: given.disk_format,
     })
 }
 
 pub(super) fn image_of(spec: &DeploymentSpec) -> Result<&ImageSpec, Failure> {
     let missing = || Failure::new("IMAGE_MISSING", "the deployment names no image");
     spec.image.as_ref().ok_or_else(missing)
-}
-
-pub(super) async fn write_config_drive(
-    context: &Context,
-    job: &Job,
-    resume: bool,
-) -> Result<StepResult, Failure> {
-    let node = node_of(context, job)?;
-    let deployment = deployment_of(context, job)?;
-    let Some(iso) = config_drive_iso(&node) else { return Ok(StepResult::Done) };
-    let iso = iso.map_err(|message| Failure::new("CONFIG_DRIVE", message))?;
-    let task = WriteConfigDriveTask {
-        iso,
-        root_device: deployment.spec.root_device.into_iter().collect(),
-        disk_policy: None,
-    };
-    match agent_task::perform(context, job, resume, Task::WriteConfigDrive(task)).await? {
-        Some(TaskResult::ConfigDrive(_)) => Ok(StepResult::Done),
-        other => Err(agent_task::unexpected(job, other.as_ref())),
-    }
-}
-
-/// The config drive of the node's deployment, if it has one: the same bytes each time.
-pub(crate) fn config_drive_iso(node: &Node) -> Option<Result<Vec<u8>, String>> {
-    let volume = config_drive(node)?;
-    Some(volume.and_then(|volume| volume.build().map_err(|error| error.to_string())))
-}
-
-/// What is on that drive.
-pub(crate) fn config_drive(node: &Node) -> Option<Result<Volume, String>> {
-    let deployment = node.deployment.as_ref()?;
-    Some(volume_of(node, deployment.id, deployment.spec.config_drive.as_ref()?))
-}
-
-/// What goes on the drive: the request's own words, and the identity that cloud-init needs where it gave none.
-fn volume_of(node: &Node, deployment: CommandId, drive: &ConfigDrive) -> Result<Volume, String> {
-    use base64::Engine;
-    let mut meta_data = drive.meta_data.clone();
-    // cloud-init takes `hostname` before `local-hostname`, which Metal3 gives.
-    let hostname = match meta_data.get("local-hostname") {
-        Some(Value::String(given)) => given.clone(),
-        Some(_) | None => node.label(),
-    };
-    let defaults =
-        [("uuid", deployment.to_string()), ("name", node.label()), ("hostname", hostname)];
-    for (key, value) in defaults {
-        meta_data.entry(key).or_insert_with(|| value.into());
-    }
-    let user_data = drive
-        .user_data
-        .as_deref()
-        .map(|text| base64::engine::general_purpose::STANDARD.decode(text))
-        .transpose()
-        .map_err(|error| format!("config_drive.user_data is not base64: {error}"))?;
-    Ok(Volume {
-        meta_data,
-        network_data: drive.network_data.clone(),
-        user_data: user_data.unwrap_or_default(),
-        vendor_data: drive.vendor_data.clone(),
-    })
 }
 
 pub(super) fn deployment_of(context: &Context, job: &Job) -> Result<Deployment, Failure> {

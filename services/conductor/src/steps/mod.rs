@@ -6,6 +6,7 @@ mod agent_task;
 mod boot_agent;
 mod boot_check;
 mod boot_settings;
+mod config_drive;
 mod container;
 mod disks;
 mod firmware;
@@ -23,8 +24,8 @@ mod ramdisk;
 mod rescue;
 mod universal;
 
+pub(crate) use config_drive::{config_drive_files, config_drive_iso};
 pub(crate) use hardware::once;
-pub(crate) use image::{config_drive, config_drive_iso};
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
@@ -238,7 +239,7 @@ async fn perform(context: &Context, job: &Job, resume: bool) -> Result<StepResul
         Step::PrepareKickstart => installer::prepare(context, job).await,
         Step::RunInstaller => installer::run(context, job).await,
         Step::TearDownInstaller => installer::tear_down(context, job).await,
-        Step::WriteConfigdrive => image::write_config_drive(context, job, resume).await,
+        Step::WriteConfigdrive => config_drive::write(context, job, resume).await,
         Step::EraseDevicesMetadata => agent_task::erase_metadata(context, job, resume).await,
         Step::EraseDevices => agent_task::erase(context, job, resume).await,
         Step::DeleteRaid => raid::delete(context, job, resume).await,

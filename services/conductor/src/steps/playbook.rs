@@ -90,6 +90,15 @@ async fn image(context: &Context, job: &Job, node: &Node) -> Result<Value, Failu
             "disk_format": image.disk_format,
             "checksum": checksum(image),
         })),
+        ImageDownloadSource::Swift => {
+            let source = super::image::raw_source(context, job, spec).await?;
+            Ok(json!({
+                "url": source.url,
+                "source": image.source,
+                "disk_format": image.disk_format,
+                "checksum": format!("{}:{}", source.hash_algo, source.hash_value),
+            }))
+        }
         ImageDownloadSource::Local => {
             let request = prepare_request(context, node, image)?;
             let found = job

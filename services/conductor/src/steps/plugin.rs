@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-use bessemer_domain::Timestamp;
 use bessemer_domain::effects::begun;
 use bessemer_domain::node::{
-    JsonMap, Node, NotOffered, Plan, RequestedStep, STEP_ARGS_BYTES_MAX, StepResult, StepStatus,
-    check_offered,
+    AGENT_PRIORITIES, JsonMap, Node, NotOffered, Plan, RequestedStep, STEP_ARGS_BYTES_MAX,
+    StepResult, StepStatus, check_offered,
 };
+use bessemer_domain::{CommandBody, Timestamp};
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::{PluginTask, StartTask};
@@ -35,6 +35,45 @@ pub(super) fn check_offered_by(
         }
         Failure::new(reason, message)
     })
+}
+
+/// Adds the agent's own steps to a `custom-agent` deployment whose request names none: those with a priority at which the agent
+/// runs, as in Ironic.
+pub(super) async fn add_agent_steps(
+    context: &Context,
+    job: &Job,
+    session: &Session,
+    node: &Node,
+) -> Result<(), Failure> {
+    if !node.deployment.as_ref().is_some_and(|deployment| deployment.spec.runs_agent_steps()) {
+        return Ok(());
+    }
+    let own = session.steps.iter().filter(|step| AGENT_PRIORITIES.contains(&step.priority));
+    let steps: Vec<_> = own
+        .map(|step| RequestedStep {
+            step: step.name.clone(),
+            args: JsonMap::new(),
+            priority: step.priority,
+            limit_seconds: None,
+        })
+        .collect();
+    if steps.is_empty() {
+        let faults: String = session.plugin_faults.iter().flat_map(|fault| ["; ", fault]).collect();
+        let message = format!(
+            "nothing would write the disk: the agent has no deploy step with a priority from {} to {}, and deploy_steps names none{faults}",
+            AGENT_PRIORITIES.start(),
+            AGENT_PRIORITIES.end()
+        );
+        return Err(Failure::new("NO_DEPLOY_STEPS", message));
+    }
+    check_offered(&steps, &session.steps)
+        .map_err(|NotOffered { reason, message }| Failure::new(reason, message))?;
+    let extend =
+        CommandBody::ExtendPlan { node: job.node, epoch: job.epoch, plan: job.plan, steps };
+    context
+        .propose(extend)
+        .await
+        .map_err(|rejection| Failure::new("STEPS_REFUSED", rejection.to_string()))
 }
 
 /// Has the agent do the step, whatever becomes of sessions meanwhile. It does so once: what came of it is kept on the

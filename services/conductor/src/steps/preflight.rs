@@ -1,10 +1,18 @@
 //! The checks before a plan's first step. A plan that fails here has not touched the machine.
 
-use bessemer_domain::node::{BootRequest, Node, PlanKind, PlannedStep, StepStatus};
-use bessemer_domain::readiness::{self, Problem};
+use std::time::Duration;
 
-use super::{Failure, Job, machine, node_of};
+use bessemer_domain::node::{
+    BootRequest, ImageDownloadSource, Node, PlanKind, PlannedStep, Step, StepStatus,
+};
+use bessemer_domain::readiness::{self, Problem};
+use tokio::time::timeout;
+
+use super::{Failure, Job, image, machine, node_of, ramdisk};
 use crate::Context;
+
+/// Long enough for a cache to fetch a kernel, a ramdisk or an ISO of several GiB.
+const SOURCES_TIMEOUT: Duration = Duration::from_secs(600);
 
 impl From<Problem> for Failure {
     fn from(Problem { reason, message }: Problem) -> Self {
@@ -26,7 +34,30 @@ pub(super) async fn check(context: &Context, job: &Job) -> Result<(), Failure> {
         machine::observe(context, job).await?;
     }
     check_plan(context, job)?;
-    check_secure_boot(context, job, &node).await
+    check_secure_boot(context, job, &node).await?;
+    timeout(SOURCES_TIMEOUT, check_sources(context, job, &node)).await.unwrap_or_else(|_| {
+        let last = job.trouble().map_or_else(String::new, |trouble| format!("; last: {trouble}"));
+        let seconds = SOURCES_TIMEOUT.as_secs();
+        Err(Failure::new(
+            "TIMED_OUT",
+            format!("gave up after {seconds} s while waiting for the deployment's sources{last}"),
+        ))
+    })
+}
+
+/// Resolves the sources of a deployment that has no `prepare_image` step, so that a wrong one fails before the first boot.
+async fn check_sources(context: &Context, job: &Job, node: &Node) -> Result<(), Failure> {
+    let plan = node.plan.as_ref().filter(|plan| plan.kind == PlanKind::Deploy);
+    let (Some(plan), Some(deployment)) = (plan, &node.deployment) else { return Ok(()) };
+    let has = |step: Step| plan.steps.iter().any(|planned| planned.step == step);
+    if has(Step::BootRamdisk) {
+        ramdisk::prepare(context, job).await?;
+    }
+    if has(Step::WriteImage) && deployment.spec.image_download_source != ImageDownloadSource::Local
+    {
+        image::raw_source(context, job, &deployment.spec).await?;
+    }
+    Ok(())
 }
 
 fn check_plan(context: &Context, job: &Job) -> Result<(), Problem> {

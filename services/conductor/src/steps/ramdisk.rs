@@ -1,32 +1,56 @@
-//! Deploy interface `ramdisk`: the machine runs from an ISO, or from a kernel that it boots over the network, and its disks are
-//! left alone.
+//! Deploy interface `ramdisk`: the machine runs from an ISO, or from a kernel and a ramdisk, and its disks are left alone.
 
-use bessemer_domain::node::{Node, PowerState, StepResult};
+use bessemer_domain::node::{BootInterface, PowerState, StepResult};
+use bessemer_domain::readiness;
 use bessemer_hardware::{BootDevice, NetworkProtocol};
 
 use super::boot_settings::{self, Booting};
 use super::hardware::{bmc, power_off};
+use super::image::deployment_of;
 use super::{Failure, Job, node_of};
+use crate::boot_media::Part;
 use crate::{Context, config_drives};
 
-/// Boots what the deployment names. Done again by a conductor that takes over, the machine is booted again: from outside it
-/// cannot be told what it runs.
-pub(super) async fn boot(context: &Context, job: &Job) -> Result<StepResult, Failure> {
-    let node = node_of(context, job)?;
-    let iso = iso_of(&node);
-    if iso.is_none() && context.http_url.is_none() {
-        return Err(not_served(context, "boot scripts to firmware"));
+/// Has the image caches fetch the files that this conductor will serve.
+pub(super) async fn prepare(context: &Context, job: &Job) -> Result<(), Failure> {
+    let (node, deployment) = (node_of(context, job)?, deployment_of(context, job)?);
+    for part in Part::served(&deployment.spec, node.spec.boot_interface()) {
+        job.persist(async || context.boot_media.open(&context.images, &deployment, part).await)
+            .await?;
     }
-    let config_drive = config_drive_url(context, &node)?;
+    Ok(())
+}
+
+/// Boots what the deployment names. A conductor that takes over boots the machine again, since it cannot tell what is running.
+pub(super) async fn boot(context: &Context, job: &Job) -> Result<StepResult, Failure> {
+    let (node, deployment) = (node_of(context, job)?, deployment_of(context, job)?);
+    // The node's boot interface, or its conductor, may have changed since the deployment.
+    deployment.spec.check_bootable_by(node.spec.boot_interface())?;
+    readiness::check_boot_files(&node, &deployment.spec, context.ramdisks)?;
+    prepare(context, job).await?;
+    let base = context.http_url.as_deref().unwrap_or_default();
+    let iso = match node.spec.boot_interface() {
+        BootInterface::RedfishVirtualMedia => Some(Part::Iso.url(base, node.id, &deployment)),
+        // A simulated machine only records what it boots.
+        BootInterface::Fake => [Part::Iso, Part::Kernel]
+            .iter()
+            .find_map(|part| part.source(&deployment.spec))
+            .map(str::to_owned),
+        BootInterface::Ipxe | BootInterface::Http => None,
+    };
+    let config_drive = deployment
+        .spec
+        .config_drive
+        .as_ref()
+        .map(|_| format!("{base}{}", config_drives::path(node.id, deployment.id)));
     power_off(context, job).await?;
     boot_settings::apply(context, job, Booting::Instance).await?;
     let bmc = bmc(context, job)?;
-    match iso {
+    match &iso {
         Some(iso) => {
-            job.persist(async || bmc.set_boot_iso(iso, config_drive.as_deref(), true).await)
-                .await?;
+            job.persist(async || bmc.set_boot_iso(iso, config_drive.as_deref(), true).await).await?
         }
-        // The boot script names the kernel whenever the machine asks, and it asks whenever it is switched on.
+        // The machine requests its boot script at every boot.
         None => {
             let network = BootDevice::Network { protocol: NetworkProtocol::Pxe, lasting: true };
             job.persist(async || bmc.set_boot_device(network).await).await?;
@@ -48,22 +72,8 @@ pub(super) async fn tear_down(context: &Context, job: &Job) -> Result<StepResult
     Ok(result)
 }
 
-/// Where the BMC finds the deployment's config drive, if it has one.
-fn config_drive_url(context: &Context, node: &Node) -> Result<Option<String>, Failure> {
-    let deployment = node.deployment.as_ref().filter(|it| it.spec.config_drive.is_some());
-    let Some(deployment) = deployment else { return Ok(None) };
-    let Some(base) = &context.http_url else {
-        return Err(not_served(context, "config drives to BMCs"));
-    };
-    Ok(Some(format!("{base}{}", config_drives::path(node.id, deployment.id))))
-}
-
 pub(super) fn not_served(context: &Context, what: &str) -> Failure {
     let id = &context.own.id;
     let message = format!("conductor {id} serves no {what}: its configuration has no [http]");
     Failure::new("NOT_SERVED", message)
-}
-
-fn iso_of(node: &Node) -> Option<&str> {
-    node.deployment.as_ref()?.spec.boot_iso.as_deref()
 }

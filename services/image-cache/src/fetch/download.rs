@@ -1,17 +1,16 @@
 //! One HTTP download, resumed where it was cut.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use bessemer_image::permit::masked;
-use bessemer_runtime::chain;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use url::Url;
 
-use super::Origins;
+use super::{FetchError, Origins};
 use crate::error::PrepareError;
 
 /// Attempts in a row that bring no new byte before the source counts as gone: with the pauses below
@@ -25,6 +24,9 @@ const FIRST_PAUSE: Duration = Duration::from_millis(250);
 const SLOWEST_BYTES: u64 = 1 << 20;
 const SLOWEST_WAIT: Duration = Duration::from_secs(60);
 
+/// How long a file without checksum, ETag and date is reused, in seconds.
+const UNVERSIONED_SECONDS: u64 = 60;
+
 /// A source that is downloaded from some position to its end.
 pub(crate) struct Download {
     origins: Arc<Origins>,
@@ -32,6 +34,7 @@ pub(crate) struct Download {
     accept: Option<&'static str>,
     limit_bytes: u64,
     etag: Option<String>,
+    last_modified: Option<String>,
     total_bytes: Option<u64>,
     position_bytes: u64,
     /// What a server that ignores ranges sends again before `position_bytes`.
@@ -97,6 +100,7 @@ impl Download {
             accept: None,
             limit_bytes,
             etag: None,
+            last_modified: None,
             total_bytes: None,
             position_bytes: 0,
             skip_bytes: 0,
@@ -199,8 +203,9 @@ impl Download {
 
     async fn request(&mut self) -> Result<(), Attempt> {
         let response =
-            self.origins.get(&self.url, self.headers()).await.map_err(|error| {
-                Attempt::Again(unreachable(&self.url, chain(&error.without_url())))
+            self.origins.get(&self.url, self.headers()).await.map_err(|error| match error {
+                FetchError::Transient(_) => Attempt::Again(error.of_source(&self.url)),
+                FetchError::Permanent(_) => Attempt::Final(error.of_source(&self.url)),
             })?;
         self.check_status(response.status())?;
         self.check_same(&response)?;
@@ -293,6 +298,7 @@ impl Download {
             return Err(Attempt::Final(PrepareError::SourceChanged { source_url }));
         }
         self.etag = self.etag.take().or(etag);
+        self.last_modified = header(header::LAST_MODIFIED).map(str::to_owned);
         self.total_bytes = self.total_bytes.or(total_bytes);
         self.check_limit(self.total_bytes.unwrap_or_default()).map_err(Attempt::Final)
     }
@@ -323,6 +329,19 @@ pub(crate) async fn fetch_small(
         content.extend_from_slice(&piece);
     }
     Ok(content)
+}
+
+/// A text that changes when the content at `url` does, from the headers of a download that is abandoned at once. If the server
+/// sends no validator, it changes every [`UNVERSIONED_SECONDS`].
+pub(crate) async fn remote_version(
+    origins: &Arc<Origins>,
+    url: &Url,
+) -> Result<String, PrepareError> {
+    let Download { etag, last_modified, total_bytes, .. } =
+        Download::start(origins, url, u64::MAX, None).await?;
+    let period = || UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() / UNVERSIONED_SECONDS;
+    let validator = etag.or(last_modified).unwrap_or_else(|| period().to_string());
+    Ok(format!("{validator}/{}", total_bytes.unwrap_or_default()))
 }
 
 /// First byte and length of the whole in a `Content-Range: bytes 5-9/10`.

@@ -2,13 +2,15 @@
 
 mod body;
 mod download;
+mod error;
 mod local;
 mod origins;
 mod s3;
 mod spool;
 
 pub(crate) use body::Body;
-pub(crate) use download::{Download, fetch_small};
+pub(crate) use download::{Download, fetch_small, remote_version};
+pub(crate) use error::FetchError;
 pub(crate) use local::{check_root, open_local};
 pub use origins::{CredentialsConfig, HttpConfig};
 pub(crate) use origins::{Origins, S3_SCHEME};

@@ -7,11 +7,14 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use http::{HeaderMap, StatusCode, header};
-use reqwest::{Certificate, Client, NoProxy, Proxy, RequestBuilder, Response};
+use reqwest::redirect::Policy;
+use reqwest::{Certificate, Client, ClientBuilder, NoProxy, Proxy, RequestBuilder, Response};
 use serde::{Deserialize, Serialize};
 use url::Url;
 
+use super::FetchError;
 use super::s3::{S3Config, Store};
+use crate::glance::{self, Glance, GlanceConfig};
 use crate::registry::{Challenge, Reference, Token};
 
 /// How URLs of objects in S3 begin.
@@ -60,6 +63,7 @@ pub(crate) struct Origins {
     client: Client,
     /// Where `s3://` URLs lead.
     s3: Option<Store>,
+    glance: Option<Glance>,
     credentials: Vec<Credentials>,
     insecure_registries: Vec<String>,
     /// Tokens that registries gave, by what they are for.
@@ -80,35 +84,39 @@ impl Origins {
         s3: Option<&S3Config>,
         tls: Option<rustls::ClientConfig>,
     ) -> io::Result<Self> {
-        let mut client = Client::builder()
-            .connect_timeout(CONNECT_TIMEOUT)
-            .read_timeout(READ_TIMEOUT)
-            .tcp_nodelay(true)
-            .no_proxy();
+        let mut client = client_builder(config)?;
         if let Some(tls) = tls {
             client = client.tls_backend_preconfigured(tls);
-        }
-        if let Some(url) = &config.proxy {
-            let exceptions = NoProxy::from_string(&config.no_proxy.join(","));
-            let proxy = Proxy::all(url)
-                .map_err(|error| named("http.proxy", without_secrets(url), &error))?;
-            client = client.proxy(proxy.no_proxy(exceptions));
-        }
-        if let Some(path) = &config.ca_file {
-            let failed =
-                |error: &dyn std::fmt::Display| named("http.ca_file", path.display(), error);
-            let pem = std::fs::read(path).map_err(|error| failed(&error))?;
-            let authorities = Certificate::from_pem_bundle(&pem).map_err(|error| failed(&error))?;
-            client = client.tls_certs_merge(authorities);
         }
         let credentials = config.credentials.iter().map(Credentials::read);
         Ok(Self {
             client: client.build().map_err(io::Error::other)?,
             s3: s3.map(Store::new).transpose()?,
+            glance: None,
             credentials: credentials.collect::<io::Result<_>>()?,
             insecure_registries: config.insecure_registries.clone(),
             tokens: Mutex::default(),
         })
+    }
+
+    /// The same with access to Glance, if that is configured.
+    pub(crate) fn with_glance(
+        self,
+        http: &HttpConfig,
+        glance: Option<&GlanceConfig>,
+    ) -> io::Result<Self> {
+        let Some(glance) = glance else { return Ok(self) };
+        let client =
+            client_builder(http)?.redirect(Policy::none()).build().map_err(io::Error::other)?;
+        Ok(Self { glance: Some(Glance::new(client, glance)?), ..self })
+    }
+
+    /// The client for `glance://` sources.
+    pub(crate) fn glance(&self) -> Result<&Glance, FetchError> {
+        let missing = || {
+            FetchError::Permanent("the image cache has no [glance] in its configuration".to_owned())
+        };
+        self.glance.as_ref().ok_or_else(missing)
     }
 
     /// The same for somebody else, who is known to all servers by this login alone: for requests to one registry and to the
@@ -117,6 +125,7 @@ impl Origins {
         Self {
             client: self.client.clone(),
             s3: None,
+            glance: None,
             credentials: vec![Credentials { host: None, username, password }],
             insecure_registries: self.insecure_registries.clone(),
             tokens: Mutex::default(),
@@ -142,8 +151,16 @@ impl Origins {
         self.s3.is_some()
     }
 
-    /// What a server says to a request. One that wants a token gets one, if there is one to be had.
-    pub(crate) async fn get(&self, url: &Url, headers: HeaderMap) -> reqwest::Result<Response> {
+    /// Requests a source.
+    pub(crate) async fn get(&self, url: &Url, headers: HeaderMap) -> Result<Response, FetchError> {
+        match glance::image_id(url) {
+            Some(image) => self.glance()?.download(image, headers).await,
+            None => Ok(self.get_http(url, headers).await?),
+        }
+    }
+
+    /// Sends a request, and repeats it with a token if the server asks for one.
+    async fn get_http(&self, url: &Url, headers: HeaderMap) -> reqwest::Result<Response> {
         let response = self.request(url).headers(headers.clone()).send().await?;
         // A server that the first one points to speaks for itself only.
         let is_asked = response.url().origin() == url.origin();
@@ -224,6 +241,28 @@ impl Origins {
     fn is_named_insecure(&self, url: &Url) -> bool {
         self.insecure_registries.iter().any(|server| is_at(server, url))
     }
+}
+
+/// A client with the configured proxy and authorities.
+fn client_builder(config: &HttpConfig) -> io::Result<ClientBuilder> {
+    let mut client = Client::builder()
+        .connect_timeout(CONNECT_TIMEOUT)
+        .read_timeout(READ_TIMEOUT)
+        .tcp_nodelay(true)
+        .no_proxy();
+    if let Some(url) = &config.proxy {
+        let exceptions = NoProxy::from_string(&config.no_proxy.join(","));
+        let proxy =
+            Proxy::all(url).map_err(|error| named("http.proxy", without_secrets(url), &error))?;
+        client = client.proxy(proxy.no_proxy(exceptions));
+    }
+    if let Some(path) = &config.ca_file {
+        let failed = |error: &dyn std::fmt::Display| named("http.ca_file", path.display(), error);
+        let pem = std::fs::read(path).map_err(|error| failed(&error))?;
+        let authorities = Certificate::from_pem_bundle(&pem).map_err(|error| failed(&error))?;
+        client = client.tls_certs_merge(authorities);
+    }
+    Ok(client)
 }
 
 /// Whether nobody on the way can read what the server of `url` is told.

@@ -11,9 +11,9 @@ use bessemer_image::format::{DiskFormat, PROBE_BYTES};
 use bessemer_image::{ReadAt as _, SourceFile};
 
 use super::{Converted, Preparation};
-use crate::cache::file_version;
 use crate::error::PrepareError;
 use crate::fetch::{open_local, whole};
+use crate::resolve::file_version;
 
 /// What is hashed at once: large enough that system calls do not matter.
 const HASH_BYTES: usize = 1 << 20;

@@ -130,6 +130,9 @@ impl Preparation {
 
     /// Whether a source that begins with `start` is a raw image, which needs no decoder.
     fn is_raw(&self, start: &[u8]) -> Result<bool, PrepareError> {
+        if self.request.is_verbatim {
+            return self.check_file(start).map(|()| true);
+        }
         let content = format::probe(start);
         tracing::info!(source = masked(self.source_url()), %content, "source probed");
         if matches!(content, Content::Compressed(_)) {
@@ -139,6 +142,22 @@ impl Preparation {
             PrepareError::Format { source_url: self.source_url().to_owned(), refused }
         })?;
         Ok(format == DiskFormat::Raw)
+    }
+
+    /// Refuses a boot file that is empty or, if it is downloaded without a checksum, text. Such a file cannot boot, and the cache
+    /// must not relay pages and documents that only it can reach.
+    fn check_file(&self, start: &[u8]) -> Result<(), PrepareError> {
+        let is_unverified =
+            self.expected.is_none() && matches!(self.request.source, Source::Http(_));
+        let message = match start {
+            [] => "it is empty",
+            _ if is_unverified && !start.contains(&0) => "it is text, not a kernel or ramdisk",
+            _ => return Ok(()),
+        };
+        Err(PrepareError::SourceRefused {
+            source_url: self.source_url().to_owned(),
+            message: message.to_owned(),
+        })
     }
 
     /// Makes the pack of a raw image, whose bytes are those of the source. No space is reserved: all of the image's would be
@@ -213,7 +232,11 @@ impl Preparation {
             prepared_at_unix_seconds: now.as_secs(),
             pinned: false,
             needs_pull_secret: self.request.has_own_login(),
-            boot: crate::boot::examine(manifest, &staged.pack),
+            boot: if self.request.is_verbatim {
+                None
+            } else {
+                crate::boot::examine(manifest, &staged.pack)
+            },
         };
         self.shared
             .catalogue

@@ -15,7 +15,7 @@ use bessemer_image::pack::SequentialSource;
 use bytes::{Bytes, BytesMut};
 use url::Url;
 
-use super::{Converted, Phase, Preparation};
+use super::{Converted, Phase, Preparation, Staged};
 use crate::durable;
 use crate::error::PrepareError;
 use crate::fetch::{Body, Download, Spool};
@@ -119,6 +119,7 @@ async fn spool_and_convert(
         open_part(preparation, resumed_bytes, total_bytes, etag.as_deref())
     });
     let (file, source) = opened.await?;
+    let stored = source.try_clone().map_err(|error| preparation.cut_short(&error))?;
     let (spool, growth) = Spool::new(file, resumed_bytes, total_bytes);
     // A damaged source is read to its end: its digest tells more than the damage.
     let mut wanted = Some(growth.clone());
@@ -129,11 +130,15 @@ async fn spool_and_convert(
         Ok((digest?, spool.available_bytes()))
     });
     let conversion = async {
+        // A file of unknown length is packed once it is complete. The decoder would unpack it.
+        if preparation.request.is_verbatim {
+            return Ok(None);
+        }
         let converted = preparation.decode(source, growth).await;
         if converted.as_ref().is_err_and(|error| !error.may_be_damage()) {
             wanted = None;
         }
-        converted
+        converted.map(Some)
     };
     let (fed, spooled, converted) = tokio::join!(feed, spool, conversion);
     drop(wanted);
@@ -152,8 +157,18 @@ async fn spool_and_convert(
     if let Some(digest) = digest {
         preparation.check_digest(digest)?;
     }
-    let (staged, format) = converted?;
+    let (staged, format) = match converted? {
+        Some(decoded) => decoded,
+        None => (preparation.blocking(move |it| pack_stored(it, stored)).await?, DiskFormat::Raw),
+    };
     Ok(Converted { staged, format, source_bytes })
+}
+
+fn pack_stored(preparation: &Preparation, file: File) -> Result<Staged, PrepareError> {
+    let total_bytes = file.metadata().map_err(|error| preparation.cut_short(&error))?.len();
+    preparation.pack_raw(&SequentialSource::new(file, Some(total_bytes)), |error| {
+        preparation.cut_short(&error)
+    })
 }
 
 /// The file for the download, to be written, and to be read. Its space is taken at once, so that a disk that is too

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bessemer_image::digest::Digest;
 
 use super::reference::Reference;
-use super::resolve::{fetch, refused};
+use super::resolve::{Fetched, fetch, refused};
 use crate::error::PrepareError;
 use crate::fetch::Origins;
 
@@ -14,7 +14,7 @@ pub(crate) async fn pin(
     origins: &Arc<Origins>,
     reference: &Reference,
 ) -> Result<Digest, PrepareError> {
-    let (document, digest) = fetch(origins, reference, &reference.version).await?;
+    let Fetched { document, digest, .. } = fetch(origins, reference, &reference.version).await?;
     document.check_container().map_err(|error| refused(reference, error))?;
     Ok(digest)
 }

@@ -30,13 +30,38 @@ pub(crate) async fn resolve(
     reference: &Reference,
     architecture: Option<&str>,
 ) -> Result<Artifact, PrepareError> {
-    let (mut document, mut manifest) = fetch(origins, reference, &reference.version).await?;
-    let image = document.image_for(architecture).map_err(|error| refused(reference, error))?;
-    if let Some(image) = image {
-        (document, manifest) = fetch(origins, reference, &Version::Digest(image)).await?;
-    }
+    let Fetched { document, digest, .. } = manifest_for(origins, reference, architecture).await?;
     let layer = document.only_layer().map_err(|error| refused(reference, error))?;
-    Ok(Artifact { manifest, layer })
+    Ok(Artifact { manifest: digest, layer })
+}
+
+/// The manifest of a container for an architecture, and its blobs: the configuration, then the layers.
+pub(crate) async fn container(
+    origins: &Arc<Origins>,
+    reference: &Reference,
+    architecture: Option<&str>,
+) -> Result<(Vec<u8>, Vec<Digest>), PrepareError> {
+    let Fetched { document, content, .. } = manifest_for(origins, reference, architecture).await?;
+    Ok((content, document.container_blobs().map_err(|error| refused(reference, error))?))
+}
+
+/// A manifest or an index as the registry sent it.
+pub(super) struct Fetched {
+    pub(super) document: Document,
+    pub(super) digest: Digest,
+    content: Vec<u8>,
+}
+
+async fn manifest_for(
+    origins: &Arc<Origins>,
+    reference: &Reference,
+    architecture: Option<&str>,
+) -> Result<Fetched, PrepareError> {
+    let fetched = fetch(origins, reference, &reference.version).await?;
+    match fetched.document.image_for(architecture).map_err(|error| refused(reference, error))? {
+        Some(image) => fetch(origins, reference, &Version::Digest(image)).await,
+        None => Ok(fetched),
+    }
 }
 
 /// A manifest or an index, and its digest: the one that was asked for, if one was.
@@ -44,7 +69,7 @@ pub(super) async fn fetch(
     origins: &Arc<Origins>,
     reference: &Reference,
     version: &Version,
-) -> Result<(Document, Digest), PrepareError> {
+) -> Result<Fetched, PrepareError> {
     let url = origins.registry_url(reference, "manifests", &version.to_string());
     let content = fetch_small(origins, &url, MAX_DOCUMENT_BYTES as u64, Some(ACCEPT)).await?;
     let mut hasher = Hasher::new(Algorithm::Sha256);
@@ -56,7 +81,7 @@ pub(super) async fn fetch(
         return Err(refused(reference, format!("manifest {expected} arrived as {found}")));
     }
     let document = Document::parse(&content).map_err(|error| refused(reference, error))?;
-    Ok((document, found))
+    Ok(Fetched { document, digest: found, content })
 }
 
 pub(super) fn refused(reference: &Reference, reason: impl fmt::Display) -> PrepareError {

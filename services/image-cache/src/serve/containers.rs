@@ -1,7 +1,8 @@
-//! Containers, which the cache does not hold: it only knows the registries, and who it is to them.
+//! Looks up containers in their registries. Their blobs are prepared as files.
 
 use std::sync::Arc;
 
+use bessemer_image::format::VERBATIM;
 use bessemer_proto::v1;
 use bessemer_proto::v1::container_service_server::ContainerService;
 use tonic::{Request, Response, Status};
@@ -21,6 +22,16 @@ impl ContainerService for Containers {
     ) -> Result<Response<v1::PinnedContainer>, Status> {
         self.pin(request.into_inner()).await.map(Response::new).map_err(|error| error.to_status())
     }
+
+    async fn get_container_manifest(
+        &self,
+        request: Request<v1::GetContainerManifestRequest>,
+    ) -> Result<Response<v1::ContainerManifest>, Status> {
+        self.manifest(request.into_inner())
+            .await
+            .map(Response::new)
+            .map_err(|error| error.to_status())
+    }
 }
 
 impl Containers {
@@ -28,15 +39,7 @@ impl Containers {
         &self,
         request: v1::PinContainerRequest,
     ) -> Result<v1::PinnedContainer, PrepareError> {
-        let no_reference = |message| PrepareError::InvalidField {
-            field: "image.source",
-            value: request.source.clone(),
-            message,
-        };
-        let reference = request.source.strip_prefix("oci://").ok_or_else(|| {
-            no_reference("it does not begin with oci://, as containers' references do".to_owned())
-        })?;
-        let reference = Reference::parse(reference).map_err(no_reference)?;
+        let reference = reference_of(&request.source)?;
         let origins = PullSecret(request.pull_secret).log_in(&self.0.origins)?;
         let digest = registry::pin(&origins, &reference).await?;
         let Reference { host, repository, .. } = &reference;
@@ -45,4 +48,34 @@ impl Containers {
             insecure: origins.is_insecure(&reference),
         })
     }
+
+    async fn manifest(
+        &self,
+        request: v1::GetContainerManifestRequest,
+    ) -> Result<v1::ContainerManifest, PrepareError> {
+        let reference = reference_of(&request.source)?;
+        let origins = PullSecret(request.pull_secret).log_in(&self.0.origins)?;
+        let architecture = Some(request.architecture.as_str()).filter(|name| !name.is_empty());
+        let (manifest, blobs) = registry::container(&origins, &reference, architecture).await?;
+        let Reference { host, repository, .. } = &reference;
+        let blobs = blobs.into_iter().map(|digest| v1::ImageSpec {
+            source: format!("oci://{host}/{repository}@sha256:{digest}"),
+            checksum: digest.to_string(),
+            disk_format: VERBATIM.to_owned(),
+            ..v1::ImageSpec::default()
+        });
+        Ok(v1::ContainerManifest { manifest, blobs: blobs.collect() })
+    }
+}
+
+fn reference_of(source: &str) -> Result<Reference, PrepareError> {
+    let invalid = |message| PrepareError::InvalidField {
+        field: "image.source",
+        value: source.to_owned(),
+        message,
+    };
+    let reference = source.strip_prefix("oci://").ok_or_else(|| {
+        invalid("it does not begin with oci://, as containers' references do".to_owned())
+    })?;
+    Reference::parse(reference).map_err(invalid)
 }

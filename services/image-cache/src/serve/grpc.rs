@@ -23,7 +23,7 @@ use crate::error::{ERROR_DOMAIN, PrepareError};
 use crate::heal;
 use crate::prepare::{Job, JobState, Joined};
 use crate::registry::PullSecret;
-use crate::request;
+use crate::{request, resolve};
 
 /// How often callers hear of progress: what a progress bar can show.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
@@ -51,7 +51,8 @@ impl ImageService for Images {
         }
         let asked = request.into_inner();
         let spec = asked.image.unwrap_or_default().into();
-        let request = request::Request::try_new(spec, asked.name, self.0.config.allow_md5)
+        let request = resolve::request(&self.0, spec, asked.name, None)
+            .await
             .map_err(|error| error.to_status())?;
         let request = request::Request {
             architecture: Some(asked.architecture).filter(|name| !name.is_empty()),

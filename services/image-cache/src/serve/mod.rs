@@ -9,9 +9,11 @@ mod pace;
 mod problem;
 mod range;
 mod reader;
+mod sources;
 
 pub(crate) use blocks::BlockLists;
 pub(crate) use containers::Containers;
 pub(crate) use grpc::Images;
 pub(crate) use http::router;
 pub(crate) use pace::Shares;
+pub(crate) use sources::Sources;

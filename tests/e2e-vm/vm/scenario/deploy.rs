@@ -19,7 +19,7 @@ use super::{BOOT_LIMIT, object};
 use crate::domain::Domain;
 use crate::site::Site;
 
-const OWNERS_KEY: &str = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIGJlc3NlbWVyLXRlc3Qta2V5LW5vdC1hLXNlY3JldC0x owner@example";
+pub(super) const OWNERS_KEY: &str = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIGJlc3NlbWVyLXRlc3Qta2V5LW5vdC1hLXNlY3JldC0x owner@example";
 
 /// Where partition tables are, at both ends of a disk.
 const TABLE_BYTES: usize = 34 * 512;
@@ -35,7 +35,7 @@ pub(crate) async fn run(site: &mut Site) -> anyhow::Result<()> {
     says_its_name(&site.machine, "first.example").await?;
     // The firmware names the entry that it boots; the agent made it of the image's BOOTX64.CSV.
     site.machine.console.line(&["BdsDxe: starting", "\"Deployed system\""], BOOT_LIMIT).await?;
-    has_valid_partition_table(&site.machine.disks[0])?;
+    has_valid_partition_table(&site.machine.disks[0], "ESP")?;
     has_injected_file(&site.machine.disks[0])?;
 
     let node = &site.machine.name;
@@ -76,26 +76,29 @@ pub(super) async fn available(site: &Site, machine: &Domain) -> anyhow::Result<(
     Ok(())
 }
 
-/// Has an empty machine run what `in_memory` says, then gives it the operating system.
+/// Has an empty machine run each of `in_memory`, then gives it the operating system.
 pub(super) async fn in_memory_then_on_disk(
     site: &Site,
     machine: &mut Domain,
     spec: NodeSpec,
-    in_memory: DeploymentSpec,
+    in_memory: Vec<DeploymentSpec>,
     host_name: &str,
 ) -> anyhow::Result<()> {
     let node = &machine.name;
     manageable(site, machine, NodeSpec { automated_clean: Some(false), ..spec }).await?;
     site.cluster.client.provide_node(verb(node)).await?;
     site.cluster.until_state(node, "available").await?;
-    let in_memory = DeploymentSpec { deploy_interface: "ramdisk".to_owned(), ..in_memory };
-    site.cluster.deploy(node, in_memory).await?;
-    site.cluster.until_state(node, "active").await?;
-    machine.console.line(&["DEPLOYED-SYSTEM", "runs from memory"], BOOT_LIMIT).await?;
+    for spec in in_memory {
+        site.cluster
+            .deploy(node, DeploymentSpec { deploy_interface: "ramdisk".to_owned(), ..spec })
+            .await?;
+        site.cluster.until_state(node, "active").await?;
+        machine.console.line(&["DEPLOYED-SYSTEM", "runs from memory"], BOOT_LIMIT).await?;
 
-    site.cluster.client.undeploy_node(verb(node)).await?;
-    site.cluster.until_state(node, "available").await?;
-    machine.console.forget();
+        site.cluster.client.undeploy_node(verb(node)).await?;
+        site.cluster.until_state(node, "available").await?;
+        machine.console.forget();
+    }
     deployed(site, machine, host_name).await
 }
 
@@ -177,14 +180,14 @@ fn has_injected_file(disk: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The image's GPT reaches to the end of the disk, and has the config drive in it.
-fn has_valid_partition_table(disk: &Path) -> anyhow::Result<()> {
+/// The image's GPT reaches to the end of the disk, and has the named partition and the config drive in it.
+pub(super) fn has_valid_partition_table(disk: &Path, partition: &str) -> anyhow::Result<()> {
     // Debian keeps it out of an ordinary path.
     let output = Command::new("/usr/sbin/sgdisk").args(["--verify", "--print"]).arg(disk).output();
     let output = output.context("cannot start sgdisk; run installs it")?;
     let said = String::from_utf8_lossy(&output.stdout);
     let holds = |words: &str| said.contains(words);
-    anyhow::ensure!(holds("No problems found") && holds("ESP") && holds("config-2"), "{said}");
+    anyhow::ensure!(holds("No problems found") && holds(partition) && holds("config-2"), "{said}");
     Ok(())
 }
 

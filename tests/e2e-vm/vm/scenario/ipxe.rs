@@ -26,13 +26,15 @@ pub(crate) async fn run(site: &mut Site) -> anyhow::Result<()> {
     let mut machine = Domain::new("vm2", Link::Bridge, 1, &site.cluster.home().join("lab"))?;
     site.lab.install(&machine)?;
     let spec = NodeSpec { boot_interface: "ipxe".to_owned(), ..NodeSpec::default() };
+    let local = |name: &str| format!("file://{}/{name}", site.cluster.home().display());
+    let iso = DeploymentSpec { boot_iso: local("os.iso"), ..DeploymentSpec::default() };
     let kernel = DeploymentSpec {
-        kernel: site.served("os.vmlinuz"),
+        kernel: local("os.vmlinuz"),
         ramdisk: site.served("os.initramfs"),
         kernel_arguments: "console=ttyS0 quiet".to_owned(),
         ..DeploymentSpec::default()
     };
-    in_memory_then_on_disk(site, &mut machine, spec, kernel, "third.example")
+    in_memory_then_on_disk(site, &mut machine, spec, vec![kernel, iso], "third.example")
         .await
         .with_context(|| format!("{}\n{}", dhcp.last_words(), machine.console.last_words()))
 }

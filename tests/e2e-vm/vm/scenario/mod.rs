@@ -1,7 +1,9 @@
 //! What is shown, one subject per file.
 
 mod bios;
+mod bootc;
 mod deploy;
+mod ephemeral;
 mod firmware;
 mod ipxe;
 mod no_dhcp;
@@ -12,7 +14,9 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 
+use crate::Arguments;
 use crate::site::Site;
+pub(crate) use bootc::ContainerArguments;
 
 /// An emulated processor takes seconds through firmware and the start of a kernel, on a busy computer many.
 const BOOT_LIMIT: Duration = Duration::from_secs(90);
@@ -34,6 +38,10 @@ pub(crate) enum Scenario {
     Raid,
     /// A UEFI machine without a port is identified by its boot token, and switched to BIOS for an MBR image.
     Bios,
+    /// A kernel and an initramfs boot from an ISO that a conductor builds, with a config drive in the second slot.
+    Ephemeral,
+    /// A container from a registry installs itself on a machine with 2 GiB of memory.
+    Bootc,
 }
 
 impl Scenario {
@@ -45,9 +53,11 @@ impl Scenario {
         Self::NoDhcp,
         Self::Raid,
         Self::Bios,
+        Self::Ephemeral,
+        Self::Bootc,
     ];
 
-    pub(crate) async fn run(self, site: &mut Site) -> anyhow::Result<()> {
+    pub(crate) async fn run(self, site: &mut Site, arguments: &Arguments) -> anyhow::Result<()> {
         match self {
             Self::Firmware => firmware::run(site).await,
             Self::Deploy => deploy::run(site).await,
@@ -56,6 +66,8 @@ impl Scenario {
             Self::NoDhcp => no_dhcp::run(site).await,
             Self::Raid => raid::run(site).await,
             Self::Bios => bios::run(site).await,
+            Self::Ephemeral => ephemeral::run(site).await,
+            Self::Bootc => bootc::run(site, &arguments.container).await,
         }
     }
 }

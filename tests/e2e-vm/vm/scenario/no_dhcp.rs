@@ -30,5 +30,5 @@ async fn shown(site: &Site, machine: &mut Domain) -> anyhow::Result<()> {
         ..NodeSpec::default()
     };
     let iso = DeploymentSpec { boot_iso: site.served("os.iso"), ..DeploymentSpec::default() };
-    in_memory_then_on_disk(site, machine, spec, iso, "fifth.example").await
+    in_memory_then_on_disk(site, machine, spec, vec![iso], "fifth.example").await
 }

@@ -25,6 +25,7 @@ const PODMAN: &str = "apt-get install podman runc busybox-static";
 /// Takes the arguments of `bootc install to-disk`. The device comes last.
 const STAND_IN: &str = r#"#!/bin/sh
 set -e
+[ "$2" != print-configuration ] || exec echo '{"root-fs-type":null}'
 echo "installing WORD by $*"
 [ "$1 $2" = "install to-disk" ]
 for device; do :; done
@@ -129,7 +130,7 @@ impl Harbour {
             deploy_interface: "bootc".to_owned(),
             bootc: Some(BootcOptions {
                 authorized_keys: "ssh-ed25519 AAAA captain\n".to_owned(),
-                tpm2_luks: false,
+                ..BootcOptions::default()
             }),
             config_drive: Some(ConfigDrive {
                 meta_data: Some(prost_struct([("hostname", "pier")])),
@@ -141,10 +142,10 @@ impl Harbour {
     }
 }
 
-async fn set_pull_secret(cluster: &Cluster) {
+async fn set_pull_secret(cluster: &Cluster, node: &str) {
     let update = UpdateNodeRequest {
         command_id: Uuid::new_v4().to_string(),
-        node: NAME.to_owned(),
+        node: node.to_owned(),
         spec: Some(NodeSpec {
             driver_info: Some(prost_struct([("image_pull_secret", PULL_SECRET)])),
             ..NodeSpec::default()
@@ -176,7 +177,7 @@ async fn the_container_that_the_tag_meant_installs_itself() {
     let error = failure(&cluster, NAME, harbour.deployment("latest")).await;
     assert!(error.contains("401"), "{error}");
 
-    set_pull_secret(&cluster).await;
+    set_pull_secret(&cluster, NAME).await;
     cluster.deploy(NAME, harbour.deployment("latest")).await.unwrap();
     let active = cluster.until_state(NAME, "active").await.unwrap();
     let deployment = active.status.unwrap().deployment.unwrap();
@@ -191,6 +192,7 @@ async fn the_container_that_the_tag_meant_installs_itself() {
         "one install to-disk",
         "--skip-fetch-check",
         "--root-size=1280M",
+        "--filesystem=ext4",
         "--via-loopback",
         &format!("--target-imgref={}/ship/os:latest", harbour.registry.host),
         "ssh-ed25519 AAAA captain",
@@ -210,6 +212,36 @@ async fn the_container_that_the_tag_meant_installs_itself() {
     )
     .unwrap();
     assert!(!events.contains("registry-login") && events.contains("installed on "), "{events}");
+
+    // A second machine gets every blob from the cache.
+    let downloads = harbour.registry.blob_downloads();
+    assert_eq!(downloads, 2, "the configuration and the layer");
+    let other = cluster.available_node("second", DISK_BYTES).await.unwrap();
+    set_pull_secret(&cluster, "second").await;
+    let xfs = Some(BootcOptions { filesystem: "xfs".to_owned(), ..BootcOptions::default() });
+    cluster
+        .deploy("second", DeploymentSpec { bootc: xfs, ..harbour.deployment("latest") })
+        .await
+        .unwrap();
+    cluster.until_state("second", "active").await.unwrap();
+    assert!(installed(&cluster, &other).contains("--filesystem=xfs"));
+    assert_eq!(harbour.registry.blob_downloads(), downloads);
+
+    // The container has no cryptsetup, which is found out before the disk is changed.
+    let luks = Some(BootcOptions { tpm2_luks: true, ..BootcOptions::default() });
+    let encrypted = Some(DeploymentSpec { bootc: luks, ..harbour.deployment("latest") });
+    cluster
+        .client
+        .rebuild_node(bessemer_proto::v1::DeployNodeRequest {
+            deployment: encrypted,
+            node: "second".to_owned(),
+            ..rebuild()
+        })
+        .await
+        .unwrap();
+    let error = cluster.until_state("second", "active").await.unwrap_err().to_string();
+    assert!(error.contains("bootc_tpm2_luks") && error.contains("cryptsetup"), "{error}");
+    assert!(installed(&cluster, &other).contains("--filesystem=xfs"));
 
     // The tag means another one now.
     let second = harbour.put("latest", &STAND_IN.replace("WORD", "two"));
@@ -234,7 +266,7 @@ async fn without_podman_it_says_so() {
     harbour.put("latest", STAND_IN);
     let nowhere = ("BESSEMER_AGENT_PODMAN".to_owned(), "/no/such/podman".to_owned());
     let (cluster, _) = harbour.cluster(vec![nowhere]).await;
-    set_pull_secret(&cluster).await;
+    set_pull_secret(&cluster, NAME).await;
     let error = failure(&cluster, NAME, harbour.deployment("latest")).await;
     assert!(error.contains("needs podman") && error.contains("/no/such/podman"), "{error}");
 }

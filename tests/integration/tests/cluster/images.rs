@@ -58,12 +58,15 @@ pub(crate) fn deployment(cluster: &Cluster) -> DeploymentSpec {
 /// The disk holds the image, all of it but the partition tables, which are rewritten for a larger disk or a config
 /// drive; the image's own partitions are in the table as they were.
 pub(crate) fn assert_holds_image(cluster: &Cluster, node: &Node) {
-    let disk = cluster.disk(node);
-    assert_eq!(content_digest(&disk), content_digest(&IMAGE.raw), "{}", disk.display());
+    assert_disk_holds_image(&cluster.disk(node));
+}
+
+pub(crate) fn assert_disk_holds_image(disk: &Path) {
+    assert_eq!(content_digest(disk), content_digest(&IMAGE.raw), "{}", disk.display());
     let original = partitions(&IMAGE.raw);
-    let found = partitions(&disk);
+    let found = partitions(disk);
     assert_eq!(found[..original.len()], original, "{}", disk.display());
-    assert_valid_table(&disk);
+    assert_valid_table(disk);
 }
 
 /// SHA-256 of the image's length without the tables at its ends.

@@ -1,17 +1,21 @@
-//! A deploy ramdisk of Ironic's: the real ironic-python-agent, from PyPI, inspects and writes an image under our conductor. It is kept to a loop
-//! device by a hardware manager of its own.
+//! A deploy ramdisk of Ironic's: the real ironic-python-agent, from PyPI, inspects and writes an image under our conductor. It is kept to two loop
+//! devices by a hardware manager of its own.
 
 use std::fs;
-use std::io::{Read, Write};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use bessemer_proto::v1::{CreateNodeRequest, DeploymentSpec, NodeSpec, RequestedStep};
+use bessemer_proto::v1::{
+    ConfigDrive, CreateNodeRequest, DeploymentSpec, Node, NodeSpec, RequestedStep,
+};
 use bessemer_testkit::redfish::{Boot, RedfishSimulator, Switched};
-use bessemer_testkit::{Cluster, Options, digest_of_file, free_port, prost_struct, python, verb};
+use bessemer_testkit::{Cluster, Options, free_port, prost_struct, python, verb};
 use tokio::sync::mpsc;
 
-use crate::images::{IMAGE_BYTES, RAW_DIGEST, deployment};
+use crate::baremetal::baremetal;
+use crate::config_drive::drive_file;
+use crate::images::{IMAGE_BYTES, assert_disk_holds_image, deployment};
 use crate::loop_device::LoopDevice;
 
 const AGENT: &str = "ironic-python-agent==13.0.0";
@@ -19,9 +23,21 @@ const ADDRESS: &str = "52:54:00:00:04:01";
 
 /// Without it the agent would take this computer's disks for the machine's.
 const ONE_DISK: &str = r#"
-"""Keeps ironic-python-agent to the disk and the interface that it is told."""
+"""Keeps ironic-python-agent to the disks and the interface that it is told."""
 import os
 from ironic_python_agent import hardware
+
+
+def loop_devices(*_, **__):
+    disks = []
+    for number, name in enumerate(os.environ["MACHINE_DISKS"].split(":")):
+        with open(name, "rb") as device:
+            disks.append(hardware.BlockDevice(name, "loop", device.seek(0, os.SEEK_END), False, serial=f"SN{number}"))
+    return disks
+
+
+# The agent's own choice of the root device, and its own erasing, see only these.
+hardware.list_all_block_devices = loop_devices
 
 
 class OneDisk(hardware.HardwareManager):
@@ -39,23 +55,27 @@ class OneDisk(hardware.HardwareManager):
                 "cpu": hardware.CPU("Model", "2000", 4, "x86_64"), "memory": hardware.Memory(1 << 30, 1024),
                 "boot": hardware.BootInfo("uefi")}
 
-    def list_block_devices(self, include_partitions=False):
-        disk = os.environ["MACHINE_DISK"]
-        with open(disk, "rb") as device:
-            size = device.seek(0, os.SEEK_END)
-        return [hardware.BlockDevice(disk, "loop", size, False)]
-
-    def get_os_install_device(self, permit_refresh=False):
-        return os.environ["MACHINE_DISK"]
+    def list_block_devices(self, include_partitions=False, **_):
+        return loop_devices()
 
     def get_deploy_steps(self, node, ports):
         text = {"description": "What is written on it", "required": True}
-        return [{"step": "label", "priority": 0, "interface": "deploy",
-                 "reboot_requested": False, "argsinfo": {"text": text}}]
+        step = {"interface": "deploy", "reboot_requested": False}
+        return [{**step, "step": "label", "priority": 0, "argsinfo": {"text": text}},
+                {**step, "step": "second", "priority": 70}, {**step, "step": "first", "priority": 90}]
 
     def erase_devices_metadata(self, node, ports):
-        with open(os.environ["MACHINE_DISK"], "r+b") as device:
-            device.write(bytes(1 << 20))
+        for disk in loop_devices():
+            with open(disk.name, "r+b") as device:
+                device.write(bytes(1 << 20))
+
+    def first(self, node, ports):
+        with open(os.path.join(os.environ["HOME"], "steps"), "w") as steps:
+            steps.write(node["instance_info"]["image_source"])
+
+    def second(self, node, ports):
+        with open(os.path.join(os.environ["HOME"], "steps"), "a") as steps:
+            steps.write(" then second")
 
     def label(self, node, ports, text):
         with open(os.path.join(os.environ["HOME"], "label"), "w") as label:
@@ -69,7 +89,7 @@ const ENTRY_POINTS: &str = "[ironic_python_agent.hardware_managers]\none_disk = 
 struct Machine {
     home: PathBuf,
     python: PathBuf,
-    disk: PathBuf,
+    disks: [PathBuf; 2],
     rest_url: String,
 }
 
@@ -91,7 +111,7 @@ impl Machine {
             .env("PYTHONPATH", &self.home)
             .env("HOME", &self.home)
             .env("TMPDIR", &self.home)
-            .env("MACHINE_DISK", &self.disk)
+            .env("MACHINE_DISKS", std::env::join_paths(&self.disks).unwrap())
             .env("MACHINE_ADDRESS", ADDRESS)
             .stdin(Stdio::null())
             .stdout(log.try_clone().unwrap())
@@ -123,7 +143,7 @@ fn install_manager(home: &Path) {
 }
 
 /// Takes node `m` from `enroll` to `manageable` by way of an inspection.
-async fn inspect(cluster: &Cluster, disk: &Path) {
+async fn inspect(cluster: &Cluster, expected: [(&Path, u64); 2]) {
     cluster.client.manage_node(verb("m")).await.unwrap();
     cluster.until_state("m", "manageable").await.unwrap();
     cluster.client.inspect_node(verb("m")).await.unwrap();
@@ -132,66 +152,149 @@ async fn inspect(cluster: &Cluster, disk: &Path) {
     assert_eq!((inventory.cpu_count, inventory.memory_bytes), (4, 1 << 30));
     let disks: Vec<_> =
         inventory.disks.iter().map(|it| (Path::new(&it.name), it.size_bytes)).collect();
-    assert_eq!(disks, [(disk, IMAGE_BYTES)]);
+    assert_eq!(disks, expected);
+}
+
+const SMALL_BYTES: u64 = 16 << 20;
+const LARGE_BYTES: u64 = IMAGE_BYTES + (128 << 20);
+
+/// A manageable node `m` whose machine boots the agent, with a small disk and then a large one.
+struct Site {
+    cluster: Cluster,
+    home: PathBuf,
+    files: [PathBuf; 2],
+    disks: [LoopDevice; 2],
+    machine: tokio::task::JoinHandle<()>,
+    _simulator: RedfishSimulator,
+}
+
+impl Site {
+    async fn start(members: u64) -> Self {
+        let cluster =
+            Cluster::start(&Options { members, conductors: 1, nats: false, ..Options::default() })
+                .await
+                .unwrap();
+        let simulator = RedfishSimulator::start(1).unwrap();
+        let home = cluster.home().join("python-agent");
+        install_manager(&home);
+        let files =
+            [("small.img", SMALL_BYTES), ("large.img", LARGE_BYTES)].map(|(name, bytes)| {
+                let mut file = fs::File::create(home.join(name)).unwrap();
+                file.write_all(&vec![0xa5; 2 << 20]).unwrap();
+                file.set_len(bytes).unwrap();
+                home.join(name)
+            });
+        let disks = files.each_ref().map(|file| LoopDevice::of(file));
+        let environment =
+            tokio::task::spawn_blocking(|| python(env!("CARGO_TARGET_TMPDIR").as_ref(), AGENT));
+        let machine = Machine {
+            home: home.clone(),
+            python: environment.await.unwrap(),
+            disks: disks.each_ref().map(|disk| disk.0.clone()),
+            rest_url: cluster.rest_url(1).unwrap(),
+        };
+        let machine = tokio::spawn(machine.run(simulator.switched()));
+        let driver_info = prost_struct([
+            ("redfish_address", simulator.bmcs()[0].address.as_str()),
+            ("deploy_iso", "http://images.example/ironic-python-agent.iso"),
+        ]);
+        let request = CreateNodeRequest {
+            name: "m".into(),
+            spec: Some(NodeSpec {
+                driver: "redfish".into(),
+                driver_info: Some(driver_info),
+                ..NodeSpec::default()
+            }),
+            port_addresses: vec![ADDRESS.into()],
+            ..CreateNodeRequest::default()
+        };
+        cluster.client.create_node(request).await.unwrap();
+        Self { cluster, home, files, disks, machine, _simulator: simulator }
+    }
+
+    async fn until(&self, state: &str) -> Node {
+        let node = self.cluster.until_state("m", state).await;
+        node.unwrap_or_else(|error| {
+            panic!(
+                "{error:#}\n{}",
+                fs::read_to_string(self.home.join("agent.log")).unwrap_or_default()
+            )
+        })
+    }
+}
+
+impl Drop for Site {
+    fn drop(&mut self) {
+        self.machine.abort();
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ironic_python_agent_inspects_and_deploys_under_our_conductor() {
-    let options = Options { members: 3, conductors: 1, nats: false, ..Options::default() };
-    let cluster = Cluster::start(&options).await.unwrap();
-    let simulator = RedfishSimulator::start(1).unwrap();
-    let home = cluster.home().join("python-agent");
-    install_manager(&home);
-    let file = home.join("disk.img");
-    fs::File::create(&file).unwrap().set_len(IMAGE_BYTES).unwrap();
-    fs::OpenOptions::new().write(true).open(&file).unwrap().write_all(b"somebody's").unwrap();
-    let disk = LoopDevice::of(&file);
-    let environment =
-        tokio::task::spawn_blocking(|| python(env!("CARGO_TARGET_TMPDIR").as_ref(), AGENT));
-    let machine = Machine {
-        home: home.clone(),
-        python: environment.await.unwrap(),
-        disk: disk.0.clone(),
-        rest_url: cluster.rest_url(1).unwrap(),
-    };
-    let machines = tokio::spawn(machine.run(simulator.switched()));
-
-    let driver_info = prost_struct([
-        ("redfish_address", simulator.bmcs()[0].address.as_str()),
-        ("deploy_iso", "http://images.example/ironic-python-agent.iso"),
-    ]);
-    let spec = NodeSpec {
-        driver: "redfish".into(),
-        driver_info: Some(driver_info),
-        ..NodeSpec::default()
-    };
-    let request = CreateNodeRequest {
-        name: "m".into(),
-        spec: Some(spec),
-        port_addresses: vec![ADDRESS.into()],
-        ..CreateNodeRequest::default()
-    };
-    cluster.client.create_node(request).await.unwrap();
-    inspect(&cluster, &disk.0).await;
+async fn ironic_python_agent_inspects_and_deploys_to_the_hinted_disk_with_a_config_drive() {
+    let site = Site::start(3).await;
+    let (cluster, [small, large]) = (&site.cluster, &site.files);
+    inspect(cluster, [(&site.disks[0].0, SMALL_BYTES), (&site.disks[1].0, LARGE_BYTES)]).await;
     cluster.client.provide_node(verb("m")).await.unwrap();
-    cluster.until_state("m", "available").await.unwrap();
-    let mut start = [1; 16];
-    fs::File::open(&file).unwrap().read_exact(&mut start).unwrap();
-    assert_eq!(start, [0; 16], "cleaned");
+    site.until("available").await;
+    let cleaned = fs::read(small).unwrap();
+    assert_eq!((cleaned[0], cleaned[1 << 20]), (0, 0xa5), "only the metadata is erased");
+
     let label = RequestedStep {
         step: "label".into(),
         args: Some(prost_struct([("text", "rack 1")])),
         priority: Some(70),
         ..RequestedStep::default()
     };
-    let spec = DeploymentSpec { deploy_steps: vec![label], ..deployment(&cluster) };
+    let spec = DeploymentSpec {
+        deploy_steps: vec![label],
+        root_device: [("serial".to_owned(), "SN1".to_owned())].into(),
+        config_drive: Some(ConfigDrive {
+            user_data: b"#cloud-config\n".to_vec(),
+            ..ConfigDrive::default()
+        }),
+        ..deployment(cluster)
+    };
     cluster.deploy("m", spec).await.unwrap();
-    let deployed = cluster.until_state("m", "active").await;
-    let log = fs::read_to_string(home.join("agent.log")).unwrap_or_default();
-    let deployed = deployed.unwrap_or_else(|error| panic!("{error:#}\n{log}"));
-    let write = deployed.status.unwrap().deployment.unwrap().write.unwrap();
-    assert_eq!((write.device, write.image_bytes), (disk.0.display().to_string(), IMAGE_BYTES));
-    assert_eq!(digest_of_file(&file).unwrap(), *RAW_DIGEST);
-    assert_eq!(fs::read_to_string(home.join("label")).unwrap(), format!("{ADDRESS} rack 1"));
-    machines.abort();
+    let write = site.until("active").await.status.unwrap().deployment.unwrap().write.unwrap();
+    assert_eq!(
+        (write.device, write.image_bytes),
+        (site.disks[1].0.display().to_string(), IMAGE_BYTES)
+    );
+    assert_disk_holds_image(large);
+    assert_eq!(drive_file(large, "openstack/latest/user_data"), b"#cloud-config\n");
+    assert!(fs::read(small).unwrap() == cleaned, "the other disk is unchanged");
+    assert_eq!(fs::read_to_string(site.home.join("label")).unwrap(), format!("{ADDRESS} rack 1"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ironic_python_agent_erases_devices_and_runs_its_own_deploy_steps() {
+    let site = Site::start(1).await;
+    let cluster = &site.cluster;
+    assert!(
+        cluster
+            .bessemer(&[1], &["node", "set", "m", "--erase-devices", "true"])
+            .unwrap()
+            .status
+            .success()
+    );
+    cluster.make_available("m").await.unwrap();
+    for file in &site.files {
+        assert_eq!(
+            fs::read(file).unwrap()[1 << 20..2 << 20],
+            [0; 1 << 20][..],
+            "{}",
+            file.display()
+        );
+    }
+
+    let set =
+        "node set m --deploy-interface custom-agent --instance-info image_source=file:///os.img";
+    baremetal(cluster, &[set, "node deploy m"]).await;
+    let plan = site.until("active").await.status.unwrap().plan.unwrap();
+    let steps: Vec<_> = plan.steps.iter().map(|step| step.name.as_str()).collect();
+    assert_eq!(
+        steps,
+        ["deploy", "first", "second", "prepare_instance_boot", "tear_down_agent", "boot_instance"]
+    );
+    assert_eq!(fs::read_to_string(site.home.join("steps")).unwrap(), "file:///os.img then second");
 }

@@ -75,7 +75,11 @@ async fn what_a_ramdisk_cannot_use_is_refused_by_name() {
             "image",
             "nothing that deploy_interface `ramdisk` uses",
         ),
-        (kernel(), "kernel", "needs boot_interface `ipxe`, and the node's is `fake`"),
+        (
+            DeploymentSpec { kernel: "ftp://k".into(), ..kernel() },
+            "kernel",
+            "http://, https:// or file://",
+        ),
         (DeploymentSpec { boot_iso: ISO.into(), ..kernel() }, "kernel", "together with boot_iso"),
         (
             DeploymentSpec { deploy_interface: "iscsi".into(), ..from_iso() },

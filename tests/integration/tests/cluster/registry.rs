@@ -1,6 +1,6 @@
 //! Debian's container registry, behind a login, and disk images that nodes get from it.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bessemer_proto::v1::{DeploymentSpec, ImageSpec};
@@ -20,6 +20,7 @@ pub(crate) const PULL_SECRET: &str = "bWU6d29yZA==";
 /// A registry that wants a login.
 pub(crate) struct Registry {
     pub(crate) host: String,
+    log: PathBuf,
     _process: Process,
 }
 
@@ -41,7 +42,15 @@ impl Registry {
         })
         .await
         .unwrap();
-        Self { host, _process: process }
+        Self { host, log: home.join("registry.log"), _process: process }
+    }
+
+    /// The number of blobs that it has sent, from its access log.
+    pub(crate) fn blob_downloads(&self) -> usize {
+        let log = std::fs::read_to_string(&self.log).unwrap();
+        log.lines()
+            .filter(|line| line.contains("\"GET /v2/") && line.contains("/blobs/sha256:"))
+            .count()
     }
 
     /// A small cluster whose image cache can reach it, and has no login.

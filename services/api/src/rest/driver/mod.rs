@@ -53,7 +53,9 @@ pub(super) async fn list(
     let detail = detail.unwrap_or_default();
     let shown: Vec<_> = drivers
         .iter()
-        .map(|(driver, hosts)| chosen(shown(driver, hosts, &asked, detail), fields.as_deref()))
+        .map(|(driver, hosts)| {
+            chosen(shown(&rest, driver, hosts, &asked, detail), fields.as_deref())
+        })
         .collect();
     Ok(answer::ok(&json!({ "drivers": shown })))
 }
@@ -69,7 +71,7 @@ pub(super) async fn show(
     let fields = fields(&mut query, &asked)?;
     query.finish()?;
     let (driver, hosts) = find(&rest, &name).await?;
-    Ok(answer::ok(&chosen(shown(&driver, &hosts, &asked, true), fields.as_deref())))
+    Ok(answer::ok(&chosen(shown(&rest, &driver, &hosts, &asked, true), fields.as_deref())))
 }
 
 /// `GET /v1/drivers/{name}/properties`: the keys of `driver_info`.
@@ -140,7 +142,7 @@ fn chosen(mut driver: Value, fields: Option<&[String]>) -> Value {
     driver
 }
 
-fn shown(driver: &str, hosts: &[String], asked: &Asked, detail: bool) -> Value {
+fn shown(rest: &Shared, driver: &str, hosts: &[String], asked: &Asked, detail: bool) -> Value {
     let name = hardware_type(driver);
     let mut shown = json!({
         "name": name,
@@ -154,7 +156,7 @@ fn shown(driver: &str, hosts: &[String], asked: &Asked, detail: bool) -> Value {
         shown["type"] = "dynamic".into();
     }
     if detail && asked.version.0 >= INTERFACES_SINCE {
-        let deploy = DeployInterface::ALL.iter().map(|it| it.as_str());
+        let deploy = rest.api.config.enabled_deploy_interfaces.iter().map(|it| it.as_str());
         shown["default_deploy_interface"] = DeployInterface::default().as_str().into();
         shown["enabled_deploy_interfaces"] = deploy.collect();
         let boot = BootInterface::supported_by(driver).iter().map(|it| it.as_str());

@@ -45,7 +45,7 @@ const NETWORK_BOOT: &[Property] = &[
 ];
 
 const DEPLOY: &[Property] = &[
-    ("image_download_source", "local (the image cache; the default) or http. Optional."),
+    ("image_download_source", "local (the image cache), http or swift. Optional."),
     ("image_pull_secret", "Login of registries, where instance_info has none. Optional."),
     ("ansible_deploy_playbook", "Name of a playbook of the conductor's. Optional."),
     ("ansible_deploy_username", "Who Ansible logs in as. Optional."),

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use bessemer_configdrive::{MAX_SIZE_BYTES, read_file};
+use bessemer_configdrive::{Files, MAX_SIZE_BYTES, META_DATA, read_files};
 use bessemer_domain::node::JsonMap;
 use bessemer_proto::v1;
 use bessemer_runtime::chain;
-use bessemer_wire::json;
+use bessemer_wire::{deployment, json};
 use flate2::read::GzDecoder;
 use reqwest::redirect::Policy;
 use reqwest::{Client, StatusCode, Url};
@@ -20,11 +20,10 @@ use crate::rest::body::PROVISION_BYTES_MAX;
 use crate::rest::fault::Fault;
 
 /// The documents that are taken, and where a volume has them.
-const META_DATA: &str = "openstack/latest/meta_data.json";
 const NETWORK_DATA: &str = "openstack/latest/network_data.json";
 const USER_DATA: &str = "openstack/latest/user_data";
 const VENDOR_DATA: [&str; 2] =
-    ["openstack/latest/vendor_data2.json", "openstack/latest/vendor_data.json"];
+    ["openstack/latest/vendor_data.json", "openstack/latest/vendor_data2.json"];
 
 /// How long a volume may take to arrive.
 const FETCH_LIMIT: Duration = Duration::from_secs(60);
@@ -120,10 +119,11 @@ fn of_documents(documents: &JsonMap) -> Result<v1::ConfigDrive, Fault> {
             Some(_) => return Err(wrong("has a user_data that is neither a text nor an object")),
         },
         vendor_data: object("vendor_data")?,
+        files: Vec::new(),
     })
 }
 
-/// Takes a volume apart: what is in it is checked now, and built anew when it is written.
+/// Takes a volume apart. It is built again from its files when it is written.
 fn volume(mut given: Vec<u8>) -> Result<v1::ConfigDrive, Fault> {
     let zipped = if given.starts_with(&GZIP) {
         given
@@ -140,25 +140,42 @@ fn volume(mut given: Vec<u8>) -> Result<v1::ConfigDrive, Fault> {
     if iso.len() as u64 > size_max {
         return Err(wrong(&format!("is larger than {size_max} bytes once it is unzipped")));
     }
-    let file = |path: &str| read_file(&iso, path).ok();
+    let files = read_files(&iso)
+        .map_err(|error| wrong(&format!("is not an ISO 9660 volume that can be read: {error}")))?;
     let object = |path: &str| -> Result<Option<JsonMap>, Fault> {
-        let Some(bytes) = file(path) else { return Ok(None) };
-        let object = serde_json::from_slice(&bytes);
-        object.map(Some).map_err(|error| wrong(&format!("has a {path} that is wrong: {error}")))
+        let object = files.get(path).map(|bytes| serde_json::from_slice(bytes));
+        object.transpose().map_err(|error| wrong(&format!("has a {path} that is wrong: {error}")))
     };
-    let meta_data = object(META_DATA)?.ok_or_else(|| {
-        wrong(&format!(
-            "is not an ISO 9660 volume with a file {META_DATA}; other kinds are not read"
-        ))
-    })?;
-    let [newer, older] = VENDOR_DATA;
-    let vendor_data = object(newer)?.map_or_else(|| object(older), |it| Ok(Some(it)))?;
+    let meta_data = object(META_DATA)?.ok_or_else(|| wrong(&format!("has no file {META_DATA}")))?;
+    // Vendor data may be any JSON; only an object is shown with the deployment.
+    let vendor_data = VENDOR_DATA
+        .into_iter()
+        .filter_map(|path| object(path).ok()?)
+        .max_by_key(|it| !it.is_empty());
     Ok(v1::ConfigDrive {
         meta_data: Some(json::to_proto(&meta_data)),
         network_data: object(NETWORK_DATA)?.as_ref().map(json::to_proto),
-        user_data: file(USER_DATA).unwrap_or_default(),
+        user_data: files.get(USER_DATA).map(|bytes| bytes.to_vec()).unwrap_or_default(),
         vendor_data: vendor_data.as_ref().map(json::to_proto),
+        files: if has_only_documents(&files) {
+            Vec::new()
+        } else {
+            deployment::config_drive_files(files)
+        },
     })
+}
+
+/// Whether the volume is as openstacksdk builds it, so that it can be built again from its documents.
+fn has_only_documents(files: &Files) -> bool {
+    let [_, vendor_data] = VENDOR_DATA;
+    let has_object =
+        |path| files.get(path).is_none_or(|bytes| serde_json::from_slice::<JsonMap>(bytes).is_ok());
+    has_object(vendor_data)
+        && files.iter().all(|(path, content)| {
+            let latest = path.replace("/2012-08-10/", "/latest/");
+            [META_DATA, NETWORK_DATA, USER_DATA, vendor_data].contains(&latest.as_str())
+                && files.get(&latest) == Some(content)
+        })
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use bessemer_domain::node::{DeployInterface, ImageType, JsonMap, Node};
+use bessemer_domain::node::{DeployInterface, ImageType, JsonMap, Node, glance_image};
 use bessemer_proto::v1;
 use bessemer_wire::{deployment, json};
 use serde_json::Value;
@@ -32,7 +32,11 @@ pub(super) fn described(node: &Node, brought: Brought) -> Result<v1::DeploymentS
     let info = Info(&node.spec.instance_info);
     let interface = node.spec.deploy_interface();
     let image = image(&info, interface)?;
-    let is_partition = image.as_ref().is_some_and(|it| it.image_type == "partition");
+    // The type of a Glance image is found out later.
+    let is_partition = image.as_ref().is_some_and(|image| {
+        image.image_type == "partition"
+            || (image.image_type.is_empty() && glance_image(&image.source).is_some())
+    });
     let partitions = match interface {
         _ if is_partition => Some(partitions(&info)?),
         DeployInterface::Direct => check_whole_disk(&info).map(|()| None)?,
@@ -169,7 +173,8 @@ fn image(info: &Info<'_>, interface: DeployInterface) -> Result<Option<v1::Image
     }
     let mut image_type = of_disk("image_type")?;
     // Ironic's rule: what comes with a kernel and a ramdisk of its own is one file system.
-    if !installs && image_type.is_empty() && (info.has("kernel") || info.has("ramdisk")) {
+    let has_kernel = info.has("kernel") || info.has("ramdisk");
+    if !installs && image_type.is_empty() && has_kernel && glance_image(&source).is_none() {
         ImageType::Partition.as_str().clone_into(&mut image_type);
     }
     Ok(Some(v1::ImageSpec {
@@ -187,6 +192,7 @@ fn bootc(info: &Info<'_>, interface: DeployInterface) -> Result<Option<v1::Bootc
     let options = v1::BootcOptions {
         authorized_keys: info.text("bootc_authorized_keys")?,
         tpm2_luks: info.flag("bootc_tpm2_luks")?,
+        filesystem: info.text("bootc_filesystem")?,
     };
     let takes = [DeployInterface::Bootc, DeployInterface::Autodetect].contains(&interface);
     Ok(Some(options).filter(|options| takes && *options != v1::BootcOptions::default()))

@@ -25,7 +25,7 @@ pub(in crate::rest) async fn validate(
     let node = node.find(&state)?;
     let shown = KINDS.iter().filter(|(_, since)| *since <= asked.version.0);
     let mut told: Map<_, _> = shown.map(|(field, _)| without_work(node, field)).collect();
-    for (interface, verdict) in rest.api.verdicts(&state, node, None) {
+    for (interface, verdict) in rest.api.verdicts(asked.who.project(), &state, node, None).await {
         let is_shown = ["boot", "deploy"].contains(&interface) || told.contains_key(interface);
         if is_shown {
             told.insert(

@@ -1,0 +1,43 @@
+//! The failure of one request to a source's server.
+
+use bessemer_runtime::chain;
+use http::StatusCode;
+
+use crate::error::PrepareError;
+
+/// A failed request, with a message for the user.
+#[derive(Debug)]
+pub(crate) enum FetchError {
+    /// A retry may succeed.
+    Transient(String),
+    Permanent(String),
+}
+
+impl FetchError {
+    /// An unexpected status from `server`.
+    pub(crate) fn of_status(server: &str, status: StatusCode) -> Self {
+        let message = format!("{server} says {status}");
+        let is_busy =
+            [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&status);
+        if is_busy || status.is_server_error() {
+            Self::Transient(message)
+        } else {
+            Self::Permanent(message)
+        }
+    }
+
+    /// The error of the preparation of `source_url`.
+    pub(crate) fn of_source(self, source_url: impl ToString) -> PrepareError {
+        let source_url = source_url.to_string();
+        match self {
+            Self::Transient(message) => PrepareError::SourceUnreachable { source_url, message },
+            Self::Permanent(message) => PrepareError::SourceRefused { source_url, message },
+        }
+    }
+}
+
+impl From<reqwest::Error> for FetchError {
+    fn from(error: reqwest::Error) -> Self {
+        Self::Transient(chain(&error.without_url()))
+    }
+}

@@ -1,0 +1,62 @@
+//! Describes sources without preparing them.
+
+use std::sync::Arc;
+
+use bessemer_proto::v1;
+use bessemer_proto::v1::image_source_service_server::ImageSourceService;
+use tonic::{Request, Response, Status};
+
+use crate::cache::Shared;
+use crate::error::PrepareError;
+use crate::request::Checksum;
+use crate::resolve;
+
+/// The gRPC service.
+pub(crate) struct Sources(pub(crate) Arc<Shared>);
+
+#[tonic::async_trait]
+impl ImageSourceService for Sources {
+    async fn describe_source(
+        &self,
+        request: Request<v1::DescribeSourceRequest>,
+    ) -> Result<Response<v1::DescribeSourceResponse>, Status> {
+        self.describe(request.into_inner())
+            .await
+            .map(Response::new)
+            .map_err(|error| error.to_status())
+    }
+}
+
+impl Sources {
+    async fn describe(
+        &self,
+        asked: v1::DescribeSourceRequest,
+    ) -> Result<v1::DescribeSourceResponse, PrepareError> {
+        let shared = &*self.0;
+        let project = Some(asked.project.as_str()).filter(|project| !project.is_empty());
+        let request = resolve::request(
+            shared,
+            asked.image.unwrap_or_default().into(),
+            String::new(),
+            project,
+        )
+        .await?;
+        let mut image = request.spec.clone();
+        if asked.read_checksum_file {
+            let digest = resolve::expected_digest(shared, &request).await?;
+            resolve::warn_of_md5(&request, digest);
+            if let (Checksum::Listed(_), Some(digest)) = (&request.checksum, digest) {
+                (image.os_hash_algo, image.os_hash_value) =
+                    (digest.algorithm().name().to_owned(), digest.to_string());
+            }
+        }
+        let temporary_url = match request.glance_image().filter(|_| asked.temporary_url) {
+            Some(id) => {
+                let signed = async { shared.origins.glance()?.temporary_url(id).await };
+                signed.await.map_err(|error| error.of_source(&image.source))?
+            }
+            None => String::new(),
+        };
+        Ok(v1::DescribeSourceResponse { image: Some(image.into()), temporary_url })
+    }
+}
