@@ -1,50 +1,149 @@
-//! Compiles the `.proto` files with protox, so that no `protoc` is needed.
+//! Compiles the `.proto` files with protox, so that no `protoc` is needed, and generates the lists of RPCs from them.
 
-use std::path::{Path, PathBuf};
+use std::error::Error;
+use std::fmt::Write;
+use std::fs;
+use std::path::PathBuf;
 
-const FILES: &[&str] = &[
-    "bessemer/v1/agent.proto",
-    "bessemer/v1/allocation.proto",
-    "bessemer/v1/cluster.proto",
-    "bessemer/v1/conductor.proto",
-    "bessemer/v1/console.proto",
-    "bessemer/v1/event.proto",
-    "bessemer/v1/image.proto",
-    "bessemer/v1/inspection_rule.proto",
-    "bessemer/v1/node.proto",
-    "bessemer/v1/port.proto",
-    "bessemer/v1/portgroup.proto",
-    "bessemer/v1/resource.proto",
-    "bessemer/v1/rollout.proto",
-    "bessemer/v1/template.proto",
-    "bessemer/v1/volume.proto",
-    "bessemer/v1/chassis.proto",
-    "bessemer/raft/v1/raft.proto",
-];
+use heck::{ToSnakeCase, ToUpperCamelCase};
+use protox::prost_reflect::{DescriptorPool, DynamicMessage, MethodDescriptor, Value};
 
-fn main() -> Result<(), Box<dyn std::error::Error>> {
+type Result<T> = std::result::Result<T, Box<dyn Error>>;
+
+fn main() -> Result<()> {
     let root = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR")?);
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
     println!("cargo:rerun-if-changed=bessemer");
-    let descriptors = protox::compile(FILES, [&root])?;
-    std::fs::write(
-        Path::new(&out).join("descriptors.bin"),
-        prost::Message::encode_to_vec(&descriptors),
+    let mut files = Vec::new();
+    for directory in ["bessemer/v1", "bessemer/raft/v1"] {
+        for entry in fs::read_dir(root.join(directory))? {
+            files.push(entry?.path());
+        }
+    }
+    files.retain(|file| file.extension().is_some_and(|extension| extension == "proto"));
+    files.sort();
+    let mut compiler = protox::Compiler::new([&root])?;
+    compiler.include_source_info(true).include_imports(true).open_files(files)?;
+    let (descriptors, pool) = (compiler.file_descriptor_set(), compiler.descriptor_pool());
+    fs::write(out.join("descriptors.bin"), prost::Message::encode_to_vec(&descriptors))?;
+    fs::write(
+        out.join("rpcs.rs"),
+        [permissions(&pool)?, mutations(&pool)?, member_api(&pool)?].concat(),
     )?;
+    let mut config = tonic_prost_build::Config::new();
+    // With its full name, a message's descriptor can be found.
+    config.enable_type_names();
     tonic_prost_build::configure()
-        // In order, so that a request that is sent again has the same bytes: they tell it from another with its id.
+        // Ordered, so that a retry has the same bytes and therefore the same fingerprint.
         .btree_map(".bessemer.v1.DeploymentSpec")
         .bytes(".bessemer.raft.v1")
         .bytes(".bessemer.v1.ReplicateResponse")
         .bytes(".bessemer.v1.Event")
         .bytes(".bessemer.v1.BackupResponse")
-        .compile_fds_with_config(descriptors, type_names())?;
+        .compile_fds_with_config(descriptors, config)?;
     Ok(())
 }
 
-/// Messages know their full names, so that a descriptor is found for any of them.
-fn type_names() -> tonic_prost_build::Config {
-    let mut config = tonic_prost_build::Config::new();
-    config.enable_type_names();
-    config
+/// An option of `options.proto`, if it is set.
+fn option(pool: &DescriptorPool, options: &DynamicMessage, name: &str) -> Option<Value> {
+    let extension = pool.get_extension_by_name(&format!("bessemer.v1.{name}"))?;
+    options.has_extension(&extension).then(|| options.get_extension(&extension).into_owned())
+}
+
+fn methods(pool: &DescriptorPool) -> Vec<MethodDescriptor> {
+    pool.services().flat_map(|service| service.methods().collect::<Vec<_>>()).collect()
+}
+
+fn permissions(pool: &DescriptorPool) -> Result<String> {
+    let values = pool.get_enum_by_name("bessemer.v1.Permission").ok_or("no enum Permission")?;
+    let mut rows = String::new();
+    for method in methods(pool) {
+        let name = format!("{}/{}", method.parent_service().full_name(), method.name());
+        let value = option(pool, &method.options(), "permission")
+            .and_then(|value| values.get_value(value.as_enum_number()?))
+            .ok_or_else(|| format!("{name} needs `option (permission)`; see options.proto"))?;
+        let variant = value.name().trim_start_matches("PERMISSION_").to_upper_camel_case();
+        writeln!(rows, "({name:?}, v1::Permission::{variant}),")?;
+    }
+    Ok(format!(
+        "/// Every RPC, as `package.Service/Method`, with its permission.
+        pub const PERMISSIONS: &[(&str, v1::Permission)] = &[{rows}];"
+    ))
+}
+
+fn is_mutation(method: &MethodDescriptor) -> bool {
+    method.input().get_field_by_name("command_id").is_some()
+}
+
+fn mutations(pool: &DescriptorPool) -> Result<String> {
+    let mutations = methods(pool).into_iter().filter(is_mutation);
+    let requests: std::collections::BTreeSet<_> =
+        mutations.map(|method| method.input().name().to_owned()).collect();
+    let mut code = String::new();
+    for request in requests {
+        writeln!(
+            code,
+            "impl Mutation for v1::{request} {{ fn command_id(&mut self) -> &mut String {{ &mut self.command_id }} }}"
+        )?;
+    }
+    Ok(code)
+}
+
+/// The comment above a method, on one line.
+fn comment(method: &MethodDescriptor) -> String {
+    let file = method.parent_file();
+    let mut locations =
+        file.file_descriptor_proto().source_code_info.iter().flat_map(|info| &info.location);
+    let comment = locations
+        .find(|location| location.path == method.path())
+        .and_then(|location| location.leading_comments.as_ref());
+    comment.map_or_else(
+        || format!("Calls `{}`.", method.name()),
+        |text| text.split_whitespace().collect::<Vec<_>>().join(" "),
+    )
+}
+
+fn member_api(pool: &DescriptorPool) -> Result<String> {
+    let mut services = String::new();
+    for service in
+        pool.services().filter(|service| option(pool, &service.options(), "member_api").is_some())
+    {
+        let (mut unary, mut streaming, mut duplex) = (String::new(), String::new(), String::new());
+        for method in service.methods() {
+            let name = method.name();
+            let call = format!(
+                "{}({}) -> {}",
+                name.to_snake_case(),
+                method.input().name(),
+                method.output().name()
+            );
+            if method.is_client_streaming() {
+                writeln!(duplex, "{call} as {name}Stream;")?;
+            } else if method.is_server_streaming() {
+                writeln!(streaming, "{call} as {name}Stream;")?;
+            } else {
+                let is_custom = option(pool, &method.options(), "custom_client").is_some();
+                let kind = if is_custom {
+                    "custom"
+                } else if is_mutation(&method) {
+                    "mutation"
+                } else {
+                    "read"
+                };
+                writeln!(unary, "#[doc = {:?}] {kind} {call};", comment(&method))?;
+            }
+        }
+        let (name, module) = (service.name(), service.name().to_snake_case());
+        writeln!(
+            services,
+            "{name}({module}_server::{name}Server, {module}_client::{name}Client) {{
+                unary {{ {unary} }} streaming {{ {streaming} }} duplex {{ {duplex} }}
+            }}"
+        )?;
+    }
+    Ok(format!(
+        "/// Calls a macro with every service that members serve, and its methods.
+        #[macro_export]
+        macro_rules! member_api {{ ($callback:ident) => {{ $callback! {{ {services} }} }}; }}"
+    ))
 }

@@ -27,3 +27,11 @@ pub const REPEAT_METADATA: &str = "x-bessemer-repeat-after-milliseconds";
 
 /// The encoded descriptors of all files, for server reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+
+/// A request that changes something. Retries with the same command id take effect once.
+pub trait Mutation: prost::Message + Clone + 'static {
+    /// Its `command_id` field.
+    fn command_id(&mut self) -> &mut String;
+}
+
+include!(concat!(env!("OUT_DIR"), "/rpcs.rs"));

@@ -68,6 +68,42 @@ impl ManagementChange {
     }
 }
 
+impl FieldChange {
+    const fn feature_level(&self) -> FeatureLevel {
+        match self {
+            Self::Name(..)
+            | Self::Driver(..)
+            | Self::DriverInfo(..)
+            | Self::DriverInfoKey(..)
+            | Self::InstanceInfo(..)
+            | Self::InstanceInfoKey(..)
+            | Self::Properties(..)
+            | Self::PropertiesKey(..)
+            | Self::ResourceClass(..)
+            | Self::ConductorGroup(..)
+            | Self::DeployInterface(..)
+            | Self::BootInterface(..)
+            | Self::AutomatedClean(..)
+            | Self::Description(..)
+            | Self::Owner(..)
+            | Self::Extra(..)
+            | Self::ExtraKey(..)
+            | Self::Lessee(..)
+            | Self::Shard(..)
+            | Self::ParentNode(..)
+            | Self::Traits(..)
+            | Self::Trait(..)
+            | Self::TargetRaidConfig(..)
+            | Self::NetworkData(..)
+            | Self::Protected(..)
+            | Self::ProtectedReason(..)
+            | Self::Retired(..)
+            | Self::RetiredReason(..) => FeatureLevel(0),
+            Self::BootDevice(_) | Self::Chassis(_) | Self::EraseDevices(_) => FeatureLevel(1),
+        }
+    }
+}
+
 impl CommandBody {
     /// The level that a cluster must have before it may be asked this.
     #[must_use]
@@ -103,14 +139,9 @@ impl CommandBody {
             Self::CreateNode { spec, .. } => {
                 spec.chassis.is_some() || spec.boot_device.is_some() || spec.erase_devices
             }
-            Self::UpdateNode { changes, .. } => changes.iter().any(|change| {
-                matches!(
-                    change,
-                    FieldChange::BootDevice(_)
-                        | FieldChange::Chassis(_)
-                        | FieldChange::EraseDevices(_)
-                )
-            }),
+            Self::UpdateNode { changes, .. } => {
+                return changes.iter().map(FieldChange::feature_level).max().unwrap_or_default();
+            }
             Self::CreatePort { spec, .. } => spec.is_detailed(),
             Self::UpdatePort { changes, .. } => changes.iter().any(PortChange::is_detailed),
             Self::InitialiseCluster { .. }

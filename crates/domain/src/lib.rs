@@ -33,7 +33,6 @@ pub mod outcome;
 pub mod port;
 pub mod portgroup;
 pub mod power_sync;
-mod prefetch;
 pub mod readiness;
 mod rejection;
 pub mod rendezvous;

@@ -9,7 +9,6 @@ use imbl::Vector;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::ids::CommandId;
-use crate::prefetch::prefetch;
 use crate::{Command, Rejection, Revision, Subject, Timestamp};
 
 /// The first, and only, outcome of a command.
@@ -113,15 +112,6 @@ impl Clone for Outcomes {
 }
 
 impl Outcomes {
-    /// Makes [`Self::first`] quicker for this command.
-    pub(crate) fn prefetch(&self, command_id: CommandId) {
-        if let Some(places) = self.places.get()
-            && let Some(first) = places.probe(command_id).1.next()
-        {
-            prefetch(&places.slots[first]);
-        }
-    }
-
     /// The first outcome of the command, if it was applied before; a rejection if its id was used for another one.
     pub(crate) fn first(&self, command_id: CommandId, fingerprint: u64) -> Option<Outcome> {
         let places = self.places.get_or_init(|| Places::of(&self.oldest_first));

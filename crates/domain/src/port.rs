@@ -266,14 +266,21 @@ pub enum PortChange {
 impl PortChange {
     /// Whether it is of what the first version of the software did not ask for.
     pub(crate) const fn is_detailed(&self) -> bool {
-        !matches!(
-            self,
-            Self::Address(_)
-                | Self::PxeEnabled(_)
-                | Self::PhysicalNetwork(_)
-                | Self::Extra(_)
-                | Self::ExtraKey(..)
-        )
+        match self {
+            Self::Address(..)
+            | Self::PxeEnabled(..)
+            | Self::PhysicalNetwork(..)
+            | Self::Extra(..)
+            | Self::ExtraKey(..) => false,
+            Self::Name(..)
+            | Self::Description(..)
+            | Self::Portgroup(..)
+            | Self::LocalLinkConnection(..)
+            | Self::IsSmartnic(..)
+            | Self::Vendor(..)
+            | Self::Category(..)
+            | Self::AvailableForDynamicPortgroup(..) => true,
+        }
     }
 
     /// What makes one port of another.

@@ -80,6 +80,10 @@ pub struct State {
 }
 
 impl State {
+    /// Does nothing.
+    #[deprecated(note = "has no effect; remove the call")]
+    pub fn prefetch<'a>(&self, _commands: impl Iterator<Item = &'a crate::Command>) {}
+
     /// Decides a command once, and folds what it decided. A repeat answers with the first outcome and has no events.
     ///
     /// Deterministic: the same state and command give the same outcome and the same bytes on every member.

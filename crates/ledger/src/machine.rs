@@ -103,7 +103,6 @@ impl StateMachine {
     /// Applies commands: the state and the events it comes from are shown together.
     fn settle(&self, commands: Vec<Arc<Command>>, mut told: impl FnMut(Outcome)) -> io::Result<()> {
         let mut state = self.shown.change();
-        state.prefetch(commands.iter().map(Arc::as_ref));
         let events = commands.into_iter().flat_map(|command| {
             let (outcome, events) = state.apply(&command);
             told(outcome);

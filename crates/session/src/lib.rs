@@ -1,8 +1,8 @@
 //! An agent's side of the session with the conductor that drives its machine: it dials out, is admitted by its token, and does one
 //! task at a time. Tasks outlive the sessions that asked for them.
 //!
-//! Who does the tasks is somebody else's business ([`Agent`]): the agent on the machine itself, or a member of the API that speaks
-//! for an agent of another make.
+//! Who does the tasks is somebody else's business ([`Agent`]): the agent on the machine itself, or the conductor's adapter for
+//! ironic-python-agent.
 
 use std::convert::Infallible;
 use std::error::Error;
@@ -21,8 +21,10 @@ use bessemer_runtime::tls::{InvalidUrl, Transport};
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Streaming;
+use tokio_stream::{Stream, StreamExt};
+use tonic::Status;
 use tonic::transport::Channel;
+use tracing::Instrument;
 
 /// How often progress is reported: what a progress bar needs.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
@@ -94,7 +96,7 @@ pub enum SessionEnd {
     Connect(#[from] tonic::transport::Error),
     /// The conductor, in its words.
     #[error("conductor ended the session")]
-    Refused(#[from] tonic::Status),
+    Refused(#[from] Status),
     /// It does not have the node, or not yet.
     #[error("conductor did not admit the agent within {} s", ADMISSION_LIMIT.as_secs())]
     NotAdmitted,
@@ -141,17 +143,35 @@ impl<A: Agent> Sessions<A> {
         hello: AgentHello,
         was_welcome: &mut bool,
     ) -> Result<Infallible, SessionEnd> {
+        let open = |messages: ReceiverStream<AgentMessage>| async move {
+            let mut client = AgentSessionServiceClient::new(connect(transport, address).await?)
+                .max_decoding_message_size(MESSAGE_LIMIT_BYTES);
+            let admitted = timeout(ADMISSION_LIMIT, client.session(messages)).await;
+            Ok(admitted.map_err(|_| SessionEnd::NotAdmitted)??.into_inner())
+        };
+        let span = tracing::info_span!("session", conductor.address = address);
+        self.serve_with(open, hello, was_welcome).instrument(span).await
+    }
+
+    /// As [`Self::serve`], over any transport: `open` takes the agent's messages and returns the conductor's.
+    ///
+    /// # Errors
+    /// [`SessionEnd`], always.
+    pub async fn serve_with<I, F>(
+        &mut self,
+        open: impl FnOnce(ReceiverStream<AgentMessage>) -> F,
+        hello: AgentHello,
+        was_welcome: &mut bool,
+    ) -> Result<Infallible, SessionEnd>
+    where
+        I: Stream<Item = Result<ConductorMessage, Status>> + Unpin,
+        F: Future<Output = Result<I, SessionEnd>>,
+    {
         let (outbox, messages) = mpsc::channel(OUTBOX_MESSAGES);
         let node_id = hello.node_id.clone();
         // The channel is new and empty.
         outbox.try_send(message(ToConductor::Hello(hello))).ok();
-        let mut client = AgentSessionServiceClient::new(connect(transport, address).await?)
-            .max_decoding_message_size(MESSAGE_LIMIT_BYTES);
-        let mut inbox = timeout(ADMISSION_LIMIT, client.session(ReceiverStream::new(messages)))
-            .await
-            .map_err(|_| SessionEnd::NotAdmitted)??
-            .into_inner();
-
+        let mut inbox = open(ReceiverStream::new(messages)).await?;
         let Some(FromConductor::Welcome(welcome)) = receive(&mut inbox).await? else {
             return Err(SessionEnd::Closed);
         };
@@ -159,7 +179,7 @@ impl<A: Agent> Sessions<A> {
         self.carry_out(act, &outbox).await?;
         self.agent.keep_epoch(self.desk.highest_epoch()).map_err(SessionEnd::Agent)?;
         *was_welcome = true;
-        tracing::info!(node.id = node_id, conductor.address = address, "session began");
+        tracing::info!(node.id = node_id, "session began");
 
         let heartbeat = Duration::from_millis(welcome.heartbeat_milliseconds.max(1).into());
         self.carry(heartbeat, inbox, &outbox).await
@@ -169,7 +189,7 @@ impl<A: Agent> Sessions<A> {
     async fn carry(
         &mut self,
         heartbeat: Duration,
-        mut inbox: Streaming<ConductorMessage>,
+        mut inbox: impl Stream<Item = Result<ConductorMessage, Status>> + Unpin,
         outbox: &mpsc::Sender<AgentMessage>,
     ) -> Result<Infallible, SessionEnd> {
         let mut heartbeats = interval(heartbeat);
@@ -280,9 +300,9 @@ fn message(message: ToConductor) -> AgentMessage {
 
 /// The next message; none when it is of a kind that is not known here.
 async fn receive(
-    inbox: &mut Streaming<ConductorMessage>,
+    inbox: &mut (impl Stream<Item = Result<ConductorMessage, Status>> + Unpin),
 ) -> Result<Option<FromConductor>, SessionEnd> {
-    Ok(inbox.message().await?.ok_or(SessionEnd::Closed)?.message)
+    Ok(inbox.next().await.transpose()?.ok_or(SessionEnd::Closed)?.message)
 }
 
 /// The end of the running task; never, when none runs. Safe to drop before it is there.

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use bessemer_domain::{Invalid, Rejection};
-use tonic::Status;
+use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 
 use crate::quantity;
@@ -223,6 +223,19 @@ impl Failure {
         }
     }
 
+    /// The request field that is invalid, if that is the failure.
+    #[must_use]
+    pub fn field(&self) -> Option<String> {
+        self.metadata().into_iter().find_map(|(key, value)| (key == "field").then_some(value))
+    }
+
+    /// The value of HTTP's `Retry-After` for a rate-limited caller.
+    #[must_use]
+    pub fn retry_after_seconds(&self) -> Option<u64> {
+        let Self::RateLimited { retry_after, .. } = self else { return None };
+        Some(retry_after.as_secs() + u64::from(retry_after.subsec_nanos() > 0))
+    }
+
     /// What `google.rpc.ErrorInfo` carries beside the reason, for programs.
     fn metadata(&self) -> Vec<(&'static str, String)> {
         match self {
@@ -283,6 +296,21 @@ impl From<Failure> for Status {
 pub fn retry_after_seconds(status: &Status) -> Option<u64> {
     let delay = status.get_details_retry_info()?.retry_delay?;
     Some(delay.as_secs() + u64::from(delay.subsec_nanos() > 0))
+}
+
+/// The usual HTTP status for a gRPC code.
+#[must_use]
+pub const fn http_status(code: Code) -> u16 {
+    match code {
+        Code::InvalidArgument => 400,
+        Code::Unauthenticated => 401,
+        Code::PermissionDenied => 403,
+        Code::NotFound => 404,
+        Code::FailedPrecondition | Code::Aborted | Code::AlreadyExists => 409,
+        Code::ResourceExhausted => 429,
+        Code::Unavailable | Code::DeadlineExceeded => 503,
+        _ => 500,
+    }
 }
 
 fn rejection_code(rejection: &Rejection) -> ErrorCode {

@@ -23,6 +23,7 @@ pub mod node;
 pub mod plan;
 pub mod port;
 pub mod portgroup;
+pub mod python_agent;
 pub mod quantity;
 pub mod redact;
 mod resource;
@@ -35,4 +36,4 @@ pub mod time;
 pub mod volume;
 pub mod words;
 
-pub use failure::{ERROR_DOMAIN, ErrorCode, Failure, retry_after_seconds};
+pub use failure::{ERROR_DOMAIN, ErrorCode, Failure, http_status, retry_after_seconds};

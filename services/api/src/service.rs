@@ -9,22 +9,6 @@ use bessemer_access::oidc::{InvalidOidc, Provider};
 use bessemer_access::{Guard, GuardLayer, InvalidTokenFile, Tokens};
 use bessemer_domain::lease::Leases;
 use bessemer_ledger::{Ledger, OpenError, RaftServiceServer};
-use bessemer_proto::FILE_DESCRIPTOR_SET;
-use bessemer_proto::v1::agent_lookup_service_server::AgentLookupServiceServer;
-use bessemer_proto::v1::allocation_service_server::AllocationServiceServer;
-use bessemer_proto::v1::chassis_service_server::ChassisServiceServer;
-use bessemer_proto::v1::cluster_service_server::ClusterServiceServer;
-use bessemer_proto::v1::conductor_service_server::ConductorServiceServer;
-use bessemer_proto::v1::console_service_server::ConsoleServiceServer;
-use bessemer_proto::v1::event_service_server::EventServiceServer;
-use bessemer_proto::v1::image_service_server::ImageServiceServer;
-use bessemer_proto::v1::inspection_rule_service_server::InspectionRuleServiceServer;
-use bessemer_proto::v1::node_service_server::NodeServiceServer;
-use bessemer_proto::v1::port_service_server::PortServiceServer;
-use bessemer_proto::v1::portgroup_service_server::PortgroupServiceServer;
-use bessemer_proto::v1::rollout_service_server::RolloutServiceServer;
-use bessemer_proto::v1::template_service_server::TemplateServiceServer;
-use bessemer_proto::v1::volume_service_server::VolumeServiceServer;
 use bessemer_runtime::monitor;
 use bessemer_runtime::server::{self, Protocol};
 use bessemer_runtime::tls::{InvalidTls, InvalidUrl, Listener, Transport};
@@ -32,22 +16,15 @@ use bessemer_secrets::{InvalidKeyRing, KeyRing};
 use tokio::net::TcpListener;
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
-use tonic::service::Routes;
 use tower::Layer;
 
-use crate::api::Api;
-use crate::commit::Commits;
-use crate::heard::Heard;
-use crate::image::ImageCaches;
-use crate::ironic_agent::IronicAgents;
-use crate::metrics::CommandMetrics;
-use crate::{Config, cleaning, dashboard, expiry, health, metrics, rest, retention};
-
-/// Largest message taken or sent, as clients have it.
-const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
-
-/// Largest message of an agent that looks up its node: anybody may send one.
-const LOOKUP_BYTES_MAX: usize = 64 * 1024;
+use crate::background::{cleaning, expiry, health, metrics, retention};
+use crate::operations::api::Api;
+use crate::operations::command_metrics::CommandMetrics;
+use crate::operations::commit::Commits;
+use crate::operations::heard::Heard;
+use crate::upstream::image_caches::ImageCaches;
+use crate::{Config, dashboard, grpc, rest};
 
 /// Calls in progress on one connection. A conductor multiplexes all its nodes over one.
 const STREAMS_PER_CONNECTION_MAX: u32 = 4096;
@@ -253,7 +230,6 @@ pub async fn start_on(
         commits: Commits::new(ledger.clone(), commands.clone()),
         ledger,
         image_caches,
-        ironic_agents: IronicAgents::new(transport.clone()),
         leases: Mutex::new(Leases::default()),
         progress: Mutex::new(Heard::default()),
         conditions: Mutex::new(Heard::default()),
@@ -317,7 +293,7 @@ async fn run(
     }
     let (stopping, ledger) = (api.stopping.clone(), api.ledger.clone());
     let service =
-        GuardLayer(api.guard.clone()).layer(routes(api, raft).add_service(health).prepare());
+        GuardLayer(api.guard.clone()).layer(grpc::routes(api, raft).add_service(health).prepare());
     let protocol = Protocol::Grpc {
         streams: Some(STREAMS_PER_CONNECTION_MAX),
         frame_bytes: Some(FRAME_BYTES_MAX),
@@ -344,37 +320,4 @@ async fn run(
     }
     ledger.shutdown().await;
     ended
-}
-
-fn routes(api: Arc<Api>, raft: RaftServiceServer) -> Routes {
-    /// The generated server of a service, with our limits.
-    macro_rules! serve {
-        ($server:ident) => {
-            $server::from_arc(Arc::clone(&api))
-                .max_decoding_message_size(MESSAGE_BYTES_MAX)
-                .max_encoding_message_size(MESSAGE_BYTES_MAX)
-        };
-    }
-    let reflection = tonic_reflection::server::Builder::configure()
-        .register_encoded_file_descriptor_set(FILE_DESCRIPTOR_SET)
-        .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-        .build_v1()
-        .expect("the descriptors were encoded by our own build");
-    Routes::new(raft)
-        .add_service(reflection)
-        .add_service(serve!(NodeServiceServer))
-        .add_service(serve!(PortServiceServer))
-        .add_service(serve!(PortgroupServiceServer))
-        .add_service(serve!(VolumeServiceServer))
-        .add_service(serve!(ChassisServiceServer))
-        .add_service(serve!(AllocationServiceServer))
-        .add_service(serve!(TemplateServiceServer))
-        .add_service(serve!(InspectionRuleServiceServer))
-        .add_service(serve!(RolloutServiceServer))
-        .add_service(serve!(EventServiceServer))
-        .add_service(serve!(ClusterServiceServer))
-        .add_service(serve!(ImageServiceServer))
-        .add_service(serve!(ConductorServiceServer))
-        .add_service(serve!(ConsoleServiceServer))
-        .add_service(serve!(AgentLookupServiceServer).max_decoding_message_size(LOOKUP_BYTES_MAX))
 }

@@ -9,13 +9,14 @@ use bessemer_hardware::{
 use futures::FutureExt;
 
 use crate::Context;
+use crate::epoch::Epoch;
 
 /// A machine's BMC under a claim. Every request that changes something waits for the lease; once the claim is another
 /// conductor's it is not sent, also when it is one of several that an order takes.
 pub(crate) struct Bmc<'a> {
     context: &'a Context,
     node: NodeId,
-    epoch: u64,
+    epoch: Epoch,
     machine: Box<dyn bessemer_hardware::Bmc>,
 }
 
@@ -23,7 +24,7 @@ impl<'a> Bmc<'a> {
     pub(crate) fn new(
         context: &'a Context,
         node: NodeId,
-        epoch: u64,
+        epoch: Epoch,
         machine: Box<dyn bessemer_hardware::Bmc>,
     ) -> Self {
         Self { context, node, epoch, machine }

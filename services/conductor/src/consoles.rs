@@ -26,6 +26,7 @@ use tokio_util::task::TaskTracker;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::Context;
+use crate::epoch::Epoch;
 
 /// A console at which nothing is typed or printed for so long ends, as by Ironic's `[console] terminal_timeout`.
 const IDLE_MAX: Duration = Duration::from_secs(600);
@@ -193,7 +194,7 @@ impl Consoles {
 
     async fn open(&self, node: NodeId, take_over: bool) -> Result<SerialConsole, HardwareError> {
         let epoch = self.context.replica.state().node(node).map_or(0, |node| node.epoch());
-        self.context.bmc(node, epoch)?.serial_console(take_over).await
+        self.context.bmc(node, Epoch(epoch))?.serial_console(take_over).await
     }
 }
 

@@ -19,8 +19,10 @@ use tower::Layer;
 use crate::config::{Config, HttpConfig};
 use crate::consoles::Consoles;
 use crate::network_boot::{self, DeployRamdisk};
+use crate::python_agent::PythonAgents;
 use crate::sessions::Sessions;
 use crate::{Context, StartError, boot_media, config_drives, kickstart, metrics};
+use bessemer_proto::v1::python_agent_relay_service_server::PythonAgentRelayServiceServer;
 
 /// Largest message of an agent: its inventory.
 const AGENT_MESSAGE_BYTES_MAX: usize = 1024 * 1024;
@@ -89,8 +91,7 @@ impl Faces {
             if self.transport.is_secure() { Guard::holding(None, None) } else { Guard::open() };
         let monitor = metrics::monitor(context, guard.refused());
         let agents = self.transport.grpc(self.agents);
-        let sessions = context.sessions.clone();
-        let mut servers = vec![serve_agents(agents, guard, sessions, consoles).boxed()];
+        let mut servers = vec![serve_agents(agents, guard, Arc::clone(context), consoles).boxed()];
         if let Some(files) = self.files {
             servers.push(serve_files(files, Arc::clone(context)).boxed());
         }
@@ -176,14 +177,18 @@ async fn serve_monitor(transport: Transport, listener: TcpListener, monitor: Mon
     }
 }
 
-/// Serves agents, and the members that bring people to consoles.
-async fn serve_agents(listener: Listener, guard: Guard, sessions: Sessions, consoles: Consoles) {
+/// Serves agents, and the members that relay consoles and ironic-python-agent.
+async fn serve_agents(listener: Listener, guard: Guard, context: Arc<Context>, consoles: Consoles) {
     let (health, health_service) = tonic_health::server::health_reporter();
     health.set_serving::<AgentSessionServiceServer<Sessions>>().await;
-    let service =
-        AgentSessionServiceServer::new(sessions).max_decoding_message_size(AGENT_MESSAGE_BYTES_MAX);
+    let service = AgentSessionServiceServer::new(context.sessions.clone())
+        .max_decoding_message_size(AGENT_MESSAGE_BYTES_MAX);
     let routes = Routes::new(health_service)
         .add_service(service)
+        .add_service(
+            PythonAgentRelayServiceServer::new(PythonAgents::new(context))
+                .max_decoding_message_size(AGENT_MESSAGE_BYTES_MAX),
+        )
         .add_service(ConductorConsoleServiceServer::new(consoles));
     let service = GuardLayer(guard).layer(routes.prepare());
     server::serve(listener, Protocol::GRPC, service, CancellationToken::new()).await;

@@ -12,6 +12,7 @@ use bessemer_secrets::{self as secrets, KeyRing};
 
 use crate::Config;
 use crate::bmc::boot_mode_to_hardware;
+use crate::epoch::Epoch;
 
 /// What reaches machines.
 pub(crate) struct HardwareTypes {
@@ -56,7 +57,7 @@ impl HardwareTypes {
         state: &State,
         node: NodeId,
         own: &ConductorId,
-        epoch: u64,
+        epoch: Epoch,
     ) -> Result<Box<dyn Bmc>, HardwareError> {
         let spec = state.node(node).map(|node| &node.spec);
         let driver = spec.map_or("", |spec| spec.driver.as_str());
@@ -68,7 +69,7 @@ impl HardwareTypes {
             ("fake", Some(fake), Some(driver_info)) => {
                 let ports = state.ports().of(node).map(|port| port.spec.address.to_string());
                 let machine = fake.machine(&node.to_string(), driver_info, ports.collect())?;
-                Ok(Box::new(machine.on_behalf_of(own.as_str(), epoch)))
+                Ok(Box::new(machine.on_behalf_of(own.as_str(), epoch.0)))
             }
             ("ipmi", _, Some(driver_info)) => {
                 let mode = state.node(node).and_then(known_boot_mode).map(boot_mode_to_hardware);

@@ -10,6 +10,7 @@ mod cluster;
 mod config;
 mod config_drives;
 mod consoles;
+mod epoch;
 mod faces;
 mod hardware;
 mod health_checks;
@@ -18,9 +19,11 @@ mod kickstart;
 mod management;
 mod metrics;
 mod network_boot;
+mod power;
 mod power_sync;
 mod progress;
 mod publish;
+mod python_agent;
 mod ranges;
 mod replica;
 mod sessions;
@@ -65,6 +68,7 @@ use bmc::Bmc;
 use boot_media::BootMedia;
 use cluster::{Followers, Members, Proposals};
 use consoles::Consoles;
+use epoch::Epoch;
 use faces::Faces;
 use hardware::HardwareTypes;
 use images::ImageCaches;
@@ -130,19 +134,19 @@ impl Context {
 
     /// Returns when this conductor may give an order to the node's machine under the claim with `epoch`: waits for the
     /// lease, and for ever when the claim is another's by now. To be called right before every order.
-    pub(crate) async fn entitled(&self, node: NodeId, epoch: u64) {
+    pub(crate) async fn entitled(&self, node: NodeId, epoch: Epoch) {
         // The sender lives as long as the conductor.
         self.lease.clone().wait_for(|lease| lease.is_held(Instant::now())).await.ok();
         let state = self.replica.state();
         let claim = state.node(node).and_then(|node| node.claim.as_ref());
         let Identity { id, incarnation } = &*self.own;
-        if !claim.is_some_and(|it| it.epoch == epoch && it.is_held_by(id, *incarnation)) {
+        if !claim.is_some_and(|it| Epoch(it.epoch) == epoch && it.is_held_by(id, *incarnation)) {
             std::future::pending::<()>().await;
         }
     }
 
     /// The BMC of the machine behind a node, for orders under the claim with `epoch`.
-    pub(crate) fn bmc(&self, node: NodeId, epoch: u64) -> Result<Bmc<'_>, HardwareError> {
+    pub(crate) fn bmc(&self, node: NodeId, epoch: Epoch) -> Result<Bmc<'_>, HardwareError> {
         let machine = self.hardware.machine(&self.replica.state(), node, &self.own.id, epoch)?;
         Ok(Bmc::new(self, node, epoch, machine))
     }

@@ -10,6 +10,7 @@ use bessemer_image::permit::masked;
 use bessemer_runtime::chain;
 
 use crate::Context;
+use crate::epoch::Epoch;
 use crate::steps::{RETRY_PAUSE, RETRY_PAUSE_MAX};
 
 /// Makes the change, again and again until it is done or given up; once at least, however late.
@@ -19,7 +20,7 @@ use crate::steps::{RETRY_PAUSE, RETRY_PAUSE_MAX};
 pub(crate) async fn carry_out(
     context: &Context,
     node: NodeId,
-    epoch: u64,
+    epoch: Epoch,
     request: &ManagementRequest,
 ) -> Result<(), String> {
     let mut pause = RETRY_PAUSE;
@@ -38,7 +39,7 @@ pub(crate) async fn carry_out(
 async fn order(
     context: &Context,
     node: NodeId,
-    epoch: u64,
+    epoch: Epoch,
     change: &ManagementChange,
 ) -> Result<(), HardwareError> {
     let bmc = context.bmc(node, epoch)?;

@@ -13,6 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::config::PowerSyncConfig;
+use crate::epoch::Epoch;
 use crate::{Context, Identity};
 
 /// How long a BMC has for one look, however many requests that takes.
@@ -113,7 +114,7 @@ impl Watch {
 }
 
 async fn power_of(context: &Context, node: &Node) -> Result<PowerState, String> {
-    let bmc = context.bmc(node.id, node.epoch());
+    let bmc = context.bmc(node.id, Epoch(node.epoch()));
     let look = async { bmc?.is_on().await };
     let error = match timeout(LOOK_LIMIT, look).await {
         Ok(Ok(true)) => return Ok(PowerState::On),

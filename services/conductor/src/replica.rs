@@ -19,6 +19,11 @@ impl Replica {
         self.state.borrow().clone()
     }
 
+    /// Reads the current state without copying it.
+    pub(crate) fn look<T>(&self, look: impl FnOnce(&State) -> T) -> T {
+        look(&self.state.borrow())
+    }
+
     /// Waits until the copy has come as far as `revision`, so that what follows sees its own writes.
     pub(crate) async fn reached(&self, revision: Revision) {
         self.until(|state| (state.tip().revision >= revision).then_some(())).await;

@@ -23,7 +23,7 @@ use bessemer_proto::v1::{
 };
 use bessemer_runtime::tls::Peer;
 use bessemer_wire::Failure;
-use futures::Stream;
+use futures::{Stream, TryStreamExt};
 use sha2::{Digest, Sha256};
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
@@ -31,6 +31,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::epoch::Epoch;
 use crate::replica::Replica;
 
 /// How often agents say that they live.
@@ -44,6 +45,14 @@ const CLAIM_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Messages to an agent that may wait for the network: a task and its cancellation.
 const OUTBOX_MESSAGES: usize = 8;
+
+/// An agent's messages, from the network or from the adapter for ironic-python-agent.
+pub(crate) trait Messages:
+    Stream<Item = Result<AgentMessage, Status>> + Send + Unpin + 'static
+{
+}
+
+impl<S: Stream<Item = Result<AgentMessage, Status>> + Send + Unpin + 'static> Messages for S {}
 
 /// The sessions of this conductor.
 #[derive(Debug, Clone)]
@@ -121,9 +130,9 @@ impl Sessions {
     }
 
     /// Tells the agent to stop a task; one that is not connected will find out when it is.
-    pub(crate) fn cancel(&self, node: NodeId, task_id: String, epoch: u64) {
+    pub(crate) fn cancel(&self, node: NodeId, task_id: String, epoch: Epoch) {
         if let Some(session) = self.get(node) {
-            let cancel = CancelTask { task_id, epoch };
+            let cancel = CancelTask { task_id, epoch: epoch.0 };
             let message = ConductorMessage { message: Some(ToAgent::CancelTask(cancel)) };
             // A full outbox means that the agent is not reading; it will be found silent.
             session.outbox.try_send(Ok(message)).ok();
@@ -163,7 +172,7 @@ impl Sessions {
     }
 
     /// The epoch under which the agent may serve, once this conductor holds the node's claim and the token is right.
-    async fn admit(&self, hello: &AgentHello) -> Result<(NodeId, u64), Status> {
+    async fn admit(&self, hello: &AgentHello) -> Result<(NodeId, Epoch), Status> {
         let node_id: NodeId = hello.node_id.parse().map_err(Failure::Invalid)?;
         let digest = hex::encode(Sha256::digest(hello.token.as_bytes()));
         let admitted = self.replica.until(|state| {
@@ -178,10 +187,55 @@ impl Sessions {
         }
     }
 
-    fn held_epoch(&self, node: &Node) -> Option<u64> {
+    fn held_epoch(&self, node: &Node) -> Option<Epoch> {
         let claim = node.claim.as_ref()?;
         let is_sure = self.lease.borrow().is_held(Instant::now());
-        (is_sure && claim.is_held_by(&self.own.id, self.own.incarnation)).then_some(claim.epoch)
+        (is_sure && claim.is_held_by(&self.own.id, self.own.incarnation))
+            .then_some(Epoch(claim.epoch))
+    }
+
+    /// Admits an agent by its first message, and returns the messages for it.
+    pub(crate) async fn open(
+        &self,
+        address: Option<IpAddr>,
+        mut messages: impl Messages,
+    ) -> Result<ReceiverStream<Result<ConductorMessage, Status>>, Status> {
+        let first = timeout(SILENCE_MAX, messages.try_next()).await;
+        let Ok(Ok(Some(AgentMessage { message: Some(FromAgent::Hello(hello)) }))) = first else {
+            let missing = Invalid::new("message.hello", "", "must come first, and soon");
+            return Err(Failure::Invalid(missing).into());
+        };
+        let (node, epoch) = self.admit(&hello).await?;
+        let (outbox, inbox) = mpsc::channel(OUTBOX_MESSAGES);
+        let (updates_in, updates) = watch::channel(None);
+        let welcome = Welcome {
+            heartbeat_milliseconds: u32::try_from(HEARTBEAT.as_millis()).unwrap_or(u32::MAX),
+            epoch: epoch.0,
+        };
+        // The channel is new and empty.
+        outbox.try_send(Ok(ConductorMessage { message: Some(ToAgent::Welcome(welcome)) })).ok();
+        let number = self.number.fetch_add(1, Ordering::Relaxed);
+        let end = CancellationToken::new();
+        let inventory = bessemer_wire::inventory::from_proto(hello.inventory.unwrap_or_default());
+        let steps = hello.steps.into_iter().map(bessemer_wire::step::offered_from_proto);
+        let session = Session {
+            number,
+            address,
+            inventory,
+            steps: steps.collect(),
+            plugin_faults: hello.plugin_faults.into(),
+            boot_mode: hello.boot_mode.parse().ok(),
+            installs_cached_containers: hello.installs_cached_containers,
+            honours_disk_policy: hello.honours_disk_policy,
+            can_wait_for_disks: hello.can_wait_for_disks,
+            outbox,
+            updates,
+            end: end.clone(),
+        };
+        self.begin(node, session);
+        tracing::info!(node.id = %node, claim.epoch = epoch.0, "agent session began");
+        tokio::spawn(self.clone().carry(node, number, messages, updates_in, end));
+        Ok(ReceiverStream::new(inbox))
     }
 
     /// Carries one session until it ends.
@@ -189,13 +243,13 @@ impl Sessions {
         self,
         node: NodeId,
         number: u64,
-        mut messages: Streaming<AgentMessage>,
+        mut messages: impl Messages,
         updates: watch::Sender<Option<TaskUpdate>>,
         end: CancellationToken,
     ) {
         loop {
             let message = tokio::select! {
-                message = timeout(SILENCE_MAX, messages.message()) => message,
+                message = timeout(SILENCE_MAX, messages.try_next()) => message,
                 () = end.cancelled() => break,
             };
             match message {
@@ -223,42 +277,6 @@ impl AgentSessionService for Sessions {
     ) -> Result<Response<Self::SessionStream>, Status> {
         let address =
             request.extensions().get::<Peer>().map(|peer| peer.address.ip().to_canonical());
-        let mut messages = request.into_inner();
-        let first = timeout(SILENCE_MAX, messages.message()).await;
-        let Ok(Ok(Some(AgentMessage { message: Some(FromAgent::Hello(hello)) }))) = first else {
-            let missing = Invalid::new("message.hello", "", "must come first, and soon");
-            return Err(Failure::Invalid(missing).into());
-        };
-        let (node, epoch) = self.admit(&hello).await?;
-        let (outbox, inbox) = mpsc::channel(OUTBOX_MESSAGES);
-        let (updates_in, updates) = watch::channel(None);
-        let welcome = Welcome {
-            heartbeat_milliseconds: u32::try_from(HEARTBEAT.as_millis()).unwrap_or(u32::MAX),
-            epoch,
-        };
-        // The channel is new and empty.
-        outbox.try_send(Ok(ConductorMessage { message: Some(ToAgent::Welcome(welcome)) })).ok();
-        let number = self.number.fetch_add(1, Ordering::Relaxed);
-        let end = CancellationToken::new();
-        let inventory = bessemer_wire::inventory::from_proto(hello.inventory.unwrap_or_default());
-        let steps = hello.steps.into_iter().map(bessemer_wire::step::offered_from_proto);
-        let session = Session {
-            number,
-            address,
-            inventory,
-            steps: steps.collect(),
-            plugin_faults: hello.plugin_faults.into(),
-            boot_mode: hello.boot_mode.parse().ok(),
-            installs_cached_containers: hello.installs_cached_containers,
-            honours_disk_policy: hello.honours_disk_policy,
-            can_wait_for_disks: hello.can_wait_for_disks,
-            outbox,
-            updates,
-            end: end.clone(),
-        };
-        self.begin(node, session);
-        tracing::info!(node.id = %node, claim.epoch = epoch, "agent session began");
-        tokio::spawn(self.clone().carry(node, number, messages, updates_in, end));
-        Ok(Response::new(Box::pin(ReceiverStream::new(inbox))))
+        Ok(Response::new(Box::pin(self.open(address, request.into_inner()).await?)))
     }
 }

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::Value;
@@ -110,6 +111,60 @@ fn crates_know_only_whom_they_may() {
     for (name, direct) in &all {
         if direct.contains("bessemer-testkit") && !EXEMPT.contains(&name.as_str()) {
             broken.push(format!("{name} must not depend on bessemer-testkit"));
+        }
+    }
+    assert!(broken.is_empty(), "{broken:#?}");
+}
+
+/// Directories of the API service, and the paths that their code must not name.
+const API_LAYERS: &[(&str, &[&str])] = &[
+    (
+        "operations",
+        &["tonic", "axum", "maud", "reqwest", "grpc::", "rest::", "dashboard::", "background::"],
+    ),
+    ("grpc", &["rest::", "dashboard::", "Request::new"]),
+    ("rest", &["tonic", "grpc::", "dashboard::"]),
+    ("dashboard", &["tonic", "grpc::", "rest::"]),
+    ("http", &["tonic", "grpc::", "rest::", "dashboard::"]),
+    ("background", &["grpc::", "rest::", "dashboard::"]),
+    ("upstream", &["reqwest", "operations::", "grpc::", "rest::", "dashboard::"]),
+];
+
+fn source_files(directory: &Path) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
+    let files =
+        entries.flat_map(|path| if path.is_dir() { source_files(&path) } else { vec![path] });
+    files.filter(|path| path.extension().is_some_and(|extension| extension == "rs")).collect()
+}
+
+#[test]
+fn api_front_ends_depend_only_on_operations() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../services/api/src");
+    let mut broken = Vec::new();
+    for (layer, forbidden) in API_LAYERS {
+        let files = source_files(&root.join(layer));
+        assert!(!files.is_empty(), "{layer}");
+        for file in files {
+            let source = std::fs::read_to_string(&file).unwrap();
+            for line in source.lines().map(str::trim).filter(|line| !line.starts_with("//")) {
+                // In an import, a module can be named without a following `::`.
+                let line = if line.starts_with("use ") {
+                    line.replace([',', ';', '}'], "::")
+                } else {
+                    line.to_owned()
+                };
+                let names = |name: &str| {
+                    line.match_indices(name).any(|(at, _)| {
+                        !line[..at].ends_with(|c: char| c.is_alphanumeric() || c == '_')
+                    })
+                };
+                broken.extend(
+                    forbidden
+                        .iter()
+                        .filter(|name| names(name))
+                        .map(|name| format!("{} names {name}", file.display())),
+                );
+            }
         }
     }
     assert!(broken.is_empty(), "{broken:#?}");

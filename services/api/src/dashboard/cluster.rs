@@ -13,7 +13,7 @@ use maud::{Markup, html};
 
 use super::layout::{self, Page, Section, Tab, code, facts, text};
 use super::{Dashboard, Shared, live as stream};
-use crate::image::Held;
+use crate::upstream::image_caches::Held;
 
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 

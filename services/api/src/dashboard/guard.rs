@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Response};
 
 use super::Dashboard;
 use super::problem::Problem;
-use crate::origin::{is_own, unknown_host};
+use crate::http::origin::{is_own, unknown_host};
 
 /// Nothing but our own files, no inline script or style, and no frame around it.
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \

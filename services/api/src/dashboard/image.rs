@@ -17,8 +17,8 @@ use tokio::time::Instant;
 
 use super::layout::{self, Page, Section, Tab, ago};
 use super::{Dashboard, Shared, live as stream};
-use crate::image::{Held, is_same};
-use crate::progress;
+use crate::operations::progress;
+use crate::upstream::image_caches::{Held, is_same};
 
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 

@@ -8,8 +8,8 @@ use prost_types::Timestamp as ProtoTimestamp;
 
 use super::assets;
 use super::phase::Phase;
-use crate::api::Api;
-use crate::health;
+use crate::background::health;
+use crate::operations::api::Api;
 
 /// The pages that the navigation leads to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -15,7 +15,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 
 use super::Dashboard;
 use super::layout::{self, Section};
-use crate::api::PERSONS_STREAM_LASTS;
+use crate::operations::api::PERSONS_STREAM_LASTS;
 
 /// Makes the sections of a page as they are now.
 pub(super) type Render = Box<dyn FnMut() -> BoxFuture<'static, Vec<Section>> + Send>;

@@ -22,18 +22,19 @@ mod samples;
 mod sign_in;
 mod stuck;
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::middleware;
-use axum::routing::{get, post};
+use bessemer_access::table::Need;
 use bessemer_runtime::server::{self, Protocol};
 use bessemer_runtime::tls::Listener;
 
 use self::problem::Problem;
 use self::samples::Samples;
-use crate::api::Api;
+use crate::http::routes::{Route, routes, table};
+use crate::operations::api::Api;
 
 /// Largest form that is taken: a deployment with its user data.
 const FORM_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -66,32 +67,46 @@ pub(crate) async fn serve(api: Arc<Api>, listener: Listener) -> std::io::Result<
     }
 }
 
+fn routes() -> Vec<Route<Arc<Dashboard>>> {
+    routes! {
+        GET "/" Read => fleet::page;
+        GET "/fleet.json" Read => fleet::snapshot;
+        GET "/fleet/live" Read => fleet::live;
+        GET "/nodes/{node}" Read => node::page;
+        GET "/nodes/{node}/live" Read => node::live;
+        GET "/nodes/{node}/{action}" Operate => node::form;
+        POST "/nodes/{node}/{action}" Operate => node::act;
+        GET "/stuck" Read => stuck::page;
+        GET "/stuck/live" Read => stuck::live;
+        GET "/rollouts" Read => rollout::page;
+        GET "/rollouts/live" Read => rollout::live;
+        GET "/rollouts/{rollout}" Read => rollout::one;
+        GET "/rollouts/{rollout}/live" Read => rollout::one_live;
+        POST "/rollouts/{rollout}/{action}" Operate => rollout::act;
+        GET "/images" Read => image::page;
+        GET "/images/live" Read => image::live;
+        GET "/cluster" Read => cluster::page;
+        GET "/cluster/live" Read => cluster::live;
+        GET "/events" Read => event::page;
+        GET "/events.jsonl" Read => event::export;
+        GET "/assets/{name}" Public => assets::serve;
+        GET "/sign-in" Public => sign_in::form;
+        POST "/sign-in" Public => sign_in::sign_in;
+        GET "/sign-in/provider" Public => sign_in::provider::leave;
+        GET "/sign-in/provider/back" Public => sign_in::provider::come_back;
+        POST "/sign-out" Public => sign_in::sign_out;
+    }
+}
+
+/// The method, path and permission of every route of the dashboard.
+#[must_use]
+pub fn dashboard_routes() -> &'static [(&'static str, &'static str, Need)] {
+    static TABLE: LazyLock<Vec<(&str, &str, Need)>> = LazyLock::new(|| table(&routes()));
+    &TABLE
+}
+
 fn router(dashboard: Arc<Dashboard>) -> Router {
-    Router::new()
-        .route("/", get(fleet::page))
-        .route("/fleet.json", get(fleet::snapshot))
-        .route("/fleet/live", get(fleet::live))
-        .route("/nodes/{node}", get(node::page))
-        .route("/nodes/{node}/live", get(node::live))
-        .route("/nodes/{node}/{action}", get(node::form).post(node::act))
-        .route("/stuck", get(stuck::page))
-        .route("/stuck/live", get(stuck::live))
-        .route("/rollouts", get(rollout::page))
-        .route("/rollouts/live", get(rollout::live))
-        .route("/rollouts/{rollout}", get(rollout::one))
-        .route("/rollouts/{rollout}/live", get(rollout::one_live))
-        .route("/rollouts/{rollout}/{action}", post(rollout::act))
-        .route("/images", get(image::page))
-        .route("/images/live", get(image::live))
-        .route("/cluster", get(cluster::page))
-        .route("/cluster/live", get(cluster::live))
-        .route("/events", get(event::page))
-        .route("/events.jsonl", get(event::export))
-        .route("/assets/{name}", get(assets::serve))
-        .route("/sign-in", get(sign_in::form).post(sign_in::sign_in))
-        .route("/sign-in/provider", get(sign_in::provider::leave))
-        .route("/sign-in/provider/back", get(sign_in::provider::come_back))
-        .route("/sign-out", post(sign_in::sign_out))
+    crate::http::routes::router(routes())
         .fallback(async || Problem::not_found("there is no such page"))
         .layer(DefaultBodyLimit::max(FORM_BYTES_MAX))
         .layer(middleware::from_fn_with_state(Arc::clone(&dashboard), sign_in::admit))

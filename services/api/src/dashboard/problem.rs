@@ -3,12 +3,11 @@
 use axum::http::StatusCode;
 use axum::http::header::RETRY_AFTER;
 use axum::response::{AppendHeaders, Html, IntoResponse, Response};
-use bessemer_wire::{Failure, retry_after_seconds};
+use bessemer_wire::{Failure, http_status};
 use maud::{Markup, html};
-use tonic::{Code, Status};
-use tonic_types::StatusExt;
 
 use super::layout;
+use crate::upstream::RelayError;
 
 /// Why, for a person; its reason is the API's own.
 #[derive(Debug)]
@@ -47,32 +46,22 @@ impl Problem {
     }
 }
 
-impl From<Status> for Problem {
-    fn from(status: Status) -> Self {
-        let reason = status.get_details_error_info().map(|info| info.reason);
-        Self {
-            status: match status.code() {
-                Code::InvalidArgument => StatusCode::BAD_REQUEST,
-                Code::NotFound => StatusCode::NOT_FOUND,
-                Code::FailedPrecondition | Code::Aborted | Code::AlreadyExists => {
-                    StatusCode::CONFLICT
-                }
-                Code::Unauthenticated => StatusCode::UNAUTHORIZED,
-                Code::PermissionDenied => StatusCode::FORBIDDEN,
-                Code::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
-                Code::Unavailable | Code::DeadlineExceeded => StatusCode::SERVICE_UNAVAILABLE,
-                _ => StatusCode::INTERNAL_SERVER_ERROR,
-            },
-            reason: reason.unwrap_or_else(|| format!("{:?}", status.code())),
-            message: status.message().to_owned(),
-            retry_after_seconds: retry_after_seconds(&status),
-        }
-    }
+fn status(code: u16) -> StatusCode {
+    StatusCode::from_u16(code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
 }
 
 impl From<Failure> for Problem {
     fn from(failure: Failure) -> Self {
-        Status::from(failure).into()
+        let code = failure.code();
+        let problem =
+            Self::new(status(http_status(code.grpc())), code.reason(), failure.to_string());
+        Self { retry_after_seconds: failure.retry_after_seconds(), ..problem }
+    }
+}
+
+impl From<RelayError> for Problem {
+    fn from(error: RelayError) -> Self {
+        Self::new(status(error.http_status()), &error.reason(), error.message().to_owned())
     }
 }
 

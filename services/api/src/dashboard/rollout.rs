@@ -8,7 +8,6 @@ use axum::extract::{Path, State};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use bessemer_access::Who;
 use bessemer_proto::v1;
-use bessemer_proto::v1::rollout_service_server::RolloutService;
 use bessemer_wire::rollout;
 use futures::FutureExt;
 use maud::{Markup, html};
@@ -17,8 +16,8 @@ use super::layout::{self, Page, Section, Tab, ago, facts, text};
 use super::node::may_act;
 use super::problem::Problem;
 use super::{Dashboard, Shared, live as stream};
-use crate::caller::by;
-use crate::rollout::{find, newest_first};
+use crate::operations::caller::Requester;
+use crate::operations::rollout::{find, newest_first};
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
@@ -82,17 +81,17 @@ pub(super) async fn act(
 ) -> Result<Response, Problem> {
     let (api, command_id) = (&dashboard.api, String::new());
     let steer = v1::SteerRolloutRequest { command_id, rollout: reference.clone() };
-    let request = by(who.clone(), steer);
+    let requester = Requester::new(who.clone());
     let steered = match action.as_str() {
-        "pause" => api.pause_rollout(request).await,
-        "resume" => api.resume_rollout(request).await,
-        "abort" => api.abort_rollout(request).await,
+        "pause" => api.pause_rollout(&requester, steer).await,
+        "resume" => api.resume_rollout(&requester, steer).await,
+        "abort" => api.abort_rollout(&requester, steer).await,
         _ => return Err(Problem::not_found("there is nothing of that name to do")),
     };
     match steered {
         Ok(_) => Ok(Redirect::to(&format!("/rollouts/{reference}")).into_response()),
-        Err(status) => {
-            let problem = Problem::from(status);
+        Err(failure) => {
+            let problem = Problem::from(failure);
             let page = shown(&dashboard, &who, &reference, Some(&problem))?;
             Ok((problem.status(), page).into_response())
         }

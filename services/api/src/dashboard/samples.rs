@@ -13,7 +13,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::Dashboard;
 use super::chart::{self, Line};
 use super::phase::Phase;
-use crate::api::now;
+use crate::operations::api::now;
 
 /// How often a sample is taken.
 const EVERY: Duration = Duration::from_secs(5);
@@ -28,7 +28,7 @@ struct Sample {
     nodes: [u64; Phase::ALL.len()],
     /// Deployments that were completed since the sample before.
     completed: u64,
-    commits: crate::commit::Latency,
+    commits: crate::operations::commit::Latency,
 }
 
 /// The newest samples, oldest first.
@@ -57,7 +57,7 @@ pub(super) async fn run(dashboard: Arc<Dashboard>) {
 }
 
 impl Sample {
-    fn of(state: &State, before: Timestamp, commits: crate::commit::Latency) -> Self {
+    fn of(state: &State, before: Timestamp, commits: crate::operations::commit::Latency) -> Self {
         let mut sample = Self { nodes: Default::default(), completed: 0, commits };
         for node in state.nodes() {
             let phase = Phase::of(node.provision.state);

@@ -15,8 +15,8 @@ use maud::{Markup, html};
 
 use super::layout::{self, Page, Section, Tab};
 use super::{Dashboard, Shared, live as stream};
-use crate::api::now;
-use crate::wait;
+use crate::operations::api::now;
+use crate::operations::wait;
 
 /// Lines that are shown; whoever has more of them looks at their conductors first.
 const SHOWN_MAX: usize = 200;

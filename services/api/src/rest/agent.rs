@@ -1,13 +1,11 @@
 //! What ironic-python-agent asks of Ironic's API: which node it is on, that it is heard, and that its inventory is taken.
 
-use std::sync::Arc;
-
 use axum::extract::{Path, Query as Pairs};
 use axum::http::StatusCode;
 use axum::response::Response;
 use bessemer_domain::ids::NodeId;
 use bessemer_proto::v1;
-use bessemer_proto::v1::agent_lookup_service_server::AgentLookupService;
+use bessemer_wire::python_agent::node_json;
 use serde_json::{Value, json};
 
 use super::asked::Asked;
@@ -16,9 +14,8 @@ use super::fault::Fault;
 use super::node::inventory;
 use super::query::Query;
 use super::{Shared, answer};
-use crate::ironic_agent::{Heartbeat, described};
 
-/// The agent says that it lives within that, in seconds; who speaks for it looks itself.
+/// The agent's heartbeat timeout. It bounds how long a new conductor waits for the agent after a takeover.
 const HEARTBEAT_SECONDS: u32 = 30;
 
 /// The version of the API from which an inventory is answered as a lookup is.
@@ -35,7 +32,7 @@ pub(super) async fn lookup(
     let node_uuid = query.take("node_uuid");
     query.finish()?;
     let machine = machine(&rest, addresses.split(',').map(str::to_owned).collect(), node_uuid)?;
-    let found = rest.api.lookup(asked.by(machine)).await?.into_inner();
+    let found = rest.api.lookup(&asked.requester(), machine).await?;
     Ok(answer::ok(&welcome(&rest, found.node_id.parse()?, &found.token)))
 }
 
@@ -62,7 +59,7 @@ fn welcome(rest: &Shared, node: NodeId, token: &str) -> Value {
         "agent_token": token,
         "agent_token_required": true,
     });
-    json!({ "node": rest.api.ledger.look(|state| state.node(node).map(described)), "config": config })
+    json!({ "node": rest.api.ledger.look(|state| state.node(node).map(node_json)), "config": config })
 }
 
 /// `POST /v1/continue_inspection`. ironic-python-agent names no version, and is answered as ironic-inspector did.
@@ -88,7 +85,7 @@ pub(super) async fn continue_inspection(
         .as_str()
         .unwrap_or_default()
         .clone_into(&mut machine.system_uuid);
-    let (node, token) = rest.api.hear_inventory(&machine, inventory).await?;
+    let (node, token) = rest.api.relay_inventory(&machine, inventory).await?;
     let is_welcomed = asked.version.0 >= WELCOME_AFTER_INSPECTION_SINCE;
     let said = if is_welcomed { welcome(&rest, node, &token) } else { json!({ "uuid": node }) };
     Ok(answer::with(StatusCode::ACCEPTED, &said))
@@ -107,11 +104,12 @@ pub(super) async fn heartbeat(
         // The value may be a secret.
         Some(_) => Err(Fault::bad_request(format!("{field} is not a text"))),
     };
-    let heartbeat = Heartbeat {
+    let heartbeat = v1::RelayHeartbeatRequest {
+        node_id: node,
         callback_url: text("callback_url")?.unwrap_or_default(),
         agent_token: text("agent_token")?.unwrap_or_default(),
         agent_verify_ca: text("agent_verify_ca")?,
     };
-    Arc::clone(&rest.api).hear(node.parse()?, heartbeat).await?;
+    rest.api.relay_heartbeat(heartbeat).await?;
     Ok(StatusCode::ACCEPTED)
 }

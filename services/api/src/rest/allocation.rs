@@ -7,7 +7,6 @@ use axum::response::Response;
 use bessemer_domain::State;
 use bessemer_domain::allocation::{Allocation, AllocationOutcome};
 use bessemer_proto::v1;
-use bessemer_proto::v1::allocation_service_server::AllocationService;
 use bessemer_wire::json as wire_json;
 use serde_json::{Map, Value, json};
 
@@ -22,8 +21,8 @@ use super::query::Query;
 use super::resource::{Columns, Context, Field, Resource};
 use super::shown::{Shown, optional, text, texts};
 use super::value::{self, Fields};
-use crate::allocation::find;
-use crate::api::Freshness;
+use crate::operations::allocation::find;
+use crate::operations::api::Freshness;
 
 const SINCE: u16 = 52;
 const UPDATE_SINCE: u16 = 57;
@@ -121,7 +120,7 @@ pub(super) async fn of_node(
 pub(super) async fn create(rest: Shared, asked: Asked, body: Body) -> Result<Response, Fault> {
     check(&asked)?;
     let message = described(&asked, &body)?;
-    let created = rest.api.create_allocation(asked.by(message)).await?.into_inner();
+    let created = rest.api.create_allocation(&asked.requester(), message).await?;
     let id = created.metadata.unwrap_or_default().id;
     let mut response = committed(&rest, &asked, &id, StatusCode::CREATED)?;
     answer::set(&mut response, LOCATION, &asked.link(&format!("allocations/{id}")));
@@ -173,7 +172,7 @@ async fn update_once(
         name: after.text("name")?,
         extra: after.object("extra")?,
     };
-    rest.api.update_allocation(asked.by(message)).await?;
+    rest.api.update_allocation(&asked.requester(), message).await?;
     Ok(found.id.to_string())
 }
 
@@ -197,7 +196,7 @@ pub(super) async fn delete(
     check(&asked)?;
     let command_id = asked.command_id(&[], "");
     let message = v1::DeleteAllocationRequest { command_id, allocation };
-    rest.api.delete_allocation(asked.by(message)).await?;
+    rest.api.delete_allocation(&asked.requester(), message).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -10,13 +10,12 @@ use bessemer_access::Who;
 use bessemer_domain::{Accepted, State};
 use bessemer_wire::Failure;
 use sha2::{Digest, Sha256};
-use tonic::Request;
 use uuid::Uuid;
 
 use super::Rest;
 use super::fault::Fault;
 use super::version::Microversion;
-use crate::caller::{self, Caller, ToldById};
+use crate::operations::caller::{Caller, Requester};
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
@@ -58,11 +57,8 @@ impl Asked {
         self.who.project()
     }
 
-    /// A request to the core, by whoever asks.
-    pub(super) fn by<T>(&self, message: T) -> Request<T> {
-        let mut request = caller::by(self.who.clone(), message);
-        request.extensions_mut().insert(ToldById);
-        request
+    pub(super) fn requester(&self) -> Requester {
+        Requester { has_derived_id: true, ..Requester::new(self.who.clone()) }
     }
 
     /// The id of the command that this request is: the same for a request that is repeated with the same request id.

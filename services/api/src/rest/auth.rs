@@ -23,9 +23,9 @@ use super::fault::Fault;
 use super::keystone::Keystone;
 use super::node::reference;
 use super::passwords::Passwords;
-use crate::api::Freshness;
-use crate::origin::{is_own, unknown_host};
-use crate::project::is_seen;
+use crate::http::origin::{is_own, unknown_host};
+use crate::operations::api::Freshness;
+use crate::operations::project::is_seen;
 use crate::{Config, StartError};
 
 /// How requests of the Ironic REST API prove who asks.
@@ -172,7 +172,7 @@ async fn admitted(rest: &Rest, peer: &Peer, parts: &Parts) -> Result<Who, Fault>
     let (method, headers) = (parts.method.as_str(), &parts.headers);
     // Where there is no route there is nothing to do; whoever asks is told so.
     let path = parts.extensions.get::<MatchedPath>().map(MatchedPath::as_str);
-    let need = path.map(|path| table::route(table::REST_ROUTES, method, path));
+    let need = path.map(|path| table::route(super::rest_routes(), method, path));
     // Anybody can make up a method, and what was refused stays among the metrics.
     let what = match (path, need) {
         (Some(path), Some(Some(_))) => format!("{method} {path}"),

@@ -11,8 +11,8 @@ use super::query::Query;
 use super::resource::{Field, Resource};
 use super::shown::{Links, Shown, text};
 use super::value::Fields;
-use crate::chassis::CHASSIS;
-use crate::resource::Kind;
+use crate::operations::chassis::CHASSIS;
+use crate::operations::resource::Kind;
 
 /// `/v1/chassis`
 pub(super) struct AllChassis;

@@ -19,10 +19,10 @@ use super::query::Query;
 use super::resource::{Columns, Context, Resource, Settable};
 use super::value::Fields;
 use super::{Rest, Shared, answer};
-use crate::api::Freshness;
-use crate::project::is_seen;
-use crate::reference::new_id;
-use crate::resource::{Kind, find};
+use crate::operations::api::Freshness;
+use crate::operations::project::is_seen;
+use crate::operations::reference::new_id;
+use crate::operations::resource::{Kind, find};
 
 /// What is made of the fields that can be set.
 pub(super) type Change<'a> = &'a (dyn Fn(JsonMap) -> Result<JsonMap, Fault> + Sync);

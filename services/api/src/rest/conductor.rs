@@ -12,7 +12,7 @@ use super::node::interfaces::hardware_type;
 use super::query::Query;
 use super::resource::{Context, Field, Resource};
 use super::shown::{Shown, texts};
-use crate::api::Freshness;
+use crate::operations::api::Freshness;
 
 /// The version of the API that shows conductors.
 const SINCE: u16 = 49;

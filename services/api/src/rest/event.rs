@@ -3,7 +3,6 @@
 use axum::extract::Query as Pairs;
 use axum::response::Response;
 use bessemer_proto::v1;
-use bessemer_proto::v1::event_service_server::EventService;
 use bessemer_wire::event::masked_record;
 use serde_json::json;
 
@@ -34,7 +33,7 @@ pub(super) async fn list(
         filter: Some(filter),
         ..v1::ListEventsRequest::default()
     };
-    let page = rest.api.list_events(asked.by(request)).await?.into_inner();
+    let page = rest.api.list_events(&asked.requester(), request).await?;
     let events: Result<Vec<_>, _> =
         page.events.iter().map(|it| masked_record(&it.record)).collect();
     Ok(answer::ok(&json!({ "events": events?, "revision": page.revision, "more": page.more })))

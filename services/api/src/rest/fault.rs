@@ -7,10 +7,10 @@ use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bessemer_domain::Invalid;
-use bessemer_wire::{ErrorCode, Failure, retry_after_seconds};
+use bessemer_wire::{ErrorCode, Failure};
 use serde_json::json;
-use tonic::Status;
-use tonic_types::StatusExt;
+
+use crate::operations::instance_info::Malformed;
 
 /// Why a request was refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -101,26 +101,23 @@ impl Fault {
     }
 }
 
-impl From<Status> for Fault {
-    fn from(status: Status) -> Self {
-        let info = status.get_details_error_info();
-        let reason = info.as_ref().map_or("", |info| &info.reason);
-        let code = ErrorCode::ALL.iter().find(|code| code.reason() == reason);
-        let http = code.map_or(StatusCode::INTERNAL_SERVER_ERROR, |code| http_status(*code));
-        let field = info.as_ref().and_then(|info| info.metadata.get("field"));
-        let message = match field {
-            Some(field) => status.message().replacen(field, &ironic_field(field), 1),
-            None => status.message().to_owned(),
+impl From<Failure> for Fault {
+    fn from(failure: Failure) -> Self {
+        let (code, message) = (failure.code(), failure.to_string());
+        let message = match failure.field() {
+            Some(field) => message.replacen(&field, &ironic_field(&field), 1),
+            None => message,
         };
-        let reason = if reason.is_empty() { "INTERNAL" } else { reason };
-        let retry_after_seconds = retry_after_seconds(&status);
-        Self { retry_after_seconds, ..Self::new(http, reason, message) }
+        Self {
+            retry_after_seconds: failure.retry_after_seconds(),
+            ..Self::new(http_status(code), code.reason(), message)
+        }
     }
 }
 
-impl From<Failure> for Fault {
-    fn from(failure: Failure) -> Self {
-        Status::from(failure).into()
+impl From<Malformed> for Fault {
+    fn from(Malformed(message): Malformed) -> Self {
+        Self::bad_request(message)
     }
 }
 
@@ -151,6 +148,7 @@ const fn http_status(code: ErrorCode) -> StatusCode {
         ErrorCode::NoLeader
         | ErrorCode::TimedOut
         | ErrorCode::NoConductorOnline
+        | ErrorCode::ConductorUnreachable
         | ErrorCode::NoImageCache
         | ErrorCode::NotYetSupported
         | ErrorCode::Stopping => StatusCode::SERVICE_UNAVAILABLE,
@@ -166,7 +164,6 @@ const fn http_status(code: ErrorCode) -> StatusCode {
         ErrorCode::NoSuccessor
         | ErrorCode::ConsoleInUse
         | ErrorCode::ConsoleClosed
-        | ErrorCode::ConductorUnreachable
         | ErrorCode::StaleEpoch
         | ErrorCode::NotOwner
         | ErrorCode::StillClaimed

@@ -15,8 +15,8 @@ use super::query::Query;
 use super::resource::{Field, Resource};
 use super::shown::{Shown, text};
 use super::value::Fields;
-use crate::inspection_rule::INSPECTION_RULES;
-use crate::resource::Kind;
+use crate::operations::inspection_rule::INSPECTION_RULES;
+use crate::operations::resource::Kind;
 
 /// `/v1/inspection_rules`
 pub(super) struct InspectionRules;

@@ -17,8 +17,8 @@ use super::query::Query;
 use super::resource::{Field, Resource};
 use super::shown::{Shown, optional, text};
 use super::value::Fields;
-use crate::port::PORTS;
-use crate::resource::Kind;
+use crate::operations::port::PORTS;
+use crate::operations::resource::Kind;
 
 /// `/v1/ports`
 pub(super) struct Ports;

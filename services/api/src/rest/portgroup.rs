@@ -13,8 +13,8 @@ use super::query::Query;
 use super::resource::{Field, Resource};
 use super::shown::{Links, Shown, optional, text};
 use super::value::Fields;
-use crate::portgroup::PORTGROUPS;
-use crate::resource::Kind;
+use crate::operations::portgroup::PORTGROUPS;
+use crate::operations::resource::Kind;
 
 /// `/v1/portgroups`
 pub(super) struct Portgroups;

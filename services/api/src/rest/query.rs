@@ -44,11 +44,7 @@ impl Query {
 
 /// oslo's words for true and false.
 pub(super) fn flag(name: &str, text: &str) -> Result<bool, Fault> {
-    match text.to_ascii_lowercase().as_str() {
-        "1" | "t" | "true" | "on" | "y" | "yes" => Ok(true),
-        "0" | "f" | "false" | "off" | "n" | "no" => Ok(false),
-        _ => Err(Fault::bad_request(format!("{name} `{text}` is neither true nor false"))),
-    }
+    Ok(crate::operations::instance_info::values::flag(name, text)?)
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use super::fault::Fault;
 use super::template::{RUNBOOK_TRAITS_SINCE, Runbooks};
 use super::value::{Fields, texts};
 use super::{Shared, answer};
-use crate::api::Freshness;
+use crate::operations::api::Freshness;
 
 const WHAT: &str = "traits of runbooks";
 

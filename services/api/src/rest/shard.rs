@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::asked::Asked;
 use super::fault::Fault;
 use super::{Shared, answer};
-use crate::api::Freshness;
+use crate::operations::api::Freshness;
 
 const SINCE: u16 = 82;
 

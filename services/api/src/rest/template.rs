@@ -9,14 +9,14 @@ use serde_json::{Value, json};
 
 use super::collection::{Collection, Test};
 use super::fault::Fault;
-use super::node::deployment::{requested, steps_of};
+use super::node::steps::{requested, steps_of};
 use super::query::Query;
 use super::resource::{Field, Resource};
 use super::shown::{Shown, text, texts};
 use super::value::{self, Fields};
-use crate::reader::is_reader;
-use crate::resource::Kind;
-use crate::template::{TEMPLATES, find};
+use crate::operations::reader::is_reader;
+use crate::operations::resource::Kind;
+use crate::operations::template::{TEMPLATES, find};
 
 type F = Field<Template>;
 

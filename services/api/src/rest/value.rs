@@ -7,6 +7,7 @@ use serde_json::{Map, Value};
 
 use super::fault::Fault;
 use super::query;
+pub(super) use crate::operations::instance_info::values::{texts, whole};
 
 /// A text; empty for null.
 pub(super) fn text(field: &str, value: &Value) -> Result<String, Fault> {
@@ -33,23 +34,6 @@ pub(super) fn object(field: &str, value: &Value) -> Result<JsonMap, Fault> {
         Value::Null => Ok(JsonMap::new()),
         Value::Object(object) => Ok(object.clone()),
         other => Err(Fault::bad_request(format!("{field} `{other}` is not an object"))),
-    }
-}
-
-/// A list of texts; empty for null.
-pub(super) fn texts(field: &str, value: &Value) -> Result<Vec<String>, Fault> {
-    if value.is_null() {
-        return Ok(Vec::new());
-    }
-    serde_json::from_value(value.clone())
-        .map_err(|_| Fault::bad_request(format!("{field} `{value}` is not a list of texts")))
-}
-
-/// A whole number, or a text that reads as one.
-pub(super) fn whole(value: &Value) -> Option<u32> {
-    match value {
-        Value::String(text) => text.trim().parse().ok(),
-        other => u32::try_from(other.as_u64()?).ok(),
     }
 }
 

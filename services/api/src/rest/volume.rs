@@ -19,9 +19,9 @@ use super::resource::{Field, Resource};
 use super::shown::{Links, Shown};
 use super::value::Fields;
 use super::{Shared, answer};
-use crate::api::Freshness;
-use crate::resource::Kind;
-use crate::volume::{CONNECTORS, TARGETS};
+use crate::operations::api::Freshness;
+use crate::operations::resource::Kind;
+use crate::operations::volume::{CONNECTORS, TARGETS};
 
 const SINCE: u16 = 32;
 

@@ -37,7 +37,7 @@ pub(super) async fn perform_newest(
             let newest = task.borrow_and_update().clone();
             let start = StartTask {
                 task_id: job.task_id(),
-                epoch: job.epoch,
+                epoch: job.epoch.0,
                 resume,
                 task: Some(disks::with_policy(newest, &node_of(context, job)?, &session)?),
             };

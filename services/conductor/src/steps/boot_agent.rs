@@ -81,7 +81,7 @@ pub(super) async fn boot(context: &Context, job: &Job) -> Result<(), Failure> {
     let powering_off = bmc(context, job)?;
     job.persist(async || powering_off.power_off().await).await?;
     // Not before: an agent that still runs would look up its node again, and bind the token that is the new one's.
-    let reset = CommandBody::ResetAgent { node: job.node, epoch: job.epoch };
+    let reset = CommandBody::ResetAgent { node: job.node, epoch: job.epoch.0 };
     context
         .propose(reset)
         .await

@@ -64,7 +64,7 @@ pub(super) async fn record(
     if facts.is_empty() || !can_record(context) {
         return Ok(());
     }
-    let command = CommandBody::RecordMachine { node: job.node, epoch: job.epoch, facts };
+    let command = CommandBody::RecordMachine { node: job.node, epoch: job.epoch.0, facts };
     context
         .propose(command)
         .await

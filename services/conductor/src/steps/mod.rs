@@ -41,6 +41,7 @@ use bessemer_runtime::trace::{self, Trace};
 use tracing::Instrument;
 
 use crate::Context;
+use crate::epoch::Epoch;
 
 /// First pause after a failed attempt on a BMC or a cache; doubled up to [`RETRY_PAUSE_MAX`].
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -52,7 +53,7 @@ pub(crate) const RETRY_PAUSE_MAX: Duration = Duration::from_secs(10);
 #[derive(Debug, Clone)]
 pub(crate) struct Job {
     pub(crate) node: NodeId,
-    pub(crate) epoch: u64,
+    pub(crate) epoch: Epoch,
     pub(crate) plan: PlanId,
     pub(crate) index: usize,
     pub(crate) step: Step,
@@ -82,7 +83,7 @@ impl From<Invalid> for Failure {
 }
 
 impl Job {
-    pub(crate) fn new(node: NodeId, epoch: u64, plan: PlanId, index: usize, step: Step) -> Self {
+    pub(crate) fn new(node: NodeId, epoch: Epoch, plan: PlanId, index: usize, step: Step) -> Self {
         Self { node, epoch, plan, index, step, trouble: Arc::default() }
     }
 
@@ -211,7 +212,7 @@ fn begun_here(context: &Context, job: &Job) -> Option<Begun> {
 async fn report(context: &Context, job: &Job, report: StepReport) -> Result<(), Rejection> {
     let body = CommandBody::ReportStep {
         node: job.node,
-        epoch: job.epoch,
+        epoch: job.epoch.0,
         plan: job.plan,
         index: job.index,
         report,

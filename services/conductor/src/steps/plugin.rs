@@ -69,7 +69,7 @@ pub(super) async fn add_agent_steps(
     check_offered(&steps, &session.steps)
         .map_err(|NotOffered { reason, message }| Failure::new(reason, message))?;
     let extend =
-        CommandBody::ExtendPlan { node: job.node, epoch: job.epoch, plan: job.plan, steps };
+        CommandBody::ExtendPlan { node: job.node, epoch: job.epoch.0, plan: job.plan, steps };
     context
         .propose(extend)
         .await
@@ -90,7 +90,7 @@ pub(super) async fn run(
         let task = Task::Plugin(task(&node, &opened(context, &node, step)?));
         let start = StartTask {
             task_id: job.task_id(),
-            epoch: job.epoch,
+            epoch: job.epoch.0,
             resume: began_before_boot(&node),
             task: Some(disks::with_policy(task, &node, &session)?),
         };

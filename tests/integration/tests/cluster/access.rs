@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bessemer_access::table::{DASHBOARD_ROUTES, Need, REST_ROUTES, RPCS};
 use bessemer_access::{Identity, Role};
+use bessemer_api::{dashboard_routes, rest_routes};
 use bessemer_client::Client;
 use bessemer_proto::v1::{GetNodeRequest, ListNodesRequest, OpenConsole, UpdateNodeRequest};
 use bessemer_runtime::tls::{Config, Transport};
@@ -109,7 +110,7 @@ async fn every_route_answers_every_role_as_the_table_says() {
     for (identity, transport) in everybody(&cluster) {
         let tls = transport.http_client().unwrap();
         let http = reqwest::Client::builder().tls_backend_preconfigured(tls).build().unwrap();
-        for (method, route, need) in REST_ROUTES {
+        for (method, route, need) in rest_routes() {
             let path: Vec<_> = route
                 .split('/')
                 .map(|part| if part.starts_with('{') { "nothing" } else { part })
@@ -139,7 +140,7 @@ async fn the_dashboard_is_for_who_has_signed_in() {
     let mut wrong = Vec::new();
     for (identity, transport) in everybody(&cluster) {
         let http = browser(&transport);
-        for (method, route, need) in DASHBOARD_ROUTES {
+        for (method, route, need) in dashboard_routes() {
             let path = route.replace("{node}", "n").replace("{action}", "manage");
             let path = path.replace("{name}", "style.css");
             let request = http.request(method.parse().unwrap(), format!("{url}{path}"));
@@ -198,29 +199,21 @@ pub(crate) fn browser(transport: &Transport) -> reqwest::Client {
     client.timeout(PATIENCE).tls_backend_preconfigured(tls).build().unwrap()
 }
 
-/// A route that somebody adds and forgets in the table is found here; it would be refused to everybody.
 #[test]
-fn the_tables_hold_every_route() {
-    for (source, table) in [
-        (include_str!("../../../../services/api/src/rest/mod.rs"), REST_ROUTES),
-        (include_str!("../../../../services/api/src/dashboard/mod.rs"), DASHBOARD_ROUTES),
-    ] {
-        let methods = ["get(", "post(", "put(", "patch(", "delete("];
-        let mut count = 0;
-        for route in source.split(".route(").skip(1) {
-            let end = route.find(".route(").unwrap_or(route.len());
-            let route = route[..end].split("Router::new()").next().unwrap();
-            let route = route.split(".fallback(").next().unwrap();
-            for method in methods {
-                let word =
-                    |before: char| !before.is_alphanumeric() && before != '_' && before != ':';
-                count += route
-                    .match_indices(method)
-                    .filter(|(at, _)| route[..*at].chars().next_back().is_some_and(word))
-                    .count();
-            }
+fn released_routes_keep_their_permissions() {
+    for (released, served) in [(REST_ROUTES, rest_routes()), (DASHBOARD_ROUTES, dashboard_routes())]
+    {
+        for route in released {
+            assert!(served.contains(route), "{route:?}");
         }
-        assert_eq!(count, table.len(), "routes in the source, and rows of the table");
+    }
+}
+
+#[test]
+fn readers_can_only_get() {
+    for (method, path, need) in rest_routes().iter().chain(dashboard_routes()) {
+        let Need::One { roles, .. } = need else { continue };
+        assert!(*method == "GET" || !roles.contains(&Role::Reader), "{method} {path}");
     }
 }
 

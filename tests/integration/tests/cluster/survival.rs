@@ -147,12 +147,12 @@ async fn an_image_cache_is_lost(place: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_first_image_cache_is_lost() {
-    an_image_cache_is_lost(0).await;
+    Box::pin(an_image_cache_is_lost(0)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_second_image_cache_is_lost() {
-    an_image_cache_is_lost(1).await;
+    Box::pin(an_image_cache_is_lost(1)).await;
 }
 
 /// Its store is lost as well: the stream is completed from the ledger.

@@ -8,9 +8,9 @@ use bessemer_ledger::{Ledger, StoredEvent};
 use bessemer_wire::Failure;
 
 use super::Fields;
-use crate::event::filter;
-use crate::ledger_error;
-use crate::reference::NodeReference;
+use crate::operations::event::filter;
+use crate::operations::ledger_error;
+use crate::operations::reference::NodeReference;
 
 /// Events that are read at once.
 const WINDOW: u64 = 1000;

@@ -1,4 +1,4 @@
-//! What a form asks for, put as the request that any other client would send.
+//! Runs the operation that a node's form asks for.
 
 use axum::Extension;
 use axum::Form;
@@ -8,18 +8,15 @@ use bessemer_access::Who;
 use bessemer_domain::Invalid;
 use bessemer_domain::node::Verb;
 use bessemer_proto::v1;
-use bessemer_proto::v1::image_service_server::ImageService;
-use bessemer_proto::v1::node_service_server::NodeService;
 use bessemer_wire::Failure;
 use serde::Deserialize;
-use tonic::{Request, Status};
 
 use super::shown;
 use super::verb::Action;
-use crate::api::Api;
-use crate::caller::by;
 use crate::dashboard::Shared;
 use crate::dashboard::problem::Problem;
+use crate::operations::api::Api;
+use crate::operations::caller::Requester;
 
 /// All fields that any form has; those that a form has not are empty.
 #[derive(Debug, Default, Deserialize)]
@@ -50,8 +47,7 @@ pub(in crate::dashboard) async fn act(
         .ok_or_else(|| Problem::not_found("there is nothing of that name to do"))?;
     match send(&dashboard.api, &who, node.clone(), action, fields).await {
         Ok(()) => Ok(Redirect::to(&format!("/nodes/{node}")).into_response()),
-        Err(status) => {
-            let problem = Problem::from(status);
+        Err(problem) => {
             let page = shown(&dashboard, &who, &node, Some(&problem))?;
             Ok((problem.status(), page).into_response())
         }
@@ -64,9 +60,9 @@ async fn send(
     node: String,
     action: Action,
     fields: Fields,
-) -> Result<(), Status> {
+) -> Result<(), Problem> {
     let command_id = fields.command_id.clone();
-    let request = |message| by(who.clone(), message);
+    let requester = &Requester::new(who.clone());
     let verb =
         v1::NodeVerbRequest { command_id: command_id.clone(), node: node.clone(), version: 0 };
     let power = |target: v1::PowerTarget| v1::SetNodePowerRequest {
@@ -85,17 +81,17 @@ async fn send(
         reason: fields.reason.clone(),
     };
     match action {
-        Action::Provision(Verb::Manage) => api.manage_node(request(verb)).await,
-        Action::Provision(Verb::Inspect) => api.inspect_node(request(verb)).await,
-        Action::Provision(Verb::Provide) => api.provide_node(request(verb)).await,
-        Action::Provision(Verb::Undeploy) => api.undeploy_node(request(verb)).await,
-        Action::Provision(Verb::Abort) => api.abort_node(request(verb)).await,
-        Action::Provision(Verb::Unrescue) => api.unrescue_node(request(verb)).await,
-        Action::Provision(Verb::Unhold) => api.unhold_node(request(verb)).await,
+        Action::Provision(Verb::Manage) => api.manage_node(requester, verb).await,
+        Action::Provision(Verb::Inspect) => api.inspect_node(requester, verb).await,
+        Action::Provision(Verb::Provide) => api.provide_node(requester, verb).await,
+        Action::Provision(Verb::Undeploy) => api.undeploy_node(requester, verb).await,
+        Action::Provision(Verb::Abort) => api.abort_node(requester, verb).await,
+        Action::Provision(Verb::Unrescue) => api.unrescue_node(requester, verb).await,
+        Action::Provision(Verb::Unhold) => api.unhold_node(requester, verb).await,
         Action::Provision(Verb::Rescue) => {
             let rescue_password = fields.rescue_password;
             let rescue = v1::RescueNodeRequest { command_id, node, version: 0, rescue_password };
-            api.rescue_node(by(who.clone(), rescue)).await
+            api.rescue_node(requester, rescue).await
         }
         Action::Provision(Verb::Service) => {
             let step = v1::RequestedStep { step: fields.step, ..v1::RequestedStep::default() };
@@ -103,7 +99,7 @@ async fn send(
             let runbook = String::new();
             let service =
                 v1::ServiceNodeRequest { command_id, node, version: 0, service_steps, runbook };
-            api.service_node(by(who.clone(), service)).await
+            api.service_node(requester, service).await
         }
         Action::Provision(Verb::Clean) => {
             let clean_steps = clean_steps(&fields);
@@ -115,29 +111,26 @@ async fn send(
                 plugin_steps: Vec::new(),
                 runbook: String::new(),
             };
-            api.clean_node(by(who.clone(), clean)).await
+            api.clean_node(requester, clean).await
         }
         Action::Provision(Verb::Deploy) => {
-            api.deploy_node(by(who.clone(), deploy(api, node, fields).await?)).await
+            api.deploy_node(requester, deploy(api, node, fields).await?).await
         }
         Action::Provision(Verb::Adopt) => {
-            api.adopt_node(by(who.clone(), deploy(api, node, fields).await?)).await
+            api.adopt_node(requester, deploy(api, node, fields).await?).await
         }
         Action::Provision(Verb::Rebuild) => {
-            api.rebuild_node(by(who.clone(), deploy(api, node, fields).await?)).await
+            api.rebuild_node(requester, deploy(api, node, fields).await?).await
         }
-        Action::PowerOn => api.set_node_power(by(who.clone(), power(v1::PowerTarget::On))).await,
-        Action::PowerOff => api.set_node_power(by(who.clone(), power(v1::PowerTarget::Off))).await,
-        Action::SoftOff => {
-            api.set_node_power(by(who.clone(), power(v1::PowerTarget::SoftOff))).await
-        }
-        Action::Reboot => api.set_node_power(by(who.clone(), power(v1::PowerTarget::Reboot))).await,
-        Action::Maintain => api.set_node_maintenance(by(who.clone(), maintenance(true))).await,
-        Action::EndMaintenance => {
-            api.set_node_maintenance(by(who.clone(), maintenance(false))).await
-        }
+        Action::PowerOn => api.set_node_power(requester, power(v1::PowerTarget::On)).await,
+        Action::PowerOff => api.set_node_power(requester, power(v1::PowerTarget::Off)).await,
+        Action::SoftOff => api.set_node_power(requester, power(v1::PowerTarget::SoftOff)).await,
+        Action::Reboot => api.set_node_power(requester, power(v1::PowerTarget::Reboot)).await,
+        Action::Maintain => api.set_node_maintenance(requester, maintenance(true)).await,
+        Action::EndMaintenance => api.set_node_maintenance(requester, maintenance(false)).await,
     }
     .map(drop)
+    .map_err(Problem::from)
 }
 
 fn clean_steps(fields: &Fields) -> Vec<String> {
@@ -151,7 +144,7 @@ fn clean_steps(fields: &Fields) -> Vec<String> {
     .collect()
 }
 
-async fn deploy(api: &Api, node: String, fields: Fields) -> Result<v1::DeployNodeRequest, Status> {
+async fn deploy(api: &Api, node: String, fields: Fields) -> Result<v1::DeployNodeRequest, Problem> {
     let command_id = fields.command_id.clone();
     let Fields { checksum, image_type, disk_format, hostname, user_data, .. } = &fields;
     let goes_with_image = [checksum, image_type, disk_format, hostname, user_data];
@@ -173,10 +166,10 @@ async fn deploy(api: &Api, node: String, fields: Fields) -> Result<v1::DeployNod
 }
 
 /// What is at a URL, or the source of a prepared image.
-async fn image_spec(api: &Api, image: &str, fields: &Fields) -> Result<v1::ImageSpec, Status> {
+async fn image_spec(api: &Api, image: &str, fields: &Fields) -> Result<v1::ImageSpec, Problem> {
     if !image.contains("://") {
         let request = v1::GetImageRequest { image: image.to_owned() };
-        let prepared = api.get_image(Request::new(request)).await?.into_inner();
+        let prepared = api.image_caches.get(request).await?;
         let spec = prepared.spec.unwrap_or_default();
         return Ok(v1::ImageSpec { image_type: fields.image_type.clone(), ..spec });
     }

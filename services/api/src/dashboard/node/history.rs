@@ -16,7 +16,9 @@ pub(super) struct Read<'a> {
 
 /// The events that this version knows.
 pub(super) fn read(events: &[StoredEvent]) -> Vec<Read<'_>> {
-    let read = |stored| Some(Read { record: crate::event::filter::record(stored).ok()?, stored });
+    let read = |stored| {
+        Some(Read { record: crate::operations::event::filter::record(stored).ok()?, stored })
+    };
     events.iter().filter_map(read).collect()
 }
 

@@ -25,9 +25,9 @@ use maud::html;
 use super::layout::{self, Page, Section, Tab};
 use super::problem::Problem;
 use super::{Dashboard, Shared, live as stream};
-use crate::event::filter;
-use crate::ledger_error;
-use crate::reference::NodeReference;
+use crate::operations::event::filter;
+use crate::operations::ledger_error;
+use crate::operations::reference::NodeReference;
 
 pub(super) use act::act;
 pub(super) use form::form;

@@ -8,8 +8,8 @@ use bessemer_wire::quantity;
 use maud::{Markup, html};
 
 use super::history::Read;
-use crate::api::now;
 use crate::dashboard::phase::Phase;
+use crate::operations::api::now;
 
 /// What a bar shows.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -17,7 +17,6 @@ use bessemer_runtime::tls::Peer;
 use bessemer_wire::Failure;
 use maud::html;
 use serde::Deserialize;
-use tonic::Status;
 
 use super::problem::Problem;
 use super::{Dashboard, Shared, layout};
@@ -54,15 +53,15 @@ pub(super) async fn admit(
         Err(Refusal::Unauthenticated { .. }) if is_page => provider::renewal(&dashboard, &parts)
             .unwrap_or_else(|| Redirect::to("/sign-in"))
             .into_response(),
-        Err(refusal) => Problem::from(Status::from(Failure::from(refusal))).into_response(),
+        Err(refusal) => Problem::from(Failure::from(refusal)).into_response(),
     }
 }
 
 async fn found(dashboard: &Dashboard, peer: &Peer, request: &Parts) -> Result<Who, Refusal> {
     let guard = &dashboard.api.guard;
     let path = request.extensions.get::<MatchedPath>().map(MatchedPath::as_str);
-    let need =
-        path.and_then(|path| table::route(table::DASHBOARD_ROUTES, request.method.as_str(), path));
+    let need = path
+        .and_then(|path| table::route(super::dashboard_routes(), request.method.as_str(), path));
     // Anybody can make up a method, and what was refused stays among the metrics.
     let what = match (path, need) {
         (Some(path), Some(_)) => format!("dashboard {} {path}", request.method),
@@ -155,7 +154,7 @@ async fn enter(
         }
         Ok(Who::Unasked(_) | Who::Nobody) => Ok(None),
         Err(Refusal::Unauthenticated { why, .. }) => Err(again(StatusCode::UNAUTHORIZED, &why)),
-        Err(refusal) => Err(Problem::from(Status::from(Failure::from(refusal))).into_response()),
+        Err(refusal) => Err(Problem::from(Failure::from(refusal)).into_response()),
     }
 }
 

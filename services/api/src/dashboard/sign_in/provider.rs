@@ -12,7 +12,6 @@ use bessemer_runtime::tls::Peer;
 use bessemer_wire::Failure;
 use maud::html;
 use serde::Deserialize;
-use tonic::Status;
 
 use super::{COOKIE, cookie, enter, refused};
 use crate::dashboard::problem::Problem;
@@ -105,7 +104,7 @@ pub(in crate::dashboard) async fn come_back(
         Err(reason) => {
             return match guard.attempt(WHAT, Some(peer.address)) {
                 Ok(()) => refused(&dashboard, StatusCode::BAD_GATEWAY, &reason),
-                Err(refusal) => Problem::from(Status::from(Failure::from(refusal))).into_response(),
+                Err(refusal) => Problem::from(Failure::from(refusal)).into_response(),
             };
         }
     };

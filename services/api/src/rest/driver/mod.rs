@@ -17,7 +17,7 @@ use super::fault::Fault;
 use super::node::interfaces::{KINDS, hardware_type, implementation};
 use super::query::Query;
 use super::shown::Links;
-use crate::api::Freshness;
+use crate::operations::api::Freshness;
 
 /// Versions of the API with which these came.
 const RAID_SINCE: u16 = 12;

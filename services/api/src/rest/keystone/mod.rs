@@ -22,7 +22,7 @@ use self::service::{Service, Unanswered};
 use self::token::Mapping;
 use super::answer;
 use super::fault::Fault;
-use crate::api::now;
+use crate::operations::api::now;
 
 /// Tokens that Keystone is asked about at once; others wait, and find the answer if it was about the same one.
 const ASKED_AT_ONCE: usize = 16;

@@ -8,7 +8,7 @@ use bessemer_domain::State;
 use serde_json::json;
 
 use super::reference;
-use crate::api::Freshness;
+use crate::operations::api::Freshness;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;
 use crate::rest::value::Fields;

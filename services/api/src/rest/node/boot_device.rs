@@ -8,7 +8,7 @@ use bessemer_proto::v1;
 use serde_json::{Value, json};
 
 use super::{reference, set_field};
-use crate::api::Freshness;
+use crate::operations::api::Freshness;
 use crate::rest::asked::Asked;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;

@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::interfaces::{hardware_type, implementation};
 use super::raid;
-use crate::reader::is_reader;
+use crate::operations::reader::is_reader;
 use crate::rest::resource::{Context, Field, Resource};
 use crate::rest::shown::{Links, Shown, optional, text, texts};
 

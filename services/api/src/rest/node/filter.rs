@@ -5,7 +5,7 @@ use bessemer_domain::node::{Node, ProvisionState};
 use super::CHILDREN_SINCE;
 use super::fields::fault;
 use super::interfaces::driver;
-use crate::project::is_seen;
+use crate::operations::project::is_seen;
 use crate::rest::fault::Fault;
 use crate::rest::query::{Query, flag};
 use crate::rest::resource::Context;

@@ -6,12 +6,11 @@ use axum::response::Response;
 use bessemer_domain::State;
 use bessemer_domain::node::{Firmware, FirmwareComponent, ProvisionState};
 use bessemer_proto::v1;
-use bessemer_proto::v1::node_service_server::NodeService;
 use bessemer_wire::json;
 use serde_json::{Map, Value, json};
 
 use super::reference;
-use crate::api::Freshness;
+use crate::operations::api::Freshness;
 use crate::rest::Shared;
 use crate::rest::answer;
 use crate::rest::asked::Asked;
@@ -125,12 +124,12 @@ pub(in crate::rest) async fn secure_boot(
     let (command_id, version) = (asked.command_id(&body.0, ""), asked.expected_version());
     if [ProvisionState::Enroll, ProvisionState::Available].contains(&provision_state) {
         let request = v1::SetNodeSecureBootRequest { command_id, node, version, enabled };
-        rest.api.set_node_secure_boot(asked.by(request)).await?;
+        rest.api.set_node_secure_boot(&asked.requester(), request).await?;
     } else if provision_state == ProvisionState::Manageable {
         let plugin_steps = vec![step];
         let clean =
             v1::CleanNodeRequest { command_id, node, version, plugin_steps, ..Default::default() };
-        rest.api.clean_node(asked.by(clean)).await?;
+        rest.api.clean_node(&asked.requester(), clean).await?;
     } else {
         let service_steps = vec![step];
         let service = v1::ServiceNodeRequest {
@@ -140,7 +139,7 @@ pub(in crate::rest) async fn secure_boot(
             service_steps,
             ..Default::default()
         };
-        rest.api.service_node(asked.by(service)).await?;
+        rest.api.service_node(&asked.requester(), service).await?;
     }
     Ok(StatusCode::ACCEPTED)
 }
@@ -160,6 +159,6 @@ pub(in crate::rest) async fn inject_nmi(
         target: v1::PowerTarget::Nmi.into(),
         ..v1::SetNodePowerRequest::default()
     };
-    rest.api.set_node_power(asked.by(message)).await?;
+    rest.api.set_node_power(&asked.requester(), message).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::reference;
-use crate::api::Freshness;
-use crate::ledger_error;
+use crate::operations::api::Freshness;
+use crate::operations::ledger_error;
 use crate::rest::Shared;
 use crate::rest::answer;
 use crate::rest::asked::Asked;

@@ -4,12 +4,11 @@ use axum::http::StatusCode;
 use bessemer_domain::ids::{AllocationId, NodeId};
 use bessemer_domain::{CommandBody, Invalid, State};
 use bessemer_proto::v1;
-use bessemer_proto::v1::allocation_service_server::AllocationService;
 use bessemer_wire::{ErrorCode, Failure};
 use serde_json::Value;
 use uuid::Uuid;
 
-use crate::reference::new_id;
+use crate::operations::reference::new_id;
 use crate::rest::Shared;
 use crate::rest::asked::Asked;
 use crate::rest::body::Body;
@@ -98,11 +97,11 @@ impl Association {
                     spec: Some(v1::AllocationSpec::default()),
                     node: node.to_string(),
                 };
-                rest.api.create_allocation(asked.by(message)).await?;
+                rest.api.create_allocation(&asked.requester(), message).await?;
             }
             Self::End(allocation) => {
                 let message = v1::DeleteAllocationRequest { command_id, allocation };
-                rest.api.delete_allocation(asked.by(message)).await?;
+                rest.api.delete_allocation(&asked.requester(), message).await?;
             }
         }
         Ok(())

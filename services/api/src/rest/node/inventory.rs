@@ -8,7 +8,7 @@ use prost::Message;
 use serde_json::{Value, json};
 
 use super::reference;
-use crate::api::Freshness;
+use crate::operations::api::Freshness;
 use crate::rest::Shared;
 use crate::rest::answer;
 use crate::rest::asked::Asked;

@@ -6,12 +6,11 @@ use axum::response::Response;
 use bessemer_domain::State;
 use bessemer_domain::node::{IndicatorState, Management, ManagementChange};
 use bessemer_proto::v1;
-use bessemer_proto::v1::node_service_server::NodeService;
 use serde_json::{Value, json};
 
 use super::reference;
-use crate::api::Freshness;
-use crate::reader::visible_to;
+use crate::operations::api::Freshness;
+use crate::operations::reader::visible_to;
 use crate::rest::asked::Asked;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;
@@ -84,7 +83,7 @@ pub(in crate::rest) async fn set_indicator(
         version: asked.expected_version(),
         state: Fields(body.object()?).text("state")?.to_ascii_lowercase(),
     };
-    rest.api.set_node_indicator(asked.by(message)).await?;
+    rest.api.set_node_indicator(&asked.requester(), message).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -109,7 +108,7 @@ pub(in crate::rest) async fn boot_mode(
         version: asked.expected_version(),
         boot_mode: Fields(body.object()?).text("target")?,
     };
-    rest.api.set_node_boot_mode(asked.by(message)).await?;
+    rest.api.set_node_boot_mode(&asked.requester(), message).await?;
     Ok(StatusCode::ACCEPTED)
 }
 
@@ -191,6 +190,6 @@ async fn set_media(
         version: asked.expected_version(),
         image_url,
     };
-    rest.api.set_node_virtual_media(asked.by(message)).await?;
+    rest.api.set_node_virtual_media(&asked.requester(), message).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -3,7 +3,6 @@
 pub(super) mod absent;
 pub(super) mod boot_device;
 mod config_drive;
-pub(super) mod deployment;
 mod fields;
 mod filter;
 pub(super) mod firmware;
@@ -16,6 +15,7 @@ mod patch;
 pub(super) mod raid;
 mod settings;
 pub(super) mod states;
+pub(super) mod steps;
 pub(super) mod traits;
 pub(super) mod validate;
 pub(super) mod vif;
@@ -28,12 +28,10 @@ use bessemer_domain::ids::NodeId;
 use bessemer_domain::node::Node;
 use bessemer_domain::{State, Subject};
 use bessemer_proto::v1;
-use bessemer_proto::v1::node_service_server::NodeService;
 use bessemer_wire::ErrorCode;
 use prost_types::FieldMask;
 use serde_json::{Value, json};
 
-pub(crate) use self::deployment::{described_deployment, is_described as describes_deployment};
 use self::fields::NODE;
 use self::filter::Filter;
 use self::settings::{Draft, setting};
@@ -45,9 +43,9 @@ use super::fault::Fault;
 use super::patch::Patch;
 use super::query::Query;
 use super::resource::{Columns, Context};
-use crate::api::Freshness;
-use crate::project::is_seen;
-use crate::reference::NodeReference;
+use crate::operations::api::Freshness;
+use crate::operations::project::is_seen;
+use crate::operations::reference::NodeReference;
 
 /// The version of the API in which nodes are parts of others.
 const CHILDREN_SINCE: u16 = 83;
@@ -74,7 +72,7 @@ async fn set_field(
         spec: Some(spec),
         update_mask: Some(FieldMask { paths: vec![path] }),
     };
-    rest.api.update_node(asked.by(message)).await?;
+    rest.api.update_node(&asked.requester(), message).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -184,7 +182,7 @@ pub(super) async fn create(rest: Shared, asked: Asked, body: Body) -> Result<Res
         spec: Some(draft.spec),
         port_addresses: Vec::new(),
     };
-    let created = rest.api.create_node(asked.by(message)).await?.into_inner();
+    let created = rest.api.create_node(&asked.requester(), message).await?;
     let created = created.metadata.unwrap_or_default().id;
     let location = asked.link(&format!("nodes/{created}"));
     let mut response = committed(&rest, &asked, &created, StatusCode::CREATED)?;
@@ -235,7 +233,7 @@ pub(super) async fn update(
             spec: Some(change.spec),
             update_mask: Some(change.mask),
         };
-        rest.api.update_node(asked.by(message)).await?;
+        rest.api.update_node(&asked.requester(), message).await?;
         expected = 0;
     }
     if let Some(association) = change.association.take_if(|_| !is_freed) {
@@ -250,7 +248,7 @@ pub(super) async fn update(
             maintenance,
             reason: String::new(),
         };
-        rest.api.set_node_maintenance(asked.by(message)).await?;
+        rest.api.set_node_maintenance(&asked.requester(), message).await?;
     }
     if let Some(association) = change.association {
         association.apply(&rest, &asked, &body, id).await?;
@@ -269,10 +267,10 @@ pub(super) async fn delete(
         node: reference(&node)?.to_string(),
         version: asked.expected_version(),
     };
-    match rest.api.delete_node(asked.by(message)).await {
+    match rest.api.delete_node(&asked.requester(), message).await {
         Ok(_) => Ok(StatusCode::NO_CONTENT),
-        Err(status) => {
-            let fault = Fault::from(status);
+        Err(failure) => {
+            let fault = Fault::from(failure);
             Err(fault.with_status(ErrorCode::IllegalTransition, StatusCode::CONFLICT))
         }
     }
@@ -317,7 +315,7 @@ async fn maintain(
         maintenance: reason.is_some(),
         reason: reason.unwrap_or_default(),
     };
-    rest.api.set_node_maintenance(asked.by(message)).await?;
+    rest.api.set_node_maintenance(&asked.requester(), message).await?;
     Ok(StatusCode::ACCEPTED)
 }
 

@@ -12,7 +12,7 @@ use serde_json::{Map, Value};
 use super::fields::NODE;
 use super::instance::Association;
 use super::settings::{self, Draft, Setting, setting};
-use crate::project::check_change;
+use crate::operations::project::check_change;
 use crate::rest::asked::Asked;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;

@@ -6,15 +6,15 @@ use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::{IntoResponse, Response};
-use bessemer_domain::node::{AGENT_PRIORITIES, Node, Step};
+use bessemer_domain::node::{AGENT_PRIORITIES, Node, Step, Verb};
 use bessemer_proto::v1;
-use bessemer_proto::v1::node_service_server::NodeService;
 use serde_json::{Map, Value};
 
-use super::deployment::{self, Brought, requested, steps_of};
 use super::fields::{NODE, STATES};
+use super::steps::{deploy_steps, requested, steps_of};
 use super::{config_drive, reference};
-use crate::api::{Api, Freshness};
+use crate::operations::api::{Api, Freshness};
+use crate::operations::instance_info::{self, Brought, Malformed};
 use crate::rest::Shared;
 use crate::rest::answer;
 use crate::rest::asked::Asked;
@@ -85,27 +85,27 @@ pub(in crate::rest) async fn power(
         target: target.into(),
         boot_device: String::new(),
     };
-    rest.api.set_node_power(asked.by(message)).await?;
+    rest.api.set_node_power(&asked.requester(), message).await?;
     Ok(accepted(&asked, &node))
 }
 
-/// What a provision request may ask for: Ironic's name, and the version of the API that it came with.
-const TARGETS: &[(&str, u16)] = &[
-    ("abort", 13),
-    ("active", 1),
-    ("adopt", 17),
-    ("clean", 15),
-    ("deleted", 1),
-    ("deploy", 73),
-    ("inspect", 6),
-    ("manage", 4),
-    ("provide", 4),
-    ("rebuild", 1),
-    ("rescue", 38),
-    ("service", 87),
-    ("undeploy", 73),
-    ("unhold", 85),
-    ("unrescue", 38),
+/// Each target of a provision request: its name, its verb, and the first API version that has it.
+const TARGETS: &[(&str, Verb, u16)] = &[
+    ("abort", Verb::Abort, 13),
+    ("active", Verb::Deploy, 1),
+    ("adopt", Verb::Adopt, 17),
+    ("clean", Verb::Clean, 15),
+    ("deleted", Verb::Undeploy, 1),
+    ("deploy", Verb::Deploy, 73),
+    ("inspect", Verb::Inspect, 6),
+    ("manage", Verb::Manage, 4),
+    ("provide", Verb::Provide, 4),
+    ("rebuild", Verb::Rebuild, 1),
+    ("rescue", Verb::Rescue, 38),
+    ("service", Verb::Service, 87),
+    ("undeploy", Verb::Undeploy, 73),
+    ("unhold", Verb::Unhold, 85),
+    ("unrescue", Verb::Unrescue, 38),
 ];
 
 /// Versions with which parts of provision requests came.
@@ -125,7 +125,7 @@ pub(in crate::rest) async fn provision(
 ) -> Result<Response, Fault> {
     let mut request = body.object()?;
     let target = take_text(&mut request, "target")?;
-    check_target(&target, asked.version.0)?;
+    let verb = verb_of(&target, asked.version.0)?;
     let (drive, deploy_steps) = brought(&mut request, &target, asked.version.0)?;
     let mut only = |field: &str, targets: &[&str]| {
         let value = request.remove(field).unwrap_or_default();
@@ -148,41 +148,42 @@ pub(in crate::rest) async fn provision(
         node: reference(&node)?.to_string(),
         command_id: asked.command_id(&body.0, ""),
     };
-    match target.as_str() {
-        "active" | "deploy" => {
-            let deploy = ask.deployment(|node| deployment::described(node, brought).map(Some));
-            ask.api.deploy_node(asked.by(deploy.await?)).await?
+    let (api, requester) = (ask.api, &asked.requester());
+    match verb {
+        Verb::Deploy => {
+            let deploy = ask.deployment(|node| instance_info::described(node, brought).map(Some));
+            api.deploy_node(requester, deploy.await?).await?
         }
-        "rebuild" => {
-            let deploy = ask.deployment(|node| deployment::of_rebuild(node, brought));
-            ask.api.rebuild_node(asked.by(deploy.await?)).await?
+        Verb::Rebuild => {
+            let deploy = ask.deployment(|node| instance_info::of_rebuild(node, brought));
+            api.rebuild_node(requester, deploy.await?).await?
         }
-        "adopt" => {
-            let deploy = ask.deployment(|node| deployment::of_adoption(node).map(Some));
-            ask.api.adopt_node(asked.by(deploy.await?)).await?
+        Verb::Adopt => {
+            let deploy = ask.deployment(|node| instance_info::of_adoption(node).map(Some));
+            api.adopt_node(requester, deploy.await?).await?
         }
-        "clean" => ask.api.clean_node(asked.by(ask.cleaning(&clean_steps, runbook)?)).await?,
-        "service" => ask.api.service_node(asked.by(ask.service(&service_steps, runbook)?)).await?,
-        "rescue" => ask.api.rescue_node(asked.by(ask.rescue(&rescue_password)?)).await?,
-        "unrescue" => ask.api.unrescue_node(asked.by(ask.verb())).await?,
-        "unhold" => ask.api.unhold_node(asked.by(ask.verb())).await?,
-        "manage" => ask.api.manage_node(asked.by(ask.verb())).await?,
-        "inspect" => ask.api.inspect_node(asked.by(ask.verb())).await?,
-        "provide" => ask.api.provide_node(asked.by(ask.verb())).await?,
-        "abort" => ask.api.abort_node(asked.by(ask.verb())).await?,
-        _ => ask.api.undeploy_node(asked.by(ask.verb())).await?,
+        Verb::Clean => api.clean_node(requester, ask.cleaning(&clean_steps, runbook)?).await?,
+        Verb::Service => api.service_node(requester, ask.service(&service_steps, runbook)?).await?,
+        Verb::Rescue => api.rescue_node(requester, ask.rescue(&rescue_password)?).await?,
+        Verb::Unrescue => api.unrescue_node(requester, ask.verb()).await?,
+        Verb::Unhold => api.unhold_node(requester, ask.verb()).await?,
+        Verb::Manage => api.manage_node(requester, ask.verb()).await?,
+        Verb::Inspect => api.inspect_node(requester, ask.verb()).await?,
+        Verb::Provide => api.provide_node(requester, ask.verb()).await?,
+        Verb::Abort => api.abort_node(requester, ask.verb()).await?,
+        Verb::Undeploy => api.undeploy_node(requester, ask.verb()).await?,
     };
     Ok(accepted(&asked, &node))
 }
 
-fn check_target(target: &str, version: u16) -> Result<(), Fault> {
-    match TARGETS.iter().find(|(name, _)| *name == target) {
-        Some((_, since)) if *since > version => {
+fn verb_of(target: &str, version: u16) -> Result<Verb, Fault> {
+    match TARGETS.iter().find(|(name, ..)| *name == target) {
+        Some((.., since)) if *since > version => {
             Err(Fault::since(&format!("target `{target}`"), *since))
         }
-        Some(_) => Ok(()),
+        Some((_, verb, _)) => Ok(*verb),
         None => {
-            let known: Vec<_> = TARGETS.iter().map(|(name, _)| *name).collect();
+            let known: Vec<_> = TARGETS.iter().map(|(name, ..)| *name).collect();
             let known = known.join(", ");
             Err(Fault::bad_request(format!("target `{target}` is none of: {known}")))
         }
@@ -216,7 +217,7 @@ fn brought(
     if !steps.is_null() && version < DEPLOY_STEPS_SINCE {
         return Err(Fault::since("deploy_steps", DEPLOY_STEPS_SINCE));
     }
-    Ok((drive, deployment::deploy_steps(&steps)?))
+    Ok((drive, deploy_steps(&steps)?))
 }
 
 /// A provision request on its way to the core.
@@ -238,7 +239,7 @@ impl Ask<'_> {
 
     async fn deployment(
         &self,
-        of: impl FnOnce(&Node) -> Result<Option<v1::DeploymentSpec>, Fault>,
+        of: impl FnOnce(&Node) -> Result<Option<v1::DeploymentSpec>, Malformed>,
     ) -> Result<v1::DeployNodeRequest, Fault> {
         let state = self.api.state(Freshness::Latest).await?;
         let node = reference(&self.node)?;

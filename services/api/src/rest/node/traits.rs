@@ -9,7 +9,7 @@ use bessemer_proto::v1;
 use serde_json::{Value, json};
 
 use super::{fields, reference, set_field};
-use crate::api::Freshness;
+use crate::operations::api::Freshness;
 use crate::rest::Shared;
 use crate::rest::answer;
 use crate::rest::asked::Asked;

@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 
 use super::interfaces::{KINDS, implementation};
 use super::reference;
-use crate::api::Freshness;
+use crate::operations::api::Freshness;
 use crate::rest::Shared;
 use crate::rest::answer;
 use crate::rest::asked::Asked;

@@ -1,6 +1,6 @@
 //! Requests of every shape: none may end in a defect of ours, and what is refused must leave no trace.
 
-use bessemer_access::table::REST_ROUTES;
+use bessemer_api::rest_routes;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
@@ -155,7 +155,7 @@ const FIELDS: &[&str] = &[
 /// Every route that there is, and some that there are not. `{}` stands for a name.
 fn paths() -> Vec<String> {
     let named = |part: &'static str| if part.starts_with('{') { "{}" } else { part };
-    let served = REST_ROUTES.iter().map(|(_, route, _)| *route);
+    let served = rest_routes().iter().map(|(_, route, _)| *route);
     let routes = served.chain(["/v1/nodes/", "/v1/nodes/{}/{}", "/{}"]);
     routes.map(|route| route.split('/').map(named).collect::<Vec<_>>().join("/")).collect()
 }

@@ -1,0 +1,95 @@
+//! The gRPC front end. Every method calls the operation of the same name; the list comes from the `.proto` files.
+
+use std::future::ready;
+use std::sync::Arc;
+
+use bessemer_access::Who;
+use bessemer_ledger::RaftServiceServer;
+use bessemer_proto::v1::agent_lookup_service_server::SERVICE_NAME as LOOKUP_SERVICE;
+use bessemer_proto::{FILE_DESCRIPTOR_SET, REPEAT_METADATA, v1};
+use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt};
+use tonic::service::Routes;
+use tonic::{Request, Response, Status, Streaming};
+
+use crate::operations::api::Api;
+use crate::operations::caller::Requester;
+
+/// Largest message received or sent; clients have the same limit.
+const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// Largest lookup request, which needs no authentication.
+const LOOKUP_BYTES_MAX: usize = 64 * 1024;
+
+struct Grpc(Arc<Api>);
+
+/// Splits a request that has passed the guard.
+fn split<T>(request: Request<T>) -> (Requester, T) {
+    let (metadata, mut extensions, message) = request.into_parts();
+    let retry_delay = metadata
+        .get(REPEAT_METADATA)
+        .map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
+    (
+        Requester { retry_delay, ..Requester::new(extensions.remove().unwrap_or(Who::Nobody)) },
+        message,
+    )
+}
+
+macro_rules! serve {
+    ($($service:ident($module:ident::$server:ident, $client_module:ident::$client:ident) {
+        unary { $(#[$doc:meta] $kind:ident $unary:ident($request:ident) -> $response:ident;)* }
+        streaming { $($streaming:ident($streaming_request:ident) -> $item:ident as $stream:ident;)* }
+        duplex { $($duplex:ident($duplex_request:ident) -> $duplex_item:ident as $duplex_stream:ident;)* }
+    })+) => {
+        $(#[tonic::async_trait]
+        impl v1::$module::$service for Grpc {
+            $(async fn $unary(&self, request: Request<v1::$request>) -> Result<Response<v1::$response>, Status> {
+                let (requester, request) = split(request);
+                Ok(Response::new(self.0.$unary(&requester, request).await?))
+            })*
+
+            $(type $stream = BoxStream<'static, Result<v1::$item, Status>>;
+
+            async fn $streaming(&self, request: Request<v1::$streaming_request>) -> Result<Response<Self::$stream>, Status> {
+                let (requester, request) = split(request);
+                let responses = self.0.$streaming(&requester, request).await?;
+                Ok(Response::new(responses.map_err(Status::from).boxed()))
+            })*
+
+            $(type $duplex_stream = BoxStream<'static, Result<v1::$duplex_item, Status>>;
+
+            async fn $duplex(
+                &self,
+                request: Request<Streaming<v1::$duplex_request>>,
+            ) -> Result<Response<Self::$duplex_stream>, Status> {
+                let (requester, requests) = split(request);
+                let requests = requests.filter_map(|request| ready(request.ok()));
+                let responses = self.0.$duplex(&requester, requests).await?;
+                Ok(Response::new(responses.map_err(Status::from).boxed()))
+            })*
+        })+
+
+        fn add_services(routes: Routes, grpc: &Arc<Grpc>) -> Routes {
+            routes$(.add_service(
+                v1::$module::$server::from_arc(Arc::clone(grpc))
+                    .max_decoding_message_size(request_bytes_max(v1::$module::SERVICE_NAME))
+                    .max_encoding_message_size(MESSAGE_BYTES_MAX),
+            ))+
+        }
+    };
+}
+
+bessemer_proto::member_api!(serve);
+
+fn request_bytes_max(service: &str) -> usize {
+    if service == LOOKUP_SERVICE { LOOKUP_BYTES_MAX } else { MESSAGE_BYTES_MAX }
+}
+
+pub(crate) fn routes(api: Arc<Api>, raft: RaftServiceServer) -> Routes {
+    let reflection = tonic_reflection::server::Builder::configure()
+        .register_encoded_file_descriptor_set(FILE_DESCRIPTOR_SET)
+        .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+        .build_v1()
+        .expect("the descriptors were encoded by our own build");
+    add_services(Routes::new(raft).add_service(reflection), &Arc::new(Grpc(api)))
+}

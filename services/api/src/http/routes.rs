@@ -1,0 +1,34 @@
+//! Routes, each declared once with its permission.
+
+use axum::Router;
+use axum::routing::MethodRouter;
+use bessemer_access::table::Need;
+
+pub(crate) struct Route<S> {
+    pub(crate) method: &'static str,
+    pub(crate) path: &'static str,
+    pub(crate) need: Need,
+    pub(crate) handler: MethodRouter<S>,
+}
+
+/// Declares routes as `METHOD "path" Permission => handler;`.
+macro_rules! routes {
+    ($($method:ident $path:literal $permission:ident => $handler:expr;)+) => {
+        vec![$($crate::http::routes::Route {
+            method: stringify!($method),
+            path: $path,
+            need: bessemer_access::table::Need::of(bessemer_proto::v1::Permission::$permission),
+            handler: axum::routing::on(axum::routing::MethodFilter::$method, $handler),
+        }),+]
+    };
+}
+pub(crate) use routes;
+
+pub(crate) fn router<S: Clone + Send + Sync + 'static>(routes: Vec<Route<S>>) -> Router<S> {
+    routes.into_iter().fold(Router::new(), |router, route| router.route(route.path, route.handler))
+}
+
+/// The method, path and permission of each route.
+pub(crate) fn table<S>(routes: &[Route<S>]) -> Vec<(&'static str, &'static str, Need)> {
+    routes.iter().map(|route| (route.method, route.path, route.need)).collect()
+}

@@ -1,0 +1,169 @@
+//! Allocations of nodes.
+
+use bessemer_domain::allocation::{Allocation, CANDIDATE_NODES_MAX};
+use bessemer_domain::ids::{AllocationId, NodeId, NodeName};
+use bessemer_domain::{CommandBody, Invalid, State, Subject};
+use bessemer_proto::v1;
+use bessemer_wire::{Failure, allocation};
+
+use crate::operations::api::{Api, Freshness};
+use crate::operations::caller::{Caller, Requester};
+use crate::operations::page;
+use crate::operations::reference::{NodeReference, new_id};
+use crate::operations::resource::expected;
+
+impl Api {
+    pub(crate) async fn create_allocation(
+        &self,
+        requester: &Requester,
+        request: v1::CreateAllocationRequest,
+    ) -> Result<v1::Allocation, Failure> {
+        let (caller, request) = requester.identify("create_allocation", request)?;
+        let created = self.allocate(caller, &request).await?;
+        self.committed_allocation(&created.to_string())
+    }
+
+    pub(crate) async fn get_allocation(
+        &self,
+        _requester: &Requester,
+        request: v1::GetAllocationRequest,
+    ) -> Result<v1::Allocation, Failure> {
+        let freshness = Freshness::unless_stale_ok(request.stale_ok);
+        let look = |state: &State| find(state, &request.allocation).map(allocation::to_proto);
+        self.look(freshness, look).await?
+    }
+
+    pub(crate) async fn list_allocations(
+        &self,
+        _requester: &Requester,
+        request: v1::ListAllocationsRequest,
+    ) -> Result<v1::ListAllocationsResponse, Failure> {
+        self.allocation_page(request).await
+    }
+
+    pub(crate) async fn update_allocation(
+        &self,
+        requester: &Requester,
+        request: v1::UpdateAllocationRequest,
+    ) -> Result<v1::Allocation, Failure> {
+        let (caller, request) = requester.identify("update_allocation", request)?;
+        let (name, extra) = allocation::update_from_proto(&request)?;
+        let expected_version = expected(request.version);
+        let body = |allocation| CommandBody::UpdateAllocation {
+            allocation,
+            expected_version,
+            name,
+            extra,
+        };
+        let changed = self.change_allocation(caller, &request.allocation, body).await?;
+        let changed = changed.map_or(request.allocation, |id| id.to_string());
+        self.committed_allocation(&changed)
+    }
+
+    pub(crate) async fn delete_allocation(
+        &self,
+        requester: &Requester,
+        request: v1::DeleteAllocationRequest,
+    ) -> Result<v1::DeleteAllocationResponse, Failure> {
+        let (caller, request) = requester.identify("delete_allocation", request)?;
+        let body = |allocation| CommandBody::DeleteAllocation { allocation };
+        self.change_allocation(caller, &request.allocation, body).await?;
+        Ok(v1::DeleteAllocationResponse {})
+    }
+}
+
+impl Api {
+    async fn allocate(
+        &self,
+        caller: Caller,
+        request: &v1::CreateAllocationRequest,
+    ) -> Result<AllocationId, Failure> {
+        let new = AllocationId::new(new_id(&request.id)?);
+        let candidates = request.spec.iter().flat_map(|spec| &spec.candidate_nodes);
+        let candidates: Vec<_> = candidates.take(CANDIDATE_NODES_MAX + 1).collect();
+        let named = candidates.iter().any(|it| it.parse::<NodeId>().is_err())
+            || (!request.node.is_empty() && request.node.parse::<NodeId>().is_err());
+        let freshness = if named { Freshness::Latest } else { Freshness::Any };
+        let body = self.look(freshness, |state| {
+            let id = |reference: &str| reference.parse::<NodeReference>()?.id(state);
+            let candidates = candidates.iter().map(|it| id(it)).collect::<Result<_, Failure>>()?;
+            let spec = Box::new(allocation::spec_from_proto(request, candidates)?);
+            let node = Some(request.node.as_str()).filter(|node| !node.is_empty());
+            let node = node.map(id).transpose()?;
+            Ok::<_, Failure>(CommandBody::CreateAllocation { allocation: new, spec, node })
+        });
+        let accepted = self.submit(caller, body.await??).await?;
+        // A repeat is told of the allocation that the first attempt made.
+        Ok(match accepted.subject {
+            Some(Subject::Allocation(first)) => first,
+            Some(_) | None => new,
+        })
+    }
+
+    /// Puts a command about the allocation that `reference` means, once. Gives the one that was changed, if any was.
+    async fn change_allocation(
+        &self,
+        caller: Caller,
+        reference: &str,
+        body: impl FnOnce(AllocationId) -> CommandBody,
+    ) -> Result<Option<AllocationId>, Failure> {
+        // Once it is renamed or gone, its name means nothing, or another one.
+        let look = |state: &State| {
+            let first = state.first_outcome(caller.command_id, caller.fingerprint);
+            (first, find(state, reference).map(|found| found.id))
+        };
+        let accepted = match self.look(Freshness::Latest, look).await? {
+            (Some(first), _) => first?,
+            (None, found) => self.submit(caller, body(found?)).await?,
+        };
+        Ok(accepted.subject.and_then(|subject| subject.uuid()).map(AllocationId::new))
+    }
+
+    /// One after a command that this member has applied.
+    fn committed_allocation(&self, reference: &str) -> Result<v1::Allocation, Failure> {
+        self.ledger.look(|state| find(state, reference).map(allocation::to_proto))
+    }
+
+    async fn allocation_page(
+        &self,
+        request: v1::ListAllocationsRequest,
+    ) -> Result<v1::ListAllocationsResponse, Failure> {
+        let size = page::size(request.page_size);
+        let after = page::after(&request.page_token)?.map(AllocationId::new);
+        if !["", "active", "error"].contains(&request.state.as_str()) {
+            return Err(Invalid::new("state", &request.state, "is neither active nor error").into());
+        }
+        let state = self.state(Freshness::unless_stale_ok(request.stale_ok)).await?;
+        let node = match request.node.as_str() {
+            "" => None,
+            reference => Some(reference.parse::<NodeReference>()?.find(&state)?.id),
+        };
+        let is = |wanted: &str, actual: &str| wanted.is_empty() || wanted == actual;
+        let allocations = state
+            .allocations_after(after)
+            .filter(|it| node.is_none_or(|node| it.outcome.node() == Some(node)))
+            .filter(|it| is(&request.resource_class, &it.spec.resource_class))
+            .filter(|it| is(&request.owner, &it.spec.owner))
+            .filter(|it| is(&request.state, it.outcome.as_str()))
+            .map(|it| (it.id.as_uuid(), allocation::to_proto(it)));
+        let (allocations, next_page_token) = page::fill(allocations, size);
+        Ok(v1::ListAllocationsResponse { allocations, next_page_token })
+    }
+}
+
+/// An allocation by its id, or by its name.
+pub(crate) fn find<'a>(state: &'a State, reference: &str) -> Result<&'a Allocation, Failure> {
+    let found = match reference.parse() {
+        Ok(id) => state.allocation(id),
+        Err(_) if reference.is_empty() => {
+            let reason = "is required: the UUID or name of an allocation";
+            return Err(Invalid::new("allocation", "", reason).into());
+        }
+        Err(_) => {
+            let name = NodeName::try_new(reference)
+                .map_err(|invalid| Invalid { field: "allocation".to_owned(), ..invalid })?;
+            state.allocation_by_name(&name)
+        }
+    };
+    found.ok_or_else(|| Failure::not_found("allocation", reference))
+}

@@ -1,0 +1,171 @@
+//! The state that all operations share, and how they read the ledger and submit commands.
+
+use std::sync::{Arc, Mutex, Weak};
+use std::time::{Duration, SystemTime};
+
+use bessemer_access::Guard;
+use bessemer_access::Who;
+use bessemer_domain::ids::NodeId;
+use bessemer_domain::lease::Leases;
+use bessemer_domain::node::Node;
+use bessemer_domain::{Accepted, CommandBody, State, Timestamp};
+use bessemer_ledger::Ledger;
+use bessemer_proto::v1;
+use bessemer_runtime::tls::Transport;
+use bessemer_runtime::trace::{self, Trace};
+use bessemer_secrets::KeyRing;
+use bessemer_wire::{Failure, mask};
+use futures::stream::{BoxStream, once};
+use futures::{Stream, StreamExt};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use tracing::Instrument;
+
+use crate::Config;
+use crate::operations::caller::Caller;
+use crate::operations::commit::Commits;
+use crate::operations::conductor::EncodedState;
+use crate::operations::heard::Heard;
+use crate::operations::ledger_error;
+use crate::operations::progress;
+use crate::operations::reader::visible_to;
+use crate::upstream::image_caches::ImageCaches;
+
+/// A member of the API. Each module of `operations` adds the operations of one resource.
+#[derive(Debug)]
+pub(crate) struct Api {
+    pub(crate) config: Config,
+    pub(crate) guard: Guard,
+    /// Seals secrets before they enter the log, if there are keys.
+    pub(crate) keys: Option<KeyRing>,
+    pub(crate) ledger: Ledger,
+    pub(crate) commits: Commits,
+    pub(crate) image_caches: ImageCaches,
+    pub(crate) leases: Mutex<Leases>,
+    /// Where the step stands that a node is at.
+    pub(crate) progress: Mutex<Heard<NodeId, v1::Progress>>,
+    /// How conductors are, by their ids.
+    pub(crate) conditions: Mutex<Heard<String, v1::ConductorCondition>>,
+    /// What conductors are being sent to begin with. Locked while it is made.
+    pub(crate) encoded_state: Arc<tokio::sync::Mutex<Weak<EncodedState>>>,
+    pub(crate) transport: Transport,
+    pub(crate) stopping: CancellationToken,
+}
+
+/// How long a stream of events to a person lasts. Who they are is asked when it begins, and may not be true any more.
+pub(crate) const PERSONS_STREAM_LASTS: Duration = Duration::from_secs(60);
+
+/// A stream that a service answers with.
+pub(crate) type Answers<T> = BoxStream<'static, Result<T, Failure>>;
+
+/// How new a state must be.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Freshness {
+    /// As this member has it.
+    Any,
+    /// No further behind than the configuration allows.
+    Bounded,
+    /// Holding all that was acknowledged before the question.
+    Latest,
+}
+
+impl Freshness {
+    pub(crate) const fn unless_stale_ok(stale_ok: bool) -> Self {
+        if stale_ok { Self::Bounded } else { Self::Latest }
+    }
+}
+
+impl Api {
+    /// A state to keep, as fresh as asked for.
+    pub(crate) async fn state(&self, freshness: Freshness) -> Result<State, Failure> {
+        self.look(freshness, State::clone).await
+    }
+
+    /// Looks at a state that is as fresh as asked for. Must be brief: no command is applied meanwhile.
+    pub(crate) async fn look<T>(
+        &self,
+        freshness: Freshness,
+        look: impl FnOnce(&State) -> T,
+    ) -> Result<T, Failure> {
+        let is_fresh = match freshness {
+            Freshness::Any => true,
+            Freshness::Bounded => {
+                self.config.staleness_max().is_none_or(|bound| self.ledger.is_fresh_within(bound))
+            }
+            Freshness::Latest => false,
+        };
+        if !is_fresh {
+            self.ledger.catch_up().await.map_err(ledger_error::reading)?;
+        }
+        Ok(self.ledger.look(look))
+    }
+
+    /// Puts a command to the ledger. Once it returns, this member's state holds what the command did.
+    pub(crate) async fn submit(
+        &self,
+        caller: Caller,
+        body: CommandBody,
+    ) -> Result<Accepted, Failure> {
+        let span =
+            tracing::trace_span!(target: trace::TARGET, "api.request", otel.name = body.name());
+        Trace::of(caller.command_id.as_uuid().as_u128()).join(&span);
+        self.commit(caller, body).instrument(span).await
+    }
+
+    async fn commit(&self, caller: Caller, mut body: CommandBody) -> Result<Accepted, Failure> {
+        mask::check_no_login(&body)?;
+        if let Some(keys) = &self.keys {
+            keys.seal(&mut body)?;
+        }
+        let command = caller.command(body);
+        let span = tracing::trace_span!(target: trace::TARGET, "ledger.commit");
+        let proposed = self.commits.propose(vec![command]).instrument(span).await;
+        let proposed = proposed.map_err(ledger_error::proposing)?;
+        let outcome = proposed.outcomes.into_iter().next();
+        Ok(outcome.expect("the ledger gives one outcome for each command")?)
+    }
+
+    /// [`Self::node_message`], redacted for a reader.
+    pub(crate) fn node_message_for(
+        &self,
+        who: &Who,
+        state: &State,
+        node: &Node,
+    ) -> Result<v1::Node, Failure> {
+        Ok(self.node_message(state, visible_to(who, node)?.as_ref()))
+    }
+
+    /// The node as a message, with where its step stands.
+    pub(crate) fn node_message(&self, state: &State, node: &Node) -> v1::Node {
+        let mut message = bessemer_wire::node::to_proto(state, node);
+        if let (Some(status), Some((plan, _, planned))) = (&mut message.status, node.current_step())
+        {
+            let progress = self
+                .progress
+                .lock()
+                .expect("nothing panics while it holds the lock")
+                .of(&node.id, Instant::now())
+                .filter(|progress| progress.step == planned.step.to_string())
+                .cloned();
+            progress::tell(status, plan.kind, &planned.status, progress);
+        }
+        message
+    }
+
+    /// The stream, until this member stops: then the caller is sent to another one.
+    pub(crate) fn until_stopped<T: Send + 'static>(
+        &self,
+        stream: impl Stream<Item = Result<T, Failure>> + Send + 'static,
+    ) -> Answers<T> {
+        stream
+            .take_until(self.stopping.clone().cancelled_owned())
+            .chain(once(std::future::ready(Err(Failure::Stopping))))
+            .boxed()
+    }
+}
+
+/// The time that a command carries.
+pub(crate) fn now() -> Timestamp {
+    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    Timestamp::from_micros(u64::try_from(since.as_micros()).unwrap_or(u64::MAX))
+}

@@ -1,0 +1,270 @@
+//! Who asks, and which request it is: what makes a repeated mutation happen once.
+
+use std::any::Any;
+use std::time::Duration;
+
+use bessemer_access::Who;
+use bessemer_domain::ids::CommandId;
+use bessemer_domain::{Command, CommandBody, Invalid, Timestamp};
+use bessemer_proto::{Mutation, REPEAT_METADATA, v1};
+use bessemer_wire::mask;
+use prost_types::value::Kind;
+use prost_types::{Struct, Value};
+use sha2::{Digest, Sha256};
+use uuid::Uuid;
+
+use crate::operations::api::now;
+
+/// Who asks, and the identity of what is asked.
+#[derive(Debug, Clone)]
+pub(crate) struct Caller {
+    pub(crate) actor: String,
+    /// Whose nodes the caller is held to, by their owner or lessee.
+    pub(crate) project: Option<String>,
+    pub(crate) command_id: CommandId,
+    /// Tells two requests with one command id apart; 0 when the id was drawn here, so that nobody can repeat it.
+    pub(crate) fingerprint: u64,
+    /// Of a request that says that it is a repeat.
+    first_sent_at: Option<Timestamp>,
+}
+
+impl Caller {
+    /// Somebody who is held to no project, with a request that nobody repeats.
+    pub(crate) fn once(actor: String) -> Self {
+        let command_id = CommandId::new(Uuid::new_v4());
+        Self { actor, project: None, command_id, fingerprint: 0, first_sent_at: None }
+    }
+
+    /// Somebody with a request whose command id says what is asked, so that no other request has it. Empty: it is never
+    /// repeated.
+    pub(crate) fn of(who: &Who, command_id: &str) -> Result<Self, Invalid> {
+        let once = Self { project: who.project().map(str::to_owned), ..Self::once(who.actor()) };
+        if command_id.is_empty() {
+            return Ok(once);
+        }
+        Ok(Self { command_id: command_id.parse()?, fingerprint: 1, ..once })
+    }
+
+    /// What it asks, as a command that is taken now.
+    pub(crate) fn command(self, body: CommandBody) -> Command {
+        let Self { actor, command_id: id, fingerprint, first_sent_at, .. } = self;
+        Command { id, fingerprint, actor, at: now(), first_sent_at, body }
+    }
+}
+
+/// The sender of a request, as a front end has authenticated it.
+#[derive(Debug, Clone)]
+pub(crate) struct Requester {
+    pub(crate) who: Who,
+    /// For a retry, the milliseconds since the first attempt, as the client wrote them.
+    pub(crate) retry_delay: Option<String>,
+    /// The command id is derived from the request's content, so no fingerprint is needed. The message may then differ between
+    /// attempts, because it can depend on the state.
+    pub(crate) has_derived_id: bool,
+}
+
+impl Requester {
+    pub(crate) const fn new(who: Who) -> Self {
+        Self { who, retry_delay: None, has_derived_id: false }
+    }
+
+    /// Takes the command id out of a mutation. `operation` is part of the stored fingerprint, and must never change.
+    pub(crate) fn identify<M: Mutation>(
+        &self,
+        operation: &'static str,
+        mut message: M,
+    ) -> Result<(Caller, M), Invalid> {
+        let first_sent_at = self.retry_delay.as_deref().map(first_sent_at).transpose()?;
+        let command_id = std::mem::take(message.command_id());
+        let mut caller = Caller { first_sent_at, ..Caller::of(&self.who, &command_id)? };
+        if caller.fingerprint != 0 && !self.has_derived_id {
+            caller.fingerprint = fingerprint(operation, &message);
+        }
+        Ok((caller, message))
+    }
+}
+
+/// Clients send a delay and not a time, so that their clocks need not be right.
+fn first_sent_at(delay: &str) -> Result<Timestamp, Invalid> {
+    let milliseconds =
+        delay.parse().map_err(|_| Invalid::new(REPEAT_METADATA, delay, "is not a whole number"))?;
+    Ok(now() - Duration::from_millis(milliseconds))
+}
+
+/// The objects of a request that may hold secrets.
+fn secret_objects(message: &mut dyn Any) -> Vec<&mut Struct> {
+    macro_rules! objects {
+        ($($request:ident: $objects:ident($field:ident)),+) => {
+            $(if message.is::<v1::$request>() {
+                return message.downcast_mut::<v1::$request>().map(|request| $objects(&mut request.$field)).unwrap_or_default();
+            })+
+        };
+    }
+    objects!(
+        CreateNodeRequest: of_spec(spec),
+        UpdateNodeRequest: of_spec(spec),
+        DeployNodeRequest: of_deployment(deployment),
+        CleanNodeRequest: of_steps(plugin_steps),
+        ServiceNodeRequest: of_steps(service_steps),
+        CreateVolumeTargetRequest: of_volume(spec),
+        UpdateVolumeTargetRequest: of_volume(spec),
+        CreateRolloutRequest: of_rollout(spec)
+    );
+    Vec::new()
+}
+
+fn of_spec(spec: &mut Option<v1::NodeSpec>) -> Vec<&mut Struct> {
+    let objects = spec.iter_mut().flat_map(|spec| [&mut spec.driver_info, &mut spec.instance_info]);
+    objects.flatten().collect()
+}
+
+fn of_volume(spec: &mut Option<v1::VolumeTargetSpec>) -> Vec<&mut Struct> {
+    spec.iter_mut().filter_map(|spec| spec.properties.as_mut()).collect()
+}
+
+fn of_steps(steps: &mut [v1::RequestedStep]) -> Vec<&mut Struct> {
+    steps.iter_mut().filter_map(|step| step.args.as_mut()).collect()
+}
+
+fn of_deployment(deployment: &mut Option<v1::DeploymentSpec>) -> Vec<&mut Struct> {
+    deployment.iter_mut().flat_map(|it| of_steps(&mut it.deploy_steps)).collect()
+}
+
+fn of_rollout(spec: &mut Option<v1::RolloutSpec>) -> Vec<&mut Struct> {
+    spec.iter_mut().flat_map(|spec| of_deployment(&mut spec.deployment)).collect()
+}
+
+/// The same on every member and in every attempt: messages have no map whose order is left to chance. It is kept, and must tell
+/// nothing of secrets: two requests that differ in these alone are taken for one.
+fn fingerprint<M: Mutation>(operation: &str, message: &M) -> u64 {
+    let mut message = message.clone();
+    secret_objects(&mut message).into_iter().for_each(hide_secrets);
+    let mut hasher = Sha256::new();
+    hasher.update(operation);
+    hasher.update([0]);
+    hasher.update(message.encode_to_vec());
+    let digest: [u8; 32] = hasher.finalize().into();
+    let (head, _) = digest.split_first_chunk().expect("a digest has 32 bytes");
+    // 0 is kept for requests that cannot be repeated.
+    u64::from_le_bytes(*head).max(1)
+}
+
+fn hide_secrets(object: &mut Struct) {
+    for (key, value) in &mut object.fields {
+        if mask::is_secret(key) {
+            value.kind = None;
+        } else {
+            hide_within(value);
+        }
+    }
+}
+
+fn hide_within(value: &mut Value) {
+    match &mut value.kind {
+        Some(Kind::StructValue(object)) => hide_secrets(object),
+        Some(Kind::ListValue(list)) => list.values.iter_mut().for_each(hide_within),
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ID: &str = "0192f1a6-0000-7000-8000-000000000001";
+
+    fn verb(command_id: &str, node: &str) -> v1::NodeVerbRequest {
+        v1::NodeVerbRequest { command_id: command_id.into(), node: node.into(), version: 0 }
+    }
+
+    fn identify<M: Mutation>(operation: &'static str, request: M) -> Result<(Caller, M), Invalid> {
+        Requester::new(Who::Nobody).identify(operation, request)
+    }
+
+    fn fingerprint_of(operation: &'static str, request: v1::NodeVerbRequest) -> u64 {
+        identify(operation, request).unwrap().0.fingerprint
+    }
+
+    /// Outcomes in the ledger carry it.
+    #[test]
+    fn fingerprint_is_the_released_one() {
+        assert_eq!(fingerprint_of("manage_node", verb(ID, "a")), 5_374_143_387_944_182_141);
+    }
+
+    #[test]
+    fn a_repeat_has_the_same_fingerprint_and_anything_else_has_not() {
+        let first = fingerprint_of("manage_node", verb(ID, "a"));
+        assert_eq!(fingerprint_of("manage_node", verb(ID, "a")), first);
+        assert_ne!(fingerprint_of("manage_node", verb(ID, "b")), first);
+        assert_ne!(fingerprint_of("provide_node", verb(ID, "a")), first);
+    }
+
+    #[test]
+    fn where_the_id_says_what_is_asked_nothing_else_counts() {
+        let told = |node: &str| {
+            let requester = Requester { has_derived_id: true, ..Requester::new(Who::Nobody) };
+            requester.identify("manage_node", verb(ID, node)).unwrap().0.fingerprint
+        };
+        assert_eq!(told("a"), told("b"));
+        assert_eq!(told("a"), Caller::of(&Who::Nobody, ID).unwrap().fingerprint);
+    }
+
+    #[test]
+    fn a_fingerprint_tells_nothing_of_secrets() {
+        let text = |text: &str| Value { kind: Some(Kind::StringValue(text.to_owned())) };
+        let create = |address: &str, password: &str| {
+            let within = Struct { fields: [("auth_token".to_owned(), text(password))].into() };
+            let within = Value { kind: Some(Kind::StructValue(within)) };
+            let fields =
+                [("address", text(address)), ("password", text(password)), ("snmp", within)];
+            let fields = fields.map(|(key, value)| (key.to_owned(), value)).into();
+            let spec =
+                v1::NodeSpec { driver_info: Some(Struct { fields }), ..v1::NodeSpec::default() };
+            let request = v1::CreateNodeRequest {
+                command_id: ID.into(),
+                spec: Some(spec),
+                ..v1::CreateNodeRequest::default()
+            };
+            identify("create_node", request).unwrap().0.fingerprint
+        };
+        assert_eq!(create("bmc", "hunter2"), create("bmc", "correct horse"));
+        assert_ne!(create("bmc", "hunter2"), create("other", "hunter2"));
+    }
+
+    #[test]
+    fn without_a_command_id_one_is_drawn_that_nobody_can_repeat() {
+        let (one, _) = identify("manage_node", verb("", "a")).unwrap();
+        let (other, _) = identify("manage_node", verb("", "a")).unwrap();
+        assert_ne!(one.command_id, other.command_id);
+        assert_eq!(one.fingerprint, 0);
+    }
+
+    #[test]
+    fn a_repeat_says_in_milliseconds_how_late_it_is() {
+        let first_sent_at = |said: &str| {
+            let requester =
+                Requester { retry_delay: Some(said.to_owned()), ..Requester::new(Who::Nobody) };
+            requester
+                .identify("manage_node", verb(ID, "a"))
+                .map(|(caller, _)| caller.first_sent_at.unwrap())
+        };
+        let before = now();
+        let taken = first_sent_at("60000").unwrap() + Duration::from_secs(60);
+        assert!((before..=now()).contains(&taken));
+        assert_eq!(first_sent_at("1m").unwrap_err().field, REPEAT_METADATA);
+        assert_eq!(identify("manage_node", verb(ID, "a")).unwrap().0.first_sent_at, None);
+    }
+
+    #[test]
+    fn a_command_id_must_be_a_uuid() {
+        assert_eq!(identify("manage_node", verb("1", "a")).unwrap_err().field, "command_id");
+    }
+
+    #[test]
+    fn actor_and_project_are_those_of_the_authenticated_caller() {
+        assert_eq!(identify("manage_node", verb("", "a")).unwrap().0.actor, "anonymous");
+        let alice = Who::Known("bessemer://operator/alice?project=t".parse().unwrap());
+        let (caller, _) = Requester::new(alice).identify("manage_node", verb("", "a")).unwrap();
+        assert_eq!((caller.actor.as_str(), caller.project.as_deref()), ("alice", Some("t")));
+    }
+}

@@ -1,0 +1,208 @@
+//! The cluster itself.
+
+use std::time::SystemTime;
+
+use bessemer_domain::ids::ConductorId;
+use bessemer_domain::{CommandBody, Invalid};
+use bessemer_ledger::{Change, MemberId, MemberStatus};
+use bessemer_proto::v1;
+use bessemer_wire::{Failure, conductor};
+use futures::StreamExt;
+use tokio::time::Instant;
+
+use crate::operations::api::{Answers, Api};
+use crate::operations::caller::{Caller, Requester};
+use crate::operations::ledger_error;
+
+impl Api {
+    /// As this member sees it, so that it answers when there is no leader too.
+    #[expect(clippy::unused_async, reason = "every operation is async")]
+    pub(crate) async fn get_status(
+        &self,
+        _requester: &Requester,
+        _request: v1::GetStatusRequest,
+    ) -> Result<v1::ClusterStatus, Failure> {
+        let (status, state) = (self.ledger.status(), self.ledger.state());
+        Ok(v1::ClusterStatus {
+            cluster_id: state.cluster_id().map(|id| id.to_string()).unwrap_or_default(),
+            member_id: status.member_id.0,
+            leader_id: status.leader.map_or(0, |leader| leader.0),
+            term: status.term,
+            first_log_index: status.first_log_index.unwrap_or_default(),
+            last_log_index: status.last_log_index.unwrap_or_default(),
+            applied_index: status.applied_index.unwrap_or_default(),
+            snapshot_index: status.snapshot_index.unwrap_or_default(),
+            revision: state.tip().revision.0,
+            hash: state.tip().hash.0.to_vec(),
+            node_count: state.node_count() as u64,
+            provision_states: state
+                .provision_states()
+                .map(|(state, count)| (state.to_string(), count))
+                .collect(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            waits_for: status.waits_for.unwrap_or_default(),
+            time: Some(SystemTime::now().into()),
+            certificate_expires_at: self.transport.certificate_expires_at().map(Into::into),
+        })
+    }
+
+    pub(crate) async fn list_members(
+        &self,
+        _requester: &Requester,
+        _request: v1::ListMembersRequest,
+    ) -> Result<v1::ListMembersResponse, Failure> {
+        Ok(v1::ListMembersResponse { members: self.members().await })
+    }
+
+    #[expect(clippy::unused_async, reason = "every operation is async")]
+    pub(crate) async fn list_conductors(
+        &self,
+        _requester: &Requester,
+        _request: v1::ListConductorsRequest,
+    ) -> Result<v1::ListConductorsResponse, Failure> {
+        Ok(v1::ListConductorsResponse { conductors: self.conductors() })
+    }
+
+    pub(crate) async fn drain_conductor(
+        &self,
+        requester: &Requester,
+        request: v1::DrainConductorRequest,
+    ) -> Result<v1::Conductor, Failure> {
+        let (caller, request) = requester.identify("drain_conductor", request)?;
+        let conductor = conductor_id(&request.conductor)?;
+        let body =
+            CommandBody::DrainConductor { conductor: conductor.clone(), force: request.force };
+        self.change_conductor(caller, &conductor, body).await
+    }
+
+    pub(crate) async fn resume_conductor(
+        &self,
+        requester: &Requester,
+        request: v1::ResumeConductorRequest,
+    ) -> Result<v1::Conductor, Failure> {
+        let (caller, request) = requester.identify("resume_conductor", request)?;
+        let conductor = conductor_id(&request.conductor)?;
+        let body = CommandBody::ResumeConductor { conductor: conductor.clone() };
+        self.change_conductor(caller, &conductor, body).await
+    }
+
+    pub(crate) async fn add_member(
+        &self,
+        _requester: &Requester,
+        request: v1::AddMemberRequest,
+    ) -> Result<v1::ChangeMembersResponse, Failure> {
+        let v1::AddMemberRequest { id, address } = request;
+        let change = Change::AddLearner { id: member_id(id)?, address };
+        self.change_members(change).await
+    }
+
+    pub(crate) async fn promote_member(
+        &self,
+        _requester: &Requester,
+        request: v1::PromoteMemberRequest,
+    ) -> Result<v1::ChangeMembersResponse, Failure> {
+        let change = Change::Promote { id: member_id(request.id)? };
+        self.change_members(change).await
+    }
+
+    pub(crate) async fn remove_member(
+        &self,
+        _requester: &Requester,
+        request: v1::RemoveMemberRequest,
+    ) -> Result<v1::ChangeMembersResponse, Failure> {
+        let v1::RemoveMemberRequest { id, force } = request;
+        let change = Change::Remove { id: member_id(id)?, force };
+        self.change_members(change).await
+    }
+
+    pub(crate) async fn take_snapshot(
+        &self,
+        _requester: &Requester,
+        _request: v1::TakeSnapshotRequest,
+    ) -> Result<v1::TakeSnapshotResponse, Failure> {
+        let log_index = self.ledger.snapshot().await.map_err(ledger_error::snapshotting)?;
+        let member_id = self.config.member_id;
+        Ok(v1::TakeSnapshotResponse { member_id, log_index })
+    }
+
+    pub(crate) async fn backup(
+        &self,
+        _requester: &Requester,
+        _request: v1::BackupRequest,
+    ) -> Result<Answers<v1::BackupResponse>, Failure> {
+        let backup = self.ledger.backup().await.map_err(ledger_error::reading)?;
+        let slices = backup.ok_or(Failure::NoLeader)?.map(|slice| match slice {
+            Ok(slice) => Ok(v1::BackupResponse { slice }),
+            Err(error) => Err(ledger_error::loading(error)),
+        });
+        // A member that stops cuts it off; the file shows that it is not whole.
+        let stopped = self.stopping.clone().cancelled_owned();
+        Ok(slices.take_until(stopped).boxed())
+    }
+
+    pub(crate) async fn transfer_leader(
+        &self,
+        _requester: &Requester,
+        request: v1::TransferLeaderRequest,
+    ) -> Result<v1::ChangeMembersResponse, Failure> {
+        let change = Change::TransferLeader { id: member_id(request.id)? };
+        self.change_members(change).await
+    }
+}
+
+impl Api {
+    async fn change_conductor(
+        &self,
+        caller: Caller,
+        conductor: &ConductorId,
+        body: CommandBody,
+    ) -> Result<v1::Conductor, Failure> {
+        self.submit(caller, body).await?;
+        let id = conductor.to_string();
+        let changed = self.conductors().into_iter().find(|conductor| conductor.id == id);
+        changed.ok_or_else(|| Failure::not_found("conductor", &id))
+    }
+
+    async fn change_members(&self, change: Change) -> Result<v1::ChangeMembersResponse, Failure> {
+        let changed = self.ledger.change(&change).await.map_err(ledger_error::changing)?.changed;
+        Ok(v1::ChangeMembersResponse { changed, members: self.members().await })
+    }
+
+    /// All conductors that ever registered, with what they said of themselves last.
+    pub(crate) fn conductors(&self) -> Vec<v1::Conductor> {
+        let mut conductors = conductor::all_to_proto(&self.ledger.state());
+        let conditions = self.conditions.lock().expect("nothing panics while it holds the lock");
+        for conductor in &mut conductors {
+            conductor.condition = conditions.of(&conductor.id, Instant::now()).cloned();
+        }
+        conductors
+    }
+
+    async fn members(&self) -> Vec<v1::Member> {
+        self.ledger.members().await.into_iter().map(member).collect()
+    }
+}
+
+fn conductor_id(id: &str) -> Result<ConductorId, Failure> {
+    Ok(ConductorId::try_new(id)
+        .map_err(|invalid| Invalid { field: "conductor".to_owned(), ..invalid })?)
+}
+
+fn member_id(id: u64) -> Result<MemberId, Failure> {
+    if id == 0 {
+        return Err(Invalid::new("id", "0", "is no member's id; they count from 1").into());
+    }
+    Ok(MemberId(id))
+}
+
+fn member(status: MemberStatus) -> v1::Member {
+    v1::Member {
+        id: status.id.0,
+        address: status.address,
+        voter: status.voter,
+        leader: status.leader,
+        matched_index: status.matched_index,
+        lag: status.lag,
+        up: status.up,
+    }
+}

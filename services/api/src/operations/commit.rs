@@ -1,0 +1,106 @@
+//! How commands fare that this member puts to the ledger: how many, with what outcome, and how long they take.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bessemer_domain::Command;
+use bessemer_ledger::{Ledger, ProposeError, Proposed};
+use tokio::time::Instant;
+
+use crate::operations::command_metrics::{CommandMetrics, Fate};
+
+/// Latencies that are kept until somebody looks at them.
+const KEPT_MAX: usize = 10_000;
+
+/// The way of commands into the ledger.
+#[derive(Debug)]
+pub(crate) struct Commits {
+    ledger: Ledger,
+    metrics: CommandMetrics,
+    committed: Mutex<Committed>,
+}
+
+/// What was committed since somebody looked.
+#[derive(Debug, Default)]
+struct Committed {
+    count: usize,
+    /// Of the first [`KEPT_MAX`].
+    latencies: Vec<Duration>,
+}
+
+/// How long commits took, from the proposal until this member had applied it.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Latency {
+    /// How many there were.
+    pub(crate) count: usize,
+    /// Half of them took no longer.
+    pub(crate) median: Duration,
+    /// 99 in 100 took no longer.
+    pub(crate) p99: Duration,
+}
+
+impl Commits {
+    pub(crate) fn new(ledger: Ledger, metrics: CommandMetrics) -> Self {
+        Self { ledger, metrics, committed: Mutex::default() }
+    }
+
+    /// Puts commands to the ledger, all in one entry.
+    pub(crate) async fn propose(&self, commands: Vec<Command>) -> Result<Proposed, ProposeError> {
+        let kinds: Vec<_> = commands.iter().map(|command| command.body.name()).collect();
+        let begun = Instant::now();
+        let proposed = self.ledger.propose(commands).await;
+        match &proposed {
+            Ok(proposed) => {
+                let took = begun.elapsed();
+                self.metrics.commit_seconds.observe(took.as_secs_f64());
+                for (kind, outcome) in kinds.into_iter().zip(&proposed.outcomes) {
+                    let fate = if outcome.is_ok() { Fate::Accepted } else { Fate::Rejected };
+                    self.metrics.note(kind, fate);
+                    self.committed().note(took);
+                }
+            }
+            Err(_) => kinds.into_iter().for_each(|kind| self.metrics.note(kind, Fate::Failed)),
+        }
+        proposed
+    }
+
+    fn committed(&self) -> MutexGuard<'_, Committed> {
+        self.committed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The latency of what was committed since this was asked last.
+    pub(crate) fn take_latency(&self) -> Latency {
+        let committed = std::mem::take(&mut *self.committed());
+        committed.latency()
+    }
+}
+
+impl Committed {
+    fn note(&mut self, took: Duration) {
+        self.count += 1;
+        if self.latencies.len() < KEPT_MAX {
+            self.latencies.push(took);
+        }
+    }
+
+    fn latency(self) -> Latency {
+        let Self { count, mut latencies } = self;
+        latencies.sort_unstable();
+        let at = |part: usize| latencies.get(latencies.len() * part / 100).copied();
+        let newest = || latencies.last().copied().unwrap_or_default();
+        Latency { count, median: at(50).unwrap_or_else(newest), p99: at(99).unwrap_or_else(newest) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commits_are_counted_beyond_the_latencies_that_are_kept() {
+        let mut committed = Committed::default();
+        (0..=KEPT_MAX).for_each(|_| committed.note(Duration::from_millis(1)));
+        assert_eq!(committed.latencies.len(), KEPT_MAX);
+        assert_eq!(committed.latency().count, KEPT_MAX + 1);
+    }
+}

@@ -1,0 +1,268 @@
+//! What conductors ask: commands, heartbeats, a replica.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bessemer_access::{Identity, Refusal, Who};
+use bessemer_domain::ids::{ConductorId, Incarnation, NodeId};
+use bessemer_domain::{Command, CommandBody, Invalid, Revision, State};
+use bessemer_ledger::StoredEvent;
+use bessemer_proto::v1;
+use bessemer_proto::v1::replicate_response::Update;
+use bessemer_wire::Failure;
+use futures::StreamExt;
+use futures::stream::{iter, select};
+use prost::bytes::Bytes;
+use tokio::time::{Instant, interval};
+use tokio_stream::wrappers::IntervalStream;
+
+use crate::operations::api::{Answers, Api, Freshness};
+use crate::operations::caller::Requester;
+use crate::operations::event::reached;
+use crate::operations::ledger_error;
+
+/// A slice of the state: well below the limit of a message.
+const STATE_SLICE_BYTES: usize = 1024 * 1024;
+
+/// How often a conductor that follows is told that nothing happened; it gives up after three times that.
+const SIGN_OF_LIFE: Duration = Duration::from_secs(1);
+
+impl Api {
+    pub(crate) async fn propose(
+        &self,
+        requester: &Requester,
+        request: v1::ProposeRequest,
+    ) -> Result<v1::ProposeResponse, Failure> {
+        let conductor = conductor(&requester.who);
+        let commands = decode(&request.commands)?;
+        if let Some(conductor) = &conductor {
+            for command in &commands {
+                self.check_job(conductor, command)?;
+            }
+        }
+        let proposed = self.commits.propose(commands).await.map_err(ledger_error::proposing)?;
+        let outcomes = proposed.outcomes.iter().map(|outcome| {
+            serde_json::to_vec(outcome).expect("outcomes hold only strings and numbers")
+        });
+        Ok(v1::ProposeResponse { outcomes: outcomes.collect(), revision: proposed.revision.0 })
+    }
+
+    pub(crate) async fn heartbeat(
+        &self,
+        requester: &Requester,
+        request: v1::HeartbeatRequest,
+    ) -> Result<v1::HeartbeatResponse, Failure> {
+        let caller = conductor(&requester.who);
+        let conductor = ConductorId::try_new(&request.conductor_id)?;
+        if let Some(caller) = &caller {
+            self.check_name(caller, &conductor)?;
+        }
+        let incarnation = request.incarnation.parse()?;
+        let registered = self.heard(&conductor, incarnation, request.progress, request.condition);
+        let grants = registered && self.leads().await;
+        let lease_milliseconds = if grants { self.config.conductor_lease_milliseconds } else { 0 };
+        Ok(v1::HeartbeatResponse { registered, lease_milliseconds })
+    }
+
+    pub(crate) async fn replicate(
+        &self,
+        _requester: &Requester,
+        request: v1::ReplicateRequest,
+    ) -> Result<Answers<v1::ReplicateResponse>, Failure> {
+        let state = self.state(Freshness::Latest).await?;
+        let after = reached("after_revision", request.after_revision, &state)?;
+        // A copy that is older than the events that are kept is made anew.
+        let is_new = after == Revision(0) || after < self.ledger.dropped().revision;
+        let encoded = if is_new { Some(self.encoded(state).await?) } else { None };
+        let after = encoded.as_ref().map_or(after, |encoded| encoded.revision);
+        let events = select(self.events_after(after), self.signs_of_life());
+        let slices = encoded.into_iter().flat_map(EncodedState::messages);
+        let responses = iter(slices.map(Ok)).chain(events);
+        Ok(self.until_stopped(responses))
+    }
+}
+
+/// The conductor that calls, where callers are asked who they are.
+fn conductor(who: &Who) -> Option<Identity> {
+    match who {
+        Who::Known(identity) => Some(identity.clone()),
+        Who::Unasked(_) | Who::Nobody => None,
+    }
+}
+
+impl Api {
+    /// Whether a command is what a conductor is there for, and its own. People's commands come by other ways, where it is
+    /// seen whose they are.
+    fn check_job(&self, caller: &Identity, command: &Command) -> Result<(), Failure> {
+        if command.actor != caller.actor() {
+            return Err(self.denied(caller, &format!("a command by `{}`", command.actor)));
+        }
+        match &command.body {
+            CommandBody::RegisterConductor { conductor, .. }
+            | CommandBody::UnregisterConductor { conductor, .. }
+            | CommandBody::ClaimNode { conductor, .. }
+            | CommandBody::SyncPower { conductor, .. }
+            | CommandBody::ReportHealth { conductor, .. } => self.check_name(caller, conductor),
+            CommandBody::ReleaseNode { .. }
+            | CommandBody::ReportStep { .. }
+            | CommandBody::BeginPower { .. }
+            | CommandBody::ReportPower { .. }
+            | CommandBody::ReportManagement { .. }
+            | CommandBody::ResetAgent { .. }
+            | CommandBody::RecordMachine { .. }
+            | CommandBody::ExtendPlan { .. }
+            | CommandBody::ReportInstaller { .. } => Ok(()),
+            other => Err(self.denied(caller, &format!("the command {}", other.name()))),
+        }
+    }
+
+    fn check_name(&self, caller: &Identity, conductor: &ConductorId) -> Result<(), Failure> {
+        if caller.name == conductor.as_str() {
+            return Ok(());
+        }
+        Err(self.denied(caller, &format!("what is said for conductor `{conductor}`")))
+    }
+
+    fn denied(&self, caller: &Identity, what: &str) -> Failure {
+        let refusal = Refusal::Denied {
+            who: caller.to_string(),
+            what: "bessemer.v1.ConductorService".to_owned(),
+            needed: format!(
+                "another caller for {what}; a conductor's id is the name in its certificate"
+            ),
+        };
+        self.guard.note(&refusal);
+        refusal.into()
+    }
+
+    /// Notes what a heartbeat says; false when the conductor must register first.
+    fn heard(
+        &self,
+        conductor: &ConductorId,
+        incarnation: Incarnation,
+        progress: Vec<v1::NodeProgress>,
+        condition: Option<v1::ConductorCondition>,
+    ) -> bool {
+        let state = self.ledger.state();
+        let now = Instant::now();
+        let registered = self.leases.lock().expect("nothing panics while it holds the lock").heard(
+            &state,
+            conductor,
+            incarnation,
+            now.into_std(),
+        );
+        if !registered {
+            return false;
+        }
+        let of_its_nodes = progress.into_iter().filter_map(|progress| {
+            let node: NodeId = progress.node_id.parse().ok()?;
+            let owner = state.node(node).and_then(|node| state.owner(node));
+            Some((node, progress.progress?)).filter(|_| owner == Some(conductor))
+        });
+        self.progress
+            .lock()
+            .expect("nothing panics while it holds the lock")
+            .note(of_its_nodes, now);
+        self.conditions
+            .lock()
+            .expect("nothing panics while it holds the lock")
+            .note(condition.map(|condition| (conductor.to_string(), condition)), now);
+        true
+    }
+
+    /// The state, encoded, or that which others are still being sent: conductors start together, and each copy may be hundreds of
+    /// megabytes. Whatever happened since follows as events.
+    async fn encoded(&self, state: State) -> Result<Arc<EncodedState>, Failure> {
+        let mut shared = Arc::clone(&self.encoded_state).lock_owned().await;
+        if let Some(encoded) = shared.upgrade() {
+            return Ok(encoded);
+        }
+        // Off the runtime's threads. The lock goes with it: it is not begun again beside one whose caller has left.
+        let encoding = tokio::task::spawn_blocking(move || {
+            let revision = state.tip().revision;
+            let bytes = Bytes::from(serde_json::to_vec(&state)?);
+            let encoded = Arc::new(EncodedState { revision, bytes });
+            *shared = Arc::downgrade(&encoded);
+            Ok::<_, serde_json::Error>(encoded)
+        });
+        match encoding.await {
+            Ok(Ok(encoded)) => Ok(encoded),
+            Ok(Err(error)) => Err(unencoded(&error)),
+            Err(error) => Err(unencoded(&error)),
+        }
+    }
+
+    /// Whether this member leads, confirmed by a majority.
+    async fn leads(&self) -> bool {
+        let leadership = self.ledger.leadership();
+        let (before, confirmed) = (*leadership.borrow(), self.state(Freshness::Latest));
+        before && confirmed.await.is_ok() && *leadership.borrow()
+    }
+
+    /// Empty batches, for as long as this member follows a leader: a conductor that hears nothing leaves it.
+    fn signs_of_life(
+        &self,
+    ) -> impl futures::Stream<Item = Result<v1::ReplicateResponse, Failure>> + Send + use<> {
+        let ledger = self.ledger.clone();
+        IntervalStream::new(interval(SIGN_OF_LIFE)).filter_map(move |_| {
+            let sign = ledger.status().leader.map(|_| {
+                let update = Update::Events(v1::EventBatch { events: Vec::new() });
+                Ok(v1::ReplicateResponse { update: Some(update) })
+            });
+            std::future::ready(sign)
+        })
+    }
+
+    fn events_after(
+        &self,
+        after: Revision,
+    ) -> impl futures::Stream<Item = Result<v1::ReplicateResponse, Failure>> + Send + use<> {
+        self.ledger.watch(after).map(|batch| {
+            let events =
+                batch.map_err(ledger_error::watching)?.into_iter().map(as_stored).collect();
+            Ok(v1::ReplicateResponse { update: Some(Update::Events(v1::EventBatch { events })) })
+        })
+    }
+}
+
+/// An event without the fields that repeat its record, which conductors decode anyway.
+fn as_stored(StoredEvent { revision, record, hash }: StoredEvent) -> v1::Event {
+    v1::Event { revision: revision.0, record, hash: hash.0.to_vec().into(), ..v1::Event::default() }
+}
+
+fn decode(commands: &[Vec<u8>]) -> Result<Vec<Command>, Invalid> {
+    commands
+        .iter()
+        .enumerate()
+        .map(|(place, command)| {
+            serde_json::from_slice(command).map_err(|error| {
+                let field = format!("commands[{place}]");
+                let value = String::from_utf8_lossy(command);
+                Invalid::new(&field, &value, format!("is not a command: {error}"))
+            })
+        })
+        .collect()
+}
+
+/// The state as conductors are sent it.
+pub(crate) struct EncodedState {
+    revision: Revision,
+    bytes: Bytes,
+}
+
+impl EncodedState {
+    /// Its slices and their end. Others can share it until the last slice is taken.
+    fn messages(self: Arc<Self>) -> impl Iterator<Item = v1::ReplicateResponse> {
+        let end = Update::StateEnd(v1::StateEnd { revision: self.revision.0 });
+        let slices = (0..self.bytes.len()).step_by(STATE_SLICE_BYTES).map(move |start| {
+            let next = self.bytes.len().min(start + STATE_SLICE_BYTES);
+            Update::StateSlice(self.bytes.slice(start..next))
+        });
+        slices.chain([end]).map(|update| v1::ReplicateResponse { update: Some(update) })
+    }
+}
+
+fn unencoded(error: &dyn std::fmt::Display) -> Failure {
+    tracing::error!(%error, "the state cannot be encoded");
+    Failure::Stored { what: "the state cannot be encoded".to_owned() }
+}

@@ -1,0 +1,66 @@
+//! Machines that call without anybody having enrolled them: where that is wanted, they become nodes.
+
+use bessemer_domain::ids::{NodeId, PortId};
+use bessemer_domain::lookup::{Evidence, identifies};
+use bessemer_domain::node::{JsonMap, NodeSpec};
+use bessemer_domain::{CommandBody, Invalid, Rejection};
+use bessemer_proto::v1::LookupRequest;
+use bessemer_wire::Failure;
+use uuid::Uuid;
+
+use crate::operations::api::Api;
+use crate::operations::caller::Caller;
+
+/// How history and the node itself say where it comes from.
+const ACTOR: &str = "discovery";
+
+/// Longest system UUID that is stored, in bytes: anybody can call, and some machines write theirs in ways of their own.
+const SYSTEM_UUID_BYTES_MAX: usize = 64;
+
+impl Api {
+    /// Enrols the machine that looked itself up in vain, in state `enroll`. Whether there may be a node for it now.
+    pub(crate) async fn discover(
+        &self,
+        request: &LookupRequest,
+        evidence: &Evidence,
+    ) -> Result<bool, Failure> {
+        let Some(driver) = &self.config.discovery_driver else { return Ok(false) };
+        if request.system_uuid.len() > SYSTEM_UUID_BYTES_MAX {
+            let reason = format!("is longer than {SYSTEM_UUID_BYTES_MAX} bytes");
+            return Err(Invalid::new("system_uuid", &request.system_uuid, reason).into());
+        }
+        let addresses: Vec<_> = evidence.addresses.iter().copied().filter(identifies).collect();
+        // No later lookup would find such a node, so each would enrol another.
+        if addresses.is_empty() && evidence.identity.uuid.is_none() {
+            return Ok(false);
+        }
+        let mut properties = JsonMap::new();
+        if evidence.identity.uuid.is_some() {
+            properties.insert("system_uuid".to_owned(), request.system_uuid.clone().into());
+        }
+        let spec = NodeSpec {
+            driver: driver.clone(),
+            properties,
+            erase_devices: self.config.erase_devices,
+            description: "discovered: its agent called, and no node was known for it".to_owned(),
+            ..NodeSpec::default()
+        };
+        let node = NodeId::new(Uuid::now_v7());
+        let body = CommandBody::CreateNode {
+            node,
+            name: None,
+            spec: Box::new(spec),
+            ports: addresses.iter().map(|it| (PortId::new(Uuid::now_v7()), *it)).collect(),
+        };
+        let caller = Caller::once(ACTOR.to_owned());
+        match self.submit(caller, body).await {
+            Ok(_) => {
+                tracing::info!(node.id = %node, ?addresses, "enrolled a machine that called");
+                Ok(true)
+            }
+            // Another member was asked at the same time.
+            Err(Failure::Rejected(Rejection::AlreadyExists { .. })) => Ok(true),
+            Err(failure) => Err(failure),
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! The history: pages of it, and as it happens.
+
+pub(crate) mod filter;
+mod follow;
+
+use bessemer_access::{Role, Who};
+use bessemer_domain::{Invalid, Revision, State};
+use bessemer_proto::v1;
+use bessemer_wire::{Failure, event};
+use futures::StreamExt;
+use futures::stream::once;
+use prost::Message;
+use tokio::time::sleep;
+
+use self::filter::Filter;
+use crate::operations::api::{Answers, Api, Freshness, PERSONS_STREAM_LASTS};
+use crate::operations::caller::Requester;
+use crate::operations::{ledger_error, page};
+
+/// Events after the given revision that are looked at for one page, whether they match or not: bounds the work of a call.
+const SCANNED_MAX: usize = 10_000;
+
+impl Api {
+    pub(crate) async fn watch(
+        &self,
+        requester: &Requester,
+        request: v1::WatchRequest,
+    ) -> Result<Answers<v1::WatchResponse>, Failure> {
+        let who = &requester.who;
+        let sees_secrets = sees_secrets(who);
+        let is_person = matches!(who, Who::Known(known) if known.role.is_of_a_person());
+        let state = self.state(Freshness::Latest).await?;
+        let filter = Filter::try_new(request.filter.unwrap_or_default(), &state)?;
+        let after = match request.after_revision {
+            Some(revision) => self.kept(reached("after_revision", revision, &state)?)?,
+            None => state.tip().revision,
+        };
+        // Sent at once, so that a watcher that is cut off before the first event knows where it began.
+        let begin = v1::WatchResponse { events: Vec::new(), revision: after.0 };
+        let found = match filter.subject().cloned() {
+            Some(subject) => follow::of_subject(&self.ledger, subject, after)?,
+            None => follow::all(&self.ledger, after),
+        };
+        let events = found.map(move |found| {
+            let (stored, reached) = found?;
+            let mut events = filter.select(&stored)?;
+            if !sees_secrets {
+                events = events.into_iter().map(event::masked).collect::<Result<_, _>>()?;
+            }
+            Ok(v1::WatchResponse { events, revision: reached.0 })
+        });
+        let responses = once(std::future::ready(Ok(begin))).chain(follow::sparing(events));
+        let mut responses = self.until_stopped(responses);
+        if is_person {
+            // Clients go on with another stream, for which they show again who they are.
+            responses = responses.take_until(sleep(PERSONS_STREAM_LASTS)).boxed();
+        }
+        Ok(responses)
+    }
+
+    pub(crate) async fn list_events(
+        &self,
+        requester: &Requester,
+        request: v1::ListEventsRequest,
+    ) -> Result<v1::ListEventsResponse, Failure> {
+        let sees_secrets = sees_secrets(&requester.who);
+        let state = self.state(Freshness::Latest).await?;
+        let mut page = self.event_page(request, &state)?;
+        if !sees_secrets {
+            page.events = page.events.into_iter().map(event::masked).collect::<Result<_, _>>()?;
+        }
+        Ok(page)
+    }
+}
+
+/// Whether somebody is told records as they are stored: admins, who check and keep history, and conductors, who publish it. Where
+/// nobody is asked who they are, everybody.
+fn sees_secrets(who: &Who) -> bool {
+    match who {
+        Who::Unasked(_) => true,
+        Who::Nobody => false,
+        Who::Known(identity) => matches!(identity.role, Role::Admin | Role::Conductor),
+    }
+}
+
+impl Api {
+    /// The same revision, unless this member has dropped events that follow it. From the beginning is from the first that it has.
+    fn kept(&self, after: Revision) -> Result<Revision, Failure> {
+        let dropped = self.ledger.dropped().revision;
+        if after == Revision(0) || after >= dropped {
+            return Ok(after);
+        }
+        let what = format!("the first events after revision {after}");
+        Err(Failure::EventsDropped { what, first: dropped.next().0 })
+    }
+
+    fn event_page(
+        &self,
+        request: v1::ListEventsRequest,
+        state: &State,
+    ) -> Result<v1::ListEventsResponse, Failure> {
+        let size = page::size(request.page_size);
+        let filter = Filter::try_new(request.filter.unwrap_or_default(), state)?;
+        let dropped = self.ledger.dropped();
+        let answer = |events, revision: Revision, more| v1::ListEventsResponse {
+            events,
+            revision: revision.0,
+            more,
+            dropped_revision: dropped.revision.0,
+            dropped_hash: dropped.hash.0.to_vec(),
+        };
+        let mut revision = match request.after_revision {
+            0 => dropped.revision,
+            after => self.kept(reached("after_revision", after, state)?)?,
+        };
+        let mut sequence = request.after_sequence;
+        let (mut events, mut bytes) = (Vec::new(), 0);
+        let mut scanned = 0;
+        loop {
+            let batch = match filter.subject() {
+                Some(subject) => self.ledger.subject_events_after(subject, sequence, size),
+                None => self.ledger.events_after(revision, size),
+            }
+            .map_err(ledger_error::loading)?;
+            if batch.is_empty() {
+                return Ok(answer(events, revision.max(state.tip().revision), false));
+            }
+            for stored in &batch {
+                let event = filter::message(stored)?;
+                sequence = sequence.max(event.sequence);
+                if stored.revision <= revision {
+                    continue;
+                }
+                let wanted = Some(event).filter(|event| filter.matches(event));
+                bytes += wanted.as_ref().map_or(0, Message::encoded_len);
+                let is_full = bytes > page::BYTES_MAX && !events.is_empty();
+                if is_full || events.len() == size {
+                    return Ok(answer(events, revision, true));
+                }
+                scanned += 1;
+                revision = stored.revision;
+                events.extend(wanted);
+            }
+            if scanned >= SCANNED_MAX {
+                return Ok(answer(events, revision, true));
+            }
+        }
+    }
+}
+
+/// The revision in a field, which history must have reached.
+pub(crate) fn reached(field: &str, revision: u64, state: &State) -> Result<Revision, Failure> {
+    let newest = state.tip().revision;
+    if revision > newest.0 {
+        let reason = format!("is beyond the newest revision, {newest}");
+        return Err(Invalid::new(field, &revision.to_string(), reason).into());
+    }
+    Ok(Revision(revision))
+}

@@ -1,0 +1,330 @@
+//! A deployment as clients of Ironic ask for it: by the node's `instance_info`, and by what the request itself brings.
+
+pub(crate) mod config_drive;
+pub(crate) mod values;
+
+use std::collections::BTreeMap;
+
+use bessemer_domain::node::{DeployInterface, ImageType, JsonMap, Node, glance_image};
+use bessemer_proto::v1;
+use bessemer_wire::deployment;
+use serde_json::Value;
+
+use self::values::{texts, whole};
+
+/// A value that cannot be read. The message names its key.
+#[derive(Debug)]
+pub(crate) struct Malformed(pub(crate) String);
+
+/// What a provision request brings along.
+#[derive(Debug, Default)]
+pub(crate) struct Brought {
+    pub(crate) config_drive: Option<v1::ConfigDrive>,
+    pub(crate) deploy_steps: Vec<v1::RequestedStep>,
+}
+
+/// The deployment that the node's `instance_info` describes, for those who do not speak Ironic's language.
+///
+/// # Errors
+/// For a person: the key, and what is wrong with it.
+pub(crate) fn described_deployment(node: &Node) -> Result<v1::DeploymentSpec, String> {
+    described(node, Brought::default()).map_err(|fault| fault.0)
+}
+
+/// The deployment that the node's `instance_info` describes.
+pub(crate) fn described(node: &Node, brought: Brought) -> Result<v1::DeploymentSpec, Malformed> {
+    let info = Info(&node.spec.instance_info);
+    let interface = node.spec.deploy_interface();
+    let image = image(&info, interface)?;
+    // The type of a Glance image is found out later.
+    let is_partition = image.as_ref().is_some_and(|image| {
+        image.image_type == "partition"
+            || (image.image_type.is_empty() && glance_image(&image.source).is_some())
+    });
+    let partitions = match interface {
+        _ if is_partition => Some(partitions(&info)?),
+        DeployInterface::Direct => check_whole_disk(&info).map(|()| None)?,
+        _ => None,
+    };
+    let config_drive = match brought.config_drive {
+        Some(drive) => Some(drive),
+        None => match node.spec.instance_info.get("configdrive") {
+            Some(drive) => config_drive::read(drive)?,
+            None => None,
+        },
+    };
+    let boot_iso = info.text("boot_iso")?;
+    let detects = interface == DeployInterface::Autodetect;
+    let detects_iso = detects && !boot_iso.is_empty();
+    // The kernel and the ramdisk of an image are for network boot, which only some need.
+    let has_kernel = image.is_none() && info.has("kernel") && info.has("ramdisk");
+    let boots_ramdisk =
+        interface == DeployInterface::Ramdisk || detects_iso || (detects && has_kernel);
+    let installs = interface == DeployInterface::Anaconda;
+    // Clients often leave a kernel beside an ISO.
+    let boots_kernel = installs || (boots_ramdisk && !detects_iso);
+    let booted = |key| if boots_kernel { info.text(key) } else { Ok(String::new()) };
+    Ok(v1::DeploymentSpec {
+        traits: texts("instance_info.traits", info.0.get("traits").unwrap_or(&Value::Null))?,
+        image,
+        deploy_interface: interface.as_str().to_owned(),
+        image_download_source: download_source(node)?,
+        config_drive,
+        root_device: if boots_ramdisk { BTreeMap::new() } else { root_device(node)? },
+        partitions,
+        deploy_steps: brought.deploy_steps,
+        boot_iso,
+        bootc: bootc(&info, interface)?,
+        anaconda: if installs { Some(anaconda(&info)?) } else { None },
+        kernel: booted("kernel")?,
+        ramdisk: booted("ramdisk")?,
+        kernel_arguments: booted("ramdisk_kernel_arguments")?,
+    })
+}
+
+/// Whether `instance_info` says what the machine is to run.
+pub(crate) fn describes_deployment(node: &Node) -> bool {
+    let info = &node.spec.instance_info;
+    ["image_source", "boot_iso", "kernel"].iter().any(|key| info.contains_key(*key))
+}
+
+/// The deployment of an adoption: as described or, where nothing is, one that others have made.
+pub(crate) fn of_adoption(node: &Node) -> Result<v1::DeploymentSpec, Malformed> {
+    if describes_deployment(node) {
+        return described(node, Brought::default());
+    }
+    Ok(v1::DeploymentSpec {
+        deploy_interface: DeployInterface::Noop.as_str().to_owned(),
+        ..v1::DeploymentSpec::default()
+    })
+}
+
+/// The deployment of a rebuild: as described now or, where nothing is, the one that the node holds. None repeats that.
+pub(crate) fn of_rebuild(
+    node: &Node,
+    brought: Brought,
+) -> Result<Option<v1::DeploymentSpec>, Malformed> {
+    let held = node.deployment.as_ref().filter(|_| !describes_deployment(node));
+    let Some(held) = held else { return described(node, brought).map(Some) };
+    if brought.config_drive.is_none() && brought.deploy_steps.is_empty() {
+        return Ok(None);
+    }
+    let mut spec = deployment::spec_to_proto(&held.asked());
+    if brought.config_drive.is_some() {
+        spec.config_drive = brought.config_drive;
+    }
+    if !brought.deploy_steps.is_empty() {
+        spec.deploy_steps = brought.deploy_steps;
+    }
+    Ok(Some(spec))
+}
+
+fn image(info: &Info<'_>, interface: DeployInterface) -> Result<Option<v1::ImageSpec>, Malformed> {
+    let source = info.text("image_source")?;
+    // Clients often leave there what is said of images of disks.
+    let installs = interface == DeployInterface::Anaconda;
+    let of_disk = |key| if installs { Ok(String::new()) } else { info.text(key) };
+    // Ironic's clients repeat the ramdisk's URL as `image_source`, which older versions of Ironic required.
+    let needs_image = [DeployInterface::Direct, DeployInterface::Bootc, DeployInterface::Anaconda];
+    let is_unused =
+        interface == DeployInterface::Ramdisk && (info.has("kernel") || info.has("boot_iso"));
+    if is_unused || (source.is_empty() && !needs_image.contains(&interface)) {
+        return Ok(None);
+    }
+    let mut image_type = of_disk("image_type")?;
+    // Ironic's rule: what comes with a kernel and a ramdisk of its own is one file system.
+    let has_kernel = info.has("kernel") || info.has("ramdisk");
+    if !installs && image_type.is_empty() && has_kernel && glance_image(&source).is_none() {
+        ImageType::Partition.as_str().clone_into(&mut image_type);
+    }
+    Ok(Some(v1::ImageSpec {
+        source,
+        checksum: info.text("image_checksum")?,
+        os_hash_algo: info.text("image_os_hash_algo")?,
+        os_hash_value: info.text("image_os_hash_value")?,
+        disk_format: of_disk("image_disk_format")?,
+        image_type,
+    }))
+}
+
+/// What only `bootc` looks at; another interface is not told, as Ironic does not tell it.
+fn bootc(
+    info: &Info<'_>,
+    interface: DeployInterface,
+) -> Result<Option<v1::BootcOptions>, Malformed> {
+    let options = v1::BootcOptions {
+        authorized_keys: info.text("bootc_authorized_keys")?,
+        tpm2_luks: info.flag("bootc_tpm2_luks")?,
+        filesystem: info.text("bootc_filesystem")?,
+    };
+    let takes = [DeployInterface::Bootc, DeployInterface::Autodetect].contains(&interface);
+    Ok(Some(options).filter(|options| takes && *options != v1::BootcOptions::default()))
+}
+
+/// What only `anaconda` looks at.
+fn anaconda(info: &Info<'_>) -> Result<v1::AnacondaOptions, Malformed> {
+    Ok(v1::AnacondaOptions { stage2: info.text("stage2")?, ks_template: info.text("ks_template")? })
+}
+
+fn partitions(info: &Info<'_>) -> Result<v1::PartitionLayout, Malformed> {
+    Ok(v1::PartitionLayout {
+        root_gb: info.number("root_gb")?,
+        swap_mb: info.number("swap_mb")?,
+        ephemeral_gb: info.number("ephemeral_gb")?,
+        ephemeral_format: info.text("ephemeral_format")?,
+        preserve_ephemeral: info.flag("preserve_ephemeral")?,
+    })
+}
+
+/// A whole-disk image fills the disk, so `root_gb`, which Nova always sends, is the only size that it accepts.
+fn check_whole_disk(info: &Info<'_>) -> Result<(), Malformed> {
+    for key in ["swap_mb", "ephemeral_gb"] {
+        let size = info.number(key)?;
+        if size > 0 {
+            return Err(Malformed(format!(
+                "instance_info/{key} is {size}, but a whole-disk image has its own partitions; remove it, or set \
+                 image_type to `partition` if the image is a file system"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// That of the instance, else that of the machine.
+fn download_source(node: &Node) -> Result<String, Malformed> {
+    let key = "image_download_source";
+    let of_instance = Info(&node.spec.instance_info).text(key)?;
+    if of_instance.is_empty() { Info(&node.spec.driver_info).text(key) } else { Ok(of_instance) }
+}
+
+/// Hints of the instance. Those of the machine hold where it has none.
+fn root_device(node: &Node) -> Result<BTreeMap<String, String>, Malformed> {
+    let field = "instance_info/root_device";
+    let hints = match node.spec.instance_info.get("root_device") {
+        None | Some(Value::Null) => return Ok(BTreeMap::new()),
+        Some(Value::Object(hints)) => hints,
+        Some(other) => {
+            return Err(Malformed(format!("{field} `{other}` is not an object")));
+        }
+    };
+    let text = |(hint, value): (&String, &Value)| match value {
+        Value::String(text) => Ok((hint.clone(), text.clone())),
+        Value::Number(number) => Ok((hint.clone(), number.to_string())),
+        Value::Bool(flag) => Ok((hint.clone(), flag.to_string())),
+        other => Err(Malformed(format!("{field}/{hint} `{other}` is not a text or a number"))),
+    };
+    hints.iter().map(text).collect()
+}
+
+/// `instance_info`, or another object whose values clients write as they like.
+struct Info<'a>(&'a JsonMap);
+
+impl Info<'_> {
+    fn has(&self, key: &str) -> bool {
+        self.0.get(key).is_some_and(|value| !value.is_null())
+    }
+
+    fn wrong(key: &str, value: &Value, what: &str) -> Malformed {
+        Malformed(format!("instance_info/{key} `{value}` is not {what}"))
+    }
+
+    fn text(&self, key: &str) -> Result<String, Malformed> {
+        match self.0.get(key) {
+            None | Some(Value::Null) => Ok(String::new()),
+            Some(Value::String(text)) => Ok(text.clone()),
+            Some(other) => Err(Self::wrong(key, other, "a text")),
+        }
+    }
+
+    fn number(&self, key: &str) -> Result<u32, Malformed> {
+        match self.0.get(key) {
+            None | Some(Value::Null) => Ok(0),
+            Some(value) => whole(value).ok_or_else(|| Self::wrong(key, value, "a whole number")),
+        }
+    }
+
+    fn flag(&self, key: &str) -> Result<bool, Malformed> {
+        match self.0.get(key) {
+            None | Some(Value::Null) => Ok(false),
+            Some(Value::Bool(flag)) => Ok(*flag),
+            Some(Value::String(text)) => values::flag(key, text),
+            Some(other) => Err(Self::wrong(key, other, "true or false")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use bessemer_domain::ids::{CommandId, NodeId};
+    use bessemer_domain::node::NodeSpec;
+    use bessemer_domain::{Event, EventRecord, Revision, State, Subject, Timestamp};
+    use serde_json::json;
+    use uuid::Uuid;
+
+    use super::*;
+
+    /// What a node with `autodetect` and a hint for its disk is to get.
+    fn detected(instance_info: &Value) -> v1::DeploymentSpec {
+        described_for(DeployInterface::Autodetect, instance_info).unwrap()
+    }
+
+    fn described_for(
+        interface: DeployInterface,
+        instance_info: &Value,
+    ) -> Result<v1::DeploymentSpec, String> {
+        let mut instance_info = instance_info.as_object().unwrap().clone();
+        instance_info.insert("root_device".to_owned(), json!({"size": 40}));
+        let spec =
+            NodeSpec { deploy_interface: Some(interface), instance_info, ..NodeSpec::default() };
+        let id = NodeId::new(Uuid::nil());
+        let created = EventRecord {
+            revision: Revision(1),
+            subject: Subject::Node(id),
+            sequence: 1,
+            at: Timestamp::from_micros(1),
+            actor: String::new(),
+            command_id: CommandId::new(Uuid::nil()),
+            event: Event::NodeCreated { name: None, spec: Arc::new(spec) },
+        };
+        described_deployment(State::of_subjects([&created]).node(id).unwrap())
+    }
+
+    #[test]
+    fn autodetect_leaves_out_what_a_machine_without_an_image_does_not_use() {
+        let from_iso = detected(&json!({
+            "boot_iso": "http://a/live.iso", "kernel": "http://a/k", "ramdisk": "http://a/r",
+        }));
+        let from_kernel = detected(&json!({"kernel": "http://a/k", "ramdisk": "http://a/r"}));
+        let partition = json!({"image_source": "http://a/i", "kernel": "k", "ramdisk": "r"});
+        let written = detected(&partition);
+        for (spec, kernel, hints) in
+            [(from_iso, "", 0), (from_kernel, "http://a/k", 0), (written, "", 1)]
+        {
+            assert_eq!((spec.kernel.as_str(), spec.root_device.len()), (kernel, hints));
+        }
+    }
+
+    #[test]
+    fn ramdisk_ignores_the_image_source_beside_its_kernel() {
+        let info =
+            json!({"kernel": "http://a/k", "ramdisk": "http://a/r", "image_source": "http://a/r"});
+        let spec = described_for(DeployInterface::Ramdisk, &info).unwrap();
+        assert_eq!(
+            (spec.image, spec.partitions, spec.ramdisk.as_str()),
+            (None, None, "http://a/r")
+        );
+    }
+
+    #[test]
+    fn whole_disk_image_accepts_only_a_root_size() {
+        let mut info = json!({"image_source": "http://a/i", "root_gb": "10", "swap_mb": "0", "ephemeral_gb": 0});
+        assert_eq!(described_for(DeployInterface::Direct, &info).unwrap().partitions, None);
+        for key in ["ephemeral_gb", "swap_mb"] {
+            info[key] = json!(2);
+            let refused = described_for(DeployInterface::Direct, &info).unwrap_err();
+            assert!(refused.contains(&format!("instance_info/{key} is 2")), "{refused}");
+        }
+    }
+}

@@ -1,0 +1,30 @@
+//! JSON values in the loose forms that Ironic accepts.
+
+use serde_json::Value;
+
+use super::Malformed;
+
+pub(crate) fn flag(name: &str, text: &str) -> Result<bool, Malformed> {
+    match text.to_ascii_lowercase().as_str() {
+        "1" | "t" | "true" | "on" | "y" | "yes" => Ok(true),
+        "0" | "f" | "false" | "off" | "n" | "no" => Ok(false),
+        _ => Err(Malformed(format!("{name} `{text}` is neither true nor false"))),
+    }
+}
+
+/// A list of strings; empty for null.
+pub(crate) fn texts(field: &str, value: &Value) -> Result<Vec<String>, Malformed> {
+    if value.is_null() {
+        return Ok(Vec::new());
+    }
+    serde_json::from_value(value.clone())
+        .map_err(|_| Malformed(format!("{field} `{value}` is not a list of texts")))
+}
+
+/// An integer, or a string that holds one.
+pub(crate) fn whole(value: &Value) -> Option<u32> {
+    match value {
+        Value::String(text) => text.trim().parse().ok(),
+        other => u32::try_from(other.as_u64()?).ok(),
+    }
+}

@@ -1,0 +1,153 @@
+//! How an agent finds its node and the conductor that drives it.
+
+use bessemer_domain::lookup::{self, Evidence, Lookup};
+use bessemer_domain::node::{Node, SystemIdentity};
+use bessemer_domain::port::MacAddress;
+use bessemer_domain::{CommandBody, Invalid, State};
+use bessemer_proto::v1;
+use bessemer_wire::Failure;
+use sha2::{Digest, Sha256};
+use uuid::Uuid;
+
+use crate::operations::api::{Api, Freshness};
+use crate::operations::caller::{Caller, Requester};
+
+/// Most addresses of a machine that are looked at.
+const ADDRESSES_MAX: usize = 256;
+
+/// A token is 32 random bytes in hexadecimal.
+const TOKEN_DIGITS: usize = 64;
+
+impl Api {
+    pub(crate) async fn lookup(
+        &self,
+        _requester: &Requester,
+        request: v1::LookupRequest,
+    ) -> Result<v1::LookupResponse, Failure> {
+        let (state, node) = self.node_of_machine(&request).await?;
+        let conductor_address = conductor_address(&state, &node)?;
+        let token = self.bind(&state, &node, &request.token).await?;
+        Ok(v1::LookupResponse {
+            node_id: node.id.to_string(),
+            node_name: node.name.as_ref().map(ToString::to_string).unwrap_or_default(),
+            token,
+            conductor_address,
+        })
+    }
+}
+
+impl Api {
+    /// The node of a machine that calls, which is enrolled first where that is wanted, and the state that it was found in.
+    pub(crate) async fn node_of_machine(
+        &self,
+        request: &v1::LookupRequest,
+    ) -> Result<(State, Node), Failure> {
+        let evidence = evidence(request)?;
+        let mut state = self.state(Freshness::Latest).await?;
+        if lookup::find(&state, &evidence) == Lookup::Unknown
+            && self.discover(request, &evidence).await?
+        {
+            state = self.state(Freshness::Latest).await?;
+        }
+        let described = || described(&evidence.addresses, request);
+        match lookup::find(&state, &evidence) {
+            Lookup::Found(node) => Ok((state.clone(), node.clone())),
+            Lookup::Unknown => Err(Failure::not_found("node", &described())),
+            Lookup::Conflict { nodes, message } => {
+                self.record_conflict(&state, &nodes, &message).await;
+                Err(Invalid::new(
+                    "mac_addresses",
+                    &described(),
+                    format!("identify no node: {message}"),
+                )
+                .into())
+            }
+        }
+    }
+
+    /// Shows the conflict on the nodes concerned. Agents retry for ever, so it is proposed only while a node shows none.
+    async fn record_conflict(&self, state: &State, nodes: &[&Node], message: &str) {
+        let nodes = nodes.iter().filter(|node| node.machine.lookup_conflict.is_none());
+        let nodes: Vec<_> = nodes.map(|node| node.id).collect();
+        if nodes.is_empty() {
+            return;
+        }
+        tracing::warn!(conflict = message, "an agent's lookup was refused");
+        let body = CommandBody::RecordLookupConflict { nodes, message: message.to_owned() };
+        if state.feature_level() >= body.feature_level()
+            && let Err(failure) = self.submit(Caller::once("lookup".to_owned()), body).await
+        {
+            tracing::warn!(%failure, "cannot record a lookup conflict");
+        }
+    }
+
+    /// The token with which the agent speaks for the node. A token that the agent presents becomes the one that is
+    /// bound, so that a lookup whose answer was lost can be repeated; without one, it is drawn here.
+    pub(crate) async fn bind(
+        &self,
+        state: &State,
+        node: &Node,
+        presented: &str,
+    ) -> Result<String, Failure> {
+        let held_digest = (!presented.is_empty()).then(|| digest(presented));
+        let bound = node.agent.as_ref().map(|agent| &agent.token_digest);
+        if bound.is_some() && bound == held_digest.as_ref() {
+            return Ok(presented.to_owned());
+        }
+        let token = if is_token(presented) { presented.to_owned() } else { draw_token() };
+        let body =
+            CommandBody::BindAgent { node: node.id, token_digest: digest(&token), held_digest };
+        let caller = Caller::once(format!("agent/{}", node.id));
+        // Agents that are not wanted ask again for ever: what would be rejected stays out of the log.
+        state.check(&caller.clone().command(body.clone()))?;
+        self.submit(caller, body).await?;
+        Ok(token)
+    }
+}
+
+fn evidence(request: &v1::LookupRequest) -> Result<Evidence, Invalid> {
+    // Other interfaces than Ethernet have addresses of other kinds.
+    let given = request.mac_addresses.iter().take(ADDRESSES_MAX);
+    let addresses: Vec<_> = given.filter_map(|address| address.parse().ok()).collect();
+    let token = request.boot_token.split_once('.');
+    let boot_token = token.and_then(|(node, secret)| Some((node.parse().ok()?, digest(secret))));
+    if addresses.is_empty() && request.system_uuid.is_empty() && boot_token.is_none() {
+        return Err(Invalid::new(
+            "mac_addresses",
+            &request.mac_addresses.join(","),
+            "holds no MAC address",
+        ));
+    }
+    let identity = SystemIdentity::new(&request.system_uuid, &request.serial_numbers);
+    Ok(Evidence { boot_token, identity, addresses })
+}
+
+fn described(addresses: &[MacAddress], request: &v1::LookupRequest) -> String {
+    let mut parts: Vec<_> = addresses.iter().map(ToString::to_string).collect();
+    if !request.system_uuid.is_empty() {
+        parts.push(format!("system UUID {}", request.system_uuid));
+    }
+    parts.join(", ")
+}
+
+/// Where the conductor is reached that drives a node.
+pub(crate) fn conductor_address(state: &State, node: &Node) -> Result<String, Failure> {
+    state
+        .owner(node)
+        .and_then(|owner| state.conductor(owner))
+        .map(|conductor| conductor.registration.address.clone())
+        .ok_or_else(|| Failure::NoConductorOnline { node: node.label() })
+}
+
+/// Two random UUIDs: 244 random bits from the operating system.
+fn draw_token() -> String {
+    format!("{}{}", Uuid::new_v4().simple(), Uuid::new_v4().simple())
+}
+
+fn is_token(presented: &str) -> bool {
+    presented.len() == TOKEN_DIGITS && presented.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+pub(super) fn digest(token: &str) -> String {
+    hex::encode(Sha256::digest(token))
+}

@@ -1,0 +1,598 @@
+//! Nodes: reading them, and putting commands about them to the ledger.
+
+mod firmware;
+mod list;
+mod past;
+
+use bessemer_domain::command::ProvisionVerb;
+use bessemer_domain::ids::{NodeId, PortId};
+use bessemer_domain::node::{DeploymentSpec, FieldChange, ManagementChange, Node, NodeSpec};
+use bessemer_domain::port::MacAddress;
+use bessemer_domain::{CommandBody, Invalid, Rejection, State, Subject};
+use bessemer_proto::v1;
+use bessemer_wire::{Failure, node, plan, redact, spec, step};
+use uuid::Uuid;
+
+use crate::operations::api::{Api, Freshness};
+use crate::operations::caller::{Caller, Requester};
+use crate::operations::reference::{NodeReference, new_id};
+use crate::operations::resource::expected;
+use crate::operations::{project, rescue, template};
+
+/// Most ports of a new node; a machine with more interfaces gets the rest one by one.
+const PORTS_MAX: usize = 64;
+
+impl Api {
+    pub(crate) async fn create_node(
+        &self,
+        requester: &Requester,
+        request: v1::CreateNodeRequest,
+    ) -> Result<v1::Node, Failure> {
+        let (caller, request) = requester.identify("create_node", request)?;
+        let node = self.create(caller, request).await?;
+        self.committed_node(node)
+    }
+
+    pub(crate) async fn get_node(
+        &self,
+        requester: &Requester,
+        request: v1::GetNodeRequest,
+    ) -> Result<v1::Node, Failure> {
+        let who = &requester.who;
+        let reference: NodeReference = request.node.parse()?;
+        let freshness = Freshness::unless_stale_ok(request.stale_ok);
+        let node = match request.at_revision {
+            0 => {
+                let now = |state: &State| {
+                    let node = reference.find(state)?;
+                    project::check_look(who.project(), node)?;
+                    self.node_message_for(who, state, node)
+                };
+                self.look(freshness, now).await?
+            }
+            revision => {
+                let state = self.state(freshness).await?;
+                if who.project().is_some() {
+                    // Who has lost it sees nothing of it any more.
+                    project::check_look(who.project(), reference.find(&state)?)?;
+                }
+                self.past_node(&state, &reference, revision, who)
+            }
+        };
+        node
+    }
+
+    pub(crate) async fn get_node_firmware(
+        &self,
+        requester: &Requester,
+        request: v1::GetNodeFirmwareRequest,
+    ) -> Result<v1::NodeFirmware, Failure> {
+        let who = &requester.who;
+        let reference: NodeReference = request.node.parse()?;
+        let state = self.state(Freshness::Latest).await?;
+        let node = reference.find(&state)?;
+        project::check_look(who.project(), node)?;
+        let untold = || Failure::not_found("record of the firmware of node", &node.label());
+        let told = self.firmware_of(node)?.ok_or_else(untold)?;
+        Ok(bessemer_wire::firmware::to_proto(told.firmware, told.at, told.revision))
+    }
+
+    pub(crate) async fn validate_node(
+        &self,
+        requester: &Requester,
+        request: v1::ValidateNodeRequest,
+    ) -> Result<v1::ValidateNodeResponse, Failure> {
+        let who = &requester.who;
+        let reference: NodeReference = request.node.parse()?;
+        let state = self.state(Freshness::Latest).await?;
+        let node = reference.find(&state)?;
+        project::check_look(who.project(), node)?;
+        let verdicts =
+            self.verdicts(who.project(), &state, node, request.deployment.as_ref()).await;
+        let interfaces = verdicts.map(|(interface, verdict)| v1::InterfaceVerdict {
+            interface: interface.to_owned(),
+            result: verdict.is_ok(),
+            reason: verdict.err().map(|reason| redact::text(&reason)).unwrap_or_default(),
+        });
+        Ok(v1::ValidateNodeResponse { interfaces: interfaces.into() })
+    }
+
+    pub(crate) async fn list_nodes(
+        &self,
+        requester: &Requester,
+        request: v1::ListNodesRequest,
+    ) -> Result<v1::ListNodesResponse, Failure> {
+        let who = &requester.who;
+        self.node_page(request, who).await
+    }
+
+    pub(crate) async fn update_node(
+        &self,
+        requester: &Requester,
+        request: v1::UpdateNodeRequest,
+    ) -> Result<v1::Node, Failure> {
+        let (caller, mut request) = requester.identify("update_node", request)?;
+        self.fill_in(request.spec.get_or_insert_default());
+        let untouched = NodeSpec::default();
+        let is_held = caller.project.is_some();
+        let depends_on_current = is_held || spec::depends_on_current(&request);
+        let freshness = if depends_on_current { Freshness::Latest } else { Freshness::Any };
+        let node = self
+            .mutate(caller, &request.node, freshness, |state, node| {
+                let current =
+                    if depends_on_current { &known(state, node)?.spec } else { &untouched };
+                let changes = spec::changes_from_proto(&request, current)?;
+                for change in &changes {
+                    if let FieldChange::DeployInterface(Some(interface)) = change
+                        && known(state, node)?.spec.deploy_interface != Some(*interface)
+                    {
+                        self.check_enabled("spec.deploy_interface", *interface)?;
+                    }
+                }
+                let mut expected_version = expected(request.version);
+                if is_held {
+                    spec::check_destination(&request, &changes, current)?;
+                    if changes.iter().any(is_of_driver) {
+                        expected_version =
+                            Some(judged_version(known(state, node)?, request.version)?);
+                    }
+                }
+                Ok(CommandBody::UpdateNode { node, expected_version, changes })
+            })
+            .await?;
+        self.committed_node(node)
+    }
+
+    pub(crate) async fn delete_node(
+        &self,
+        requester: &Requester,
+        request: v1::DeleteNodeRequest,
+    ) -> Result<v1::DeleteNodeResponse, Failure> {
+        let (caller, request) = requester.identify("delete_node", request)?;
+        let expected_version = expected(request.version);
+        self.mutate(caller, &request.node, Freshness::Any, |_, node| {
+            Ok(CommandBody::DeleteNode { node, expected_version })
+        })
+        .await?;
+        Ok(v1::DeleteNodeResponse {})
+    }
+
+    pub(crate) async fn manage_node(
+        &self,
+        requester: &Requester,
+        request: v1::NodeVerbRequest,
+    ) -> Result<v1::Node, Failure> {
+        self.verb("manage_node", requester, request, ProvisionVerb::Manage).await
+    }
+
+    pub(crate) async fn inspect_node(
+        &self,
+        requester: &Requester,
+        request: v1::NodeVerbRequest,
+    ) -> Result<v1::Node, Failure> {
+        self.verb("inspect_node", requester, request, ProvisionVerb::Inspect).await
+    }
+
+    pub(crate) async fn adopt_node(
+        &self,
+        requester: &Requester,
+        request: v1::DeployNodeRequest,
+    ) -> Result<v1::Node, Failure> {
+        self.deployment("adopt_node", requester, request, |spec| {
+            required(spec).map(ProvisionVerb::Adopt)
+        })
+        .await
+    }
+
+    pub(crate) async fn clean_node(
+        &self,
+        requester: &Requester,
+        request: v1::CleanNodeRequest,
+    ) -> Result<v1::Node, Failure> {
+        let (caller, request) = requester.identify("clean_node", request)?;
+        let expected_version = expected(request.version);
+        let node = self
+            .mutate(caller, &request.node, by_runbook(&request.runbook), |state, node| {
+                let steps = if request.runbook.is_empty() {
+                    plan::clean_steps_from_proto(&request)?
+                } else {
+                    let has_steps =
+                        !(request.clean_steps.is_empty() && request.plugin_steps.is_empty());
+                    let steps =
+                        template::steps_of_runbook(state, node, &request.runbook, has_steps)?;
+                    plan::clean_steps_of_runbook(steps)
+                };
+                let verb = ProvisionVerb::Clean(steps);
+                Ok(CommandBody::Provision { node, expected_version, verb })
+            })
+            .await?;
+        self.committed_node(node)
+    }
+
+    pub(crate) async fn provide_node(
+        &self,
+        requester: &Requester,
+        request: v1::NodeVerbRequest,
+    ) -> Result<v1::Node, Failure> {
+        self.verb("provide_node", requester, request, ProvisionVerb::Provide).await
+    }
+
+    pub(crate) async fn deploy_node(
+        &self,
+        requester: &Requester,
+        request: v1::DeployNodeRequest,
+    ) -> Result<v1::Node, Failure> {
+        self.deployment("deploy_node", requester, request, |spec| {
+            required(spec).map(ProvisionVerb::Deploy)
+        })
+        .await
+    }
+
+    pub(crate) async fn rebuild_node(
+        &self,
+        requester: &Requester,
+        request: v1::DeployNodeRequest,
+    ) -> Result<v1::Node, Failure> {
+        self.deployment("rebuild_node", requester, request, |spec| Ok(ProvisionVerb::Rebuild(spec)))
+            .await
+    }
+
+    pub(crate) async fn undeploy_node(
+        &self,
+        requester: &Requester,
+        request: v1::NodeVerbRequest,
+    ) -> Result<v1::Node, Failure> {
+        self.verb("undeploy_node", requester, request, ProvisionVerb::Undeploy).await
+    }
+
+    pub(crate) async fn abort_node(
+        &self,
+        requester: &Requester,
+        request: v1::NodeVerbRequest,
+    ) -> Result<v1::Node, Failure> {
+        self.verb("abort_node", requester, request, ProvisionVerb::Abort).await
+    }
+
+    pub(crate) async fn rescue_node(
+        &self,
+        requester: &Requester,
+        mut request: v1::RescueNodeRequest,
+    ) -> Result<v1::Node, Failure> {
+        // Taken out first: what a repeat is told by is kept, and must tell nothing of the password.
+        let password = std::mem::take(&mut request.rescue_password);
+        let (caller, request) = requester.identify("rescue_node", request)?;
+        let password_hash = rescue::hash(password).await?;
+        let verb = ProvisionVerb::Rescue { password_hash };
+        self.start(caller, &request.node, request.version, verb).await
+    }
+
+    pub(crate) async fn unrescue_node(
+        &self,
+        requester: &Requester,
+        request: v1::NodeVerbRequest,
+    ) -> Result<v1::Node, Failure> {
+        self.verb("unrescue_node", requester, request, ProvisionVerb::Unrescue).await
+    }
+
+    pub(crate) async fn service_node(
+        &self,
+        requester: &Requester,
+        request: v1::ServiceNodeRequest,
+    ) -> Result<v1::Node, Failure> {
+        let (caller, request) = requester.identify("service_node", request)?;
+        let expected_version = expected(request.version);
+        let freshness = by_runbook(&request.runbook);
+        let node = self
+            .mutate(caller, &request.node, freshness, |state, node| {
+                let steps = if request.runbook.is_empty() {
+                    step::service_steps_from_proto(&request)?
+                } else {
+                    let has_steps = !request.service_steps.is_empty();
+                    template::steps_of_runbook(state, node, &request.runbook, has_steps)?
+                };
+                let verb = ProvisionVerb::Service(steps);
+                Ok(CommandBody::Provision { node, expected_version, verb })
+            })
+            .await?;
+        self.committed_node(node)
+    }
+
+    pub(crate) async fn unhold_node(
+        &self,
+        requester: &Requester,
+        request: v1::NodeVerbRequest,
+    ) -> Result<v1::Node, Failure> {
+        self.verb("unhold_node", requester, request, ProvisionVerb::Unhold).await
+    }
+
+    pub(crate) async fn set_node_power(
+        &self,
+        requester: &Requester,
+        request: v1::SetNodePowerRequest,
+    ) -> Result<v1::Node, Failure> {
+        let (caller, request) = requester.identify("set_node_power", request)?;
+        let expected_version = expected(request.version);
+        let node = self
+            .mutate(caller, &request.node, Freshness::Any, |_, node| {
+                let target = node::power_target_from_proto(request.target)?;
+                let limit_seconds = Some(request.limit_seconds).filter(|limit| *limit != 0);
+                let boot_device = match request.boot_device.as_str() {
+                    "" => None,
+                    device => Some(device.parse()?),
+                };
+                Ok(CommandBody::SetPower {
+                    node,
+                    expected_version,
+                    target,
+                    limit_seconds,
+                    boot_device,
+                })
+            })
+            .await?;
+        self.committed_node(node)
+    }
+
+    pub(crate) async fn set_node_indicator(
+        &self,
+        requester: &Requester,
+        request: v1::SetNodeIndicatorRequest,
+    ) -> Result<v1::Node, Failure> {
+        let (caller, request) = requester.identify("set_node_indicator", request)?;
+        let change = ManagementChange::Indicator(request.state.parse()?);
+        self.set_management(caller, &request.node, request.version, change).await
+    }
+
+    pub(crate) async fn set_node_boot_mode(
+        &self,
+        requester: &Requester,
+        request: v1::SetNodeBootModeRequest,
+    ) -> Result<v1::Node, Failure> {
+        let (caller, request) = requester.identify("set_node_boot_mode", request)?;
+        let change = ManagementChange::BootMode(request.boot_mode.parse()?);
+        self.set_management(caller, &request.node, request.version, change).await
+    }
+
+    pub(crate) async fn set_node_secure_boot(
+        &self,
+        requester: &Requester,
+        request: v1::SetNodeSecureBootRequest,
+    ) -> Result<v1::Node, Failure> {
+        let (caller, request) = requester.identify("set_node_secure_boot", request)?;
+        let change = ManagementChange::SecureBoot(request.enabled);
+        self.set_management(caller, &request.node, request.version, change).await
+    }
+
+    pub(crate) async fn set_node_virtual_media(
+        &self,
+        requester: &Requester,
+        request: v1::SetNodeVirtualMediaRequest,
+    ) -> Result<v1::Node, Failure> {
+        let (caller, request) = requester.identify("set_node_virtual_media", request)?;
+        let change =
+            ManagementChange::VirtualMedia(Some(request.image_url).filter(|it| !it.is_empty()));
+        self.set_management(caller, &request.node, request.version, change).await
+    }
+
+    pub(crate) async fn set_node_maintenance(
+        &self,
+        requester: &Requester,
+        request: v1::SetNodeMaintenanceRequest,
+    ) -> Result<v1::Node, Failure> {
+        let (caller, request) = requester.identify("set_node_maintenance", request)?;
+        let expected_version = expected(request.version);
+        let node = self
+            .mutate(caller, &request.node, Freshness::Any, |_, node| {
+                let reason = node::maintenance_from_proto(&request)?;
+                Ok(CommandBody::SetMaintenance { node, expected_version, reason })
+            })
+            .await?;
+        self.committed_node(node)
+    }
+}
+
+/// A runbook is read as it is now.
+const fn by_runbook(runbook: &str) -> Freshness {
+    if runbook.is_empty() { Freshness::Any } else { Freshness::Latest }
+}
+
+fn required(spec: Option<Box<DeploymentSpec>>) -> Result<Box<DeploymentSpec>, Failure> {
+    spec.ok_or_else(|| Invalid::new("deployment", "", "is required").into())
+}
+
+impl Api {
+    async fn create(
+        &self,
+        caller: Caller,
+        mut request: v1::CreateNodeRequest,
+    ) -> Result<NodeId, Failure> {
+        if let Some(spec) = &mut request.spec {
+            self.fill_in(spec);
+        }
+        let node = NodeId::new(new_id(&request.id)?);
+        let spec = spec::from_proto(request.spec.as_ref())?;
+        if let Some(interface) = spec.deploy_interface {
+            self.check_enabled("spec.deploy_interface", interface)?;
+        }
+        let body = CommandBody::CreateNode {
+            node,
+            name: spec::name_from_proto(&request.name)?,
+            spec: Box::new(spec),
+            ports: ports(&request.port_addresses)?,
+        };
+        let accepted = self.submit(caller, body).await?;
+        // A repeat is told of the node that the first attempt made.
+        Ok(match accepted.subject {
+            Some(Subject::Node(first)) => first,
+            Some(_) | None => node,
+        })
+    }
+
+    /// What the caller leaves unsaid is as this member's configuration has it.
+    fn fill_in(&self, spec: &mut v1::NodeSpec) {
+        spec.erase_devices = spec.erase_devices.or(Some(self.config.erase_devices));
+    }
+
+    async fn verb(
+        &self,
+        operation: &'static str,
+        requester: &Requester,
+        request: v1::NodeVerbRequest,
+        verb: ProvisionVerb,
+    ) -> Result<v1::Node, Failure> {
+        let (caller, request) = requester.identify(operation, request)?;
+        self.start(caller, &request.node, request.version, verb).await
+    }
+
+    async fn start(
+        &self,
+        caller: Caller,
+        node: &str,
+        version: u64,
+        verb: ProvisionVerb,
+    ) -> Result<v1::Node, Failure> {
+        let expected_version = expected(version);
+        let node = self
+            .mutate(caller, node, Freshness::Any, |_, node| {
+                Ok(CommandBody::Provision { node, expected_version, verb })
+            })
+            .await?;
+        self.committed_node(node)
+    }
+
+    async fn set_management(
+        &self,
+        caller: Caller,
+        node: &str,
+        version: u64,
+        change: ManagementChange,
+    ) -> Result<v1::Node, Failure> {
+        let expected_version = expected(version);
+        let body =
+            |_: &State, node| Ok(CommandBody::SetManagement { node, expected_version, change });
+        let node = self.mutate(caller, node, Freshness::Any, body).await?;
+        self.committed_node(node)
+    }
+
+    async fn deployment(
+        &self,
+        operation: &'static str,
+        requester: &Requester,
+        request: v1::DeployNodeRequest,
+        verb: impl FnOnce(Option<Box<DeploymentSpec>>) -> Result<ProvisionVerb, Failure>,
+    ) -> Result<v1::Node, Failure> {
+        let (caller, request) = requester.identify(operation, request)?;
+        let expected_version = expected(request.version);
+        // Its error counts only if the request is not a retry of one that has an outcome.
+        let examined = match request.deployment {
+            Some(given) => self.examine_image(caller.project.as_deref(), given).await.map(Some),
+            None => Ok(None),
+        };
+        let node = self
+            .mutate(caller, &request.node, Freshness::Latest, |state, node| {
+                let current = known(state, node)?;
+                let spec = examined?
+                    .map(|given| self.deployment_for(state, current, &given).map(Box::new));
+                let verb = verb(spec.transpose()?)?;
+                let deployed = match &verb {
+                    ProvisionVerb::Deploy(spec) | ProvisionVerb::Rebuild(Some(spec)) => {
+                        Some(&**spec)
+                    }
+                    ProvisionVerb::Rebuild(None) => {
+                        current.deployment.as_ref().map(|held| &held.spec)
+                    }
+                    // An adoption deploys nothing.
+                    _ => None,
+                };
+                deployed.map_or(Ok(()), |spec| self.check_deployment_enabled(spec))?;
+                Ok(CommandBody::Provision { node, expected_version, verb })
+            })
+            .await?;
+        self.committed_node(node)
+    }
+
+    /// Puts a command about the node that `reference` means to the ledger, once for each command id.
+    ///
+    /// The ledger itself repeats the first outcome. It is looked up here too because a name may mean nothing, or
+    /// another node, once the command is done.
+    async fn mutate(
+        &self,
+        caller: Caller,
+        reference: &str,
+        freshness: Freshness,
+        body: impl FnOnce(&State, NodeId) -> Result<CommandBody, Failure>,
+    ) -> Result<NodeId, Failure> {
+        let reference: NodeReference = reference.parse()?;
+        // What a name means, and whose a node is, counts as it is now.
+        let freshness = match reference {
+            NodeReference::Id(_) if caller.project.is_none() => freshness,
+            NodeReference::Id(_) | NodeReference::Name(_) => Freshness::Latest,
+        };
+        let decided = self.look(freshness, |state| {
+            let is_free = caller.project.is_none();
+            let first = state.first_outcome(caller.command_id, caller.fingerprint);
+            if let Some(first) = first.filter(|_| is_free) {
+                let node = match first?.subject {
+                    Some(Subject::Node(node)) => node,
+                    Some(_) | None => reference.id(state)?,
+                };
+                return Ok((node, None));
+            }
+            let node = reference.id(state)?;
+            let body = body(state, node)?;
+            project::check_change(caller.project.as_deref(), state, node, &body)?;
+            Ok::<_, Failure>((node, Some(body)))
+        });
+        let (node, body) = decided.await??;
+        if let Some(body) = body {
+            self.submit(caller, body).await?;
+        }
+        Ok(node)
+    }
+
+    /// The node after a command that this member has applied.
+    fn committed_node(&self, node: NodeId) -> Result<v1::Node, Failure> {
+        self.ledger.look(|state| Ok(self.node_message(state, known(state, node)?)))
+    }
+}
+
+fn known(state: &State, node: NodeId) -> Result<&Node, Failure> {
+    state.node(node).ok_or_else(|| Failure::not_found("node", &node.to_string()))
+}
+
+/// Whether a change is about how the BMC is reached, or its secrets.
+const fn is_of_driver(change: &FieldChange) -> bool {
+    matches!(
+        change,
+        FieldChange::Driver(_) | FieldChange::DriverInfo(_) | FieldChange::DriverInfoKey(..)
+    )
+}
+
+/// The version that a node must still have for changes that were judged by it as it is: no other change may come between.
+/// `version` is the one that the caller asks for; 0 stands for any.
+fn judged_version(node: &Node, version: u64) -> Result<u64, Rejection> {
+    // One that is still to come would be reached by just such a change.
+    if version > node.version {
+        return Err(Rejection::VersionConflict {
+            node: node.label(),
+            expected: version,
+            current: node.version,
+        });
+    }
+    Ok(expected(version).unwrap_or(node.version))
+}
+
+fn ports(addresses: &[String]) -> Result<Vec<(PortId, MacAddress)>, Invalid> {
+    if addresses.len() > PORTS_MAX {
+        let reason = format!("are more than {PORTS_MAX}; add the others with CreatePort");
+        return Err(Invalid::new("port_addresses", &addresses.len().to_string(), reason));
+    }
+    addresses
+        .iter()
+        .map(|address| {
+            let address = address
+                .parse()
+                .map_err(|invalid| Invalid { field: "port_addresses".to_owned(), ..invalid })?;
+            Ok((PortId::new(Uuid::now_v7()), address))
+        })
+        .collect()
+}

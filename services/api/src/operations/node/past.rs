@@ -1,0 +1,103 @@
+//! Nodes as they were, folded anew from the events they had until then.
+
+use bessemer_access::Who;
+use bessemer_domain::ids::NodeId;
+use bessemer_domain::{EventRecord, Invalid, Revision, State, Subject};
+use bessemer_proto::v1;
+use bessemer_wire::Failure;
+
+use crate::operations::api::Api;
+use crate::operations::event::{filter, reached};
+use crate::operations::ledger_error;
+use crate::operations::project::check_look;
+use crate::operations::reader::visible_to;
+use crate::operations::reference::NodeReference;
+
+/// Events read from the store at once.
+const BATCH: usize = 1000;
+
+impl Api {
+    /// The node as it was when history had come to `revision`, if it was a node of the caller's then. Where the conductors of that
+    /// time are known too, it also says who drove the node and what it was waiting for.
+    pub(super) fn past_node(
+        &self,
+        state: &State,
+        reference: &NodeReference,
+        revision: u64,
+        who: &Who,
+    ) -> Result<v1::Node, Failure> {
+        let revision = reached("at_revision", revision, state)?;
+        let id = reference.id(state)?;
+        let mut records = Vec::new();
+        if !self.records_until(state, Subject::Node(id), revision, &mut records)? {
+            let what = format!("the first events of node {id}");
+            let first = self.ledger.dropped().revision.next().0;
+            return Err(Failure::EventsDropped { what, first });
+        }
+        let mut knows_conductors = true;
+        for conductor in state.conductors() {
+            let subject = Subject::Conductor(conductor.id.clone());
+            knows_conductors &= self.records_until(state, subject, revision, &mut records)?;
+        }
+        let past = State::of_subjects(&records);
+        let Some(node) = past.node(id) else { return Err(self.absent(id, revision, &records)?) };
+        check_look(who.project(), node)?;
+        let mut message = bessemer_wire::node::to_proto(&past, visible_to(who, node)?.as_ref());
+        if !knows_conductors && let Some(status) = &mut message.status {
+            (status.conductor, status.waiting_on) = (String::new(), None);
+        }
+        Ok(message)
+    }
+
+    /// Reads a subject's events up to a revision. False, and none of them, when its first one is kept no more.
+    fn records_until(
+        &self,
+        state: &State,
+        subject: Subject,
+        revision: Revision,
+        records: &mut Vec<EventRecord>,
+    ) -> Result<bool, Failure> {
+        let mut sequence = 0;
+        loop {
+            let batch = self.ledger.subject_events_after(&subject, sequence, BATCH);
+            let batch = batch.map_err(ledger_error::loading)?;
+            if batch.is_empty() {
+                return Ok(sequence >= state.version_of(&subject));
+            }
+            for stored in batch {
+                let record = filter::record(&stored)?;
+                if record.sequence != sequence + 1 {
+                    return Ok(false);
+                }
+                if stored.revision > revision {
+                    return Ok(true);
+                }
+                sequence = record.sequence;
+                records.push(record);
+            }
+        }
+    }
+
+    /// Why there is no such node at a revision.
+    fn absent(
+        &self,
+        id: NodeId,
+        revision: Revision,
+        records: &[EventRecord],
+    ) -> Result<Failure, Failure> {
+        let subject = Subject::Node(id);
+        let deleted = records.iter().rfind(|record| record.subject == subject);
+        let reason = if let Some(deleted) = deleted {
+            format!("is after node {id} was deleted, at revision {}", deleted.revision)
+        } else {
+            let first = self.ledger.subject_events_after(&subject, 0, 1);
+            match first.map_err(ledger_error::loading)?.first() {
+                Some(first) => {
+                    format!("is before node {id} was created, at revision {}", first.revision)
+                }
+                None => return Ok(Failure::not_found("node", &id.to_string())),
+            }
+        };
+        Ok(Invalid::new("at_revision", &revision.to_string(), reason).into())
+    }
+}

@@ -1,0 +1,58 @@
+//! Relays the requests of ironic-python-agent to the conductor of its node. A member keeps nothing about an agent, so any
+//! member can take any request.
+
+use bessemer_domain::Rejection;
+use bessemer_domain::ids::NodeId;
+use bessemer_proto::v1;
+use bessemer_wire::Failure;
+use bessemer_wire::python_agent::awaits_inventory;
+
+use crate::operations::api::{Api, Freshness};
+use crate::operations::lookup::{conductor_address, digest};
+use crate::upstream::conductors;
+
+impl Api {
+    /// Takes the inventory that an agent sends at every boot. If its node is being inspected, the agent becomes the node's.
+    /// Returns the node and the agent's token.
+    pub(crate) async fn relay_inventory(
+        &self,
+        machine: &v1::LookupRequest,
+        inventory: v1::Inventory,
+    ) -> Result<(NodeId, String), Failure> {
+        let (state, node) = self.node_of_machine(machine).await?;
+        // For other work the agent's lookup follows, which a bound token would refuse.
+        if !awaits_inventory(&node) {
+            let (node, state) = (node.label(), node.provision.state);
+            return Err(Rejection::AgentNotExpected { node, state }.into());
+        }
+        let address = conductor_address(&state, &node)?;
+        let token = self.bind(&state, &node, "").await?;
+        let request = v1::RelayInventoryRequest {
+            node_id: node.id.to_string(),
+            agent_token: token.clone(),
+            inventory: Some(inventory),
+        };
+        conductors::relay_inventory(&self.transport, &address, request).await?;
+        Ok((node.id, token))
+    }
+
+    pub(crate) async fn relay_heartbeat(
+        &self,
+        heartbeat: v1::RelayHeartbeatRequest,
+    ) -> Result<(), Failure> {
+        let id: NodeId = heartbeat.node_id.parse()?;
+        let address = self.look(Freshness::Latest, |state| {
+            let node = state.node(id).ok_or_else(|| Failure::not_found("node", &id.to_string()))?;
+            if node
+                .agent
+                .as_ref()
+                .is_none_or(|agent| agent.token_digest != digest(&heartbeat.agent_token))
+            {
+                return Err(Failure::SessionNotAdmitted { node: node.label() });
+            }
+            conductor_address(state, node)
+        });
+        let address = address.await??;
+        conductors::relay_heartbeat(&self.transport, &address, heartbeat).await
+    }
+}

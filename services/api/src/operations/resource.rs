@@ -1,0 +1,129 @@
+//! Resources that are what their callers say of them: how they are read and changed is the same for all kinds.
+
+use bessemer_domain::resource::{Edit, Resource, Resources, Spec};
+use bessemer_domain::{CommandBody, State};
+use bessemer_wire::Failure;
+use prost::Message;
+use uuid::Uuid;
+
+use crate::operations::api::{Api, Freshness};
+use crate::operations::caller::Caller;
+use crate::operations::page;
+use crate::operations::reference::NodeReference;
+
+/// One kind of them: where they are, and how they are told.
+pub(crate) struct Kind<S: Spec, M> {
+    pub(crate) all: fn(&State) -> &Resources<S>,
+    /// The command that is an edit of what is there now, if anything is.
+    pub(crate) command: fn(Option<&S>, Edit<S>) -> CommandBody,
+    pub(crate) message: fn(&Resource<S>) -> M,
+}
+
+impl<S: Spec, M> Kind<S, M> {
+    /// Does what `edit` says by the newest state, and gives the resource as it is then.
+    pub(crate) async fn edited(
+        &self,
+        api: &Api,
+        caller: Caller,
+        edit: impl FnOnce(&State) -> Result<Edit<S>, Failure>,
+    ) -> Result<M, Failure> {
+        let id = self.edit(api, caller, edit).await?;
+        self.committed(api, id)
+    }
+
+    /// One that a command which this member has applied was about.
+    pub(crate) fn committed(&self, api: &Api, id: S::Id) -> Result<M, Failure> {
+        let missing = || Failure::not_found(S::KIND, &id.to_string());
+        api.ledger.look(|state| (self.all)(state).get(id).map(self.message).ok_or_else(missing))
+    }
+
+    /// Does what `edit` says by the newest state. Gives the id of what was edited.
+    pub(crate) async fn edit(
+        &self,
+        api: &Api,
+        caller: Caller,
+        edit: impl FnOnce(&State) -> Result<Edit<S>, Failure>,
+    ) -> Result<S::Id, Failure> {
+        let command = |state: &State| {
+            let edit = edit(state)?;
+            let before = (self.all)(state).get(edit.id()).map(|it| &it.spec);
+            Ok((edit.id(), (self.command)(before, edit)))
+        };
+        self.put(api, caller, command).await
+    }
+
+    /// Puts the command that `meant` makes of the newest state, once: a repeat is about what the first attempt was about,
+    /// whatever names mean by now.
+    pub(crate) async fn put(
+        &self,
+        api: &Api,
+        caller: Caller,
+        meant: impl FnOnce(&State) -> Result<(S::Id, CommandBody), Failure>,
+    ) -> Result<S::Id, Failure> {
+        let decided = api.look(Freshness::Latest, |state| {
+            let first = state.first_outcome(caller.command_id, caller.fingerprint).transpose()?;
+            let is_done = first.is_some();
+            if let Some(id) = first.and_then(|first| first.subject?.uuid()) {
+                return Ok((S::Id::from(id), None));
+            }
+            let (id, body) = meant(state)?;
+            Ok::<_, Failure>((id, Some(body).filter(|_| !is_done)))
+        });
+        let (id, body) = decided.await??;
+        let Some(body) = body else { return Ok(id) };
+        let accepted = api.submit(caller, body).await?;
+        Ok(accepted.subject.and_then(|subject| subject.uuid()).map_or(id, S::Id::from))
+    }
+
+    /// One by its UUID, or by what only it has.
+    pub(crate) async fn get(
+        &self,
+        api: &Api,
+        reference: &str,
+        stale_ok: bool,
+    ) -> Result<M, Failure> {
+        let look = |state: &State| find((self.all)(state), reference).map(self.message);
+        api.look(Freshness::unless_stale_ok(stale_ok), look).await?
+    }
+
+    /// A page of them, and the token for the next one. `node` leaves out those of other nodes.
+    pub(crate) async fn page(
+        &self,
+        api: &Api,
+        (size, token): (u32, &str),
+        stale_ok: bool,
+        node: &str,
+    ) -> Result<(Vec<M>, String), Failure>
+    where
+        M: Message,
+    {
+        let size = page::size(size);
+        let after = page::after(token)?.map(S::Id::from);
+        let state = api.state(Freshness::unless_stale_ok(stale_ok)).await?;
+        let node = match node {
+            "" => None,
+            reference => Some(reference.parse::<NodeReference>()?.find(&state)?.id),
+        };
+        let wanted = |it: &&Resource<S>| node.is_none() || it.spec.node() == node;
+        let all = (self.all)(&state).after(after);
+        let page = all.filter(wanted).map(|it| (it.id.into(), (self.message)(it)));
+        Ok(page::fill(page, size))
+    }
+}
+
+/// One by its UUID, or by what only it has.
+pub(crate) fn find<'a, S: Spec>(
+    all: &'a Resources<S>,
+    reference: &str,
+) -> Result<&'a Resource<S>, Failure> {
+    let found = match Uuid::parse_str(reference) {
+        Ok(id) => all.get(id.into()),
+        Err(_) => S::named(reference).and_then(|key| all.find(&key)),
+    };
+    found.ok_or_else(|| Failure::not_found(S::KIND, reference))
+}
+
+/// The version that a request asks for; 0 stands for any.
+pub(crate) fn expected(version: u64) -> Option<u64> {
+    Some(version).filter(|version| *version != 0)
+}

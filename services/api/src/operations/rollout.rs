@@ -1,0 +1,271 @@
+//! Rollouts: planned, begun, held, ended. What they do meanwhile is the ledger's.
+
+use std::collections::BTreeMap;
+
+use bessemer_domain::ids::{NodeId, NodeName, RolloutId};
+use bessemer_domain::node::{DeployInterface, ImageSpec};
+use bessemer_domain::rollout::{NODES_MAX, Rollout, RolloutSpec, RolloutVerb};
+use bessemer_domain::{CommandBody, Invalid, State, Subject};
+use bessemer_proto::v1;
+use bessemer_wire::{Failure, deployment, rollout};
+
+use crate::operations::api::{Api, Freshness, now};
+use crate::operations::caller::{Caller, Requester};
+use crate::operations::project;
+use crate::operations::reader::visible_to;
+use crate::operations::reference::{NodeReference, new_id};
+use crate::operations::template::add_steps_of_traits;
+
+impl Api {
+    pub(crate) async fn plan_rollout(
+        &self,
+        requester: &Requester,
+        request: v1::CreateRolloutRequest,
+    ) -> Result<v1::Rollout, Failure> {
+        let (caller, request) = requester.identify("plan_rollout", request)?;
+        self.planned(caller, &request).await
+    }
+
+    pub(crate) async fn create_rollout(
+        &self,
+        requester: &Requester,
+        request: v1::CreateRolloutRequest,
+    ) -> Result<v1::Rollout, Failure> {
+        let (caller, request) = requester.identify("create_rollout", request)?;
+        let created = self.begin_rollout(caller, &request).await?;
+        self.committed_rollout(created)
+    }
+
+    pub(crate) async fn get_rollout(
+        &self,
+        requester: &Requester,
+        request: v1::GetRolloutRequest,
+    ) -> Result<v1::Rollout, Failure> {
+        let who = &requester.who;
+        // Thousands of nodes take their time: no command waits for them.
+        let state = self.state(Freshness::unless_stale_ok(request.stale_ok)).await?;
+        let found = find(&state, &request.rollout)?;
+        Ok(rollout::whole_to_proto(&state, visible_to(who, found)?.as_ref()))
+    }
+
+    pub(crate) async fn list_rollouts(
+        &self,
+        requester: &Requester,
+        request: v1::ListRolloutsRequest,
+    ) -> Result<v1::ListRolloutsResponse, Failure> {
+        let who = &requester.who;
+        let freshness = Freshness::unless_stale_ok(request.stale_ok);
+        let state = self.state(freshness).await?;
+        let rollouts = newest_first(&state)
+            .into_iter()
+            .map(|it| Ok(rollout::to_proto(&state, visible_to(who, it)?.as_ref())));
+        Ok(v1::ListRolloutsResponse { rollouts: rollouts.collect::<Result<_, Failure>>()? })
+    }
+
+    pub(crate) async fn pause_rollout(
+        &self,
+        requester: &Requester,
+        request: v1::SteerRolloutRequest,
+    ) -> Result<v1::Rollout, Failure> {
+        self.steer("pause_rollout", requester, request, RolloutVerb::Pause).await
+    }
+
+    pub(crate) async fn resume_rollout(
+        &self,
+        requester: &Requester,
+        request: v1::SteerRolloutRequest,
+    ) -> Result<v1::Rollout, Failure> {
+        self.steer("resume_rollout", requester, request, RolloutVerb::Resume).await
+    }
+
+    pub(crate) async fn abort_rollout(
+        &self,
+        requester: &Requester,
+        request: v1::SteerRolloutRequest,
+    ) -> Result<v1::Rollout, Failure> {
+        self.steer("abort_rollout", requester, request, RolloutVerb::Abort).await
+    }
+
+    pub(crate) async fn report_health(
+        &self,
+        requester: &Requester,
+        request: v1::ReportHealthRequest,
+    ) -> Result<v1::RolloutNode, Failure> {
+        let (caller, request) = requester.identify("report_health", request)?;
+        self.reported(caller, &request).await
+    }
+}
+
+/// A request as the core takes it.
+struct Asked {
+    spec: RolloutSpec,
+    nodes: Vec<NodeId>,
+    image_bytes: Option<u64>,
+}
+
+impl Api {
+    async fn planned(
+        &self,
+        caller: Caller,
+        request: &v1::CreateRolloutRequest,
+    ) -> Result<v1::Rollout, Failure> {
+        let state = self.state(Freshness::Latest).await?;
+        let Asked { spec, nodes, image_bytes } = self.asked(&state, request).await?;
+        let plan = state.plan_rollout(&spec, &nodes, image_bytes)?;
+        let id = RolloutId::new(new_id(&request.id)?);
+        let planned = Rollout::new(id, spec, plan, caller.actor, now());
+        let mut message = rollout::whole_to_proto(&state, &planned);
+        // It is none yet: it has no identity, and waits for nothing.
+        if let (Some(metadata), Some(status)) = (&mut message.metadata, &mut message.status) {
+            metadata.id.clear();
+            status.state.clear();
+            status.waiting_on = None;
+        }
+        Ok(message)
+    }
+
+    async fn begin_rollout(
+        &self,
+        caller: Caller,
+        request: &v1::CreateRolloutRequest,
+    ) -> Result<RolloutId, Failure> {
+        let new = RolloutId::new(new_id(&request.id)?);
+        let state = self.state(Freshness::Latest).await?;
+        let Asked { spec, nodes, image_bytes } = self.asked(&state, request).await?;
+        let spec = Box::new(spec);
+        let body = CommandBody::CreateRollout { rollout: new, spec, nodes, image_bytes };
+        let accepted = self.submit(caller, body).await?;
+        // A repeat is told of the rollout that the first attempt began.
+        Ok(match accepted.subject {
+            Some(Subject::Rollout(first)) => first,
+            Some(_) | None => new,
+        })
+    }
+
+    async fn asked(
+        &self,
+        state: &State,
+        request: &v1::CreateRolloutRequest,
+    ) -> Result<Asked, Failure> {
+        if request.nodes.len() > NODES_MAX {
+            let reason = format!("are more than {NODES_MAX}");
+            return Err(Invalid::new("nodes", &request.nodes.len().to_string(), reason).into());
+        }
+        let id = |reference: &String| reference.parse::<NodeReference>()?.id(state);
+        let nodes = request.nodes.iter().map(id).collect::<Result<Vec<_>, Failure>>()?;
+        let given = request.spec.as_ref().and_then(|spec| spec.deployment.as_ref());
+        let is_named = given.is_none_or(|given| !given.deploy_interface.is_empty());
+        let interface = if is_named { None } else { interface_of(state, &nodes)? };
+        let mut completed = request.clone();
+        if let (Some(given), Some(spec)) = (given, &mut completed.spec) {
+            spec.deployment =
+                Some(self.examine_image(None, self.with_download_source(given, None)).await?);
+        }
+        let mut spec = rollout::spec_from_proto(&completed, interface.unwrap_or_default())?;
+        self.check_deployment_enabled(&spec.deployment).map_err(|invalid| invalid.under("spec"))?;
+        let traits = given.map(|given| given.traits.as_slice()).unwrap_or_default();
+        add_steps_of_traits(state, traits, &mut spec.deployment)
+            .map_err(|invalid| invalid.under("spec"))?;
+        let image_bytes = match &spec.deployment.image {
+            Some(image) => self.size_of(image).await,
+            None => None,
+        };
+        Ok(Asked { spec, nodes, image_bytes })
+    }
+
+    /// How large an image is when it is written, if a cache has prepared it before.
+    async fn size_of(&self, image: &ImageSpec) -> Option<u64> {
+        let wanted = deployment::image_spec_to_proto(image);
+        let held = self.image_caches.held().await;
+        let mut images = held.into_iter().filter_map(|cache| cache.images.ok()).flatten();
+        let is_same = |spec: &v1::ImageSpec| {
+            spec.source == wanted.source && spec.os_hash_value == wanted.os_hash_value
+        };
+        let found = images.find(|image| image.spec.as_ref().is_some_and(is_same))?;
+        found.resolved.map(|resolved| resolved.raw_size_bytes)
+    }
+
+    async fn steer(
+        &self,
+        operation: &'static str,
+        requester: &Requester,
+        request: v1::SteerRolloutRequest,
+        verb: RolloutVerb,
+    ) -> Result<v1::Rollout, Failure> {
+        let (caller, request) = requester.identify(operation, request)?;
+        let look = |state: &State| find(state, &request.rollout).map(|found| found.id);
+        let rollout = self.look(Freshness::Latest, look).await??;
+        self.submit(caller, CommandBody::SteerRollout { rollout, verb }).await?;
+        self.committed_rollout(rollout)
+    }
+
+    async fn reported(
+        &self,
+        caller: Caller,
+        request: &v1::ReportHealthRequest,
+    ) -> Result<v1::RolloutNode, Failure> {
+        let reference: NodeReference = request.node.parse()?;
+        let failure = rollout::failure_from_proto(request)?;
+        let look = |state: &State| {
+            let rollout = find(state, &request.rollout)?.id;
+            let node = reference.id(state)?;
+            let body = CommandBody::CallBack { rollout, node, failure };
+            project::check_change(caller.project.as_deref(), state, node, &body)?;
+            Ok::<_, Failure>((rollout, node, body))
+        };
+        let (rollout, node, body) = self.look(Freshness::Latest, look).await??;
+        self.submit(caller, body).await?;
+        let state = self.ledger.state();
+        let found = find(&state, &rollout.to_string())?;
+        let stage = found.stages(&state).find(|(its, ..)| *its == node);
+        let stage = stage.ok_or_else(|| Failure::not_found("node", &request.node))?;
+        Ok(rollout::node_to_proto(&state, stage))
+    }
+
+    fn committed_rollout(&self, id: RolloutId) -> Result<v1::Rollout, Failure> {
+        let state = self.ledger.state();
+        Ok(rollout::whole_to_proto(&state, find(&state, &id.to_string())?))
+    }
+}
+
+/// The deploy interface that the nodes have; none when there is no node.
+fn interface_of(state: &State, nodes: &[NodeId]) -> Result<Option<DeployInterface>, Failure> {
+    let known = nodes.iter().filter_map(|id| state.node(*id));
+    let found: BTreeMap<_, _> =
+        known.map(|node| (node.spec.deploy_interface().as_str(), node)).collect();
+    let mut found = found.into_iter();
+    let (first, second) = (found.next(), found.next());
+    if let (Some((one, node)), Some((other, its))) = (first, second) {
+        let reason = format!(
+            "is required: the nodes have different ones, {} `{one}` and {} `{other}`",
+            node.label(),
+            its.label()
+        );
+        return Err(Invalid::new("spec.deployment.deploy_interface", "", reason).into());
+    }
+    Ok(first.map(|(_, node)| node.spec.deploy_interface()))
+}
+
+/// All rollouts that are kept, the newest first.
+pub(crate) fn newest_first(state: &State) -> Vec<&Rollout> {
+    let mut rollouts: Vec<_> = state.rollouts().collect();
+    rollouts.sort_by_key(|rollout| std::cmp::Reverse((rollout.created_at, rollout.id)));
+    rollouts
+}
+
+/// A rollout by its id, or the newest one of that name.
+pub(crate) fn find<'a>(state: &'a State, reference: &str) -> Result<&'a Rollout, Failure> {
+    let found = match reference.parse() {
+        Ok(id) => state.rollout(id),
+        Err(_) if reference.is_empty() => {
+            return Err(Invalid::new("rollout", "", "is required: a UUID or name").into());
+        }
+        Err(_) => {
+            let name = NodeName::try_new(reference)
+                .map_err(|invalid| Invalid { field: "rollout".to_owned(), ..invalid })?;
+            let is_meant = |rollout: &&Rollout| rollout.spec.name.as_ref() == Some(&name);
+            newest_first(state).into_iter().find(is_meant)
+        }
+    };
+    found.ok_or_else(|| Failure::not_found("rollout", reference))
+}

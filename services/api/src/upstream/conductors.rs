@@ -1,0 +1,97 @@
+//! The member's client of the conductors.
+
+use std::time::Duration;
+
+use bessemer_domain::Invalid;
+use bessemer_proto::v1::conductor_console_service_client::ConductorConsoleServiceClient;
+use bessemer_proto::v1::python_agent_relay_service_client::PythonAgentRelayServiceClient;
+use bessemer_proto::v1::{
+    ConsoleRequest, ConsoleResponse, RelayHeartbeatRequest, RelayInventoryRequest,
+};
+use bessemer_runtime::chain;
+use bessemer_runtime::tls::Transport;
+use bessemer_wire::Failure;
+use futures::{Stream, StreamExt, TryStreamExt};
+use tokio::time::timeout;
+use tonic::transport::Channel;
+use tonic::{Code, Response, Status};
+use tonic_types::StatusExt;
+
+use super::{RelayError, Relayed};
+
+/// Clients try another member after five seconds.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A conductor waits up to 20 s for an inventory to be recorded, and the agent gives up after 30 s.
+const INVENTORY_TIMEOUT: Duration = Duration::from_secs(25);
+
+async fn call<T, F>(
+    transport: &Transport,
+    address: &str,
+    limit: Duration,
+    request: impl FnOnce(Channel) -> F,
+) -> Result<T, Status>
+where
+    F: Future<Output = Result<Response<T>, Status>>,
+{
+    let call = async {
+        let channel = bessemer_session::connect(transport, address).await;
+        request(channel.map_err(|error| Status::unavailable(chain(&error)))?).await
+    };
+    let late = |_| Status::deadline_exceeded(format!("no answer within {} s", limit.as_secs()));
+    Ok(timeout(limit, call).await.map_err(late)??.into_inner())
+}
+
+fn unreachable(status: &Status, address: &str) -> Failure {
+    let reason =
+        if status.message().is_empty() { status.code().description() } else { status.message() };
+    Failure::ConductorUnreachable { address: address.to_owned(), reason: reason.to_owned() }
+}
+
+pub(crate) async fn open_console(
+    transport: &Transport,
+    address: String,
+    requests: impl Stream<Item = ConsoleRequest> + Send + 'static,
+) -> Result<Relayed<ConsoleResponse>, RelayError> {
+    let open = |channel| async move {
+        ConductorConsoleServiceClient::new(channel).open_console(requests).await
+    };
+    let opened = call(transport, &address, TIMEOUT, open).await;
+    // A conductor's own errors have a reason; the others come from the connection.
+    let explain = move |status: Status| match status.get_details_error_info() {
+        Some(_) => RelayError(status),
+        None => unreachable(&status, &address).into(),
+    };
+    Ok(opened.map_err(&explain)?.map_err(explain).boxed())
+}
+
+pub(crate) async fn relay_heartbeat(
+    transport: &Transport,
+    address: &str,
+    heartbeat: RelayHeartbeatRequest,
+) -> Result<(), Failure> {
+    let relay = |channel| async move {
+        PythonAgentRelayServiceClient::new(channel).relay_heartbeat(heartbeat).await
+    };
+    call(transport, address, TIMEOUT, relay).await.map(drop).map_err(|status| {
+        if status.code() == Code::InvalidArgument {
+            Invalid::new("heartbeat", "…", format!("is refused: {}", status.message())).into()
+        } else {
+            unreachable(&status, address)
+        }
+    })
+}
+
+pub(crate) async fn relay_inventory(
+    transport: &Transport,
+    address: &str,
+    inventory: RelayInventoryRequest,
+) -> Result<(), Failure> {
+    let relay = |channel| async move {
+        PythonAgentRelayServiceClient::new(channel).relay_inventory(inventory).await
+    };
+    call(transport, address, INVENTORY_TIMEOUT, relay)
+        .await
+        .map(drop)
+        .map_err(|status| unreachable(&status, address))
+}

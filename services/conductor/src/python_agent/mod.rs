@@ -1,0 +1,81 @@
+//! The adapter for ironic-python-agent. Members relay its heartbeats here. For each agent the adapter holds an ordinary agent
+//! session within this process, and turns its tasks into calls of the agent's HTTP API.
+//!
+//! Nothing is stored. After a takeover, the agent's next heartbeat reaches the new conductor.
+
+mod commands;
+mod session;
+mod work;
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use bessemer_domain::ids::NodeId;
+use bessemer_proto::v1::python_agent_relay_service_server::PythonAgentRelayService;
+use bessemer_proto::v1::{RelayHeartbeatRequest, RelayInventoryRequest, RelayResponse};
+use bessemer_wire::Failure;
+use tokio_util::task::AbortOnDropHandle;
+use tonic::{Request, Response, Status};
+
+use self::commands::Commands;
+use crate::Context;
+
+/// How long an inventory may take to be recorded; the agent gives up after 30 s.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// An agent's last heartbeat, and the task that holds its session.
+type Adapter = (RelayHeartbeatRequest, AbortOnDropHandle<()>);
+
+pub(crate) struct PythonAgents {
+    context: Arc<Context>,
+    by_node: Mutex<HashMap<NodeId, Adapter>>,
+}
+
+impl PythonAgents {
+    pub(crate) fn new(context: Arc<Context>) -> Self {
+        Self { context, by_node: Mutex::default() }
+    }
+}
+
+#[tonic::async_trait]
+impl PythonAgentRelayService for PythonAgents {
+    async fn relay_heartbeat(
+        &self,
+        request: Request<RelayHeartbeatRequest>,
+    ) -> Result<Response<RelayResponse>, Status> {
+        let heartbeat = request.into_inner();
+        let node: NodeId = heartbeat.node_id.parse().map_err(Failure::Invalid)?;
+        let mut by_node = self.by_node.lock().unwrap_or_else(PoisonError::into_inner);
+        by_node.retain(|_, (_, task)| !task.is_finished());
+        if by_node.get(&node).is_none_or(|(last, _)| *last != heartbeat) {
+            let commands = Commands::new(&heartbeat).map_err(Failure::Invalid)?;
+            let task = session::run(
+                Arc::clone(&self.context),
+                node,
+                heartbeat.agent_token.clone(),
+                commands,
+            );
+            // This stops the adapter of an agent from an earlier boot.
+            by_node.insert(node, (heartbeat, AbortOnDropHandle::new(tokio::spawn(task))));
+        }
+        Ok(Response::new(RelayResponse {}))
+    }
+
+    async fn relay_inventory(
+        &self,
+        request: Request<RelayInventoryRequest>,
+    ) -> Result<Response<RelayResponse>, Status> {
+        let RelayInventoryRequest { node_id, agent_token, inventory } = request.into_inner();
+        let node: NodeId = node_id.parse().map_err(Failure::Invalid)?;
+        let report = session::report_inventory(
+            Arc::clone(&self.context),
+            node,
+            agent_token,
+            inventory.unwrap_or_default(),
+        );
+        // The response waits, or the agent's first heartbeat would open a session without the inventory.
+        tokio::time::timeout(RECORD_TIMEOUT, tokio::spawn(report)).await.ok();
+        Ok(Response::new(RelayResponse {}))
+    }
+}
