@@ -6,7 +6,7 @@ use std::time::Instant;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::{JsonMap, Node, PlanKind};
+use bessemer_domain::node::{Deployment, JsonMap, Node, PlanKind};
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as Done;
 use bessemer_proto::v1::write_image_task::Source;
@@ -23,6 +23,7 @@ use serde_json::{Value, json};
 
 use super::commands::{CommandError, Commands};
 use crate::replica::Replica;
+use crate::steps::config_drive_iso;
 
 /// Steps in which the agent writes to disks that `skip_block_devices` names.
 const STEPS_IGNORING_SKIPPED_DISKS: [&str; 4] =
@@ -67,18 +68,14 @@ pub(super) async fn perform(
     let done = match task {
         Some(Task::WriteImage(task)) => {
             let image = image_info(replica, node, &task)?;
+            let params =
+                json!({ "image_info": image, "configdrive": config_drive(replica, node)? });
             let began = Instant::now();
-            let said =
-                commands.run("standby.prepare_image", json!({ "image_info": image })).await?;
-            Done::WriteImage(written(replica, node, &said, began))
+            let response = commands.run("standby.prepare_image", params).await?;
+            Done::WriteImage(written(replica, node, &response, began))
         }
-        Some(Task::WriteConfigDrive(task)) => {
-            // The image that it has written last is not written again; only the drive is added.
-            let image = last_image(replica, node)?;
-            let params = json!({ "image_info": image, "configdrive": packed(&task.iso)? });
-            commands.run("standby.prepare_image", params).await.map_err(drive_missing)?;
-            Done::ConfigDrive(ConfigDriveReport::default())
-        }
+        // The agent has no command for it. It got the drive with the image, or its deploy steps did.
+        Some(Task::WriteConfigDrive(_)) => Done::ConfigDrive(ConfigDriveReport::default()),
         Some(Task::Sync(_)) => {
             commands.run("standby.sync", json!({})).await?;
             Done::Sync(SyncReport {})
@@ -161,6 +158,7 @@ async fn deploy_step(
     let mut params = node_and_ports(replica, node);
     params["node"]["instance_info"] =
         replica.look(|state| state.node(node).map(instance_info).unwrap_or_default()).into();
+    params["node"]["instance_info"]["configdrive"] = config_drive(replica, node)?.into();
     params["step"] = json!({ "interface": "deploy", "step": name, "args": args, "priority": 1 });
     Ok(commands.run("deploy.execute_deploy_step", params).await?)
 }
@@ -183,7 +181,16 @@ fn image_info(replica: &Replica, node: NodeId, task: &WriteImageTask) -> Result<
         let message = "ironic-python-agent gets images of whole disks only; boot our own deploy ramdisk for others";
         return Err(Refusal { reason: "NOT_SUPPORTED", message: message.to_owned() });
     }
-    let mut image = last_image(replica, node)?;
+    let deployment = deployment(replica, node)?;
+    let mut image = json!({
+        "id": deployment.id,
+        "node_uuid": node,
+        "disk_format": "raw",
+        "stream_raw_images": true,
+        "image_type": "whole-disk",
+        "os_hash_algo": deployment.image.as_ref().map(|image| &image.raw_hash_algo),
+        "os_hash_value": deployment.image.as_ref().map(|image| &image.raw_hash_value),
+    });
     match &task.source {
         Some(Source::Pack(pack)) => {
             image["urls"] = pack.urls.iter().map(|url| format!("{url}/raw")).collect();
@@ -205,38 +212,6 @@ fn image_info(replica: &Replica, node: NodeId, task: &WriteImageTask) -> Result<
     Ok(image)
 }
 
-/// The deployment's image as it is known without its place.
-fn last_image(replica: &Replica, node: NodeId) -> Result<Value, Refusal> {
-    let known = replica.look(|state| {
-        let deployment = state.node(node)?.deployment.as_ref()?;
-        let (algorithm, value) = match &deployment.image {
-            Some(image) => (image.raw_hash_algo.clone(), image.raw_hash_value.clone()),
-            // The agent requires a checksum even for the call that only adds the config drive.
-            None => ("sha256".to_owned(), "0".repeat(64)),
-        };
-        Some(json!({
-            "id": deployment.id,
-            "node_uuid": node,
-            // Read only by an agent that does not know any more that it has written it.
-            "urls": ["http://written.invalid/"],
-            "disk_format": "raw",
-            "stream_raw_images": true,
-            "image_type": "whole-disk",
-            "os_hash_algo": algorithm,
-            "os_hash_value": value,
-        }))
-    });
-    let message = || "the node holds no deployment".to_owned();
-    known.ok_or_else(|| Refusal { reason: "DEPLOYMENT_MISSING", message: message() })
-}
-
-/// An agent that was started anew since it wrote the image would write it again, and is not told from where.
-fn drive_missing(error: CommandError) -> Refusal {
-    let Refusal { reason, message } = error.into();
-    let remedy = "if the machine was started anew since its image was written, deploy it again";
-    Refusal { reason, message: format!("the config drive is not written ({remedy}): {message}") }
-}
-
 /// What is known of the image on the disk.
 fn written(replica: &Replica, node: NodeId, said: &Value, began: Instant) -> WriteReport {
     // `prepare_image: image (…) written to device /dev/sda root_uuid=…`
@@ -254,12 +229,23 @@ fn written(replica: &Replica, node: NodeId, said: &Value, began: Instant) -> Wri
     }
 }
 
-/// A config drive as Ironic sends them: gzip in base64.
-fn packed(iso: &[u8]) -> Result<String, Refusal> {
-    let mut packer = GzEncoder::new(Vec::new(), Compression::default());
-    let packed = packer.write_all(iso).and_then(|()| packer.finish());
-    let message = |error: std::io::Error| error.to_string();
-    let packed =
-        packed.map_err(|error| Refusal { reason: "CONFIG_DRIVE", message: message(error) })?;
-    Ok(STANDARD.encode(packed))
+fn deployment(replica: &Replica, node: NodeId) -> Result<Deployment, Refusal> {
+    let held =
+        replica.look(|state| Some(Deployment::clone(state.node(node)?.deployment.as_ref()?)));
+    held.ok_or_else(|| Refusal {
+        reason: "DEPLOYMENT_MISSING",
+        message: "the node holds no deployment".to_owned(),
+    })
+}
+
+/// The deployment's config drive as Ironic sends it: an ISO, gzipped and in base64.
+fn config_drive(replica: &Replica, node: NodeId) -> Result<Option<String>, Refusal> {
+    let failed = |message| Refusal { reason: "CONFIG_DRIVE", message };
+    let node = replica.look(|state| state.node(node).cloned());
+    let Some(iso) = node.as_ref().and_then(config_drive_iso).transpose().map_err(failed)? else {
+        return Ok(None);
+    };
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
+    let zipped = encoder.write_all(&iso).and_then(|()| encoder.finish());
+    Ok(Some(STANDARD.encode(zipped.map_err(|error| failed(error.to_string()))?)))
 }
