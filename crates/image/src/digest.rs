@@ -49,10 +49,10 @@ impl Algorithm {
 
     /// The algorithm of the raw image's digest, by Ironic's rule: a sha512 of the source asks for a
     /// sha512 of the raw image, anything else gets sha256. A source that is raw already and came
-    /// with a checksum keeps that one: it is the raw image's digest.
+    /// with a checksum keeps that one, unless it is an MD5.
     pub fn for_raw(given: Option<Self>, source_is_raw: bool) -> Self {
         match given {
-            Some(given) if source_is_raw => given,
+            Some(given) if source_is_raw && given != Self::Md5 => given,
             Some(Self::Sha512) => Self::Sha512,
             Some(Self::Md5 | Self::Sha256) | None => Self::Sha256,
         }
@@ -266,7 +266,7 @@ mod tests {
             (None, false, Sha256),
             (None, true, Sha256),
             (Some(Md5), false, Sha256),
-            (Some(Md5), true, Md5),
+            (Some(Md5), true, Sha256),
             (Some(Sha256), false, Sha256),
             (Some(Sha512), false, Sha512),
             (Some(Sha512), true, Sha512),

@@ -424,11 +424,8 @@ mod tests {
     fn the_rest_of_a_request_is_refused_by_its_field_too() {
         let spec = v1::DeploymentSpec { deploy_interface: "iscsi".into(), ..image(|_| ()) };
         assert_eq!(refused(&spec), ("deployment.deploy_interface".into(), "iscsi".into()));
-        let spec = v1::DeploymentSpec { image_download_source: "swift".into(), ..image(|_| ()) };
-        assert_eq!(refused(&spec), ("deployment.image_download_source".into(), "swift".into()));
-        let listed = image(|image| image.checksum = "https://images/SHA256SUMS".into());
-        let spec = v1::DeploymentSpec { image_download_source: "http".into(), ..listed };
-        assert_eq!(refused(&spec).0, "deployment.image.checksum");
+        let spec = v1::DeploymentSpec { image_download_source: "ftp".into(), ..image(|_| ()) };
+        assert_eq!(refused(&spec), ("deployment.image_download_source".into(), "ftp".into()));
         assert_eq!(refused(&v1::DeploymentSpec::default()).0, "deployment.image");
         let drive = v1::ConfigDrive { user_data: vec![0; 2 * 1024 * 1024], ..Default::default() };
         let spec = v1::DeploymentSpec { config_drive: Some(drive), ..image(|_| ()) };

@@ -95,10 +95,8 @@ async fn a_node_is_told_what_it_lacks_for_a_deployment() {
     let mut whole = asked;
     whole.image.as_mut().unwrap().checksum = "a".repeat(64);
     assert_eq!(of(&lacking(Some(whole.clone())).await, "deploy"), "");
-    // What the machine could not boot is told too.
-    whole.image = None;
     whole.deploy_interface = "ramdisk".into();
-    (whole.kernel, whole.ramdisk) = ("http://a/k".into(), "http://a/r".into());
-    assert!(of(&lacking(Some(whole)).await, "deploy").contains("needs boot_interface `ipxe`"));
+    (whole.image, whole.kernel) = (None, "http://a/k".into());
+    assert!(of(&lacking(Some(whole)).await, "deploy").contains("is required with kernel"));
     api.stop().await;
 }

@@ -63,7 +63,7 @@ async fn convert_file(
     });
     let (file, again, source, is_raw) = opened.await?;
     let source_bytes = source.source_bytes();
-    if is_raw {
+    if is_raw && preparation.needs_one_digest() {
         let packed = preparation.blocking(move |preparation| {
             let failed = |error| PrepareError::Disk {
                 source_url: preparation.source_url().to_owned(),

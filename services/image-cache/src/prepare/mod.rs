@@ -195,6 +195,11 @@ impl Preparation {
         self.expected.map(|digest| digest.algorithm())
     }
 
+    /// Whether the digest of a raw source can serve as the raw image's. An MD5 cannot.
+    fn needs_one_digest(&self) -> bool {
+        self.given().is_none_or(|given| Algorithm::for_raw(Some(given), true) == given)
+    }
+
     /// Whether the source is what the caller expects.
     pub(crate) fn check_digest(&self, found: Digest) -> Result<(), PrepareError> {
         match self.expected {

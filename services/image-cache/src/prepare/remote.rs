@@ -51,7 +51,9 @@ async fn convert_download(
     if resumed_bytes == 0 {
         start = first_bytes(&mut download).await?;
         let is_raw = preparation.is_raw(&start)?;
-        if let (true, Some(total_bytes)) = (is_raw, download.total_bytes()) {
+        if let (true, Some(total_bytes)) =
+            (is_raw && preparation.needs_one_digest(), download.total_bytes())
+        {
             return stream_raw(preparation, download, start, total_bytes).await;
         }
     }

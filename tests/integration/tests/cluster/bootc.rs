@@ -239,7 +239,8 @@ async fn the_container_that_the_tag_meant_installs_itself() {
         })
         .await
         .unwrap();
-    let error = cluster.until_state("second", "active").await.unwrap_err().to_string();
+    let error =
+        cluster.until_state("second", "deploy failed").await.unwrap().status.unwrap().last_error;
     assert!(error.contains("bootc_tpm2_luks") && error.contains("cryptsetup"), "{error}");
     assert!(installed(&cluster, &other).contains("--filesystem=xfs"));
 

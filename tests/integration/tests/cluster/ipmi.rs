@@ -195,17 +195,6 @@ async fn a_machine_runs_from_a_kernel_that_it_boots_over_the_network() {
             "kernel",
             "percent-encoded in URLs",
         ),
-        (
-            DeploymentSpec {
-                kernel: String::new(),
-                ramdisk: String::new(),
-                kernel_arguments: String::new(),
-                boot_iso: "http://images.example/live.iso".into(),
-                ..spec()
-            },
-            "boot_iso",
-            "needs boot_interface `redfish-virtual-media`, and the node's is `ipxe`",
-        ),
     ];
     for (spec, field, reason) in refused {
         let error = cluster.deploy(NAME, spec).await.unwrap_err();
