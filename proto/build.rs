@@ -36,6 +36,7 @@ fn main() -> Result<()> {
     tonic_prost_build::configure()
         // Ordered, so that a retry has the same bytes and therefore the same fingerprint.
         .btree_map(".bessemer.v1.DeploymentSpec")
+        .btree_map(".bessemer.v1.NodeSpec")
         .bytes(".bessemer.raft.v1")
         .bytes(".bessemer.v1.ReplicateResponse")
         .bytes(".bessemer.v1.Event")

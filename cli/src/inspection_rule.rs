@@ -48,6 +48,9 @@ fn conditions(rule: &InspectionRule) -> Vec<String> {
 }
 
 fn actions(rule: &InspectionRule) -> Vec<String> {
+    if spec(rule).ironic.is_some() {
+        return vec!["in Ironic's syntax; see `--output json`".to_owned()];
+    }
     spec(rule).actions.iter().map(|it| words(&json(it), ["op", "field"])).collect()
 }
 
@@ -164,6 +167,7 @@ impl Fields {
             priority: self.priority,
             conditions: self.conditions.unwrap_or_default().0,
             actions: self.actions.0,
+            ironic: None,
         }
     }
 }

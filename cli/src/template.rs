@@ -153,6 +153,7 @@ impl Fields {
             traits: self.traits,
             owner: self.owner,
             extra: object(&self.extra),
+            ..TemplateSpec::default()
         }
     }
 }

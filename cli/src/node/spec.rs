@@ -80,6 +80,9 @@ pub(crate) struct SpecArguments {
     /// Why it is retired
     #[arg(long, value_name = "TEXT")]
     retired_reason: Option<String>,
+    /// Never power the machine off; reset it instead.
+    #[arg(long, value_name = "true|false")]
+    disable_power_off: Option<bool>,
 }
 
 impl SpecArguments {
@@ -111,6 +114,7 @@ impl SpecArguments {
             protected_reason: text(&self.protected_reason),
             retired: self.retired.unwrap_or_default(),
             retired_reason: text(&self.retired_reason),
+            disable_power_off: self.disable_power_off.unwrap_or_default(),
             ..NodeSpec::default()
         }
     }
@@ -138,6 +142,7 @@ impl SpecArguments {
             ("protected_reason", self.protected_reason.is_some()),
             ("retired", self.retired.is_some()),
             ("retired_reason", self.retired_reason.is_some()),
+            ("disable_power_off", self.disable_power_off.is_some()),
         ];
         let objects = [
             ("driver_info", &self.driver_info),

@@ -83,6 +83,11 @@ pub enum CommandBody {
         /// With the priorities that the agent gives them.
         steps: Vec<RequestedStep>,
     },
+    /// Moves a node from `enroll` to `available` unverified, as Ironic does for clients below API version 1.11.
+    MakeAvailable {
+        /// The node.
+        node: NodeId,
+    },
     /// Enrols a machine.
     CreateNode {
         /// Its identity.
@@ -452,6 +457,7 @@ impl CommandBody {
             Self::RaiseFeatureLevel { .. } => "raise_feature_level",
             Self::ConfigureCleaning { .. } => "configure_cleaning",
             Self::ExtendPlan { .. } => "extend_plan",
+            Self::MakeAvailable { .. } => "make_available",
             Self::CreateNode { .. } => "create_node",
             Self::UpdateNode { .. } => "update_node",
             Self::DeleteNode { .. } => "delete_node",

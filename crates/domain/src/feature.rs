@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::CommandBody;
 use crate::command::ProvisionVerb;
-use crate::node::{FieldChange, ManagementChange};
+use crate::node::{DeployInterface, FieldChange, ManagementChange, NodeSpec};
 use crate::port::PortChange;
 
 /// A set of commands, and of rules for them. Each one contains those below it.
@@ -47,6 +47,9 @@ impl FeatureLevel {
     /// From here on the site's erase priorities are part of the state.
     pub const CONFIGURES_CLEANING: Self = Self(5);
 
+    /// From here on nodes, templates and inspection rules can have all the fields that Ironic's have.
+    pub const MATCHES_IRONIC: Self = Self(5);
+
     /// Whether it is that of clusters from before there were levels.
     pub(crate) const fn is_first(&self) -> bool {
         self.0 == 0
@@ -68,9 +71,77 @@ impl ManagementChange {
     }
 }
 
+impl NodeSpec {
+    /// The level that creating such a node needs. It lists every field, so that a new one cannot be forgotten.
+    fn feature_level(&self) -> FeatureLevel {
+        let Self {
+            driver: _,
+            driver_info: _,
+            instance_info: _,
+            properties: _,
+            resource_class: _,
+            conductor_group: _,
+            boot_interface: _,
+            automated_clean: _,
+            description: _,
+            owner: _,
+            extra: _,
+            lessee: _,
+            shard: _,
+            parent_node: _,
+            traits: _,
+            network_data: _,
+            protected: _,
+            retired: _,
+            deploy_interface,
+            target_raid_config,
+            chassis,
+            boot_device,
+            erase_devices,
+            interfaces,
+            instance_name,
+            disable_power_off,
+            boot_device_persistent,
+            console_enabled,
+        } = self;
+        let matches_ironic = !interfaces.is_empty()
+            || !instance_name.is_empty()
+            || *disable_power_off
+            || *boot_device_persistent
+            || *console_enabled
+            || *deploy_interface == Some(DeployInterface::Fake)
+            || target_raid_config.as_ref().is_some_and(|config| config.requested.is_some());
+        if matches_ironic {
+            return FeatureLevel::MATCHES_IRONIC;
+        }
+        FeatureLevel(u32::from(chassis.is_some() || boot_device.is_some() || *erase_devices))
+    }
+}
+
 impl FieldChange {
-    const fn feature_level(&self) -> FeatureLevel {
+    /// Whether it sets a field to its default that no node can have yet at `level`, and can therefore be left out.
+    #[must_use]
+    pub fn is_void_at(&self, level: FeatureLevel) -> bool {
+        let mut spec = NodeSpec::default();
+        self.apply(&mut None, &mut spec);
+        self.feature_level() >= FeatureLevel::MATCHES_IRONIC
+            && level < FeatureLevel::MATCHES_IRONIC
+            && spec == NodeSpec::default()
+    }
+
+    fn feature_level(&self) -> FeatureLevel {
+        let needs = |is_new| if is_new { FeatureLevel::MATCHES_IRONIC } else { FeatureLevel(0) };
         match self {
+            Self::Interface(..)
+            | Self::Interfaces(_)
+            | Self::InstanceName(_)
+            | Self::DisablePowerOff(_)
+            | Self::BootDevicePersistent(_)
+            | Self::ConsoleEnabled(_) => FeatureLevel::MATCHES_IRONIC,
+            Self::DeployInterface(to) => needs(*to == Some(DeployInterface::Fake)),
+            Self::TargetRaidConfig(to) => {
+                needs(to.as_ref().is_some_and(|config| config.requested.is_some()))
+            }
             Self::Name(..)
             | Self::Driver(..)
             | Self::DriverInfo(..)
@@ -81,7 +152,6 @@ impl FieldChange {
             | Self::PropertiesKey(..)
             | Self::ResourceClass(..)
             | Self::ConductorGroup(..)
-            | Self::DeployInterface(..)
             | Self::BootInterface(..)
             | Self::AutomatedClean(..)
             | Self::Description(..)
@@ -93,7 +163,6 @@ impl FieldChange {
             | Self::ParentNode(..)
             | Self::Traits(..)
             | Self::Trait(..)
-            | Self::TargetRaidConfig(..)
             | Self::NetworkData(..)
             | Self::Protected(..)
             | Self::ProtectedReason(..)
@@ -136,8 +205,17 @@ impl CommandBody {
             | Self::ReportHealth { .. }
             | Self::CallBack { .. }
             | Self::BeginPower { .. } => true,
-            Self::CreateNode { spec, .. } => {
-                spec.chassis.is_some() || spec.boot_device.is_some() || spec.erase_devices
+            Self::CreateNode { spec, .. } => return spec.feature_level(),
+            Self::MakeAvailable { .. } => return FeatureLevel::MATCHES_IRONIC,
+            Self::CreateTemplate { spec, .. } | Self::UpdateTemplate { spec, .. }
+                if spec.is_extended() =>
+            {
+                return FeatureLevel::MATCHES_IRONIC;
+            }
+            Self::CreateInspectionRule { spec, .. } | Self::UpdateInspectionRule { spec, .. }
+                if spec.ironic.is_some() =>
+            {
+                return FeatureLevel::MATCHES_IRONIC;
             }
             Self::UpdateNode { changes, .. } => {
                 return changes.iter().map(FieldChange::feature_level).max().unwrap_or_default();

@@ -165,6 +165,7 @@ pub fn check_boot_files(
         | DeployInterface::Bootc
         | DeployInterface::Anaconda
         | DeployInterface::Noop
+        | DeployInterface::Fake
         | DeployInterface::Autodetect => Ok(()),
     }
 }
@@ -188,6 +189,10 @@ pub fn check_plan(
     plan: &Plan,
     ramdisks: Ramdisks,
 ) -> Result<(), Problem> {
+    if is_pretended(state, node, plan.kind) {
+        return Ok(());
+    }
+    check_steps(node, plan)?;
     let installs = plan.steps.iter().any(|planned| planned.step == Step::RunInstaller);
     if plan.kind == PlanKind::Deploy && (installs || plan.uses_agent()) {
         check_deployment(node, node.deployment.as_ref().map(|deployment| &deployment.spec))?;
@@ -207,6 +212,47 @@ pub fn check_plan(
     } else {
         check_disks(node)
     }
+}
+
+/// Whether a plan is only pretended, as Ironic's `fake` interfaces do it: that of a simulated node that has no agent to boot.
+#[must_use]
+pub fn is_pretended(state: &State, node: &Node, kind: PlanKind) -> bool {
+    let is_fake = |kind| node.spec.interfaces.get(kind).is_some_and(|name| name == "fake");
+    let is_chosen = match kind {
+        PlanKind::Inspect => is_fake("inspect"),
+        PlanKind::Rescue => is_fake("rescue"),
+        PlanKind::Clean => node.spec.deploy_interface == Some(DeployInterface::Fake),
+        PlanKind::Verify
+        | PlanKind::Deploy
+        | PlanKind::Undeploy
+        | PlanKind::ManualClean
+        | PlanKind::Adopt
+        | PlanKind::Unrescue
+        | PlanKind::Service
+        | PlanKind::AbortService => return false,
+    };
+    node.spec.driver == "fake" && (is_chosen || !lookup::can_be_found(state, node))
+}
+
+/// Refuses steps that the node's settings rule out.
+fn check_steps(node: &Node, plan: &Plan) -> Result<(), Problem> {
+    let problem = |reason, message| Err(Problem { reason, message });
+    for step in plan.steps.iter().map(|planned| &planned.step) {
+        if node.spec.disable_power_off && matches!(step, Step::PowerOff(_) | Step::RunInstaller) {
+            return problem(
+                "POWER_OFF_DISABLED",
+                format!("{step} powers the machine off, which disable_power_off forbids"),
+            );
+        }
+        if let Some(config) =
+            node.spec.target_raid_config.as_ref().filter(|_| *step == Step::CreateRaid)
+        {
+            config.check_supported(node.spec.interface("raid")).or_else(|reason| {
+                problem("RAID_UNSUPPORTED", format!("target_raid_config {reason}"))
+            })?;
+        }
+    }
+    Ok(())
 }
 
 fn names_iso(node: &Node) -> bool {

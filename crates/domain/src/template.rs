@@ -57,6 +57,7 @@ pub struct TemplateSpec {
     /// What it is for.
     pub kind: TemplateKind,
     /// Unique among those of its kind.
+    #[serde(deserialize_with = "any_name")]
     pub name: Trait,
     /// In the caller's words.
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -72,6 +73,19 @@ pub struct TemplateSpec {
     /// Free for the caller.
     #[serde(default, skip_serializing_if = "JsonMap::is_empty")]
     pub extra: JsonMap,
+    /// Whether every project may use the runbook; otherwise only its owner. Unset means yes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub public: Option<bool>,
+    /// The names and arguments of the steps are checked when they are used, as in Ironic.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub defer_checks: bool,
+    /// The `order` that a client of the Ironic API gave each step. Empty means 1, 2, 3 and so on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub orders: Vec<u32>,
+}
+
+fn any_name<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Trait, D::Error> {
+    Trait::runbook_name(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
 }
 
 impl Spec for TemplateSpec {
@@ -104,7 +118,24 @@ impl TemplateSpec {
             let reason = "are given, but a deploy template is found by its name, which is a trait";
             return Err(Invalid::new("spec.traits", &self.traits.len().to_string(), reason));
         }
+        if self.defer_checks {
+            return Ok(());
+        }
         check_template_steps("spec.steps", &self.steps, self.kind == TemplateKind::Runbook)
+    }
+
+    /// Whether it uses anything that came with feature level 5.
+    pub(crate) fn is_extended(&self) -> bool {
+        self.public.is_some()
+            || self.defer_checks
+            || !self.orders.is_empty()
+            || self.name.as_str().parse::<Trait>().is_err()
+    }
+
+    /// Whether users of a project may run it.
+    #[must_use]
+    pub fn is_usable_by(&self, project: &str) -> bool {
+        self.public != Some(false) || self.owner == project
     }
 
     /// Whether it is meant for something with these traits.

@@ -61,6 +61,24 @@ pub fn unclaimed<'a>() -> BoxFuture<'a, ()> {
 /// only that the BMC took the order. Errors name BMC, request and answer, hold no secret, and say whether another
 /// attempt can help ([`HardwareError::is_retryable`]).
 pub trait Bmc: Debug + Send + Sync {
+    /// Resets a running machine without removing its power. With `gracefully`, its operating system is asked to.
+    fn reset<'a>(
+        &'a self,
+        _gracefully: bool,
+        _entitled: Entitled<'a>,
+    ) -> BoxFuture<'a, Result<(), HardwareError>> {
+        let refused =
+            HardwareError::NotSupported { driver: "custom", operation: "reset a machine" };
+        Box::pin(std::future::ready(Err(refused)))
+    }
+
+    /// The type and limits of each BIOS setting, with the keys of Ironic's API. Empty if the BMC has no registry.
+    fn bios_registry(
+        &self,
+    ) -> BoxFuture<'_, Result<serde_json::Map<String, serde_json::Value>, HardwareError>> {
+        Box::pin(std::future::ready(Ok(serde_json::Map::new())))
+    }
+
     /// Whether the machine is on. Changes nothing, so anybody may ask.
     fn is_on(&self) -> BoxFuture<'_, Result<bool, HardwareError>>;
 

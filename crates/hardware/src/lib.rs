@@ -11,6 +11,7 @@ mod error;
 pub mod fake;
 mod firmware;
 pub mod ipmi;
+pub mod manual;
 mod poll;
 pub mod redfish;
 mod system;

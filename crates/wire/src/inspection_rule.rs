@@ -3,7 +3,7 @@
 use bessemer_domain::Invalid;
 use bessemer_domain::ids::NodeName;
 use bessemer_domain::inspection::{
-    Action, Condition, InspectionRule, InspectionRuleSpec, Multiple,
+    Action, Condition, InspectionRule, InspectionRuleSpec, IronicRule, Multiple,
 };
 use bessemer_proto::v1;
 use prost::Message;
@@ -27,9 +27,24 @@ pub fn to_proto(rule: &InspectionRule) -> v1::InspectionRule {
             priority: spec.priority,
             conditions: spec.conditions.iter().map(condition_to_proto).collect(),
             actions: spec.actions.iter().map(action_to_proto).collect(),
+            ironic: spec.ironic.as_ref().map(ironic_to_proto),
         }),
         version: rule.version,
     }
+}
+
+fn ironic_to_proto(rule: &IronicRule) -> prost_types::Struct {
+    let shown = if rule.sensitive {
+        serde_json::json!({ "sensitive": true })
+    } else {
+        serde_json::json!(rule)
+    };
+    json::stored_to_proto(&serde_json::from_value(shown).unwrap_or_default())
+}
+
+fn ironic_from_proto(given: &prost_types::Struct) -> Result<IronicRule, Invalid> {
+    serde_json::from_value(json::object_from_proto("spec.ironic", given)?.into())
+        .map_err(|error| Invalid::new("spec.ironic", "…", format!("is not a rule: {error}")))
 }
 
 fn condition_to_proto(condition: &Condition) -> v1::InspectionCondition {
@@ -82,6 +97,7 @@ pub fn spec_from_proto(
         priority: given.priority,
         conditions: conditions.collect::<Result<_, _>>()?,
         actions: actions.collect::<Result<_, _>>()?,
+        ironic: given.ironic.as_ref().map(ironic_from_proto).transpose()?,
     };
     spec.check()?;
     Ok(spec)

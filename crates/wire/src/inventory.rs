@@ -1,6 +1,8 @@
 //! What machines are made of.
 
-use bessemer_domain::node::{Disk, Inventory, NetworkInterface};
+use bessemer_domain::node::{
+    Disk, InterfaceDetails, Inventory, InventoryDetails, NetworkInterface,
+};
 use bessemer_proto::v1;
 
 /// The inventory as a message.
@@ -16,6 +18,24 @@ pub fn to_proto(inventory: &Inventory) -> v1::Inventory {
         system_vendor: inventory.system_vendor.clone(),
         system_product: inventory.system_product.clone(),
         system_serial: inventory.system_serial.clone(),
+        details: inventory.details.as_ref().map(|details| v1::InventoryDetails {
+            hostname: details.hostname.clone(),
+            bios_vendor: details.bios_vendor.clone(),
+            bios_version: details.bios_version.clone(),
+            bios_date: details.bios_date.clone(),
+            cpu_flags: details.cpu_flags.clone(),
+            cpu_mhz: details.cpu_mhz,
+            interfaces: details
+                .interfaces
+                .iter()
+                .map(|it| v1::InterfaceDetails {
+                    name: it.name.clone(),
+                    vendor: it.vendor.clone(),
+                    product: it.product.clone(),
+                    speed_mbps: it.speed_mbps,
+                })
+                .collect(),
+        }),
     }
 }
 
@@ -32,6 +52,26 @@ pub fn from_proto(inventory: v1::Inventory) -> Inventory {
         system_vendor: inventory.system_vendor,
         system_product: inventory.system_product,
         system_serial: inventory.system_serial,
+        details: inventory.details.map(|details| {
+            Box::new(InventoryDetails {
+                hostname: details.hostname,
+                bios_vendor: details.bios_vendor,
+                bios_version: details.bios_version,
+                bios_date: details.bios_date,
+                cpu_flags: details.cpu_flags,
+                cpu_mhz: details.cpu_mhz,
+                interfaces: details
+                    .interfaces
+                    .into_iter()
+                    .map(|it| InterfaceDetails {
+                        name: it.name,
+                        vendor: it.vendor,
+                        product: it.product,
+                        speed_mbps: it.speed_mbps,
+                    })
+                    .collect(),
+            })
+        }),
     }
 }
 
@@ -130,7 +170,7 @@ mod tests {
                 texts.try_into().expect("five were drawn");
             let inventory = v1::Inventory {
                 cpu_architecture, cpu_model, cpu_count, memory_bytes, disks, interfaces,
-                system_vendor, system_product, system_serial,
+                system_vendor, system_product, system_serial, details: None,
             };
             prop_assert_eq!(to_proto(&from_proto(inventory.clone())), inventory);
         }

@@ -45,6 +45,11 @@ const SPEC_FIELDS: &[&str] = &[
     "retired",
     "protected_reason",
     "retired_reason",
+    "interfaces",
+    "instance_name",
+    "disable_power_off",
+    "boot_device_persistent",
+    "console_enabled",
 ];
 
 /// The keys of `driver_info` that say to whom its secrets are sent.
@@ -90,6 +95,11 @@ pub fn from_proto(spec: Option<&v1::NodeSpec>) -> Result<NodeSpec, Invalid> {
         network_data: network_data(spec)?,
         protected: spec.protected.then(|| protected_reason(spec)).transpose()?,
         retired: spec.retired.then(|| retired_reason(spec)).transpose()?,
+        interfaces: spec.interfaces.clone(),
+        instance_name: short("spec.instance_name", &spec.instance_name)?,
+        disable_power_off: spec.disable_power_off,
+        boot_device_persistent: spec.boot_device_persistent,
+        console_enabled: spec.console_enabled,
     })
 }
 
@@ -190,7 +200,7 @@ fn unknown(path: &str) -> Invalid {
     let reason = format!(
         "is not a field that can be updated; there are: name, spec, spec.FIELD with FIELD one of {}, \
          and spec.driver_info.KEY, spec.instance_info.KEY, spec.properties.KEY, spec.extra.KEY, \
-         spec.traits.TRAIT",
+         spec.interfaces.KIND, spec.traits.TRAIT",
         SPEC_FIELDS.join(", ")
     );
     Invalid::new("update_mask", path, reason)
@@ -238,6 +248,13 @@ fn field_changes(
         "protected_reason" => FieldChange::ProtectedReason(protected_reason(spec)?),
         "retired" => FieldChange::Retired(spec.retired),
         "retired_reason" => FieldChange::RetiredReason(retired_reason(spec)?),
+        "interfaces" => FieldChange::Interfaces(spec.interfaces.clone()),
+        "instance_name" => {
+            FieldChange::InstanceName(short("spec.instance_name", &spec.instance_name)?)
+        }
+        "disable_power_off" => FieldChange::DisablePowerOff(spec.disable_power_off),
+        "boot_device_persistent" => FieldChange::BootDevicePersistent(spec.boot_device_persistent),
+        "console_enabled" => FieldChange::ConsoleEnabled(spec.console_enabled),
         _ => key_change(path, field, spec, current)?,
     };
     Ok(vec![change])
@@ -277,6 +294,10 @@ fn key_change(
         "extra" => {
             let value = value(spec.extra.as_ref())?;
             FieldChange::ExtraKey(key, value)
+        }
+        "interfaces" => {
+            let name = spec.interfaces.get(&key).cloned();
+            FieldChange::Interface(key, name)
         }
         "traits" => {
             let is_set = spec.traits.contains(&key);

@@ -63,6 +63,23 @@ pub fn service_steps_from_proto(
     ordered_from_proto("service_steps", &request.service_steps)
 }
 
+/// The steps of a template. With `defer_checks`, one of an unknown interface keeps its full name.
+pub(crate) fn template_steps_from_proto(
+    steps: &[v1::RequestedStep],
+    is_runbook: bool,
+    defer_checks: bool,
+) -> Result<Vec<RequestedStep>, Invalid> {
+    let mut steps = steps.to_vec();
+    for step in steps.iter_mut().filter(|step| defer_checks && name_from_proto(step).is_err()) {
+        step.step = format!("{}.{}", std::mem::take(&mut step.interface), step.step);
+    }
+    if is_runbook {
+        ordered_from_proto("spec.steps", &steps)
+    } else {
+        requested_from_proto("spec.steps", &steps)
+    }
+}
+
 fn converted(
     field: &str,
     steps: &[v1::RequestedStep],

@@ -1,6 +1,7 @@
 //! Deploy templates and runbooks.
 
 use bessemer_domain::Invalid;
+use bessemer_domain::node::Trait;
 use bessemer_domain::template::{Template, TemplateKind, TemplateSpec};
 use bessemer_proto::v1;
 
@@ -29,6 +30,9 @@ pub fn spec_to_proto(spec: &TemplateSpec) -> v1::TemplateSpec {
         traits: spec.traits.iter().map(ToString::to_string).collect(),
         owner: spec.owner.clone(),
         extra: Some(json::stored_to_proto(&spec.extra)),
+        public: spec.public,
+        defer_checks: spec.defer_checks,
+        orders: spec.orders.clone(),
     }
 }
 
@@ -39,22 +43,27 @@ pub fn spec_to_proto(spec: &TemplateSpec) -> v1::TemplateSpec {
 pub fn spec_from_proto(given: Option<&v1::TemplateSpec>) -> Result<TemplateSpec, Invalid> {
     let given = given.ok_or_else(|| Invalid::new("spec", "", "is required"))?;
     let kind: TemplateKind = given.kind.parse().map_err(|it: Invalid| it.under("spec"))?;
-    let steps = match kind {
-        TemplateKind::DeployTemplate => step::requested_from_proto("spec.steps", &given.steps)?,
-        TemplateKind::Runbook => step::ordered_from_proto("spec.steps", &given.steps)?,
+    let steps = step::template_steps_from_proto(
+        &given.steps,
+        kind == TemplateKind::Runbook,
+        given.defer_checks,
+    )?;
+    let name = match kind {
+        TemplateKind::DeployTemplate => given.name.parse(),
+        TemplateKind::Runbook => Trait::runbook_name(&given.name),
     };
     let description = "spec.description";
     let asked = TemplateSpec {
         kind,
-        name: given
-            .name
-            .parse()
-            .map_err(|invalid| Invalid { field: "spec.name".to_owned(), ..invalid })?,
+        name: name.map_err(|invalid| Invalid { field: "spec.name".to_owned(), ..invalid })?,
         description: bounded(description, &given.description, DESCRIPTION_CHARACTERS_MAX)?,
         steps,
         traits: spec::traits_from_proto(&given.traits)?,
         owner: bounded("spec.owner", &given.owner, SHORT_CHARACTERS_MAX)?,
         extra: json::from_proto("spec.extra", given.extra.as_ref())?,
+        public: given.public,
+        defer_checks: given.defer_checks,
+        orders: given.orders.iter().copied().take(given.steps.len()).collect(),
     };
     asked.check()?;
     Ok(asked)

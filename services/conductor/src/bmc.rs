@@ -1,7 +1,7 @@
 //! Orders to a machine's BMC, none of which leaves without the right to give it.
 
 use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::BootMode;
+use bessemer_domain::node::{BootMode, JsonMap, NodeSpec};
 use bessemer_hardware::{
     self as hardware, BootDevice, Firmware, FirmwareChange, HardwareError, Indicator,
     SerialConsole, SystemInfo,
@@ -30,12 +30,41 @@ impl<'a> Bmc<'a> {
         Self { context, node, epoch, machine }
     }
 
+    fn has(&self, test: impl FnOnce(&NodeSpec) -> bool) -> bool {
+        self.context
+            .replica
+            .look(|state| state.node(self.node).is_some_and(|node| test(&node.spec)))
+    }
+
+    /// Whether the node has `disable_power_off`. Then [`Self::power_off`] does nothing.
+    pub(crate) fn stays_on(&self) -> bool {
+        self.has(|spec| spec.disable_power_off)
+    }
+
+    /// Boots the machine after [`Self::power_off`] or [`Self::shut_down`]: by a reset, if those left it running.
+    pub(crate) async fn start(&self, gracefully: bool) -> Result<(), HardwareError> {
+        if !self.stays_on() || !self.is_on().await? {
+            return self.power_on().await;
+        }
+        let entitled = || self.context.entitled(self.node, self.epoch).boxed();
+        self.machine.reset(gracefully, &entitled).await
+    }
+
+    pub(crate) async fn bios_registry(&self) -> Result<JsonMap, HardwareError> {
+        self.machine.bios_registry().await
+    }
+
     /// Whether the machine is on. Changes nothing, so anybody may ask.
     pub(crate) async fn is_on(&self) -> Result<bool, HardwareError> {
         self.machine.is_on().await
     }
 
     pub(crate) async fn set_boot_device(&self, device: BootDevice) -> Result<(), HardwareError> {
+        // The operator has set the boot order. Virtual media still have to be attached.
+        if device != BootDevice::Ramdisk && self.has(|spec| spec.interface("management") == "noop")
+        {
+            return Ok(());
+        }
         let entitled = || self.context.entitled(self.node, self.epoch).boxed();
         self.machine.set_boot_device(device, &entitled).await
     }
@@ -76,11 +105,17 @@ impl<'a> Bmc<'a> {
     }
 
     pub(crate) async fn power_off(&self) -> Result<(), HardwareError> {
+        if self.stays_on() {
+            return Ok(());
+        }
         let entitled = || self.context.entitled(self.node, self.epoch).boxed();
         self.machine.power_off(&entitled).await
     }
 
     pub(crate) async fn shut_down(&self) -> Result<(), HardwareError> {
+        if self.stays_on() {
+            return Ok(());
+        }
         let entitled = || self.context.entitled(self.node, self.epoch).boxed();
         self.machine.shut_down(&entitled).await
     }

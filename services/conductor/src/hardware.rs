@@ -2,11 +2,11 @@
 
 use bessemer_domain::State;
 use bessemer_domain::ids::{ConductorId, NodeId};
-use bessemer_domain::node::{BootMode, BootRequest, Node};
+use bessemer_domain::node::{BootMode, BootRequest, Node, PowerState};
 use bessemer_hardware::fake::{AgentRunner, Fake};
 use bessemer_hardware::ipmi::Ipmi;
 use bessemer_hardware::redfish::Redfish;
-use bessemer_hardware::{Bmc, HardwareError};
+use bessemer_hardware::{Bmc, HardwareError, manual};
 
 use bessemer_secrets::{self as secrets, KeyRing};
 
@@ -48,7 +48,7 @@ impl HardwareTypes {
 
     /// What nodes may have as `driver` here.
     pub(crate) fn names(&self) -> impl Iterator<Item = &'static str> {
-        self.fake.iter().map(|_| "fake").chain(["ipmi", "redfish"])
+        self.fake.iter().map(|_| "fake").chain(["idrac", "ipmi", "manual-management", "redfish"])
     }
 
     /// The machine behind a node, for the conductor `own` under the claim with `epoch`.
@@ -75,7 +75,16 @@ impl HardwareTypes {
                 let mode = state.node(node).and_then(known_boot_mode).map(boot_mode_to_hardware);
                 Ok(Box::new(self.ipmi.machine(driver_info)?.with_boot_mode(mode)))
             }
-            ("redfish", _, Some(driver_info)) => Ok(Box::new(self.redfish.machine(driver_info)?)),
+            ("redfish" | "idrac", _, Some(driver_info)) => {
+                let boots_by_http =
+                    spec.is_some_and(|spec| spec.boot_interface_name() == "redfish-https");
+                Ok(Box::new(self.redfish.machine(driver_info)?.with_http_boot(boots_by_http)))
+            }
+            ("manual-management", ..) => {
+                let is_on =
+                    state.node(node).is_some_and(|node| node.power.state == Some(PowerState::On));
+                Ok(Box::new(manual::Machine::new(is_on)))
+            }
             _ => Err(HardwareError::UnknownDriver {
                 driver: driver.to_owned(),
                 known: self.names().collect::<Vec<_>>().join(", "),

@@ -5,8 +5,8 @@ use std::time::{Duration, SystemTime};
 use bessemer_domain::Timestamp;
 use bessemer_domain::command::CommandBody;
 use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::{BootOnce, PowerState, PowerTarget, ProvisionState};
-use bessemer_hardware::HardwareError;
+use bessemer_domain::node::{BootOnce, PowerState, PowerTarget, ProvisionState, StepStatus};
+use bessemer_hardware::{BootDevice, HardwareError};
 use bessemer_runtime::chain;
 
 use crate::Context;
@@ -32,7 +32,13 @@ pub(crate) async fn set(
             .state()
             .node(node)
             .is_some_and(|node| node.provision.state != ProvisionState::Active);
-    if is_left_running && is_on(context, node, epoch).await == Some(false) {
+    let was_interrupted = context.replica.look(|state| {
+        let plan = state.node(node).and_then(|node| node.plan.as_ref());
+        plan.is_some_and(|plan| {
+            plan.steps.iter().any(|step| !matches!(step.status, StepStatus::Done { .. }))
+        })
+    });
+    if is_left_running && was_interrupted && is_on(context, node, epoch).await == Some(false) {
         // It may have been switched on a moment ago, and its BMC not say so yet.
         tokio::time::sleep(BMC_LAG).await;
     }
@@ -137,11 +143,23 @@ async fn change_power(
     if let Some(device) = boot_device
         && let Some(node) = context.replica.state().node(node)
     {
-        bmc.set_boot_device(once(node, device)).await?;
+        let device = match once(node, device) {
+            BootDevice::Network { protocol, .. } => BootDevice::Network {
+                protocol,
+                lasting: node.spec.boot_device_persistent && node.spec.boot_device == Some(device),
+            },
+            other => other,
+        };
+        bmc.set_boot_device(device).await?;
     }
     match target {
-        PowerTarget::On | PowerTarget::Reboot | PowerTarget::SoftReboot => {
-            bmc.power_on().await?;
+        PowerTarget::On => bmc.power_on().await?,
+        PowerTarget::Reboot | PowerTarget::SoftReboot => {
+            bmc.start(target == PowerTarget::SoftReboot).await?
+        }
+        // The request comes from a plan that failed.
+        PowerTarget::Off | PowerTarget::SoftOff if bmc.stays_on() && bmc.is_on().await? => {
+            return Ok(PowerState::On);
         }
         PowerTarget::Off | PowerTarget::SoftOff | PowerTarget::Nmi => {}
     }

@@ -11,10 +11,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use bessemer_domain::Invalid;
 use bessemer_domain::ids::NodeId;
 use bessemer_domain::lease::OwnLease;
 use bessemer_domain::node::{BootMode, Inventory, Node, OfferedStep};
+use bessemer_domain::{FeatureLevel, Invalid, State};
 use bessemer_proto::v1::agent_message::Message as FromAgent;
 use bessemer_proto::v1::agent_session_service_server::AgentSessionService;
 use bessemer_proto::v1::conductor_message::Message as ToAgent;
@@ -194,6 +194,15 @@ impl Sessions {
             .then_some(Epoch(claim.epoch))
     }
 
+    /// An agent's inventory, without what members below feature level 5 could not record.
+    pub(crate) fn inventory(&self, reported: Option<bessemer_proto::v1::Inventory>) -> Inventory {
+        let mut inventory = bessemer_wire::inventory::from_proto(reported.unwrap_or_default());
+        inventory
+            .details
+            .take_if(|_| self.replica.look(State::feature_level) < FeatureLevel::MATCHES_IRONIC);
+        inventory
+    }
+
     /// Admits an agent by its first message, and returns the messages for it.
     pub(crate) async fn open(
         &self,
@@ -216,7 +225,7 @@ impl Sessions {
         outbox.try_send(Ok(ConductorMessage { message: Some(ToAgent::Welcome(welcome)) })).ok();
         let number = self.number.fetch_add(1, Ordering::Relaxed);
         let end = CancellationToken::new();
-        let inventory = bessemer_wire::inventory::from_proto(hello.inventory.unwrap_or_default());
+        let inventory = self.inventory(hello.inventory);
         let steps = hello.steps.into_iter().map(bessemer_wire::step::offered_from_proto);
         let session = Session {
             number,

@@ -44,6 +44,7 @@ pub(crate) fn decide(state: &State, command: &Command) -> Decision {
         Body::CreateNode { node, name, spec, ports } => {
             node::create(state, *node, name.as_ref(), spec, ports)
         }
+        Body::MakeAvailable { node } => node::make_available(known(state, *node)?),
         Body::UpdateNode { node, expected_version, changes } => {
             node::update(state, versioned(state, *node, *expected_version)?, changes)
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::{Decision, rules};
 use crate::event::{Event, Subject};
 use crate::ids::{NodeId, NodeName, PortId};
-use crate::node::{FieldChange, Node, NodeSpec, ProvisionState, StepStatus};
+use crate::node::{FieldChange, Node, NodeSpec, ProvisionState, StepStatus, Trigger};
 use crate::port::{MacAddress, PortSpec};
 use crate::{FeatureLevel, Invalid, Rejection, State, Timestamp};
 
@@ -43,6 +43,26 @@ pub(super) fn create(
         events.push((Subject::Port(*port), Event::PortCreated { spec: Box::new(spec) }));
     }
     Ok(events)
+}
+
+pub(super) fn make_available(node: &Node) -> Decision {
+    let from = node.provision.state;
+    if from != ProvisionState::Enroll {
+        let verb = "make available".to_owned();
+        return Err(Rejection::IllegalTransition {
+            node: node.label(),
+            state: from,
+            verb,
+            allowed: from.verbs(),
+        });
+    }
+    let change = Event::ProvisionStateChanged {
+        from,
+        to: ProvisionState::Available,
+        trigger: Trigger::Done,
+        target: None,
+    };
+    Ok(vec![(Subject::Node(node.id), change)])
 }
 
 pub(super) fn update(state: &State, node: &Node, changes: &[FieldChange]) -> Decision {
@@ -177,6 +197,7 @@ fn check_spec(state: &State, spec: &NodeSpec) -> Result<(), Rejection> {
             .map(|conductor| &conductor.registration.hardware_types)
     };
     if known().any(|types| types.contains(&spec.driver)) {
+        spec.check_interfaces()?;
         return Ok(spec
             .boot_interface()
             .check_supported_by(&spec.driver)

@@ -23,6 +23,14 @@ pub(super) fn request(
     boot_device: Option<BootOnce>,
 ) -> Decision {
     super::check_idle(node, format_args!("power {target}"))?;
+    if node.spec.disable_power_off && target.state() == PowerState::Off {
+        return Err(Invalid::new(
+            "spec.disable_power_off",
+            "true",
+            "forbids powering the machine off; reboot it, or unset the field",
+        )
+        .into());
+    }
     let limit = match limit_seconds {
         None => POWER_CHANGE_LIMIT,
         Some(seconds) if (1..=LIMIT_SECONDS_MAX).contains(&seconds) => {
@@ -39,7 +47,7 @@ pub(super) fn request(
     let next = node.spec.boot_device.filter(|next| check_boots(node, target, *next).is_ok());
     let (until, boot_device) = (state.now() + limit, boot_device.or(next));
     let mut events = vec![Event::PowerRequested { target, until, boot_device }];
-    if next.is_some() {
+    if next.is_some() && !node.spec.boot_device_persistent {
         let spec = Arc::new(NodeSpec { boot_device: None, ..NodeSpec::clone(&node.spec) });
         events.push(Event::NodeUpdated { name: node.name.clone(), spec });
     }
@@ -112,7 +120,9 @@ pub(super) fn sync(
             }
             if node.maintenance.is_some() {
                 events.push(Event::MaintenanceCleared { until: None });
-            } else if let Some(recorded) = recorded.filter(|_| force) {
+            } else if let Some(recorded) =
+                recorded.filter(|_| force && !node.spec.disable_power_off)
+            {
                 let until = state.now() + POWER_CHANGE_LIMIT;
                 let target = recorded.target();
                 events.push(Event::PowerRequested { target, until, boot_device: None });

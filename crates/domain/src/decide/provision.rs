@@ -9,8 +9,8 @@ use crate::command::ProvisionVerb;
 use crate::event::{Event, Subject};
 use crate::ids::{CommandId, PlanId};
 use crate::node::{
-    DeployInterface, Deployment, DeploymentSpec, Node, POWER_CHANGE_LIMIT, Plan, PlanKind,
-    PlannedStep, PowerTarget, ProvisionState, Step, Trigger, Verb, check_clean_steps,
+    DeployInterface, Deployment, DeploymentSpec, Node, NodeSpec, POWER_CHANGE_LIMIT, Plan,
+    PlanKind, PlannedStep, PowerTarget, ProvisionState, Step, Trigger, Verb, check_clean_steps,
     check_service_steps,
 };
 use crate::{Command, Invalid, Rejection, State};
@@ -23,6 +23,7 @@ pub(super) fn decide(
 ) -> Decision {
     let name = verb_of(verb);
     let to = after(node, name)?;
+    check_interfaces(node, verb)?;
     let events = match verb {
         ProvisionVerb::Manage if to == ProvisionState::Verifying => {
             vec![change(node, name, to), started(Plan::verify(command.id))]
@@ -74,6 +75,28 @@ pub(super) fn decide(
         ProvisionVerb::Abort => abort(state, command, node, to)?,
     };
     Ok(events.into_iter().map(|event| (Subject::Node(node.id), event)).collect())
+}
+
+/// Refuses work that needs an interface that the node has switched off.
+fn check_interfaces(node: &Node, verb: &ProvisionVerb) -> Result<(), Invalid> {
+    let check = |kind: &str| node.spec.check_enabled(kind);
+    match verb {
+        ProvisionVerb::Inspect => check("inspect"),
+        ProvisionVerb::Rescue { .. } => check("rescue"),
+        ProvisionVerb::Clean(steps) => steps.iter().try_for_each(|step| check(step.interface())),
+        ProvisionVerb::Service(steps) => {
+            steps.iter().try_for_each(|step| check(step.by_interface().0))
+        }
+        ProvisionVerb::Manage
+        | ProvisionVerb::Adopt(_)
+        | ProvisionVerb::Provide
+        | ProvisionVerb::Deploy(_)
+        | ProvisionVerb::Rebuild(_)
+        | ProvisionVerb::Undeploy
+        | ProvisionVerb::Abort
+        | ProvisionVerb::Unrescue
+        | ProvisionVerb::Unhold => Ok(()),
+    }
 }
 
 /// The state that the verb leads to from where the node is.
@@ -316,11 +339,20 @@ fn deploy(
 ) -> Result<Vec<Event>, Rejection> {
     refuse_in_maintenance(node, verb)?;
     spec.check_writes(state.feature_level).map_err(|invalid| invalid.under("deployment"))?;
-    Ok(vec![
+    let mut events = vec![
         requested(state, id, node, spec)?,
         change(node, verb, ProvisionState::Deploying),
         started(Plan::deploy(plan, &spec.detected())),
-    ])
+    ];
+    if node.spec.boot_device_persistent {
+        let spec = NodeSpec {
+            boot_device: None,
+            boot_device_persistent: false,
+            ..NodeSpec::clone(&node.spec)
+        };
+        events.push(Event::NodeUpdated { name: node.name.clone(), spec: spec.into() });
+    }
+    Ok(events)
 }
 
 fn refuse_in_maintenance(node: &Node, verb: Verb) -> Result<(), Rejection> {

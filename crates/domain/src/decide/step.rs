@@ -257,10 +257,14 @@ fn new_ports(state: &State, node: &Node, found: &[(PortId, MacAddress)]) -> Vec<
 
 /// What was put on the machine is nothing that the next user should get.
 fn instance_info_cleared(node: &Node) -> Option<Event> {
-    if node.spec.instance_info.is_empty() {
+    if node.spec.instance_info.is_empty() && node.spec.instance_name.is_empty() {
         return None;
     }
-    let spec = NodeSpec { instance_info: JsonMap::new(), ..NodeSpec::clone(&node.spec) };
+    let spec = NodeSpec {
+        instance_info: JsonMap::new(),
+        instance_name: String::new(),
+        ..NodeSpec::clone(&node.spec)
+    };
     Some(Event::NodeUpdated { name: node.name.clone(), spec: Arc::new(spec) })
 }
 

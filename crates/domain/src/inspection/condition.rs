@@ -205,7 +205,7 @@ fn order(one: &Value, other: &Value) -> Option<Ordering> {
     }
 }
 
-fn pattern(op: Operator, value: &Value) -> Result<Regex, String> {
+pub(super) fn pattern(op: Operator, value: &Value) -> Result<Regex, String> {
     let given = value.as_str().ok_or("is no text")?;
     let whole = if op == Operator::Matches { format!("^(?:{given})$") } else { given.to_owned() };
     let pattern = RegexBuilder::new(&whole).size_limit(PATTERN_BYTES_MAX).build();
@@ -223,7 +223,7 @@ const fn width(address: IpAddr) -> u32 {
     if address.is_ipv4() { 32 } else { 128 }
 }
 
-fn is_in(found: &Value, value: &Value) -> bool {
+pub(super) fn is_in(found: &Value, value: &Value) -> bool {
     // Interfaces have their addresses with the length of the network's prefix.
     let found = found.as_str().map(|text| text.split('/').next().unwrap_or_default());
     let (Some(address), Some((network, bits))) =

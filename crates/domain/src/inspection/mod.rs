@@ -6,6 +6,7 @@
 mod action;
 mod condition;
 mod hook;
+mod ironic;
 mod path;
 
 use std::cmp::Ordering;
@@ -18,6 +19,7 @@ use serde_json::json;
 pub use action::{Action, ActionOperation};
 pub use condition::{Condition, Multiple, Operator};
 pub use hook::Hook;
+pub use ironic::{IronicRule, inventory_json};
 
 use crate::Invalid;
 use crate::ids::{InspectionRuleId, NodeName};
@@ -47,6 +49,9 @@ pub struct InspectionRuleSpec {
     pub conditions: Vec<Condition>,
     /// What is done then, in order.
     pub actions: Vec<Action>,
+    /// Takes the place of `conditions` and `actions`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ironic: Option<IronicRule>,
 }
 
 impl Spec for InspectionRuleSpec {
@@ -86,6 +91,16 @@ impl InspectionRuleSpec {
             let reason = format!("is above {RULE_PRIORITY_MAX}");
             return Err(Invalid::new("spec.priority", &self.priority.to_string(), reason));
         }
+        if let Some(rule) = &self.ironic {
+            if !self.conditions.is_empty() || !self.actions.is_empty() {
+                return Err(Invalid::new(
+                    "spec.ironic",
+                    "…",
+                    "is given together with conditions or actions; use one syntax",
+                ));
+            }
+            return rule.check();
+        }
         if self.actions.is_empty() {
             return Err(Invalid::new("spec.actions", "", "is required: at least one action"));
         }
@@ -111,6 +126,8 @@ pub struct Findings {
     pub changes: Vec<FieldChange>,
     /// Interfaces that are no ports yet.
     pub ports: Vec<MacAddress>,
+    /// The messages of `log` actions.
+    pub messages: Vec<String>,
 }
 
 /// What hooks and then rules make of what was found. Each rule sees what those before it have changed.
@@ -126,16 +143,23 @@ pub fn findings<'a>(
     let before = Arc::clone(&node.spec);
     let mut node = node.clone();
     let mut findings = Findings::default();
-    let mut change = |node: &mut Node, change: FieldChange| {
+    let change = |node: &mut Node, findings: &mut Findings, change: FieldChange| {
         change.apply(&mut node.name, Arc::make_mut(&mut node.spec));
         findings.changes.push(change);
     };
+    let mut plugin_data = crate::node::JsonMap::new();
     for hook in hooks {
-        hook.changes(inventory).into_iter().for_each(|it| change(&mut node, it));
+        hook.changes(inventory).into_iter().for_each(|it| change(&mut node, &mut findings, it));
     }
     let mut rules: Vec<_> = rules.into_iter().collect();
     rules.sort_by(|one, other| one.order(other));
     for rule in rules {
+        if let Some(ironic) = &rule.ironic {
+            ironic
+                .apply(&mut node, inventory, &mut plugin_data, &mut findings)
+                .map_err(|reason| format!("inspection rule {}: {reason}", rule.name))?;
+            continue;
+        }
         let mut document = document(&node, inventory);
         if !rule.conditions.iter().all(|condition| condition.holds(&document)) {
             continue;
@@ -144,7 +168,7 @@ pub fn findings<'a>(
             let changed = action
                 .perform(&document)
                 .map_err(|reason| format!("inspection rule {}: {reason}", rule.name))?;
-            change(&mut node, changed);
+            change(&mut node, &mut findings, changed);
             // At once: each action can double a value.
             let checked = node.spec.check_limits(&before);
             checked.map_err(|invalid| format!("inspection rule {}: {invalid}", rule.name))?;

@@ -49,6 +49,7 @@ impl BootInterface {
         match driver {
             "fake" => &[Self::Fake],
             "ipmi" => &[Self::Ipxe],
+            "manual-management" => &[Self::Ipxe, Self::Http],
             _ => &[Self::RedfishVirtualMedia, Self::Ipxe, Self::Http],
         }
     }

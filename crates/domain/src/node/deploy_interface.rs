@@ -29,6 +29,8 @@ pub enum DeployInterface {
     Noop,
     /// What the request asks for says which: one of the others, in the deployment.
     Autodetect,
+    /// Nothing is deployed. Only for the hardware type `fake`.
+    Fake,
 }
 
 impl DeployInterface {
@@ -42,6 +44,7 @@ impl DeployInterface {
         Self::Anaconda,
         Self::Noop,
         Self::Autodetect,
+        Self::Fake,
     ];
 
     /// Its name.
@@ -55,6 +58,7 @@ impl DeployInterface {
             Self::Bootc => "bootc",
             Self::Anaconda => "anaconda",
             Self::Noop => "noop",
+            Self::Fake => "fake",
             Self::Autodetect => "autodetect",
         }
     }
@@ -64,7 +68,7 @@ impl DeployInterface {
     pub const fn runs_agent(self) -> bool {
         match self {
             Self::Direct | Self::CustomAgent | Self::Ansible | Self::Bootc => true,
-            Self::Ramdisk | Self::Anaconda | Self::Noop | Self::Autodetect => false,
+            Self::Ramdisk | Self::Anaconda | Self::Noop | Self::Fake | Self::Autodetect => false,
         }
     }
 }

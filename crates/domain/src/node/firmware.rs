@@ -27,6 +27,9 @@ pub struct Firmware {
     /// Its parts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub components: Vec<FirmwareComponent>,
+    /// The type and limits of each BIOS setting, with Ironic's keys. Recorded from feature level 5.
+    #[serde(default, skip_serializing_if = "JsonMap::is_empty")]
+    pub bios_registry: JsonMap,
 }
 
 /// A part of a machine's firmware.

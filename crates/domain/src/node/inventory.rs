@@ -24,6 +24,43 @@ pub struct Inventory {
     pub system_product: String,
     /// Serial number.
     pub system_serial: String,
+    /// Recorded from feature level 5.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub details: Option<Box<InventoryDetails>>,
+}
+
+/// Facts about a machine that no step depends on. An unknown one is empty or 0.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct InventoryDetails {
+    /// The ramdisk's host name, usually from DHCP.
+    pub hostname: String,
+    /// From SMBIOS.
+    pub bios_vendor: String,
+    /// From SMBIOS.
+    pub bios_version: String,
+    /// From SMBIOS.
+    pub bios_date: String,
+    /// As the kernel lists them.
+    pub cpu_flags: Vec<String>,
+    /// The highest clock rate.
+    pub cpu_mhz: u32,
+    /// Of the network interfaces.
+    pub interfaces: Vec<InterfaceDetails>,
+}
+
+/// The model and speed of a network interface.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct InterfaceDetails {
+    /// The interface's name.
+    pub name: String,
+    /// PCI vendor id, such as `0x8086`.
+    pub vendor: String,
+    /// PCI device id.
+    pub product: String,
+    /// The link's speed.
+    pub speed_mbps: u32,
 }
 
 impl Inventory {

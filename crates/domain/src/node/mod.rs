@@ -12,6 +12,7 @@ mod disk_policy;
 mod firmware;
 mod identity;
 mod installation;
+mod interfaces;
 mod inventory;
 mod kernel_arguments;
 mod keys;
@@ -57,7 +58,8 @@ pub use installation::{
     INSTALLER_MESSAGE_CHARACTERS_MAX, InstallSource, Installation, InstallationInput,
     InstallerReport, InstallerStatus, KS_TEMPLATE_BYTES_MAX, KsTemplate, kickstart_disk,
 };
-pub use inventory::{Disk, Inventory, NetworkInterface};
+pub use interfaces::{BOOT_ALIASES, implementations};
+pub use inventory::{Disk, InterfaceDetails, Inventory, InventoryDetails, NetworkInterface};
 pub use kernel_arguments::KernelArguments;
 pub use keys::{KEYS, Key, KeyProblem, Support, key_problems};
 pub use machine::{BootChangeCause, Machine, MachineFact};

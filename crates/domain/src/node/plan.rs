@@ -363,6 +363,7 @@ fn boot_instance(interface: DeployInterface) -> Vec<Step> {
         | DeployInterface::Bootc
         | DeployInterface::Anaconda
         | DeployInterface::Noop
+        | DeployInterface::Fake
         | DeployInterface::Autodetect => vec![Step::PrepareInstanceBoot, Step::BootInstance],
     }
 }

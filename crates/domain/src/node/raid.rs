@@ -17,6 +17,9 @@ const ARRAYS_MAX: usize = 16;
 pub struct RaidConfig {
     /// In the order in which they are made.
     pub logical_disks: Vec<LogicalDisk>,
+    /// The document that a client of the Ironic API sent. If it is not supported, there are no `logical_disks`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub requested: Option<JsonMap>,
 }
 
 /// An array that is to be made of whole disks.
@@ -125,13 +128,19 @@ pub struct RaidArray {
 }
 
 impl RaidConfig {
-    /// Reads Ironic's form; an empty object asks for no arrays.
+    /// Reads Ironic's form; an empty object asks for no arrays. Under the key `requested`, any document is accepted, and is
+    /// checked when the arrays are made.
     ///
     /// # Errors
     /// [`Invalid`] for `target_raid_config`, with what is wrong in it.
     pub fn read(object: JsonMap) -> Result<Option<Self>, Invalid> {
         if object.is_empty() {
             return Ok(None);
+        }
+        if let Some(serde_json::Value::Object(requested)) = object.get("requested") {
+            let logical_disks =
+                Self::supported(requested).map(|config| config.logical_disks).unwrap_or_default();
+            return Ok(Some(Self { logical_disks, requested: Some(requested.clone()) }));
         }
         let given = serde_json::Value::Object(object);
         let text = given.to_string();
@@ -145,10 +154,52 @@ impl RaidConfig {
     /// In Ironic's form.
     #[must_use]
     pub fn to_json(&self) -> JsonMap {
+        if let Some(requested) = &self.requested {
+            return requested.clone();
+        }
         match serde_json::to_value(self) {
             Ok(serde_json::Value::Object(object)) => object,
             Ok(_) | Err(_) => JsonMap::new(),
         }
+    }
+
+    /// The software arrays that a document asks for.
+    fn supported(requested: &JsonMap) -> Result<Self, String> {
+        let mut document = requested.clone();
+        let disks = document.get_mut("logical_disks").and_then(serde_json::Value::as_array_mut);
+        for (place, disk) in
+            disks.into_iter().flatten().filter_map(serde_json::Value::as_object_mut).enumerate()
+        {
+            disk.retain(|_, value| !value.is_null());
+            if disk.remove("is_root_volume").is_some_and(|is_root| place > 0 && is_root == true) {
+                return Err(format!(
+                    "has is_root_volume in logical_disks[{place}]; the root device must come first"
+                ));
+            }
+        }
+        let config: Self = serde_json::from_value(document.into())
+            .map_err(|error| format!("is no software RAID configuration: {error}"))?;
+        config.check().map(|()| config)
+    }
+
+    /// Why a node with this RAID interface cannot get the arrays.
+    ///
+    /// # Errors
+    /// The reason, to follow the field's name.
+    pub fn check_supported(&self, interface: &str) -> Result<(), String> {
+        let Some(requested) = &self.requested else { return Ok(()) };
+        let mut disks = requested
+            .get("logical_disks")
+            .and_then(serde_json::Value::as_array)
+            .into_iter()
+            .flatten();
+        if interface.ends_with("redfish") && disks.any(|disk| disk["controller"] != "software") {
+            return Err(
+                "asks for controller RAID, which is not supported; set `controller` to `software`"
+                    .to_owned(),
+            );
+        }
+        Self::supported(requested).map(drop)
     }
 
     fn check(&self) -> Result<(), String> {

@@ -38,6 +38,7 @@ impl DeploymentSpec {
             || self.config_drive.as_ref().is_some_and(|drive| !drive.files.is_empty())
             || self.bootc.as_ref().is_some_and(|options| options.filesystem.is_some())
             || self.boots_local_file()
+            || self.deploy_interface == DeployInterface::Fake
             || (self.network_boot.is_some() && self.config_drive.is_some())
     }
 
@@ -58,8 +59,17 @@ impl DeploymentSpec {
     /// where the request hints at none.
     pub(crate) fn on(&self, node: &NodeSpec) -> Result<Self, Invalid> {
         let mut spec = self.detected();
-        let writes =
-            !matches!(spec.deploy_interface, DeployInterface::Ramdisk | DeployInterface::Noop);
+        let writes = !matches!(
+            spec.deploy_interface,
+            DeployInterface::Ramdisk | DeployInterface::Noop | DeployInterface::Fake
+        );
+        if spec.deploy_interface == DeployInterface::Fake && node.driver != "fake" {
+            return Err(Invalid::new(
+                "deployment.deploy_interface",
+                "fake",
+                "is only for the hardware type `fake`",
+            ));
+        }
         if writes && spec.root_device.is_empty() {
             spec.root_device = node.root_device()?;
         }
@@ -128,6 +138,7 @@ impl DeploymentSpec {
                 self.refuse("partitions", self.partitions.as_ref().map(|_| ""))?;
                 self.refuse("config_drive", self.config_drive.as_ref().map(|_| ""))
             }
+            DeployInterface::Fake => Ok(()),
             DeployInterface::Autodetect => self.detected().check_content(),
             DeployInterface::Ramdisk => {
                 self.refuse("image", self.image.as_ref().map(|image| image.source.as_str()))?;

@@ -78,6 +78,21 @@ pub struct NodeSpec {
     /// Why it is offered to nobody any more; none when it may be.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retired: Option<String>,
+    /// The chosen implementations of Ironic's other interfaces, by kind.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub interfaces: BTreeMap<String, String>,
+    /// The name of the instance. Cleared by `undeploy`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub instance_name: String,
+    /// The machine is never powered off, only reset.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub disable_power_off: bool,
+    /// `boot_device` applies to every start, until the next deployment.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub boot_device_persistent: bool,
+    /// The state of the console interface `fake`, which opens nothing.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub console_enabled: bool,
 }
 
 impl NodeSpec {
@@ -201,6 +216,18 @@ pub enum FieldChange {
     Retired(bool),
     /// Why it is; nothing to one that is not.
     RetiredReason(String),
+    /// One chosen interface; `None` restores the default.
+    Interface(String, Option<String>),
+    /// All of `interfaces`.
+    Interfaces(BTreeMap<String, String>),
+    /// `instance_name`.
+    InstanceName(String),
+    /// `disable_power_off`.
+    DisablePowerOff(bool),
+    /// `boot_device_persistent`.
+    BootDevicePersistent(bool),
+    /// `console_enabled`.
+    ConsoleEnabled(bool),
 }
 
 impl FieldChange {
@@ -239,6 +266,15 @@ impl FieldChange {
             Self::ProtectedReason(to) => explain(&mut spec.protected, to),
             Self::Retired(to) => mark(&mut spec.retired, *to),
             Self::RetiredReason(to) => explain(&mut spec.retired, to),
+            Self::Interface(kind, Some(name)) => {
+                drop(spec.interfaces.insert(kind.clone(), name.clone()))
+            }
+            Self::Interface(kind, None) => drop(spec.interfaces.remove(kind)),
+            Self::Interfaces(to) => spec.interfaces.clone_from(to),
+            Self::InstanceName(to) => spec.instance_name.clone_from(to),
+            Self::DisablePowerOff(to) => spec.disable_power_off = *to,
+            Self::BootDevicePersistent(to) => spec.boot_device_persistent = *to,
+            Self::ConsoleEnabled(to) => spec.console_enabled = *to,
         }
     }
 }

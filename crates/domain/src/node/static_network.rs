@@ -41,6 +41,7 @@ struct GivenNetwork {
     link: String,
     #[serde(rename = "type")]
     kind: String,
+    #[serde(default)]
     ip_address: String,
     #[serde(default)]
     netmask: Option<String>,
@@ -70,6 +71,13 @@ struct GivenService {
 /// Kinds of links that are cards of the machine.
 const PHYSICAL: [&str; 5] = ["phy", "physical", "ethernet", "vif", "tap"];
 
+impl GivenNetwork {
+    /// DHCP and SLAAC, which the ramdisk uses if it has no static address.
+    fn is_dynamic(&self) -> bool {
+        self.kind.starts_with("ipv4_") || self.kind.starts_with("ipv6_")
+    }
+}
+
 impl StaticNetwork {
     /// Room that the deploy ISO has for its lines.
     pub const BYTES_MAX: usize = 4096;
@@ -86,12 +94,15 @@ impl StaticNetwork {
         let wrong = |reason: String| Invalid::new("network_data", &text.to_string(), reason);
         let given: Given = serde_json::from_value(text.clone())
             .map_err(|error| wrong(format!("is no network_data.json: {error}")))?;
+        if !given.networks.is_empty() && given.networks.iter().all(GivenNetwork::is_dynamic) {
+            return Ok(None);
+        }
         Self::of(&given).map(Some).map_err(wrong)
     }
 
     fn of(given: &Given) -> Result<Self, String> {
         let mut all = Self::default();
-        for network in &given.networks {
+        for network in given.networks.iter().filter(|network| !network.is_dynamic()) {
             let GivenNetwork { link, kind, ip_address, netmask, .. } = network;
             if !["ipv4", "ipv6"].contains(&kind.as_str()) {
                 return Err(format!("has a network of type `{kind}`; there are ipv4 and ipv6"));
@@ -242,7 +253,7 @@ mod tests {
     #[test]
     fn what_the_ramdisk_cannot_have_is_refused_with_the_reason() {
         let cases = [
-            (json!({"type": "ipv4_dhcp", "link": "port1", "ip_address": ""}), "ipv4_dhcp"),
+            (json!({"type": "token_ring", "link": "port1", "ip_address": ""}), "token_ring"),
             (json!({"type": "ipv4", "link": "bond0", "ip_address": "10.0.0.1/8"}), "only cards"),
             (json!({"type": "ipv4", "link": "x", "ip_address": "10.0.0.1/8"}), "no link `x`"),
             (json!({"type": "ipv4", "link": "port1", "ip_address": "10.0.0.1"}), "no subnet"),
@@ -252,11 +263,16 @@ mod tests {
                        "netmask": "255.0.255.0"}),
                 "no subnet",
             ),
-            (json!({"type": "ipv4", "link": "port1"}), "missing field `ip_address`"),
+            (json!({"type": "ipv4", "link": "port1"}), "no subnet"),
         ];
         for (network, reason) in cases {
             let refused = read(&document(network.clone())).unwrap_err();
             assert!(refused.to_string().contains(reason), "{network}: {refused}");
         }
+    }
+
+    #[test]
+    fn dhcp_needs_no_static_network() {
+        assert_eq!(read(&document(json!({"type": "ipv4_dhcp", "link": "port1"}))), Ok(None));
     }
 }

@@ -383,6 +383,8 @@ pub(super) const fn own_steps(interface: DeployInterface) -> &'static [Step] {
         ],
         DeployInterface::Ramdisk => &[Step::BootRamdisk],
         // It is seen that the machine can be reached; nothing is done to it.
-        DeployInterface::Noop | DeployInterface::Autodetect => &[Step::VerifyPower],
+        DeployInterface::Noop | DeployInterface::Fake | DeployInterface::Autodetect => {
+            &[Step::VerifyPower]
+        }
     }
 }

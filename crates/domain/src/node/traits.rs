@@ -19,6 +19,22 @@ const CHARACTERS_MAX: usize = 255;
 pub struct Trait(String);
 
 impl Trait {
+    /// The name of a runbook, which need not be a trait.
+    ///
+    /// # Errors
+    /// [`Invalid`] unless it consists of letters, digits and `-._~`.
+    pub fn runbook_name(text: &str) -> Result<Self, Invalid> {
+        let is_allowed = |it: char| it.is_ascii_alphanumeric() || "-._~".contains(it);
+        if (1..=CHARACTERS_MAX).contains(&text.len()) && text.chars().all(is_allowed) {
+            return Ok(Self(text.to_owned()));
+        }
+        Err(Invalid::new(
+            "name",
+            text,
+            format!("must be 1 to {CHARACTERS_MAX} letters, digits and `-._~`"),
+        ))
+    }
+
     /// The word.
     #[must_use]
     pub fn as_str(&self) -> &str {

@@ -17,7 +17,14 @@ use crate::world::{World, inventory};
 
 fn rule(name: &str, conditions: Vec<Condition>, actions: Vec<Action>) -> InspectionRuleSpec {
     let name = NodeName::try_new(name).unwrap();
-    InspectionRuleSpec { name, description: String::new(), priority: 0, conditions, actions }
+    InspectionRuleSpec {
+        name,
+        description: String::new(),
+        priority: 0,
+        conditions,
+        actions,
+        ironic: None,
+    }
 }
 
 fn action(op: ActionOperation, field: &str, value: Value) -> Action {

@@ -235,6 +235,9 @@ fn life_with_templates() -> World {
     let mut world = World::new();
     let template = TemplateId::new(Uuid::from_u128(0x601));
     let spec = TemplateSpec {
+        public: None,
+        defer_checks: false,
+        orders: Vec::new(),
         kind: TemplateKind::Runbook,
         name: "CUSTOM_BURN_IN".parse().unwrap(),
         description: "two days".to_owned(),

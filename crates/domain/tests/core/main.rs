@@ -14,6 +14,7 @@ mod generated;
 mod inspection;
 mod installer;
 mod interruptions;
+mod ironic_rules;
 mod json_limits;
 mod lifecycle;
 mod lives;

@@ -364,7 +364,7 @@ fn what_the_hardware_cannot_is_refused_with_what_it_can() {
     let unknown = "iscsi".parse::<DeployInterface>().unwrap_err().to_string();
     assert_eq!(
         unknown,
-        "deploy_interface `iscsi` is none of: direct, custom-agent, ramdisk, ansible, bootc, anaconda, noop, autodetect"
+        "deploy_interface `iscsi` is none of: direct, custom-agent, ramdisk, ansible, bootc, anaconda, noop, autodetect, fake"
     );
 }
 

@@ -16,6 +16,9 @@ fn named(name: &str) -> Trait {
 
 fn spec(kind: TemplateKind, name: &str, steps: Vec<RequestedStep>) -> TemplateSpec {
     TemplateSpec {
+        public: None,
+        defer_checks: false,
+        orders: Vec::new(),
         kind,
         name: named(name),
         description: String::new(),

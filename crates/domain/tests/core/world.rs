@@ -441,6 +441,7 @@ pub(crate) fn firmware(version: &str) -> Firmware {
         bios: bios.into_iter().collect(),
         secure_boot: Some(false),
         components: vec![component],
+        ..Firmware::default()
     }
 }
 

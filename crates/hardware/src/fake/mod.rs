@@ -394,6 +394,18 @@ impl Bmc for Machine {
         .boxed()
     }
 
+    fn reset<'a>(
+        &'a self,
+        _gracefully: bool,
+        entitled: Entitled<'a>,
+    ) -> BoxFuture<'a, Result<(), HardwareError>> {
+        async move {
+            self.power_off(entitled).await?;
+            self.power_on(entitled).await
+        }
+        .boxed()
+    }
+
     fn inject_nmi<'a>(
         &'a self,
         entitled: Entitled<'a>,

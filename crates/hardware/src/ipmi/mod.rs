@@ -76,6 +76,8 @@ impl Ipmi {
                 username: text(driver_info, "ipmi_username")?.unwrap_or_default().to_owned(),
                 password: text(driver_info, "ipmi_password")?.unwrap_or_default().to_owned(),
                 cipher_suite: cipher_suite.unwrap_or(CIPHER_SUITE_DEFAULT),
+                has_fallback: cipher_suite.is_none(),
+                uses_fallback: std::sync::Arc::default(),
                 priv_level: level.to_owned(),
                 bridging: bridging::options(driver_info)?,
             },
@@ -221,6 +223,24 @@ impl Bmc for Machine {
         self.switch("soft", false, entitled).boxed()
     }
 
+    fn reset<'a>(
+        &'a self,
+        gracefully: bool,
+        entitled: Entitled<'a>,
+    ) -> BoxFuture<'a, Result<(), HardwareError>> {
+        async move {
+            if gracefully {
+                return Err(HardwareError::NotSupported {
+                    driver: "ipmi",
+                    operation: "reboot gracefully without powering off",
+                });
+            }
+            entitled().await;
+            self.tool.run(&["chassis", "power", "reset"]).await.map(drop)
+        }
+        .boxed()
+    }
+
     fn inject_nmi<'a>(
         &'a self,
         entitled: Entitled<'a>,
@@ -258,6 +278,10 @@ impl Bmc for Machine {
         take_over: bool,
     ) -> BoxFuture<'_, Result<SerialConsole, HardwareError>> {
         async move {
+            if self.tool.has_fallback {
+                // Finds the cipher suite.
+                self.power().await?;
+            }
             if take_over {
                 self.tool.free_console().await?;
             }

@@ -2,12 +2,20 @@
 
 use std::path::PathBuf;
 use std::process::{ExitStatus, Output, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use tokio::process::Command;
 use tokio::time::timeout;
 
 use crate::HardwareError;
+
+/// The suite that every IPMI 2.0 BMC has.
+const FALLBACK_CIPHER_SUITE: u64 = 3;
+
+const CIPHER_ADVICE: &str = "; another driver_info.ipmi_cipher_suite may do";
 
 /// Seconds until `ipmitool` sends a request again, and how often it does.
 const RESEND: (&str, &str) = ("2", "4");
@@ -24,8 +32,8 @@ const COMPLAINT_CHARS_MAX: usize = 400;
 /// What `ipmitool` says when the same command will fail again, and what the operator may do about it. Everything else may
 /// pass: a BMC that is busy, starting or unreachable is told from one that refuses a password by nothing.
 const FINAL: &[(&str, &str)] = &[
-    ("invalid authentication algorithm", "; another driver_info.ipmi_cipher_suite may do"),
-    ("no matching cipher suite", "; another driver_info.ipmi_cipher_suite may do"),
+    ("authentication algorithm", CIPHER_ADVICE),
+    ("no matching cipher suite", CIPHER_ADVICE),
     ("insufficient privilege", "; see driver_info.ipmi_priv_level"),
     ("unauthorized name", "; see driver_info.ipmi_username"),
     ("invalid command", ""),
@@ -44,6 +52,9 @@ pub(super) struct Tool {
     pub(super) username: String,
     pub(super) password: String,
     pub(super) cipher_suite: u64,
+    /// No suite was configured, so the one that old BMCs have is tried too.
+    pub(super) has_fallback: bool,
+    pub(super) uses_fallback: Arc<AtomicBool>,
     pub(super) priv_level: String,
     /// The options that route commands to a controller behind the BMC.
     pub(super) bridging: Vec<String>,
@@ -61,6 +72,19 @@ impl Tool {
     /// # Errors
     /// [`HardwareError::Bmc`] with what `ipmitool` says, [`HardwareError::Program`] when there is none.
     pub(super) async fn run(&self, command: &[&str]) -> Result<String, HardwareError> {
+        match self.run_once(command).await {
+            Err(HardwareError::Bmc { answer, .. })
+                if self.has_fallback
+                    && answer.ends_with(CIPHER_ADVICE)
+                    && !self.uses_fallback.swap(true, Relaxed) =>
+            {
+                self.run_once(command).await
+            }
+            result => result,
+        }
+    }
+
+    async fn run_once(&self, command: &[&str]) -> Result<String, HardwareError> {
         let failed_to_run =
             |source| HardwareError::Program { program: self.program.clone(), source };
         let child = self
@@ -90,10 +114,15 @@ impl Tool {
     pub(super) fn told(&self, mut program: Command, command: &[&str]) -> Command {
         let (seconds, times) =
             if command == ["chassis", "power", "diag"] { SENT_ONCE } else { RESEND };
+        let cipher_suite = if self.uses_fallback.load(Relaxed) {
+            FALLBACK_CIPHER_SUITE
+        } else {
+            self.cipher_suite
+        };
         program
             .args(["-I", "lanplus", "-H", &self.address, "-p", &self.port.to_string()])
             .args(["-U", &self.username, "-L", &self.priv_level])
-            .args(["-C", &self.cipher_suite.to_string(), "-N", seconds, "-R", times])
+            .args(["-C", &cipher_suite.to_string(), "-N", seconds, "-R", times])
             .args(&self.bridging)
             // The password by the environment: command lines are for everybody to read.
             .arg("-E")

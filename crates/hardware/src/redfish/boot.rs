@@ -179,3 +179,24 @@ fn allowed(
         system.request.failed(format!("no {property} {wanted} is allowed, only: {allowed}"), false)
     })
 }
+
+/// Has the firmware load an ISO itself, by UEFI HTTP boot.
+pub(super) async fn set_http_boot(
+    service: &Service,
+    system: &Resource,
+    iso: &str,
+    source: Source,
+    entitled: Entitled<'_>,
+) -> Result<(), HardwareError> {
+    let settings = settings(service, system).await?;
+    service
+        .patch(
+            settings.as_ref().unwrap_or(system),
+            &json!({"Boot": {"HttpBootUri": iso}}),
+            entitled,
+        )
+        .await?
+        .accepted()?;
+    let source = Source { medium: Medium::Network(NetworkProtocol::UefiHttp), ..source };
+    set_override(service, &service.get(&system.path).await?, source, entitled).await
+}

@@ -193,7 +193,7 @@ async fn parts(service: &Service, updates: &Resource) -> Result<Vec<Resource>, H
     Ok(parts)
 }
 
-async fn linked(
+pub(super) async fn linked(
     service: &Service,
     from: &Resource,
     pointer: &str,

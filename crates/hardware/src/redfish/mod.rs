@@ -11,6 +11,7 @@ mod indicator;
 mod media;
 mod power;
 mod quirks;
+mod registry;
 mod resource;
 mod service;
 mod session;
@@ -61,6 +62,7 @@ pub struct Machine {
     ipmi: Ipmi,
     /// What that is told of the same BMC.
     ipmi_info: Map<String, Value>,
+    boots_by_http: bool,
 }
 
 impl std::fmt::Debug for Machine {
@@ -99,11 +101,24 @@ impl Redfish {
         let service = Service::new(&access, http, self.sessions.clone(), deploy_iso.as_deref());
         let ipmi_info = console::ipmi_info(&access, driver_info);
         let ipmi = self.ipmi.clone();
-        Ok(Machine { service, system_path: access.system_path, deploy_iso, ipmi, ipmi_info })
+        Ok(Machine {
+            service,
+            system_path: access.system_path,
+            deploy_iso,
+            ipmi,
+            ipmi_info,
+            boots_by_http: false,
+        })
     }
 }
 
 impl Machine {
+    /// The same machine, whose firmware loads ISOs by UEFI HTTP boot and not from a virtual CD.
+    #[must_use]
+    pub fn with_http_boot(self, boots_by_http: bool) -> Self {
+        Self { boots_by_http, ..self }
+    }
+
     async fn switch(&self, way: power::Way, entitled: Entitled<'_>) -> Result<(), HardwareError> {
         power::switch(&self.service, self.system().await?, way, entitled).await
     }
@@ -152,6 +167,15 @@ impl Machine {
         entitled: Entitled<'_>,
     ) -> Result<(), HardwareError> {
         let system = self.system().await?;
+        if let Some(iso) = iso.filter(|_| self.boots_by_http) {
+            if config_drive.is_some() {
+                return Err(HardwareError::NotSupported {
+                    driver: "redfish",
+                    operation: "attach a config drive with boot_interface `redfish-https`",
+                });
+            }
+            return boot::set_http_boot(&self.service, &system, iso, source, entitled).await;
+        }
         let drives = media::drives(&self.service, &system).await?;
         // The medium first: some BMCs refuse to boot from an empty drive.
         let cd = match iso {
@@ -225,6 +249,18 @@ impl Bmc for Machine {
 
     fn shut_down<'a>(&'a self, entitled: Entitled<'a>) -> BoxFuture<'a, Result<(), HardwareError>> {
         self.switch(power::SHUT_DOWN, entitled).boxed()
+    }
+
+    fn bios_registry(&self) -> BoxFuture<'_, Result<Map<String, Value>, HardwareError>> {
+        async move { registry::read(&self.service, &self.system().await?).await }.boxed()
+    }
+
+    fn reset<'a>(
+        &'a self,
+        gracefully: bool,
+        entitled: Entitled<'a>,
+    ) -> BoxFuture<'a, Result<(), HardwareError>> {
+        async move { power::reset(&self.service, &self.system().await?, gracefully, entitled).await }.boxed()
     }
 
     fn inject_nmi<'a>(

@@ -117,3 +117,18 @@ fn reset_type(
         system.request.failed(format!("no ResetType {wanted} is allowed, only: {allowed}"), false)
     })
 }
+
+pub(super) async fn reset(
+    service: &Service,
+    system: &Resource,
+    gracefully: bool,
+    entitled: Entitled<'_>,
+) -> Result<(), HardwareError> {
+    let reset =
+        reset_type(system, if gracefully { &["GracefulRestart"] } else { &["ForceRestart"] })?;
+    service
+        .post(target(system)?, &json!({"ResetType": reset}), entitled)
+        .await?
+        .accepted()
+        .map(drop)
+}

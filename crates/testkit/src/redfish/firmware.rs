@@ -14,6 +14,7 @@ pub const BIOS: &str = "/redfish/v1/Systems/1/Bios";
 /// What they are to be from the next start on.
 const NEXT: &str = "/redfish/v1/Systems/1/Bios/Settings";
 const SECURE_BOOT: &str = "/redfish/v1/Systems/1/SecureBoot";
+const REGISTRIES: &str = "/redfish/v1/Registries";
 const UPDATES: &str = "/redfish/v1/UpdateService";
 const INVENTORY: &str = "/redfish/v1/UpdateService/FirmwareInventory";
 const TASK: &str = "/redfish/v1/TaskService/Tasks/1";
@@ -31,6 +32,7 @@ impl RedfishBmc {
     pub fn has_firmware(&self) {
         let bios = json!({
             "Attributes": usual(),
+            "AttributeRegistry": "BiosAttributeRegistry.v1_0_3",
             "@Redfish.Settings": {"SettingsObject": link(NEXT), "SupportedApplyTimes": ["OnReset"]},
             "Actions": {"#Bios.ResetBios": {"target": format!("{BIOS}/Actions/Bios.ResetBios")}},
         });
@@ -42,8 +44,21 @@ impl RedfishBmc {
             }},
         });
         let part = |id: &str| format!("{INVENTORY}/{id}");
+        let file = format!("{REGISTRIES}/BiosAttributeRegistry");
         let resources = [
             (BIOS.to_owned(), bios),
+            (REGISTRIES.to_owned(), json!({"Members": [link(&file)]})),
+            (
+                file.clone(),
+                json!({"Registry": "BiosAttributeRegistry.1.0", "Location": [{"Uri": format!("{BIOS}/Registry")}]}),
+            ),
+            (
+                format!("{BIOS}/Registry"),
+                json!({"RegistryEntries": {"Attributes": [
+                    {"AttributeName": "NumCores", "Type": "Integer", "LowerBound": 1, "UpperBound": 20},
+                    {"AttributeName": "ProcTurboMode", "Type": "Enumeration", "Value": [{"ValueName": "Enabled"}, {"ValueName": "Disabled"}]},
+                ]}}),
+            ),
             (NEXT.to_owned(), json!({"Attributes": {}})),
             (SECURE_BOOT.to_owned(), json!({"SecureBootEnable": false})),
             (UPDATES.to_owned(), updates),
@@ -53,6 +68,7 @@ impl RedfishBmc {
         ];
         let resources = resources.into_iter().map(|(path, value)| (path, value.into()));
         self.service().resources.extend(resources);
+        self.bend("/redfish/v1/", "/Registries", link(REGISTRIES));
         self.bend(SYSTEM, "/Bios", link(BIOS));
         self.bend(SYSTEM, "/SecureBoot", link(SECURE_BOOT));
         self.bend("/redfish/v1/", "/UpdateService", link(UPDATES));

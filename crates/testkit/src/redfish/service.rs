@@ -236,6 +236,10 @@ impl Service {
 
     fn reset(&mut self, path: &str, body: &Value) -> Reply {
         let on = match body["ResetType"].as_str() {
+            Some("ForceRestart") => {
+                self.reset(path, &serde_json::json!({"ResetType": "ForceOff"}));
+                true
+            }
             Some("On" | "ForceOn") => true,
             Some("ForceOff") => false,
             other => {

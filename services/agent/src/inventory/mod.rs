@@ -3,6 +3,7 @@
 
 mod addresses;
 mod attachment;
+mod details;
 mod disks;
 mod interfaces;
 mod partitions;
@@ -21,13 +22,15 @@ pub(crate) use system::{serial_numbers, system_uuid};
 /// The inventory of this machine, with `disks` as its disks.
 pub(crate) fn of(disks: Vec<Disk>) -> Inventory {
     let cpu_info = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
+    let interfaces = network_interfaces();
     Inventory {
+        details: Some(details::read(&cpu_info, &interfaces)),
         cpu_architecture: std::env::consts::ARCH.to_owned(),
         cpu_model: system::cpu_model(&cpu_info),
         cpu_count: system::cpu_count(),
         memory_bytes: system::memory_bytes(),
         disks,
-        interfaces: network_interfaces(),
+        interfaces,
         system_vendor: system::dmi("sys_vendor"),
         system_product: system::dmi("product_name"),
         system_serial: system::dmi("product_serial"),

@@ -41,7 +41,7 @@ impl Api {
         let who = &requester.who;
         let reference: NodeReference = request.node.parse()?;
         let freshness = Freshness::unless_stale_ok(request.stale_ok);
-        let node = match request.at_revision {
+        match request.at_revision {
             0 => {
                 let now = |state: &State| {
                     let node = reference.find(state)?;
@@ -58,8 +58,7 @@ impl Api {
                 }
                 self.past_node(&state, &reference, revision, who)
             }
-        };
-        node
+        }
     }
 
     pub(crate) async fn get_node_firmware(
@@ -121,7 +120,8 @@ impl Api {
             .mutate(caller, &request.node, freshness, |state, node| {
                 let current =
                     if depends_on_current { &known(state, node)?.spec } else { &untouched };
-                let changes = spec::changes_from_proto(&request, current)?;
+                let mut changes = spec::changes_from_proto(&request, current)?;
+                changes.retain(|change| !change.is_void_at(state.feature_level()));
                 for change in &changes {
                     if let FieldChange::DeployInterface(Some(interface)) = change
                         && known(state, node)?.spec.deploy_interface != Some(*interface)
@@ -191,6 +191,7 @@ impl Api {
     ) -> Result<v1::Node, Failure> {
         let (caller, request) = requester.identify("clean_node", request)?;
         let expected_version = expected(request.version);
+        let project = requester.who.project();
         let node = self
             .mutate(caller, &request.node, by_runbook(&request.runbook), |state, node| {
                 let steps = if request.runbook.is_empty() {
@@ -198,8 +199,13 @@ impl Api {
                 } else {
                     let has_steps =
                         !(request.clean_steps.is_empty() && request.plugin_steps.is_empty());
-                    let steps =
-                        template::steps_of_runbook(state, node, &request.runbook, has_steps)?;
+                    let steps = template::steps_of_runbook(
+                        state,
+                        project,
+                        node,
+                        &request.runbook,
+                        has_steps,
+                    )?;
                     plan::clean_steps_of_runbook(steps)
                 };
                 let verb = ProvisionVerb::Clean(steps);
@@ -281,14 +287,14 @@ impl Api {
     ) -> Result<v1::Node, Failure> {
         let (caller, request) = requester.identify("service_node", request)?;
         let expected_version = expected(request.version);
-        let freshness = by_runbook(&request.runbook);
+        let (project, freshness) = (requester.who.project(), by_runbook(&request.runbook));
         let node = self
             .mutate(caller, &request.node, freshness, |state, node| {
                 let steps = if request.runbook.is_empty() {
                     step::service_steps_from_proto(&request)?
                 } else {
                     let has_steps = !request.service_steps.is_empty();
-                    template::steps_of_runbook(state, node, &request.runbook, has_steps)?
+                    template::steps_of_runbook(state, project, node, &request.runbook, has_steps)?
                 };
                 let verb = ProvisionVerb::Service(steps);
                 Ok(CommandBody::Provision { node, expected_version, verb })

@@ -125,8 +125,7 @@ pub(crate) fn find<'a>(
     let found = match reference.parse::<TemplateId>() {
         Ok(id) => state.templates().get(id),
         Err(_) => {
-            let name: Trait = reference
-                .parse()
+            let name = Trait::runbook_name(reference)
                 .map_err(|invalid: Invalid| Invalid { field: "template".to_owned(), ..invalid })?;
             state.templates().find(&(kind.parse()?, name))
         }
@@ -137,6 +136,7 @@ pub(crate) fn find<'a>(
 /// The steps of a runbook that is to be done on a node.
 pub(crate) fn steps_of_runbook(
     state: &State,
+    project: Option<&str>,
     node: NodeId,
     reference: &str,
     has_steps: bool,
@@ -146,6 +146,9 @@ pub(crate) fn steps_of_runbook(
         return refuse("is given together with steps: name one of them".to_owned());
     }
     let runbook = &find(state, reference, TemplateKind::Runbook.as_str())?.spec;
+    if project.is_some_and(|project| !runbook.is_usable_by(project)) {
+        return Err(Failure::not_found("template", reference));
+    }
     if runbook.kind != TemplateKind::Runbook {
         return refuse(format!("is a {}", runbook.kind));
     }

@@ -1,7 +1,7 @@
 //! What a node lacks for what may be asked of it, interface by interface, as far as that is known without touching the machine.
 //! Told alike by the gRPC API and by Ironic's.
 
-use bessemer_domain::node::{Node, glance_image, key_problems};
+use bessemer_domain::node::{DeployInterface, Node, glance_image, key_problems};
 use bessemer_domain::readiness::{self, Ramdisks};
 use bessemer_domain::{FeatureLevel, State};
 use bessemer_proto::v1;
@@ -37,6 +37,8 @@ impl Api {
             },
         };
         let keys = key_problems(&node.spec);
+        let boots_nothing =
+            given.is_some_and(|given| given.deploy_interface == DeployInterface::Fake.as_str());
         let verdict = |interface: &'static str, results: &[Result<(), String>]| {
             let keys = keys
                 .iter()
@@ -47,7 +49,11 @@ impl Api {
             (interface, if reasons.is_empty() { Ok(()) } else { Err(reasons.join("; ")) })
         };
         [
-            verdict("boot", &[driven(state, node).and_then(|()| self.agent(state, node))]),
+            verdict(
+                "boot",
+                &[driven(state, node)
+                    .and_then(|()| if boots_nothing { Ok(()) } else { self.agent(state, node) })],
+            ),
             verdict("deploy", &[settings(node, given), deploy]),
             verdict("inspect", &[driven(state, node)]),
             verdict("management", &[driven(state, node)]),

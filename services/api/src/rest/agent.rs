@@ -13,10 +13,13 @@ use super::body::Body;
 use super::fault::Fault;
 use super::node::inventory;
 use super::query::Query;
+use super::value::Fields;
 use super::{Shared, answer};
 
 /// The agent's heartbeat timeout. It bounds how long a new conductor waits for the agent after a takeover.
 const HEARTBEAT_SECONDS: u32 = 30;
+
+const HEARTBEAT_SINCE: u16 = 22;
 
 /// The version of the API from which an inventory is answered as a lookup is.
 const WELCOME_AFTER_INSPECTION_SINCE: u16 = 84;
@@ -89,6 +92,17 @@ pub(super) async fn continue_inspection(
     let is_welcomed = asked.version.0 >= WELCOME_AFTER_INSPECTION_SINCE;
     let said = if is_welcomed { welcome(&rest, node, &token) } else { json!({ "uuid": node }) };
     Ok(answer::with(StatusCode::ACCEPTED, &said))
+}
+
+/// `POST /v1/heartbeat`, with the node in `node_ident`.
+pub(super) async fn heartbeat_in_body(
+    rest: Shared,
+    asked: Asked,
+    body: Body,
+) -> Result<StatusCode, Fault> {
+    asked.version.has("heartbeats", HEARTBEAT_SINCE)?;
+    let node = Fields(body.object()?).text("node_ident")?;
+    heartbeat(rest, Path(node), body).await
 }
 
 /// `POST /v1/heartbeat/{node}`

@@ -7,6 +7,7 @@ use axum::response::Response;
 use bessemer_domain::State;
 use bessemer_domain::allocation::{Allocation, AllocationOutcome};
 use bessemer_proto::v1;
+use bessemer_wire::ErrorCode;
 use bessemer_wire::json as wire_json;
 use serde_json::{Map, Value, json};
 
@@ -57,7 +58,7 @@ const FIELDS: &[F] = &[
 ];
 
 fn check(asked: &Asked) -> Result<(), Fault> {
-    if asked.version.0 < SINCE { Err(Fault::since("allocations", SINCE)) } else { Ok(()) }
+    asked.require("allocations", SINCE)
 }
 
 /// `GET /v1/allocations`
@@ -109,7 +110,12 @@ pub(super) async fn of_node(
 ) -> Result<Response, Fault> {
     check(&asked)?;
     let state = rest.api.state(Freshness::Latest).await?;
-    let held = reference(&node)?.find(&state)?.allocation;
+    let found = reference(&node)?.find(&state).map_err(|failure| {
+        Fault::from(failure)
+            .with_status(ErrorCode::NodeNotFound, StatusCode::BAD_REQUEST)
+            .after(&format!("Node {node} could not be found"))
+    });
+    let held = found?.allocation;
     let Some(allocation) = held.and_then(|id| state.allocation(id)) else {
         return Err(Fault::not_found(format!("node `{node}` has no allocation")));
     };
@@ -119,7 +125,16 @@ pub(super) async fn of_node(
 /// `POST /v1/allocations`
 pub(super) async fn create(rest: Shared, asked: Asked, body: Body) -> Result<Response, Fault> {
     check(&asked)?;
-    let message = described(&asked, &body)?;
+    let mut message = described(&asked, &body)?;
+    if let Some(spec) = message
+        .spec
+        .as_mut()
+        .filter(|spec| spec.resource_class.is_empty() && !message.node.is_empty())
+    {
+        let node = reference(&message.node)?;
+        let class = |state: &State| node.find(state).map(|node| node.spec.resource_class.clone());
+        spec.resource_class = rest.api.look(Freshness::Latest, class).await?.unwrap_or_default();
+    }
     let created = rest.api.create_allocation(&asked.requester(), message).await?;
     let id = created.metadata.unwrap_or_default().id;
     let mut response = committed(&rest, &asked, &id, StatusCode::CREATED)?;
@@ -134,9 +149,7 @@ pub(super) async fn update(
     Path(allocation): Path<String>,
     body: Body,
 ) -> Result<Response, Fault> {
-    if asked.version.0 < UPDATE_SINCE {
-        return Err(Fault::since("a change of an allocation", UPDATE_SINCE));
-    }
+    asked.require("changes of allocations", UPDATE_SINCE)?;
     let patch = Patch::read(body.json()?)?;
     if let Some(field) = patch.fields().find(|field| field != "name" && field != "extra") {
         let message =
@@ -206,6 +219,7 @@ pub(super) async fn delete_of_node(
     asked: Asked,
     Path(node): Path<String>,
 ) -> Result<StatusCode, Fault> {
+    asked.version.has("allocations", SINCE)?;
     let found = reference(&node)?;
     let look = |state: &State| {
         let first = asked.first_outcome(state, &[], "")?;

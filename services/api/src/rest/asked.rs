@@ -5,10 +5,10 @@ use std::sync::Arc;
 use axum::extract::FromRequestParts;
 use axum::http::header::{HOST, HeaderName, IF_MATCH};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, Method};
+use axum::http::{HeaderMap, Method, StatusCode};
 use bessemer_access::Who;
 use bessemer_domain::{Accepted, State};
-use bessemer_wire::Failure;
+use bessemer_wire::{ErrorCode, Failure};
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
@@ -55,6 +55,17 @@ impl Asked {
     /// Whose nodes the caller is held to, if to anybody's.
     pub(super) fn project(&self) -> Option<&str> {
         self.who.project()
+    }
+
+    /// Refuses a resource below its version as Ironic does for its newer ones: reads with 404, and writes with 405.
+    pub(super) fn require(&self, what: &str, since: u16) -> Result<(), Fault> {
+        let refused = self.version.has(what, since);
+        if self.method.is_safe() {
+            return refused;
+        }
+        refused.map_err(|fault| {
+            fault.with_status(ErrorCode::ResourceNotFound, StatusCode::METHOD_NOT_ALLOWED)
+        })
     }
 
     pub(super) fn requester(&self) -> Requester {

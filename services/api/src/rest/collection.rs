@@ -1,14 +1,16 @@
 //! Collections of resources that are what clients say of them: listed, shown, made, patched and deleted, all in one way.
 
 use axum::extract::{Path, Query as Pairs};
-use axum::http::StatusCode;
 use axum::http::header::LOCATION;
+use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use bessemer_domain::State;
-use bessemer_domain::ids::NodeId;
+use bessemer_domain::ids::{NodeId, NodeName};
 use bessemer_domain::node::JsonMap;
+use bessemer_domain::port::MacAddress;
 use bessemer_domain::resource::{Edit, Resource as Kept, Spec};
-use bessemer_wire::Failure;
+use bessemer_wire::{ErrorCode, Failure};
+use uuid::Uuid;
 
 use super::asked::Asked;
 use super::body::Body;
@@ -23,6 +25,9 @@ use crate::operations::api::Freshness;
 use crate::operations::project::is_seen;
 use crate::operations::reference::new_id;
 use crate::operations::resource::{Kind, find};
+
+/// The version from which ports can be listed by their group.
+pub(super) const PORTS_OF_GROUP_SINCE: u16 = 24;
 
 /// What is made of the fields that can be set.
 pub(super) type Change<'a> = &'a (dyn Fn(JsonMap) -> Result<JsonMap, Fault> + Sync);
@@ -41,6 +46,21 @@ pub(super) trait Collection: Sized + 'static {
     const RESOURCE: &'static Resource<Item<Self>>;
     /// The version of the API that it came with.
     const SINCE: u16;
+
+    /// Below that version, writes are refused with 405 and not with 404.
+    const WRITES_ARE_405: bool = false;
+    /// Whether a path can name one by anything but its UUID.
+    const HAS_NAMES: bool = true;
+
+    /// Checks a new one by the request's version.
+    fn check_new(_fields: &Fields, _asked: &Asked) -> Result<(), Fault> {
+        Ok(())
+    }
+
+    /// Refuses an `update` or a `deletion` by the state of its node.
+    fn check_change(_state: &State, _spec: &Self::Spec, _change: &str) -> Result<(), Fault> {
+        Ok(())
+    }
 
     /// What a client says of one. `found` is what it is so far.
     fn spec(
@@ -68,7 +88,15 @@ pub(super) fn node_of<S: Spec>(
 ) -> Result<NodeId, Fault> {
     match found.and_then(Spec::node) {
         Some(node) => Ok(node),
-        None => Ok(reference(&fields.text("node_uuid")?)?.find(state)?.id),
+        None => {
+            let node = reference(&fields.text("node_uuid")?)?.find(state);
+            Ok(node
+                .map_err(|failure| {
+                    Fault::from(failure)
+                        .with_status(ErrorCode::NodeNotFound, StatusCode::BAD_REQUEST)
+                })?
+                .id)
+        }
     }
 }
 
@@ -91,7 +119,35 @@ fn is_seen_with_node<S: Spec>(asked: &Asked, state: &State, spec: &S) -> bool {
 }
 
 fn check_version<C: Collection>(asked: &Asked) -> Result<(), Fault> {
-    asked.version.has(C::RESOURCE.name, C::SINCE)
+    if C::WRITES_ARE_405 {
+        asked.require(C::RESOURCE.name, C::SINCE)
+    } else {
+        asked.version.has(C::RESOURCE.name, C::SINCE)
+    }
+}
+
+/// Checks the version, and that the path could name one.
+fn check_path<C: Collection>(asked: &Asked, reference: &str) -> Result<(), Fault> {
+    check_version::<C>(asked)?;
+    let is_name = NodeName::try_new(reference).is_ok() || reference.parse::<MacAddress>().is_ok();
+    if Uuid::parse_str(reference).is_ok() || (C::HAS_NAMES && is_name) {
+        return Ok(());
+    }
+    Err(Fault::bad_request(format!(
+        "`{reference}` is not a UUID{}",
+        if C::HAS_NAMES { " or a name" } else { "" }
+    )))
+}
+
+/// Ironic's clients recognize a duplicate by these words.
+fn refused<C: Collection>(failure: Failure) -> Fault {
+    let is_duplicate = failure.code() == ErrorCode::AlreadyExists;
+    let fault = Fault::from(failure);
+    if is_duplicate {
+        fault.after(&format!("A {} like this already exists", C::Spec::KIND))
+    } else {
+        fault
+    }
 }
 
 /// Refuses what a client cannot set.
@@ -129,10 +185,17 @@ pub(super) async fn detail<C: Collection>(
 pub(super) async fn list_of_node<C: Collection>(
     rest: Shared,
     asked: Asked,
+    uri: Uri,
     Path(node): Path<String>,
     Pairs(pairs): Pairs<Vec<(String, String)>>,
 ) -> Result<Response, Fault> {
-    let path = format!("nodes/{node}/{}", C::RESOURCE.name);
+    let path = format!(
+        "nodes/{node}/{}{}",
+        C::RESOURCE.name,
+        if uri.path().ends_with("/detail") { "/detail" } else { "" }
+    );
+    // The lists under a node came one version after port groups.
+    asked.version.has(C::RESOURCE.name, C::SINCE + u16::from(C::RESOURCE.name == "portgroups"))?;
     page::<C>(&rest, &asked, &path, pairs, Some(("node", node))).await
 }
 
@@ -147,6 +210,9 @@ pub(super) async fn page<C: Collection>(
     check_version::<C>(asked)?;
     let given = within.map(|(name, value)| (name.to_owned(), value));
     let mut query = Query::new(pairs.iter().cloned().chain(given).collect());
+    if asked.version.0 < PORTS_OF_GROUP_SINCE && pairs.iter().any(|(name, _)| name == "portgroup") {
+        return Err(Fault::since("parameter `portgroup`", PORTS_OF_GROUP_SINCE));
+    }
     let listing = C::RESOURCE.listing(&mut query, asked, path.ends_with("/detail"))?;
     let state = rest.api.state(Freshness::Latest).await?;
     let test = C::test(&mut query, &state)?;
@@ -163,7 +229,7 @@ pub(super) async fn show<C: Collection>(
     Path(reference): Path<String>,
     Pairs(pairs): Pairs<Vec<(String, String)>>,
 ) -> Result<Response, Fault> {
-    check_version::<C>(&asked)?;
+    check_path::<C>(&asked, &reference)?;
     let mut query = Query::new(pairs);
     let columns = C::RESOURCE.columns(&mut query, &asked)?;
     query.finish()?;
@@ -181,9 +247,14 @@ pub(super) async fn create<C: Collection>(
     fields.0.keys().try_for_each(|field| check_settable::<C>(&asked, field, true))?;
     let id = new_id(&fields.text("uuid")?)?;
     fields.0.insert("uuid".to_owned(), id.to_string().into());
+    C::check_new(&fields, &asked)?;
     let spec = C::spec(&fields, &rest.api.state(Freshness::Latest).await?, None)?;
     let create = |_: &State| Ok(Edit::Create { id: id.into(), spec: Box::new(spec) });
-    let id = C::KIND.edit(&rest.api, asked.caller(&body.0, "")?, create).await?.to_string();
+    let id = C::KIND
+        .edit(&rest.api, asked.caller(&body.0, "")?, create)
+        .await
+        .map_err(refused::<C>)?
+        .to_string();
     let mut response = committed::<C>(&rest, &asked, &id, StatusCode::CREATED)?;
     answer::set(&mut response, LOCATION, &asked.link(&format!("{}/{id}", C::RESOURCE.name)));
     Ok(response)
@@ -195,7 +266,7 @@ pub(super) async fn update<C: Collection>(
     Path(reference): Path<String>,
     body: Body,
 ) -> Result<Response, Fault> {
-    check_version::<C>(&asked)?;
+    check_path::<C>(&asked, &reference)?;
     let patch = Patch::read(body.json()?)?;
     patch.fields().try_for_each(|field| check_settable::<C>(&asked, &field, false))?;
     let id = rewrite::<C>(&rest, &asked, &reference, &body, &|fields| patch.apply(fields)).await?;
@@ -233,6 +304,7 @@ async fn rewrite_once<C: Collection>(
     }
     let state = rest.api.state(Freshness::Any).await?;
     let found = C::find(&state, reference)?;
+    C::check_change(&state, &found.spec, "update")?;
     let context = Context { state: &state, asked };
     // Those of later versions, too: what a client does not know stays as it is.
     let settable = C::RESOURCE.fields.iter().filter(|field| field.set == Settable::Always);
@@ -252,7 +324,12 @@ pub(super) async fn remove<C: Collection>(
     asked: Asked,
     Path(reference): Path<String>,
 ) -> Result<StatusCode, Fault> {
-    check_version::<C>(&asked)?;
+    check_path::<C>(&asked, &reference)?;
+    let check = |state: &State| {
+        C::find(state, &reference)
+            .map_or(Ok(()), |found| C::check_change(state, &found.spec, "deletion"))
+    };
+    rest.api.look(Freshness::Latest, check).await??;
     let delete = |state: &State| Ok(Edit::Delete { id: C::find(state, &reference)?.id });
     C::KIND.edit(&rest.api, asked.caller(&[], "")?, delete).await?;
     Ok(StatusCode::NO_CONTENT)

@@ -6,7 +6,7 @@
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
-use bessemer_domain::Invalid;
+use bessemer_domain::{Invalid, Rejection};
 use bessemer_wire::{ErrorCode, Failure};
 use serde_json::json;
 
@@ -66,7 +66,7 @@ impl Fault {
 
     /// 400, to whoever calls a vendor's method.
     pub(super) fn no_vendor() -> Self {
-        Self::bad_request("vendor_interface is `no-vendor`, which has no methods")
+        Self::bad_request("vendor methods are not supported")
     }
 
     /// 401.
@@ -92,10 +92,16 @@ impl Fault {
         if self.reason == reason.reason() { Self { status, ..self } } else { self }
     }
 
+    /// The same, after an introduction.
+    pub(super) fn after(self, introduction: &str) -> Self {
+        Self { message: format!("{introduction}: {}", self.message), ..self }
+    }
+
     pub(super) const fn status(&self) -> StatusCode {
         self.status
     }
 
+    #[cfg(test)]
     pub(super) fn message(&self) -> &str {
         &self.message
     }
@@ -110,7 +116,11 @@ impl From<Failure> for Fault {
         };
         Self {
             retry_after_seconds: failure.retry_after_seconds(),
-            ..Self::new(http_status(code), code.reason(), message)
+            ..Self::new(
+                if is_conflict(&failure) { StatusCode::CONFLICT } else { http_status(code) },
+                code.reason(),
+                message,
+            )
         }
     }
 }
@@ -125,6 +135,14 @@ impl From<Invalid> for Fault {
     fn from(invalid: Invalid) -> Self {
         Failure::from(invalid).into()
     }
+}
+
+/// Whether Ironic answers 409 to a value that is valid in itself.
+fn is_conflict(failure: &Failure) -> bool {
+    let Failure::Rejected(Rejection::Invalid(invalid)) = failure else { return false };
+    ["spec.protected", "spec.retired", "spec.physical_network", "spec.disable_power_off"]
+        .contains(&invalid.field.as_str())
+        || (invalid.field == "node" && invalid.reason.starts_with("has allocation"))
 }
 
 /// Ironic's codes.
@@ -241,8 +259,6 @@ impl IntoResponse for Fault {
 
 #[cfg(test)]
 mod tests {
-    use bessemer_domain::Rejection;
-
     use super::*;
 
     #[test]

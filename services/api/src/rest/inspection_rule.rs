@@ -30,20 +30,60 @@ const FIELDS: &[F] = &[
     F::new("description", SINCE, |it, _| text(&it.spec.description)).summary().settable(),
     F::new("priority", SINCE, |it, _| it.spec.priority.into()).summary().settable(),
     F::new("phase", SINCE, |_, _| PHASE.into()).summary().settable(),
-    F::new("sensitive", SINCE, |_, _| false.into()).settable(),
-    F::new("conditions", SINCE, |it, _| {
-        Shown::Made(it.spec.conditions.iter().map(condition_shown).collect())
-    })
-    .unsortable()
-    .settable(),
-    F::new("actions", SINCE, |it, _| {
-        Shown::Made(it.spec.actions.iter().map(action_shown).collect())
-    })
-    .unsortable()
-    .settable(),
+    F::new("sensitive", SINCE, |it, _| is_sensitive(&it.spec).into()).settable(),
+    F::new("conditions", SINCE, |it, _| shown(&it.spec, conditions(&it.spec)))
+        .unsortable()
+        .settable(),
+    F::new("actions", SINCE, |it, _| shown(&it.spec, actions(&it.spec))).unsortable().settable(),
     F::created_at(SINCE),
     F::updated_at(SINCE),
 ];
+
+fn is_sensitive(spec: &InspectionRuleSpec) -> bool {
+    spec.ironic.as_ref().is_some_and(|rule| rule.sensitive)
+}
+
+fn shown(spec: &InspectionRuleSpec, list: Vec<Value>) -> Shown<'static> {
+    if is_sensitive(spec) { Shown::Nothing } else { Shown::Made(list.into()) }
+}
+
+fn conditions(spec: &InspectionRuleSpec) -> Vec<Value> {
+    spec.ironic.as_ref().map_or_else(
+        || spec.conditions.iter().map(condition_shown).collect(),
+        |rule| rule.conditions.clone(),
+    )
+}
+
+fn actions(spec: &InspectionRuleSpec) -> Vec<Value> {
+    spec.ironic.as_ref().map_or_else(
+        || spec.actions.iter().map(action_shown).collect(),
+        |rule| rule.actions.clone(),
+    )
+}
+
+/// The rule in the core's own syntax, if that loses nothing. A path through a list exists only there.
+fn translated(fields: &Fields, base: &v1::InspectionRuleSpec) -> Option<InspectionRuleSpec> {
+    let (given_conditions, given_actions) =
+        (fields.list("conditions", condition).ok()?, fields.list("actions", action).ok()?);
+    let spec = v1::InspectionRuleSpec {
+        conditions: given_conditions,
+        actions: given_actions,
+        ..base.clone()
+    };
+    let spec = inspection_rule::spec_from_proto(Some(&spec)).ok()?;
+    let is_in_list = |condition: &Condition| {
+        ROOTS[1..]
+            .iter()
+            .filter_map(|root| condition.field.strip_prefix(root))
+            .any(|rest| !rest.starts_with(char::is_numeric))
+    };
+    let is_same = |field, list: Vec<Value>| {
+        fields.get(field).as_array().map_or(&[][..], Vec::as_slice) == list
+    };
+    let is_lossless =
+        is_same("conditions", conditions(&spec)) && is_same("actions", actions(&spec));
+    (is_lossless || spec.conditions.iter().any(is_in_list)).then_some(spec)
+}
 
 /// The only one that Ironic has, too.
 const PHASE: &str = "main";
@@ -55,6 +95,7 @@ impl Collection for InspectionRules {
     const RESOURCE: &'static Resource<InspectionRule> =
         &Resource::new("inspection_rules", FIELDS, |it| it.id.to_string());
     const SINCE: u16 = SINCE;
+    const WRITES_ARE_405: bool = true;
 
     fn spec(
         fields: &Fields,
@@ -62,27 +103,40 @@ impl Collection for InspectionRules {
         found: Option<&InspectionRuleSpec>,
     ) -> Result<InspectionRuleSpec, Fault> {
         let phase = fields.text("phase")?;
-        if fields.flag("sensitive")? == Some(true) || !["", PHASE].contains(&phase.as_str()) {
-            let message = format!("sensitive can only be false, and phase `{PHASE}`");
-            return Err(Fault::bad_request(message));
+        if !["", PHASE].contains(&phase.as_str()) {
+            return Err(Fault::bad_request(format!("phase `{phase}` is not `{PHASE}`")));
+        }
+        let sensitive = fields.flag("sensitive")? == Some(true);
+        let hidden = found.filter(|found| is_sensitive(found));
+        if hidden.is_some() && !sensitive {
+            return Err(Fault::bad_request("sensitive cannot be unset; create a new rule"));
         }
         // Ironic's rules have no names.
         let name = match found {
             Some(found) => found.name.to_string(),
             None => format!("rule-{}", fields.text("uuid")?),
         };
-        let spec = v1::InspectionRuleSpec {
+        let mut spec = v1::InspectionRuleSpec {
             name,
             description: fields.text("description")?,
             priority: fields.number("priority")?.unwrap_or_default(),
-            conditions: fields.list("conditions", condition)?,
-            actions: fields.list("actions", action)?,
+            ..v1::InspectionRuleSpec::default()
         };
+        if let Some(translated) = translated(fields, &spec).filter(|_| !sensitive) {
+            return Ok(translated);
+        }
+        let list = |field, stored: fn(&InspectionRuleSpec) -> Vec<Value>| match hidden {
+            Some(hidden) if fields.get(field).is_null() => Ok(stored(hidden)),
+            Some(_) | None => fields.list(field, |item| Ok(item.clone())),
+        };
+        let rule = json!({ "conditions": list("conditions", conditions)?, "actions": list("actions", actions)?, "sensitive": sensitive });
+        spec.ironic = rule.as_object().map(wire_json::to_proto);
         Ok(inspection_rule::spec_from_proto(Some(&spec))?)
     }
 
-    fn test(_query: &mut Query, _state: &State) -> Result<Test<Self>, Fault> {
-        Ok(Box::new(|_: &InspectionRuleSpec| true))
+    fn test(query: &mut Query, _state: &State) -> Result<Test<Self>, Fault> {
+        let is_main = query.take("phase").is_none_or(|phase| phase == PHASE);
+        Ok(Box::new(move |_: &InspectionRuleSpec| is_main))
     }
 }
 

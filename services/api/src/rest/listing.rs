@@ -112,7 +112,7 @@ impl<T> Listing<T> {
         };
         let rest = &items[first..];
         let page = &rest[..rest.len().min(self.limit)];
-        let next = page.last().filter(|_| page.len() < rest.len()).map(|last| {
+        let next = page.last().filter(|_| page.len() == self.limit).map(|last| {
             let mut link = format!("{}?", context.asked.link(path));
             let kept = query.iter().filter(|(name, _)| name != "marker" && name != "limit");
             for (name, value) in kept {

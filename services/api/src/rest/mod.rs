@@ -22,6 +22,7 @@ mod listing;
 mod node;
 mod passwords;
 mod patch;
+mod path;
 mod port;
 mod portgroup;
 mod query;
@@ -39,12 +40,13 @@ mod volume;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use self::version::Microversion;
 use axum::http::{Method, Uri};
-use axum::{Router, middleware};
+use axum::{Extension, Router, middleware};
 use bessemer_runtime::server::{self, Protocol};
 use bessemer_runtime::tls::Listener;
 use reqwest::Url;
-use tower_http::normalize_path::NormalizePath;
+use tower::ServiceExt;
 
 use self::auth::Auth;
 pub use self::auth::AuthStrategy;
@@ -123,12 +125,11 @@ pub(crate) async fn serve(
     settings: Settings,
     listener: Listener,
 ) -> std::io::Result<()> {
-    let stop = api.stopping.clone();
+    let (stop, shared) = (api.stopping.clone(), Arc::clone(&api));
     let Settings { auth, public_endpoint, config_drive_urls, is_secure } = settings;
     let router =
         router(Arc::new(Rest { api, auth, public_endpoint, config_drive_urls, is_secure }));
-    // Clients write `/v1/nodes/` as well as `/v1/nodes`.
-    let service = NormalizePath::trim_trailing_slash(router);
+    let service = router.map_request(move |request| path::normalize(&shared, request));
     server::serve(listener, Protocol::HTTP, service, stop).await;
     Ok(())
 }
@@ -136,9 +137,14 @@ pub(crate) async fn serve(
 fn router(rest: Arc<Rest>) -> Router {
     crate::http::routes::router(routes::all())
         .fallback(async |uri: Uri| Fault::no_route(uri.path()))
-        .method_not_allowed_fallback(async |method: Method, uri: Uri| {
-            Fault::no_method(method.as_str(), uri.path())
-        })
+        .method_not_allowed_fallback(
+            async |method: Method, uri: Uri, Extension(version): Extension<Microversion>| {
+                if uri.path().ends_with("/vmedia") && version.0 < node::management::MEDIA_SINCE {
+                    return Fault::no_route(uri.path());
+                }
+                Fault::no_method(method.as_str(), uri.path())
+            },
+        )
         .layer(middleware::from_fn_with_state(Arc::clone(&rest), auth::authenticate))
         .layer(middleware::from_fn(version::negotiate))
         .with_state(rest)

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::Shared;
 use super::asked::Asked;
-use super::collection::{Collection, Test, node_of, of_node, page};
+use super::collection::{Collection, PORTS_OF_GROUP_SINCE, Test, node_of, of_node, page};
 use super::fault::Fault;
 use super::portgroup::Portgroups;
 use super::query::Query;
@@ -94,9 +94,14 @@ impl Collection for Ports {
 pub(super) async fn of_group(
     rest: Shared,
     asked: Asked,
+    uri: axum::http::Uri,
     Path(group): Path<String>,
     Pairs(pairs): Pairs<Vec<(String, String)>>,
 ) -> Result<Response, Fault> {
-    let path = format!("portgroups/{group}/ports");
+    asked.version.has("ports of a port group", PORTS_OF_GROUP_SINCE)?;
+    let path = format!(
+        "portgroups/{group}/ports{}",
+        if uri.path().ends_with("/detail") { "/detail" } else { "" }
+    );
     page::<Ports>(&rest, &asked, &path, pairs, Some(("portgroup", group))).await
 }

@@ -56,7 +56,9 @@ fn nodes() -> Vec<Route<Arc<Rest>>> {
         PUT "/v1/nodes/{node}/management/indicators/{indicator}" OperateNodes => management::set_indicator;
         PUT "/v1/nodes/{node}/management/inject_nmi" OperateNodes => node::firmware::inject_nmi;
         GET "/v1/nodes/{node}/portgroups" ReadNodes => list_of_node::<Portgroups>;
+        GET "/v1/nodes/{node}/portgroups/detail" ReadNodes => list_of_node::<Portgroups>;
         GET "/v1/nodes/{node}/ports" ReadNodes => list_of_node::<Ports>;
+        GET "/v1/nodes/{node}/ports/detail" ReadNodes => list_of_node::<Ports>;
         GET "/v1/nodes/{node}/states" ReadNodes => node::states::show;
         PUT "/v1/nodes/{node}/states/boot_mode" OperateNodes => management::boot_mode;
         GET "/v1/nodes/{node}/states/console" ReadNodes => absent::console;
@@ -103,6 +105,7 @@ fn collections() -> Vec<Route<Arc<Rest>>> {
         PATCH "/v1/portgroups/{portgroup}" Operate => update::<Portgroups>;
         DELETE "/v1/portgroups/{portgroup}" Operate => remove::<Portgroups>;
         GET "/v1/portgroups/{portgroup}/ports" Read => port::of_group;
+        GET "/v1/portgroups/{portgroup}/ports/detail" Read => port::of_group;
         GET "/v1/volume" Read => volume::index;
         GET "/v1/volume/connectors" ReadNodes => list::<VolumeConnectors>;
         POST "/v1/volume/connectors" Operate => create::<VolumeConnectors>;
@@ -151,6 +154,7 @@ fn others() -> Vec<Route<Arc<Rest>>> {
         GET "/v1/shards" Read => shard::list;
         GET "/v1/events" Read => event::list;
         GET "/v1/lookup" Public => agent::lookup;
+        POST "/v1/heartbeat" Public => agent::heartbeat_in_body;
         POST "/v1/heartbeat/{node}" Public => agent::heartbeat;
         POST "/v1/continue_inspection" Public => agent::continue_inspection;
         GET "/v1/allocations" Read => allocation::list;

@@ -1,8 +1,10 @@
 //! Deploy templates and runbooks: the same lists of steps, told in two ways.
 
+use super::asked::Asked;
 use bessemer_access::Who;
-use bessemer_domain::State;
+use bessemer_domain::node::Trait;
 use bessemer_domain::template::{Template, TemplateKind, TemplateSpec};
+use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
 use bessemer_wire::{Failure, mask, template};
 use serde_json::{Value, json};
@@ -19,6 +21,9 @@ use crate::operations::resource::Kind;
 use crate::operations::template::{TEMPLATES, find};
 
 type F = Field<Template>;
+
+const INTERFACES: [&str; 7] =
+    ["bios", "deploy", "firmware", "management", "power", "raid", "vendor"];
 
 const DEPLOY_TEMPLATES_SINCE: u16 = 55;
 const RUNBOOKS_SINCE: u16 = 92;
@@ -50,15 +55,13 @@ const RUNBOOK: Resource<Template> = Resource::new(
     &[
         F::uuid(RUNBOOKS_SINCE),
         F::new("name", RUNBOOKS_SINCE, |it, _| it.spec.name.as_str().into()).summary().settable(),
-        F::new("description", RUNBOOKS_SINCE, |it, _| it.spec.description.as_str().into())
-            .settable(),
+        F::new("description", RUNBOOKS_SINCE, |it, _| text(&it.spec.description)).settable(),
         F::new("steps", RUNBOOKS_SINCE, |it, context| {
             visible_steps(&it.spec, &context.asked.who).into()
         })
         .unsortable()
         .settable(),
-        // Everybody who may see nodes sees them.
-        F::new("public", RUNBOOKS_SINCE, |_, _| true.into()).settable(),
+        F::new("public", RUNBOOKS_SINCE, |it, _| it.spec.public.unwrap_or(true).into()).settable(),
         F::new("disable_ramdisk", RUNBOOKS_SINCE, |_, _| false.into()).settable(),
         F::new("owner", RUNBOOKS_SINCE, |it, _| text(&it.spec.owner)).settable(),
         F::new("traits", RUNBOOK_TRAITS_SINCE, |it, _| texts(&it.spec.traits))
@@ -88,7 +91,12 @@ fn steps(spec: &TemplateSpec) -> Value {
     if is_runbook {
         steps.sort_by_key(|step| std::cmp::Reverse(step.priority));
     }
-    let shown = steps.into_iter().zip(1..).map(|(step, place)| {
+    let orders = spec
+        .orders
+        .iter()
+        .copied()
+        .chain(u32::try_from(spec.orders.len()).unwrap_or_default() + 1..);
+    let shown = steps.into_iter().zip(orders).map(|(step, place)| {
         let (interface, name) = step.by_interface();
         let (key, number) = if is_runbook { ("order", place) } else { ("priority", step.priority) };
         let args = mask::masked(&step.args);
@@ -117,33 +125,70 @@ impl<const IS_RUNBOOK: bool> Collection for Templates<IS_RUNBOOK> {
     const RESOURCE: &'static Resource<Template> =
         if IS_RUNBOOK { &RUNBOOK } else { &DEPLOY_TEMPLATE };
     const SINCE: u16 = if IS_RUNBOOK { RUNBOOKS_SINCE } else { DEPLOY_TEMPLATES_SINCE };
+    const WRITES_ARE_405: bool = true;
+
+    /// Before runbooks had traits, their names had to be traits.
+    fn check_new(fields: &Fields, asked: &Asked) -> Result<(), Fault> {
+        if asked.version.0 < RUNBOOK_TRAITS_SINCE {
+            fields
+                .text("name")?
+                .parse::<Trait>()
+                .map_err(|invalid| Invalid { field: "name".to_owned(), ..invalid })?;
+        }
+        Ok(())
+    }
 
     fn spec(
         fields: &Fields,
         _state: &State,
         found: Option<&TemplateSpec>,
     ) -> Result<TemplateSpec, Fault> {
-        for (field, only) in [("public", true), ("disable_ramdisk", false)] {
-            if fields.flag(field)?.is_some_and(|given| given != only) {
-                return Err(Fault::bad_request(format!("{field} can only be `{only}`")));
+        if fields.flag("disable_ramdisk")? == Some(true) {
+            return Err(Fault::bad_request(
+                "disable_ramdisk can only be `false`: the agent is booted only for steps that need it",
+            ));
+        }
+        let (public, mut owner) = (fields.flag("public")?, fields.text("owner")?);
+        let is_unchanged =
+            found.is_some_and(|found| found.public != Some(false) && found.owner == owner);
+        if public == Some(true) && !is_unchanged && !owner.is_empty() {
+            if found.is_none_or(|found| found.owner != owner) {
+                return Err(Fault::bad_request("a public runbook has no owner; unset one of them"));
             }
+            owner.clear();
         }
         let given = steps_of("steps", fields.get("steps"))?;
-        let steps = match found.filter(|found| steps(found) == *fields.get("steps")) {
+        let (orders, steps) = match found.filter(|found| steps(found) == *fields.get("steps")) {
             // As they were shown, with masks for their secrets.
-            Some(found) => template::spec_to_proto(found).steps,
+            Some(found) => (found.orders.clone(), template::spec_to_proto(found).steps),
             None if IS_RUNBOOK => ordered(given)?,
-            None => given.iter().map(|step| requested("steps", step)).collect::<Result<_, _>>()?,
+            None => (
+                Vec::new(),
+                given.iter().map(|step| requested("steps", step)).collect::<Result<_, _>>()?,
+            ),
         };
-        let spec = v1::TemplateSpec {
+        if let Some(step) = steps.iter().find(|step| !INTERFACES.contains(&step.interface.as_str()))
+        {
+            return Err(Fault::bad_request(format!(
+                "interface `{}` of a step is none of: {}",
+                step.interface,
+                INTERFACES.join(", ")
+            )));
+        }
+        let mut spec = v1::TemplateSpec {
             kind: Self::PURPOSE.to_string(),
             name: fields.text("name")?,
             description: fields.text("description")?,
             steps,
             traits: value::texts("traits", fields.get("traits"))?,
-            owner: fields.text("owner")?,
+            owner,
+            // The default is left out, so that it needs no feature level.
+            public: (IS_RUNBOOK && public != Some(true)).then_some(false),
+            defer_checks: false,
+            orders,
             extra: fields.object("extra")?,
         };
+        spec.defer_checks = template::spec_from_proto(Some(&spec)).is_err();
         Ok(template::spec_from_proto(Some(&spec))?)
     }
 
@@ -161,16 +206,20 @@ impl<const IS_RUNBOOK: bool> Collection for Templates<IS_RUNBOOK> {
 }
 
 /// A runbook's steps come by their `order`.
-fn ordered(steps: &[Value]) -> Result<Vec<v1::RequestedStep>, Fault> {
+fn ordered(steps: &[Value]) -> Result<(Vec<u32>, Vec<v1::RequestedStep>), Fault> {
     let mut ordered = Vec::new();
     for step in steps {
         let mut step = step.clone();
         let order = step.as_object_mut().and_then(|step| step.remove("order"));
-        let Some(order) = order.as_ref().and_then(Value::as_u64) else {
+        let Some(order) = order.as_ref().and_then(value::whole) else {
             return Err(Fault::bad_request(format!("steps holds {step}, which lacks `order`")));
         };
         ordered.push((order, requested("steps", &step)?));
     }
     ordered.sort_by_key(|(order, _)| *order);
-    Ok(ordered.into_iter().map(|(_, step)| step).collect())
+    let (mut orders, steps): (Vec<_>, Vec<_>) = ordered.into_iter().unzip();
+    if orders.iter().zip(1..).all(|(order, place)| *order == place) {
+        orders.clear();
+    }
+    Ok((orders, steps))
 }

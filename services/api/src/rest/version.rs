@@ -34,6 +34,13 @@ impl Microversion {
         Err(Fault::not_found(format!("{what} need version 1.{since} of the API")))
     }
 
+    /// The version that a request names, if it names a valid one.
+    pub(super) fn named(headers: &HeaderMap) -> Option<Self> {
+        Self::asked(headers)
+            .ok()
+            .filter(|_| headers.contains_key(VERSION) || headers.contains_key(SERVICE_VERSION))
+    }
+
     /// What a request asks for.
     fn asked(headers: &HeaderMap) -> Result<Self, Fault> {
         let text = |name: HeaderName| headers.get(name).map(|value| value.to_str().unwrap_or("?"));

@@ -3,7 +3,8 @@
 use axum::extract::Path;
 use axum::response::Response;
 use bessemer_domain::State;
-use bessemer_domain::node::JsonMap;
+use bessemer_domain::ids::NodeId;
+use bessemer_domain::node::{JsonMap, PowerState};
 use bessemer_domain::volume::{
     VolumeConnector, VolumeConnectorSpec, VolumeTarget, VolumeTargetSpec,
 };
@@ -38,6 +39,19 @@ pub(super) async fn of(
 ) -> Result<Response, Fault> {
     reference(&node)?.find(&rest.api.state(Freshness::Latest).await?)?;
     document(&asked, &format!("nodes/{node}/volume"))
+}
+
+/// Refuses to change the volumes of a machine that is on, or about to be. Ironic's clients match the words.
+fn check_not_running(state: &State, node: NodeId, action: &str) -> Result<(), Fault> {
+    let power = state.node(node).and_then(|node| {
+        node.power.request.as_ref().map(|request| request.target.state()).or(node.power.state)
+    });
+    if power == Some(PowerState::On) {
+        return Err(Fault::bad_request(format!(
+            "The requested action \"{action}\" can not be performed on node \"{node}\" while it is in state \"power on\"."
+        )));
+    }
+    Ok(())
 }
 
 fn document(asked: &Asked, path: &str) -> Result<Response, Fault> {
@@ -78,6 +92,11 @@ impl Collection for VolumeConnectors {
         ..Resource::new("volume/connectors", CONNECTOR_FIELDS, |it| it.id.to_string())
     };
     const SINCE: u16 = SINCE;
+    const HAS_NAMES: bool = false;
+
+    fn check_change(state: &State, spec: &VolumeConnectorSpec, change: &str) -> Result<(), Fault> {
+        check_not_running(state, spec.node, &format!("volume connector {change}"))
+    }
 
     fn spec(
         fields: &Fields,
@@ -122,6 +141,11 @@ impl Collection for VolumeTargets {
         ..Resource::new("volume/targets", TARGET_FIELDS, |it| it.id.to_string())
     };
     const SINCE: u16 = SINCE;
+    const HAS_NAMES: bool = false;
+
+    fn check_change(state: &State, spec: &VolumeTargetSpec, change: &str) -> Result<(), Fault> {
+        check_not_running(state, spec.node, &format!("volume target {change}"))
+    }
 
     fn spec(
         fields: &Fields,

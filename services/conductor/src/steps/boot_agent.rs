@@ -80,13 +80,11 @@ pub(super) async fn boot(context: &Context, job: &Job) -> Result<(), Failure> {
     let own_iso = own_iso(context, job, &node).await?;
     let powering_off = bmc(context, job)?;
     job.persist(async || powering_off.power_off().await).await?;
-    // Not before: an agent that still runs would look up its node again, and bind the token that is the new one's.
-    let reset = CommandBody::ResetAgent { node: job.node, epoch: job.epoch.0 };
-    context
-        .propose(reset)
-        .await
-        .map_err(|rejection| Failure::new("CLAIM_LOST", rejection.to_string()))?;
-    context.sessions.end(job.node);
+    // Only once the old agent has stopped: it would look up its node again, and bind the new one's token.
+    let stays_on = powering_off.stays_on();
+    if !stays_on {
+        forget_agent(context, job).await?;
+    }
     boot_settings::apply(context, job, Booting::Agent).await?;
     // Made after that: an IPMI client states the recorded boot mode with every boot device.
     let bmc = bmc(context, job)?;
@@ -96,9 +94,20 @@ pub(super) async fn boot(context: &Context, job: &Job) -> Result<(), Failure> {
             Some(iso) => bmc.set_boot_iso(iso, None, false).await?,
             None => bmc.set_boot_device(device).await?,
         }
-        bmc.power_on().await
+        bmc.start(false).await
     })
-    .await
+    .await?;
+    if stays_on { forget_agent(context, job).await } else { Ok(()) }
+}
+
+async fn forget_agent(context: &Context, job: &Job) -> Result<(), Failure> {
+    let reset = CommandBody::ResetAgent { node: job.node, epoch: job.epoch.0 };
+    context
+        .propose(reset)
+        .await
+        .map_err(|rejection| Failure::new("CLAIM_LOST", rejection.to_string()))?;
+    context.sessions.end(job.node);
+    Ok(())
 }
 
 /// The URL of the node's own deploy ISO, with its static network and a new boot token; `None` if it boots another.

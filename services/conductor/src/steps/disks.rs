@@ -77,10 +77,9 @@ async fn find_disks(
         if super::machine::is_simulated(node) { SIMULATED_APPEAR_TIMEOUT } else { APPEAR_TIMEOUT };
     let task = Task::WaitForDisks(WaitForDisksTask { count, limit: limit.try_into().ok() });
     match agent_task::perform(context, job, false, task).await? {
-        Some(TaskResult::Disks(report)) => Ok((
-            Some(report.count),
-            bessemer_wire::inventory::from_proto(report.inventory.unwrap_or_default()),
-        )),
+        Some(TaskResult::Disks(report)) => {
+            Ok((Some(report.count), context.sessions.inventory(report.inventory)))
+        }
         other => Err(agent_task::unexpected(job, other.as_ref())),
     }
 }

@@ -17,6 +17,10 @@ use super::hardware::bmc;
 use super::{Failure, Job, Trouble, boot_agent, machine, node_of, universal};
 use crate::Context;
 use crate::bmc::Bmc;
+use serde_json::Value;
+
+/// The limit of a read that is optional. Two of them fit into the limit of `verify_power`.
+const READ_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How long an inspection waits for a BMC to tell of the firmware: some take a second for each of a hundred parts.
 const TELL_LIMIT: Duration = Duration::from_secs(180);
@@ -63,7 +67,7 @@ pub(super) async fn run(
         }
     }
     machine::observe(context, job).await?;
-    let firmware = told(job.persist(async || bmc.firmware().await).await?);
+    let firmware = recorded(context, &bmc, job.persist(async || bmc.firmware().await).await?).await;
     let on = job.persist(async || bmc.is_on().await).await?;
     let power = if on { PowerState::On } else { PowerState::Off };
     Ok(StepResult::Firmware { firmware, power })
@@ -75,7 +79,11 @@ pub(super) async fn inspected(context: &Context, job: &Job) -> Option<Firmware> 
     let looked = timeout(TELL_LIMIT, job.persist(async || bmc.firmware().await)).await;
     match looked {
         Ok(Ok(firmware)) => {
-            Some(firmware).filter(|it| *it != hardware::Firmware::default()).map(told)
+            if firmware == hardware::Firmware::default() {
+                None
+            } else {
+                Some(recorded(context, &bmc, firmware).await)
+            }
         }
         Ok(Err(Failure { message, .. })) => {
             tracing::warn!(node.id = %job.node, error = message, "firmware not read");
@@ -127,6 +135,10 @@ async fn apply(
         );
         return Err(Failure::new("BIOS_SETTING_UNKNOWN", message));
     }
+    let wanted = &wanted
+        .iter()
+        .map(|(name, value)| (name.clone(), typed_like(&found[name], value)))
+        .collect();
     if difference(wanted, &found).is_none() {
         return Ok(());
     }
@@ -176,6 +188,41 @@ fn told(mut firmware: hardware::Firmware) -> Firmware {
     Firmware {
         bios: firmware.bios,
         secure_boot: firmware.secure_boot,
+        bios_registry: JsonMap::new(),
         components: firmware.components.into_iter().map(component).collect(),
     }
+}
+
+/// Ironic's clients send every value as a string, which BMCs refuse for a number or a boolean.
+fn typed_like(current: &Value, wanted: &Value) -> Value {
+    let converted = match (current, wanted) {
+        (Value::Bool(_), Value::String(text)) => {
+            text.to_ascii_lowercase().parse::<bool>().ok().map(Value::from)
+        }
+        (Value::Number(_), Value::String(text)) => text.trim().parse().ok().map(Value::Number),
+        (Value::String(_), Value::Number(number)) => Some(number.to_string().into()),
+        _ => None,
+    };
+    converted.unwrap_or_else(|| wanted.clone())
+}
+
+/// The firmware as it is recorded, with the BIOS registry if the BMC serves one in time.
+async fn recorded(context: &Context, bmc: &Bmc<'_>, firmware: hardware::Firmware) -> Firmware {
+    let mut firmware = told(firmware);
+    if !firmware.bios.is_empty() && machine::can_record(context) {
+        let registry = timeout(READ_TIMEOUT, bmc.bios_registry()).await;
+        firmware.bios_registry = registry.ok().and_then(Result::ok).unwrap_or_default();
+    }
+    firmware
+}
+
+/// Reads the firmware for `manage`, which succeeds without it.
+pub(super) async fn read_once(context: &Context, job: &Job) -> Option<Firmware> {
+    let bmc = bmc(context, job).ok()?;
+    let firmware = timeout(READ_TIMEOUT, bmc.firmware())
+        .await
+        .ok()?
+        .ok()
+        .filter(|it| *it != hardware::Firmware::default())?;
+    Some(recorded(context, &bmc, firmware).await)
 }

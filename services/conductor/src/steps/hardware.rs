@@ -1,11 +1,11 @@
 //! Steps that only the BMC does.
 
-use bessemer_domain::node::{BootInterface, BootOnce, Node, PowerState, StepResult};
+use bessemer_domain::node::{BootInterface, BootOnce, Node, PlanKind, PowerState, StepResult};
 use bessemer_hardware::{BootDevice, HardwareError, NetworkProtocol};
 use bessemer_runtime::chain;
 
 use super::boot_settings::{self, Booting};
-use super::{Failure, Job, Trouble, machine, node_of};
+use super::{Failure, Job, Trouble, firmware, machine, node_of};
 use crate::Context;
 use crate::bmc::Bmc;
 
@@ -23,10 +23,16 @@ impl From<HardwareError> for Trouble {
 pub(super) async fn verify_power(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     let bmc = bmc(context, job)?;
     let on = job.persist(async || bmc.is_on().await).await?;
-    if !machine::is_simulated(&node_of(context, job)?) {
-        machine::observe(context, job).await?;
+    let power = if on { PowerState::On } else { PowerState::Off };
+    let node = node_of(context, job)?;
+    if machine::is_simulated(&node) {
+        return Ok(StepResult::Power(power));
     }
-    Ok(StepResult::Power(if on { PowerState::On } else { PowerState::Off }))
+    machine::observe(context, job).await?;
+    let is_managed = node.plan.is_some_and(|plan| plan.kind == PlanKind::Verify);
+    let firmware = if is_managed { firmware::read_once(context, job).await } else { None };
+    Ok(firmware
+        .map_or(StepResult::Power(power), |firmware| StepResult::Firmware { firmware, power }))
 }
 
 pub(super) async fn power_off(context: &Context, job: &Job) -> Result<StepResult, Failure> {
@@ -34,7 +40,8 @@ pub(super) async fn power_off(context: &Context, job: &Job) -> Result<StepResult
     job.persist(async || bmc.power_off().await).await?;
     // Not before: an agent that still runs would open another one.
     context.sessions.end(job.node);
-    Ok(StepResult::Power(PowerState::Off))
+    let is_on = bmc.stays_on() && job.persist(async || bmc.is_on().await).await?;
+    Ok(StepResult::Power(if is_on { PowerState::On } else { PowerState::Off }))
 }
 
 /// Boots what was deployed. Not what the boot device was set to last: when an agent was lost between that and here, the
@@ -43,7 +50,7 @@ pub(super) async fn boot_instance(context: &Context, job: &Job) -> Result<StepRe
     boot_settings::apply(context, job, Booting::Instance).await?;
     let bmc = bmc(context, job)?;
     job.persist(async || bmc.set_boot_device(BootDevice::Disk).await).await?;
-    job.persist(async || bmc.power_on().await).await?;
+    job.persist(async || bmc.start(false).await).await?;
     Ok(StepResult::Power(PowerState::On))
 }
 

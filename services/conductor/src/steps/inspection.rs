@@ -24,6 +24,9 @@ pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<St
     let rules = state.inspection_rules().iter().map(|rule| &rule.spec);
     let found = findings(&context.inspection.hooks, rules, &node, &inventory)
         .map_err(|reason| Failure::new("INSPECTION_RULE", reason))?;
+    for message in &found.messages {
+        tracing::info!(node.id = %node.id, message, "inspection rule");
+    }
     let ports = found.ports.into_iter().map(|address| (PortId::new(Uuid::now_v7()), address));
     let (changes, ports) = (found.changes, ports.collect());
     let inspected = Inspected { inventory, changes, ports, firmware };

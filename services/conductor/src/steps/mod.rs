@@ -221,6 +221,16 @@ async fn report(context: &Context, job: &Job, report: StepReport) -> Result<(), 
 }
 
 async fn perform(context: &Context, job: &Job, resume: bool) -> Result<StepResult, Failure> {
+    let is_pretended = context.replica.look(|state| {
+        state.node(job.node).is_some_and(|node| {
+            node.plan.as_ref().is_some_and(|plan| {
+                bessemer_domain::readiness::is_pretended(state, node, plan.kind)
+            })
+        })
+    });
+    if is_pretended {
+        return Ok(StepResult::Done);
+    }
     match &job.step {
         Step::VerifyPower => hardware::verify_power(context, job).await,
         Step::PrepareImage => image::prepare(context, job).await,

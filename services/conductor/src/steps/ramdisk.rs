@@ -1,6 +1,8 @@
 //! Deploy interface `ramdisk`: the machine runs from an ISO, or from a kernel and a ramdisk, and its disks are left alone.
 
-use bessemer_domain::node::{BootInterface, PowerState, StepResult};
+use bessemer_domain::node::{
+    BootInterface, DeployInterface, DeploymentSpec, PowerState, StepResult,
+};
 use bessemer_domain::readiness;
 use bessemer_hardware::{BootDevice, NetworkProtocol};
 
@@ -56,7 +58,7 @@ pub(super) async fn boot(context: &Context, job: &Job) -> Result<StepResult, Fai
             job.persist(async || bmc.set_boot_device(network).await).await?;
         }
     }
-    job.persist(async || bmc.power_on().await).await?;
+    job.persist(async || bmc.start(false).await).await?;
     Ok(StepResult::Power(PowerState::On))
 }
 
@@ -66,8 +68,19 @@ pub(super) async fn tear_down(context: &Context, job: &Job) -> Result<StepResult
     boot_settings::restore(context, job).await?;
     let node = node_of(context, job)?;
     let spec = node.deployment.as_ref().map(|deployment| &deployment.spec);
-    if spec.is_some_and(|spec| spec.boot_iso.is_some() || spec.network_boot.is_some()) {
+    // An adopted machine may run from a medium that somebody else attached.
+    let is_unknown = |spec: &DeploymentSpec| {
+        spec.deploy_interface == DeployInterface::CustomAgent && spec.image.is_none()
+    };
+    if spec.is_some_and(|spec| {
+        spec.boot_iso.is_some() || spec.network_boot.is_some() || is_unknown(spec)
+    }) {
         super::hardware::boot_from_disk(context, job).await?;
+    }
+    if result == StepResult::Power(PowerState::On) {
+        // With `disable_power_off`, only a reset ends what runs.
+        let bmc = bmc(context, job)?;
+        job.persist(async || bmc.start(false).await).await?;
     }
     Ok(result)
 }

@@ -26,7 +26,16 @@ pub(super) async fn power_on(context: &Context, job: &Job) -> Result<StepResult,
 /// Switches the machine off and on.
 pub(super) async fn reboot(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     hardware::power_off(context, job).await?;
-    power_on(context, job).await
+    let bmc = bmc(context, job)?;
+    if !bmc.stays_on() {
+        return power_on(context, job).await;
+    }
+    if node_of(context, job)?.expects_agent() {
+        boot_agent::booted(context, job).await?;
+    } else {
+        job.persist(async || bmc.start(false).await).await?;
+    }
+    Ok(StepResult::Power(PowerState::On))
 }
 
 /// Waits for `unhold`, which ends the step for every conductor; the step's deadline ends it too.

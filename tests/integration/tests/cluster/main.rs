@@ -26,6 +26,7 @@ mod ironic;
 mod loop_device;
 mod manifests;
 mod members;
+mod metal3;
 mod metrics;
 mod oidc;
 mod partition;

@@ -111,6 +111,8 @@ async fn ipmi_errors_name_bmc_request_and_answer() {
     let address = format!("127.0.0.1:{}", peer.bmc.port);
     peer.ready().await;
 
+    let unconfigured = peer.machine(json!({"ipmi_cipher_suite": null}));
+    unconfigured.is_on().await.expect("it falls back to suite 3");
     let no_suite = peer.machine(json!({"ipmi_cipher_suite": 17}));
     let error = no_suite.power_on(&unclaimed).await.unwrap_err();
     assert!(!error.is_retryable());

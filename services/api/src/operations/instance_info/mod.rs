@@ -5,7 +5,9 @@ pub(crate) mod values;
 
 use std::collections::BTreeMap;
 
-use bessemer_domain::node::{DeployInterface, ImageType, JsonMap, Node, glance_image};
+use bessemer_domain::node::{
+    DeployInterface, DeploymentSpec, ImageType, JsonMap, Node, glance_image,
+};
 use bessemer_proto::v1;
 use bessemer_wire::deployment;
 use serde_json::Value;
@@ -34,7 +36,13 @@ pub(crate) fn described_deployment(node: &Node) -> Result<v1::DeploymentSpec, St
 /// The deployment that the node's `instance_info` describes.
 pub(crate) fn described(node: &Node, brought: Brought) -> Result<v1::DeploymentSpec, Malformed> {
     let info = Info(&node.spec.instance_info);
-    let interface = node.spec.deploy_interface();
+    let interface = deploy_interface(node);
+    if interface == DeployInterface::Fake {
+        return Ok(v1::DeploymentSpec {
+            deploy_interface: interface.as_str().to_owned(),
+            ..v1::DeploymentSpec::default()
+        });
+    }
     let image = image(&info, interface)?;
     // The type of a Glance image is found out later.
     let is_partition = image.as_ref().is_some_and(|image| {
@@ -82,6 +90,19 @@ pub(crate) fn described(node: &Node, brought: Brought) -> Result<v1::DeploymentS
     })
 }
 
+/// The node's deploy interface. As in Ironic, a simulated node defaults to `fake`, unless it is given something to deploy.
+pub(crate) fn deploy_interface(node: &Node) -> DeployInterface {
+    let is_fake = node.spec.driver == "fake"
+        && node.spec.deploy_interface.is_none()
+        && !describes_deployment(node)
+        && !node.spec.instance_info.keys().any(|key| key.starts_with("image"))
+        && node
+            .deployment
+            .as_ref()
+            .is_none_or(|held| held.spec.deploy_interface == DeployInterface::Fake);
+    if is_fake { DeployInterface::Fake } else { node.spec.deploy_interface() }
+}
+
 /// Whether `instance_info` says what the machine is to run.
 pub(crate) fn describes_deployment(node: &Node) -> bool {
     let info = &node.spec.instance_info;
@@ -93,8 +114,14 @@ pub(crate) fn of_adoption(node: &Node) -> Result<v1::DeploymentSpec, Malformed> 
     if describes_deployment(node) {
         return described(node, Brought::default());
     }
+    // `undeploy` leaves a `noop` deployment running, and powers off any other.
+    let interface = if node.spec.deploy_interface() == DeployInterface::Noop {
+        DeployInterface::Noop
+    } else {
+        DeployInterface::CustomAgent
+    };
     Ok(v1::DeploymentSpec {
-        deploy_interface: DeployInterface::Noop.as_str().to_owned(),
+        deploy_interface: interface.as_str().to_owned(),
         ..v1::DeploymentSpec::default()
     })
 }
@@ -104,7 +131,16 @@ pub(crate) fn of_rebuild(
     node: &Node,
     brought: Brought,
 ) -> Result<Option<v1::DeploymentSpec>, Malformed> {
-    let held = node.deployment.as_ref().filter(|_| !describes_deployment(node));
+    let is_adopted = |held: &DeploymentSpec| {
+        held.deploy_interface == DeployInterface::CustomAgent
+            && node.spec.deploy_interface() != held.deploy_interface
+            && held.image.is_none()
+            && held.deploy_steps.is_empty()
+    };
+    let held = node
+        .deployment
+        .as_ref()
+        .filter(|held| !describes_deployment(node) && !is_adopted(&held.spec));
     let Some(held) = held else { return described(node, brought).map(Some) };
     if brought.config_drive.is_none() && brought.deploy_steps.is_empty() {
         return Ok(None);

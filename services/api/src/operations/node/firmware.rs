@@ -1,7 +1,7 @@
 //! What a node's BMC told last of its firmware: an event of history, as the state only says which.
 
 use bessemer_domain::node::{Firmware, Node};
-use bessemer_domain::{Event, Revision, Timestamp};
+use bessemer_domain::{Event, Revision, Subject, Timestamp};
 use bessemer_ledger::StoreError;
 use bessemer_wire::Failure;
 
@@ -16,7 +16,24 @@ pub(crate) struct Told {
     pub(crate) revision: Revision,
 }
 
+/// The events at the start of a node's history among which its first firmware record is looked for.
+const EARLY_EVENTS: usize = 256;
+
 impl Api {
+    /// The firmware that the node had when it was first managed or inspected.
+    pub(crate) fn initial_firmware_of(&self, node: &Node) -> Result<Option<Firmware>, Failure> {
+        let stored = self
+            .ledger
+            .subject_events_after(&Subject::Node(node.id), 0, EARLY_EVENTS)
+            .map_err(ledger_error::loading)?;
+        for stored in &stored {
+            if let Event::FirmwareRecorded { firmware } = filter::record(stored)?.event {
+                return Ok(Some(*firmware));
+            }
+        }
+        Ok(None)
+    }
+
     /// The node's firmware, and when it was told; none when it never was, or so long ago that the event is kept no more.
     pub(crate) fn firmware_of(&self, node: &Node) -> Result<Option<Told>, Failure> {
         let Some(revision) = node.firmware else { return Ok(None) };

@@ -7,14 +7,14 @@ use std::collections::BTreeMap;
 use axum::extract::{Path, Query as Pairs};
 use axum::response::Response;
 use bessemer_domain::State;
-use bessemer_domain::node::{BootInterface, DeployInterface};
+use bessemer_domain::node::{BootInterface, DeployInterface, implementations};
 use serde_json::{Value, json};
 
 use super::Shared;
 use super::answer;
 use super::asked::Asked;
 use super::fault::Fault;
-use super::node::interfaces::{KINDS, hardware_type, implementation};
+use super::node::interfaces::{KINDS, hardware_type, kind};
 use super::query::Query;
 use super::shown::Links;
 use crate::operations::api::Freshness;
@@ -156,16 +156,23 @@ fn shown(rest: &Shared, driver: &str, hosts: &[String], asked: &Asked, detail: b
         shown["type"] = "dynamic".into();
     }
     if detail && asked.version.0 >= INTERFACES_SINCE {
-        let deploy = rest.api.config.enabled_deploy_interfaces.iter().map(|it| it.as_str());
-        shown["default_deploy_interface"] = DeployInterface::default().as_str().into();
+        let deploy = rest
+            .api
+            .config
+            .enabled_deploy_interfaces
+            .iter()
+            .map(|it| it.as_str())
+            .filter(|name| *name != "fake" || driver == "fake");
+        shown["default_deploy_interface"] =
+            if driver == "fake" { "fake" } else { DeployInterface::default().as_str() }.into();
         shown["enabled_deploy_interfaces"] = deploy.collect();
         let boot = BootInterface::supported_by(driver).iter().map(|it| it.as_str());
         shown["default_boot_interface"] = BootInterface::default_of(driver).as_str().into();
         shown["enabled_boot_interfaces"] = boot.collect();
         for (field, _) in KINDS.iter().filter(|(_, since)| *since <= asked.version.0) {
-            let implementation = implementation(driver, field);
-            shown[format!("default_{field}")] = implementation.into();
-            shown[format!("enabled_{field}s")] = [implementation].into_iter().collect();
+            let names: Vec<_> = implementations(driver, kind(field)).collect();
+            shown[format!("default_{field}")] = names.first().copied().into();
+            shown[format!("enabled_{field}s")] = names.into();
         }
     }
     shown

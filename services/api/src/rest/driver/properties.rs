@@ -15,7 +15,7 @@ const IPMI: &[Property] = &[
     ("ipmi_port", "Its UDP port; 623 unless told. Optional."),
     ("ipmi_username", "Name of the login. Optional."),
     ("ipmi_password", "Its password. Optional."),
-    ("ipmi_cipher_suite", "17 unless told; old BMCs have 3. Optional."),
+    ("ipmi_cipher_suite", "By default 17, or 3 if the BMC lacks that. Optional."),
     ("ipmi_priv_level", "ADMINISTRATOR (the default), OPERATOR, USER or CALLBACK. Optional."),
     ("ipmi_bridging", "no (the default), single or dual. Optional."),
     ("ipmi_target_channel", "Channel of the bridged controller; needed with bridging. Optional."),
@@ -69,7 +69,8 @@ pub(super) fn of_driver(driver: &str) -> BTreeMap<&'static str, &'static str> {
     let own: &[&[Property]] = match driver {
         "fake" => &[FAKE],
         "ipmi" => &[IPMI, NETWORK_BOOT],
-        "redfish" => &[REDFISH, NETWORK_BOOT],
+        "manual-management" => &[NETWORK_BOOT],
+        "redfish" | "idrac" => &[REDFISH, NETWORK_BOOT],
         _ => &[],
     };
     own.iter().copied().flatten().chain(DEPLOY).copied().collect()

@@ -7,8 +7,11 @@ use axum::response::Response;
 use bessemer_domain::State;
 use serde_json::json;
 
-use super::reference;
+use bessemer_proto::v1;
+
+use super::{reference, set_field};
 use crate::operations::api::Freshness;
+use crate::rest::asked::Asked;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;
 use crate::rest::value::Fields;
@@ -24,25 +27,38 @@ pub(in crate::rest) async fn console(
     rest: Shared,
     Path(node): Path<String>,
 ) -> Result<Response, Fault> {
-    check_known(&rest, &node).await?;
-    Ok(answer::ok(&json!({ "console_enabled": false, "console_info": null })))
+    let enabled =
+        reference(&node)?.find(&rest.api.state(Freshness::Latest).await?)?.spec.console_enabled;
+    Ok(answer::ok(
+        &json!({ "console_enabled": enabled, "console_info": enabled.then(|| json!({})) }),
+    ))
 }
 
 /// `PUT /v1/nodes/{node}/states/console`
 pub(in crate::rest) async fn set_console(
     rest: Shared,
     Path(node): Path<String>,
+    asked: Asked,
     body: Body,
 ) -> Result<StatusCode, Fault> {
-    check_known(&rest, &node).await?;
-    match Fields(body.object()?).flag("enabled")? {
-        Some(false) => Ok(StatusCode::ACCEPTED),
-        Some(true) => Err(Fault::bad_request(format!(
-            "console_interface is `no-console`: no port is opened for everybody who reaches it; `bessemer node console {node}` \
-             opens the serial console"
-        ))),
-        None => Err(Fault::bad_request("enabled is required, and is true or false")),
+    let is_fake = reference(&node)?
+        .find(&rest.api.state(Freshness::Latest).await?)?
+        .spec
+        .interface("console")
+        == "fake";
+    let console_enabled = Fields(body.object()?)
+        .flag("enabled")?
+        .ok_or_else(|| Fault::bad_request("enabled is required, and is true or false"))?;
+    if console_enabled && !is_fake {
+        return Err(Fault::bad_request(format!(
+            "no console port is opened, because anyone could connect to it; use `bessemer node console {node}`"
+        )));
     }
+    let spec = v1::NodeSpec { console_enabled, ..v1::NodeSpec::default() };
+    if is_fake {
+        set_field(&rest, &asked, &node, &body, &["spec.console_enabled"], spec).await?;
+    }
+    Ok(StatusCode::ACCEPTED)
 }
 
 /// `GET /v1/nodes/{node}/vendor_passthru/methods`

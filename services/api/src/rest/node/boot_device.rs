@@ -1,4 +1,4 @@
-//! `…/management/boot_device`: what the machine boots once, when it is next switched on or rebooted.
+//! `…/management/boot_device`: what the machine boots when it is next powered on or rebooted by request.
 
 use axum::extract::Path;
 use axum::http::StatusCode;
@@ -30,8 +30,13 @@ pub(in crate::rest) async fn show(
     Path(node): Path<String>,
 ) -> Result<Response, Fault> {
     let state = rest.api.state(Freshness::Latest).await?;
-    let device = reference(&node)?.find(&state)?.spec.boot_device.map(name);
-    Ok(answer::ok(&json!({ "boot_device": device, "persistent": false })))
+    let spec = &reference(&node)?.find(&state)?.spec;
+    // Ironic's `fake` and `noop` always report the network.
+    let default =
+        ["fake", "noop"].contains(&spec.interface("management")).then_some(BootOnce::Network);
+    Ok(answer::ok(
+        &json!({ "boot_device": spec.boot_device.or(default).map(name), "persistent": spec.boot_device_persistent }),
+    ))
 }
 
 /// `GET /v1/nodes/{node}/management/boot_device/supported`
@@ -53,16 +58,21 @@ pub(in crate::rest) async fn set(
 ) -> Result<StatusCode, Fault> {
     let request = body.object()?;
     let given = |field: &str| request.get(field).unwrap_or(&Value::Null);
-    if flag("persistent", given("persistent"))? == Some(true) {
-        let message = "persistent can only be false: what a machine boots otherwise follows from what is deployed on it";
-        return Err(Fault::bad_request(message));
-    }
+    let boot_device_persistent = flag("persistent", given("persistent"))? == Some(true);
     let wanted = text("boot_device", given("boot_device"))?;
     let Some(device) = BootOnce::ALL.iter().find(|device| name(**device) == wanted) else {
         let message = format!("boot_device `{wanted}` is none of: pxe, disk, bios");
         return Err(Fault::bad_request(message));
     };
     let boot_device = device.as_str().to_owned();
-    let spec = v1::NodeSpec { boot_device, ..v1::NodeSpec::default() };
-    set_field(&rest, &asked, &node, &body, "spec.boot_device".to_owned(), spec).await
+    let spec = v1::NodeSpec { boot_device, boot_device_persistent, ..v1::NodeSpec::default() };
+    set_field(
+        &rest,
+        &asked,
+        &node,
+        &body,
+        &["spec.boot_device", "spec.boot_device_persistent"],
+        spec,
+    )
+    .await
 }

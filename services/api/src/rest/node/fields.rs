@@ -8,8 +8,9 @@ use bessemer_wire::{mask, redact};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::interfaces::{hardware_type, implementation};
+use super::interfaces::{hardware_type, kind};
 use super::raid;
+use crate::operations::instance_info::deploy_interface;
 use crate::operations::reader::is_reader;
 use crate::rest::resource::{Context, Field, Resource};
 use crate::rest::shown::{Links, Shown, optional, text, texts};
@@ -46,11 +47,13 @@ const FIELDS: &[F] = &[
     })
     .summary(),
     F::new("maintenance_reason", 1, |node, _| {
-        optional(node.maintenance.as_ref().map(|maintenance| &maintenance.reason))
+        reason(node.maintenance.as_ref().map(|maintenance| maintenance.reason.as_str()))
     }),
     F::new("target_power_state", 1, |node, _| target_power_state(node).into()),
     F::new("target_provision_state", 1, |node, _| optional(node.provision.target.as_ref())),
-    F::new("provision_updated_at", 1, |node, _| Shown::At(node.provision.since)),
+    F::new("provision_updated_at", 1, |node, _| {
+        (node.provision.since != node.created_at).then_some(node.provision.since).into()
+    }),
     F::new("last_error", 1, |node, _| last_error(node)),
     F::new("fault", 42, |node, _| fault(node).into()),
     F::new("reservation", 1, |node, context| {
@@ -85,9 +88,9 @@ const FIELDS: &[F] = &[
     F::new("retired", 61, |node, _| node.spec.retired.is_some().into()),
     F::new("retired_reason", 61, |node, _| reason(node.spec.retired.as_deref())),
     F::new("automated_clean", 47, |node, _| node.spec.automated_clean.into()),
-    F::new("deploy_interface", 31, |node, _| node.spec.deploy_interface().as_str().into()),
+    F::new("deploy_interface", 31, |node, _| deploy_interface(node).as_str().into()),
     F::new("bios_interface", 40, |node, _| interface(node, "bios_interface")),
-    F::new("boot_interface", 31, |node, _| node.spec.boot_interface().as_str().into()),
+    F::new("boot_interface", 31, |node, _| node.spec.boot_interface_name().into()),
     F::new("console_interface", 31, |node, _| interface(node, "console_interface")),
     F::new("firmware_interface", 86, |node, _| interface(node, "firmware_interface")),
     F::new("inspect_interface", 31, |node, _| interface(node, "inspect_interface")),
@@ -106,16 +109,15 @@ const FIELDS: &[F] = &[
     F::new("inspection_finished_at", 6, |node, _| inspected(node).1.into()),
     F::new("created_at", 1, |node, _| Shown::At(node.created_at)),
     F::new("updated_at", 1, |node, _| (node.version > 1).then_some(node.updated_at).into()),
-    // What a node of this cluster never has.
-    F::new("instance_name", 104, |_, _| Shown::Nothing),
+    F::new("instance_name", 104, |node, _| text(&node.spec.instance_name)),
     F::new("network_data", 66, |node, _| Shown::Object(&node.spec.network_data)).unsortable(),
     F::new("boot_mode", 75, |node, _| node.machine.boot_mode.map(BootMode::as_str).into()),
     F::new("secure_boot", 75, |node, _| {
         node.machine.secure_boot.map_or(Shown::Nothing, Shown::from)
     }),
-    F::new("disable_power_off", 95, |_, _| false.into()),
+    F::new("disable_power_off", 95, |node, _| node.spec.disable_power_off.into()),
     F::new("health", 109, |_, _| Shown::Nothing),
-    F::new("console_enabled", 1, |_, _| false.into()),
+    F::new("console_enabled", 1, |node, _| node.spec.console_enabled.into()),
     // Links to what belongs to it.
     F::new("ports", 1, |node, context| children(node, context, "ports")).unsortable(),
     F::new("portgroups", 24, |node, context| children(node, context, "portgroups")).unsortable(),
@@ -151,8 +153,8 @@ pub(super) fn traits(node: &Node) -> Shown<'_> {
     texts(&node.spec.traits)
 }
 
-fn interface(node: &Node, field: &str) -> Shown<'static> {
-    Shown::Text(implementation(&node.spec.driver, field))
+fn interface<'a>(node: &'a Node, field: &str) -> Shown<'a> {
+    Shown::Text(node.spec.interface(kind(field)))
 }
 
 /// A state's name: older versions of the API know some by others.

@@ -41,7 +41,17 @@ const PARAMETERS: &[(&str, u16, Make)] = &[
         Ok(Box::new(move |node, _| node.spec.driver == wanted))
     }),
     ("resource_class", 21, |_, text| Ok(Box::new(move |node, _| node.spec.resource_class == text))),
-    ("fault", 42, |_, text| Ok(Box::new(move |node, _| fault(node) == Some(text.as_str())))),
+    ("fault", 42, |_, text| {
+        let known = ["power failure", "clean failure", "rescue abort failure", "service failure"];
+        if !known.contains(&text.as_str()) {
+            return Err(Fault::bad_request(format!(
+                "fault `{text}` is none of: {}",
+                known.join(", ")
+            )));
+        }
+        Ok(Box::new(move |node, _| fault(node) == Some(text.as_str())))
+    }),
+    ("instance_name", 104, |_, text| Ok(Box::new(move |node, _| node.spec.instance_name == text))),
     ("conductor_group", 46, |_, text| {
         // Stored as it was given; Ironic makes it lower case.
         Ok(Box::new(move |node, _| node.spec.conductor_group.eq_ignore_ascii_case(&text)))

@@ -1,6 +1,7 @@
 //! `…/bios`, `…/firmware` and `…/states/secure_boot`: what the BMC told last of the machine's firmware, and how it starts.
 
-use axum::extract::Path;
+use crate::rest::query::Query;
+use axum::extract::{Path, Query as Pairs};
 use axum::http::StatusCode;
 use axum::response::Response;
 use bessemer_domain::State;
@@ -23,6 +24,19 @@ const BIOS_SINCE: u16 = 40;
 const FIRMWARE_SINCE: u16 = 86;
 const SECURE_BOOT_SINCE: u16 = 76;
 const NMI_SINCE: u16 = 29;
+const REGISTRY_SINCE: u16 = 74;
+
+const REGISTRY_KEYS: [&str; 9] = [
+    "attribute_type",
+    "allowable_values",
+    "lower_bound",
+    "upper_bound",
+    "min_length",
+    "max_length",
+    "read_only",
+    "reset_required",
+    "unique",
+];
 
 /// What was told, and when; nothing where nothing ever was, as in Ironic.
 async fn told(rest: &Shared, node: &str) -> Result<(Firmware, Shown<'static>), Fault> {
@@ -31,21 +45,30 @@ async fn told(rest: &Shared, node: &str) -> Result<(Firmware, Shown<'static>), F
     Ok(told.map(|told| (told.firmware, Shown::At(told.at))).unwrap_or_default())
 }
 
-fn since(asked: &Asked, what: &str, since: u16) -> Result<(), Fault> {
-    if asked.version.0 < since { Err(Fault::since(what, since)) } else { Ok(()) }
-}
-
 /// Each setting of the BIOS as a resource.
-async fn settings(rest: &Shared, asked: &Asked, node: &str) -> Result<Map<String, Value>, Fault> {
-    since(asked, "BIOS settings", BIOS_SINCE)?;
+async fn settings(
+    rest: &Shared,
+    asked: &Asked,
+    node: &str,
+    detail: bool,
+) -> Result<Map<String, Value>, Fault> {
+    asked.version.has("BIOS settings", BIOS_SINCE)?;
     let (firmware, at) = told(rest, node).await?;
     let shown = |(name, value): (String, Value)| {
         // Ironic keeps all of them as texts.
         let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         let links = Links { asked, path: format!("nodes/{node}/bios/{name}") };
-        let setting = json!({
+        let mut setting = json!({
             "name": name, "value": text, "created_at": at, "updated_at": null, "links": links,
         });
+        for key in REGISTRY_KEYS.into_iter().filter(|_| detail && asked.version.0 >= REGISTRY_SINCE)
+        {
+            setting[key] = firmware
+                .bios_registry
+                .get(&name)
+                .map(|entry| entry[key].clone())
+                .unwrap_or_default();
+        }
         (name, setting)
     };
     Ok(firmware.bios.into_iter().map(shown).collect())
@@ -56,8 +79,11 @@ pub(in crate::rest) async fn bios(
     rest: Shared,
     asked: Asked,
     Path(node): Path<String>,
+    Pairs(pairs): Pairs<Vec<(String, String)>>,
 ) -> Result<Response, Fault> {
-    let settings = settings(&rest, &asked, &node).await?;
+    let mut query = Query::new(pairs);
+    let detail = query.take_flag("detail")? == Some(true) || query.take("fields").is_some();
+    let settings = settings(&rest, &asked, &node, detail).await?;
     Ok(answer::ok(&json!({ "bios": settings.into_values().collect::<Vec<_>>() })))
 }
 
@@ -67,7 +93,7 @@ pub(in crate::rest) async fn bios_setting(
     asked: Asked,
     Path((node, name)): Path<(String, String)>,
 ) -> Result<Response, Fault> {
-    let found = settings(&rest, &asked, &node).await?.remove(&name);
+    let found = settings(&rest, &asked, &node, true).await?.remove(&name);
     let missing = || Fault::not_found(format!("node `{node}` has no BIOS setting `{name}`"));
     Ok(answer::ok(&json!({ &name: found.ok_or_else(missing)? })))
 }
@@ -78,12 +104,19 @@ pub(in crate::rest) async fn components(
     asked: Asked,
     Path(node): Path<String>,
 ) -> Result<Response, Fault> {
-    since(&asked, "firmware components", FIRMWARE_SINCE)?;
+    asked.version.has("firmware components", FIRMWARE_SINCE)?;
     let (firmware, at) = told(&rest, &node).await?;
+    let state = rest.api.ledger.state();
+    let initial = rest
+        .api
+        .initial_firmware_of(reference(&node)?.find(&state)?)?
+        .unwrap_or_default()
+        .components;
     let component = |component: &FirmwareComponent| {
+        let initial = initial.iter().find(|it| it.name == component.name).unwrap_or(component);
         json!({
             "component": component.name, "current_version": component.version,
-            "initial_version": null, "last_version_flashed": null,
+            "initial_version": initial.version, "last_version_flashed": null,
             "created_at": at, "updated_at": null,
         })
     };
@@ -99,7 +132,7 @@ pub(in crate::rest) async fn secure_boot(
     Path(node): Path<String>,
     body: Body,
 ) -> Result<StatusCode, Fault> {
-    since(&asked, "secure_boot", SECURE_BOOT_SINCE)?;
+    asked.version.has("secure_boot", SECURE_BOOT_SINCE)?;
     let request = body.object()?;
     let Some(enabled) = request.get("target").and_then(Value::as_bool) else {
         return Err(Fault::bad_request("target is required, and is true or false"));
@@ -151,7 +184,7 @@ pub(in crate::rest) async fn inject_nmi(
     Path(node): Path<String>,
     body: Body,
 ) -> Result<StatusCode, Fault> {
-    since(&asked, "inject_nmi", NMI_SINCE)?;
+    asked.version.has("inject_nmi", NMI_SINCE)?;
     let message = v1::SetNodePowerRequest {
         command_id: asked.command_id(&body.0, ""),
         node: reference(&node)?.to_string(),

@@ -57,6 +57,26 @@ impl Association {
         }
     }
 
+    /// Refuses an instance that another node has, before a node is created for it.
+    pub(super) fn check_unused(
+        &self,
+        state: &State,
+        asked: &Asked,
+        body: &Body,
+    ) -> Result<(), Fault> {
+        let Self::Begin(id) = self else { return Ok(()) };
+        if state.allocation(AllocationId::new(*id)).is_none()
+            || asked.first_outcome(state, &body.0, FIELD)?.is_some()
+        {
+            return Ok(());
+        }
+        Err(Fault::new(
+            StatusCode::CONFLICT,
+            ErrorCode::AlreadyExists.reason(),
+            format!("{FIELD} `{id}` belongs to another node"),
+        ))
+    }
+
     /// Refuses what [`Self::apply`] would be refused now, so that nothing else of the request is done either.
     pub(super) fn rehearse(
         &self,

@@ -1,5 +1,4 @@
-//! Hardware types and their interfaces in Ironic's words. Each hardware type has one implementation of each interface; only
-//! the deploy and the boot interface are choices.
+//! Hardware types and their interfaces, by Ironic's names.
 
 /// Kinds of interfaces beside `deploy` and `boot`, the field each is in, and the version of the API that it came with.
 pub(in crate::rest) const KINDS: &[(&str, u16)] = &[
@@ -26,24 +25,9 @@ pub(in crate::rest) fn driver(hardware_type: &str) -> &str {
     if hardware_type == "fake-hardware" { "fake" } else { hardware_type }
 }
 
-/// The implementation of an interface that a driver's machines have.
-pub(in crate::rest) fn implementation(driver: &str, field: &str) -> &'static str {
-    match (field, driver) {
-        ("power_interface" | "management_interface", "fake") => "fake",
-        ("power_interface" | "management_interface", "ipmi") => "ipmitool",
-        ("power_interface" | "management_interface", _) => "redfish",
-        ("inspect_interface", _) => "agent",
-        ("bios_interface", "ipmi") => "no-bios",
-        ("firmware_interface", "ipmi") => "no-firmware",
-        ("bios_interface" | "firmware_interface", "fake") => "fake",
-        ("bios_interface" | "firmware_interface", _) => "redfish",
-        ("console_interface", _) => "no-console",
-        ("raid_interface", _) => "agent",
-        ("rescue_interface", _) => "agent",
-        ("vendor_interface", _) => "no-vendor",
-        // Networks and storage are not switched by the conductor.
-        (_, _) => "noop",
-    }
+/// The kind of interface that a field such as `inspect_interface` selects.
+pub(in crate::rest) fn kind(field: &str) -> &str {
+    field.trim_end_matches("_interface")
 }
 
 #[cfg(test)]

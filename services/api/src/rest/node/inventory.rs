@@ -2,10 +2,10 @@
 
 use axum::extract::Path;
 use axum::response::Response;
-use bessemer_domain::node::Inventory;
+use bessemer_domain::inspection::inventory_json;
 use bessemer_proto::v1;
 use prost::Message;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::reference;
 use crate::operations::api::Freshness;
@@ -33,62 +33,13 @@ pub(in crate::rest) async fn show(
         let message = format!("node {} has no inventory yet; `inspect` makes one", node.label());
         return Err(Fault::not_found(message));
     };
-    Ok(answer::ok(&json!({ "inventory": of(inventory), "plugin_data": {} })))
-}
-
-fn of(inventory: &Inventory) -> Value {
-    let interfaces: Vec<_> = inventory
-        .interfaces
-        .iter()
-        .map(|interface| {
-            let address = |is_wanted: fn(&str) -> bool| {
-                interface.addresses.iter().find(|address| is_wanted(address))
-            };
-            json!({
-                "name": interface.name,
-                "mac_address": interface.mac_address,
-                "ipv4_address": address(|address| address.contains('.')),
-                "ipv6_address": address(|address| address.contains(':')),
-                "has_carrier": interface.has_carrier,
-            })
-        })
-        .collect();
-    let disks: Vec<_> = inventory
-        .disks
-        .iter()
-        .map(|disk| {
-            json!({
-                "name": disk.name,
-                "size": disk.size_bytes,
-                "logical_sectors": disk.logical_sector_bytes,
-                "model": disk.model,
-                "vendor": disk.vendor,
-                "serial": disk.serial,
-                "wwn": disk.wwn,
-                "rotational": disk.rotational,
-                "by_path": disk.by_path,
-                "hctl": disk.hctl,
-            })
-        })
-        .collect();
-    json!({
-        "cpu": {
-            "architecture": inventory.cpu_architecture,
-            "model_name": inventory.cpu_model,
-            "count": inventory.cpu_count,
-        },
-        "memory": {
-            "total": inventory.memory_bytes,
-            "physical_mb": inventory.memory_bytes / (1024 * 1024),
-        },
-        "disks": disks,
-        "interfaces": interfaces,
-        "system_vendor": {
-            "manufacturer": inventory.system_vendor,
-            "product_name": inventory.system_product,
-            "serial_number": inventory.system_serial,
-        },
-    })
+    let interfaces: Map<_, _> = inventory.interfaces.iter().map(|interface| {
+        let port = state.ports().of(node.id).find(|port| interface.mac_address.parse() == Ok(port.spec.address));
+        let pxe_enabled = port.is_some_and(|port| port.spec.pxe_enabled);
+        (interface.name.clone(), json!({ "name": interface.name, "mac_address": interface.mac_address, "pxe_enabled": pxe_enabled }))
+    }).collect();
+    let plugin_data = json!({ "all_interfaces": interfaces, "valid_interfaces": interfaces });
+    Ok(answer::ok(&json!({ "inventory": inventory_json(inventory), "plugin_data": plugin_data })))
 }
 
 /// Whether an interface has one of the drivers for the USB interfaces of BMCs, whose addresses are not unique.
@@ -137,6 +88,27 @@ pub(in crate::rest) fn read(sent: &Value) -> Result<v1::Inventory, Fault> {
         system_vendor: text(&system["manufacturer"]),
         system_product: text(&system["product_name"]),
         system_serial: text(&system["serial_number"]),
+        details: Some(v1::InventoryDetails {
+            hostname: text(&sent["hostname"]),
+            bios_vendor: text(&system["firmware"]["vendor"]),
+            bios_version: text(&system["firmware"]["version"]),
+            bios_date: text(&system["firmware"]["build_date"]),
+            cpu_flags: cpu["flags"].as_array().into_iter().flatten().map(text).collect(),
+            cpu_mhz: text(&cpu["frequency"])
+                .split('.')
+                .next()
+                .and_then(|mhz| mhz.parse().ok())
+                .unwrap_or_default(),
+            interfaces: items("interfaces")
+                .map(|it| v1::InterfaceDetails {
+                    name: text(&it["name"]),
+                    vendor: text(&it["vendor"]),
+                    product: text(&it["product"]),
+                    speed_mbps: whole(&it["speed_mbps"]).unwrap_or_default(),
+                })
+                .collect(),
+        })
+        .filter(|details| *details != v1::InventoryDetails::default()),
     };
     // It becomes a part of the ledger.
     if inventory.encoded_len() > BYTES_MAX {
@@ -154,7 +126,7 @@ mod tests {
     #[test]
     fn what_is_read_is_shown_again() {
         let sent = json!({
-            "cpu": {"architecture": "x86_64", "model_name": "EPYC", "count": 64},
+            "cpu": {"flags": ["vmx"], "frequency": "2600", "architecture": "x86_64", "model_name": "EPYC", "count": 64},
             "memory": {"total": 8_u64 << 30, "physical_mb": 8192},
             "disks": [{
                 "name": "/dev/sda", "size": 1_u64 << 40, "logical_sectors": 4096, "model": "m", "vendor": "v",
@@ -162,11 +134,12 @@ mod tests {
             }],
             "interfaces": [{
                 "name": "eno1", "mac_address": "52:54:00:00:00:01", "ipv4_address": "10.0.0.7",
-                "ipv6_address": null, "has_carrier": true,
+                "ipv6_address": null, "has_carrier": true, "vendor": "0x8086", "product": "0x1572", "speed_mbps": 10_000,
             }],
-            "system_vendor": {"manufacturer": "a", "product_name": "b", "serial_number": "c"},
+            "system_vendor": {"manufacturer": "a", "product_name": "b", "serial_number": "c", "firmware": {"vendor": "d", "version": "1.2", "build_date": "e"}},
+            "hostname": "h", "bmc_address": null,
         });
-        assert_eq!(of(&from_proto(read(&sent).unwrap())), sent);
+        assert_eq!(inventory_json(&from_proto(read(&sent).unwrap())), sent);
         let odd = json!({"cpu": 7, "disks": [{}, 1], "interfaces": "none"});
         assert_eq!(read(&odd).unwrap(), v1::Inventory::default());
     }

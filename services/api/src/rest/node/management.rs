@@ -24,7 +24,7 @@ const INDICATOR: &str = "led@system";
 
 /// Versions of the API with which these came.
 const BOOT_MODE_SINCE: u16 = 76;
-const MEDIA_SINCE: u16 = 89;
+pub(in crate::rest) const MEDIA_SINCE: u16 = 89;
 const MEDIA_SHOWN_SINCE: u16 = 93;
 
 /// Ironic's kinds of virtual media. Only the first is had.

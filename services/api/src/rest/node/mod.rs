@@ -20,13 +20,14 @@ pub(super) mod traits;
 pub(super) mod validate;
 pub(super) mod vif;
 
+use self::instance::Association;
 use axum::extract::{Path, Query as Pairs};
 use axum::http::StatusCode;
 use axum::http::header::{ETAG, LOCATION};
 use axum::response::Response;
 use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::Node;
-use bessemer_domain::{State, Subject};
+use bessemer_domain::node::{Node, implementations};
+use bessemer_domain::{CommandBody, FeatureLevel, State, Subject};
 use bessemer_proto::v1;
 use bessemer_wire::ErrorCode;
 use prost_types::FieldMask;
@@ -50,18 +51,23 @@ use crate::operations::reference::NodeReference;
 /// The version of the API in which nodes are parts of others.
 const CHILDREN_SINCE: u16 = 83;
 
+/// Below this version, a new node is `available`.
+const ENROLL_SINCE: u16 = 11;
+
+const RESET_INTERFACES_SINCE: u16 = 45;
+
 /// The node that a path or a parameter names.
 pub(super) fn reference(text: &str) -> Result<NodeReference, Fault> {
     Ok(text.parse()?)
 }
 
-/// Sets the one field at `path` of the node to what it is in `spec`, for a request with this body.
+/// Sets the fields at `paths` of the node to what they are in `spec`, for a request with this body.
 async fn set_field(
     rest: &Shared,
     asked: &Asked,
     node: &str,
     body: &Body,
-    path: String,
+    paths: &[&str],
     spec: v1::NodeSpec,
 ) -> Result<StatusCode, Fault> {
     let message = v1::UpdateNodeRequest {
@@ -70,7 +76,9 @@ async fn set_field(
         version: asked.expected_version(),
         name: String::new(),
         spec: Some(spec),
-        update_mask: Some(FieldMask { paths: vec![path] }),
+        update_mask: Some(FieldMask {
+            paths: paths.iter().map(|path| (*path).to_owned()).collect(),
+        }),
     };
     rest.api.update_node(&asked.requester(), message).await?;
     Ok(StatusCode::NO_CONTENT)
@@ -164,16 +172,25 @@ pub(super) async fn create(rest: Shared, asked: Asked, body: Body) -> Result<Res
         Some(Value::String(id)) => id,
         Some(other) => return Err(Fault::bad_request(format!("uuid `{other}` is not a UUID"))),
     };
-    let driver = fields.get("driver").and_then(Value::as_str).unwrap_or_default();
-    let driver = interfaces::driver(driver).to_owned();
     let mut draft = Draft::default();
-    for (field, value) in &fields {
-        // Metal3 names one of these for every node, whether there are to be arrays or not.
-        let is_idle = field == "raid_interface" && (value == "redfish" || value == "no-raid");
-        // Null says no more than silence, in every version.
-        if !value.is_null() && !is_idle {
-            draft.set(field, setting(field, asked.version)?, value, &driver)?;
-        }
+    // Null is the same as leaving a field out, in every version.
+    for (field, value) in fields.iter().filter(|(_, value)| !value.is_null()) {
+        draft.set(field, setting(field, asked.version)?, value)?;
+    }
+    let level = rest.api.ledger.look(State::feature_level);
+    if level < FeatureLevel::MATCHES_IRONIC {
+        // Clients such as Metal3 name the defaults, which an older member could not store.
+        let driver = draft.spec.driver.clone();
+        draft.spec.interfaces.retain(|kind, name| {
+            kind != "raid" && implementations(&driver, kind).next() != Some(name)
+        });
+    }
+    let instance =
+        Association::between(&Value::Null, fields.get("instance_uuid").unwrap_or(&Value::Null))?;
+    if let Some(instance) = &instance {
+        rest.api
+            .look(Freshness::Latest, |state| instance.check_unused(state, &asked, &body))
+            .await??;
     }
     let message = v1::CreateNodeRequest {
         command_id: asked.command_id(&body.0, ""),
@@ -184,6 +201,15 @@ pub(super) async fn create(rest: Shared, asked: Asked, body: Body) -> Result<Res
     };
     let created = rest.api.create_node(&asked.requester(), message).await?;
     let created = created.metadata.unwrap_or_default().id;
+    let node: NodeId = created.parse()?;
+    if asked.version.0 < ENROLL_SINCE && level >= FeatureLevel::MATCHES_IRONIC {
+        rest.api
+            .submit(asked.caller(&body.0, "available")?, CommandBody::MakeAvailable { node })
+            .await?;
+    }
+    if let Some(instance) = instance {
+        instance.apply(&rest, &asked, &body, node).await?;
+    }
     let location = asked.link(&format!("nodes/{created}"));
     let mut response = committed(&rest, &asked, &created, StatusCode::CREATED)?;
     answer::set(&mut response, LOCATION, &location);
@@ -199,8 +225,7 @@ pub(super) async fn update(
     body: Body,
 ) -> Result<Response, Fault> {
     let mut query = Query::new(pairs);
-    // Interfaces follow the hardware type anyway.
-    query.take_flag("reset_interfaces")?;
+    let resets = query.take_flag("reset_interfaces")? == Some(true);
     query.finish()?;
     let (node, mut patch) = (reference(&node)?, Patch::read(body.json()?)?);
     let look = |state: &State| {
@@ -221,7 +246,16 @@ pub(super) async fn update(
     if is_begun {
         patch = patch.of_fields(patch::APART);
     }
+    let was_fake = before.get("driver").is_some_and(|driver| driver == "fake-hardware");
     let mut change = patch::apply(before, &patch, asked.version)?;
+    if change.changes("spec.driver") && resets {
+        change.reset_interfaces(&patch);
+    } else if change.changes("spec.driver") && was_fake && asked.version.0 >= RESET_INTERFACES_SINCE
+    {
+        return Err(Fault::bad_request(
+            "the node's `fake` interfaces do not fit another driver; add reset_interfaces=true",
+        ));
+    }
     rest.api.ledger.look(|state| change.rehearse(state, &asked, &body, id, expected))?;
     let is_freed = change.is_freed();
     if !change.mask.paths.is_empty() {

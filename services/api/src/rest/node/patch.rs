@@ -7,10 +7,11 @@ use bessemer_domain::{CommandBody, Rejection, State};
 use bessemer_proto::v1;
 use bessemer_wire::Failure;
 use prost_types::FieldMask;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use super::fields::NODE;
 use super::instance::Association;
+use super::interfaces::{KINDS, kind};
 use super::settings::{self, Draft, Setting, setting};
 use crate::operations::project::check_change;
 use crate::rest::asked::Asked;
@@ -19,6 +20,8 @@ use crate::rest::fault::Fault;
 use crate::rest::patch::{OPERATIONS_MAX, Patch};
 use crate::rest::resource::Context;
 use crate::rest::version::Microversion;
+
+const NAME_CHARACTERS_MAX: usize = 255;
 
 /// What a patch asks for.
 #[derive(Debug, Default)]
@@ -37,6 +40,26 @@ pub(super) struct Change {
 pub(super) const APART: &[&str] = &["maintenance", "instance_uuid"];
 
 impl Change {
+    pub(super) fn changes(&self, path: &str) -> bool {
+        self.mask.paths.iter().any(|changed| changed == path)
+    }
+
+    /// Gives each interface that the patch does not name the default of the hardware type.
+    pub(super) fn reset_interfaces(&mut self, patch: &Patch) {
+        let is_named =
+            |kind: &str| patch.fields().any(|field| field == format!("{kind}_interface"));
+        let kinds = KINDS.iter().map(|(field, _)| kind(field)).chain(["boot"]);
+        self.mask.paths.extend(
+            kinds.filter(|kind| !is_named(kind)).map(|kind| format!("spec.interfaces.{kind}")),
+        );
+        self.mask.paths.extend(
+            ["boot", "deploy"]
+                .into_iter()
+                .filter(|kind| !is_named(kind))
+                .map(|kind| format!("spec.{kind}_interface")),
+        );
+    }
+
     /// Whether maintenance is what lets the node be taken from its instance: it has to come first, then.
     pub(super) fn is_freed(&self) -> bool {
         self.maintenance == Some(true) && matches!(self.association, Some(Association::End(_)))
@@ -87,6 +110,13 @@ pub(super) fn apply(
         setting(&field, version)?;
     }
     let after = patch.apply(before.clone())?;
+    let mut before = before;
+    // `fake` is shown as a default, but means more when it is chosen.
+    for field in
+        patch.fields().filter(|field| field.ends_with("_interface") && field != "boot_interface")
+    {
+        before.insert(field, Value::Bool(false));
+    }
     difference(&before, &after, version)
 }
 
@@ -95,8 +125,6 @@ fn difference(
     after: &Map<String, Value>,
     version: Microversion,
 ) -> Result<Change, Fault> {
-    let driver = after.get("driver").and_then(Value::as_str).unwrap_or_default();
-    let driver = super::interfaces::driver(driver);
     let mut draft = Draft::default();
     let mut change = Change::default();
     for (field, old) in before {
@@ -115,16 +143,43 @@ fn difference(
             continue;
         }
         let setting = setting(field, version)?;
-        draft.set(field, setting, new, driver)?;
+        draft.set(field, setting, new)?;
         match (setting, old, new) {
             (Setting::Name, _, _) => change.mask.paths.push(field.clone()),
             (Setting::Object(_), Value::Object(old), Value::Object(new)) => {
                 change.mask.paths.extend(keys(field, old, new));
             }
-            (Setting::Interface | Setting::Nothing, _, _) => {}
+            (Setting::Interface, _, _) => {
+                change.mask.paths.push(format!("spec.interfaces.{}", kind(field)))
+            }
+            (Setting::BootInterface, _, _) => change
+                .mask
+                .paths
+                .extend(["spec.boot_interface", "spec.interfaces.boot"].map(str::to_owned)),
             _ if field == "chassis_uuid" => change.mask.paths.push("spec.chassis_id".to_owned()),
             _ => change.mask.paths.push(format!("spec.{field}")),
         }
+    }
+    let has = |field: &str| {
+        after
+            .get(field)
+            .is_some_and(|value| ![json!(null), json!(""), json!(false)].contains(value))
+    };
+    if !has("protected")
+        && has("protected_reason")
+        && after.get("protected_reason") != before.get("protected_reason")
+    {
+        return Err(Fault::bad_request("protected_reason can only be set while protected is true"));
+    }
+    // Nova names its instances only there.
+    let display_name = |node: &Map<String, Value>| {
+        Some(node.get("instance_info")?.get("display_name")?.as_str()?.to_owned())
+    };
+    if let Some(name) = display_name(after)
+        .filter(|name| !has("instance_name") && Some(name) != display_name(before).as_ref())
+    {
+        draft.spec.instance_name = name.chars().take(NAME_CHARACTERS_MAX).collect();
+        change.mask.paths.push("spec.instance_name".to_owned());
     }
     Ok(Change { name: draft.name, spec: draft.spec, ..change })
 }
@@ -141,8 +196,6 @@ fn keys(field: &str, old: &JsonMap, new: &JsonMap) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     fn patched(patch: Value) -> Result<Change, Fault> {
@@ -192,7 +245,6 @@ mod tests {
             json!([{"op": "replace", "path": "/uuid", "value": "x"}]),
             json!([{"op": "add", "path": "/colour", "value": "x"}]),
             json!([{"op": "replace", "path": "", "value": 1}]),
-            json!([{"op": "replace", "path": "/management_interface", "value": "ipmitool"}]),
             json!([{"op": "replace", "path": "/extra", "value": 1}]),
             json!([{"op": "replace", "path": "/maintenance", "value": "perhaps"}]),
             json!([{"op": "add", "path": "/instance_uuid", "value": "web-1"}]),

@@ -12,9 +12,10 @@ use crate::rest::Shared;
 use crate::rest::asked::Asked;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;
-use crate::rest::value::flag;
 
 const SINCE: u16 = 12;
+
+const LEVELS: [&str; 9] = ["JBOD", "0", "1", "2", "5", "6", "1+0", "5+0", "6+0"];
 
 /// `PUT /v1/nodes/{node}/states/raid`
 pub(in crate::rest) async fn replace(
@@ -26,29 +27,46 @@ pub(in crate::rest) async fn replace(
     if asked.version.0 < SINCE {
         return Err(Fault::since("target_raid_config", SINCE));
     }
-    let mut config = body.object()?;
-    settle_root(&mut config)?;
-    let target_raid_config = Some(json::to_proto(&config));
-    let spec = v1::NodeSpec { target_raid_config, ..v1::NodeSpec::default() };
-    set_field(&rest, &asked, &node, &body, "spec.target_raid_config".to_owned(), spec).await
-}
-
-/// The first array is the root device. Clients say so, or say nothing else.
-fn settle_root(config: &mut JsonMap) -> Result<(), Fault> {
-    let disks = config.get_mut("logical_disks").and_then(Value::as_array_mut);
-    for (place, disk) in disks.into_iter().flatten().enumerate() {
-        let is_root = disk.as_object_mut().and_then(|disk| disk.remove("is_root_volume"));
-        if place > 0 && flag("is_root_volume", &is_root.unwrap_or_default())? == Some(true) {
-            let message = format!(
-                "is_root_volume of logical_disks[{place}] is true; the root device is the first, so name it first"
-            );
-            return Err(Fault::bad_request(message));
-        }
+    let config = body.object()?;
+    if !config.is_empty() {
+        check_form(&config)?;
     }
-    Ok(())
+    // A layout that cannot be built fails the cleaning, where Metal3 shows the reason; it would retry a 400 for ever.
+    let is_canonical = RaidConfig::read(config.clone())
+        .is_ok_and(|read| read.map(|it| it.to_json()).unwrap_or_default() == config);
+    let config = if is_canonical {
+        config
+    } else {
+        JsonMap::from_iter([("requested".to_owned(), config.into())])
+    };
+    let spec = v1::NodeSpec {
+        target_raid_config: Some(json::to_proto(&config)),
+        ..v1::NodeSpec::default()
+    };
+    set_field(&rest, &asked, &node, &body, &["spec.target_raid_config"], spec).await
 }
 
-/// What was asked for.
+/// Checks what Ironic's schema requires.
+fn check_form(config: &JsonMap) -> Result<(), Fault> {
+    let disks =
+        config.get("logical_disks").and_then(Value::as_array).filter(|disks| !disks.is_empty());
+    let disks = disks.ok_or_else(|| {
+        Fault::bad_request("logical_disks is required: a list with at least one entry")
+    })?;
+    let is_complete = |disk: &Value| {
+        (disk["size_gb"].is_u64() || disk["size_gb"] == "MAX")
+            && disk["raid_level"].as_str().is_some_and(|level| LEVELS.contains(&level))
+    };
+    match disks.iter().position(|disk| !is_complete(disk)) {
+        None => Ok(()),
+        Some(place) => Err(Fault::bad_request(format!(
+            "logical_disks[{place}] needs size_gb, a number or `MAX`, and a raid_level of: {}",
+            LEVELS.join(", ")
+        ))),
+    }
+}
+
+/// `target_raid_config`, as it was given.
 pub(super) fn target(node: &Node) -> Value {
     node.spec.target_raid_config.as_ref().map(RaidConfig::to_json).unwrap_or_default().into()
 }

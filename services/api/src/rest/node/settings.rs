@@ -1,18 +1,20 @@
 //! What clients set of a node, one line for each field, and how that becomes the core's words.
 
+use bessemer_domain::node::BOOT_ALIASES;
 use bessemer_proto::v1;
 use bessemer_wire::json;
 use prost_types::Struct;
 use serde_json::Value;
 
 use super::fields::NODE;
-use super::interfaces::{KINDS, driver, implementation};
+use super::interfaces::{KINDS, driver, kind};
 use crate::rest::fault::Fault;
-use crate::rest::query;
 use crate::rest::value::{flag, object, text};
 use crate::rest::version::Microversion;
 
 type Spec = v1::NodeSpec;
+
+const RESOURCE_CLASS_CHARACTERS_MAX: usize = 80;
 
 /// How a field is set.
 #[derive(Clone, Copy)]
@@ -26,10 +28,11 @@ pub(super) enum Setting {
     Object(fn(&mut Spec) -> &mut Option<Struct>),
     /// An object whose keys mean nothing alone.
     Document(fn(&mut Spec) -> &mut Option<Struct>),
-    /// The one that the hardware type has, and no other.
+    /// One of the kinds in [`KINDS`].
     Interface,
-    /// Nothing but what every node has.
-    Nothing,
+    BootInterface,
+    /// Set by an allocation.
+    Instance,
 }
 
 const SETTINGS: &[(&str, Setting)] = &[
@@ -44,11 +47,11 @@ const SETTINGS: &[(&str, Setting)] = &[
     ("description", Setting::Text(|spec| &mut spec.description)),
     ("owner", Setting::Text(|spec| &mut spec.owner)),
     ("deploy_interface", Setting::Text(|spec| &mut spec.deploy_interface)),
-    ("boot_interface", Setting::Text(|spec| &mut spec.boot_interface)),
+    ("boot_interface", Setting::BootInterface),
     ("automated_clean", Setting::Flag(|spec| &mut spec.automated_clean)),
     ("chassis_uuid", Setting::Text(|spec| &mut spec.chassis_id)),
-    ("instance_uuid", Setting::Nothing),
-    ("instance_name", Setting::Nothing),
+    ("instance_uuid", Setting::Instance),
+    ("instance_name", Setting::Text(|spec| &mut spec.instance_name)),
     ("lessee", Setting::Text(|spec| &mut spec.lessee)),
     ("shard", Setting::Text(|spec| &mut spec.shard)),
     ("parent_node", Setting::Text(|spec| &mut spec.parent_node)),
@@ -57,7 +60,7 @@ const SETTINGS: &[(&str, Setting)] = &[
     ("retired", Setting::Switch(|spec| &mut spec.retired)),
     ("retired_reason", Setting::Text(|spec| &mut spec.retired_reason)),
     ("network_data", Setting::Document(|spec| &mut spec.network_data)),
-    ("disable_power_off", Setting::Nothing),
+    ("disable_power_off", Setting::Switch(|spec| &mut spec.disable_power_off)),
 ];
 
 /// All fields that a client may name, the interfaces among them.
@@ -90,13 +93,12 @@ pub(super) struct Draft {
 }
 
 impl Draft {
-    /// Sets a field. `of_driver` is the hardware type of the node, whose interfaces there are.
+    /// Sets a field.
     pub(super) fn set(
         &mut self,
         field: &str,
         setting: Setting,
         value: &Value,
-        of_driver: &str,
     ) -> Result<(), Fault> {
         let spec = &mut self.spec;
         match setting {
@@ -111,34 +113,27 @@ impl Draft {
             Setting::Object(place) | Setting::Document(place) => {
                 *place(spec) = Some(json::to_proto(&object(field, value)?))
             }
-            Setting::Interface => check_interface(field, value, of_driver)?,
-            Setting::Nothing if is_nothing(value) => {}
-            Setting::Nothing => {
-                return Err(Fault::bad_request(format!("{field} `{value}` is not supported yet")));
+            Setting::Interface => {
+                let name = Some(text(field, value)?).filter(|name| !name.is_empty());
+                spec.interfaces.extend(name.map(|name| (kind(field).to_owned(), name)));
             }
+            Setting::BootInterface => {
+                spec.boot_interface = text(field, value)?;
+                if let Some((alias, boot)) =
+                    BOOT_ALIASES.iter().find(|(alias, _)| *alias == spec.boot_interface)
+                {
+                    boot.as_str().clone_into(&mut spec.boot_interface);
+                    spec.interfaces.insert("boot".to_owned(), (*alias).to_owned());
+                }
+            }
+            Setting::Instance => {}
+        }
+        if spec.resource_class.chars().count() > RESOURCE_CLASS_CHARACTERS_MAX {
+            return Err(Fault::bad_request(format!(
+                "resource_class is longer than {RESOURCE_CLASS_CHARACTERS_MAX} characters"
+            )));
         }
         Ok(())
-    }
-}
-
-/// Null asks for the default, which is what there is.
-fn check_interface(field: &str, value: &Value, of_driver: &str) -> Result<(), Fault> {
-    let implementation = implementation(of_driver, field);
-    match value {
-        Value::Null => Ok(()),
-        Value::String(asked) if asked.is_empty() || asked == implementation => Ok(()),
-        other => Err(Fault::bad_request(format!(
-            "{field} {other} cannot be had with hardware type `{of_driver}`, only `{implementation}`"
-        ))),
-    }
-}
-
-fn is_nothing(value: &Value) -> bool {
-    match value {
-        Value::Null | Value::Bool(false) => true,
-        Value::Object(object) => object.is_empty(),
-        Value::String(text) => text.is_empty() || query::flag("", text).is_ok_and(|is_set| !is_set),
-        Value::Bool(true) | Value::Number(_) | Value::Array(_) => false,
     }
 }
 
@@ -162,7 +157,7 @@ mod tests {
     fn set(field: &str, value: &Value) -> Result<Draft, Fault> {
         let mut draft = Draft::default();
         let setting = setting(field, Microversion::MAX)?;
-        draft.set(field, setting, value, "fake").map(|()| draft)
+        draft.set(field, setting, value).map(|()| draft)
     }
 
     #[test]
@@ -187,7 +182,7 @@ mod tests {
             ("driver", json!(1)),
             ("extra", json!("x")),
             ("automated_clean", json!(2)),
-            ("management_interface", json!("ipmitool")),
+            ("resource_class", json!("x".repeat(81))),
             ("name", json!("detail")),
             ("network_data", json!("x")),
             ("power_state", json!("power on")),

@@ -21,7 +21,7 @@ use crate::rest::asked::Asked;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;
 use crate::rest::resource::Context;
-use crate::rest::value::Fields;
+use crate::rest::value::{Fields, flag};
 
 /// Power off by the operating system, and times to wait, came with this version.
 const SOFT_POWER_SINCE: u16 = 27;
@@ -139,6 +139,8 @@ pub(in crate::rest) async fn provision(
     let service_steps = only("service_steps", &["service"])?;
     let rescue_password = only("rescue_password", &["rescue"])?;
     let runbook = runbook(&only("runbook", &["clean", "service"])?, asked.version.0)?;
+    // The agent is booted only for steps that need it in any case.
+    flag("disable_ramdisk", &only("disable_ramdisk", &["clean", "service"])?)?;
     Fields(request).only(&[])?;
     let config_drive = config_drive::take(drive, &rest.config_drive_urls).await?;
     let brought = Brought { config_drive, deploy_steps };

@@ -36,6 +36,7 @@ pub(in crate::rest) async fn replace(
     Path(node): Path<String>,
     body: Body,
 ) -> Result<StatusCode, Fault> {
+    asked.require("traits", SINCE)?;
     let wrong = || Fault::bad_request("traits is required: a list of texts");
     let Some(Value::Array(traits)) = body.object()?.remove("traits") else { return Err(wrong()) };
     let traits = traits.into_iter().map(|it| it.as_str().map(str::to_owned).ok_or_else(wrong));
@@ -50,6 +51,7 @@ pub(in crate::rest) async fn clear(
     Path(node): Path<String>,
     body: Body,
 ) -> Result<StatusCode, Fault> {
+    asked.version.has("traits", SINCE)?;
     set(&rest, &asked, &node, &body, "spec.traits".to_owned(), Vec::new()).await
 }
 
@@ -60,6 +62,7 @@ pub(in crate::rest) async fn add(
     Path((node, word)): Path<(String, String)>,
     body: Body,
 ) -> Result<StatusCode, Fault> {
+    asked.require("traits", SINCE)?;
     let word: Trait = word.parse()?;
     set(&rest, &asked, &node, &body, format!("spec.traits.{word}"), vec![word.to_string()]).await
 }
@@ -71,6 +74,7 @@ pub(in crate::rest) async fn remove(
     Path((node, word)): Path<(String, String)>,
     body: Body,
 ) -> Result<StatusCode, Fault> {
+    asked.version.has("traits", SINCE)?;
     let found = reference(&node)?;
     let is_there = |state: &State| {
         let is_repeat = asked.first_outcome(state, &body.0, "")?.is_some();
@@ -91,9 +95,8 @@ async fn set(
     path: String,
     traits: Vec<String>,
 ) -> Result<StatusCode, Fault> {
-    check(asked)?;
     let spec = v1::NodeSpec { traits, ..v1::NodeSpec::default() };
-    set_field(rest, asked, node, body, path, spec).await
+    set_field(rest, asked, node, body, &[&path], spec).await
 }
 
 fn check(asked: &Asked) -> Result<(), Fault> {

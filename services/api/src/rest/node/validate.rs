@@ -6,13 +6,15 @@ use bessemer_domain::node::Node;
 use bessemer_wire::redact;
 use serde_json::{Map, Value, json};
 
-use super::interfaces::{KINDS, implementation};
+use super::interfaces::KINDS;
 use super::reference;
 use crate::operations::api::Freshness;
+use crate::operations::instance_info::{deploy_interface, described_deployment};
 use crate::rest::Shared;
 use crate::rest::answer;
 use crate::rest::asked::Asked;
 use crate::rest::fault::Fault;
+use bessemer_domain::node::DeployInterface;
 
 /// `GET /v1/nodes/{node}/validate`
 pub(in crate::rest) async fn validate(
@@ -23,10 +25,14 @@ pub(in crate::rest) async fn validate(
     let node = reference(&node)?;
     let state = rest.api.state(Freshness::Latest).await?;
     let node = node.find(&state)?;
-    let shown = KINDS.iter().filter(|(_, since)| *since <= asked.version.0);
-    let mut told: Map<_, _> = shown.map(|(field, _)| without_work(node, field)).collect();
-    for (interface, verdict) in rest.api.verdicts(asked.who.project(), &state, node, None).await {
-        let is_shown = ["boot", "deploy"].contains(&interface) || told.contains_key(interface);
+    let mut told: Map<_, _> = KINDS.iter().map(|(field, _)| without_work(node, field)).collect();
+    let fake = (deploy_interface(node) == DeployInterface::Fake)
+        .then(|| described_deployment(node).ok())
+        .flatten();
+    for (interface, verdict) in
+        rest.api.verdicts(asked.who.project(), &state, node, fake.as_ref()).await
+    {
+        let is_shown = told.get(interface).is_none_or(|verdict| verdict["result"] == true);
         if is_shown {
             told.insert(
                 interface.to_owned(),
@@ -43,8 +49,17 @@ pub(in crate::rest) async fn validate(
 /// What is said of an interface that has nothing to do.
 fn without_work(node: &Node, field: &str) -> (String, Value) {
     let interface = field.trim_end_matches("_interface").to_owned();
-    if implementation(&node.spec.driver, field).starts_with("no-") {
+    if node.spec.interface(&interface).starts_with("no-") {
         return (interface, json!({ "result": null, "reason": "not supported" }));
+    }
+    let config = node.spec.target_raid_config.as_ref().filter(|_| interface == "raid");
+    if let Some(Err(reason)) =
+        config.map(|config| config.check_supported(node.spec.interface("raid")))
+    {
+        return (
+            interface,
+            json!({ "result": false, "reason": format!("target_raid_config {reason}") }),
+        );
     }
     (interface, json!({ "result": true }))
 }

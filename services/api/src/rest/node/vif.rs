@@ -17,9 +17,7 @@ use crate::rest::fault::Fault;
 const SINCE: u16 = 28;
 
 async fn known(rest: &Shared, asked: &Asked, node: &str) -> Result<(), Fault> {
-    if asked.version.0 < SINCE {
-        return Err(Fault::since("vifs", SINCE));
-    }
+    asked.version.has("VIFs", SINCE)?;
     let state = rest.api.state(Freshness::Latest).await?;
     reference(node)?.find(&state)?;
     Ok(())

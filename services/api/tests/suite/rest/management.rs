@@ -102,6 +102,13 @@ async fn children_are_listed() {
 async fn what_no_node_has_is_refused_with_what_there_is_instead() {
     let ironic = Ironic::start().await;
     ironic.create("n1").await;
+    ironic
+        .patch(
+            "/v1/nodes/n1",
+            json!([{"op": "add", "path": "/console_interface", "value": "no-console"}]),
+        )
+        .await
+        .expect(200);
     let refused = ironic.put("/v1/nodes/n1/states/console", json!({"enabled": true})).await;
     assert!(refused.expect(400).message().contains("bessemer node console n1"));
     let refused = ironic.put("/v1/nodes/n1/states/boot_mode", json!({"target": "legacy"})).await;

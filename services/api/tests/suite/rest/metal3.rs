@@ -26,10 +26,16 @@ async fn a_host_is_registered_prepared_and_adopted_as_it_runs() {
             "physical_disks": disks.map(|serial| json!({"serial": serial})),
         })
     };
-    for (roots, status) in [([false, true], 400), ([true, false], 204), ([false, false], 204)] {
+    for (roots, is_valid) in [([false, true], false), ([true, false], true), ([false, false], true)]
+    {
         let disks = [disk(["A", "B"], roots[0]), disk(["C", "D"], roots[1])];
         let raid = json!({ "logical_disks": disks });
-        ironic.put(&format!("{host}/states/raid"), raid).await.expect(status);
+        ironic
+            .patch(&host, json!([{"op": "add", "path": "/raid_interface", "value": "agent"}]))
+            .await
+            .expect(200);
+        ironic.put(&format!("{host}/states/raid"), raid).await.expect(204);
+        assert_eq!(ironic.get(&format!("{host}/validate")).await.body["raid"]["result"], is_valid);
     }
 
     let provision = format!("{host}/states/provision");

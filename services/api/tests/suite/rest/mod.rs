@@ -203,13 +203,15 @@ async fn a_node_is_taken_through_its_states() {
     );
 
     // Not described yet.
+    let direct = json!([{"op": "add", "path": "/deploy_interface", "value": "direct"}]);
+    ironic.patch("/v1/nodes/n1", direct).await.expect(200);
     let refused = ironic.put(provision, json!({"target": "active"})).await.expect(400);
     assert!(refused.message().contains("instance_info/image_source"), "{}", refused.message());
     let verdicts = ironic.get("/v1/nodes/n1/validate").await.expect(200).body;
     assert_eq!(verdicts["deploy"]["result"], false);
     assert_eq!(verdicts["boot"]["result"], false, "nobody would know the machine");
     assert_eq!(verdicts["raid"]["result"], true);
-    assert_eq!(verdicts["vendor"]["result"], Value::Null);
+    assert_eq!(verdicts["vendor"]["result"], true);
     let describe = json!([
         {"op": "add", "path": "/instance_info/image_source", "value": "http://images/debian.raw"},
         {"op": "add", "path": "/instance_info/image_checksum", "value": "a".repeat(64)},
@@ -316,7 +318,7 @@ async fn nodes_are_allocated_by_class_and_traits() {
         .post("/v1/allocations", json!({"resource_class": "gold", "colour": 1}))
         .await
         .expect(400);
-    ironic.get_in("1.51", "/v1/allocations").await.expect(406);
+    ironic.get_in("1.51", "/v1/allocations").await.expect(404);
     ironic.delete("/v1/nodes/n1/allocation").await.expect(204);
     ironic.get("/v1/nodes/n1/allocation").await.expect(404);
     ironic.get("/v1/allocations/a1").await.expect(404);
@@ -476,7 +478,7 @@ async fn ports_conductors_and_drivers_are_shown() {
     assert_eq!(drivers["drivers"][0]["name"], "fake-hardware");
     let driver = ironic.get("/v1/drivers/fake-hardware").await.expect(200).body;
     assert_eq!(driver["hosts"], json!(["conductor-1"]));
-    assert_eq!(driver["default_deploy_interface"], "direct");
+    assert_eq!(driver["default_deploy_interface"], "fake");
     ironic.get("/v1/drivers/abacus").await.expect(404);
 }
 

@@ -202,12 +202,12 @@ async fn inspection_rules_are_told_in_ironics_form() {
 async fn deploy_templates_and_runbooks_are_made_listed_patched_and_deleted() {
     let ironic = Ironic::start().await;
     let step = |number: &str| json!({"interface": "bios", "step": "factory_reset", "args": {}, number: 50});
-    for (list, number, shown) in [("deploy_templates", "priority", 50), ("runbooks", "order", 1)] {
+    for (list, number) in [("deploy_templates", "priority"), ("runbooks", "order")] {
         let all = format!("/v1/{list}");
         let body = json!({"name": "CUSTOM_RESET", "steps": [step(number)], "extra": {"a": 1}});
         let made = ironic.post(&all, body.clone()).await.expect(201);
         assert_eq!(made.body["steps"][0]["interface"], "bios");
-        assert_eq!(made.body["steps"][0][number], shown);
+        assert_eq!(made.body["steps"][0][number], 50);
         assert!(made.header("location").contains(&all));
         ironic.post(&all, body).await.expect(409);
         let one = format!("{all}/CUSTOM_RESET");
@@ -222,7 +222,8 @@ async fn deploy_templates_and_runbooks_are_made_listed_patched_and_deleted() {
         );
         assert_eq!(patched["steps"], made.body["steps"]);
         let one = format!("{all}/CUSTOM_NEW");
-        for (path, value) in [("/steps", json!([])), ("/colour", json!(1)), ("/name", json!("x"))] {
+        for (path, value) in [("/steps", json!([])), ("/colour", json!(1)), ("/name", json!("x y"))]
+        {
             let patch = json!([{"op": "add", "path": path, "value": value}]);
             ironic.patch(&one, patch).await.expect(400);
         }
@@ -272,6 +273,7 @@ async fn firmware_is_told_and_secure_boot_is_a_step() {
     let bios_settings = json!({"NumCores": 10, "ProcTurboMode": "Enabled"});
     let component = FirmwareComponent { name: "BMC".to_owned(), version: "2.1".to_owned() };
     let firmware = Firmware {
+        bios_registry: serde_json::Map::new(),
         bios: bios_settings.as_object().unwrap().clone(),
         secure_boot: Some(true),
         components: vec![component],
@@ -294,7 +296,7 @@ async fn firmware_is_told_and_secure_boot_is_a_step() {
         (&parts["firmware"][0]["component"], &parts["firmware"][0]["current_version"]),
         (&json!("BMC"), &json!("2.1"))
     );
-    ironic.get_in("1.39", bios).await.expect(406);
+    ironic.get_in("1.39", bios).await.expect(404);
     ironic.put("/v1/nodes/n1/management/inject_nmi", json!({})).await.expect(204);
 }
 
@@ -305,19 +307,30 @@ async fn a_node_boots_something_else_when_it_is_started_next() {
     let path = "/v1/nodes/n1/management/boot_device";
     let supported = ironic.get(&format!("{path}/supported")).await.expect(200).body;
     assert_eq!(supported, json!({"supported_boot_devices": ["pxe", "disk", "bios"]}));
-    let nothing = json!({"boot_device": null, "persistent": false});
-    assert_eq!(ironic.get(path).await.expect(200).body, nothing);
-    ironic.put(path, json!({"boot_device": "pxe"})).await.expect(204);
+    ironic.put(path, json!({"boot_device": "bios"})).await.expect(204);
     let told = ironic.get(path).await.expect(200).body;
-    assert_eq!(told, json!({"boot_device": "pxe", "persistent": false}));
-    for wrong in [
-        json!({"boot_device": "floppy"}),
-        json!({"boot_device": "disk", "persistent": true}),
-        json!({"persistent": false}),
-    ] {
+    assert_eq!(told, json!({"boot_device": "bios", "persistent": false}));
+    for wrong in [json!({"boot_device": "floppy"}), json!({"persistent": false})] {
         ironic.put(path, wrong).await.expect(400);
     }
     assert_eq!(ironic.get(path).await.expect(200).body, told);
+}
+
+#[tokio::test]
+async fn runbook_has_any_name_and_is_public_or_owned() {
+    let ironic = Ironic::start().await;
+    let step = json!({"interface": "raid", "step": "delete_configuration", "order": 0});
+    let body = json!({"name": "wipe.v2", "owner": "p", "steps": [step]});
+    let made = ironic.post("/v1/runbooks", body).await.expect(201).body;
+    assert_eq!(
+        (&made["public"], &made["owner"], &made["steps"][0]["interface"]),
+        (&json!(false), &json!("p"), &json!("raid"))
+    );
+    let set = |path: &str, value: Value| json!([{"op": "add", "path": path, "value": value}]);
+    let public =
+        ironic.patch("/v1/runbooks/wipe.v2", set("/public", json!(true))).await.expect(200).body;
+    assert_eq!((&public["public"], &public["owner"]), (&json!(true), &Value::Null));
+    ironic.patch("/v1/runbooks/wipe.v2", set("/owner", json!("q"))).await.expect(400);
 }
 
 #[tokio::test]
