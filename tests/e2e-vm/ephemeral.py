@@ -1,4 +1,4 @@
-"""Boots a kernel and an initramfs by virtual media with openstacksdk, with an SSH key and an address in the config drive.
+"""Boots a kernel and an initramfs by virtual media with openstacksdk, with a key and an address in the config drive.
 
     ephemeral.py NODE KERNEL_URL INITRAMFS_URL ADDRESS
 
@@ -8,7 +8,7 @@ The connection comes from the OS_* variables, and the key from ~/.ssh/id_ed25519
 import sys
 from pathlib import Path
 
-import openstack
+import openstack  # type: ignore[import-not-found]
 
 name, kernel, initramfs, address = sys.argv[1:]
 baremetal = openstack.connect().baremetal

@@ -127,7 +127,7 @@ impl<'a> Podman<'a> {
         // podman tells how far it is on standard error, the container on both: all of it in one order.
         let mut command = Command::new("/bin/sh");
         command.args(["-c", "exec \"$@\" 2>&1", "sh"]).arg(self.program).args(arguments);
-        let process = Process::spawn_watched(command).map_err(|error| self.not_run(&error))?;
+        let process = Process::spawn(command).map_err(|error| self.not_run(&error))?;
         let (log, meter) = (&mut self.log, self.meter);
         let hear = |line: &[u8]| {
             let line = String::from_utf8_lossy(line);

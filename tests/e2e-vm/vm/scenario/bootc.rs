@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use bessemer_proto::v1::{BootcOptions, CreateNodeRequest, DeploymentSpec, ImageSpec, NodeSpec};
-use bessemer_testkit::Process;
+use bessemer_testkit::{Process, wait_for};
 
 use super::BOOT_LIMIT;
 use super::deploy::{
@@ -101,8 +101,17 @@ async fn install(
     };
     let began = Instant::now();
     cluster.deploy(name, spec).await?;
-    let active = cluster.until_state_within(name, "active", INSTALL_TIMEOUT).await?;
-    let report = active.status.and_then(|status| status.deployment?.install).unwrap_or_default();
+    let status = wait_for("the end of the deployment", INSTALL_TIMEOUT, async || {
+        let node = cluster.node(name).await.map_err(|error| error.to_string())?;
+        let status = node.status.unwrap_or_default();
+        match status.provision_state.as_str() {
+            "active" | "deploy failed" => Ok(status),
+            state => Err(state.to_owned()),
+        }
+    })
+    .await?;
+    anyhow::ensure!(status.provision_state == "active", "{}", status.last_error);
+    let report = status.deployment.and_then(|deployment| deployment.install).unwrap_or_default();
     anyhow::ensure!(report.log.contains("root file system was grown"), "{}", report.log);
     has_valid_partition_table(&machine.disks[0], "root")?;
 
