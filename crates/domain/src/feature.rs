@@ -71,11 +71,14 @@ impl ManagementChange {
     }
 }
 
+/// Older members would give this hardware type other boot interfaces.
+const MANUAL_MANAGEMENT: &str = "manual-management";
+
 impl NodeSpec {
     /// The level that creating such a node needs. It lists every field, so that a new one cannot be forgotten.
     fn feature_level(&self) -> FeatureLevel {
         let Self {
-            driver: _,
+            driver,
             driver_info: _,
             instance_info: _,
             properties: _,
@@ -104,7 +107,8 @@ impl NodeSpec {
             boot_device_persistent,
             console_enabled,
         } = self;
-        let matches_ironic = !interfaces.is_empty()
+        let matches_ironic = driver == MANUAL_MANAGEMENT
+            || !interfaces.is_empty()
             || !instance_name.is_empty()
             || *disable_power_off
             || *boot_device_persistent
@@ -138,12 +142,12 @@ impl FieldChange {
             | Self::DisablePowerOff(_)
             | Self::BootDevicePersistent(_)
             | Self::ConsoleEnabled(_) => FeatureLevel::MATCHES_IRONIC,
+            Self::Driver(to) => needs(to == MANUAL_MANAGEMENT),
             Self::DeployInterface(to) => needs(*to == Some(DeployInterface::Fake)),
             Self::TargetRaidConfig(to) => {
                 needs(to.as_ref().is_some_and(|config| config.requested.is_some()))
             }
             Self::Name(..)
-            | Self::Driver(..)
             | Self::DriverInfo(..)
             | Self::DriverInfoKey(..)
             | Self::InstanceInfo(..)

@@ -39,6 +39,7 @@ pub mod rendezvous;
 pub mod resource;
 pub mod ring;
 pub mod rollout;
+pub mod secret;
 mod state;
 mod stored;
 pub mod task;

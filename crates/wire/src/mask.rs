@@ -9,14 +9,10 @@ use crate::redact;
 /// Stands for a secret. Sent back for a secret's key, it means the secret that is there.
 pub const MASK: &str = "******";
 
-/// A key that holds one of these holds a secret, whatever the hardware type.
-const SECRET_WORDS: &[&str] = &["password", "passwd", "secret", "token", "key", "credential"];
-
 /// Whether what stands under a key is a secret.
 #[must_use]
 pub fn is_secret(key: &str) -> bool {
-    let key = key.to_ascii_lowercase();
-    SECRET_WORDS.iter().any(|word| key.contains(word))
+    bessemer_domain::secret::is_secret_key(key)
 }
 
 /// Whether a key holds the address of a BMC. Earlier versions stored one with a login in it.

@@ -60,9 +60,10 @@ impl<'a> Bmc<'a> {
     }
 
     pub(crate) async fn set_boot_device(&self, device: BootDevice) -> Result<(), HardwareError> {
-        // The operator has set the boot order. Virtual media still have to be attached.
-        if device != BootDevice::Ramdisk && self.has(|spec| spec.interface("management") == "noop")
-        {
+        // The operator has set the boot order. With virtual media, this call also attaches and ejects them.
+        if self.has(|spec| {
+            spec.interface("management") == "noop" && !spec.boot_interface().is_virtual_media()
+        }) {
             return Ok(());
         }
         let entitled = || self.context.entitled(self.node, self.epoch).boxed();

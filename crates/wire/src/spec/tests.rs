@@ -170,3 +170,18 @@ fn a_name_may_be_absent_and_must_be_a_name() {
     assert_eq!(name_from_proto(""), Ok(None));
     assert_eq!(name_from_proto("a b").unwrap_err().field, "name");
 }
+
+#[test]
+fn mask_spec_does_not_reset_fields_that_a_released_client_drops() {
+    let update = |path: &str| v1::UpdateNodeRequest {
+        spec: Some(v1::NodeSpec { driver: "fake".to_owned(), ..v1::NodeSpec::default() }),
+        update_mask: Some(prost_types::FieldMask { paths: vec![path.to_owned()] }),
+        ..v1::UpdateNodeRequest::default()
+    };
+    let resets = |path| {
+        changes_from_proto(&update(path), &NodeSpec::default())
+            .unwrap()
+            .contains(&FieldChange::DisablePowerOff(false))
+    };
+    assert_eq!([resets("spec"), resets("spec.disable_power_off")], [false, true]);
+}

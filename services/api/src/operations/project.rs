@@ -58,5 +58,10 @@ pub(crate) fn check_change(
 }
 
 const fn is_of_instance(change: &FieldChange) -> bool {
-    matches!(change, FieldChange::InstanceInfo(_) | FieldChange::InstanceInfoKey(..))
+    matches!(
+        change,
+        FieldChange::InstanceInfo(_)
+            | FieldChange::InstanceInfoKey(..)
+            | FieldChange::InstanceName(_)
+    )
 }

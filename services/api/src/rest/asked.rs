@@ -14,6 +14,7 @@ use uuid::Uuid;
 
 use super::Rest;
 use super::fault::Fault;
+use super::path::LiteralPath;
 use super::version::Microversion;
 use crate::operations::caller::{Caller, Requester};
 
@@ -44,7 +45,11 @@ impl FromRequestParts<Arc<Rest>> for Asked {
             base: rest.base(text(&parts.headers, &HOST)),
             who: parts.extensions.get().cloned().unwrap_or(Who::Nobody),
             method: parts.method.clone(),
-            path: parts.uri.path().to_owned(),
+            path: parts
+                .extensions
+                .get::<LiteralPath>()
+                .map_or_else(|| parts.uri.path(), |path| &path.0)
+                .to_owned(),
             request_id: text(&parts.headers, &REQUEST_ID).map(str::to_owned),
             if_match: if_match(text(&parts.headers, &IF_MATCH))?,
         })

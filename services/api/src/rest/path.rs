@@ -1,23 +1,37 @@
 //! Other spellings of a path that Ironic serves.
 
 use axum::http::{Request, Uri};
+use bessemer_domain::State;
 use bessemer_domain::ids::NodeName;
 
 use super::version::Microversion;
 use crate::operations::api::Api;
+use crate::operations::{resource, template};
 
 /// From this version on, `.json` is part of a name.
 const LITERAL_SUFFIX_SINCE: u16 = 91;
+
+/// The path with its suffix. It identifies a retry, even if the name that it ends in is gone by then.
+#[derive(Debug, Clone)]
+pub(super) struct LiteralPath(pub(super) String);
+
+fn is_name(state: &State, text: &str) -> bool {
+    NodeName::try_new(text).is_ok_and(|name| {
+        state.node_by_name(&name).is_some() || state.allocation_by_name(&name).is_some()
+    }) || resource::find(state.ports(), text).is_ok()
+        || resource::find(state.portgroups(), text).is_ok()
+        || template::find(state, text, "runbook").is_ok()
+}
 
 /// Rewrites the request's path to the one that the routes declare.
 pub(super) fn normalize<B>(api: &Api, mut request: Request<B>) -> Request<B> {
     let strips_suffix = Microversion::named(request.headers())
         .is_some_and(|version| version.0 < LITERAL_SUFFIX_SINCE);
-    let is_node = |name: &str| {
-        NodeName::try_new(name)
-            .is_ok_and(|name| api.ledger.look(|state| state.node_by_name(&name).is_some()))
-    };
-    let mut path = canonical(request.uri().path(), |last| strips_suffix && !is_node(last));
+    let mut path = canonical(request.uri().path(), |last| {
+        strips_suffix && !api.ledger.look(|state| is_name(state, last))
+    });
+    let literal = LiteralPath(canonical(request.uri().path(), |_| false));
+    request.extensions_mut().insert(literal);
     if path != request.uri().path() {
         path.extend(request.uri().query().into_iter().flat_map(|query| ["?", query]));
         let mut parts = request.uri().clone().into_parts();

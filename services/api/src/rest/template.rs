@@ -4,7 +4,7 @@ use super::asked::Asked;
 use bessemer_access::Who;
 use bessemer_domain::node::Trait;
 use bessemer_domain::template::{Template, TemplateKind, TemplateSpec};
-use bessemer_domain::{Invalid, State};
+use bessemer_domain::{FeatureLevel, Invalid, State};
 use bessemer_proto::v1;
 use bessemer_wire::{Failure, mask, template};
 use serde_json::{Value, json};
@@ -140,7 +140,7 @@ impl<const IS_RUNBOOK: bool> Collection for Templates<IS_RUNBOOK> {
 
     fn spec(
         fields: &Fields,
-        _state: &State,
+        state: &State,
         found: Option<&TemplateSpec>,
     ) -> Result<TemplateSpec, Fault> {
         if fields.flag("disable_ramdisk")? == Some(true) {
@@ -157,6 +157,8 @@ impl<const IS_RUNBOOK: bool> Collection for Templates<IS_RUNBOOK> {
             }
             owner.clear();
         }
+        // Below this level every runbook is public, and orders are not kept.
+        let is_current = state.feature_level() >= FeatureLevel::MATCHES_IRONIC;
         let given = steps_of("steps", fields.get("steps"))?;
         let (orders, steps) = match found.filter(|found| steps(found) == *fields.get("steps")) {
             // As they were shown, with masks for their secrets.
@@ -183,9 +185,9 @@ impl<const IS_RUNBOOK: bool> Collection for Templates<IS_RUNBOOK> {
             traits: value::texts("traits", fields.get("traits"))?,
             owner,
             // The default is left out, so that it needs no feature level.
-            public: (IS_RUNBOOK && public != Some(true)).then_some(false),
+            public: (IS_RUNBOOK && !public.unwrap_or(!is_current)).then_some(false),
             defer_checks: false,
-            orders,
+            orders: if is_current { orders } else { Vec::new() },
             extra: fields.object("extra")?,
         };
         spec.defer_checks = template::spec_from_proto(Some(&spec)).is_err();

@@ -19,6 +19,9 @@ use crate::Context;
 use crate::network_boot::iso_path;
 use crate::sessions::Session;
 
+/// How long a machine may keep running after its BMC has accepted a reset.
+const RESET_DELAY: Duration = Duration::from_secs(10);
+
 /// How long an agent that a predecessor may have booted has to come back: it looks up again within seconds.
 const RETURN_LIMIT: Duration = Duration::from_secs(15);
 
@@ -97,7 +100,11 @@ pub(super) async fn boot(context: &Context, job: &Job) -> Result<(), Failure> {
         bmc.start(false).await
     })
     .await?;
-    if stays_on { forget_agent(context, job).await } else { Ok(()) }
+    if stays_on {
+        tokio::time::sleep(RESET_DELAY).await;
+        forget_agent(context, job).await?;
+    }
+    Ok(())
 }
 
 async fn forget_agent(context: &Context, job: &Job) -> Result<(), Failure> {

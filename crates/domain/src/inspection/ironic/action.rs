@@ -7,6 +7,7 @@ use super::operation::Signatures;
 use crate::Invalid;
 use crate::inspection::{KeyChange, OBJECTS, TEXTS, TextChange};
 use crate::node::FieldChange;
+use crate::secret::is_secret_key;
 
 pub(super) const SIGNATURES: Signatures = &[
     (&["fail"], &["msg"], 1),
@@ -18,9 +19,6 @@ pub(super) const SIGNATURES: Signatures = &[
     (&["unset-capability", "add-trait", "remove-trait"], &["name"], 1),
 ];
 
-/// Parts of the keys whose values are secrets.
-const SECRET_WORDS: [&str; 4] = ["password", "secret", "token", "credential"];
-
 pub(super) enum Effect {
     Change(FieldChange),
     PluginData(Value),
@@ -29,11 +27,31 @@ pub(super) enum Effect {
 
 /// Refuses a secret, which would stay in the event history in clear text.
 pub(super) fn check(args: &Value) -> Result<(), String> {
-    let path = args["path"].as_str().unwrap_or_default().to_ascii_lowercase();
-    if args.get("value").is_some() && SECRET_WORDS.iter().any(|word| path.contains(word)) {
+    let path = args["path"].as_str().unwrap_or_default();
+    let holds_secrets = ["driver_info", "instance_info"]
+        .iter()
+        .any(|field| path.trim_start_matches('/').starts_with(field));
+    if holds_secrets
+        && args
+            .get("value")
+            .is_some_and(|value| is_secret_key(path) || without_secrets(value) != *value)
+    {
         return Err("sets a secret, and rules are stored unsealed; set it on the node".to_owned());
     }
     Ok(())
+}
+
+pub(super) fn without_secrets(value: &Value) -> Value {
+    match value {
+        Value::Object(object) => {
+            let public = object.iter().filter(|(key, _)| !is_secret_key(key));
+            Value::Object(
+                public.map(|(key, value)| (key.clone(), without_secrets(value))).collect(),
+            )
+        }
+        Value::Array(items) => items.iter().map(without_secrets).collect(),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => value.clone(),
+    }
 }
 
 pub(super) fn perform(name: &str, args: &Value, scope: &Value) -> Result<Effect, String> {

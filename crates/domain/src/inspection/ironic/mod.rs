@@ -127,11 +127,7 @@ impl IronicRule {
 fn node_json(node: &Node) -> Value {
     let spec = &node.spec;
     // A rule must not copy a secret to a field that is not masked.
-    let public = |object: &JsonMap| {
-        let mut object = object.clone();
-        object.retain(|key, _| action::check(&json!({ "path": key, "value": null })).is_ok());
-        object
-    };
+    let public = |object: &JsonMap| action::without_secrets(&object.clone().into());
     json!({
         "uuid": node.id,
         "name": node.name,

@@ -21,9 +21,10 @@ pub(super) mod validate;
 pub(super) mod vif;
 
 use self::instance::Association;
+use super::version::Microversion;
 use axum::extract::{Path, Query as Pairs};
-use axum::http::StatusCode;
 use axum::http::header::{ETAG, LOCATION};
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use bessemer_domain::ids::NodeId;
 use bessemer_domain::node::{Node, implementations};
@@ -164,8 +165,19 @@ pub(super) async fn children(
     Ok(answer::ok(&json!({ "children": children, "links": { "href": href, "rel": "children" } })))
 }
 
+/// Drops the interfaces that clients such as Metal3 name needlessly, and that a member below feature level 5 cannot store.
+fn drop_defaults(spec: &mut v1::NodeSpec, driver: &str) {
+    spec.interfaces
+        .retain(|kind, name| kind != "raid" && implementations(driver, kind).next() != Some(name));
+}
+
 /// `POST /v1/nodes`
-pub(super) async fn create(rest: Shared, asked: Asked, body: Body) -> Result<Response, Fault> {
+pub(super) async fn create(
+    rest: Shared,
+    asked: Asked,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, Fault> {
     let mut fields = body.object()?;
     let id = match fields.remove("uuid") {
         None | Some(Value::Null) => String::new(),
@@ -179,12 +191,12 @@ pub(super) async fn create(rest: Shared, asked: Asked, body: Body) -> Result<Res
     }
     let level = rest.api.ledger.look(State::feature_level);
     if level < FeatureLevel::MATCHES_IRONIC {
-        // Clients such as Metal3 name the defaults, which an older member could not store.
         let driver = draft.spec.driver.clone();
-        draft.spec.interfaces.retain(|kind, name| {
-            kind != "raid" && implementations(&driver, kind).next() != Some(name)
-        });
+        drop_defaults(&mut draft.spec, &driver);
     }
+    // A client that merely forgot the version header must not skip the cleaning of a real machine.
+    let skips_enroll = asked.version.0 < ENROLL_SINCE
+        && (draft.spec.driver == "fake" || Microversion::named(&headers).is_some());
     let instance =
         Association::between(&Value::Null, fields.get("instance_uuid").unwrap_or(&Value::Null))?;
     if let Some(instance) = &instance {
@@ -202,7 +214,7 @@ pub(super) async fn create(rest: Shared, asked: Asked, body: Body) -> Result<Res
     let created = rest.api.create_node(&asked.requester(), message).await?;
     let created = created.metadata.unwrap_or_default().id;
     let node: NodeId = created.parse()?;
-    if asked.version.0 < ENROLL_SINCE && level >= FeatureLevel::MATCHES_IRONIC {
+    if skips_enroll && level >= FeatureLevel::MATCHES_IRONIC {
         rest.api
             .submit(asked.caller(&body.0, "available")?, CommandBody::MakeAvailable { node })
             .await?;
@@ -246,8 +258,14 @@ pub(super) async fn update(
     if is_begun {
         patch = patch.of_fields(patch::APART);
     }
-    let was_fake = before.get("driver").is_some_and(|driver| driver == "fake-hardware");
+    let driver =
+        interfaces::driver(before.get("driver").and_then(Value::as_str).unwrap_or_default())
+            .to_owned();
+    let was_fake = driver == "fake";
     let mut change = patch::apply(before, &patch, asked.version)?;
+    if rest.api.ledger.look(State::feature_level) < FeatureLevel::MATCHES_IRONIC {
+        drop_defaults(&mut change.spec, &driver);
+    }
     if change.changes("spec.driver") && resets {
         change.reset_interfaces(&patch);
     } else if change.changes("spec.driver") && was_fake && asked.version.0 >= RESET_INTERFACES_SINCE

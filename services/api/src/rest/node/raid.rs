@@ -3,6 +3,7 @@
 use axum::extract::Path;
 use axum::http::StatusCode;
 use bessemer_domain::node::{JsonMap, Node, RaidArray, RaidConfig};
+use bessemer_domain::{FeatureLevel, State};
 use bessemer_proto::v1;
 use bessemer_wire::json;
 use serde_json::{Value, json};
@@ -38,6 +39,16 @@ pub(in crate::rest) async fn replace(
         config
     } else {
         JsonMap::from_iter([("requested".to_owned(), config.into())])
+    };
+    // Below this level only the arrays can be stored, not the document.
+    let config = match RaidConfig::read(config.clone())? {
+        Some(read)
+            if !read.logical_disks.is_empty()
+                && rest.api.ledger.look(State::feature_level) < FeatureLevel::MATCHES_IRONIC =>
+        {
+            RaidConfig { requested: None, ..read }.to_json()
+        }
+        Some(_) | None => config,
     };
     let spec = v1::NodeSpec {
         target_raid_config: Some(json::to_proto(&config)),
