@@ -1,9 +1,11 @@
 """What the scenarios run on: a network namespace, a cluster with TLS, DHCP servers and QEMU machines."""
 
 import ctypes
+import json
 import os
 import re
 import shutil
+import ssl
 import subprocess
 import time
 import urllib.request
@@ -93,14 +95,14 @@ class Lab(ExitStack):
 
     def tap(self, name: str, mac: str, *addresses: str) -> list[str]:
         """Creates a network with the test's addresses, and returns QEMU's arguments for a card on it."""
-        run("ip", "tuntap", "add", name, "mode", "tap")
+        run("ip", "tuntap", "add", "dev", name, "mode", "tap")
         self.configure(name, *addresses)
         return card(name, f"tap,ifname={name},script=no,downscript=no", mac)
 
     def configure(self, link: str, *addresses: str) -> None:
         for address in addresses:
             run("ip", "address", "add", address, "dev", link, *(["nodad"] if ":" in address else []))
-        run("ip", "link", "set", link, "up")
+        run("ip", "link", "set", "dev", link, "up")
 
     def dhcp(self, *options: str) -> None:
         common = ["--no-daemon", "--conf-file=/dev/null", "--port=0", "--no-ping", "--log-dhcp", "--leasefile-ro"]
@@ -119,6 +121,7 @@ class Lab(ExitStack):
                 member_id = 1
                 data_dir = "{self.home}/api"
                 listen = "{at}:6385"
+                rest_listen = "{at}:6380"
                 {caches}
                 members = [{{ id = 1, address = "{at}:6385" }}]""",
             "image-cache": f"""
@@ -155,6 +158,19 @@ class Lab(ExitStack):
 
     def node(self, *arguments: str) -> str:
         return run(program("bessemer"), "node", *arguments, env=self._client)
+
+    def set_by_rest(self, field: str, value: str) -> None:
+        """Sets a field of node `vm` to a value that only Ironic's API accepts."""
+        context = ssl.create_default_context(cafile=self._client["BESSEMER_CA_FILE"])
+        context.load_cert_chain(self._client["BESSEMER_CERTIFICATE_FILE"], self._client["BESSEMER_KEY_FILE"])
+        request = urllib.request.Request(
+            self._client["BESSEMER_API"].removesuffix("6385") + "6380/v1/nodes/vm",
+            json.dumps([{"op": "replace", "path": f"/{field}", "value": value}]).encode(),
+            {"Content-Type": "application/json", "X-OpenStack-Ironic-API-Version": "latest"},
+            method="PATCH",
+        )
+        https = urllib.request.HTTPSHandler(context=context)
+        urllib.request.build_opener(urllib.request.ProxyHandler({}), https).open(request).close()
 
     def verb(self, verb: str, *arguments: str) -> None:
         self.node(verb, "vm", *arguments, "--wait", "--timeout", f"{BOOT_SECONDS}s")

@@ -21,6 +21,7 @@ BUILDER = HERE.parents[1] / "deploy/ramdisk"
 ISO = "bessemer-ramdisk.iso"
 MARK = b"# bessemer: the network of this machine"
 FLAT_BATTERY = ["-rtc", "base=2000-01-01"]
+REPORT = '--plugin-steps=[{"step": "report", "priority": 50}]'
 BUILT_IN_URL = "http://10.77.0.9:6385"
 # Options of the amd64 ramdisks.
 VARIANTS = {
@@ -51,13 +52,13 @@ def files_in(ramdisk: Path) -> set[str]:
     return set(run("sh", "-c", 'zstdcat "$0" | cpio --quiet --list', ramdisk / "initramfs.zst").splitlines())
 
 
-def attach_bmc(lab: Lab, machine: Machine, mode: str = "UEFI", cuts_power: bool = True) -> Bmc:
+def attach_bmc(lab: Lab, machine: Machine, mode: str = "UEFI") -> Bmc:
     """A BMC that boots the machine from the inserted ISO or from its disk."""
 
     def power_on(target: str, url: str) -> None:
         machine.power_on(*(cd(download(url, lab.home / "cd.iso")) if target == "Cd" else []))
 
-    bmc = Bmc(power_on, machine.power_off if cuts_power else lambda: None, mode)
+    bmc = Bmc(power_on, machine.power_off, mode)
     lab.callback(bmc.close)
     return bmc
 
@@ -120,7 +121,7 @@ def secure_boot(builds: Builds, home: Path) -> None:
 
 
 def http_boot(builds: Builds, home: Path) -> None:
-    """With Secure Boot on, a machine is inspected by UEFI HTTP boot, and gets the settings in its ISO."""
+    """With Secure Boot on, a machine runs a clean step after UEFI HTTP boot, and gets the settings in its ISO."""
     ramdisk = builds.get("generic")
     with Lab(home) as lab:
         machine = Machine(lab, "secure-boot", lab.tap("lan", MAC, f"{HOST}/24"))
@@ -137,8 +138,9 @@ def http_boot(builds: Builds, home: Path) -> None:
         bmc = Bmc(power_on, machine.power_off, "UEFI")
         lab.callback(bmc.close)
         lab.cluster(HOST, ramdisk)
-        lab.enroll(bmc.url, "--boot-interface=redfish-https")
-        lab.verb("inspect")
+        lab.enroll(bmc.url)
+        lab.set_by_rest("boot_interface", "redfish-https")
+        lab.verb("clean", REPORT)
         machine.expect('BdsDxe: starting .*"UEFI HTTPv4', 0)
         machine.expect("firmware  UEFI, Secure Boot on", 0)
         machine.expect("REPORT boot token " + Path(urls[0]).stem.replace("_", r"\."), 0)
@@ -190,10 +192,8 @@ def network(builds: Builds, home: Path) -> None:
             "ra-param=*,10,0",
         )
         lab.cluster("fd00:101::1", ramdisk)
-        # The machine keeps running after the inspection, so that its state can be checked.
-        bmc = attach_bmc(lab, machine, "Legacy", cuts_power=False)
-        lab.enroll(bmc.url, f"--network-data={json.dumps(network_data)}")
-        lab.verb("inspect")
+        lab.enroll(attach_bmc(lab, machine, "Legacy").url, f"--network-data={json.dumps(network_data)}")
+        lab.verb("clean", REPORT)
         machine.expect("The clock was behind, at 2000-01-01", 0)
         for state in (
             "vlan1 +inet6 fd00:101::100/128",
@@ -209,7 +209,7 @@ def network(builds: Builds, home: Path) -> None:
             "nameserver fd00:3::53",
             "eth3 +inet6 fd00:4::100/128",
         ):
-            machine.expect(f"REPORT .*{state}", 60)
+            machine.expect(f"REPORT .*{state}", 0)
         check(switch.ports_in_sync == {0, 1}, f"LACP is in sync on ports {switch.ports_in_sync}")
 
 
