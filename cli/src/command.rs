@@ -7,6 +7,7 @@ use clap_complete::Shell;
 
 use crate::allocation::AllocationCommand;
 use crate::apply::Apply;
+use crate::bmc::BmcCommand;
 use crate::chassis::ChassisCommand;
 use crate::cluster::ClusterCommand;
 use crate::conductor::ConductorCommand;
@@ -96,6 +97,9 @@ enum Command {
     /// One deployment for many machines, a few first
     #[command(subcommand)]
     Rollout(RolloutCommand),
+    /// BMCs, reached directly from this computer
+    #[command(subcommand)]
+    Bmc(BmcCommand),
     /// Network interfaces of machines
     #[command(subcommand)]
     Port(PortCommand),
@@ -172,6 +176,7 @@ impl CommandLine {
             Command::Node(command) => Box::pin(command.run(&session()?)).await,
             Command::Apply(apply) => Box::pin(apply.run(&session()?)).await,
             Command::Rollout(command) => Box::pin(command.run(&session()?)).await,
+            Command::Bmc(command) => Box::pin(command.run(self.global.output)).await,
             Command::Port(command) => command.run(&session()?).await,
             Command::Portgroup(command) => command.run(&session()?).await,
             Command::Volume(command) => command.run(&session()?).await,

@@ -3,6 +3,7 @@
 mod allocation;
 mod apply;
 mod arguments;
+mod bmc;
 mod chassis;
 mod cluster;
 mod command;

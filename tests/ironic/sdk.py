@@ -37,7 +37,7 @@ def main():
         baremetal_api_version="1.115")
     baremetal = cloud.baremetal
 
-    assert [driver.name for driver in baremetal.drivers()] == ["fake-hardware", "ipmi", "redfish"], \
+    assert [driver.name for driver in baremetal.drivers()] == ["fake-hardware", "idrac", "ipmi", "manual-management", "redfish"], \
         list(baremetal.drivers())
     assert all(conductor.alive for conductor in baremetal.conductors())
 

@@ -245,10 +245,12 @@ fn conductor(
         redfish: RedfishConfig::default(),
         ipmi: IpmiConfig::default(),
         http: Some(HttpConfig {
+            ramdisk_api_urls: None,
             listen: EPHEMERAL,
             advertised_url: None,
             insecure: true,
             ramdisk_dir: None,
+            https: None,
         }),
         tls: tls::Config::default(),
         secret_keys_file: None,
@@ -260,6 +262,7 @@ fn conductor(
         concurrency: Concurrency { deploys: DEPLOYS_AT_ONCE, ..Concurrency::default() },
         agent: AGENT_LIMITS,
         power_sync: PowerSyncConfig::default(),
+        sensors: Default::default(),
         metrics_listen: None,
         telemetry: bessemer_runtime::telemetry::Config::default(),
     }

@@ -107,6 +107,9 @@ fn details(node: &Node, now: SystemTime) -> Vec<(&'static str, String)> {
         ("ID", metadata.id),
         ("State", state_with_age(node, now)),
         ("Power", power(node)),
+        ("Health", status.health.clone()),
+        ("Model", format!("{} {}", status.vendor, status.product).trim().to_owned()),
+        ("Architecture", status.architecture.clone()),
         ("Boot mode", status.boot_mode.clone()),
         (
             "Secure Boot",
@@ -133,6 +136,17 @@ fn details(node: &Node, now: SystemTime) -> Vec<(&'static str, String)> {
         ("Properties", object(shown.pointer("/spec/properties"))),
         ("Deploy interface", chosen(&spec.deploy_interface, &status.deploy_interface)),
         ("Boot interface", chosen(&spec.boot_interface, &status.boot_interface)),
+        (
+            "Other interfaces",
+            spec.interfaces
+                .iter()
+                .map(|(kind, name)| format!("{kind}={name}"))
+                .collect::<Vec<_>>()
+                .join(", "),
+        ),
+        ("Instance name", spec.instance_name.clone()),
+        ("Stays powered on", marked(spec.disable_power_off, "")),
+        ("RAID", status.raid.iter().map(array).collect::<Vec<_>>().join("\n")),
         ("Automated clean", cleaning(spec).to_owned()),
         ("Resource class", spec.resource_class.clone()),
         ("Conductor group", spec.conductor_group.clone()),
@@ -157,6 +171,19 @@ fn details(node: &Node, now: SystemTime) -> Vec<(&'static str, String)> {
     fields.push(("Updated", quantity::instant(metadata.updated_at.as_ref())));
     fields.push(("Version", node.version.to_string()));
     fields
+}
+
+fn array(array: &bessemer_proto::v1::RaidArray) -> String {
+    let size = bessemer_wire::quantity::bytes(array.size_bytes);
+    format!(
+        "{} {}: RAID {}, {size}, of {}",
+        array.controller,
+        array.device,
+        array.raid_level,
+        array.disks.join(", ")
+    )
+    .trim()
+    .to_owned()
 }
 
 /// A mark and why it is there; nothing where it is not.

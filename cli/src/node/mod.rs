@@ -7,6 +7,7 @@ pub(crate) mod deploy;
 mod edit;
 pub(crate) mod fan_out;
 mod firmware;
+mod health;
 pub(crate) mod history;
 mod management;
 mod power;
@@ -87,6 +88,8 @@ pub(crate) enum NodeCommand {
     History(history::History),
     /// Tell its firmware's versions and settings, as its BMC told them last
     Firmware(firmware::Firmware),
+    /// Read the machine's sensors and event log from its BMC
+    Health(health::Health),
     /// Tell what was found to be another one in it, from inspection to inspection
     Changes(changes::Changes),
 }
@@ -123,6 +126,7 @@ impl NodeCommand {
             Self::Validate(validate) => validate.run(session).await,
             Self::History(history) => history.run(session).await,
             Self::Firmware(firmware) => firmware.run(session).await,
+            Self::Health(health) => health.run(session).await,
             Self::Changes(changes) => changes.run(session).await,
         }
     }

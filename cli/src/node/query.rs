@@ -1,6 +1,8 @@
 //! `node list` and `node show`.
 
-use bessemer_proto::v1::{GetNodeRequest, ListNodesRequest, Node, NodeFilter};
+use bessemer_proto::v1::{
+    GetNodeHealthRequest, GetNodeRequest, ListNodesRequest, Node, NodeFilter,
+};
 
 use super::columns::NODES;
 use crate::failure::Failure;
@@ -119,12 +121,31 @@ pub(crate) struct Show {
     at_revision: Option<u64>,
 }
 
+/// How long `node show` waits for sensors.
+const HEALTH_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
+
 impl Show {
     /// Reads and prints it.
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let at_revision = self.at_revision.unwrap_or_default();
-        let request = GetNodeRequest { node: self.node, at_revision, ..GetNodeRequest::default() };
+        let request =
+            GetNodeRequest { node: self.node.clone(), at_revision, ..GetNodeRequest::default() };
         let node = session.client.get_node(request).await?;
-        session.format.show(&node, &NODES)
+        let has_bmc = node
+            .spec
+            .as_ref()
+            .is_some_and(|spec| ["redfish", "idrac", "ipmi"].contains(&spec.driver.as_str()));
+        let has_conductor = node.status.as_ref().is_some_and(|status| !status.conductor.is_empty());
+        if !session.format.is_prose() || !has_bmc || !has_conductor || self.at_revision.is_some() {
+            return session.format.show(&node, &NODES);
+        }
+        // The node is worth showing without them.
+        let health = session
+            .client
+            .get_node_health(GetNodeHealthRequest { node: self.node, refresh: false });
+        let health = tokio::time::timeout(HEALTH_TIMEOUT, health).await.ok().and_then(Result::ok);
+        let mut shown = (NODES.fields)(&node, std::time::SystemTime::now());
+        shown.extend(health.iter().flat_map(super::health::summary));
+        crate::output::print(&crate::output::fields(&shown))
     }
 }

@@ -32,6 +32,12 @@ pub(crate) struct SpecArguments {
     /// `redfish-virtual-media`, `ipxe` or `http`: how it gets at the deploy ramdisk
     #[arg(long)]
     boot_interface: Option<String>,
+    /// How it is inspected: `agent` boots the deploy ramdisk, `redfish` only reads the BMC
+    #[arg(long)]
+    inspect_interface: Option<String>,
+    /// Who configures RAID: `agent` (software RAID) or `redfish` (the controllers)
+    #[arg(long)]
+    raid_interface: Option<String>,
     /// Whether it is cleaned on its way to `available`
     #[arg(long, value_name = "true|false")]
     automated_clean: Option<bool>,
@@ -86,6 +92,12 @@ pub(crate) struct SpecArguments {
 }
 
 impl SpecArguments {
+    fn interfaces(&self) -> impl Iterator<Item = (&'static str, &String)> {
+        [("inspect", &self.inspect_interface), ("raid", &self.raid_interface)]
+            .into_iter()
+            .filter_map(|(kind, name)| Some((kind, name.as_ref()?)))
+    }
+
     /// The spec with what was given, and the rest unset.
     pub(crate) fn spec(&self) -> NodeSpec {
         let text = |value: &Option<String>| value.clone().unwrap_or_default();
@@ -97,6 +109,10 @@ impl SpecArguments {
             conductor_group: text(&self.conductor_group),
             deploy_interface: text(&self.deploy_interface),
             boot_interface: text(&self.boot_interface),
+            interfaces: self
+                .interfaces()
+                .map(|(kind, name)| (kind.to_owned(), name.clone()))
+                .collect(),
             automated_clean: self.automated_clean,
             erase_devices: self.erase_devices,
             description: text(&self.description),
@@ -154,6 +170,7 @@ impl SpecArguments {
         for (object, pairs) in objects {
             mask.extend(pairs.iter().map(|pair| format!("spec.{object}.{}", pair.key)));
         }
+        mask.extend(self.interfaces().map(|(kind, _)| format!("spec.interfaces.{kind}")));
         mask.extend(self.traits.iter().map(|name| format!("spec.traits.{name}")));
         mask
     }

@@ -124,6 +124,29 @@ impl Identity {
         Ok(Self { role, name: name.to_owned(), project: project.map(str::to_owned) })
     }
 
+    /// A person as an identity provider names them. The name never goes into a certificate, so it may have any letters, and what
+    /// else an e-mail address can have. `/` is reserved for services.
+    pub(crate) fn of_provider(
+        role: Role,
+        name: &str,
+        project: Option<&str>,
+    ) -> Result<Self, InvalidIdentity> {
+        let is_combining = |c: char| ('\u{300}'..='\u{36f}').contains(&c);
+        let is_allowed =
+            |c: char| c.is_alphanumeric() || is_combining(c) || "-_.@'’+#|=~!$%&*^ ".contains(c);
+        if name.is_empty()
+            || name.len() > NAME_BYTES_MAX
+            || name.trim() != name
+            || !name.chars().all(is_allowed)
+        {
+            return Err(InvalidIdentity {
+                given: name.to_owned(),
+                reason: "is not a name of 1 to 200 bytes with letters, digits and the punctuation of e-mail addresses",
+            });
+        }
+        Ok(Self { name: name.to_owned(), ..Self::try_new(role, "-", project)? })
+    }
+
     /// As a certificate has it: `bessemer://operator/bob?project=team-a`.
     #[must_use]
     pub fn uri(&self) -> String {
@@ -228,5 +251,21 @@ mod tests {
         let service = "bessemer://conductor/c1".parse::<Identity>().unwrap().actor();
         assert_eq!(service, "conductor/c1");
         Identity::try_new(Role::Admin, &service, None).unwrap_err();
+    }
+
+    #[test]
+    fn a_provider_may_name_people_as_they_are_called() {
+        for name in [
+            "sean.o'brien@example.org",
+            "ann+ops@example.org",
+            "jörg",
+            "李雷",
+            "ann_example.org#EXT#@tenant",
+        ] {
+            assert_eq!(Identity::of_provider(Role::Reader, name, None).unwrap().actor(), name);
+        }
+        for name in ["", "conductor/c1", "a\nb", "a\u{202e}b", "<b>"] {
+            assert!(Identity::of_provider(Role::Reader, name, None).is_err(), "{name:?}");
+        }
     }
 }

@@ -12,8 +12,9 @@ use crate::ids::{
 };
 use crate::inspection::InspectionRuleSpec;
 use crate::node::{
-    BootOnce, DeploymentSpec, FieldChange, InstallerStatus, JsonMap, MachineFact, ManagementChange,
-    ManagementRequest, NodeSpec, PowerState, PowerTarget, RequestedStep, Step, StepReport,
+    BootOnce, DeploymentSpec, FieldChange, InstallerStatus, JsonMap, MachineFact, MachineHealth,
+    ManagementChange, ManagementRequest, NodeSpec, PowerState, PowerTarget, RequestedStep, Step,
+    StepReport,
 };
 use crate::port::{MacAddress, PortChange, PortSpec};
 use crate::portgroup::PortgroupSpec;
@@ -410,6 +411,17 @@ pub enum CommandBody {
         /// Epoch of its claim.
         epoch: u64,
     },
+    /// A conductor read another overall health from the BMC of a node that it owns.
+    SyncHealth {
+        /// The node.
+        node: NodeId,
+        /// The conductor.
+        conductor: ConductorId,
+        /// Its incarnation.
+        incarnation: Incarnation,
+        /// The health.
+        health: MachineHealth,
+    },
     /// A conductor reports facts about the machine.
     RecordMachine {
         /// The node.
@@ -497,6 +509,7 @@ impl CommandBody {
             Self::ReportPower { .. } => "report_power",
             Self::ReportManagement { .. } => "report_management",
             Self::SyncPower { .. } => "sync_power",
+            Self::SyncHealth { .. } => "sync_health",
             Self::ResetAgent { .. } => "reset_agent",
             Self::RecordMachine { .. } => "record_machine",
             Self::RecordLookupConflict { .. } => "record_lookup_conflict",

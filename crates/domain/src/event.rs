@@ -19,8 +19,8 @@ use crate::ids::{
 use crate::inspection::InspectionRuleSpec;
 use crate::node::{
     BootChangeCause, BootMode, BootOnce, Deployment, Fault, Firmware, InstallerStatus, Inventory,
-    ManagementChange, NodeSpec, Plan, PowerCause, PowerState, PowerTarget, ProvisionState,
-    RequestedStep, StepResult, SystemIdentity, Trigger,
+    MachineHealth, MachineModel, ManagementChange, NodeSpec, Plan, PowerCause, PowerState,
+    PowerTarget, ProvisionState, RequestedStep, StepResult, SystemIdentity, Trigger,
 };
 use crate::port::PortSpec;
 use crate::portgroup::PortgroupSpec;
@@ -187,6 +187,18 @@ pub enum Event {
     IdentityRecorded {
         /// System UUID and serial numbers.
         identity: SystemIdentity,
+    },
+    /// The BMC reported the kind of machine.
+    #[serde(rename = "node.model_recorded")]
+    ModelRecorded {
+        /// Vendor, product and architecture.
+        model: MachineModel,
+    },
+    /// The BMC reported another overall health.
+    #[serde(rename = "node.health_changed")]
+    HealthChanged {
+        /// The new one.
+        health: MachineHealth,
     },
     /// A conductor put a token into the virtual media from which the machine boots its agent.
     #[serde(rename = "node.boot_token_issued")]
@@ -516,6 +528,8 @@ impl Event {
             Self::ManagementChanged { .. } => "node.management_changed",
             Self::ManagementFailed { .. } => "node.management_failed",
             Self::IdentityRecorded { .. } => "node.identity_recorded",
+            Self::ModelRecorded { .. } => "node.model_recorded",
+            Self::HealthChanged { .. } => "node.health_changed",
             Self::BootTokenIssued { .. } => "node.boot_token_issued",
             Self::LookupConflictRecorded { .. } => "node.lookup_conflict_recorded",
             Self::BootModeChanged { .. } => "node.boot_mode_changed",

@@ -263,6 +263,8 @@ impl Node {
             }
             Event::ManagementChanged { change } => self.fold_management_changed(change),
             Event::IdentityRecorded { identity } => self.machine.identity = identity.clone(),
+            Event::ModelRecorded { model } => self.machine.model = Some(model.clone()),
+            Event::HealthChanged { health } => self.machine.health = Some(*health),
             Event::BootTokenIssued { token_digest } => {
                 self.machine.boot_token_digest = Some(token_digest.clone());
             }
@@ -529,6 +531,9 @@ impl Node {
             | Step::EraseDevices
             | Step::DeleteRaid
             | Step::CreateRaid
+            | Step::DeleteVolumes
+            | Step::CreateVolumes
+            | Step::InspectOutOfBand
             | Step::PrepareInspection
             | Step::PrepareRescue
             | Step::PrepareService
@@ -540,6 +545,10 @@ impl Node {
             | Step::Firmware(_)
             | Step::Plugin(_) => {}
         }
+        self.fold_step_result(result);
+    }
+
+    fn fold_step_result(&mut self, result: &StepResult) {
         match result {
             StepResult::Power(state) => self.note_power(*state),
             StepResult::Image(image) => {
@@ -563,6 +572,14 @@ impl Node {
                 }
             }
             StepResult::Raid(arrays) => self.raid.clone_from(arrays),
+            StepResult::Volumes(result) => {
+                self.machine.volumes.clone_from(&result.volumes);
+                // The machine has other disks now. The next agent reports them.
+                if let Some(inventory) = self.inventory.as_mut().filter(|_| result.has_changed) {
+                    inventory.disks.clear();
+                    self.raid.clear();
+                }
+            }
             StepResult::Kickstart(template) => {
                 if let Some(deployment) = &mut self.deployment {
                     deployment.ks_template = Some(template.clone());

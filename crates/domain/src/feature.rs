@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::CommandBody;
 use crate::command::ProvisionVerb;
-use crate::node::{DeployInterface, FieldChange, ManagementChange, NodeSpec};
+use crate::node::{DeployInterface, FieldChange, ManagementChange, NodeSpec, RequestedStep, Step};
 use crate::port::PortChange;
 
 /// A set of commands, and of rules for them. Each one contains those below it.
@@ -180,9 +180,12 @@ impl FieldChange {
 impl CommandBody {
     /// The level that a cluster must have before it may be asked this.
     #[must_use]
+    #[expect(clippy::too_many_lines, reason = "one arm for each command")]
     pub fn feature_level(&self) -> FeatureLevel {
         let of_first_level = match self {
-            Self::RecordMachine { .. } | Self::RecordLookupConflict { .. } => {
+            Self::RecordMachine { .. }
+            | Self::RecordLookupConflict { .. }
+            | Self::SyncHealth { .. } => {
                 return FeatureLevel::RECORDS_MACHINES;
             }
             Self::ConfigureCleaning { .. } => return FeatureLevel::CONFIGURES_CLEANING,
@@ -194,6 +197,16 @@ impl CommandBody {
                     | ProvisionVerb::Rebuild(Some(spec)),
                 ..
             } if spec.is_extended() => return FeatureLevel::EXTENDS_DEPLOYMENTS,
+            Self::Provision { verb: ProvisionVerb::Clean(steps), .. }
+                if steps.iter().any(Step::is_extended) =>
+            {
+                return FeatureLevel::MATCHES_IRONIC;
+            }
+            Self::Provision { verb: ProvisionVerb::Service(steps), .. }
+                if steps.iter().any(RequestedStep::is_extended) =>
+            {
+                return FeatureLevel::MATCHES_IRONIC;
+            }
             Self::CreateRollout { spec, .. } if spec.deployment.is_extended() => {
                 return FeatureLevel::EXTENDS_DEPLOYMENTS;
             }

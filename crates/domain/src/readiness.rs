@@ -3,8 +3,8 @@
 //! `validate` and `doctor` report these problems, and a conductor fails a plan with them before its first step.
 
 use crate::node::{
-    BootInterface, BootRequest, DeployInterface, DeploymentSpec, Disk, DiskHints, DiskPolicy, Node,
-    Plan, PlanKind, Step,
+    Architecture, BootInterface, BootRequest, DeployInterface, DeploymentSpec, Disk, DiskHints,
+    DiskPolicy, Node, Plan, PlanKind, Step, VolumeRequest,
 };
 use crate::{FeatureLevel, Invalid, State, lookup};
 
@@ -19,6 +19,10 @@ pub struct Ramdisks {
     pub network: bool,
     /// The ramdisk that it serves was built without the bootc tool set.
     pub lacks_bootc: bool,
+    /// It serves ramdisks, but none for amd64.
+    pub lacks_amd64: bool,
+    /// It serves ramdisks, but none for arm64.
+    pub lacks_arm64: bool,
     /// Boot loaders for an ISO with a user's kernel.
     pub loaders: bool,
     /// A listener for BMCs and firmware.
@@ -55,6 +59,21 @@ pub fn boots_own_iso(node: &Node, ramdisks: Ramdisks) -> bool {
 pub fn check_agent(state: &State, node: &Node, ramdisks: Option<Ramdisks>) -> Result<(), Problem> {
     if let Some(remedy) = ramdisks.and_then(|ramdisks| missing_ramdisk(node, ramdisks)) {
         let message = format!("there is no deploy ramdisk for this node: {remedy}");
+        return Err(Problem { reason: "NO_DEPLOY_RAMDISK", message });
+    }
+    if let Some((ramdisks, architecture)) = ramdisks.zip(node.architecture())
+        && boots_served_ramdisk(node, ramdisks)
+        && if architecture == Architecture::Arm64 {
+            ramdisks.lacks_arm64
+        } else {
+            ramdisks.lacks_amd64
+        }
+    {
+        let name = architecture.as_str();
+        let message = format!(
+            "there is no deploy ramdisk for {name}: build one with `deploy/ramdisk/build --arch {name} --output RAMDISK_DIR/{name}`, and \
+             restart the conductors"
+        );
         return Err(Problem { reason: "NO_DEPLOY_RAMDISK", message });
     }
     let has_token = state.feature_level() >= FeatureLevel::RECORDS_MACHINES
@@ -244,15 +263,32 @@ fn check_steps(node: &Node, plan: &Plan) -> Result<(), Problem> {
                 format!("{step} powers the machine off, which disable_power_off forbids"),
             );
         }
-        if let Some(config) =
-            node.spec.target_raid_config.as_ref().filter(|_| *step == Step::CreateRaid)
-        {
-            config.check_supported(node.spec.interface("raid")).or_else(|reason| {
-                problem("RAID_UNSUPPORTED", format!("target_raid_config {reason}"))
-            })?;
+        if matches!(step, Step::CreateRaid | Step::CreateVolumes | Step::DeleteVolumes) {
+            check_raid(node, *step != Step::DeleteVolumes)?;
         }
     }
     Ok(())
+}
+
+/// Checks that the node can have its RAID configured and, if it `creates`, that `target_raid_config` can be built.
+///
+/// # Errors
+/// The first [`Problem`].
+pub fn check_raid(node: &Node, creates: bool) -> Result<(), Problem> {
+    let unsupported = |message| Problem { reason: "RAID_UNSUPPORTED", message };
+    let uses_controller = node.uses_raid_controller();
+    if uses_controller && !["redfish", "idrac"].contains(&node.spec.driver.as_str()) {
+        return Err(unsupported("controller RAID needs hardware type redfish; for software RAID, set `controller` to `software`".to_owned()));
+    }
+    let Some(config) = node.spec.target_raid_config.as_ref().filter(|_| creates) else {
+        return Ok(());
+    };
+    let checked = if uses_controller {
+        VolumeRequest::all_in(&config.to_json()).map(drop)
+    } else {
+        config.check_software()
+    };
+    checked.map_err(|reason| unsupported(format!("target_raid_config {reason}")))
 }
 
 fn names_iso(node: &Node) -> bool {

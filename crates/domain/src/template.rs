@@ -128,6 +128,7 @@ impl TemplateSpec {
     pub(crate) fn is_extended(&self) -> bool {
         self.public.is_some()
             || self.defer_checks
+            || self.steps.iter().any(RequestedStep::is_extended)
             || !self.orders.is_empty()
             || self.name.as_str().parse::<Trait>().is_err()
     }

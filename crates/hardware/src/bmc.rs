@@ -4,7 +4,11 @@ use std::fmt::Debug;
 
 use futures::future::BoxFuture;
 
-use crate::{BootMode, Firmware, FirmwareChange, HardwareError, SerialConsole, SystemInfo};
+use crate::{
+    BootMode, Firmware, FirmwareChange, FirmwareFile, HardwareError, HealthReport, Inventory,
+    SerialConsole, StagedTask, Subscriptions, Summary, SystemInfo, Update, Upkeep, Volume,
+    WantedVolume,
+};
 
 /// What a machine boots next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,6 +58,13 @@ pub fn unclaimed<'a>() -> BoxFuture<'a, ()> {
     Box::pin(std::future::ready(()))
 }
 
+/// The result of an operation of [`Bmc`].
+pub(crate) type Outcome<'a, T> = BoxFuture<'a, Result<T, HardwareError>>;
+
+fn unsupported<'a, T: Send + 'a>(operation: &'static str) -> Outcome<'a, T> {
+    Box::pin(std::future::ready(Err(HardwareError::NotSupported { driver: "", operation })))
+}
+
 /// A machine's BMC.
 ///
 /// Every operation is safe to repeat: asked for what is already so, it succeeds and changes nothing that matters. One
@@ -67,9 +78,7 @@ pub trait Bmc: Debug + Send + Sync {
         _gracefully: bool,
         _entitled: Entitled<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
-        let refused =
-            HardwareError::NotSupported { driver: "custom", operation: "reset a machine" };
-        Box::pin(std::future::ready(Err(refused)))
+        unsupported("reset a machine")
     }
 
     /// The type and limits of each BIOS setting, with the keys of Ironic's API. Empty if the BMC has no registry.
@@ -144,9 +153,7 @@ pub trait Bmc: Debug + Send + Sync {
         _mode: BootMode,
         _entitled: Entitled<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
-        let refused =
-            HardwareError::NotSupported { driver: "custom", operation: "change the boot mode" };
-        Box::pin(std::future::ready(Err(refused)))
+        unsupported("change the boot mode")
     }
 
     /// What there is to tell of the machine's firmware. Changes nothing, so anybody may ask.
@@ -166,4 +173,106 @@ pub trait Bmc: Debug + Send + Sync {
         &self,
         take_over: bool,
     ) -> BoxFuture<'_, Result<SerialConsole, HardwareError>>;
+
+    /// Has the machine boot the system that was just installed on its disk. Like [`BootDevice::Disk`], except where the firmware
+    /// must be left to follow its own boot entries.
+    fn boot_installed_system<'a>(&'a self, entitled: Entitled<'a>) -> Outcome<'a, ()> {
+        self.set_boot_device(BootDevice::Disk, entitled)
+    }
+
+    /// Repeats a lasting [`Bmc::set_boot_iso`] before a boot, for BMCs that keep the setting for one boot only or have lost the
+    /// media. Media that are still attached are left alone.
+    fn renew_boot_iso<'a>(
+        &'a self,
+        _iso: &'a str,
+        _config_drive: Option<&'a str>,
+        _entitled: Entitled<'a>,
+    ) -> Outcome<'a, ()> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
+    /// The kind of machine and its overall health. Read-only.
+    fn summary(&self) -> Outcome<'_, Summary> {
+        Box::pin(std::future::ready(Ok(Summary::default())))
+    }
+
+    /// The machine's hardware, without booting it. Read-only.
+    fn inventory(&self) -> Outcome<'_, Inventory> {
+        unsupported("inspect a machine out of band")
+    }
+
+    /// The sensors and the event log. Read-only.
+    fn health(&self) -> Outcome<'_, HealthReport> {
+        Box::pin(std::future::ready(Ok(HealthReport::default())))
+    }
+
+    /// Has the BMC fetch and install a firmware image. Unlike [`FirmwareChange::Update`], it returns when only a restart is missing.
+    fn update_firmware<'a>(
+        &'a self,
+        component: &'a str,
+        url: &'a str,
+        entitled: Entitled<'a>,
+    ) -> Outcome<'a, Update> {
+        let change = self.change_firmware(FirmwareChange::Update { component, url }, entitled);
+        Box::pin(async { change.await.map(|()| Update::Done) })
+    }
+
+    /// Sends the image itself, after [`Update::NeedsUpload`].
+    fn upload_firmware<'a>(
+        &'a self,
+        _component: &'a str,
+        _file: FirmwareFile,
+        _entitled: Entitled<'a>,
+    ) -> Outcome<'a, Option<StagedTask>> {
+        unsupported("upload firmware")
+    }
+
+    /// Waits for a task after the machine was restarted. Read-only.
+    fn wait_for<'a>(&'a self, _task: &'a StagedTask) -> Outcome<'a, ()> {
+        unsupported("run tasks")
+    }
+
+    /// The volumes of all RAID controllers. Read-only.
+    fn volumes(&self) -> Outcome<'_, Vec<Volume>> {
+        unsupported("configure RAID controllers")
+    }
+
+    /// For each wanted volume, the one that exists for it, if any. An error if the others would not fit. Read-only.
+    fn match_volumes<'a>(
+        &'a self,
+        _wanted: &'a [WantedVolume],
+    ) -> Outcome<'a, Vec<Option<Volume>>> {
+        unsupported("configure RAID controllers")
+    }
+
+    /// Creates the volumes that do not exist yet. Nothing is created unless all fit.
+    fn create_volumes<'a>(
+        &'a self,
+        _wanted: &'a [WantedVolume],
+        _entitled: Entitled<'a>,
+    ) -> Outcome<'a, Vec<StagedTask>> {
+        unsupported("configure RAID controllers")
+    }
+
+    /// Deletes all volumes except those with a name in `keep`.
+    fn delete_volumes<'a>(
+        &'a self,
+        _keep: &'a [String],
+        _entitled: Entitled<'a>,
+    ) -> Outcome<'a, Vec<StagedTask>> {
+        unsupported("configure RAID controllers")
+    }
+
+    /// Does something to the BMC itself.
+    fn maintain<'a>(&'a self, _upkeep: Upkeep, _entitled: Entitled<'a>) -> Outcome<'a, ()> {
+        unsupported("restart its BMC or clear its jobs")
+    }
+
+    /// Reads or changes event subscriptions, which do not affect the machine. The result has the form of Ironic's vendor methods.
+    fn subscriptions<'a>(
+        &'a self,
+        _operation: Subscriptions<'a>,
+    ) -> Outcome<'a, serde_json::Value> {
+        unsupported("manage event subscriptions")
+    }
 }

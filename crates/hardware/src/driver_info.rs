@@ -49,7 +49,7 @@ pub(crate) fn number(
 /// The error for a key that holds something else than it may.
 pub(crate) fn wrong(key: &'static str, value: &Value, reason: &'static str) -> HardwareError {
     let value = match value {
-        _ if key.contains("password") => MASK.to_owned(),
+        _ if key.contains("password") || key.ends_with("_key") => MASK.to_owned(),
         // An address with a password in it.
         Value::String(text) if text.contains('@') => MASK.to_owned(),
         Value::String(text) => text.clone(),

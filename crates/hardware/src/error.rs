@@ -51,9 +51,9 @@ pub enum HardwareError {
         retryable: bool,
     },
     /// Something that machines of a hardware type cannot do.
-    #[error("hardware type `{driver}` cannot {operation}")]
+    #[error("{} cannot {operation}", hardware_type(driver))]
     NotSupported {
-        /// The hardware type.
+        /// The hardware type. Empty where it is not known.
         driver: &'static str,
         /// What was asked for.
         operation: &'static str,
@@ -80,7 +80,23 @@ pub enum HardwareError {
     },
 }
 
+/// Part of the message of every error for credentials that a BMC has rejected.
+pub(crate) const LOGIN_ADVICE: &str = "the BMC rejects the login";
+
+fn hardware_type(driver: &str) -> String {
+    match driver {
+        "" => "this node's hardware type".to_owned(),
+        driver => format!("hardware type `{driver}`"),
+    }
+}
+
 impl HardwareError {
+    /// Whether the BMC rejected the credentials. Each repeat brings the account closer to being locked.
+    #[must_use]
+    pub fn is_login_rejected(&self) -> bool {
+        matches!(self, Self::Bmc { answer, retryable: false, .. } if answer.contains(LOGIN_ADVICE))
+    }
+
     /// Whether trying again without a change by the operator can help.
     #[must_use]
     pub fn is_retryable(&self) -> bool {

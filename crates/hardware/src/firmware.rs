@@ -1,5 +1,6 @@
 //! A machine's firmware as its BMC tells it, and what can be changed of it.
 
+use futures::stream::BoxStream;
 use serde_json::{Map, Value};
 
 /// What a BMC tells of a machine's firmware.
@@ -29,4 +30,57 @@ pub enum FirmwareChange<'a> {
         /// `http://` or `https://`.
         url: &'a str,
     },
+}
+
+/// A task of the BMC that ends only after the machine has restarted.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StagedTask(pub(crate) String);
+
+/// The state of a firmware update that the BMC was asked for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Update {
+    /// The image is installed.
+    Done,
+    /// The image will be installed when the machine restarts.
+    Staged(StagedTask),
+    /// Nothing was done: the BMC cannot fetch the URL, but accepts an upload.
+    NeedsUpload,
+}
+
+/// A firmware image to upload.
+pub struct FirmwareFile {
+    /// The file name, from which some BMCs infer the format.
+    pub name: String,
+    /// Its size.
+    pub size_bytes: u64,
+    /// Its content.
+    pub content: BoxStream<'static, std::io::Result<Vec<u8>>>,
+}
+
+impl std::fmt::Debug for FirmwareFile {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("FirmwareFile").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+/// An operation on the BMC itself.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Upkeep {
+    /// Deletes all jobs from a Dell BMC's queue.
+    ClearJobs,
+    /// Restarts the BMC, and waits until it is back.
+    Restart,
+}
+
+/// An operation on the subscriptions by which a BMC sends its events to a URL.
+#[derive(Debug, Clone, Copy)]
+pub enum Subscriptions<'a> {
+    /// Lists them.
+    List,
+    /// Reads the one with this id.
+    Get(&'a str),
+    /// Creates one with these properties of Redfish's `EventDestination`.
+    Create(&'a Map<String, Value>),
+    /// Deletes the one with this id.
+    Delete(&'a str),
 }

@@ -10,14 +10,23 @@ mod driver_info;
 mod error;
 pub mod fake;
 mod firmware;
+mod health;
+mod inventory;
 pub mod ipmi;
 pub mod manual;
 mod poll;
+mod profile;
+mod raid;
 pub mod redfish;
 mod system;
 
 pub use bmc::{Bmc, BootDevice, Entitled, Indicator, NetworkProtocol, unclaimed};
 pub use console::SerialConsole;
 pub use error::HardwareError;
-pub use firmware::{Firmware, FirmwareChange};
+pub use firmware::{
+    Firmware, FirmwareChange, FirmwareFile, StagedTask, Subscriptions, Update, Upkeep,
+};
+pub use health::{Health, HealthReport, LogEntry, Sensor};
+pub use inventory::{Disk, Interface, Inventory, Summary};
+pub use raid::{Volume, WantedVolume};
 pub use system::{BootMode, SystemInfo};

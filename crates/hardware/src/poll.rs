@@ -1,5 +1,6 @@
 //! Waiting until a machine is as asked.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
@@ -26,8 +27,20 @@ pub(crate) async fn until<T, F>(
 where
     F: Future<Output = Result<Option<T>, HardwareError>>,
 {
+    paced(limit, PAUSE..=PAUSE_MAX, look).await
+}
+
+/// The same, with pauses that double from the start of `pauses` to its end.
+pub(crate) async fn paced<T, F>(
+    limit: Duration,
+    pauses: RangeInclusive<Duration>,
+    look: impl Fn() -> F,
+) -> Result<Option<T>, HardwareError>
+where
+    F: Future<Output = Result<Option<T>, HardwareError>>,
+{
     let deadline = Instant::now() + limit;
-    let mut pause = PAUSE;
+    let mut pause = *pauses.start();
     loop {
         if let Some(found) = look().await? {
             return Ok(Some(found));
@@ -36,6 +49,6 @@ where
             return Ok(None);
         }
         sleep(pause).await;
-        pause = (pause * 2).min(PAUSE_MAX);
+        pause = (pause * 2).min(*pauses.end());
     }
 }

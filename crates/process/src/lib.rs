@@ -41,9 +41,10 @@ work=$!
     while [ "$(timeout --foreground 3 head -c 1 <&3 | wc -c)" -eq 1 ]; do :; done
     # First, so that it does not pass on what the others' end leads to.
     kill -s KILL $$
-    for process in /proc/[0-9]*; do
+    for environ in $(grep -lF "BESSEMER_RUN=$BESSEMER_RUN" /proc/[0-9]*/environ); do
+        process=${environ%/environ}
         group=$(sed 's/.*) //' "$process/stat" 2>/dev/null | cut -d ' ' -f 3)
-        if [ "$group" != $$ ] && tr '\0' '\n' <"$process/environ" 2>/dev/null | grep -qx "BESSEMER_RUN=$BESSEMER_RUN"; then
+        if [ "$group" != $$ ]; then
             kill -s KILL "${process#/proc/}"
         fi
     done

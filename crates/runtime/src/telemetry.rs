@@ -7,7 +7,7 @@ use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 use opentelemetry::trace::TracerProvider as _;
-use opentelemetry_otlp::WithExportConfig;
+use opentelemetry_otlp::{WithExportConfig, WithTonicConfig};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::trace::{BatchConfigBuilder, BatchSpanProcessor, SdkTracerProvider};
 use serde::{Deserialize, Serialize};
@@ -36,6 +36,8 @@ pub struct Config {
     /// gRPC endpoint of an OpenTelemetry collector, such as `http://127.0.0.1:4317`; none sends no traces. The environment variable
     /// `BESSEMER_OTLP_ENDPOINT` wins.
     pub otlp_endpoint: Option<String>,
+    /// The authorities of an `https://` collector as PEM, in place of the system's.
+    pub otlp_ca_file: Option<PathBuf>,
 }
 
 impl Default for Config {
@@ -44,6 +46,7 @@ impl Default for Config {
             filter: "info,openraft=warn,async_nats=warn".to_owned(),
             file: None,
             otlp_endpoint: None,
+            otlp_ca_file: None,
         }
     }
 }
@@ -68,6 +71,14 @@ pub enum TelemetryError {
         /// What the system says.
         #[source]
         source: std::io::Error,
+    },
+    /// TLS to the collector cannot be set up.
+    #[error("cannot send traces to `{endpoint}`: {reason}")]
+    Tls {
+        /// As configured.
+        endpoint: String,
+        /// The cause.
+        reason: String,
     },
     /// The exporter refuses its configuration.
     #[error("cannot send traces to `{endpoint}`")]
@@ -111,7 +122,8 @@ pub fn init(service: &'static str, config: &Config) -> Result<Guard, TelemetryEr
         .map_err(|source| TelemetryError::Filter { filter: directives, source })?;
     let endpoint = std::env::var("BESSEMER_OTLP_ENDPOINT").ok().filter(|it| !it.is_empty());
     let endpoint = endpoint.or_else(|| config.otlp_endpoint.clone()).filter(|it| !it.is_empty());
-    let provider = endpoint.map(|endpoint| tracer_provider(service, &endpoint)).transpose()?;
+    let provider =
+        endpoint.map(|endpoint| tracer_provider(service, &endpoint, config)).transpose()?;
     let traces = provider.map(|provider| {
         let tracer = PROVIDER.get_or_init(|| provider).tracer(service);
         let ours =
@@ -137,10 +149,18 @@ fn append(path: &Path) -> Result<File, TelemetryError> {
 fn tracer_provider(
     service: &'static str,
     endpoint: &str,
+    config: &Config,
 ) -> Result<SdkTracerProvider, TelemetryError> {
-    let exporter = opentelemetry_otlp::SpanExporter::builder()
-        .with_tonic()
-        .with_endpoint(endpoint)
+    let mut exporter =
+        opentelemetry_otlp::SpanExporter::builder().with_tonic().with_endpoint(endpoint);
+    if endpoint.starts_with("https://") {
+        let channel = crate::tls::public_channel(endpoint, config.otlp_ca_file.as_deref());
+        exporter = exporter.with_channel(
+            channel
+                .map_err(|reason| TelemetryError::Tls { endpoint: endpoint.to_owned(), reason })?,
+        );
+    }
+    let exporter = exporter
         .build()
         .map_err(|source| TelemetryError::Exporter { endpoint: endpoint.to_owned(), source })?;
     let gathering = BatchConfigBuilder::default().with_scheduled_delay(GATHERING).build();

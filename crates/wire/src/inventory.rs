@@ -1,7 +1,8 @@
 //! What machines are made of.
 
 use bessemer_domain::node::{
-    Disk, InterfaceDetails, Inventory, InventoryDetails, NetworkInterface,
+    Disk, InterfaceDetails, Inventory, InventoryDetails, Neighbour, NetworkInterface, NumaNode,
+    PciDevice,
 };
 use bessemer_proto::v1;
 
@@ -18,24 +19,7 @@ pub fn to_proto(inventory: &Inventory) -> v1::Inventory {
         system_vendor: inventory.system_vendor.clone(),
         system_product: inventory.system_product.clone(),
         system_serial: inventory.system_serial.clone(),
-        details: inventory.details.as_ref().map(|details| v1::InventoryDetails {
-            hostname: details.hostname.clone(),
-            bios_vendor: details.bios_vendor.clone(),
-            bios_version: details.bios_version.clone(),
-            bios_date: details.bios_date.clone(),
-            cpu_flags: details.cpu_flags.clone(),
-            cpu_mhz: details.cpu_mhz,
-            interfaces: details
-                .interfaces
-                .iter()
-                .map(|it| v1::InterfaceDetails {
-                    name: it.name.clone(),
-                    vendor: it.vendor.clone(),
-                    product: it.product.clone(),
-                    speed_mbps: it.speed_mbps,
-                })
-                .collect(),
-        }),
+        details: inventory.details.as_deref().cloned().map(details_to_proto),
     }
 }
 
@@ -52,28 +36,41 @@ pub fn from_proto(inventory: v1::Inventory) -> Inventory {
         system_vendor: inventory.system_vendor,
         system_product: inventory.system_product,
         system_serial: inventory.system_serial,
-        details: inventory.details.map(|details| {
-            Box::new(InventoryDetails {
-                hostname: details.hostname,
-                bios_vendor: details.bios_vendor,
-                bios_version: details.bios_version,
-                bios_date: details.bios_date,
-                cpu_flags: details.cpu_flags,
-                cpu_mhz: details.cpu_mhz,
-                interfaces: details
-                    .interfaces
-                    .into_iter()
-                    .map(|it| InterfaceDetails {
-                        name: it.name,
-                        vendor: it.vendor,
-                        product: it.product,
-                        speed_mbps: it.speed_mbps,
-                    })
-                    .collect(),
-            })
-        }),
+        details: inventory.details.map(details_from_proto).map(Box::new),
     }
 }
+
+/// Defines both conversions between a type and its message, which have the same fields.
+macro_rules! same_fields {
+    ($name:ident, $to:ident, $from:ident: $($field:ident),*; $($nested:ident by $nested_to:ident, $nested_from:ident as $wrap:ident),*) => {
+        fn $to(value: $name) -> v1::$name {
+            v1::$name { $($field: value.$field,)* $($nested: $wrap(value.$nested, $nested_to),)* }
+        }
+
+        fn $from(value: v1::$name) -> $name {
+            $name { $($field: value.$field,)* $($nested: $wrap(value.$nested, $nested_from),)* }
+        }
+    };
+}
+
+fn each<A, B>(values: Vec<A>, convert: fn(A) -> B) -> Vec<B> {
+    values.into_iter().map(convert).collect()
+}
+
+fn optional<A, B>(value: Option<A>, convert: fn(A) -> B) -> Option<B> {
+    value.map(convert)
+}
+
+same_fields!(PciDevice, pci_to_proto, pci_from_proto: address, vendor, product, class, kind, numa_node;);
+same_fields!(NumaNode, numa_to_proto, numa_from_proto: id, cpus, memory_bytes;);
+same_fields!(Neighbour, neighbour_to_proto, neighbour_from_proto: chassis_id, port_id, system_name, port_description, vlan;);
+same_fields!(InterfaceDetails, model_to_proto, model_from_proto: name, vendor, product, speed_mbps, driver, pci_address;
+    neighbour by neighbour_to_proto, neighbour_from_proto as optional);
+same_fields!(InventoryDetails, details_to_proto, details_from_proto:
+    hostname, bios_vendor, bios_version, bios_date, cpu_flags, cpu_mhz, is_from_bmc;
+    interfaces by model_to_proto, model_from_proto as each,
+    pci_devices by pci_to_proto, pci_from_proto as each,
+    numa_nodes by numa_to_proto, numa_from_proto as each);
 
 fn disk_to_proto(disk: &Disk) -> v1::Disk {
     v1::Disk {

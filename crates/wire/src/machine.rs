@@ -48,13 +48,40 @@ pub fn image_boot_from_proto(boot: v1::ImageBoot) -> ImageBoot {
 /// A conductor's deploy ramdisks as a message.
 #[must_use]
 pub const fn ramdisks_to_proto(ramdisks: Ramdisks) -> v1::DeployRamdisks {
-    let Ramdisks { iso, own_iso, network, lacks_bootc, loaders, serves_files } = ramdisks;
-    v1::DeployRamdisks { iso, own_iso, network, lacks_bootc, loaders, serves_files }
+    let Ramdisks {
+        iso,
+        own_iso,
+        network,
+        lacks_bootc,
+        lacks_amd64,
+        lacks_arm64,
+        loaders,
+        serves_files,
+    } = ramdisks;
+    v1::DeployRamdisks {
+        iso,
+        own_iso,
+        network,
+        lacks_bootc,
+        lacks_amd64,
+        lacks_arm64,
+        loaders,
+        serves_files,
+    }
 }
 
 /// The deploy ramdisks in a message.
 #[must_use]
 pub const fn ramdisks_from_proto(message: v1::DeployRamdisks) -> Ramdisks {
-    let v1::DeployRamdisks { iso, own_iso, network, lacks_bootc, loaders, serves_files } = message;
-    Ramdisks { iso, own_iso, network, lacks_bootc, loaders, serves_files }
+    let v1::DeployRamdisks {
+        iso,
+        own_iso,
+        network,
+        lacks_bootc,
+        lacks_amd64,
+        lacks_arm64,
+        loaders,
+        serves_files,
+    } = message;
+    Ramdisks { iso, own_iso, network, lacks_bootc, lacks_amd64, lacks_arm64, loaders, serves_files }
 }

@@ -2,7 +2,7 @@
 
 use bessemer_domain::node::{
     BootMode, BootOnce, Claim, IndicatorState, Management, Node, NodeSpec, PowerState, PowerTarget,
-    RaidArray,
+    RaidArray, RaidVolume,
 };
 use bessemer_domain::{Invalid, State, effects};
 use bessemer_proto::v1;
@@ -72,6 +72,7 @@ fn spec_to_proto(spec: &NodeSpec) -> v1::NodeSpec {
 fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
     let target = node.power.request.as_ref().map(|request| request.target.state());
     let identity = node.identity();
+    let model = node.machine.model.clone().unwrap_or_default();
     v1::NodeStatus {
         provision_state: node.provision.state.to_string(),
         provision_state_since: Some(time::to_proto(node.provision.since)),
@@ -104,7 +105,12 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
         boot_interface: node.spec.boot_interface().as_str().to_owned(),
         allocation_id: node.allocation.map(|it| it.to_string()).unwrap_or_default(),
         fault: node.fault.map_or_else(String::new, |fault| fault.as_str().to_owned()),
-        raid: node.raid.iter().map(raid_to_proto).collect(),
+        raid: node
+            .raid
+            .iter()
+            .map(raid_to_proto)
+            .chain(node.machine.volumes.iter().map(volume_to_proto))
+            .collect(),
         management: Some(management_to_proto(&node.management)),
         boot_mode: node.machine.boot_mode.map_or("", BootMode::as_str).to_owned(),
         secure_boot: node.machine.secure_boot,
@@ -113,6 +119,13 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
         lookup_conflict: node.machine.lookup_conflict.clone().unwrap_or_default(),
         problems: Vec::new(),
         has_unsealed_secrets: false,
+        health: node.machine.health.map_or("", |health| health.as_str()).to_owned(),
+        vendor: model.vendor,
+        product: model.product,
+        architecture: node
+            .architecture()
+            .map_or("", |architecture| architecture.as_str())
+            .to_owned(),
     }
 }
 
@@ -131,7 +144,13 @@ fn raid_to_proto(array: &RaidArray) -> v1::RaidArray {
         raid_level: array.raid_level.as_str().to_owned(),
         size_bytes: array.size_bytes,
         disks: array.disks.clone(),
+        controller: String::new(),
     }
+}
+
+fn volume_to_proto(volume: &RaidVolume) -> v1::RaidArray {
+    let RaidVolume { name, controller, raid_level, size_bytes, disks } = volume.clone();
+    v1::RaidArray { device: name, raid_level, size_bytes, disks, controller }
 }
 
 fn claim_to_proto(claim: &Claim) -> v1::Claim {

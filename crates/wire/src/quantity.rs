@@ -88,6 +88,16 @@ pub fn remaining(done: u64, total: u64, bytes_per_second: u64) -> Option<Duratio
     Some(Duration::from_secs(total.saturating_sub(done).div_ceil(bytes_per_second)))
 }
 
+/// A sensor's reading with its unit, such as `45 °C`; empty if it has none.
+#[must_use]
+pub fn reading(sensor: &bessemer_proto::v1::SensorReading) -> String {
+    let unit = if sensor.unit == "Cel" { "°C" } else { &sensor.unit };
+    sensor
+        .value
+        .map(|value| format!("{} {unit}", (value * 100.0).round() / 100.0).trim_end().to_owned())
+        .unwrap_or_default()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -131,7 +131,7 @@ fn name_from_proto(step: &v1::RequestedStep) -> Result<String, Invalid> {
     let reason = format!(
         "has no step `{}` that can be asked for; beside those of `{INTERFACE}` there are: {}",
         step.step,
-        FirmwareStep::NAMES.join(", ")
+        [FirmwareStep::NAMES, FirmwareStep::LATER_NAMES].concat().join(", ")
     );
     Err(Invalid::new("interface", &step.interface, reason))
 }

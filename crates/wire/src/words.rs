@@ -85,6 +85,8 @@ pub fn describe(kind: &str, data: &Value) -> String {
             status => format!("installer says `{status}`: {}", text("message")),
         },
         "node.identity_recorded" => "the BMC reported the machine's identity".to_owned(),
+        "node.model_recorded" => "the BMC reported the machine's model".to_owned(),
+        "node.health_changed" => format!("health is {}", text("health")),
         "node.boot_token_issued" => "a boot token was issued for its virtual media".to_owned(),
         "node.lookup_conflict_recorded" => format!("an agent was refused: {}", text("message")),
         "node.boot_mode_changed" => format!("boot mode is {}{}", text("mode"), boot_cause(data)),

@@ -5,6 +5,21 @@ use std::path::PathBuf;
 use bessemer_runtime::tls::{self, Fingerprint, InvalidTls, Transport};
 use clap::Parser;
 
+/// Settings of an agent that has a machine to itself, unlike the simulated ones that share a process.
+#[derive(Debug, Clone, Default, clap::Args)]
+#[non_exhaustive]
+#[command(about = None, long_about = None)]
+pub struct HostConfig {
+    /// Listens for LLDP, and has an inspection wait until this long after the agent's start for the switches. Default: not at all.
+    #[arg(
+        long,
+        env = "BESSEMER_AGENT_LLDP_WAIT_SECONDS",
+        default_value_t = 0,
+        value_name = "SECONDS"
+    )]
+    pub lldp_wait_seconds: u64,
+}
+
 /// The agent that runs on a machine and writes its disk.
 #[derive(Debug, Clone, Parser)]
 #[command(name = "bessemer-agent", version)]

@@ -153,7 +153,7 @@ mod tests {
             [("by_path", "/dev/disk/by-path/x"), ("name", "/dev/disk/by-id/absent")]
         {
             let refused = erasable(&skipping(name, value), vec![found("a", 10)]).unwrap_err();
-            assert!(refused.to_string().contains("no udev"), "{refused}");
+            assert!(refused.to_string().contains("without udev"), "{refused}");
         }
     }
 

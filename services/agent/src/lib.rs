@@ -34,7 +34,7 @@ use std::sync::Arc;
 use bessemer_runtime::tls::{InvalidTls, InvalidUrl};
 use tokio_util::sync::CancellationToken;
 
-pub use config::Config;
+pub use config::{Config, HostConfig};
 pub use identity::StateError;
 
 /// An agent that cannot start.
@@ -57,14 +57,32 @@ pub enum RunError {
 /// # Errors
 /// When the state directory or the authority's certificate cannot be used.
 pub async fn run(config: Config, stop: CancellationToken) -> Result<(), RunError> {
+    run_on_host(config, HostConfig::default(), stop).await
+}
+
+/// [`run`], for an agent that has the machine to itself.
+///
+/// # Errors
+/// Those of [`run`].
+pub async fn run_on_host(
+    config: Config,
+    host: HostConfig,
+    stop: CancellationToken,
+) -> Result<(), RunError> {
+    let neighbours =
+        inventory::Neighbours::listen(std::time::Duration::from_secs(host.lldp_wait_seconds));
     let transport = config.transport()?;
     for url in &config.api_urls {
         transport.endpoint(url)?;
     }
     let identity = identity::Identity::load_or_draw(&config.state_dir)?;
     let plugins = plugin::Plugins::ask(&config.steps_dir).await;
-    let machine =
-        Arc::new(machine::Machine::new(&config).with_transport(transport).with_plugins(plugins));
+    let machine = Arc::new(
+        machine::Machine::new(&config)
+            .with_transport(transport)
+            .with_plugins(plugins)
+            .with_neighbours(neighbours),
+    );
     stop.run_until_cancelled(session::serve(machine, identity, &config.api_urls)).await;
     Ok(())
 }

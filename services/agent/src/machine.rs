@@ -14,10 +14,10 @@ use bessemer_wire::inventory::disk_from_proto;
 
 use crate::boot_loader::Variables;
 use crate::config::Config;
-use crate::disk_policy;
-use crate::inventory::{self, Attachment};
+use crate::inventory::{self, Attachment, Neighbours};
 use crate::plugin::Plugins;
 use crate::task::TaskError;
+use crate::{disk_policy, raid};
 
 /// Where the kernel has the firmware's variables.
 const EFI_VARIABLES: &str = "/sys/firmware/efi/efivars";
@@ -33,8 +33,9 @@ pub(crate) struct FoundDisk {
 }
 
 impl FoundDisk {
+    /// Whether the hints match it by any of its paths.
     pub(crate) fn matches(&self, hints: &DiskHints) -> bool {
-        hints.matches(&disk_from_proto(self.disk.clone()))
+        inventory::aliases(self).into_iter().any(|disk| hints.matches(&disk_from_proto(disk)))
     }
 }
 
@@ -50,6 +51,7 @@ pub(crate) struct Machine {
     plugins: Arc<Plugins>,
     disk_policy: DiskPolicy,
     transport: Transport,
+    neighbours: Neighbours,
 }
 
 impl Machine {
@@ -64,7 +66,12 @@ impl Machine {
             plugins: Arc::default(),
             disk_policy: DiskPolicy::default(),
             transport: Transport::plain(),
+            neighbours: Neighbours::listen(std::time::Duration::ZERO),
         }
+    }
+
+    pub(crate) fn with_neighbours(self, neighbours: Neighbours) -> Self {
+        Self { neighbours, ..self }
     }
 
     /// The same machine, in a cluster that is spoken to by `transport`.
@@ -175,7 +182,31 @@ impl Machine {
         &self,
         hints: &HashMap<String, String>,
     ) -> Result<FoundDisk, TaskError> {
-        disk_policy::root_device(&self.disk_policy, self.all_disks(), hints)
+        let root = disk_policy::root_device(&self.disk_policy, self.all_disks(), hints)?;
+        if self.boot_mode() == BootMode::Bios.as_str()
+            && !raid::shared::disks_of(&root.path).is_empty()
+        {
+            let reason = "shares its disks with other arrays, so only UEFI can boot it; deploy in UEFI mode, or give the array disks of its own";
+            return Err(TaskError::invalid("root device", &root.disk.name, reason));
+        }
+        Ok(root)
+    }
+
+    /// The disks that the task may erase, and the boot partitions beside the arrays among them.
+    pub(crate) fn devices_to_erase(&self) -> Result<Vec<FoundDisk>, TaskError> {
+        let mut devices = self.disks()?;
+        let mut boot_partitions = std::collections::BTreeSet::new();
+        for found in &devices {
+            boot_partitions.extend(
+                raid::shared::boot_partitions(&found.path)?.into_iter().map(|(device, _)| device),
+            );
+        }
+        devices.extend(boot_partitions.iter().map(|device| inventory::disk_at(device)));
+        Ok(devices)
+    }
+
+    pub(crate) const fn neighbours(&self) -> &Neighbours {
+        &self.neighbours
     }
 
     /// All disks, whatever the task's policy. They must not be written to.
@@ -206,7 +237,7 @@ impl Machine {
     /// All that a conductor wants to know.
     pub(crate) fn inventory(&self) -> Inventory {
         let disks = self.own_disks().map(|found| found.disk).collect();
-        let mut inventory = inventory::of(disks);
+        let mut inventory = inventory::of(disks, &self.neighbours);
         // A simulated machine has the interfaces that it was given, not its host's.
         if !self.given_mac_addresses.is_empty() {
             inventory.interfaces =

@@ -1,11 +1,11 @@
 //! NVMe drives erase themselves, beyond what can be written to: spare blocks, too (NVM Express Base
-//! Specification, Format NVM).
+//! Specification, Sanitize and Format NVM).
 #![expect(unsafe_code, reason = "the kernel's pass-through for admin commands has no safe wrapper")]
 
 use std::ffi::c_void;
 use std::fs::File;
 use std::io;
-use std::os::fd::AsFd;
+use std::time::{Duration, Instant};
 
 use rustix::ioctl::{Ioctl, IoctlOutput, Opcode, ioctl, opcode};
 
@@ -13,7 +13,23 @@ use rustix::ioctl::{Ioctl, IoctlOutput, Opcode, ioctl, opcode};
 const IDENTITY_BYTES: usize = 4096;
 
 const IDENTIFY: u8 = 0x06;
+const GET_LOG_PAGE: u8 = 0x02;
 const FORMAT: u8 = 0x80;
+const SANITIZE: u8 = 0x84;
+
+/// Of a controller: CMIC, whose bit 1 says that there may be other controllers; SANICAP.
+const SHARING_AT: usize = 76;
+const SANITIZE_CAPABILITIES_AT: usize = 328;
+
+/// Bits of SANICAP with their actions, in order of preference.
+const SANITIZE_ACTIONS: [(u8, u32, &str); 2] =
+    [(1, 4, "nvme sanitize: crypto erase"), (2, 2, "nvme sanitize: block erase")];
+
+/// The action that leaves the failure mode, and the flag that permits it.
+const EXIT_FAILURE_MODE: u32 = 1;
+const ALLOW_EXIT: u32 = 1 << 3;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Of a controller: OACS, bit 1 of which says that it can format; FNA, bit 2 of which says that it can by forgetting its key.
 const OPTIONAL_COMMANDS_AT: usize = 256;
@@ -84,30 +100,97 @@ unsafe impl Ioctl for Asked<'_> {
     }
 }
 
-/// Has the drive erase itself; how it did. An error leaves it as it was, or erased in part.
-pub(crate) fn erase(device: &File) -> io::Result<&'static str> {
-    // SAFETY: as said at the implementation.
-    let number = unsafe { ioctl(device, Asked(NAMESPACE, None)) }?;
-    let namespace = u32::try_from(number).map_err(io::Error::other)?;
-    let controller = identify(device, 0, 1)?;
-    if controller[OPTIONAL_COMMANDS_AT] & 1 << 1 == 0 {
-        return Err(io::Error::new(io::ErrorKind::Unsupported, "the drive cannot format itself"));
+/// A drive's admin queue.
+pub(crate) trait Admin {
+    /// The namespace that the device is.
+    fn namespace(&self) -> io::Result<u32>;
+    /// Sends a command. `data` is the buffer for what it returns, and may be empty.
+    fn send(&self, opcode: u8, namespace: u32, cdw10: u32, data: &mut [u8]) -> io::Result<()>;
+}
+
+impl Admin for File {
+    fn namespace(&self) -> io::Result<u32> {
+        // SAFETY: as said at the implementation.
+        u32::try_from(unsafe { ioctl(self, Asked(NAMESPACE, None)) }?).map_err(io::Error::other)
+    }
+
+    fn send(&self, opcode: u8, namespace: u32, cdw10: u32, data: &mut [u8]) -> io::Result<()> {
+        let address =
+            if data.is_empty() { 0 } else { data.as_mut_ptr().expose_provenance() as u64 };
+        let timeout_milliseconds = if opcode == FORMAT { LIMIT_MILLISECONDS } else { 0 };
+        let mut command = Command {
+            opcode,
+            namespace,
+            address,
+            data_bytes: data.len() as u32,
+            cdw10,
+            timeout_milliseconds,
+            ..Command::default()
+        };
+        // SAFETY: the command's address, where it has one, is that of a buffer of its length that outlives the call.
+        match unsafe { ioctl(self, Asked(ADMIN, Some(&mut command))) }? {
+            0 => Ok(()),
+            status => Err(io::Error::other(format!(
+                "the drive answered command {opcode:#x} with {status:#x}"
+            ))),
+        }
+    }
+}
+
+/// Has the drive erase the namespace and no other, and returns the method. An error leaves it as it was, or erased in part.
+pub(crate) fn erase(device: &impl Admin) -> io::Result<&'static str> {
+    let (namespace, controller) = (device.namespace()?, identify(device, 0, 1)?);
+    let has_one_namespace = identify(device, 0, 2).is_ok_and(|active| active[4..8] == [0; 4]);
+    // Sanitize erases the whole subsystem, including namespaces that only another controller sees.
+    let may_sanitize = has_one_namespace && controller[SHARING_AT] & 1 << 1 == 0;
+    let offered = SANITIZE_ACTIONS
+        .iter()
+        .find(|(bit, ..)| may_sanitize && controller[SANITIZE_CAPABILITIES_AT] & bit != 0);
+    if let Some((_, action, method)) = offered
+        && device.send(SANITIZE, 0, action | ALLOW_EXIT, &mut []).is_ok()
+        && finish_sanitize(device)?
+    {
+        return Ok(method);
+    }
+    let formats_all_namespaces = controller[FORMAT_ATTRIBUTES_AT] & 0b11 != 0;
+    if controller[OPTIONAL_COMMANDS_AT] & 1 << 1 == 0
+        || (formats_all_namespaces && !has_one_namespace)
+    {
+        return Err(io::Error::new(
+            io::ErrorKind::Unsupported,
+            "the drive cannot format this namespace alone",
+        ));
     }
     let has_key = controller[FORMAT_ATTRIBUTES_AT] & 1 << 2 != 0;
-    let identity = identify(device, namespace, 0)?;
     let (secure_erase, method) =
         if has_key { (2, "nvme format: key") } else { (1, "nvme format: user data") };
-    perform(
-        device,
-        &mut Command {
-            opcode: FORMAT,
-            namespace,
-            cdw10: format_of(&identity, secure_erase),
-            timeout_milliseconds: LIMIT_MILLISECONDS,
-            ..Command::default()
-        },
+    device.send(
+        FORMAT,
+        namespace,
+        format_of(&identify(device, namespace, 0)?, secure_erase),
+        &mut [],
     )?;
     Ok(method)
+}
+
+/// Waits for a sanitize operation, which goes on even across a power loss. Returns whether the last one succeeded.
+pub(crate) fn finish_sanitize(device: &impl Admin) -> io::Result<bool> {
+    if identify(device, 0, 1)?[SANITIZE_CAPABILITIES_AT] == 0 {
+        return Ok(false);
+    }
+    let started = Instant::now();
+    while started.elapsed().as_millis() < LIMIT_MILLISECONDS.into() {
+        // The Sanitize Status page, with its length in words less one.
+        let mut page = [0; 512];
+        device.send(GET_LOG_PAGE, u32::MAX, 0x81 | 127 << 16, &mut page)?;
+        match page[2] & 0b111 {
+            #[expect(clippy::disallowed_methods, reason = "polls a drive from a blocking thread")]
+            2 => std::thread::sleep(POLL_INTERVAL),
+            3 => return device.send(SANITIZE, 0, EXIT_FAILURE_MODE, &mut []).map(|()| false),
+            status => return Ok(status != 0),
+        }
+    }
+    Err(io::Error::new(io::ErrorKind::TimedOut, "the drive is still sanitizing itself"))
 }
 
 /// CDW10 that keeps the namespace's format and protection, and asks for this kind of secure erase.
@@ -118,32 +201,11 @@ fn format_of(identity: &[u8; IDENTITY_BYTES], secure_erase: u32) -> u32 {
     (format & 0x1f) | (protection & 0xf) << 5 | secure_erase << 9 | (format >> 5 & 0x3) << 12
 }
 
-/// What a controller (`kind` 1) or one of its namespaces (0) says of itself.
-fn identify(device: &File, namespace: u32, kind: u32) -> io::Result<[u8; IDENTITY_BYTES]> {
+/// The data of a namespace (`kind` 0) or of the controller (1), or the list of active namespaces (2).
+fn identify(device: &impl Admin, namespace: u32, kind: u32) -> io::Result<[u8; IDENTITY_BYTES]> {
     let mut identity = [0; IDENTITY_BYTES];
-    perform(
-        device,
-        &mut Command {
-            opcode: IDENTIFY,
-            namespace,
-            address: std::ptr::from_mut(&mut identity).expose_provenance() as u64,
-            data_bytes: IDENTITY_BYTES as u32,
-            cdw10: kind,
-            ..Command::default()
-        },
-    )?;
+    device.send(IDENTIFY, namespace, kind, &mut identity)?;
     Ok(identity)
-}
-
-fn perform(device: impl AsFd, command: &mut Command) -> io::Result<()> {
-    let opcode = command.opcode;
-    // SAFETY: the command's address, where it has one, is that of a buffer of its length that outlives the call.
-    match unsafe { ioctl(device, Asked(ADMIN, Some(command))) }? {
-        0 => Ok(()),
-        status => Err(io::Error::other(format!(
-            "the drive answered command {opcode:#x} with {status:#x}"
-        ))),
-    }
 }
 
 #[cfg(test)]
@@ -170,5 +232,50 @@ mod tests {
     #[test]
     fn what_is_no_drive_says_so() {
         assert!(erase(&tempfile::tempfile().unwrap()).is_err());
+    }
+
+    /// A drive that offers block erase and a format of all its namespaces.
+    struct Drive {
+        namespaces: u8,
+        /// The sanitize status of each poll, the last first.
+        statuses: std::cell::RefCell<Vec<u8>>,
+        orders: std::cell::RefCell<Vec<(u8, u32)>>,
+    }
+
+    impl Admin for Drive {
+        fn namespace(&self) -> io::Result<u32> {
+            Ok(1)
+        }
+
+        fn send(&self, opcode: u8, _: u32, cdw10: u32, data: &mut [u8]) -> io::Result<()> {
+            match (opcode, cdw10) {
+                (IDENTIFY, 1) => (data[328], data[256], data[524]) = (2, 2, 1),
+                (IDENTIFY, 2) => {
+                    (1..=self.namespaces).for_each(|id| data[4 * usize::from(id - 1)] = id)
+                }
+                (IDENTIFY, _) => {}
+                (GET_LOG_PAGE, _) => data[2] = self.statuses.borrow_mut().pop().unwrap(),
+                order => self.orders.borrow_mut().push(order),
+            }
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn sanitize_is_preferred_but_never_reaches_another_namespace() {
+        let erased = |namespaces, statuses: &[u8]| {
+            let drive =
+                Drive { namespaces, statuses: statuses.to_vec().into(), orders: Vec::new().into() };
+            (erase(&drive).ok(), drive.orders.into_inner())
+        };
+        assert_eq!(erased(1, &[1, 2]), (Some("nvme sanitize: block erase"), vec![(SANITIZE, 0xa)]));
+        assert_eq!(
+            erased(1, &[3]),
+            (
+                Some("nvme format: user data"),
+                vec![(SANITIZE, 0xa), (SANITIZE, 1), (FORMAT, 1 << 9)]
+            )
+        );
+        assert_eq!(erased(2, &[]), (None, vec![]));
     }
 }

@@ -61,7 +61,8 @@ pub(crate) fn parse_hints(
     disks: &[FoundDisk],
 ) -> Result<DiskHints, TaskError> {
     let needs_udev = |name: &str, value: &str| {
-        let reason = "cannot be evaluated: the ramdisk has no udev; use wwn, serial or hctl";
+        let reason =
+            "cannot be evaluated for this machine's disks without udev; use wwn, serial or hctl";
         TaskError::invalid(field, format!("{name}: {value}"), reason)
     };
     if let Some(path) = hints.get("by_path")
@@ -74,10 +75,30 @@ pub(crate) fn parse_hints(
     if let Some(name) = hints.get_mut("name")
         && let Some(start) = name.find("/dev/disk/")
     {
-        let device = std::fs::canonicalize(&name[start..]).map_err(|_| needs_udev("name", name))?;
+        let link = &name[start..];
+        let device = std::fs::canonicalize(link)
+            .ok()
+            .or_else(|| Some(disks.iter().find(|found| has_link(found, link))?.path.clone()));
+        let device = device.ok_or_else(|| needs_udev("name", name))?;
         name.replace_range(start.., &device.to_string_lossy());
     }
     DiskHints::parse(field, &hints).map_err(|it| TaskError::invalid(field, it.value, it.reason))
+}
+
+/// Whether udev would give the disk this link. Those by model and serial number are recognised by the latter.
+fn has_link(found: &FoundDisk, link: &str) -> bool {
+    let (wwn, serial) = (&found.disk.wwn, found.disk.serial.replace(' ', "_"));
+    let Some(id) = link.strip_prefix("/dev/disk/by-id/") else {
+        return crate::inventory::aliases(found).iter().any(|alias| alias.by_path == link);
+    };
+    let by_wwn = [
+        format!("wwn-{wwn}"),
+        format!("nvme-{wwn}"),
+        format!("scsi-3{}", wwn.trim_start_matches("0x")),
+    ];
+    (!wwn.is_empty() && by_wwn.iter().any(|name| name == id))
+        || (!serial.is_empty()
+            && (id.ends_with(&format!("_{serial}")) || id == format!("virtio-{serial}")))
 }
 
 fn none(disks: &[FoundDisk], hints: &HashMap<String, String>) -> TaskError {

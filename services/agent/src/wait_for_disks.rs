@@ -34,6 +34,12 @@ pub(crate) async fn run(
             (count, changed) = (now, Instant::now());
         }
     }
+    while task.waits_for_neighbours && machine.neighbours().are_expected() {
+        meter.set_message("waiting for the switches to send LLDP");
+        stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL))
+            .await
+            .ok_or(TaskError::Cancelled)?;
+    }
     Ok(DisksReport { count, inventory: Some(machine.inventory()) })
 }
 
@@ -51,8 +57,11 @@ mod tests {
         let arguments = ["agent", "--api-url=unused", "--disk", disk.to_str().unwrap()];
         let machine = Machine::new(&Config::parse_from(arguments));
         let wait = async |seconds| {
-            let task =
-                WaitForDisksTask { count: 1, limit: Duration::from_secs(seconds).try_into().ok() };
+            let task = WaitForDisksTask {
+                count: 1,
+                limit: Duration::from_secs(seconds).try_into().ok(),
+                waits_for_neighbours: false,
+            };
             run(&machine, &task, &Meter::default(), &CancellationToken::new()).await.unwrap()
         };
         assert_eq!(wait(0).await.count, 0);

@@ -62,6 +62,9 @@ pub struct Config {
     /// How the recorded power of nodes is kept true.
     #[serde(default)]
     pub power_sync: PowerSyncConfig,
+    /// Reading sensors and event logs.
+    #[serde(default)]
+    pub sensors: SensorsConfig,
     /// Keys that open the secrets of nodes, as `bessemer secrets key` writes them: those of the members.
     #[serde(default)]
     pub secret_keys_file: Option<PathBuf>,
@@ -97,6 +100,18 @@ pub struct NatsConfig {
     /// A credentials file, as `nsc` and `nats` write them, that says who the conductor is to NATS.
     #[serde(default)]
     pub credentials_file: Option<PathBuf>,
+    /// The user name, with `password_file`.
+    #[serde(default)]
+    pub username: Option<String>,
+    /// A file with that user's password.
+    #[serde(default)]
+    pub password_file: Option<PathBuf>,
+    /// A file with a token.
+    #[serde(default)]
+    pub token_file: Option<PathBuf>,
+    /// A file with the seed of an nkey.
+    #[serde(default)]
+    pub nkey_seed_file: Option<PathBuf>,
 }
 
 impl NatsConfig {
@@ -110,6 +125,10 @@ impl NatsConfig {
             certificate_file: None,
             key_file: None,
             credentials_file: None,
+            username: None,
+            password_file: None,
+            token_file: None,
+            nkey_seed_file: None,
         }
     }
 }
@@ -128,12 +147,43 @@ pub struct FakeConfig {
 }
 
 /// Machines whose BMCs serve Redfish.
-#[derive(Debug, Clone, Default, Deserialize, Serialize)]
+#[derive(Debug, Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct RedfishConfig {
     /// URL of the ISO with the deploy ramdisk, as BMCs reach it; for nodes without `driver_info.deploy_iso`.
     /// Unset, it is the one in [`HttpConfig::ramdisk_dir`], if that has one.
     pub deploy_iso: Option<String>,
+    /// The timeout for a connection and its TLS handshake.
+    pub connect_timeout_seconds: NonZeroU32,
+    /// The timeout for a request.
+    pub request_timeout_seconds: NonZeroU32,
+}
+
+impl Default for RedfishConfig {
+    /// The timeouts are Ironic's.
+    fn default() -> Self {
+        Self {
+            deploy_iso: None,
+            connect_timeout_seconds: NonZeroU32::MIN.saturating_add(29),
+            request_timeout_seconds: NonZeroU32::MIN.saturating_add(59),
+        }
+    }
+}
+
+/// Reading sensors and event logs from BMCs.
+#[derive(Debug, Clone, Deserialize, Serialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct SensorsConfig {
+    /// Each BMC is read once in this time. With 0, only on request.
+    pub interval_seconds: u32,
+    /// Whether each sensor becomes a metric. A server has 20 to 400.
+    pub export_readings: bool,
+}
+
+impl Default for SensorsConfig {
+    fn default() -> Self {
+        Self { interval_seconds: 600, export_readings: true }
+    }
 }
 
 /// Machines whose BMCs speak IPMI.
@@ -174,6 +224,26 @@ pub struct HttpConfig {
     /// ISO.
     #[serde(default)]
     pub ramdisk_dir: Option<PathBuf>,
+    /// The members' URLs as machines reach them, for a ramdisk that was built without any. Default: `api_urls`.
+    #[serde(default)]
+    pub ramdisk_api_urls: Option<Vec<String>>,
+    /// Serves the same files by HTTPS too, for BMCs that require it.
+    #[serde(default)]
+    pub https: Option<HttpsConfig>,
+}
+
+/// HTTPS for BMCs, with TLS 1.2 and 1.3.
+#[derive(Debug, Clone, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct HttpsConfig {
+    /// The address to listen on.
+    pub listen: SocketAddr,
+    /// The URL at which BMCs reach it; the bound address when unset.
+    pub advertised_url: Option<String>,
+    /// The certificate chain as PEM. Without it, a self-signed certificate is generated at each start.
+    pub certificate_file: Option<PathBuf>,
+    /// The certificate's private key as PEM.
+    pub key_file: Option<PathBuf>,
 }
 
 /// Inspections.

@@ -18,9 +18,9 @@ use crate::ranges;
 use crate::replica::Replica;
 use crate::steps::config_drive_iso;
 
-/// The path of the config drive of a node's deployment.
+/// The path of the config drive of a node's deployment. Older iDRACs accept only `.img` for a USB stick.
 pub(crate) fn path(node: NodeId, deployment: CommandId) -> String {
-    format!("/v1/config-drives/{node}/{deployment}.iso")
+    format!("/v1/config-drives/{node}/{deployment}.img")
 }
 
 pub(crate) fn router(replica: Replica) -> Router {
@@ -45,7 +45,8 @@ async fn serve(
 }
 
 fn find(replica: &Replica, node: NodeId, name: &str) -> Option<Result<Vec<u8>, String>> {
-    let deployment: CommandId = name.strip_suffix(".iso")?.parse().ok()?;
+    let deployment: CommandId =
+        name.strip_suffix(".img").or_else(|| name.strip_suffix(".iso"))?.parse().ok()?;
     let state = replica.state();
     let node = state.node(node)?;
     if node.deployment.as_ref()?.id != deployment {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bessemer_access::{Guard, GuardLayer};
 use bessemer_proto::v1::agent_session_service_server::AgentSessionServiceServer;
+use bessemer_proto::v1::conductor_bmc_service_server::ConductorBmcServiceServer;
 use bessemer_proto::v1::conductor_console_service_server::ConductorConsoleServiceServer;
 use bessemer_runtime::monitor::{self, Monitor};
 use bessemer_runtime::server::{self, Protocol};
@@ -16,7 +17,8 @@ use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use tower::Layer;
 
-use crate::config::{Config, HttpConfig};
+use crate::bmc_requests::BmcRequests;
+use crate::config::{Config, HttpConfig, HttpsConfig};
 use crate::consoles::Consoles;
 use crate::network_boot::{self, DeployRamdisk};
 use crate::python_agent::PythonAgents;
@@ -67,6 +69,12 @@ impl Faces {
         self.files.as_ref().map(|files| files.url.clone())
     }
 
+    /// The base URLs of the same files by HTTP and by HTTPS.
+    pub(crate) fn https_mirror(&self) -> Option<(String, String)> {
+        let files = self.files.as_ref()?;
+        Some((files.url.clone(), files.https.as_ref()?.1.clone()))
+    }
+
     /// The deploy ISO of machines that name none: as configured, else the one that is served here, if there is one.
     pub(crate) fn deploy_iso(&self, configured: Option<String>) -> Option<String> {
         let served = || {
@@ -107,6 +115,8 @@ struct Files {
     listener: Listener,
     /// As they reach it.
     url: String,
+    /// The second listener, and its URL.
+    https: Option<(Listener, String)>,
     ramdisk: Option<DeployRamdisk>,
 }
 
@@ -136,7 +146,10 @@ pub(crate) fn check_advertised(config: &Config, transport: &Transport) -> Result
     let agents = (field, config.listen, &config.advertised_address);
     let bmcs = config.http.as_ref();
     let bmcs = bmcs.map(|http| ("http.advertised_url", http.listen, &http.advertised_url));
-    for (field, listen, advertised) in std::iter::once(agents).chain(bmcs) {
+    let https = config.http.as_ref().and_then(|http| http.https.as_ref());
+    let https =
+        https.map(|https| ("http.https.advertised_url", https.listen, &https.advertised_url));
+    for (field, listen, advertised) in std::iter::once(agents).chain(bmcs).chain(https) {
         if advertised.is_none() && listen.ip().is_unspecified() {
             return Err(StartError::Unadvertised { field, listen });
         }
@@ -159,7 +172,42 @@ async fn listen_for_bmcs(
         Some(url) => url.trim_end_matches('/').to_owned(),
         None => format!("{}://{bound}", transport.scheme()),
     };
-    Ok(Some(Files { listener: transport.http(listener), url, ramdisk }))
+    let https = match &http.https {
+        Some(https) => Some(listen_by_https(https).await?),
+        None => None,
+    };
+    Ok(Some(Files { listener: transport.http(listener), url, https, ramdisk }))
+}
+
+async fn listen_by_https(config: &HttpsConfig) -> Result<(Listener, String), StartError> {
+    let fault = |source| StartError::Listen { address: config.listen, source };
+    let tcp = TcpListener::bind(config.listen).await.map_err(fault)?;
+    let url = match &config.advertised_url {
+        Some(url) => url.trim_end_matches('/').to_owned(),
+        None => format!("https://{}", tcp.local_addr().map_err(fault)?),
+    };
+    let wrong = |reason: String| StartError::Setting(format!("http.https: {reason}"));
+    let read = |path: &std::path::Path| {
+        std::fs::read(path).map_err(|error| wrong(format!("{}: {error}", path.display())))
+    };
+    let (certificate, key) = match (&config.certificate_file, &config.key_file) {
+        (Some(certificate), Some(key)) => (read(certificate)?, read(key)?),
+        (None, None) => {
+            let host = reqwest::Url::parse(&url)
+                .ok()
+                .and_then(|url| Some(url.host_str()?.trim_matches(['[', ']']).to_owned()));
+            let generated = rcgen::generate_simple_self_signed(Vec::from_iter(host))
+                .map_err(|error| wrong(error.to_string()))?;
+            (generated.cert.pem().into_bytes(), generated.signing_key.serialize_pem().into_bytes())
+        }
+        (Some(_), None) | (None, Some(_)) => {
+            return Err(wrong("certificate_file and key_file must be set together".to_owned()));
+        }
+    };
+    Ok((
+        Listener::for_devices(tcp, &certificate, &key).map_err(|error| wrong(error.to_string()))?,
+        url,
+    ))
 }
 
 async fn serve_files(files: Files, context: Arc<Context>) {
@@ -168,7 +216,14 @@ async fn serve_files(files: Files, context: Arc<Context>) {
         .merge(network_boot::router(replica, files.url, files.ramdisk))
         .merge(boot_media::router(Arc::clone(&context)))
         .merge(kickstart::router(context));
-    server::serve(files.listener, Protocol::HTTP, router, CancellationToken::new()).await;
+    let listeners =
+        std::iter::once(files.listener).chain(files.https.map(|(listener, _)| listener));
+    let servers: Vec<_> = listeners
+        .map(|listener| {
+            server::serve(listener, Protocol::HTTP, router.clone(), CancellationToken::new())
+        })
+        .collect();
+    futures::future::join_all(servers).await;
 }
 
 async fn serve_monitor(transport: Transport, listener: TcpListener, monitor: Monitor) {
@@ -184,6 +239,7 @@ async fn serve_agents(listener: Listener, guard: Guard, context: Arc<Context>, c
     let service = AgentSessionServiceServer::new(context.sessions.clone())
         .max_decoding_message_size(AGENT_MESSAGE_BYTES_MAX);
     let routes = Routes::new(health_service)
+        .add_service(ConductorBmcServiceServer::new(BmcRequests(Arc::clone(&context))))
         .add_service(service)
         .add_service(
             PythonAgentRelayServiceServer::new(PythonAgents::new(context))
@@ -211,7 +267,9 @@ mod tests {
             "http": {"listen": "127.0.0.1:0", "advertised_url": advertised_url},
         });
         let config = serde_json::from_value(config).unwrap();
-        let ramdisk = DeployRamdisk::open(ramdisk_dir.to_owned()).await.unwrap();
+        let ramdisk = DeployRamdisk::open(ramdisk_dir.to_owned(), Vec::new(), Transport::plain())
+            .await
+            .unwrap();
         Faces::bind(&config, Transport::plain(), Some(ramdisk)).await.unwrap()
     }
 
@@ -234,7 +292,7 @@ mod tests {
         // It is there indeed.
         let faces = faces(ramdisk.path(), None).await;
         let iso = faces.deploy_iso(None).unwrap();
-        let Files { listener, url, ramdisk: served } = faces.files.unwrap();
+        let Files { listener, url, ramdisk: served, .. } = faces.files.unwrap();
         let replica = Replica::new(watch::channel(State::default()).1);
         let router = network_boot::router(replica, url, served);
         tokio::spawn(async move { axum::serve(listener, router).await });

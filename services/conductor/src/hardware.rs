@@ -1,18 +1,29 @@
 //! The hardware types of this conductor, by Ironic's names.
 
+use std::num::NonZeroU32;
+use std::time::Duration;
+
 use bessemer_domain::State;
 use bessemer_domain::ids::{ConductorId, NodeId};
 use bessemer_domain::node::{BootMode, BootRequest, Node, PowerState};
 use bessemer_hardware::fake::{AgentRunner, Fake};
 use bessemer_hardware::ipmi::Ipmi;
-use bessemer_hardware::redfish::Redfish;
+use bessemer_hardware::redfish::{Redfish, Timeouts};
 use bessemer_hardware::{Bmc, HardwareError, manual};
 
 use bessemer_secrets::{self as secrets, KeyRing};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
 use crate::Config;
 use crate::bmc::boot_mode_to_hardware;
 use crate::epoch::Epoch;
+
+/// A session that is unused for this long is of a node that has moved, was deleted or has another password.
+const SESSION_IDLE_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// How long a conductor that stops waits for BMCs to end its sessions.
+const LOGOUT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What reaches machines.
 pub(crate) struct HardwareTypes {
@@ -28,10 +39,20 @@ impl HardwareTypes {
     pub(crate) fn new(
         config: &Config,
         deploy_iso: Option<String>,
+        https_mirror: Option<(String, String)>,
         runner: AgentRunner,
         keys: Option<KeyRing>,
     ) -> Self {
         let ipmi = Ipmi { program: config.ipmi.ipmitool.clone() };
+        let seconds = |seconds: NonZeroU32| Duration::from_secs(seconds.get().into());
+        let timeouts = Timeouts {
+            connect: seconds(config.redfish.connect_timeout_seconds),
+            request: seconds(config.redfish.request_timeout_seconds),
+        };
+        let mut redfish = Redfish::new(deploy_iso).with_ipmi(ipmi.clone()).with_timeouts(timeouts);
+        if let Some((http, https)) = https_mirror {
+            redfish = redfish.with_https_mirror(http, https);
+        }
         Self {
             keys,
             fake: config.fake.as_ref().map(|fake| Fake {
@@ -41,8 +62,23 @@ impl HardwareTypes {
                 api_urls: config.api_urls.clone(),
                 ca_file: config.tls.ca_file.clone(),
             }),
-            redfish: Redfish::new(deploy_iso).with_ipmi(ipmi.clone()),
+            redfish,
             ipmi,
+        }
+    }
+
+    /// Ends idle Redfish sessions, and all of them when the conductor stops.
+    pub(crate) fn end_sessions(&self, stop: CancellationToken) -> impl Future<Output = ()> + use<> {
+        let redfish = self.redfish.clone();
+        async move {
+            let idle = async {
+                loop {
+                    sleep(SESSION_IDLE_TIMEOUT / 5).await;
+                    redfish.log_out(SESSION_IDLE_TIMEOUT).await;
+                }
+            };
+            tokio::select! { () = idle => {}, () = stop.cancelled() => {} }
+            timeout(LOGOUT_TIMEOUT, redfish.log_out(Duration::ZERO)).await.ok();
         }
     }
 

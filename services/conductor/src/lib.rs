@@ -5,6 +5,7 @@
 //! computes the same effects from the same state.
 
 mod bmc;
+mod bmc_requests;
 mod boot_media;
 mod cluster;
 mod config;
@@ -25,7 +26,9 @@ mod progress;
 mod publish;
 mod python_agent;
 mod ranges;
+mod rejected_logins;
 mod replica;
+mod sensors;
 mod sessions;
 mod steps;
 mod work;
@@ -39,6 +42,7 @@ use bessemer_domain::command::CommandBody;
 use bessemer_domain::conductor::Registration;
 use bessemer_domain::ids::{ClusterId, ConductorId, Incarnation, NodeId};
 use bessemer_domain::lease::OwnLease;
+use bessemer_domain::node::Architecture;
 use bessemer_domain::outbox::Notice;
 use bessemer_domain::readiness::Ramdisks;
 use bessemer_domain::turn::AtOnce;
@@ -58,8 +62,8 @@ use uuid::Uuid;
 
 pub use config::{
     AgentLimits, AnacondaConfig, AnsibleConfig, Concurrency, Config, FakeConfig,
-    HealthChecksConfig, HttpConfig, InspectionConfig, IpmiConfig, NatsConfig, PowerSyncConfig,
-    RedfishConfig, SignedUrlsConfig,
+    HealthChecksConfig, HttpConfig, HttpsConfig, InspectionConfig, IpmiConfig, NatsConfig,
+    PowerSyncConfig, RedfishConfig, SensorsConfig, SignedUrlsConfig,
 };
 
 pub use kickstart::{is_renderer, render_kickstart};
@@ -108,6 +112,8 @@ pub(crate) struct Context {
     pub(crate) ramdisks: Ramdisks,
     pub(crate) boot_media: BootMedia,
     pub(crate) metrics: Metrics,
+    pub(crate) sensors: sensors::Readings,
+    pub(crate) rejected_logins: rejected_logins::RejectedLogins,
     /// Open the secrets of nodes, if there are any.
     pub(crate) keys: Option<KeyRing>,
     pub(crate) lease: watch::Receiver<OwnLease>,
@@ -191,6 +197,9 @@ pub enum StartError {
     /// The deploy ramdisk for network boot cannot be used.
     #[error("configuration: {0}")]
     Ramdisk(String),
+    /// Another setting that cannot be used.
+    #[error("configuration: {0}")]
+    Setting(String),
     /// The address to listen on.
     #[error("cannot listen on {address}")]
     Listen {
@@ -259,9 +268,23 @@ impl Parts {
         let transport = faces::transport(config)?;
         faces::check_advertised(config, &transport)?;
         let ramdisk = match config.http.as_ref().and_then(|http| http.ramdisk_dir.clone()) {
-            Some(dir) => Some(DeployRamdisk::open(dir).await.map_err(StartError::Ramdisk)?),
+            Some(dir) => {
+                let urls = config.http.as_ref().and_then(|http| http.ramdisk_api_urls.clone());
+                let urls = urls.unwrap_or_else(|| config.api_urls.clone());
+                Some(
+                    DeployRamdisk::open(dir, urls, transport.clone())
+                        .await
+                        .map_err(StartError::Ramdisk)?,
+                )
+            }
             None => None,
         };
+        config
+            .nats
+            .as_ref()
+            .map(publish::login::options)
+            .transpose()
+            .map_err(StartError::Setting)?;
         let address = |field| move |source| StartError::Address { field, source };
         let key = config.signed_urls.as_ref().map(permit_key).transpose()?;
         Ok(Self {
@@ -285,14 +308,20 @@ pub async fn check(config: &Config) -> Result<(), StartError> {
 }
 
 /// The files that a conductor with this configuration has for machines to boot.
-fn boot_files(config: &Config, has_iso: bool, lacks_bootc: bool) -> (Ramdisks, BootMedia) {
+fn boot_files(
+    config: &Config,
+    has_iso: bool,
+    ramdisk: Option<&DeployRamdisk>,
+) -> (Ramdisks, BootMedia) {
     let directory = config.http.as_ref().and_then(|http| http.ramdisk_dir.as_deref());
-    let boot_media = BootMedia::new(directory);
+    let boot_media = BootMedia::new(ramdisk.cloned());
     let ramdisks = Ramdisks {
         iso: has_iso,
         own_iso: has_iso && config.redfish.deploy_iso.is_none(),
         network: directory.is_some(),
-        lacks_bootc,
+        lacks_bootc: ramdisk.is_some_and(DeployRamdisk::lacks_bootc),
+        lacks_amd64: ramdisk.is_some_and(|ramdisk| ramdisk.lacks(Architecture::Amd64)),
+        lacks_arm64: ramdisk.is_some_and(|ramdisk| ramdisk.lacks(Architecture::Arm64)),
         loaders: boot_media.has_loaders(),
         serves_files: config.http.is_some(),
     };
@@ -311,13 +340,13 @@ pub async fn start(
 ) -> Result<Handle, StartError> {
     let Parts { id, transport, members, images, keys, ramdisk } = Parts::new(&config).await?;
     let own = Arc::new(Identity { id, incarnation: Incarnation::new(Uuid::new_v4()) });
-    let lacks_bootc = ramdisk.as_ref().is_some_and(DeployRamdisk::lacks_bootc);
-    let faces = Faces::bind(&config, transport.clone(), ramdisk).await?;
+    let faces = Faces::bind(&config, transport.clone(), ramdisk.clone()).await?;
     let (address, metrics_address) = (faces.address, faces.metrics_address());
     let (proposals, send_proposals) = Proposals::new(Arc::clone(&members), &own.id);
     let deploy_iso = faces.deploy_iso(config.redfish.deploy_iso.clone());
-    let (ramdisks, boot_media) = boot_files(&config, deploy_iso.is_some(), lacks_bootc);
-    let hardware = HardwareTypes::new(&config, deploy_iso, runner, keys.clone());
+    let (ramdisks, boot_media) = boot_files(&config, deploy_iso.is_some(), ramdisk.as_ref());
+    let hardware =
+        HardwareTypes::new(&config, deploy_iso, faces.https_mirror(), runner, keys.clone());
     let registration = Registration {
         incarnation: own.incarnation,
         conductor_group: config.conductor_group.clone(),
@@ -347,6 +376,8 @@ pub async fn start(
         ramdisks,
         boot_media,
         metrics: metrics.clone(),
+        sensors: sensors::Readings::new(config.sensors.clone()),
+        rejected_logins: rejected_logins::RejectedLogins::default(),
         keys,
         lease: lease.clone(),
         transport,
@@ -374,22 +405,28 @@ pub async fn start(
     spawn(cluster::follow(members, followers).boxed());
     spawn(work::Work::new(Arc::clone(&context)).run(changes, lease).boxed());
     spawn(power_sync::run(Arc::clone(&context), config.power_sync).boxed());
+    spawn(sensors::run(Arc::clone(&context)).boxed());
     spawn(health_checks::run(Arc::clone(&context), config.health_checks).boxed());
     spawn(publisher(Arc::clone(&context), config.nats, notices).boxed());
     let consoles = Consoles::new(Arc::clone(&context));
     faces.serve(&context, consoles.clone()).into_iter().for_each(&mut spawn);
     tasks.spawn(consoles.end_with(stop.clone()));
-    // The lease outlasts the others by a farewell, which is a command.
-    let (done, lease_done) = tokio::sync::oneshot::channel::<()>();
-    let lease_stop = stop.clone();
-    tasks.spawn(async move {
-        cluster::keep_lease(context, registration, lease_in, lease_stop).await;
-        drop(done);
-    });
-    tasks.spawn(async move {
-        tokio::select! { () = send_proposals => {}, _ = lease_done => {} }
-    });
+    tasks.spawn(context.hardware.end_sessions(stop.clone()));
+    tasks.spawn(hold_lease(
+        cluster::keep_lease(context, registration, lease_in, stop.clone()),
+        send_proposals,
+    ));
     Ok(Handle { address, metrics_address, tasks, stop })
+}
+
+/// Sends proposals for as long as the lease is kept: giving it up is a command too.
+async fn hold_lease(
+    lease: impl Future<Output = ()> + Send + 'static,
+    send_proposals: impl Future<Output = ()> + Send + 'static,
+) {
+    let mut sender = JoinSet::new();
+    sender.spawn(send_proposals);
+    lease.await;
 }
 
 /// Publishes, or takes the notices and drops them when there is nowhere to publish to.

@@ -159,6 +159,7 @@ pub(crate) fn monitor(context: &Arc<Context>, refused: &Refused) -> Monitor {
     r.register("nodes_claimed", "Nodes that it holds", claimed.clone());
     r.register("lease_held", "1 while it holds its lease", lease.clone());
     r.register("revision", "Newest event that it knows", revision.clone());
+    let sensors = crate::sensors::SensorMetrics::register(r);
     let (asked, told) = (Arc::clone(context), Arc::clone(context));
     Monitor {
         registry,
@@ -170,6 +171,7 @@ pub(crate) fn monitor(context: &Arc<Context>, refused: &Refused) -> Monitor {
             };
             nodes.set(count(&|node| state.owner(node) == Some(id)));
             claimed.set(count(&|node| state.claimant(node) == Some(id)));
+            sensors.refresh(&asked);
             lease.set(i64::from(asked.has_lease()));
             revision.set(state.tip().revision.0);
             let (_, behind_for) = metrics.backlog();

@@ -5,13 +5,15 @@ use std::time::{Duration, SystemTime};
 use bessemer_domain::Timestamp;
 use bessemer_domain::command::CommandBody;
 use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::{BootOnce, PowerState, PowerTarget, ProvisionState, StepStatus};
+use bessemer_domain::node::{
+    BootOnce, DeployInterface, PowerState, PowerTarget, ProvisionState, StepStatus,
+};
 use bessemer_hardware::{BootDevice, HardwareError};
 use bessemer_runtime::chain;
 
 use crate::Context;
 use crate::epoch::Epoch;
-use crate::steps::{RETRY_PAUSE, RETRY_PAUSE_MAX, once};
+use crate::steps::{RETRY_PAUSE, RETRY_PAUSE_MAX, once, renew_boot_source};
 
 /// How long a BMC may report a machine as off after it was powered on.
 const BMC_LAG: Duration = Duration::from_secs(5);
@@ -116,6 +118,15 @@ async fn was_begun(context: &Context, node: NodeId, epoch: Epoch, target: PowerT
     was_on != goes_on_first && is_on(context, node, epoch).await == Some(goes_on_first)
 }
 
+fn runs_from_ramdisk(context: &Context, node: NodeId) -> bool {
+    context.replica.look(|state| {
+        state
+            .node(node)
+            .and_then(|node| node.deployment.as_ref())
+            .is_some_and(|it| it.spec.deploy_interface == DeployInterface::Ramdisk)
+    })
+}
+
 /// As the BMC says now, if it does.
 async fn is_on(context: &Context, node: NodeId, epoch: Epoch) -> Option<bool> {
     context.bmc(node, epoch).ok()?.is_on().await.ok()
@@ -151,6 +162,10 @@ async fn change_power(
             other => other,
         };
         bmc.set_boot_device(device).await?;
+    } else if matches!(target, PowerTarget::Reboot | PowerTarget::SoftReboot)
+        || (target == PowerTarget::On && runs_from_ramdisk(context, node) && !bmc.is_on().await?)
+    {
+        renew_boot_source(context, &bmc, node).await?;
     }
     match target {
         PowerTarget::On => bmc.power_on().await?,

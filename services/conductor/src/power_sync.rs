@@ -8,7 +8,6 @@ use bessemer_domain::command::CommandBody;
 use bessemer_domain::ids::NodeId;
 use bessemer_domain::node::{Node, PowerState};
 use bessemer_domain::power_sync::Rounds;
-use bessemer_runtime::chain;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -115,11 +114,11 @@ impl Watch {
 
 async fn power_of(context: &Context, node: &Node) -> Result<PowerState, String> {
     let bmc = context.bmc(node.id, Epoch(node.epoch()));
-    let look = async { bmc?.is_on().await };
+    let look = context.rejected_logins.guard(node, async { bmc?.is_on().await });
     let error = match timeout(LOOK_LIMIT, look).await {
         Ok(Ok(true)) => return Ok(PowerState::On),
         Ok(Ok(false)) => return Ok(PowerState::Off),
-        Ok(Err(error)) => chain(&error),
+        Ok(Err(error)) => error,
         Err(_) => format!("the BMC has not answered within {} s", LOOK_LIMIT.as_secs()),
     };
     Err(format!("its power cannot be read: {error}"))

@@ -81,7 +81,7 @@ pub(crate) fn run(
                 Some(Boot::Cd) => {
                     Some(tokio::spawn(boot(machines.clone(), machine, before, power.clone())))
                 }
-                Some(Boot::Other) | None => before,
+                Some(Boot::Network | Boot::Other) | None => before,
             };
             agents.extend(agent.map(|agent| (machine, (agent, power))));
         }

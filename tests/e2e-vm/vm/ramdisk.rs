@@ -21,6 +21,7 @@ pub(crate) async fn build_ramdisk(
 ) -> anyhow::Result<PathBuf> {
     let mut command = script("deploy/ramdisk/build");
     command.args(["--kernel-package", &arguments.kernel_package, "--compression", "3"]);
+    command.args(["--no-nic-firmware", "--append", "bessemer.lldp_wait=0"]);
     command.arg("--agent").arg(&arguments.agent).arg("--cache").arg(cache());
     command.arg("--output").arg(directory);
     command.arg("--step-plugin").arg(repository().join("tests/e2e-vm/os/boot-entry"));

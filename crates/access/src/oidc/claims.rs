@@ -74,7 +74,8 @@ impl Claims {
                 }
             },
         };
-        Identity::try_new(*role, name, project).map_err(|error| format!("in the token, {error}"))
+        Identity::of_provider(*role, name, project)
+            .map_err(|error| format!("in the token, {error}"))
     }
 }
 
@@ -101,6 +102,7 @@ mod tests {
             client_secret_file: None,
             scopes: Vec::new(),
             ca_file: None,
+            proxy: None,
             roles: roles
                 .iter()
                 .map(|(group, role)| ((*group).to_owned(), (*role).to_owned()))
@@ -150,7 +152,8 @@ mod tests {
     #[test]
     fn only_names_that_history_can_tell_are_taken() {
         let claims = Claims::new(&config(None, &[("all", "reader")])).unwrap();
-        for name in [json!(null), json!(""), json!("a b"), json!("conductor/c1"), json!(["a", "b"])]
+        for name in
+            [json!(null), json!(""), json!("a\nb"), json!("conductor/c1"), json!(["a", "b"])]
         {
             let token = json!({
                 "https://example.org/name": name, "realm_access": { "roles": "all" },

@@ -34,7 +34,11 @@ pub(super) struct Discovered {
 }
 
 impl Issuer {
-    pub(super) fn new(issuer: &str, ca_file: Option<&Path>) -> Result<Self, InvalidOidc> {
+    pub(super) fn new(
+        issuer: &str,
+        ca_file: Option<&Path>,
+        proxy: Option<&str>,
+    ) -> Result<Self, InvalidOidc> {
         let wrong = |reason: &str| InvalidOidc {
             field: "issuer",
             value: issuer.to_owned(),
@@ -49,6 +53,15 @@ impl Issuer {
             ));
         }
         let mut http = Client::builder().timeout(ANSWER_LIMIT).https_only(is_secure).no_proxy();
+        if let Some(url) = proxy {
+            // The URL may hold a password.
+            let value = url.rsplit_once('@').map_or(url, |(_, host)| host).to_owned();
+            http = http.proxy(reqwest::Proxy::all(url).map_err(|_| InvalidOidc {
+                field: "proxy",
+                value,
+                reason: "is no URL of a proxy".to_owned(),
+            })?);
+        }
         if let Some(path) = ca_file {
             let failed = |error: &dyn std::fmt::Display| InvalidOidc {
                 field: "ca_file",
@@ -134,7 +147,7 @@ mod tests {
             "http://[::1]",
             "http://localhost",
         ] {
-            Issuer::new(issuer, None).unwrap();
+            Issuer::new(issuer, None, None).unwrap();
         }
         for issuer in [
             "",
@@ -143,9 +156,24 @@ mod tests {
             "http://localhost.example.org",
             "file:///etc",
         ] {
-            assert_eq!(Issuer::new(issuer, None).unwrap_err().field, "issuer", "{issuer}");
+            assert_eq!(Issuer::new(issuer, None, None).unwrap_err().field, "issuer", "{issuer}");
         }
-        let missing = Issuer::new("https://id.example.org", Some(Path::new("/no/such/file")));
+        let missing = Issuer::new("https://id.example.org", Some(Path::new("/no/such/file")), None);
         assert_eq!(missing.unwrap_err().field, "ca_file");
+    }
+
+    #[tokio::test]
+    async fn requests_go_through_the_proxy() {
+        use std::io::BufRead;
+
+        let proxy = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", proxy.local_addr().unwrap());
+        let request = std::thread::spawn(move || {
+            std::io::BufReader::new(proxy.accept().unwrap().0).lines().next().unwrap().unwrap()
+        });
+        bessemer_runtime::install_tls_provider();
+        let issuer = Issuer::new("https://id.invalid", None, Some(&url)).unwrap();
+        assert!(issuer.discover().await.is_err());
+        assert_eq!(request.join().unwrap(), "CONNECT id.invalid:443 HTTP/1.1");
     }
 }

@@ -58,6 +58,9 @@ pub struct Config {
     /// Authorities of the provider's certificate, PEM; the system's unless set.
     #[serde(default)]
     pub ca_file: Option<PathBuf>,
+    /// The URL of an HTTP proxy for requests to the provider. The environment's proxy settings do not apply.
+    #[serde(default)]
+    pub proxy: Option<String>,
     /// The role of each group: `admin`, `operator` or `reader`. Who is in several groups has the role that may most; who is in none
     /// of them is refused.
     pub roles: BTreeMap<String, String>,
@@ -118,7 +121,8 @@ impl Provider {
     /// [`InvalidOidc`] naming the field.
     pub fn new(config: &Config) -> Result<Self, InvalidOidc> {
         signature::install();
-        let issuer = Issuer::new(&config.issuer, config.ca_file.as_deref())?;
+        let issuer =
+            Issuer::new(&config.issuer, config.ca_file.as_deref(), config.proxy.as_deref())?;
         Ok(Self {
             claims: Claims::new(config)?,
             keys: Keys::new(issuer.clone()),

@@ -12,6 +12,8 @@ pub(super) fn record(node: &Node, facts: &[MachineFact]) -> Vec<(Subject, Event)
         MachineFact::BootToken(token_digest) => Event::BootTokenIssued { token_digest },
         MachineFact::BootMode(mode, cause) => Event::BootModeChanged { mode, cause },
         MachineFact::SecureBoot(enabled, cause) => Event::SecureBootChanged { enabled, cause },
+        MachineFact::Model(model) => Event::ModelRecorded { model },
+        MachineFact::Health(health) => Event::HealthChanged { health },
     };
     let new = facts.iter().filter(|fact| fact.is_new_to(&node.machine)).cloned();
     new.map(|fact| (Subject::Node(node.id), event(fact))).collect()

@@ -23,7 +23,7 @@ use std::fmt::Display;
 
 use crate::event::{Event, Subject};
 use crate::ids::{ClusterId, ConductorId, Incarnation, NodeId};
-use crate::node::Node;
+use crate::node::{MachineFact, Node};
 use crate::{Command, CommandBody as Body, FeatureLevel, Rejection, State};
 
 /// What a command leads to, in order.
@@ -71,6 +71,11 @@ pub(crate) fn decide(state: &State, command: &Command) -> Decision {
         Body::SyncPower { node, version, conductor, incarnation, seen, force } => {
             let node = owned(state, *node, *version, (conductor, *incarnation))?;
             Ok(power::sync(state, node, seen, *force))
+        }
+        Body::SyncHealth { node, conductor, incarnation, health } => {
+            let node = known(state, *node)?;
+            conductor::check_owner(state, node, conductor, *incarnation)?;
+            Ok(machine::record(node, &[MachineFact::Health(*health)]))
         }
         Body::SetManagement { node, expected_version, change } => {
             management::request(state, versioned(state, *node, *expected_version)?, change)

@@ -33,7 +33,9 @@ pub(super) fn decide(
         }
         ProvisionVerb::Manage => vec![change(node, name, to)],
         ProvisionVerb::Inspect => {
-            vec![change(node, name, to), started(Plan::inspect(command.id))]
+            let is_out_of_band = node.spec.interface("inspect").ends_with("redfish");
+            let plan = if is_out_of_band { Plan::inspect_out_of_band } else { Plan::inspect };
+            vec![change(node, name, to), started(plan(command.id))]
         }
         ProvisionVerb::Adopt(spec) => {
             refuse_in_maintenance(node, name)?;
@@ -307,6 +309,12 @@ fn clean(
         let reason = "makes the arrays of target_raid_config, which is not set; set it first";
         return Err(Invalid::new("clean_steps", Step::CreateRaid.name(), reason).into());
     }
+    let by_controller = |step: &Step| match (step, node.uses_raid_controller()) {
+        (Step::CreateRaid, true) => Step::CreateVolumes,
+        (Step::DeleteRaid, true) => Step::DeleteVolumes,
+        (other, _) => other.clone(),
+    };
+    let steps = &steps.iter().map(by_controller).collect::<Vec<_>>();
     if steps.contains(&Step::CreateRaid)
         && !steps.contains(&Step::DeleteRaid)
         && let Some(array) = node.raid.first()

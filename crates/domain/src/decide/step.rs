@@ -12,7 +12,7 @@ use crate::ids::{PlanId, PortId};
 use crate::node::{
     FieldChange, Firmware, Inventory, JsonMap, Node, NodeSpec, Plan, PlanKind, PlannedStep,
     PowerState, ProvisionState, RequestedStep, Step, StepReport, StepResult, StepStatus, Trigger,
-    Verb, check_agent_steps,
+    Verb, Volumes, check_agent_steps,
 };
 use crate::port::{MacAddress, PortSpec};
 use crate::{Command, Rejection, State};
@@ -120,6 +120,15 @@ impl Place<'_> {
         if let StepResult::Inspected(inspected) = result {
             events.extend(changed(self.node, &inspected.changes));
         }
+        if let StepResult::Volumes(Volumes { root_device: Some(hints), .. }) = result {
+            events.extend(changed(
+                self.node,
+                &[FieldChange::PropertiesKey(
+                    "root_device".to_owned(),
+                    (!hints.is_empty()).then(|| hints.clone().into()),
+                )],
+            ));
+        }
         if let Some(firmware) = firmware_of(result) {
             events.push(Event::FirmwareRecorded { firmware: Box::new(firmware.clone()) });
         }
@@ -223,6 +232,7 @@ fn inventory_of(result: &StepResult) -> Option<&Inventory> {
         | StepResult::Erased(_)
         | StepResult::ErasedDevices(_)
         | StepResult::Raid(_)
+        | StepResult::Volumes(_)
         | StepResult::Plugin(_)
         | StepResult::Pinned(_)
         | StepResult::Installed(_)
@@ -274,10 +284,11 @@ fn recorded(result: &StepResult) -> StepResult {
         return StepResult::Power(*power);
     }
     // An agent that has called back runs on a machine that is on.
-    if inventory_of(result).is_some() {
-        return StepResult::Power(PowerState::On);
+    match inventory_of(result) {
+        Some(inventory) if inventory.is_from_bmc() => StepResult::Done,
+        Some(_) => StepResult::Power(PowerState::On),
+        None => result.clone(),
     }
-    result.clone()
 }
 
 fn moved(from: ProvisionState, trigger: Trigger) -> Option<Event> {

@@ -75,7 +75,7 @@ impl DiskPolicy {
     /// had, and at least one.
     #[must_use]
     pub fn disks_to_find(&self, node: &Node) -> u32 {
-        let disks = node.inventory.iter().flat_map(|inventory| &inventory.disks);
+        let disks = node.inventory.iter().flat_map(|inventory| inventory.seen_disks());
         // An inventory lists an array in place of its disks.
         let physical = disks.map(|disk| {
             let array = node.raid.iter().find(|array| array.device == disk.name);

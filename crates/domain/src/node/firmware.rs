@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{JsonMap, RequestedStep};
+use super::{ApplyRaid, JsonMap, RequestedStep};
 use crate::Invalid;
 
 /// Most settings, or components, of one step.
@@ -65,6 +65,15 @@ pub enum FirmwareStep {
     Update(Vec<FirmwareImage>),
     /// Has the machine boot only what is signed, or anything.
     SetSecureBoot(bool),
+    /// Creates RAID volumes.
+    ApplyRaid(ApplyRaid),
+    /// Restarts the BMC, then deletes the jobs in a Dell BMC's queue; or one of the two.
+    ResetBmc {
+        /// Whether the BMC is restarted.
+        restart: bool,
+        /// Whether the jobs are deleted.
+        clear_jobs: bool,
+    },
 }
 
 #[derive(Deserialize)]
@@ -99,10 +108,18 @@ impl FirmwareStep {
         "management.set_secure_boot",
     ];
 
+    /// Those that need feature level 5.
+    pub const LATER_NAMES: [&'static str; 4] = [
+        "management.clear_job_queue",
+        "management.known_good_state",
+        "management.reset_idrac",
+        "raid.apply_configuration",
+    ];
+
     /// Whether a step of that name, its interface before it, is one of these.
     #[must_use]
     pub fn is_name(name: &str) -> bool {
-        Self::NAMES.contains(&name)
+        Self::NAMES.contains(&name) || Self::LATER_NAMES.contains(&name)
     }
 
     /// What the step is asked for; none when it is another kind of step.
@@ -118,6 +135,20 @@ impl FirmwareStep {
             }
             "firmware.update" => Self::Update(images(step)?),
             "management.set_secure_boot" => Self::SetSecureBoot(args::<Switch>(step)?.enabled),
+            "raid.apply_configuration" => {
+                let apply: ApplyRaid = args(step)?;
+                apply.volumes().map_err(|reason| Invalid::new("args.raid_config", "…", reason))?;
+                Self::ApplyRaid(apply)
+            }
+            name @ ("management.clear_job_queue"
+            | "management.known_good_state"
+            | "management.reset_idrac") => {
+                let Nothing {} = args(step)?;
+                Self::ResetBmc {
+                    restart: name != "management.clear_job_queue",
+                    clear_jobs: name != "management.reset_idrac",
+                }
+            }
             _ => return Ok(None),
         }))
     }

@@ -52,10 +52,10 @@ const IMPLEMENTATIONS: &[(&str, &str, &[&str])] = &[
     ("storage", "noop", ALL),
     ("storage", "fake", FAKE),
     ("vendor", "fake", FAKE),
-    ("vendor", "no-vendor", ALL),
-    ("vendor", "ipmitool", IPMI),
     ("vendor", "idrac-redfish", IDRAC),
     ("vendor", "redfish", REDFISH),
+    ("vendor", "no-vendor", ALL),
+    ("vendor", "ipmitool", IPMI),
 ];
 
 /// Ironic's further names for boot interfaces. A node keeps the name under the kind `boot`.

@@ -47,6 +47,61 @@ pub struct InventoryDetails {
     pub cpu_mhz: u32,
     /// Of the network interfaces.
     pub interfaces: Vec<InterfaceDetails>,
+    /// PCI devices, without bridges and parts of the chipset.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub pci_devices: Vec<PciDevice>,
+    /// NUMA nodes.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub numa_nodes: Vec<NumaNode>,
+    /// The inventory comes from the BMC, so its disks need not be those that an agent sees.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_from_bmc: bool,
+}
+
+/// A PCI device. Ids are hexadecimal, such as `0x10de`.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PciDevice {
+    /// Such as `0000:3b:00.0`.
+    pub address: String,
+    /// The vendor id.
+    pub vendor: String,
+    /// The device id.
+    pub product: String,
+    /// The class code.
+    pub class: String,
+    /// `gpu`, `accelerator`, `network`, `storage` or `other`.
+    pub kind: String,
+    /// Its NUMA node.
+    pub numa_node: Option<u32>,
+}
+
+/// A NUMA node.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NumaNode {
+    /// Its number.
+    pub id: u32,
+    /// Its logical processors, such as `0-15,32-47`.
+    pub cpus: String,
+    /// Its memory.
+    pub memory_bytes: u64,
+}
+
+/// The switch port at the other end of a link, from LLDP.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Neighbour {
+    /// The switch's id, usually a MAC address.
+    pub chassis_id: String,
+    /// The port's id.
+    pub port_id: String,
+    /// The switch's name.
+    pub system_name: String,
+    /// The port's description.
+    pub port_description: String,
+    /// The port's untagged VLAN.
+    pub vlan: u32,
 }
 
 /// The model and speed of a network interface.
@@ -61,13 +116,50 @@ pub struct InterfaceDetails {
     pub product: String,
     /// The link's speed.
     pub speed_mbps: u32,
+    /// The kernel's driver.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub driver: String,
+    /// The address of its PCI device.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub pci_address: String,
+    /// The switch port that it is connected to.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub neighbour: Option<Neighbour>,
 }
 
 impl Inventory {
+    /// Whether it comes from an out-of-band inspection.
+    #[must_use]
+    pub fn is_from_bmc(&self) -> bool {
+        self.details.as_ref().is_some_and(|details| details.is_from_bmc)
+    }
+
+    /// The disks that an agent has seen; none if the inventory comes from the BMC.
+    #[must_use]
+    pub fn seen_disks(&self) -> &[Disk] {
+        if self.is_from_bmc() { &[] } else { &self.disks }
+    }
+
+    /// Takes the neighbours that it lacks from an earlier inventory. Only an inspection waits for LLDP.
+    pub fn keep_neighbours(&mut self, earlier: &Self) {
+        let known = earlier.details.iter().flat_map(|details| &details.interfaces);
+        for interface in self
+            .details
+            .iter_mut()
+            .flat_map(|details| &mut details.interfaces)
+            .filter(|it| it.neighbour.is_none())
+        {
+            let same = known.clone().find(|it| {
+                (&it.name, &it.pci_address) == (&interface.name, &interface.pci_address)
+            });
+            interface.neighbour = same.and_then(|it| it.neighbour.clone());
+        }
+    }
+
     /// Why an image of that size fits on none of its disks, if it does not.
     #[must_use]
     pub fn too_small_for(&self, image_bytes: u64) -> Option<String> {
-        let largest = self.disks.iter().max_by_key(|disk| disk.size_bytes)?;
+        let largest = self.seen_disks().iter().max_by_key(|disk| disk.size_bytes)?;
         (image_bytes > largest.size_bytes).then(|| {
             let Disk { name, size_bytes, .. } = largest;
             format!(

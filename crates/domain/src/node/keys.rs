@@ -158,7 +158,7 @@ mod tests {
 
     #[test]
     fn unsupported_keys_are_reported_without_their_values() {
-        let found = problems(&json!({"ipmi_hex_kg_key": "c0ffee", "ilo_address": "x"}), &json!({}));
+        let found = problems(&json!({"agent_verify_ca": "c0ffee", "ilo_address": "x"}), &json!({}));
         assert_eq!(found.len(), 2, "{found:?}");
         assert!(found.iter().all(|it| it.contains("is not supported") && !it.contains("c0ffee")));
     }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{BootMode, SystemIdentity};
+use super::{BootMode, Node, RaidVolume, SystemIdentity};
 
 /// The recorded facts about a node's machine.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -21,6 +21,97 @@ pub struct Machine {
     pub secure_boot: Option<bool>,
     /// Whether a deployment enabled Secure Boot, so that tear-down must disable it.
     pub secure_boot_by_deployment: bool,
+    /// The kind of machine, as its BMC reported it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub model: Option<MachineModel>,
+    /// The overall health that its BMC last reported.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub health: Option<MachineHealth>,
+    /// The volumes of its RAID controllers after the last step that changed them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub volumes: Vec<RaidVolume>,
+}
+
+/// A kind of machine. An unknown value is empty.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct MachineModel {
+    /// The manufacturer.
+    pub vendor: String,
+    /// The model.
+    pub product: String,
+    /// `x86_64` or `aarch64`.
+    pub architecture: String,
+}
+
+/// A machine's overall health. The names are Redfish's, and are stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MachineHealth {
+    /// Normal.
+    #[serde(rename = "OK")]
+    Ok,
+    /// Needs attention.
+    Warning,
+    /// Needs attention now.
+    Critical,
+}
+
+impl MachineHealth {
+    /// Its name.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Ok => "OK",
+            Self::Warning => "Warning",
+            Self::Critical => "Critical",
+        }
+    }
+}
+
+/// A processor architecture for which there are deploy ramdisks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Architecture {
+    /// x86-64.
+    Amd64,
+    /// AArch64.
+    Arm64,
+}
+
+impl Architecture {
+    /// All of them.
+    pub const ALL: [Self; 2] = [Self::Amd64, Self::Arm64];
+
+    /// The architecture with this name in Linux, Debian or iPXE.
+    #[must_use]
+    pub fn named(name: &str) -> Option<Self> {
+        match name.trim().to_ascii_lowercase().as_str() {
+            "x86_64" | "amd64" => Some(Self::Amd64),
+            "aarch64" | "arm64" => Some(Self::Arm64),
+            _ => None,
+        }
+    }
+
+    /// Debian's name.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Amd64 => "amd64",
+            Self::Arm64 => "arm64",
+        }
+    }
+}
+
+impl Node {
+    /// The machine's architecture: from `properties.cpu_arch`, else from its inventory, else from its BMC.
+    #[must_use]
+    pub fn architecture(&self) -> Option<Architecture> {
+        let names = [
+            self.spec.properties.get("cpu_arch").and_then(serde_json::Value::as_str),
+            self.inventory.as_ref().map(|inventory| inventory.cpu_architecture.as_str()),
+            self.machine.model.as_ref().map(|model| model.architecture.as_str()),
+        ];
+        names.into_iter().flatten().find_map(Architecture::named)
+    }
 }
 
 impl Machine {
@@ -51,6 +142,10 @@ pub enum MachineFact {
     BootMode(BootMode, BootChangeCause),
     /// Whether Secure Boot is enabled.
     SecureBoot(bool, BootChangeCause),
+    /// The kind of machine.
+    Model(MachineModel),
+    /// Its overall health.
+    Health(MachineHealth),
 }
 
 impl MachineFact {
@@ -62,6 +157,8 @@ impl MachineFact {
             Self::BootToken(digest) => machine.boot_token_digest.as_ref() != Some(digest),
             Self::BootMode(mode, _) => machine.boot_mode != Some(*mode),
             Self::SecureBoot(enabled, _) => machine.secure_boot != Some(*enabled),
+            Self::Model(model) => machine.model.as_ref() != Some(model),
+            Self::Health(health) => machine.health != Some(*health),
         }
     }
 }

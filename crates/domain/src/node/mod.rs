@@ -5,6 +5,7 @@ mod boot_interface;
 mod choice;
 mod config_drive;
 mod container;
+mod controller_raid;
 mod deploy_interface;
 mod deployment;
 mod disk_hint;
@@ -45,6 +46,7 @@ pub use container::{
     AUTHORIZED_KEYS_BYTES_MAX, BootcOptions, INSTALL_LOG_BYTES_MAX, InstallReport, PinnedContainer,
     RootFilesystem,
 };
+pub use controller_raid::{ApplyRaid, RaidVolume, VolumeRequest, Volumes};
 pub use deploy_interface::DeployInterface;
 pub use deployment::{
     Deployment, DeploymentSpec, DiskFormat, HashAlgorithm, ImageChecksum, ImageDownloadSource,
@@ -59,10 +61,15 @@ pub use installation::{
     InstallerReport, InstallerStatus, KS_TEMPLATE_BYTES_MAX, KsTemplate, kickstart_disk,
 };
 pub use interfaces::{BOOT_ALIASES, implementations};
-pub use inventory::{Disk, InterfaceDetails, Inventory, InventoryDetails, NetworkInterface};
+pub use inventory::{
+    Disk, InterfaceDetails, Inventory, InventoryDetails, Neighbour, NetworkInterface, NumaNode,
+    PciDevice,
+};
 pub use kernel_arguments::KernelArguments;
 pub use keys::{KEYS, Key, KeyProblem, Support, key_problems};
-pub use machine::{BootChangeCause, Machine, MachineFact};
+pub use machine::{
+    Architecture, BootChangeCause, Machine, MachineFact, MachineHealth, MachineModel,
+};
 pub(crate) use management::MANAGEMENT_LIMIT;
 pub use management::{IndicatorState, Management, ManagementChange, ManagementRequest};
 pub use offered_step::{Argument, ArgumentType, NotOffered, OfferedStep, check_offered};

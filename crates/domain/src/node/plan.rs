@@ -272,6 +272,11 @@ impl Plan {
         Self::new(id, PlanKind::Inspect, vec![Step::PrepareInspection, Step::TearDownInspection])
     }
 
+    /// The same without a boot.
+    pub(crate) fn inspect_out_of_band(id: PlanId) -> Self {
+        Self::new(id, PlanKind::Inspect, vec![Step::InspectOutOfBand])
+    }
+
     /// Takes over the machine: looks at its power, and touches nothing.
     #[must_use]
     pub fn adopt(id: PlanId) -> Self {
@@ -407,6 +412,8 @@ pub enum StepResult {
     ErasedDevices(Vec<ErasedDevice>),
     /// The disks form these arrays now, and no others.
     Raid(Vec<RaidArray>),
+    /// The RAID controllers have these volumes now.
+    Volumes(super::Volumes),
     /// A plug-in of the agent did its step, and had this to say.
     Plugin(JsonMap),
     /// This container is meant, whatever its tag will mean.

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::JsonMap;
+use super::controller_raid::names_controller;
+use super::{JsonMap, VolumeRequest};
 use crate::Invalid;
 
 /// Most arrays of one machine.
@@ -22,7 +23,7 @@ pub struct RaidConfig {
     pub requested: Option<JsonMap>,
 }
 
-/// An array that is to be made of whole disks.
+/// An array to create. Arrays with the same `physical_disks` share them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LogicalDisk {
@@ -142,6 +143,12 @@ impl RaidConfig {
                 Self::supported(requested).map(|config| config.logical_disks).unwrap_or_default();
             return Ok(Some(Self { logical_disks, requested: Some(requested.clone()) }));
         }
+        if names_controller(&object) {
+            let shown = serde_json::Value::Object(object.clone()).to_string();
+            VolumeRequest::all_in(&object)
+                .map_err(|reason| Invalid::new("target_raid_config", &shown, reason))?;
+            return Ok(Some(Self { logical_disks: Vec::new(), requested: Some(object) }));
+        }
         let given = serde_json::Value::Object(object);
         let text = given.to_string();
         let wrong = |reason: String| Invalid::new("target_raid_config", &text, reason);
@@ -182,37 +189,19 @@ impl RaidConfig {
         config.check().map(|()| config)
     }
 
-    /// Why a node with this RAID interface cannot get the arrays.
+    /// Checks that it is a software RAID configuration that can be built.
     ///
     /// # Errors
     /// The reason, to follow the field's name.
-    pub fn check_supported(&self, interface: &str) -> Result<(), String> {
-        let Some(requested) = &self.requested else { return Ok(()) };
-        let mut disks = requested
-            .get("logical_disks")
-            .and_then(serde_json::Value::as_array)
-            .into_iter()
-            .flatten();
-        if interface.ends_with("redfish") && disks.any(|disk| disk["controller"] != "software") {
-            return Err(
-                "asks for controller RAID, which is not supported; set `controller` to `software`"
-                    .to_owned(),
-            );
-        }
-        Self::supported(requested).map(drop)
+    pub fn check_software(&self) -> Result<(), String> {
+        self.requested.as_ref().map_or(Ok(()), |requested| Self::supported(requested).map(drop))
     }
 
     fn check(&self) -> Result<(), String> {
         if !(1..=ARRAYS_MAX).contains(&self.logical_disks.len()) {
             return Err(format!("has none or more than {ARRAYS_MAX} logical_disks"));
         }
-        let greedy = self.logical_disks.iter().filter(|disk| disk.physical_disks.is_empty());
-        if greedy.count() > 1 {
-            return Err("has several logical_disks without physical_disks; arrays take whole \
-                        disks, so say which are whose"
-                .to_owned());
-        }
-        let mut named = BTreeSet::new();
+        let mut named = BTreeMap::new();
         for (place, disk) in self.logical_disks.iter().enumerate() {
             let (level, least) = (disk.raid_level.as_str(), disk.raid_level.disks_min());
             let given = disk.physical_disks.len();
@@ -225,14 +214,29 @@ impl RaidConfig {
             if disk.size_gb == RaidSize::Gib(0) {
                 return Err(format!("has a size_gb of 0 in logical_disks[{place}]"));
             }
-            if disk.raid_level == RaidLevel::Stripes && disk.size_gb != RaidSize::Max(Max::Max) {
+            let own: BTreeSet<_> = disk.physical_disks.iter().collect();
+            let sharing = || {
+                self.logical_disks
+                    .iter()
+                    .filter(|other| other.physical_disks.iter().collect::<BTreeSet<_>>() == own)
+            };
+            if sharing().filter(|other| other.size_gb == RaidSize::Max(Max::Max)).count() > 1 {
+                return Err("has several logical_disks of size_gb MAX on the same disks; give sizes, or physical_disks".to_owned());
+            }
+            if disk.raid_level == RaidLevel::Stripes
+                && disk.size_gb != RaidSize::Max(Max::Max)
+                && sharing().count() == 1
+            {
                 return Err(format!(
-                    "has a size_gb in logical_disks[{place}]; raid_level 0 takes all that its \
-                     disks have, so say MAX"
+                    "has a size_gb in logical_disks[{place}]; raid_level 0 takes all that its disks have, so say MAX"
                 ));
             }
-            if let Some(twice) = disk.physical_disks.iter().find(|hints| !named.insert(*hints)) {
-                return Err(format!("names physical disk {twice:?} twice"));
+            let overlaps =
+                own.iter().any(|hints| *named.entry(*hints).or_insert_with(|| own.clone()) != own);
+            if overlaps || own.len() < given {
+                return Err(format!(
+                    "names a physical disk of logical_disks[{place}] twice; arrays may share disks only if they share all of them"
+                ));
             }
         }
         Ok(())
@@ -273,10 +277,13 @@ mod tests {
             (json!({"logical_disks": []}), "none or more than 16"),
             (json!({"disks": []}), "unknown field `disks`"),
             (json!({"logical_disks": [disk(json!({"raid_level": "7"}))]}), "unknown variant `7`"),
-            (json!({"logical_disks": [disk(json!({"controller": "megaraid"}))]}), "`megaraid`"),
+            (
+                json!({"logical_disks": [disk(json!({"controller": "megaraid", "disk_type": "tape"}))]}),
+                "disk_type",
+            ),
             (json!({"logical_disks": [disk(json!({"size_gb": 0}))]}), "size_gb of 0"),
             (json!({"logical_disks": [disk(json!({"size_gb": 9, "raid_level": "0"}))]}), "say MAX"),
-            (json!({"logical_disks": [disk(json!({})), disk(json!({}))]}), "say which are whose"),
+            (json!({"logical_disks": [disk(json!({})), disk(json!({}))]}), "MAX on the same disks"),
             (
                 json!({"logical_disks": [disk(json!({"physical_disks": [{"name": "a"}]}))]}),
                 "raid_level 1 needs 2",

@@ -32,6 +32,8 @@ impl DeploymentSpec {
             .is_some_and(|image| matches!(image.checksum, Some(ImageChecksum::File { .. })));
         let is_direct = self.detected_interface() == DeployInterface::Direct;
         self.image.as_ref().is_some_and(ImageSpec::is_in_glance)
+            || self.deploy_steps.iter().any(super::RequestedStep::is_extended)
+            || self.boot_iso.as_deref().is_some_and(is_on_share)
             || (is_direct
                 && self.image_download_source == ImageDownloadSource::Http
                 && has_checksum_file)
@@ -157,6 +159,7 @@ impl DeploymentSpec {
                     "is required with deploy_interface `ramdisk`, or kernel and ramdisk are";
                 Err(Invalid::new("boot_iso", "", reason))
             }
+            (Some(iso), None) if is_on_share(iso) => refuse_password("boot_iso", iso),
             (Some(iso), None) => check_instance_url("boot_iso", iso),
             (None, Some(boot)) => {
                 check_instance_url("kernel", &boot.kernel)?;
@@ -177,6 +180,9 @@ impl DeploymentSpec {
         const EITHER: &str = "`ipxe` or `redfish-virtual-media`";
         let is_ramdisk = self.boot_iso.is_some() || self.network_boot.is_some();
         match (&self.boot_iso, &self.network_boot, &self.installation) {
+            (Some(iso), ..) if is_on_share(iso) && !boot.is_virtual_media() => {
+                needs_interface("boot_iso", iso, "`redfish-virtual-media`", boot)
+            }
             (Some(iso), ..) if !boot.boots_iso() => needs_interface("boot_iso", iso, EITHER, boot),
             (_, Some(asked), _) if !boot.boots_kernel() => {
                 needs_interface("kernel", &asked.kernel, EITHER, boot)
@@ -256,6 +262,13 @@ fn check_instance_url(field: &'static str, url: &str) -> Result<(), Invalid> {
             "is not a URL that begins with http://, https:// or file://",
         )),
     }
+}
+
+/// Whether the URL names a file on an NFS or SMB share, which only a BMC can mount.
+fn is_on_share(url: &str) -> bool {
+    ["nfs://", "smb://", "cifs://"]
+        .iter()
+        .any(|scheme| url.strip_prefix(scheme).is_some_and(|rest| rest.contains('/')))
 }
 
 /// The URL is the BMC's or the firmware's to read.

@@ -107,6 +107,11 @@ impl RequestedStep {
         Duration::from_secs(self.limit_seconds.unwrap_or(default))
     }
 
+    /// Whether members below feature level 5 do not know it.
+    pub(crate) fn is_extended(&self) -> bool {
+        FirmwareStep::LATER_NAMES.contains(&self.step.as_str())
+    }
+
     /// The interface that it belongs to, and its name there.
     #[must_use]
     pub fn by_interface(&self) -> (&str, &str) {

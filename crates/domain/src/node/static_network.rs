@@ -1,6 +1,8 @@
 //! A network without DHCP: what a machine's own links are to have while it runs the deploy ramdisk. Ironic's `network_data`, in
 //! the form of OpenStack's `network_data.json`.
 
+mod links;
+
 use std::fmt;
 use std::net::IpAddr;
 
@@ -9,15 +11,13 @@ use serde_json::Value;
 
 use super::JsonMap;
 use crate::Invalid;
-use crate::port::MacAddress;
+use links::{GivenLink, Links};
 
-/// Addresses, routes and name servers, as the ramdisk takes them.
+/// Links, addresses, routes and name servers, as the ramdisk takes them.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct StaticNetwork {
-    addresses: Vec<(MacAddress, IpAddr, u8)>,
-    /// Destination and gateway.
-    routes: Vec<(MacAddress, IpAddr, u8, IpAddr)>,
-    name_servers: Vec<IpAddr>,
+    /// In the order in which they must be applied.
+    lines: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -26,14 +26,6 @@ struct Given {
     networks: Vec<GivenNetwork>,
     #[serde(default)]
     services: Vec<GivenService>,
-}
-
-#[derive(Deserialize)]
-struct GivenLink {
-    id: String,
-    #[serde(rename = "type")]
-    kind: String,
-    ethernet_mac_address: String,
 }
 
 #[derive(Deserialize)]
@@ -68,13 +60,15 @@ struct GivenService {
     address: IpAddr,
 }
 
-/// Kinds of links that are cards of the machine.
-const PHYSICAL: [&str; 5] = ["phy", "physical", "ethernet", "vif", "tap"];
-
 impl GivenNetwork {
-    /// DHCP and SLAAC, which the ramdisk uses if it has no static address.
-    fn is_dynamic(&self) -> bool {
-        self.kind.starts_with("ipv4_") || self.kind.starts_with("ipv6_")
+    /// The ramdisk's word for a network whose address is assigned automatically.
+    fn automatic(&self) -> Option<&'static str> {
+        match self.kind.as_str() {
+            "ipv4_dhcp" => Some("dhcp4"),
+            "ipv6_dhcp" | "ipv6_dhcpv6-stateful" => Some("dhcp6"),
+            "ipv6_slaac" | "ipv6_dhcpv6-stateless" => Some("slaac"),
+            _ => None,
+        }
     }
 }
 
@@ -94,37 +88,62 @@ impl StaticNetwork {
         let wrong = |reason: String| Invalid::new("network_data", &text.to_string(), reason);
         let given: Given = serde_json::from_value(text.clone())
             .map_err(|error| wrong(format!("is no network_data.json: {error}")))?;
-        if !given.networks.is_empty() && given.networks.iter().all(GivenNetwork::is_dynamic) {
+        // The ramdisk does this much by itself, however it is booted.
+        let is_default =
+            |network: &GivenNetwork| network.automatic().is_some() && network.routes.is_empty();
+        if !given.networks.is_empty()
+            && given.networks.iter().all(is_default)
+            && given.links.iter().all(GivenLink::is_plain_card)
+        {
             return Ok(None);
         }
         Self::of(&given).map(Some).map_err(wrong)
     }
 
     fn of(given: &Given) -> Result<Self, String> {
-        let mut all = Self::default();
-        for network in given.networks.iter().filter(|network| !network.is_dynamic()) {
-            let GivenNetwork { link, kind, ip_address, netmask, .. } = network;
-            if !["ipv4", "ipv6"].contains(&kind.as_str()) {
-                return Err(format!("has a network of type `{kind}`; there are ipv4 and ipv6"));
+        let (mut links, mut addresses, mut routes) =
+            (Links::new(&given.links), Vec::new(), Vec::new());
+        for network in &given.networks {
+            let GivenNetwork { kind, ip_address, netmask, .. } = network;
+            let link = links.set_up(&network.link)?;
+            if let Some(word) = network.automatic() {
+                addresses.push(format!("{word} {link}"));
+            } else if ["ipv4", "ipv6"].contains(&kind.as_str()) {
+                let (address, prefix) = subnet(ip_address, netmask.as_deref())?;
+                addresses.push(format!("address {link} {address}/{prefix}"));
+            } else {
+                return Err(format!(
+                    "has a network of type `{kind}`; there are ipv4, ipv6, ipv4_dhcp, ipv6_dhcp and ipv6_slaac"
+                ));
             }
-            let mac_address = address_of(&given.links, link)?;
-            let (address, prefix) = subnet(ip_address, netmask.as_deref())?;
-            all.addresses.push((mac_address, address, prefix));
             if let Some(gateway) = network.gateway {
-                let anywhere = if gateway.is_ipv4() { "0.0.0.0/0" } else { "::/0" };
-                let (network, prefix) = subnet(anywhere, None)?;
-                all.routes.push((mac_address, network, prefix, gateway));
+                routes.push(format!(
+                    "route {link} {} {gateway}",
+                    if gateway.is_ipv4() { "0.0.0.0/0" } else { "::/0" }
+                ));
             }
             for route in &network.routes {
-                let (network, prefix) = subnet(&route.network, route.netmask.as_deref())?;
-                all.routes.push((mac_address, network, prefix, route.gateway));
+                let (destination, prefix) = subnet(&route.network, route.netmask.as_deref())?;
+                routes.push(format!("route {link} {destination}/{prefix} {}", route.gateway));
             }
-            all.name_servers.extend(name_servers(&network.services));
         }
-        all.name_servers.extend(name_servers(&given.services));
-        if all.addresses.is_empty() {
+        if addresses.is_empty() {
             return Err("gives no address to any link".to_owned());
         }
+        let services =
+            given.networks.iter().flat_map(|network| &network.services).chain(&given.services);
+        let name_servers = services
+            .filter(|service| service.kind == "dns")
+            .map(|service| format!("dns {}", service.address));
+        let all = Self {
+            lines: links
+                .into_lines()
+                .into_iter()
+                .chain(addresses)
+                .chain(routes)
+                .chain(name_servers)
+                .collect(),
+        };
         let bytes = all.to_string().len();
         if bytes > Self::BYTES_MAX {
             let most = Self::BYTES_MAX;
@@ -134,25 +153,6 @@ impl StaticNetwork {
         }
         Ok(all)
     }
-}
-
-fn name_servers(services: &[GivenService]) -> impl Iterator<Item = IpAddr> {
-    services.iter().filter(|service| service.kind == "dns").map(|service| service.address)
-}
-
-fn address_of(links: &[GivenLink], id: &str) -> Result<MacAddress, String> {
-    let link = links.iter().find(|link| link.id == id);
-    let link = link.ok_or_else(|| format!("has no link `{id}`, which a network names"))?;
-    if !PHYSICAL.contains(&link.kind.as_str()) {
-        let kind = &link.kind;
-        return Err(format!(
-            "has link `{id}` of type `{kind}`; the ramdisk knows only cards (`phy`)"
-        ));
-    }
-    let address = &link.ethernet_mac_address;
-    address
-        .parse()
-        .map_err(|_| format!("has link `{id}` with MAC address `{address}`, which is none"))
 }
 
 /// `192.0.2.5/24`, or an address with a netmask, which may also be the length of a prefix.
@@ -182,18 +182,9 @@ fn prefix_of(mask: IpAddr) -> Option<u8> {
 }
 
 impl fmt::Display for StaticNetwork {
-    /// Lines for the ramdisk's shell: `address MAC ADDRESS/PREFIX`, `route MAC SUBNET GATEWAY`, `dns ADDRESS`.
+    /// The lines that the ramdisk's shell reads; `docs/ramdisk.md` has their format.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (link, address, prefix) in &self.addresses {
-            writeln!(f, "address {link} {address}/{prefix}")?;
-        }
-        for (link, network, prefix, gateway) in &self.routes {
-            writeln!(f, "route {link} {network}/{prefix} {gateway}")?;
-        }
-        for server in &self.name_servers {
-            writeln!(f, "dns {server}")?;
-        }
-        Ok(())
+        self.lines.iter().try_for_each(|line| writeln!(f, "{line}"))
     }
 }
 
@@ -254,7 +245,7 @@ mod tests {
     fn what_the_ramdisk_cannot_have_is_refused_with_the_reason() {
         let cases = [
             (json!({"type": "token_ring", "link": "port1", "ip_address": ""}), "token_ring"),
-            (json!({"type": "ipv4", "link": "bond0", "ip_address": "10.0.0.1/8"}), "only cards"),
+            (json!({"type": "ipv4", "link": "bond0", "ip_address": "10.0.0.1/8"}), "no bond_links"),
             (json!({"type": "ipv4", "link": "x", "ip_address": "10.0.0.1/8"}), "no link `x`"),
             (json!({"type": "ipv4", "link": "port1", "ip_address": "10.0.0.1"}), "no subnet"),
             (json!({"type": "ipv4", "link": "port1", "ip_address": "10.0.0.1/33"}), "no subnet"),
@@ -273,6 +264,37 @@ mod tests {
 
     #[test]
     fn dhcp_needs_no_static_network() {
-        assert_eq!(read(&document(json!({"type": "ipv4_dhcp", "link": "port1"}))), Ok(None));
+        let card = json!({"id": "a", "type": "phy", "ethernet_mac_address": "52:54:00:00:00:01", "mtu": 1500});
+        assert_eq!(
+            read(&json!({"links": [card], "networks": [{"type": "ipv4_dhcp", "link": "a"}]})),
+            Ok(None)
+        );
+    }
+
+    #[test]
+    fn a_vlan_on_a_bond_is_set_up_in_order() {
+        let mut document = json!({
+            "links": [
+                {"id": "v", "type": "vlan", "vlan_link": "b", "vlan_id": 101, "vlan_mac_address": "52:54:00:00:00:09"},
+                {"id": "b", "type": "bond", "bond_links": ["p1", "p2"], "bond_mode": "802.3ad", "bond_xmit_hash_policy": "layer3+4", "mtu": 9000},
+                {"id": "p1", "type": "phy", "ethernet_mac_address": "52:54:00:00:00:01"},
+                {"id": "p2", "type": "phy", "ethernet_mac_address": "52:54:00:00:00:02"},
+            ],
+            "networks": [{"type": "ipv6_dhcpv6-stateful", "link": "v"}, {"type": "ipv4_dhcp", "link": "v"}],
+        });
+        assert_eq!(
+            read(&document).unwrap().unwrap().to_string(),
+            "bond bond0 - 802.3ad layer3+4 100 52:54:00:00:00:01 52:54:00:00:00:02\nmtu bond0 9000\n\
+             vlan vlan1 52:54:00:00:00:09 bond0 101\ndhcp6 vlan1\ndhcp4 vlan1\n"
+        );
+        for (pointer, value, reason) in [
+            ("/links/1/bond_mode", json!("fast; reboot"), "bond_mode"),
+            ("/links/0/vlan_link", json!("v"), "itself"),
+            ("/links/0/vlan_id", json!(4095), "vlan_id"),
+        ] {
+            let before = std::mem::replace(document.pointer_mut(pointer).unwrap(), value);
+            assert!(read(&document).unwrap_err().reason.contains(reason), "{pointer}");
+            *document.pointer_mut(pointer).unwrap() = before;
+        }
     }
 }

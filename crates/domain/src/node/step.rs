@@ -84,6 +84,12 @@ pub enum Step {
     Wait(Box<RequestedStep>),
     /// Have the BMC change the machine's firmware or its settings, as an operator asked for.
     Firmware(Box<RequestedStep>),
+    /// Have the BMC delete the volumes of the RAID controllers.
+    DeleteVolumes,
+    /// Have the BMC create the volumes of `target_raid_config`.
+    CreateVolumes,
+    /// Read the inventory from the BMC.
+    InspectOutOfBand,
 }
 
 /// What a step is called, when it comes and how long it may take.
@@ -106,6 +112,7 @@ impl Step {
         !matches!(
             self,
             Self::VerifyPower
+                | Self::InspectOutOfBand
                 | Self::PrepareImage
                 | Self::PinContainer
                 | Self::PrepareKickstart
@@ -146,6 +153,9 @@ impl Step {
             Self::EraseDevices => ("deploy", "erase_devices", 10, minutes(72 * 60), true),
             Self::DeleteRaid => ("raid", "delete_configuration", 100, minutes(10), true),
             Self::CreateRaid => ("raid", "create_configuration", 0, minutes(30), true),
+            Self::DeleteVolumes => ("raid", "delete_configuration", 100, minutes(90), true),
+            Self::CreateVolumes => ("raid", "create_configuration", 0, minutes(90), true),
+            Self::InspectOutOfBand => ("inspect", "inspect_hardware", 300, minutes(15), false),
             Self::TearDownCleaning => ("deploy", "tear_down_cleaning", 0, minutes(10), false),
             Self::PrepareInspection => ("inspect", "prepare_inspection", 300, minutes(30), true),
             Self::TearDownInspection => ("inspect", "tear_down_inspection", 0, minutes(10), false),
@@ -234,14 +244,24 @@ impl Step {
     pub(super) fn needs_agent(&self) -> bool {
         let waits = matches!(self, Self::Wait(step) if step.wait_seconds().is_none());
         waits
+            || matches!(self, Self::Firmware(step) if step.step == "raid.apply_configuration")
             || matches!(
                 self,
                 Self::EraseDevicesMetadata
                     | Self::EraseDevices
                     | Self::DeleteRaid
                     | Self::CreateRaid
+                    // Controllers take requests only while the machine runs, and it must not run its old system.
+                    | Self::DeleteVolumes
+                    | Self::CreateVolumes
                     | Self::Plugin(_)
             )
+    }
+
+    /// Whether members below feature level 5 do not know it.
+    pub(crate) fn is_extended(&self) -> bool {
+        matches!(self, Self::DeleteVolumes | Self::CreateVolumes | Self::InspectOutOfBand)
+            || self.asked().is_some_and(RequestedStep::is_extended)
     }
 
     /// What an operator asked for, whoever does it; none for a step of the system's own.
@@ -315,6 +335,9 @@ impl Step {
             Self::EraseDevices => "the agent to overwrite the disks",
             Self::DeleteRaid => "the agent to dissolve the disks' arrays",
             Self::CreateRaid => "the agent to make arrays of the disks",
+            Self::DeleteVolumes => "the RAID controllers to delete their volumes",
+            Self::CreateVolumes => "the RAID controllers to create the volumes",
+            Self::InspectOutOfBand => "the BMC to report the hardware",
             Self::Plugin(_) => "the agent's plug-in to do the step",
             Self::PrepareRescue | Self::PrepareService => "the agent to boot and call back",
             Self::Rescue => "the agent to let the rescue user in",

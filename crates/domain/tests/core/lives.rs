@@ -40,7 +40,7 @@ use crate::world::{
 /// A life and the directory that holds it.
 type Life = (&'static str, fn() -> World);
 
-pub(crate) const LIVES: [Life; 21] = [
+pub(crate) const LIVES: [Life; 22] = [
     ("first", life),
     ("rescue", rescued_life),
     ("allocation", allocated_life),
@@ -61,6 +61,7 @@ pub(crate) const LIVES: [Life; 21] = [
     ("management", managed_life),
     ("deploy_interfaces", every_deploy_interface),
     ("machine", recorded_machine),
+    ("bmc_reports", reported_by_bmc),
     ("extended_deployments", crate::extended_deployments::scenario),
 ];
 
@@ -623,5 +624,28 @@ fn recorded_machine() -> World {
         nodes: vec![node_id()],
         message: "another machine".to_owned(),
     });
+    world
+}
+
+/// A model, a change of health, and controller RAID.
+fn reported_by_bmc() -> World {
+    use bessemer_domain::node::{MachineHealth, MachineModel};
+
+    let mut world = World::available().upgraded();
+    let model = MachineModel {
+        vendor: "Example".to_owned(),
+        product: "One".to_owned(),
+        architecture: "aarch64".to_owned(),
+    };
+    world.record(vec![MachineFact::Model(model), MachineFact::Health(MachineHealth::Ok)]);
+    world.expect(CommandBody::SyncHealth {
+        node: node_id(),
+        conductor: "c1".parse().unwrap(),
+        incarnation: Incarnation::new(Uuid::from_u128(1)),
+        health: MachineHealth::Critical,
+    });
+    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(ProvisionVerb::Clean(vec![Step::DeleteVolumes])).unwrap();
+    world.settle();
     world
 }

@@ -15,6 +15,8 @@ const NONE: Ramdisks = Ramdisks {
     own_iso: false,
     network: false,
     lacks_bootc: false,
+    lacks_amd64: false,
+    lacks_arm64: false,
     loaders: false,
     serves_files: false,
 };
@@ -23,6 +25,8 @@ const ALL: Ramdisks = Ramdisks {
     own_iso: true,
     network: true,
     lacks_bootc: false,
+    lacks_amd64: false,
+    lacks_arm64: false,
     loaders: true,
     serves_files: true,
 };

@@ -384,8 +384,16 @@ pub(crate) fn result_of(step: Step) -> StepResult {
         Step::Deploy
         | Step::PrepareCleaning
         | Step::PrepareInspection
+        | Step::InspectOutOfBand
         | Step::PrepareRescue
         | Step::PrepareService => StepResult::Agent(inventory(4 << 30)),
+        Step::DeleteVolumes | Step::CreateVolumes => {
+            StepResult::Volumes(bessemer_domain::node::Volumes {
+                volumes: Vec::new(),
+                has_changed: true,
+                root_device: None,
+            })
+        }
         Step::WriteImage => StepResult::Written(WriteReport {
             device: "/dev/sda".to_owned(),
             image_bytes: 1 << 30,

@@ -81,14 +81,23 @@ impl Machine {
     pub(super) async fn boot_from(
         &self,
         device: BootDevice,
+        is_installed: bool,
         entitled: Entitled<'_>,
     ) -> Result<(), HardwareError> {
-        let (flags, device) = boot_flags(device)?;
+        let (flags, mut selector) = boot_flags(device)?;
         let mode = match self.boot_mode {
             Some(mode) => mode,
             None => self.reported_mode().await?.unwrap_or(BootMode::Uefi),
         };
-        self.write_flags(with_mode(flags, mode), device, entitled).await
+        if device == BootDevice::Disk && mode == BootMode::Uefi {
+            let profile = self.profile().await?;
+            selector = if is_installed && profile.keeps_uefi_boot_order {
+                0
+            } else {
+                profile.ipmi_uefi_disk
+            };
+        }
+        self.write_flags(with_mode(flags, mode), selector, entitled).await
     }
 
     /// The first two data bytes, which follow the parameter's version and number.

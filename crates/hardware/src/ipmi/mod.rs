@@ -4,19 +4,25 @@
 mod boot;
 mod bridging;
 mod console;
+mod health;
 mod tool;
 
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use serde_json::{Map, Value};
 
+use crate::bmc::Outcome;
 use crate::driver_info::{number, required, text, wrong};
-use crate::poll::{POWER_LIMIT, until};
+use crate::health::printable;
+use crate::poll::{POWER_LIMIT, paced};
+use crate::profile::Profile;
 use crate::{
-    Bmc, BootDevice, BootMode, Entitled, Firmware, FirmwareChange, HardwareError, Indicator,
-    SerialConsole, SystemInfo,
+    Bmc, BootDevice, BootMode, Entitled, Firmware, FirmwareChange, HardwareError, HealthReport,
+    Indicator, SerialConsole, Summary, SystemInfo,
 };
 use tool::Tool;
 
@@ -29,6 +35,9 @@ const CIPHER_SUITE_DEFAULT: u64 = 17;
 
 /// Highest number of a cipher suite (IPMI 2.0, table 22-20).
 const CIPHER_SUITE_MAX: u64 = 17;
+
+/// Pauses between reads of the power state. Each read opens a session, and old BMCs fail if those come quickly.
+const POLL_PAUSES: RangeInclusive<Duration> = Duration::from_secs(2)..=Duration::from_secs(5);
 
 /// What `ipmitool -L` takes.
 const PRIV_LEVELS: [&str; 4] = ["ADMINISTRATOR", "OPERATOR", "USER", "CALLBACK"];
@@ -53,6 +62,8 @@ pub struct Machine {
     tool: Tool,
     /// See [`Machine::with_boot_mode`].
     boot_mode: Option<BootMode>,
+    /// `bmc_profile`.
+    profile: Option<&'static Profile>,
 }
 
 impl Ipmi {
@@ -68,6 +79,14 @@ impl Ipmi {
             return Err(wrong("ipmi_priv_level", &level.into(), reason));
         }
         let cipher_suite = number(driver_info, "ipmi_cipher_suite", CIPHER_SUITE_MAX)?;
+        let is_legacy =
+            match driver_info.get("ipmi_protocol_version").filter(|version| !version.is_null()) {
+                Some(version) if *version == "1.5" || *version == 1.5 => true,
+                Some(version) if *version != "2.0" && version.as_f64() != Some(2.0) => {
+                    return Err(wrong("ipmi_protocol_version", version, "is neither 1.5 nor 2.0"));
+                }
+                Some(_) | None => false,
+            };
         Ok(Machine {
             tool: Tool {
                 program: self.program.clone(),
@@ -75,6 +94,11 @@ impl Ipmi {
                 port: number(driver_info, "ipmi_port", u16::MAX.into())?.unwrap_or(PORT_DEFAULT),
                 username: text(driver_info, "ipmi_username")?.unwrap_or_default().to_owned(),
                 password: text(driver_info, "ipmi_password")?.unwrap_or_default().to_owned(),
+                is_legacy,
+                kg_key: text(driver_info, "ipmi_hex_kg_key")?
+                    .map(kg_key)
+                    .transpose()?
+                    .filter(|key| !key.is_empty()),
                 cipher_suite: cipher_suite.unwrap_or(CIPHER_SUITE_DEFAULT),
                 has_fallback: cipher_suite.is_none(),
                 uses_fallback: std::sync::Arc::default(),
@@ -82,8 +106,29 @@ impl Ipmi {
                 bridging: bridging::options(driver_info)?,
             },
             boot_mode: None,
+            profile: Profile::configured(driver_info)?,
         })
     }
+}
+
+/// The key is passed in the environment, which cannot hold a zero byte. Those at the end are only padding.
+fn kg_key(digits: &str) -> Result<Vec<u8>, HardwareError> {
+    let refuse = |reason| wrong("ipmi_hex_kg_key", &digits.into(), reason);
+    let mut key = hex::decode(digits.trim_start_matches("0x"))
+        .map_err(|_| refuse("is not an even number of hexadecimal digits"))?;
+    while key.pop_if(|byte| *byte == 0).is_some() {}
+    if key.len() > 20 || key.contains(&0) {
+        return Err(refuse(
+            "has more than 20 bytes, or a zero byte before its end; set another key in the BMC",
+        ));
+    }
+    Ok(key)
+}
+
+/// The value of a `name : value` line.
+fn field<'a>(output: &'a str, name: &str) -> Option<&'a str> {
+    let mut fields = output.lines().filter_map(|line| line.split_once(':'));
+    fields.find(|(key, _)| key.trim() == name).map(|(_, value)| value.trim())
 }
 
 impl Machine {
@@ -100,8 +145,10 @@ impl Machine {
         let order = ["chassis", "power", word];
         entitled().await;
         self.tool.run(&order).await?;
-        let reached =
-            until(POWER_LIMIT, || async { Ok((self.power().await? == on).then_some(())) }).await?;
+        let reached = paced(POWER_LIMIT, POLL_PAUSES, || async {
+            Ok((self.power().await? == on).then_some(()))
+        })
+        .await?;
         reached.ok_or_else(|| {
             let limit = POWER_LIMIT.as_secs();
             let answer = format!("accepted, but {limit} s later the power is as it was");
@@ -144,10 +191,37 @@ impl Machine {
     /// Of firmware, IPMI knows the BMC's own version (IPMI 2.0, 20.1).
     async fn read_firmware(&self) -> Result<Firmware, HardwareError> {
         let said = self.tool.run(&["mc", "info"]).await?;
-        let line = said.lines().find_map(|line| line.strip_prefix("Firmware Revision"));
-        let version = line.and_then(|line| line.split_once(':')).map(|(_, version)| version.trim());
+        let version = field(&said, "Firmware Revision");
         let components = version.map(|version| ("BMC".to_owned(), version.to_owned()));
         Ok(Firmware { components: components.into_iter().collect(), ..Firmware::default() })
+    }
+
+    /// The vendor profile that the node names, or else the one of the BMC's manufacturer.
+    async fn profile(&self) -> Result<&'static Profile, HardwareError> {
+        if let Some(profile) = self.profile {
+            return Ok(profile);
+        }
+        let output = match self.tool.run(&["mc", "info"]).await {
+            Err(error) if !error.is_retryable() => String::new(),
+            output => output?,
+        };
+        Ok(Profile::of_ipmi(
+            field(&output, "Manufacturer ID")
+                .and_then(|number| number.parse().ok())
+                .unwrap_or_default(),
+        ))
+    }
+
+    async fn read_summary(&self) -> Summary {
+        let fru = self.tool.run(&["fru", "print", "0"]).await.unwrap_or_default();
+        let either = |one, other| {
+            printable(field(&fru, one).or_else(|| field(&fru, other)).unwrap_or_default())
+        };
+        Summary {
+            vendor: either("Product Manufacturer", "Board Mfg"),
+            product: either("Product Name", "Board Product"),
+            ..Summary::default()
+        }
     }
 
     /// Get System GUID (IPMI 2.0, 22.14) and the FRU's serial numbers. BMCs need not have either.
@@ -179,7 +253,24 @@ impl Bmc for Machine {
         device: BootDevice,
         entitled: Entitled<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
-        self.boot_from(device, entitled).boxed()
+        self.boot_from(device, false, entitled).boxed()
+    }
+
+    fn boot_installed_system<'a>(&'a self, entitled: Entitled<'a>) -> Outcome<'a, ()> {
+        self.boot_from(BootDevice::Disk, true, entitled).boxed()
+    }
+
+    fn summary(&self) -> Outcome<'_, Summary> {
+        self.read_summary().map(Ok).boxed()
+    }
+
+    fn health(&self) -> Outcome<'_, HealthReport> {
+        async {
+            // Finds the cipher suite, and a wrong password.
+            self.power().await?;
+            health::read(&self.tool).await
+        }
+        .boxed()
     }
 
     fn set_boot_iso<'a>(

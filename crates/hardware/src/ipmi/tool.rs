@@ -1,5 +1,7 @@
 //! Running `ipmitool`.
 
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 use std::process::{ExitStatus, Output, Stdio};
 use std::sync::Arc;
@@ -30,12 +32,22 @@ pub(super) const COMMAND_LIMIT: Duration = Duration::from_secs(30);
 const COMPLAINT_CHARS_MAX: usize = 400;
 
 /// What `ipmitool` says when the same command will fail again, and what the operator may do about it. Everything else may
-/// pass: a BMC that is busy, starting or unreachable is told from one that refuses a password by nothing.
+/// be transient.
 const FINAL: &[(&str, &str)] = &[
     ("authentication algorithm", CIPHER_ADVICE),
     ("no matching cipher suite", CIPHER_ADVICE),
+    ("integrity algorithm", CIPHER_ADVICE),
+    ("unsupported cipher suite", CIPHER_ADVICE),
+    // Supermicro's answer to a suite that it lacks.
+    ("open session response message : invalid role", CIPHER_ADVICE),
+    ("rakp 2 hmac is invalid", "; the BMC rejects the login; see driver_info.ipmi_password"),
+    (
+        "rakp 4 message has invalid integrity check value",
+        "; the BMC rejects the login; see driver_info.ipmi_hex_kg_key",
+    ),
+    ("invalid user name", "; the BMC rejects the login; see driver_info.ipmi_username"),
     ("insufficient privilege", "; see driver_info.ipmi_priv_level"),
-    ("unauthorized name", "; see driver_info.ipmi_username"),
+    ("unauthorized name", "; the BMC rejects the login; see driver_info.ipmi_username"),
     ("invalid command", ""),
     ("invalid data field in request", "; the BMC cannot do that"),
     ("sol payload disabled", "; Serial-over-LAN is switched off in the BMC"),
@@ -51,6 +63,10 @@ pub(super) struct Tool {
     pub(super) port: u64,
     pub(super) username: String,
     pub(super) password: String,
+    /// IPMI 1.5, which has no cipher suites.
+    pub(super) is_legacy: bool,
+    /// The BMC key of two-key authentication.
+    pub(super) kg_key: Option<Vec<u8>>,
     pub(super) cipher_suite: u64,
     /// No suite was configured, so the one that old BMCs have is tried too.
     pub(super) has_fallback: bool,
@@ -87,8 +103,13 @@ impl Tool {
     async fn run_once(&self, command: &[&str]) -> Result<String, HardwareError> {
         let failed_to_run =
             |source| HardwareError::Program { program: self.program.clone(), source };
+        let mut program = Command::new(&self.program);
+        // Only the verbose output tells a wrong password from a BMC that is unreachable. It changes the format of lists.
+        if !command.contains(&"elist") {
+            program.arg("-v");
+        }
         let child = self
-            .told(Command::new(&self.program), command)
+            .told(program, command)
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -119,8 +140,18 @@ impl Tool {
         } else {
             self.cipher_suite
         };
+        if let Some(key) = &self.kg_key {
+            program.arg("-K").env("IPMI_KGKEY", OsStr::from_bytes(key));
+        }
         program
-            .args(["-I", "lanplus", "-H", &self.address, "-p", &self.port.to_string()])
+            .args([
+                "-I",
+                if self.is_legacy { "lan" } else { "lanplus" },
+                "-H",
+                &self.address,
+                "-p",
+                &self.port.to_string(),
+            ])
             .args(["-U", &self.username, "-L", &self.priv_level])
             .args(["-C", &cipher_suite.to_string(), "-N", seconds, "-R", times])
             .args(&self.bridging)
@@ -140,7 +171,14 @@ impl Tool {
         status: ExitStatus,
         said: &str,
     ) -> HardwareError {
-        let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
+        // In verbose mode, probes that most BMCs refuse come before the command.
+        let said = said
+            .rsplit_once("Discovered IPMB address")
+            .map_or(said, |(_, rest)| rest.split_once('\n').unwrap_or_default().1);
+        let lines = said.lines().filter(|line| {
+            !["Loading IANA", "RAW REQ", "RAW RSP"].iter().any(|noise| line.starts_with(noise))
+        });
+        let said = lines.flat_map(str::split_whitespace).collect::<Vec<_>>().join(" ");
         let said = said.chars().filter(|char| !char.is_control()).take(COMPLAINT_CHARS_MAX);
         let said: String = said.collect();
         let lower = said.to_ascii_lowercase();

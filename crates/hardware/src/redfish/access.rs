@@ -7,10 +7,14 @@ use super::trust::Trust;
 use crate::HardwareError;
 use crate::driver_info::{required, text, wrong};
 
+const ROOT: &str = "/redfish/v1";
+
 /// What `driver_info` says of a BMC.
 pub(super) struct Access {
     /// Scheme, host and port.
     pub(super) origin: Url,
+    /// The path of the service root.
+    pub(super) root_path: String,
     pub(super) system_path: Option<String>,
     pub(super) login: Option<Login>,
     pub(super) trust: Trust,
@@ -55,12 +59,23 @@ impl Access {
         let password = text(info, "redfish_password")?.unwrap_or_default().to_owned();
         let username = text(info, "redfish_username")?;
         let login = username.map(|username| Login { username: username.to_owned(), password, way });
-        Ok(Self { origin: origin(address)?, system_path, login, trust: Trust::read(info)? })
+        let mut origin = url(address)?;
+        let (root_path, system_in_address) = split_path(origin.path());
+        origin.set_path("/");
+        let system_path = system_path.or(system_in_address);
+        Ok(Self { origin, root_path, system_path, login, trust: Trust::read(info)? })
     }
 }
 
-/// The BMC's scheme, host and port; `https` unless told.
-fn origin(address: &str) -> Result<Url, HardwareError> {
+/// The service root and the system that the path of an address names.
+fn split_path(path: &str) -> (String, Option<String>) {
+    let Some((prefix, rest)) = path.split_once(ROOT) else { return (format!("{ROOT}/"), None) };
+    let is_system = rest.trim_matches('/').to_ascii_lowercase().starts_with("systems/");
+    (format!("{prefix}{ROOT}/"), is_system.then(|| path.to_owned()))
+}
+
+/// The address as a URL. The default scheme is `https`.
+fn url(address: &str) -> Result<Url, HardwareError> {
     let refuse = |reason| Err(wrong("redfish_address", &address.into(), reason));
     let full =
         if address.contains("://") { address.to_owned() } else { format!("https://{address}") };
@@ -68,7 +83,13 @@ fn origin(address: &str) -> Result<Url, HardwareError> {
         Ok(url) if !url.username().is_empty() || url.password().is_some() => {
             refuse("holds a login; it belongs in redfish_username and redfish_password")
         }
-        Ok(url) if matches!(url.scheme(), "http" | "https") && url.path() == "/" => Ok(url),
+        Ok(url)
+            if matches!(url.scheme(), "http" | "https")
+                && (["/", "/redfish", "/redfish/"].contains(&url.path())
+                    || url.path().contains(ROOT)) =>
+        {
+            Ok(url)
+        }
         _ => refuse("is not an address such as https://10.0.0.1"),
     }
 }
@@ -112,10 +133,28 @@ mod tests {
             ),
             (
                 json!({"redfish_address": "bmc", "redfish_verify_ca": "maybe"}),
-                "driver_info.redfish_verify_ca `maybe` is neither true, nor false, nor the absolute path of a PEM file",
+                "driver_info.redfish_verify_ca `maybe` is none of true, false, sha256:FINGERPRINT and the absolute path of a PEM file",
             ),
         ] {
             assert_eq!(read(&info).err().as_deref(), Some(expected), "{info}");
+        }
+    }
+
+    #[test]
+    fn an_address_may_name_the_service_root_or_the_system() {
+        for (address, root, system) in [
+            ("https://bmc/redfish/v1", "/redfish/v1/", None),
+            ("bmc/redfish/v1/Systems/", "/redfish/v1/", None),
+            ("https://bmc/redfish/v1/Systems/1", "/redfish/v1/", Some("/redfish/v1/Systems/1")),
+            ("https://bmc/rack1/redfish/v1/", "/rack1/redfish/v1/", None),
+        ] {
+            let access = read(&json!({"redfish_address": address})).unwrap();
+            assert_eq!(access.origin.as_str(), "https://bmc/");
+            assert_eq!(
+                (access.root_path.as_str(), access.system_path.as_deref()),
+                (root, system),
+                "{address}"
+            );
         }
     }
 }

@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use crate::HardwareError;
 use crate::driver_info::MASK;
+use crate::error::LOGIN_ADVICE;
 
 /// Most of an answer that an error repeats, in characters. Errors are kept with the node.
 const QUOTED_CHARS_MAX: usize = 600;
@@ -22,6 +23,20 @@ const PASSING: [StatusCode; 6] = [
     StatusCode::TOO_EARLY,
     StatusCode::TOO_MANY_REQUESTS,
 ];
+
+/// Messages with which BMCs answer 400 to a request that they will accept later. Sources: sushy, `connector.py`; Ironic,
+/// `redfish/management.py`.
+const TRANSIENT_MESSAGES: [&str; 4] = [
+    // iDRAC: not ready after the previous operation; a job is running.
+    "SYS518",
+    "RAC0679",
+    // iLO.
+    "InvalidOperationForSystemState",
+    "UnableToModifyDuringSystemPOST",
+];
+
+/// iDRAC refuses changes while earlier ones wait in its job queue.
+pub(super) const PENDING_JOB_MESSAGES: [&str; 2] = ["SYS011", "LC068"];
 
 /// Which BMC was asked what.
 #[derive(Clone)]
@@ -76,18 +91,36 @@ impl Answer {
         if self.status.is_success() { Ok(self) } else { Err(self.refusal()) }
     }
 
-    fn refusal(&self) -> HardwareError {
+    /// Whether the BMC's response has one of these texts.
+    pub(super) fn mentions(&self, texts: &[&str]) -> bool {
+        let body = String::from_utf8_lossy(&self.body);
+        texts.iter().any(|text| body.contains(text))
+    }
+
+    /// Whether the BMC refused the request's form, so that another form may succeed and the same one will not.
+    pub(super) fn is_bad_request(&self) -> bool {
+        self.status == StatusCode::BAD_REQUEST && !self.mentions(&TRANSIENT_MESSAGES)
+    }
+
+    pub(super) fn refusal(&self) -> HardwareError {
         let status = self.status;
         let retryable = match status {
             StatusCode::NOT_IMPLEMENTED | StatusCode::HTTP_VERSION_NOT_SUPPORTED => false,
-            _ => status.is_server_error() || PASSING.contains(&status),
+            _ => {
+                status.is_server_error()
+                    || PASSING.contains(&status)
+                    || self.mentions(&TRANSIENT_MESSAGES)
+            }
         };
         let words = self.words();
         let advice = match status {
             StatusCode::UNAUTHORIZED => {
-                " (see driver_info.redfish_username, redfish_password and redfish_auth_type)"
+                format!(" ({LOGIN_ADVICE}; see driver_info.redfish_username, redfish_password and redfish_auth_type)")
             }
-            _ => "",
+            _ if self.mentions(&PENDING_JOB_MESSAGES) => {
+                " (restart the machine to run its pending jobs, or delete them with the step management.clear_job_queue)".to_owned()
+            }
+            _ => String::new(),
         };
         let colon = if words.is_empty() { "" } else { ": " };
         self.request.failed(format!("{status}{advice}{colon}{words}"), retryable)
@@ -98,7 +131,9 @@ impl Answer {
         let json: Value = serde_json::from_slice(&self.body).unwrap_or_default();
         let error = &json["error"];
         let extended = error["@Message.ExtendedInfo"].as_array().into_iter().flatten();
-        let mut messages: Vec<_> = extended.filter_map(|info| info["Message"].as_str()).collect();
+        let mut messages: Vec<_> = extended
+            .filter_map(|info| info["Message"].as_str().or_else(|| info["MessageId"].as_str()))
+            .collect();
         if messages.is_empty() {
             messages.extend(error["message"].as_str());
         }

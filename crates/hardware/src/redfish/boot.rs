@@ -1,11 +1,10 @@
 //! What the machine boots next (DSP0268, `Boot` of `ComputerSystem`).
 
-use reqwest::StatusCode;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::quirks::{self, Quirks};
 use super::resource::Resource;
 use super::service::Service;
+use crate::profile::Profile;
 use crate::{BootDevice, BootMode, Entitled, HardwareError, NetworkProtocol};
 
 /// What is booted, and for how long.
@@ -13,7 +12,7 @@ use crate::{BootDevice, BootMode, Entitled, HardwareError, NetworkProtocol};
 pub(super) struct Source {
     medium: Medium,
     /// From now on, and not only once.
-    lasting: bool,
+    pub(super) lasting: bool,
 }
 
 /// What is booted.
@@ -51,9 +50,9 @@ impl Source {
     }
 
     /// Redfish's words for it, the best first.
-    const fn targets(self, quirks: &Quirks) -> &'static [&'static str] {
+    const fn targets(self, profile: &Profile) -> &'static [&'static str] {
         match self.medium {
-            Medium::Cd => quirks.cd_sources,
+            Medium::Cd => profile.cd_sources,
             Medium::Disk => &["Hdd"],
             Medium::Setup => &["BiosSetup"],
             Medium::Network(NetworkProtocol::Pxe) => &["Pxe"],
@@ -62,6 +61,8 @@ impl Source {
     }
 }
 
+pub(super) const TARGET: &str = "/Boot/BootSourceOverrideTarget";
+const ENABLED: &str = "/Boot/BootSourceOverrideEnabled";
 const MODE: &str = "/Boot/BootSourceOverrideMode";
 
 /// Redfish's name for a boot mode.
@@ -78,7 +79,7 @@ async fn settings(service: &Service, system: &Resource) -> Result<Option<Resourc
         Some(path) => service.find(path).await?,
         None => None,
     };
-    Ok(settings.filter(|it| it.body.pointer("/Boot/BootSourceOverrideTarget").is_some()))
+    Ok(settings.filter(|it| it.body.pointer(TARGET).is_some()))
 }
 
 /// The mode of the next boot: a pending one, else the current one.
@@ -103,6 +104,7 @@ pub(super) async fn mode(
 pub(super) async fn set_mode(
     service: &Service,
     system: &Resource,
+    profile: &Profile,
     mode: BootMode,
     entitled: Entitled<'_>,
 ) -> Result<(), HardwareError> {
@@ -118,16 +120,55 @@ pub(super) async fn set_mode(
         }
         Some(_) | None => {}
     }
-    let mut boot = json!({"BootSourceOverrideMode": allowed(system, "BootSourceOverrideMode", mode_name(mode))?});
+    let minimal = json!({"BootSourceOverrideMode": allowed(system, "BootSourceOverrideMode", mode_name(mode))?});
     let place = settings.as_ref().unwrap_or(system);
-    if quirks::of(system)?.repeats_settings {
-        for key in ["BootSourceOverrideTarget", "BootSourceOverrideEnabled"] {
-            if let Some(value) = place.text(&format!("/Boot/{key}"))? {
-                boot[key] = value.into();
-            }
+    let mut full = minimal.clone();
+    for key in ["BootSourceOverrideTarget", "BootSourceOverrideEnabled"] {
+        if let Some(value) = place.text(&format!("/Boot/{key}"))? {
+            full[key] = value.into();
         }
     }
-    service.patch(place, &json!({"Boot": boot}), entitled).await?.accepted().map(drop)
+    patch_first(service, place, &forms(profile, minimal, full), entitled).await
+}
+
+/// Some BMCs refuse unchanged values, and others require them. The profile says which form to try first.
+fn forms(profile: &Profile, minimal: Value, full: Value) -> Vec<Value> {
+    let mut forms =
+        if profile.needs_full_boot_request { vec![full, minimal] } else { vec![minimal, full] };
+    forms.dedup();
+    forms
+}
+
+/// Sends forms of `Boot` until the BMC accepts one. The error is that of the first.
+async fn patch_first(
+    service: &Service,
+    place: &Resource,
+    forms: &[Value],
+    entitled: Entitled<'_>,
+) -> Result<(), HardwareError> {
+    let mut refused = None;
+    for boot in forms {
+        let answer = service.patch(place, &json!({"Boot": boot}), entitled).await?;
+        if !answer.is_bad_request() {
+            return answer.accepted().map(drop);
+        }
+        refused.get_or_insert(answer);
+    }
+    refused.map_or(Ok(()), |answer| Err(answer.refusal()))
+}
+
+/// The override target for a source, and the durations to try.
+pub(super) fn choose(
+    system: &Resource,
+    profile: &Profile,
+    source: Source,
+) -> Result<(&'static str, Vec<&'static str>), HardwareError> {
+    let target = allowed(system, "BootSourceOverrideTarget", source.targets(profile))?;
+    let best = allowed(system, "BootSourceOverrideEnabled", source.durations())?;
+    Ok((
+        target,
+        source.durations().iter().copied().skip_while(|duration| *duration != best).collect(),
+    ))
 }
 
 /// Sets the boot source override, and leaves the boot mode as it is. It is not read back: some BMCs show it from the next
@@ -135,33 +176,48 @@ pub(super) async fn set_mode(
 pub(super) async fn set_override(
     service: &Service,
     system: &Resource,
+    profile: &Profile,
     source: Source,
     entitled: Entitled<'_>,
 ) -> Result<(), HardwareError> {
-    let quirks = quirks::of(system)?;
     let settings = settings(service, system).await?;
     let place = settings.as_ref().unwrap_or(system);
-
-    let target = allowed(system, "BootSourceOverrideTarget", source.targets(quirks))?;
-    let mut refused = None;
-    for duration in source.durations() {
-        let mut boot = json!({"BootSourceOverrideTarget": target});
-        if quirks.repeats_settings
-            || system.text("/Boot/BootSourceOverrideEnabled")? != Some(duration)
-        {
-            boot["BootSourceOverrideEnabled"] = json!(duration);
+    let (target, durations) = choose(system, profile, source)?;
+    let mode = next_mode(system, settings.as_ref());
+    let mut all = Vec::new();
+    for duration in durations {
+        let mut full =
+            json!({"BootSourceOverrideTarget": target, "BootSourceOverrideEnabled": duration});
+        // A settings object may keep a value that the system has already used up.
+        let is_unchanged =
+            place.text(ENABLED)? == Some(duration) && system.text(ENABLED)? == Some(duration);
+        let minimal =
+            if is_unchanged { json!({"BootSourceOverrideTarget": target}) } else { full.clone() };
+        if let Some(mode) = mode {
+            full["BootSourceOverrideMode"] = mode_name(mode)[0].into();
         }
-        if let Some(mode) = next_mode(system, settings.as_ref()).filter(|_| quirks.repeats_settings)
-        {
-            boot["BootSourceOverrideMode"] = json!(mode_name(mode)[0]);
+        all.extend(forms(profile, minimal, full.clone()));
+        // A BMC that has the property without a value, and requires one, has a machine that knows only UEFI.
+        if mode.is_none() && place.body.pointer(MODE).is_some() && profile.needs_full_boot_request {
+            full["BootSourceOverrideMode"] = "UEFI".into();
+            all.push(full);
         }
-        let answer = service.patch(place, &json!({"Boot": boot}), entitled).await?;
-        if answer.status != StatusCode::BAD_REQUEST {
-            return answer.accepted().map(drop);
-        }
-        refused = Some(answer);
     }
-    refused.map_or(Ok(()), |answer| answer.accepted().map(drop))
+    patch_first(service, place, &all, entitled).await
+}
+
+/// Has the firmware follow its own boot order.
+pub(super) async fn clear_override(
+    service: &Service,
+    system: &Resource,
+    entitled: Entitled<'_>,
+) -> Result<(), HardwareError> {
+    let settings = settings(service, system).await?;
+    let place = settings.as_ref().unwrap_or(system);
+    if place.text(ENABLED)?.is_none_or(|enabled| enabled == "Disabled") {
+        return Ok(());
+    }
+    patch_first(service, place, &[json!({"BootSourceOverrideEnabled": "Disabled"})], entitled).await
 }
 
 /// The best of `values` that the BMC allows for a property. One that does not say what it allows is taken to allow all.
@@ -184,6 +240,7 @@ fn allowed(
 pub(super) async fn set_http_boot(
     service: &Service,
     system: &Resource,
+    profile: &Profile,
     iso: &str,
     source: Source,
     entitled: Entitled<'_>,
@@ -198,5 +255,5 @@ pub(super) async fn set_http_boot(
         .await?
         .accepted()?;
     let source = Source { medium: Medium::Network(NetworkProtocol::UefiHttp), ..source };
-    set_override(service, &service.get(&system.path).await?, source, entitled).await
+    set_override(service, &service.get(&system.path).await?, profile, source, entitled).await
 }

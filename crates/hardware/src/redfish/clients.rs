@@ -5,16 +5,47 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use bessemer_runtime::tls::trusting;
+use bessemer_runtime::tls::{pinning, trusting};
 use reqwest::Client;
 use reqwest::redirect::Policy;
+use serde_json::{Map, Value};
 
-use super::service::ANSWER_LIMIT;
 use super::trust::Trust;
 use crate::HardwareError;
+use crate::driver_info::{number, wrong};
 
-/// How long a BMC may take to accept a connection.
-const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+/// The longest timeout that a node can set.
+const TIMEOUT_SECONDS_MAX: u64 = 3600;
+
+/// How long a BMC may take.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct Timeouts {
+    /// For the connection and its TLS handshake.
+    pub connect: Duration,
+    /// For a whole request.
+    pub request: Duration,
+}
+
+impl Default for Timeouts {
+    /// The same as Ironic's.
+    fn default() -> Self {
+        Self { connect: Duration::from_secs(30), request: Duration::from_secs(60) }
+    }
+}
+
+impl Timeouts {
+    /// These timeouts, with those that the node sets in their place.
+    pub(super) fn of_node(self, info: &Map<String, Value>) -> Result<Self, HardwareError> {
+        let read = |key, default| match number(info, key, TIMEOUT_SECONDS_MAX)? {
+            Some(0) => Err(wrong(key, &info[key], "is less than 1 second")),
+            seconds => Ok(seconds.map_or(default, Duration::from_secs)),
+        };
+        Ok(Self {
+            connect: read("redfish_connect_timeout", self.connect)?,
+            request: read("redfish_request_timeout", self.request)?,
+        })
+    }
+}
 
 /// BMCs close idle connections themselves, some within 15 s; one that is closed while a request is sent costs an attempt.
 const IDLE_LIMIT: Duration = Duration::from_secs(10);
@@ -24,29 +55,30 @@ const REDIRECTIONS_MAX: usize = 3;
 
 /// HTTP clients, one for each [`Trust`]: they hold the open connections.
 #[derive(Clone, Default)]
-pub(super) struct Clients(Arc<Mutex<HashMap<Trust, Client>>>);
+pub(super) struct Clients(Arc<Mutex<HashMap<(Trust, Timeouts), Client>>>);
 
 impl Clients {
-    pub(super) fn get(&self, trust: &Trust) -> Result<Client, HardwareError> {
+    pub(super) fn get(&self, trust: &Trust, timeouts: Timeouts) -> Result<Client, HardwareError> {
         let mut clients = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(client) = clients.get(trust) {
+        let key = (trust.clone(), timeouts);
+        if let Some(client) = clients.get(&key) {
             return Ok(client.clone());
         }
-        let client = build(trust)?;
-        clients.insert(trust.clone(), client.clone());
+        let client = build(trust, timeouts)?;
+        clients.insert(key, client.clone());
         Ok(client)
     }
 }
 
-fn build(trust: &Trust) -> Result<Client, HardwareError> {
+fn build(trust: &Trust, timeouts: Timeouts) -> Result<Client, HardwareError> {
     let failed = |path: &Path, error: &dyn std::error::Error| HardwareError::Io {
         action: "use the certificates of",
         path: path.to_owned(),
         source: std::io::Error::other(error.to_string()),
     };
     let client = Client::builder()
-        .connect_timeout(CONNECT_LIMIT)
-        .timeout(ANSWER_LIMIT)
+        .connect_timeout(timeouts.connect)
+        .timeout(timeouts.request)
         .pool_idle_timeout(IDLE_LIMIT)
         .tcp_nodelay(true)
         // BMCs are in the conductor's own network; the environment's proxies are for others.
@@ -66,8 +98,15 @@ fn build(trust: &Trust) -> Result<Client, HardwareError> {
         Trust::System => client.build().map_err(|error| failed(Path::new("the system"), &error)),
         Trust::Anybody => client
             .tls_danger_accept_invalid_certs(true)
+            .tls_info(true)
             .build()
             .map_err(|error| failed(Path::new("nobody"), &error)),
+        Trust::Pinned(fingerprint) => {
+            let unusable =
+                |error: &dyn std::error::Error| failed(Path::new("the fingerprint"), error);
+            let tls = pinning(*fingerprint).map_err(|error| unusable(&error))?;
+            client.tls_backend_preconfigured(tls).build().map_err(|error| unusable(&error))
+        }
         Trust::These { path, pem } => {
             let tls = trusting(pem).map_err(|error| failed(path, &error))?;
             client.tls_backend_preconfigured(tls).build().map_err(|error| failed(path, &error))

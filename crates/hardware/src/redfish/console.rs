@@ -44,6 +44,13 @@ pub(super) async fn ipmi_port(
             let manager = service.get(&path).await?;
             let told = manager.texts("/SerialConsole/ConnectTypesSupported")?;
             ways.extend(told.into_iter().flatten().map(str::to_owned));
+            // iDRAC lists no way to its console, but has Serial-over-LAN whenever IPMI is enabled.
+            if ways.is_empty()
+                && let Some(protocols) = service.linked(&manager, "/NetworkProtocol").await?
+                && protocols.body["IPMI"]["ProtocolEnabled"] == true
+            {
+                return Ok(protocols.body["IPMI"]["Port"].as_u64());
+            }
         }
     }
     if ways.contains("IPMI") {

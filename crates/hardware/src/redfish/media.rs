@@ -1,236 +1,299 @@
-//! Virtual media (DSP0268, `VirtualMedia`).
+//! Choosing virtual drives, and preparing a boot from them or from something else.
 
-use std::time::Duration;
-
-use reqwest::{StatusCode, Url};
-use serde_json::{Map, Value, json};
-
+use super::boot::{self, Source};
+use super::drive::{Drive, Insertion, MEDIUM_TIMEOUT, Medium};
 use super::resource::Resource;
-use super::service::Service;
+use super::{Machine, ami, dell};
 use crate::poll::until;
-use crate::{Entitled, HardwareError};
+use crate::profile::Profile;
+use crate::{BootDevice, BootMode, Entitled, HardwareError};
 
-/// How long a BMC may take to show a medium as inserted or gone: Ironic's limit.
-const MEDIUM_LIMIT: Duration = Duration::from_secs(60);
-
-/// What a drive takes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Medium {
-    /// A CD or DVD, from which machines boot.
-    Cd,
-    /// A USB stick.
-    UsbStick,
+/// The same files at two base URLs.
+#[derive(Debug, Clone)]
+pub(super) struct Mirror {
+    pub(super) http: String,
+    pub(super) https: String,
 }
 
-impl Medium {
-    const fn types(self) -> &'static [&'static str] {
-        match self {
-            Self::Cd => &["CD", "DVD"],
-            Self::UsbStick => &["USBStick"],
+const HTTPS_ADVICE: &str = "; this BMC fetches virtual media only by HTTPS: add [http.https] to the conductor's \
+                            configuration, or use an https:// URL";
+
+/// What a machine is to boot next.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Next<'a> {
+    Iso { url: &'a str, config_drive: Option<&'a str>, lasting: bool },
+    Device(BootDevice),
+    InstalledSystem,
+}
+
+impl Machine {
+    /// The virtual drives: the system's, or else its managers', where they were before Redfish 2021.
+    pub(super) async fn drives(&self, system: &Resource) -> Result<Vec<Drive>, HardwareError> {
+        let own = self.drives_of(system).await?;
+        if !own.is_empty() {
+            return Ok(own);
         }
+        for manager in self.service.each(&system.links("/Links/ManagedBy")?).await? {
+            let drives = self.drives_of(&manager).await?;
+            if !drives.is_empty() {
+                return Ok(drives);
+            }
+        }
+        Ok(Vec::new())
     }
-}
 
-/// A virtual drive.
-pub(super) struct Drive {
-    pub(super) resource: Resource,
-    types: Vec<String>,
-}
-
-impl Drive {
-    pub(super) fn takes(&self, medium: Medium) -> bool {
-        let is_one = |of: &String| medium.types().iter().any(|it| of.eq_ignore_ascii_case(it));
-        self.types.iter().any(is_one)
+    /// Empty unless one of them takes CDs.
+    async fn drives_of(&self, owner: &Resource) -> Result<Vec<Drive>, HardwareError> {
+        let mut drives: Vec<_> =
+            self.service.members(owner, "/VirtualMedia").await?.into_iter().map(Drive).collect();
+        let has_cd = drives.iter().any(|drive| drive.takes(Medium::Cd));
+        drives.retain(|drive| has_cd && (drive.takes(Medium::Cd) || drive.takes(Medium::UsbStick)));
+        Ok(drives)
     }
-}
 
-const INSERT: &str = "/Actions/#VirtualMedia.InsertMedia/target";
-const EJECT: &str = "/Actions/#VirtualMedia.EjectMedia/target";
-
-/// The virtual drives that take CDs or USB sticks: the system's, or else its managers', where they were before Redfish 2021.
-pub(super) async fn drives(
-    service: &Service,
-    system: &Resource,
-) -> Result<Vec<Drive>, HardwareError> {
-    let drives = drives_of(service, system).await?;
-    if drives.iter().any(|drive| drive.takes(Medium::Cd)) {
-        return Ok(drives);
-    }
-    for path in system.links("/Links/ManagedBy")? {
-        let manager = service.get(&path).await?;
-        let drives = drives_of(service, &manager).await?;
-        if drives.iter().any(|drive| drive.takes(Medium::Cd)) {
+    /// The same when a medium is to be inserted, so that having none is an error.
+    async fn required_drives(
+        &self,
+        system: &Resource,
+        entitled: Entitled<'_>,
+    ) -> Result<Vec<Drive>, HardwareError> {
+        let drives = self.drives(system).await?;
+        if !drives.is_empty() {
             return Ok(drives);
         }
-    }
-    Ok(Vec::new())
-}
-
-async fn drives_of(service: &Service, owner: &Resource) -> Result<Vec<Drive>, HardwareError> {
-    let mut drives = Vec::new();
-    let Some(path) = owner.link("/VirtualMedia")? else { return Ok(drives) };
-    let Some(collection) = service.find(path).await? else { return Ok(drives) };
-    for path in collection.links("/Members")? {
-        let resource = service.get(&path).await?;
-        let types = resource.texts("/MediaTypes")?.unwrap_or_default();
-        let drive = Drive { types: types.into_iter().map(str::to_owned).collect(), resource };
-        if [Medium::Cd, Medium::UsbStick].into_iter().any(|medium| drive.takes(medium)) {
-            drives.push(drive);
-        }
-    }
-    Ok(drives)
-}
-
-/// Has the image in one of the drives, whose path is returned, and no medium in any other of them.
-pub(super) async fn insert(
-    service: &Service,
-    system: &Resource,
-    drives: Vec<&Drive>,
-    medium: Medium,
-    iso: &str,
-    entitled: Entitled<'_>,
-) -> Result<String, HardwareError> {
-    let drives: Vec<_> = drives.into_iter().map(|drive| &drive.resource).collect();
-    let mut chosen = None;
-    for drive in &drives {
-        if is_inserted(drive)? && drive.text("/Image")? == Some(iso) {
-            chosen = Some(*drive);
-        }
-    }
-    let is_there = chosen.is_some();
-    let Some(chosen) = chosen.or_else(|| drives.first().copied()) else {
-        let words = match medium {
-            Medium::Cd => "neither the system nor its managers have a virtual drive for CDs",
-            Medium::UsbStick => {
-                "there is no second virtual drive, for a USB stick, in which a config drive could be"
-            }
-        };
-        return Err(system.request.failed(words, false));
-    };
-    for drive in &drives {
-        if !is_there || drive.path != chosen.path {
-            eject(service, drive, entitled).await?;
-        }
-    }
-    if is_there {
-        return Ok(chosen.path.clone());
-    }
-    let inserted = match chosen.text(INSERT)? {
-        Some(target) => insert_by_action(service, target, iso, entitled).await,
-        None => insert_by_patch(service, chosen, iso, entitled).await,
-    };
-    let answer = match inserted {
-        Ok(answer) => answer,
-        Err(refused) => {
-            // Some BMCs show a medium late: that of an order before this one, whose end we did not hear.
-            let drive = service.get(&chosen.path).await?;
-            return match (is_inserted(&drive)?, drive.text("/Image")?) {
-                (true, Some(image)) if image == iso => Ok(chosen.path.clone()),
-                (true, _) => Err(drive.request.failed("it holds another medium by now", true)),
-                (false, _) => Err(refused),
+        let manager = self.service.manager(system).await?;
+        if let Some(switch) = manager.as_ref().and_then(ami::remote_media_switch) {
+            ami::enable_remote_media(&self.service, &switch, entitled).await?;
+            let look = || async {
+                Ok(Some(self.drives(system).await?).filter(|drives| !drives.is_empty()))
             };
+            if let Some(drives) = until(MEDIUM_TIMEOUT, look).await? {
+                return Ok(drives);
+            }
         }
-    };
-    wait_until(service, chosen, true).await?.ok_or_else(|| {
-        let limit = MEDIUM_LIMIT.as_secs();
-        answer.failed(format!("accepted, but {limit} s later the drive shows no medium"), true)
-    })?;
-    Ok(chosen.path.clone())
-}
-
-async fn insert_by_patch(
-    service: &Service,
-    drive: &Resource,
-    iso: &str,
-    entitled: Entitled<'_>,
-) -> Result<super::answer::Request, HardwareError> {
-    let body = json!({"Image": iso, "Inserted": true, "WriteProtected": true});
-    // Read again: to eject the medium that was there has changed the drive's ETag.
-    let drive = service.get(&drive.path).await?;
-    Ok(service.patch(&drive, &body, entitled).await?.accepted()?.request)
-}
-
-/// BMCs differ in the optional parameters that they know and in those that they demand, and name them when they refuse:
-/// what was sent is left out then, what was not is added.
-async fn insert_by_action(
-    service: &Service,
-    target: &str,
-    iso: &str,
-    entitled: Entitled<'_>,
-) -> Result<super::answer::Request, HardwareError> {
-    let scheme = Url::parse(iso).map(|url| url.scheme().to_ascii_uppercase()).unwrap_or_default();
-    let mut optional = vec![
-        ("TransferProtocolType", json!(scheme)),
-        ("TransferMethod", json!("Stream")),
-        ("WriteProtected", json!(true)),
-        ("Inserted", json!(true)),
-    ];
-    let mut body = Map::from_iter([("Image".to_owned(), json!(iso))]);
-    for (key, value) in &optional[2..] {
-        body.insert((*key).to_owned(), value.clone());
+        Err(self.why_no_drive(system).await)
     }
-    loop {
-        let answer = service.post(target, &Value::Object(body.clone()), entitled).await?;
-        let words = answer.words_and_arguments();
-        let named = optional.iter().position(|(key, _)| words.contains(key));
-        match named {
-            Some(place) if answer.status == StatusCode::BAD_REQUEST => {
-                let (key, value) = optional.remove(place);
-                if body.remove(key).is_none() {
-                    body.insert(key.to_owned(), value);
+
+    /// The BMC's own refusal, such as for a missing licence, if there is one.
+    pub(super) async fn why_no_drive(&self, system: &Resource) -> HardwareError {
+        let manager = self.service.manager(system).await.ok().flatten();
+        for owner in std::iter::once(system).chain(&manager) {
+            if let Ok(Some(path)) = owner.link("/VirtualMedia")
+                && let Err(error) = self.service.find(path).await
+            {
+                return error;
+            }
+        }
+        system.request.failed("neither the system nor its managers have a virtual drive for CDs; use boot interface ipxe", false)
+    }
+
+    /// The URLs at which the BMC may fetch an image, in the order in which they are tried.
+    fn urls(&self, profile: &Profile, url: &str) -> Vec<String> {
+        let mirrored = self.mirror.as_ref().and_then(|Mirror { http, https }| {
+            url.strip_prefix(http.as_str())
+                .filter(|path| path.starts_with('/'))
+                .map(|path| format!("{https}{path}"))
+        });
+        match mirrored {
+            Some(https) if self.needs_https_media => vec![https],
+            Some(https) if profile.needs_https_media => vec![https, url.to_owned()],
+            Some(https) => vec![url.to_owned(), https],
+            None => vec![url.to_owned()],
+        }
+    }
+
+    /// Has the image in one of the drives, and no medium in the others. Returns that drive.
+    async fn insert<'a>(
+        &self,
+        mut drives: Vec<&'a Drive>,
+        profile: &Profile,
+        url: &str,
+        entitled: Entitled<'_>,
+    ) -> Result<Option<&'a Drive>, HardwareError> {
+        let urls = self.urls(profile, url);
+        let mut holder = None;
+        for drive in &drives {
+            if holder.is_none() && drive.holds(&urls)? {
+                holder = Some(*drive);
+            } else {
+                drive.eject(&self.service, entitled).await?;
+            }
+        }
+        if holder.is_some() {
+            return Ok(holder);
+        }
+        drives.sort_by_key(|drive| {
+            (!drive.0.id().starts_with(profile.drive_prefix), drive.lacks_insert_action())
+        });
+        let mut refusal = None;
+        for drive in drives {
+            for url in &urls {
+                match drive.insert(&self.service, url, entitled).await? {
+                    Insertion::Done => return Ok(Some(drive)),
+                    Insertion::Refused(error) => drop(refusal.get_or_insert(error)),
                 }
             }
-            _ => return Ok(answer.accepted()?.request),
         }
+        if let Some(HardwareError::Bmc { answer, .. }) = &mut refusal
+            && profile.needs_https_media
+            && urls[0].starts_with("http://")
+        {
+            answer.push_str(HTTPS_ADVICE);
+        }
+        refusal.map_or(Ok(None), Err)
+    }
+
+    async fn eject<'a>(
+        &self,
+        drives: impl IntoIterator<Item = &'a Drive>,
+        entitled: Entitled<'_>,
+    ) -> Result<(), HardwareError> {
+        let drives: Vec<_> = drives.into_iter().collect();
+        for drive in drives {
+            drive.eject(&self.service, entitled).await?;
+        }
+        Ok(())
+    }
+
+    /// Changes the medium in the CD drive, and nothing else.
+    pub(super) async fn change_cd(
+        &self,
+        image: Option<&str>,
+        entitled: Entitled<'_>,
+    ) -> Result<(), HardwareError> {
+        let system = self.system().await?;
+        let Some(image) = image else {
+            return self.eject(taking(&self.drives(&system).await?, Medium::Cd), entitled).await;
+        };
+        let drives = self.required_drives(&system, entitled).await?;
+        self.insert(taking(&drives, Medium::Cd), self.profile(&system).await?, image, entitled)
+            .await
+            .map(drop)
+    }
+
+    /// Sets what the machine boots next. Afterwards the virtual drives hold nothing but the ISO and its config drive.
+    pub(super) async fn prepare_boot(
+        &self,
+        next: Next<'_>,
+        entitled: Entitled<'_>,
+    ) -> Result<(), HardwareError> {
+        let (service, system) = (&self.service, self.system().await?);
+        let profile = self.profile(&system).await?;
+        // The media first: some BMCs refuse to boot from an empty drive.
+        match next {
+            Next::Iso { config_drive: Some(_), .. } if self.boots_by_http => {
+                let operation = "attach a config drive with boot_interface `redfish-https`";
+                return Err(HardwareError::NotSupported { driver: "redfish", operation });
+            }
+            Next::Iso { url, lasting, .. } if self.boots_by_http => {
+                return boot::set_http_boot(
+                    service,
+                    &system,
+                    profile,
+                    url,
+                    Source::cd(lasting),
+                    entitled,
+                )
+                .await;
+            }
+            Next::Iso { url, config_drive, .. } => {
+                self.attach(&system, profile, url, config_drive, entitled).await?
+            }
+            Next::Device(_) | Next::InstalledSystem => {
+                self.detach(&system, profile, entitled).await?
+            }
+        }
+        // A medium may have changed the system's ETag.
+        let system = service.get(&system.path).await?;
+        let source = match next {
+            Next::Iso { lasting, .. } if profile.boots_cd_by_dell_import => {
+                return dell::boot_virtual_cd(service, &system, lasting, entitled).await;
+            }
+            Next::InstalledSystem
+                if profile.keeps_uefi_boot_order
+                    && boot::mode(service, &system).await? != Some(BootMode::Bios) =>
+            {
+                return boot::clear_override(service, &system, entitled).await;
+            }
+            Next::Iso { lasting, .. } => Source::cd(lasting),
+            Next::InstalledSystem => BootDevice::Disk.into(),
+            Next::Device(device) => device.into(),
+        };
+        boot::set_override(service, &system, profile, source, entitled).await
+    }
+
+    /// See [`crate::Bmc::renew_boot_iso`].
+    pub(super) async fn renew_iso(
+        &self,
+        url: &str,
+        config_drive: Option<&str>,
+        entitled: Entitled<'_>,
+    ) -> Result<(), HardwareError> {
+        let system = self.system().await?;
+        let drives = self.drives(&system).await?;
+        if !taking(&drives, Medium::Cd).iter().any(|drive| drive.is_inserted().unwrap_or_default())
+        {
+            return self
+                .prepare_boot(Next::Iso { url, config_drive, lasting: true }, entitled)
+                .await;
+        }
+        let profile = self.profile(&system).await?;
+        if profile.boots_cd_by_dell_import
+            || system.label("/Boot/BootSourceOverrideEnabled") == "Continuous"
+        {
+            return Ok(());
+        }
+        boot::set_override(&self.service, &system, profile, Source::cd(true), entitled).await
+    }
+
+    async fn attach(
+        &self,
+        system: &Resource,
+        profile: &Profile,
+        iso: &str,
+        config_drive: Option<&str>,
+        entitled: Entitled<'_>,
+    ) -> Result<(), HardwareError> {
+        let drives = self.required_drives(system, entitled).await?;
+        // A drive that takes both kinds may already hold the config drive.
+        let stick_urls = config_drive.map(|url| self.urls(profile, url)).unwrap_or_default();
+        let mut cds = taking(&drives, Medium::Cd);
+        cds.retain(|drive| !drive.holds(&stick_urls).unwrap_or_default());
+        let cd = self.insert(cds, profile, iso, entitled).await?.map(|drive| drive.0.path.clone());
+        let cd = cd.ok_or_else(|| {
+            system.request.failed("the only virtual drive for CDs holds the config drive", false)
+        })?;
+        let mut others = self.drives(system).await?;
+        others.retain(|drive| drive.0.path != cd);
+        let Some(image) = config_drive else { return self.eject(&others, entitled).await };
+        let mut sticks = taking(&others, Medium::UsbStick);
+        if sticks.is_empty() {
+            // A config drive is an ISO file system, so it works in a second CD drive too.
+            sticks = taking(&others, Medium::Cd);
+        }
+        let missing = || {
+            system.request.failed("there is no second virtual drive, for a USB stick, in which a config drive could be", false)
+        };
+        self.insert(sticks, profile, image, entitled).await?.map(drop).ok_or_else(missing)
+    }
+
+    async fn detach(
+        &self,
+        system: &Resource,
+        profile: &Profile,
+        entitled: Entitled<'_>,
+    ) -> Result<(), HardwareError> {
+        let drives = self.drives(system).await?;
+        // Before the ejection, because the medium is the only sign that the setting may be in place.
+        if profile.boots_cd_by_dell_import
+            && drives.iter().any(|drive| drive.is_inserted().unwrap_or_default())
+        {
+            dell::boot_normally(&self.service, system, entitled).await?;
+        }
+        self.eject(&drives, entitled).await
     }
 }
 
-/// Has no medium in any of the drives.
-pub(super) async fn eject_all(
-    service: &Service,
-    drives: impl Iterator<Item = &Drive>,
-    entitled: Entitled<'_>,
-) -> Result<(), HardwareError> {
-    for drive in drives {
-        eject(service, &drive.resource, entitled).await?;
-    }
-    Ok(())
-}
-
-async fn eject(
-    service: &Service,
-    drive: &Resource,
-    entitled: Entitled<'_>,
-) -> Result<(), HardwareError> {
-    if !is_inserted(drive)? {
-        return Ok(());
-    }
-    let answer = match drive.text(EJECT)? {
-        Some(target) => service.post(target, &json!({}), entitled).await?,
-        None => service.patch(drive, &json!({"Image": null, "Inserted": false}), entitled).await?,
-    };
-    let request = answer.accepted()?.request;
-    wait_until(service, drive, false).await?.ok_or_else(|| {
-        let limit = MEDIUM_LIMIT.as_secs();
-        request.failed(format!("accepted, but {limit} s later the medium is still there"), true)
-    })
-}
-
-/// Waits until the drive has a medium, or none.
-async fn wait_until(
-    service: &Service,
-    drive: &Resource,
-    inserted: bool,
-) -> Result<Option<()>, HardwareError> {
-    let look = || async {
-        let drive = service.get(&drive.path).await?;
-        Ok((is_inserted(&drive)? == inserted).then_some(()))
-    };
-    until(MEDIUM_LIMIT, look).await
-}
-
-/// BMCs that know no `Inserted` have an `Image` while there is one.
-fn is_inserted(drive: &Resource) -> Result<bool, HardwareError> {
-    let image = drive.text("/Image")?.is_some_and(|image| !image.is_empty());
-    Ok(drive.flag("/Inserted")?.unwrap_or(image))
+fn taking(drives: &[Drive], medium: Medium) -> Vec<&Drive> {
+    drives.iter().filter(|drive| drive.takes(medium)).collect()
 }

@@ -2,36 +2,55 @@
 //! ISO in a virtual CD drive that the BMC fetches over HTTP.
 
 mod access;
+mod action;
+mod ami;
 mod answer;
 mod boot;
 mod clients;
+mod collection;
 mod console;
+mod dell;
+mod drive;
 mod firmware;
+mod health;
+mod huawei;
 mod indicator;
+mod inventory;
+mod manager;
 mod media;
 mod power;
-mod quirks;
+mod probe;
+mod record;
 mod registry;
 mod resource;
 mod service;
 mod session;
+mod storage;
 mod system;
+mod task;
 mod trust;
+mod update;
+
+use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use serde_json::{Map, Value};
 
+use crate::bmc::Outcome;
 use crate::driver_info::text;
 use crate::ipmi::Ipmi;
+use crate::profile::Profile;
 use crate::{
-    Bmc, BootDevice, BootMode, Entitled, Firmware, FirmwareChange, HardwareError, Indicator,
-    SerialConsole, SystemInfo,
+    Bmc, BootDevice, BootMode, Entitled, Firmware, FirmwareChange, FirmwareFile, HardwareError,
+    HealthReport, Indicator, Inventory, SerialConsole, StagedTask, Subscriptions, Summary,
+    SystemInfo, Update, Upkeep, Volume, WantedVolume,
 };
 use access::Access;
-use boot::Source;
 use clients::Clients;
-use media::Medium;
+pub use clients::Timeouts;
+use media::{Mirror, Next};
+pub use probe::{Finding, Probe};
 use service::Service;
 use session::Sessions;
 
@@ -42,6 +61,8 @@ pub struct Redfish {
     deploy_iso: Option<String>,
     /// For their serial consoles.
     ipmi: Ipmi,
+    mirror: Option<Mirror>,
+    timeouts: Timeouts,
     clients: Clients,
     sessions: Sessions,
 }
@@ -62,7 +83,14 @@ pub struct Machine {
     ipmi: Ipmi,
     /// What that is told of the same BMC.
     ipmi_info: Map<String, Value>,
+    /// Whether the node has keys of its own for that.
+    has_ipmi_keys: bool,
     boots_by_http: bool,
+    /// `bmc_profile`.
+    profile: Option<&'static Profile>,
+    mirror: Option<Mirror>,
+    /// `vmedia_transport_protocol`.
+    needs_https_media: bool,
 }
 
 impl std::fmt::Debug for Machine {
@@ -85,6 +113,23 @@ impl Redfish {
         Self { ipmi, ..self }
     }
 
+    /// The same, with these timeouts for nodes that set none.
+    #[must_use]
+    pub fn with_timeouts(self, timeouts: Timeouts) -> Self {
+        Self { timeouts, ..self }
+    }
+
+    /// The same, where every image below the URL `http` is also served below `https`, for BMCs that require it.
+    #[must_use]
+    pub fn with_https_mirror(self, http: String, https: String) -> Self {
+        Self { mirror: Some(Mirror { http, https }), ..self }
+    }
+
+    /// Ends the sessions that were not used for `idle`. BMCs have room for only a few.
+    pub async fn log_out(&self, idle: Duration) {
+        self.sessions.log_out(idle).await;
+    }
+
     /// The machine that a node's `driver_info` names, by Ironic's keys: `redfish_address`, `redfish_system_id`,
     /// `redfish_username`, `redfish_password`, `redfish_verify_ca`, `redfish_auth_type`, `deploy_iso`. For its serial console it may
     /// have keys of hardware type `ipmi`, too.
@@ -97,17 +142,26 @@ impl Redfish {
         let own_iso = [text(driver_info, "deploy_iso")?, text(driver_info, "redfish_deploy_iso")?];
         let own_iso = own_iso.into_iter().flatten().find(|iso| !iso.is_empty()).map(str::to_owned);
         let deploy_iso = own_iso.or_else(|| self.deploy_iso.clone());
-        let http = self.clients.get(&access.trust)?;
+        let http = self.clients.get(&access.trust, self.timeouts.of_node(driver_info)?)?;
         let service = Service::new(&access, http, self.sessions.clone(), deploy_iso.as_deref());
         let ipmi_info = console::ipmi_info(&access, driver_info);
         let ipmi = self.ipmi.clone();
+        let protocol = text(driver_info, "vmedia_transport_protocol")?;
+        let needs_https_media =
+            protocol.is_some_and(|protocol| protocol.eq_ignore_ascii_case("https"));
         Ok(Machine {
             service,
             system_path: access.system_path,
             deploy_iso,
             ipmi,
             ipmi_info,
+            has_ipmi_keys: driver_info
+                .keys()
+                .any(|key| key.starts_with("ipmi_") && key != "ipmi_verify_ca"),
             boots_by_http: false,
+            profile: Profile::configured(driver_info)?,
+            mirror: self.mirror.clone(),
+            needs_https_media,
         })
     }
 }
@@ -123,14 +177,18 @@ impl Machine {
         power::switch(&self.service, self.system().await?, way, entitled).await
     }
 
-    async fn prepare_boot(
+    async fn boot_from(
         &self,
         device: BootDevice,
         entitled: Entitled<'_>,
     ) -> Result<(), HardwareError> {
-        let iso = match (device, &self.deploy_iso) {
-            (BootDevice::Disk | BootDevice::Network { .. } | BootDevice::Setup, _) => None,
-            (BootDevice::Ramdisk, Some(iso)) => Some(iso),
+        let next = match (device, &self.deploy_iso) {
+            (BootDevice::Disk | BootDevice::Network { .. } | BootDevice::Setup, _) => {
+                Next::Device(device)
+            }
+            (BootDevice::Ramdisk, Some(url)) => {
+                Next::Iso { url, config_drive: None, lasting: false }
+            }
             (BootDevice::Ramdisk, None) => {
                 return Err(HardwareError::DriverInfoMissing {
                     key: "deploy_iso",
@@ -138,65 +196,40 @@ impl Machine {
                 });
             }
         };
-        self.prepare_media(iso.map(String::as_str), None, device.into(), entitled).await
+        self.prepare_boot(next, entitled).await
     }
 
-    async fn change_cd(
+    async fn change(
         &self,
-        image: Option<&str>,
+        change: FirmwareChange<'_>,
         entitled: Entitled<'_>,
     ) -> Result<(), HardwareError> {
-        let system = self.system().await?;
-        let drives = media::drives(&self.service, &system).await?;
-        let cds = drives.iter().filter(|drive| drive.takes(Medium::Cd));
-        let Some(image) = image else {
-            return media::eject_all(&self.service, cds, entitled).await;
-        };
-        media::insert(&self.service, &system, cds.collect(), Medium::Cd, image, entitled)
-            .await
-            .map(drop)
-    }
-
-    /// Has the machine boot from the ISO in its virtual CD drive, or from something else with no ISO in it. Nothing else is in any
-    /// virtual drive but the config drive.
-    async fn prepare_media(
-        &self,
-        iso: Option<&str>,
-        config_drive: Option<&str>,
-        source: Source,
-        entitled: Entitled<'_>,
-    ) -> Result<(), HardwareError> {
-        let system = self.system().await?;
-        if let Some(iso) = iso.filter(|_| self.boots_by_http) {
-            if config_drive.is_some() {
-                return Err(HardwareError::NotSupported {
-                    driver: "redfish",
-                    operation: "attach a config drive with boot_interface `redfish-https`",
-                });
+        let (service, system) = (&self.service, self.system().await?);
+        match change {
+            FirmwareChange::Bios(settings) => {
+                firmware::set_bios(
+                    service,
+                    &system,
+                    self.profile(&system).await?,
+                    settings,
+                    entitled,
+                )
+                .await
             }
-            return boot::set_http_boot(&self.service, &system, iso, source, entitled).await;
+            FirmwareChange::ResetBios => firmware::reset_bios(service, &system, entitled).await,
+            FirmwareChange::SecureBoot(enabled) => {
+                firmware::set_secure_boot(service, &system, enabled, entitled).await
+            }
+            FirmwareChange::Update { component, url } => {
+                match update::fetch(service, component, url, entitled).await? {
+                    Update::Done | Update::Staged(_) => Ok(()),
+                    Update::NeedsUpload => Err(system.request.failed(
+                        "the BMC cannot fetch this URL; the image must be uploaded",
+                        false,
+                    )),
+                }
+            }
         }
-        let drives = media::drives(&self.service, &system).await?;
-        // The medium first: some BMCs refuse to boot from an empty drive.
-        let cd = match iso {
-            Some(iso) => {
-                let cds = drives.iter().filter(|drive| drive.takes(Medium::Cd)).collect();
-                Some(media::insert(&self.service, &system, cds, Medium::Cd, iso, entitled).await?)
-            }
-            None => None,
-        };
-        let others = drives.iter().filter(|drive| cd.as_ref() != Some(&drive.resource.path));
-        match config_drive {
-            Some(image) => {
-                let sticks = others.filter(|drive| drive.takes(Medium::UsbStick)).collect();
-                let stick = Medium::UsbStick;
-                media::insert(&self.service, &system, sticks, stick, image, entitled).await?;
-            }
-            None => media::eject_all(&self.service, others, entitled).await?,
-        }
-        // Read again: the medium may have changed the system, and with it its ETag.
-        let system = self.service.get(&system.path).await?;
-        boot::set_override(&self.service, &system, source, entitled).await
     }
 }
 
@@ -210,7 +243,7 @@ impl Bmc for Machine {
         device: BootDevice,
         entitled: Entitled<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
-        self.prepare_boot(device, entitled).boxed()
+        self.boot_from(device, entitled).boxed()
     }
 
     fn set_boot_iso<'a>(
@@ -220,7 +253,7 @@ impl Bmc for Machine {
         lasting: bool,
         entitled: Entitled<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
-        self.prepare_media(Some(iso), config_drive, Source::cd(lasting), entitled).boxed()
+        self.prepare_boot(Next::Iso { url: iso, config_drive, lasting }, entitled).boxed()
     }
 
     fn set_virtual_media<'a>(
@@ -280,8 +313,12 @@ impl Bmc for Machine {
         mode: BootMode,
         entitled: Entitled<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
-        async move { boot::set_mode(&self.service, &self.system().await?, mode, entitled).await }
-            .boxed()
+        async move {
+            let system = self.system().await?;
+            boot::set_mode(&self.service, &system, self.profile(&system).await?, mode, entitled)
+                .await
+        }
+        .boxed()
     }
 
     fn firmware(&self) -> BoxFuture<'_, Result<Firmware, HardwareError>> {
@@ -293,10 +330,7 @@ impl Bmc for Machine {
         change: FirmwareChange<'a>,
         entitled: Entitled<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
-        async move {
-            firmware::change(&self.service, &self.system().await?, change, entitled).await
-        }
-        .boxed()
+        self.change(change, entitled).boxed()
     }
 
     fn serial_console(
@@ -304,7 +338,11 @@ impl Bmc for Machine {
         take_over: bool,
     ) -> BoxFuture<'_, Result<SerialConsole, HardwareError>> {
         async move {
-            let port = console::ipmi_port(&self.service, &self.system().await?).await?;
+            let port = match console::ipmi_port(&self.service, &self.system().await?).await {
+                // The operator knows better than the BMC's own list.
+                Err(error) if self.has_ipmi_keys && !error.is_retryable() => None,
+                port => port?,
+            };
             let mut info = self.ipmi_info.clone();
             if let Some(port) = port.map(Value::from) {
                 info.entry("ipmi_port").or_insert(port);
@@ -312,5 +350,101 @@ impl Bmc for Machine {
             self.ipmi.machine(&info)?.serial_console(take_over).await
         }
         .boxed()
+    }
+
+    fn boot_installed_system<'a>(&'a self, entitled: Entitled<'a>) -> Outcome<'a, ()> {
+        self.prepare_boot(Next::InstalledSystem, entitled).boxed()
+    }
+
+    fn renew_boot_iso<'a>(
+        &'a self,
+        iso: &'a str,
+        config_drive: Option<&'a str>,
+        entitled: Entitled<'a>,
+    ) -> Outcome<'a, ()> {
+        self.renew_iso(iso, config_drive, entitled).boxed()
+    }
+
+    fn summary(&self) -> Outcome<'_, Summary> {
+        async { inventory::summary(&self.service, &self.system().await?).await }.boxed()
+    }
+
+    fn inventory(&self) -> Outcome<'_, Inventory> {
+        async { inventory::read(&self.service, &self.system().await?).await }.boxed()
+    }
+
+    fn health(&self) -> Outcome<'_, HealthReport> {
+        async { health::read(&self.service, &self.system().await?).await }.boxed()
+    }
+
+    fn update_firmware<'a>(
+        &'a self,
+        component: &'a str,
+        url: &'a str,
+        entitled: Entitled<'a>,
+    ) -> Outcome<'a, Update> {
+        update::fetch(&self.service, component, url, entitled).boxed()
+    }
+
+    fn upload_firmware<'a>(
+        &'a self,
+        component: &'a str,
+        file: FirmwareFile,
+        entitled: Entitled<'a>,
+    ) -> Outcome<'a, Option<StagedTask>> {
+        update::upload(&self.service, component, file, entitled).boxed()
+    }
+
+    fn wait_for<'a>(&'a self, StagedTask(path): &'a StagedTask) -> Outcome<'a, ()> {
+        task::wait(&self.service, path, task::LONG_TIMEOUT).boxed()
+    }
+
+    fn volumes(&self) -> Outcome<'_, Vec<Volume>> {
+        async {
+            let all = storage::read(&self.service, &self.system().await?).await?;
+            Ok(all
+                .into_iter()
+                .filter(storage::Storage::has_raid)
+                .flat_map(|storage| storage.controller.volumes)
+                .collect())
+        }
+        .boxed()
+    }
+
+    fn match_volumes<'a>(&'a self, wanted: &'a [WantedVolume]) -> Outcome<'a, Vec<Option<Volume>>> {
+        async move { storage::matching(&self.service, &self.system().await?, wanted).await }.boxed()
+    }
+
+    fn create_volumes<'a>(
+        &'a self,
+        wanted: &'a [WantedVolume],
+        entitled: Entitled<'a>,
+    ) -> Outcome<'a, Vec<StagedTask>> {
+        async move { storage::create(&self.service, &self.system().await?, wanted, entitled).await }
+            .boxed()
+    }
+
+    fn delete_volumes<'a>(
+        &'a self,
+        keep: &'a [String],
+        entitled: Entitled<'a>,
+    ) -> Outcome<'a, Vec<StagedTask>> {
+        async move { storage::delete(&self.service, &self.system().await?, keep, entitled).await }
+            .boxed()
+    }
+
+    fn maintain<'a>(&'a self, upkeep: Upkeep, entitled: Entitled<'a>) -> Outcome<'a, ()> {
+        async move {
+            let system = self.system().await?;
+            match upkeep {
+                Upkeep::ClearJobs => dell::clear_jobs(&self.service, &system, entitled).await,
+                Upkeep::Restart => manager::restart(&self.service, &system, entitled).await,
+            }
+        }
+        .boxed()
+    }
+
+    fn subscriptions<'a>(&'a self, operation: Subscriptions<'a>) -> Outcome<'a, Value> {
+        manager::subscriptions(&self.service, operation).boxed()
     }
 }

@@ -3,6 +3,8 @@
 use reqwest::StatusCode;
 use serde_json::json;
 
+use super::action::Action;
+use super::answer::Answer;
 use super::resource::Resource;
 use super::service::Service;
 use crate::poll::{POWER_LIMIT, until};
@@ -18,7 +20,7 @@ pub(super) struct Way {
     /// `PowerState` in the end.
     wanted: &'static str,
     /// Kinds of reset that lead there, the best first. `PushPowerButton` is in none: it does the opposite when it is repeated.
-    resets: &'static [&'static str],
+    pub(super) resets: &'static [&'static str],
     /// `PowerState` of a machine that is being switched so, for which nothing is left to ask.
     on_the_way: Option<&'static str>,
 }
@@ -52,9 +54,7 @@ pub(super) async fn switch(
     }
     let mut request = system.request.clone();
     if Some(now) != on_the_way {
-        let target = target(&system)?;
-        let reset = reset_type(&system, resets)?;
-        let answer = service.post(target, &json!({"ResetType": reset}), entitled).await?;
+        let answer = send(service, &system, resets, entitled).await?;
         request = answer.request.clone();
         if answer.status.is_client_error() && answer.status != StatusCode::UNAUTHORIZED {
             // A BMC refuses what is already so, because somebody pressed the button or the order before was slow; and
@@ -92,30 +92,35 @@ pub(super) async fn inject_nmi(
         let answer = format!("PowerState is {now}; a machine gets an NMI only while it is {ON}");
         return Err(system.request.failed(answer, false));
     }
-    let reset = reset_type(&system, &["Nmi"])?;
-    service.post(target(&system)?, &json!({"ResetType": reset}), entitled).await?.accepted()?;
-    Ok(())
+    send(service, &system, &["Nmi"], entitled).await?.accepted().map(drop)
 }
 
-fn target(system: &Resource) -> Result<&str, HardwareError> {
-    let target = system.text("/Actions/#ComputerSystem.Reset/target")?;
-    system.required("/Actions/#ComputerSystem.Reset/target", target, false)
-}
-
-/// The best of `resets` that the BMC allows. One that does not say what it allows is taken to allow all.
-fn reset_type(
+async fn send(
+    service: &Service,
     system: &Resource,
-    resets: &'static [&'static str],
-) -> Result<&'static str, HardwareError> {
-    const ALLOWED: &str = "/Actions/#ComputerSystem.Reset/ResetType@Redfish.AllowableValues";
-    let Some(allowed) = system.texts(ALLOWED)?.filter(|allowed| !allowed.is_empty()) else {
-        return Ok(resets[0]);
-    };
-    resets.iter().copied().find(|reset| allowed.contains(reset)).ok_or_else(|| {
-        let wanted = resets.join(" or ");
-        let allowed = allowed.join(", ");
-        system.request.failed(format!("no ResetType {wanted} is allowed, only: {allowed}"), false)
-    })
+    resets: &[&'static str],
+    entitled: Entitled<'_>,
+) -> Result<Answer, HardwareError> {
+    let (target, reset) = choose(service, system, resets).await?;
+    service.post(&target, &json!({"ResetType": reset}), entitled).await
+}
+
+/// The action's target, and the first of `resets` that the BMC allows.
+pub(super) async fn choose(
+    service: &Service,
+    system: &Resource,
+    resets: &[&'static str],
+) -> Result<(String, &'static str), HardwareError> {
+    let action = Action::required(system, "ComputerSystem.Reset")?.with_info(service).await?;
+    let reset = resets.iter().copied().find(|reset| action.allows("ResetType", reset)).ok_or_else(
+        || {
+            let (wanted, allowed) = (resets.join(" or "), action.allowed("ResetType").join(", "));
+            system
+                .request
+                .failed(format!("no ResetType {wanted} is allowed, only: {allowed}"), false)
+        },
+    )?;
+    Ok((action.target, reset))
 }
 
 pub(super) async fn reset(
@@ -124,11 +129,6 @@ pub(super) async fn reset(
     gracefully: bool,
     entitled: Entitled<'_>,
 ) -> Result<(), HardwareError> {
-    let reset =
-        reset_type(system, if gracefully { &["GracefulRestart"] } else { &["ForceRestart"] })?;
-    service
-        .post(target(system)?, &json!({"ResetType": reset}), entitled)
-        .await?
-        .accepted()
-        .map(drop)
+    let resets = [if gracefully { "GracefulRestart" } else { "ForceRestart" }];
+    send(service, system, &resets, entitled).await?.accepted().map(drop)
 }

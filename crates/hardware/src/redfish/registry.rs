@@ -2,10 +2,8 @@
 
 use serde_json::{Map, Value};
 
-use super::firmware::linked;
 use super::resource::Resource;
 use super::service::Service;
-use super::session::SERVICE_ROOT;
 use crate::HardwareError;
 
 /// Redfish's properties of an attribute, and Ironic's names for them.
@@ -24,16 +22,16 @@ pub(super) async fn read(
     service: &Service,
     system: &Resource,
 ) -> Result<Map<String, Value>, HardwareError> {
-    let Some(bios) = linked(service, system, "/Bios").await? else { return Ok(Map::new()) };
-    let root = service.get(SERVICE_ROOT).await?;
+    let Some(bios) = service.linked(system, "/Bios").await? else { return Ok(Map::new()) };
+    let root = service.root().await?;
     let (Some(name), Some(files)) =
-        (bios.text("/AttributeRegistry")?, linked(service, &root, "/Registries").await?)
+        (bios.text("/AttributeRegistry")?, service.linked(&root, "/Registries").await?)
     else {
         return Ok(Map::new());
     };
     // BMCs disagree on whether a file's id includes the version.
     let stem = |name: &str| name.split('.').next().unwrap_or_default().to_owned();
-    let mut paths = files.links("/Members")?;
+    let mut paths = service.member_paths(files).await?;
     paths.sort_by_key(|path| !path.contains(&stem(name)));
     for path in paths {
         let Some(file) = service.find(&path).await? else { continue };

@@ -5,6 +5,7 @@ use serde_json::Value;
 
 use super::answer::Request;
 use crate::HardwareError;
+use crate::health::printable;
 
 /// Most of a wrong value that an error repeats, in characters.
 const QUOTED_CHARS_MAX: usize = 100;
@@ -23,6 +24,28 @@ impl Resource {
     /// The text at a JSON pointer (RFC 6901).
     pub(super) fn text(&self, pointer: &str) -> Result<Option<&str>, HardwareError> {
         self.at(pointer, "text", Value::as_str)
+    }
+
+    /// Descriptive text, which is empty if it is absent or not text.
+    pub(super) fn label(&self, pointer: &str) -> String {
+        label(&self.body, pointer)
+    }
+
+    /// A count or a size, which is 0 if it is absent or not a number.
+    pub(super) fn amount(&self, pointer: &str) -> u64 {
+        self.body.pointer(pointer).and_then(Value::as_u64).unwrap_or_default()
+    }
+
+    /// Its `Id`, or else the last part of its path.
+    pub(super) fn id(&self) -> String {
+        let last =
+            || self.path.trim_end_matches('/').rsplit('/').next().unwrap_or_default().to_owned();
+        Some(self.label("/Id")).filter(|id| !id.is_empty()).unwrap_or_else(last)
+    }
+
+    /// Whether it stands for an empty slot.
+    pub(super) fn is_absent(&self) -> bool {
+        self.label("/Status/State") == "Absent"
     }
 
     /// The truth value at a JSON pointer.
@@ -88,4 +111,14 @@ impl Resource {
 /// A pointer as a person writes it.
 fn name(pointer: &str) -> String {
     pointer.trim_start_matches('/').replace('/', ".")
+}
+
+/// See [`Resource::label`].
+pub(super) fn label(body: &Value, pointer: &str) -> String {
+    printable(body.pointer(pointer).and_then(Value::as_str).unwrap_or_default())
+}
+
+/// Whether two links name the same resource. Some BMCs vary in case and in the final slash.
+pub(super) fn same_path(one: &str, other: &str) -> bool {
+    one.trim_end_matches('/').eq_ignore_ascii_case(other.trim_end_matches('/'))
 }

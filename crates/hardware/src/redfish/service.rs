@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_runtime::chain;
-use reqwest::header::{ACCEPT, ETAG, HeaderName, IF_MATCH, LOCATION};
-use reqwest::{Client, Method, Response, StatusCode, Url};
+use reqwest::header::{ACCEPT, CONTENT_LENGTH, CONTENT_TYPE, ETAG, HeaderName, IF_MATCH, LOCATION};
+use reqwest::{Body, Client, Method, RequestBuilder, Response, StatusCode, Url};
 use serde_json::Value;
 
 use super::access::{Access, Login};
@@ -14,11 +14,11 @@ use super::resource::Resource;
 use super::session::{AUTH_TOKEN, Pass, Sessions};
 use crate::{Entitled, HardwareError};
 
-/// How long a BMC may take to answer.
-pub(super) const ANSWER_LIMIT: Duration = Duration::from_secs(30);
-
 /// Largest answer that is read; the largest resources of real BMCs have some hundred kilobytes.
 const ANSWER_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// Firmware images have up to some hundred megabytes, and BMCs write them to flash as they arrive.
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// DSP0266 6.5.
 const ODATA_VERSION: HeaderName = HeaderName::from_static("odata-version");
@@ -31,9 +31,11 @@ pub(super) struct Content<'a> {
 }
 
 /// The service of one BMC.
+#[derive(Clone)]
 pub(super) struct Service {
-    http: Client,
-    origin: Url,
+    pub(super) http: Client,
+    pub(super) origin: Url,
+    pub(super) root_path: String,
     pub(super) login: Option<Login>,
     pub(super) sessions: Sessions,
     secrets: Arc<[String]>,
@@ -59,7 +61,8 @@ impl Service {
             secrets.extend(url.password().map(str::to_owned));
             secrets.extend(url.query().map(str::to_owned));
         }
-        Self { http, origin: access.origin.clone(), login, sessions, secrets: secrets.into() }
+        let (origin, root_path) = (access.origin.clone(), access.root_path.clone());
+        Self { http, origin, root_path, login, sessions, secrets: secrets.into() }
     }
 
     /// The BMC's address, as errors name it.
@@ -67,7 +70,7 @@ impl Service {
         self.origin.as_str().trim_end_matches('/').to_owned()
     }
 
-    fn request(&self, method: &Method, path: &str) -> Request {
+    pub(super) fn request(&self, method: &Method, path: &str) -> Request {
         Request {
             address: self.address(),
             line: format!("{method} {path}"),
@@ -86,13 +89,60 @@ impl Service {
         resource(path, answer.accepted()?)
     }
 
+    /// The service root.
+    pub(super) async fn root(&self) -> Result<Resource, HardwareError> {
+        self.get(&self.root_path).await
+    }
+
     /// A resource that need not be there.
     pub(super) async fn find(&self, path: &str) -> Result<Option<Resource>, HardwareError> {
+        self.get_unless(path, &[StatusCode::NOT_FOUND, StatusCode::NOT_IMPLEMENTED]).await
+    }
+
+    /// A resource that work can do without. BMCs also withhold those that need a licence.
+    pub(super) async fn optional(&self, path: &str) -> Result<Option<Resource>, HardwareError> {
+        let absent = [
+            StatusCode::NOT_FOUND,
+            StatusCode::NOT_IMPLEMENTED,
+            StatusCode::FORBIDDEN,
+            StatusCode::METHOD_NOT_ALLOWED,
+        ];
+        self.get_unless(path, &absent).await
+    }
+
+    async fn get_unless(
+        &self,
+        path: &str,
+        absent: &[StatusCode],
+    ) -> Result<Option<Resource>, HardwareError> {
         let answer = self.look_at(path).await?;
-        if [StatusCode::NOT_FOUND, StatusCode::NOT_IMPLEMENTED].contains(&answer.status) {
+        if absent.contains(&answer.status) {
             return Ok(None);
         }
         resource(path, answer.accepted()?).map(Some)
+    }
+
+    pub(super) async fn delete(
+        &self,
+        path: &str,
+        entitled: Entitled<'_>,
+    ) -> Result<Answer, HardwareError> {
+        self.send(Method::DELETE, path, Content::default(), Some(entitled)).await
+    }
+
+    /// Posts a stream. It cannot be repeated, so the caller should have used the session just before.
+    pub(super) async fn upload(
+        &self,
+        path: &str,
+        content_type: &str,
+        (size_bytes, body): (u64, Body),
+        entitled: Entitled<'_>,
+    ) -> Result<Answer, HardwareError> {
+        let request = self.request(&Method::POST, path);
+        let message = self.message(&request, &Method::POST, path, &self.pass().await?.pass)?;
+        let message = message.header(CONTENT_TYPE, content_type).header(CONTENT_LENGTH, size_bytes);
+        entitled().await;
+        receive(request, message.timeout(UPLOAD_TIMEOUT).body(body)).await
     }
 
     /// Runs an action.
@@ -169,37 +219,47 @@ impl Service {
         pass: &Pass,
     ) -> Result<Answer, HardwareError> {
         let request = self.request(method, path);
+        let mut message = self.message(&request, method, path, pass)?;
+        if let Some(etag) = if_match {
+            message = message.header(IF_MATCH, etag);
+        }
+        if let Some(body) = body {
+            message = message.header(CONTENT_TYPE, "application/json").body(body.to_string());
+        }
+        receive(request, message).await
+    }
+
+    fn message(
+        &self,
+        request: &Request,
+        method: &Method,
+        path: &str,
+        pass: &Pass,
+    ) -> Result<RequestBuilder, HardwareError> {
         let url = self.origin.join(path).ok().filter(|url| url.origin() == self.origin.origin());
-        let Some(url) = url else {
-            return Err(request.failed("the path leads to another server", false));
-        };
-        let mut message = self.http.request(method.clone(), url);
-        message = message.header(ACCEPT, "application/json").header(ODATA_VERSION, "4.0");
-        message = match (pass, &self.login) {
+        let url = url.ok_or_else(|| request.failed("the path leads to another server", false))?;
+        let message = self
+            .http
+            .request(method.clone(), url)
+            .header(ACCEPT, "application/json")
+            .header(ODATA_VERSION, "4.0");
+        Ok(match (pass, &self.login) {
             (Pass::Token(token), _) => message.header(AUTH_TOKEN, token),
             (Pass::Basic, Some(login)) => {
                 message.basic_auth(&login.username, Some(&login.password))
             }
             (Pass::Nobody, _) | (Pass::Basic, None) => message,
-        };
-        if let Some(etag) = if_match {
-            message = message.header(IF_MATCH, etag);
-        }
-        if let Some(body) = body {
-            message = message
-                .header(reqwest::header::CONTENT_TYPE, "application/json")
-                .body(body.to_string());
-        }
-        let response = message.send().await.map_err(|error| unanswered(&request, error))?;
-        let header = |name| {
-            let value = response.headers().get(name)?.to_str().ok()?;
-            Some(value.to_owned())
-        };
-        let (status, etag, token) = (response.status(), header(ETAG), header(AUTH_TOKEN));
-        let location = header(LOCATION);
-        let body = content_of(&request, response).await?;
-        Ok(Answer { request, status, etag, token, location, body })
+        })
     }
+}
+
+async fn receive(request: Request, message: RequestBuilder) -> Result<Answer, HardwareError> {
+    let response = message.send().await.map_err(|error| unanswered(&request, error))?;
+    let header = |name| Some(response.headers().get(name)?.to_str().ok()?.to_owned());
+    let (status, etag, token, location) =
+        (response.status(), header(ETAG), header(AUTH_TOKEN), header(LOCATION));
+    let body = content_of(&request, response).await?;
+    Ok(Answer { request, status, etag, token, location, body })
 }
 
 fn resource(path: &str, answer: Answer) -> Result<Resource, HardwareError> {
@@ -226,17 +286,47 @@ async fn content_of(request: &Request, mut response: Response) -> Result<Vec<u8>
     Ok(content)
 }
 
-/// The error for a request that no whole answer came to.
-fn unanswered(request: &Request, error: reqwest::Error) -> HardwareError {
+/// Texts in the errors of the TLS library, which has no other way to tell them apart here, and their causes.
+const TLS_FAILURES: [(&[&str], &str); 4] = [
+    (
+        &["ProtocolVersion", "ServerDoesNotSupportTls12Or13"],
+        "the BMC offers only TLS 1.1 or older; enable TLS 1.2 in the BMC or update its firmware, or use hardware type ipmi",
+    ),
+    (
+        &[
+            "HandshakeFailure",
+            "InsufficientSecurity",
+            "NoCipherSuitesInCommon",
+            "SelectedUnofferedCipherSuite",
+        ],
+        "the BMC offers no cipher suite with ECDHE and AES-GCM or ChaCha20, only RSA key exchange or CBC; enable one in the BMC or \
+         update its firmware, or use hardware type ipmi",
+    ),
+    (
+        &["BadSignature"],
+        "the BMC's key is too weak to verify (RSA below 2048 bits), or its signature is wrong; give the BMC a new certificate, or \
+         see driver_info.redfish_verify_ca",
+    ),
+    (
+        &["certificate"],
+        "see driver_info.redfish_verify_ca; `bessemer bmc probe` shows the fingerprint to pin",
+    ),
+];
+
+/// The error for a request without a complete response.
+pub(super) fn unanswered(request: &Request, error: reqwest::Error) -> HardwareError {
     if error.is_timeout() {
-        let what = if error.is_connect() { "no connection in time" } else { "no answer in time" };
+        let what = if error.is_connect() {
+            "no connection in time (see driver_info.redfish_connect_timeout)"
+        } else {
+            "no answer in time (see driver_info.redfish_request_timeout)"
+        };
         return request.failed(what, true);
     }
     let error = error.without_url();
     let words = chain(&error);
-    // What the TLS library says of one that it does not trust. No other way to tell is left by then.
-    if words.contains("certificate") {
-        return request.failed(format!("{words}; see driver_info.redfish_verify_ca"), false);
+    match TLS_FAILURES.iter().find(|(texts, _)| texts.iter().any(|text| words.contains(text))) {
+        Some((_, cause)) => request.failed(format!("{words}; {cause}"), false),
+        None => request.failed(words, !error.is_builder()),
     }
-    request.failed(words, !error.is_builder())
 }

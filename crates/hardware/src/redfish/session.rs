@@ -2,8 +2,11 @@
 //! them.
 
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
+use futures::future::join_all;
 use reqwest::header::HeaderName;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
@@ -14,14 +17,8 @@ use crate::HardwareError;
 
 pub(super) const AUTH_TOKEN: HeaderName = HeaderName::from_static("x-auth-token");
 
-/// The one resource that needs no login, and where all others are found from.
-pub(super) const SERVICE_ROOT: &str = "/redfish/v1/";
-
 /// Where sessions are when the service root does not say.
 const SESSIONS_USUAL: &str = "/redfish/v1/SessionService/Sessions";
-
-/// BMCs whose sessions are kept. More than a conductor drives; they end by themselves, so to forget one costs a login.
-const KEPT_MAX: usize = 20_000;
 
 /// What makes us known to a BMC.
 #[derive(Clone, PartialEq, Eq)]
@@ -40,13 +37,42 @@ pub(super) struct Issued {
 
 type Key = (String, Login);
 
-/// What was agreed with BMCs: a session's token, or to do without one.
+/// What was agreed with a BMC: a session, or to do without one.
+struct Session {
+    pass: Pass,
+    /// The resource whose deletion ends the session.
+    path: Option<String>,
+    used_at: Instant,
+    /// The BMC. It shares no sessions, so this is no cycle.
+    service: Service,
+}
+
+impl Session {
+    /// A session that cannot be ended now expires in the BMC.
+    async fn log_out(self) {
+        if let Some(path) = &self.path {
+            self.service.exchange(&Method::DELETE, path, Content::default(), &self.pass).await.ok();
+        }
+    }
+}
+
+/// The open sessions.
 #[derive(Clone, Default)]
-pub(super) struct Sessions(Arc<Mutex<HashMap<Key, Pass>>>);
+pub(super) struct Sessions(Arc<Mutex<HashMap<Key, Session>>>);
 
 impl Sessions {
-    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<Key, Pass>> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<Key, Session>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Ends the sessions that were not used for `idle`.
+    pub(super) async fn log_out(&self, idle: Duration) {
+        let ended: Vec<_> = self
+            .lock()
+            .extract_if(|_, session| session.used_at.elapsed() >= idle)
+            .map(|(_, session)| session.log_out())
+            .collect();
+        join_all(ended).await;
     }
 }
 
@@ -60,16 +86,24 @@ impl Service {
             return Ok(Issued { pass: Pass::Basic, is_old: false });
         }
         let key = (self.address(), login.clone());
-        if let Some(pass) = self.sessions.lock().get(&key) {
-            return Ok(Issued { pass: pass.clone(), is_old: true });
+        if let Some(session) = self.sessions.lock().get_mut(&key) {
+            session.used_at = Instant::now();
+            return Ok(Issued { pass: session.pass.clone(), is_old: true });
         }
-        let pass = self.log_in(login).await?;
-        let mut sessions = self.sessions.lock();
-        if sessions.len() >= KEPT_MAX {
-            sessions.clear();
+        let (pass, path) = self.log_in(login).await?;
+        let mut service = self.clone();
+        service.sessions = Sessions::default();
+        let new = Session { pass, path, used_at: Instant::now(), service };
+        // Another request may have logged in meanwhile.
+        let (pass, spare) = match self.sessions.lock().entry(key) {
+            Entry::Occupied(other) => (other.get().pass.clone(), Some(new)),
+            Entry::Vacant(place) => (place.insert(new).pass.clone(), None),
+        };
+        let is_old = spare.is_some();
+        if let Some(spare) = spare {
+            spare.log_out().await;
         }
-        sessions.insert(key, pass.clone());
-        Ok(Issued { pass, is_old: false })
+        Ok(Issued { pass, is_old })
     }
 
     /// Drops a pass that is no longer good, unless somebody has a newer one by now.
@@ -77,19 +111,19 @@ impl Service {
         let Some(login) = &self.login else { return };
         let key = (self.address(), login.clone());
         let mut sessions = self.sessions.lock();
-        if sessions.get(&key) == Some(pass) {
+        if sessions.get(&key).is_some_and(|session| session.pass == *pass) {
             sessions.remove(&key);
         }
     }
 
-    async fn log_in(&self, login: &Login) -> Result<Pass, HardwareError> {
+    async fn log_in(&self, login: &Login) -> Result<(Pass, Option<String>), HardwareError> {
         let root =
-            self.exchange(&Method::GET, SERVICE_ROOT, Content::default(), &Pass::Nobody).await?;
+            self.exchange(&Method::GET, &self.root_path, Content::default(), &Pass::Nobody).await?;
         let root: Value = serde_json::from_slice(&root.accepted()?.body).unwrap_or_default();
         let link = root["Links"]["Sessions"]["@odata.id"].as_str();
         let has_sessions = link.is_some() || root["SessionService"].is_object();
         if !has_sessions && login.way == Way::Auto {
-            return Ok(Pass::Basic);
+            return Ok((Pass::Basic, None));
         }
         let body = json!({"UserName": login.username, "Password": login.password});
         let content = Content { body: Some(&body), if_match: None };
@@ -98,12 +132,14 @@ impl Service {
         if answer.status.is_success()
             && let Some(token) = &answer.token
         {
-            return Ok(Pass::Token(token.clone()));
+            let session: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+            let path = session["@odata.id"].as_str().or(answer.location.as_deref());
+            return Ok((Pass::Token(token.clone()), path.map(str::to_owned)));
         }
         // A wrong password stays wrong, and each attempt brings the account nearer to being locked. Anything else, such
         // as a table of sessions that is full, need not keep us out.
         if login.way == Way::Auto && answer.status != StatusCode::UNAUTHORIZED {
-            return Ok(Pass::Basic);
+            return Ok((Pass::Basic, None));
         }
         let answer = answer.accepted()?;
         Err(answer.request.failed(format!("{} without X-Auth-Token", answer.status), false))

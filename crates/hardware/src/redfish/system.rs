@@ -2,9 +2,10 @@
 
 use serde_json::Value;
 
+use super::answer::Request;
 use super::resource::Resource;
-use super::session::SERVICE_ROOT;
 use super::{Machine, boot, firmware};
+use crate::profile::{Names, Profile};
 use crate::{HardwareError, SystemInfo};
 
 /// Where the systems are when the service root does not say.
@@ -17,7 +18,6 @@ impl Machine {
         // Dell reports the board's number as `SerialNumber`, and the service tag, which its firmware reports, as `SKU`.
         let is_dell = text("Manufacturer").is_some_and(|name| name.starts_with("Dell"));
         let serials = text("SerialNumber").into_iter().chain(text("SKU").filter(|_| is_dell));
-        // Some BMCs link to the resource and refuse to serve it, for lack of a licence.
         let secure_boot = match firmware::secure_boot(&self.service, &system).await {
             Err(error) if !error.is_retryable() => None,
             read => read?,
@@ -30,35 +30,66 @@ impl Machine {
         })
     }
 
-    /// The machine's `ComputerSystem`: the one that `redfish_system_id` names, or the only one that there is.
+    /// The vendor profile that the node names, or else the one that matches the BMC.
+    pub(super) async fn profile(
+        &self,
+        system: &Resource,
+    ) -> Result<&'static Profile, HardwareError> {
+        if let Some(profile) = self.profile {
+            return Ok(profile);
+        }
+        let (root, manager) = (self.service.root().await?, self.service.manager(system).await?);
+        let of_manager =
+            |pointer| manager.as_ref().map(|manager| manager.label(pointer)).unwrap_or_default();
+        Ok(Profile::of_redfish(&Names {
+            manufacturer: &system.label("/Manufacturer"),
+            vendor: &root.label("/Vendor"),
+            manager_model: &of_manager("/Model"),
+            firmware_version: &of_manager("/FirmwareVersion"),
+        }))
+    }
+
+    async fn listed_systems(&self) -> Result<(Request, Vec<String>), HardwareError> {
+        let root = self.service.root().await?;
+        let systems = self.service.get(root.link("/Systems")?.unwrap_or(SYSTEMS_USUAL)).await?;
+        Ok((systems.request.clone(), self.service.member_paths(systems).await?))
+    }
+
+    /// The paths of the BMC's machines. A GPU baseboard is listed as a system, but has no boot device and is left out.
+    ///
+    /// # Errors
+    /// [`HardwareError::Bmc`].
+    pub async fn system_paths(&self) -> Result<Vec<String>, HardwareError> {
+        self.bootable(self.listed_systems().await?.1).await
+    }
+
+    async fn bootable(&self, paths: Vec<String>) -> Result<Vec<String>, HardwareError> {
+        if paths.len() < 2 {
+            return Ok(paths);
+        }
+        let systems = self.service.each(&paths).await?;
+        let is_part = |path: &String| {
+            systems.iter().any(|it| it.path == *path && it.body.pointer(boot::TARGET).is_none())
+        };
+        let bootable: Vec<_> = paths.iter().filter(|path| !is_part(path)).cloned().collect();
+        Ok(if bootable.is_empty() { paths } else { bootable })
+    }
+
+    /// The machine's `ComputerSystem`: the one that `redfish_system_id` names, or the only one that can boot.
     pub(super) async fn system(&self) -> Result<Resource, HardwareError> {
         if let Some(path) = &self.system_path
             && let Some(system) = self.service.find(path).await?
         {
             return Ok(system);
         }
-        let root = self.service.get(SERVICE_ROOT).await?;
-        let path = root.link("/Systems")?.unwrap_or(SYSTEMS_USUAL);
-        let systems = self.service.get(path).await?;
-        let paths = systems.links("/Members")?;
-        match (&self.system_path, paths.as_slice()) {
+        let (request, paths) = self.listed_systems().await?;
+        let listed = paths.join(", ");
+        match (&self.system_path, self.bootable(paths).await?.as_slice()) {
             // A BMC that has just started has not found its machine yet.
-            (_, []) => Err(systems.request.failed("there is no system", true)),
+            (_, []) => Err(request.failed("there is no system", true)),
             (None, [only]) => self.service.get(only).await,
-            (None, several) => Err(systems.request.failed(
-                format!(
-                    "there are several systems, and driver_info.redfish_system_id names none: {}",
-                    several.join(", ")
-                ),
-                false,
-            )),
-            (Some(named), others) => Err(systems.request.failed(
-                format!(
-                    "there is no system {named} as in driver_info.redfish_system_id, only: {}",
-                    others.join(", ")
-                ),
-                false,
-            )),
+            (None, _) => Err(request.failed(format!("there are several systems, and driver_info.redfish_system_id names none: {listed}"), false)),
+            (Some(named), _) => Err(request.failed(format!("there is no system {named} as in driver_info.redfish_system_id, only: {listed}"), false)),
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
+use bessemer_runtime::tls::Fingerprint;
 use serde_json::{Map, Value};
 
 use crate::HardwareError;
@@ -18,6 +19,8 @@ pub(super) enum Trust {
     System,
     /// Anybody.
     Anybody,
+    /// Only the certificate with this SHA-256 digest.
+    Pinned(Fingerprint),
     /// The certificates in this file, as read: the file may be replaced while we run.
     These { path: PathBuf, pem: Vec<u8> },
 }
@@ -34,13 +37,21 @@ impl Trust {
         match words.to_ascii_lowercase().as_str() {
             "true" | "t" | "yes" | "y" | "on" | "1" => Ok(Self::System),
             "false" | "f" | "no" | "n" | "off" | "0" => Ok(Self::Anybody),
+            lower if lower.starts_with("sha256:") => match lower["sha256:".len()..].parse() {
+                Ok(fingerprint) => Ok(Self::Pinned(fingerprint)),
+                Err(_) => Err(wrong(
+                    "redfish_verify_ca",
+                    value,
+                    "does not have 64 hexadecimal digits after `sha256:`",
+                )),
+            },
             _ if words.starts_with('/') => {
                 let path = PathBuf::from(words);
                 let pem = contents(&path)?;
                 Ok(Self::These { path, pem })
             }
             _ => {
-                let reason = "is neither true, nor false, nor the absolute path of a PEM file";
+                let reason = "is none of true, false, sha256:FINGERPRINT and the absolute path of a PEM file";
                 Err(wrong("redfish_verify_ca", value, reason))
             }
         }

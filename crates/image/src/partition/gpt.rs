@@ -36,6 +36,8 @@ pub enum PartitionType {
     LinuxData,
     /// Linux swap space.
     LinuxSwap,
+    /// A member of a Linux software RAID array.
+    LinuxRaid,
 }
 
 impl PartitionType {
@@ -44,6 +46,7 @@ impl PartitionType {
             Self::EfiSystem => 0xc12a7328_f81f_11d2_ba4b_00a0c93ec93b,
             Self::LinuxData => 0x0fc63daf_8483_4772_8e79_3d69d8477de4,
             Self::LinuxSwap => 0x0657fd6d_a4ab_43c4_84e5_0933c84b4f4f,
+            Self::LinuxRaid => 0xa19d880f_05fc_4d3b_a006_743f0f84911e,
         })
     }
 }

@@ -14,6 +14,7 @@ use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
 };
 
+use super::Fingerprint;
 use super::trust::signatures_by_ring;
 
 /// Takes a certificate that is one of these, or that one of these has signed.
@@ -62,6 +63,42 @@ impl ServerCertVerifier for OneOfThese {
         }
         let others = &self.as_authorities;
         others.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)
+    }
+
+    signatures_by_ring!();
+}
+
+/// Accepts only the certificate with a fingerprint, whatever its names and dates.
+#[derive(Debug)]
+struct Pinned(Fingerprint);
+
+/// TLS for a server whose certificate has this fingerprint.
+///
+/// # Errors
+/// When the cryptography provider supports no TLS version.
+pub fn pinning(fingerprint: Fingerprint) -> Result<ClientConfig, Error> {
+    Ok(ClientConfig::builder_with_provider(default_provider().into())
+        .with_safe_default_protocol_versions()?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(Pinned(fingerprint)))
+        .with_no_client_auth())
+}
+
+impl ServerCertVerifier for Pinned {
+    fn verify_server_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        _intermediates: &[CertificateDer<'_>],
+        _server_name: &ServerName<'_>,
+        _ocsp_response: &[u8],
+        _now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        match Fingerprint::of(end_entity) {
+            found if found == self.0 => Ok(ServerCertVerified::assertion()),
+            found => Err(Error::General(format!(
+                "the certificate has the fingerprint sha256:{found}, not the pinned one"
+            ))),
+        }
     }
 
     signatures_by_ring!();

@@ -80,6 +80,37 @@ impl Transport {
     }
 }
 
+/// A gRPC channel to a server outside the cluster, verified by the system's authorities or by those in `ca_file`.
+pub(crate) fn public_channel(
+    url: &str,
+    ca_file: Option<&std::path::Path>,
+) -> Result<Channel, String> {
+    let mut config = match ca_file {
+        Some(path) => {
+            let unusable = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
+            super::trusting(&std::fs::read(path).map_err(|error| unusable(&error))?)
+                .map_err(|error| unusable(&error))?
+        }
+        None => {
+            ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
+                .with_safe_default_protocol_versions()
+                .and_then(rustls_platform_verifier::BuilderVerifierExt::with_platform_verifier)
+                .map_err(|error| error.to_string())?
+                .with_no_client_auth()
+        }
+    };
+    config.alpn_protocols = vec![b"h2".to_vec()];
+    let config = Arc::new(config);
+    let endpoint =
+        Endpoint::from_shared(url.to_owned()).map_err(|_| "it is not a URL".to_owned())?;
+    Ok(endpoint.timeout(std::time::Duration::from_secs(10)).connect_with_connector_lazy(
+        service_fn(move |uri: Uri| {
+            let config = Arc::clone(&config);
+            async move { Ok::<_, io::Error>(TokioIo::new(dial(config, &uri).await?)) }
+        }),
+    ))
+}
+
 async fn dial(config: Arc<ClientConfig>, uri: &Uri) -> io::Result<TlsStream<TcpStream>> {
     let host = uri.host().unwrap_or_default().trim_start_matches('[').trim_end_matches(']');
     let port = uri.port_u16().unwrap_or(443);

@@ -24,7 +24,7 @@ use super::config::InvalidTls;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// SHA-256 of a certificate of an authority, in DER: what a machine is given that has no room for the certificate.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Fingerprint([u8; 32]);
 
 impl Fingerprint {

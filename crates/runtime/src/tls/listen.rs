@@ -13,7 +13,8 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use rustls::ServerConfig;
-use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
@@ -110,6 +111,25 @@ impl Transport {
 }
 
 impl Listener {
+    /// HTTPS for BMCs and firmware, many of which lack TLS 1.3. The arguments are PEM; clients need no certificate.
+    ///
+    /// # Errors
+    /// When the certificate or the key cannot be used.
+    pub fn for_devices(tcp: TcpListener, certificates: &[u8], key: &[u8]) -> io::Result<Self> {
+        let chain = CertificateDer::pem_slice_iter(certificates)
+            .collect::<Result<_, _>>()
+            .map_err(io::Error::other)?;
+        let key = PrivateKeyDer::from_pem_slice(key).map_err(io::Error::other)?;
+        let config =
+            ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
+                .with_safe_default_protocol_versions()
+                .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, key))
+                .map_err(io::Error::other)?;
+        let (places, acceptor) =
+            (Places::part_of_files(HTTP_FILE_PARTS), Some(TlsAcceptor::from(Arc::new(config))));
+        Ok(Self { tcp, places, acceptor, handshakes: FuturesUnordered::new() })
+    }
+
     /// The next connection that is ready for use. May be dropped and called again.
     pub async fn next(&mut self) -> Stream {
         loop {

@@ -17,9 +17,10 @@ use std::time::SystemTime;
 
 use rustls::client::danger::ServerCertVerifier;
 
-pub use self::alone::trusting;
+pub use self::alone::{pinning, trusting};
 pub use self::config::{Config, InvalidTls};
 pub use self::dial::InvalidUrl;
+pub(crate) use self::dial::public_channel;
 use self::files::Files;
 pub use self::files::Fingerprint;
 pub use self::listen::{Listener, Peer, Stream};
@@ -70,6 +71,13 @@ impl Transport {
     #[must_use]
     pub fn certificate_expires_at(&self) -> Option<SystemTime> {
         self.0.as_ref()?.files.now().expires_at()
+    }
+
+    /// The fingerprint of the authority that ends this process's certificate chain; none if the chain does not include it.
+    #[must_use]
+    pub fn authority(&self) -> Option<Fingerprint> {
+        let credentials = self.0.as_ref()?.files.now();
+        credentials.own.as_ref()?.cert.get(1..)?.last().map(|it| Fingerprint::of(it))
     }
 
     /// What HTTP clients are to be built with; none in the clear.

@@ -49,7 +49,7 @@ impl RedfishBmc {
             (BIOS.to_owned(), bios),
             (REGISTRIES.to_owned(), json!({"Members": [link(&file)]})),
             (
-                file.clone(),
+                file,
                 json!({"Registry": "BiosAttributeRegistry.1.0", "Location": [{"Uri": format!("{BIOS}/Registry")}]}),
             ),
             (

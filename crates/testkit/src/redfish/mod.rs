@@ -5,6 +5,7 @@
 
 mod fault;
 mod firmware;
+mod recorded;
 mod service;
 mod shape;
 
@@ -25,6 +26,7 @@ use tokio::sync::mpsc;
 
 pub use fault::{Mishap, Mishaps, refusal};
 pub use firmware::BIOS;
+pub use recorded::{Behaviour, Recorded, Tree, target};
 pub use service::{Boot, Service, Switched};
 pub use shape::{CD, SYSTEM, Shape, drive};
 
@@ -141,6 +143,19 @@ impl RedfishBmc {
         shape.bend(self);
     }
 
+    /// Has it serve a recorded tree from now on.
+    pub fn serve(&self, recorded: Recorded) {
+        self.service().recorded = Some(Box::new(recorded));
+    }
+
+    /// Looks at or changes the BMC of a recorded tree.
+    ///
+    /// # Panics
+    /// When it serves none.
+    pub fn recorded<T>(&self, look: impl FnOnce(&mut Recorded) -> T) -> T {
+        look(self.service().recorded.as_mut().expect("it serves a recorded tree"))
+    }
+
     /// Has the next request whose `METHOD path` begins with `line` answered so.
     ///
     /// # Panics
@@ -193,8 +208,10 @@ impl RedfishBmc {
     async fn answer(&self, request: Request) -> Response {
         let (parts, body) = request.into_parts();
         let body = to_bytes(body, REQUEST_BYTES_MAX).await.unwrap_or_default();
-        let body: Value = serde_json::from_slice(&body).unwrap_or_default();
-        let path = parts.uri.path();
+        // An upload is passed on as text.
+        let text = |_| Some(String::from_utf8_lossy(&body)).filter(|text| !text.is_empty()).into();
+        let body: Value = serde_json::from_slice(&body).unwrap_or_else(text);
+        let path = parts.uri.path_and_query().map_or("", |path| path.as_str());
         let (late, reply) = self.service().receive(&parts.method, path, &parts.headers, &body);
         tokio::time::sleep(late).await;
         let mut response = response(reply.status, reply.body);

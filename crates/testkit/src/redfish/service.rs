@@ -35,6 +35,8 @@ pub struct Switched {
 pub enum Boot {
     /// What is in its virtual CD drive.
     Cd,
+    /// The network. Only the BMC of a recorded tree tells this from [`Self::Other`].
+    Network,
     /// Something else.
     Other,
 }
@@ -75,6 +77,7 @@ pub struct Service {
     pub logins: usize,
     /// Sends every request of a machine there.
     pub redirect: Option<String>,
+    pub(super) recorded: Option<Box<super::Recorded>>,
     pub(super) tells: Option<mpsc::UnboundedSender<Switched>>,
 }
 
@@ -98,7 +101,7 @@ impl Reply {
         Self::new(StatusCode::NO_CONTENT, String::new())
     }
 
-    fn with(mut self, name: HeaderName, value: &str) -> Self {
+    pub(super) fn with(mut self, name: HeaderName, value: &str) -> Self {
         self.headers.extend(value.parse().ok().map(|value| (name, value)));
         self
     }
@@ -125,6 +128,7 @@ impl Service {
             token: None,
             logins: 0,
             redirect: None,
+            recorded: None,
             tells: None,
         }
     }
@@ -180,7 +184,7 @@ impl Service {
     }
 
     fn answer(&mut self, method: &Method, path: &str, headers: &HeaderMap, body: &Value) -> Reply {
-        if path.ends_with("/Sessions") {
+        if path.trim_end_matches('/').ends_with("/Sessions") {
             return self.log_in(body);
         }
         let token = headers.get(AUTH_TOKEN).and_then(|token| token.to_str().ok());
@@ -192,6 +196,19 @@ impl Service {
         if let Some(place) = self.redirect.as_ref().filter(|_| path != "/redfish/v1/") {
             let elsewhere = Reply::refused(StatusCode::TEMPORARY_REDIRECT, "elsewhere");
             return elsewhere.with(LOCATION, &format!("{place}{path}"));
+        }
+        if method == Method::DELETE && path.contains("/Sessions/") {
+            self.token = None;
+            return Reply::done();
+        }
+        if let Some(recorded) = &mut self.recorded {
+            let reply = recorded.answer(method.as_str(), path, body);
+            for boots in recorded.switches.drain(..) {
+                self.tells
+                    .as_ref()
+                    .and_then(|tells| tells.send(Switched { machine: self.machine, boots }).ok());
+            }
+            return reply;
         }
         self.show_what_is_due(path);
         match (method.as_str(), path.rsplit_once("/Actions/")) {
@@ -215,7 +232,9 @@ impl Service {
         }
         self.logins += 1;
         let token = format!("token-{}", self.logins);
-        let reply = Reply::new(StatusCode::CREATED, "{}".to_owned()).with(AUTH_TOKEN, &token);
+        let reply = Reply::new(StatusCode::CREATED, "{}".to_owned())
+            .with(AUTH_TOKEN, &token)
+            .with(LOCATION, "/redfish/v1/SessionService/Sessions/1");
         self.token = Some(token);
         reply
     }
@@ -336,7 +355,7 @@ fn boot(boot: &mut Value, holds_cd: bool) -> Boot {
     if boots_cd { Boot::Cd } else { Boot::Other }
 }
 
-fn merge(into: &mut Value, from: &Value) {
+pub(super) fn merge(into: &mut Value, from: &Value) {
     match (into.as_object_mut(), from) {
         (Some(object), Value::Object(changes)) => {
             for (key, change) in changes {

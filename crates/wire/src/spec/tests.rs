@@ -48,6 +48,19 @@ fn only_what_the_mask_names_changes() {
 #[test]
 fn the_whole_spec_is_every_field() {
     let spec = v1::NodeSpec { driver: "fake".into(), ..Default::default() };
+    assert_eq!(
+        update(&["spec"], spec.clone()).unwrap().len(),
+        SPEC_FIELDS.len() - 5,
+        "later fields are reset"
+    );
+    let spec = v1::NodeSpec {
+        interfaces: [("raid".to_owned(), "no-raid".to_owned())].into(),
+        instance_name: "web".into(),
+        disable_power_off: true,
+        boot_device_persistent: true,
+        console_enabled: true,
+        ..spec
+    };
     assert_eq!(update(&["spec"], spec).unwrap().len(), SPEC_FIELDS.len());
 }
 

@@ -4,7 +4,6 @@
 //! To overwrite a large disk takes a day. An agent that was restarted goes on where it was.
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
@@ -15,9 +14,9 @@ use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
 use super::check;
+use super::drive::{self, Drive};
 use crate::disk::{AlignedBuffer, DIRECT_ALIGNMENT_BYTES, DiskError, OpenDisk};
 use crate::machine::{FoundDisk, Machine};
-use crate::nvme;
 use crate::task::{Meter, TaskError};
 
 /// How much is overwritten between two looks at whether to stop, in bytes.
@@ -39,7 +38,8 @@ pub(crate) fn erase_devices(
     meter: &Meter,
     stop: &CancellationToken,
 ) -> Result<EraseReport, TaskError> {
-    let found = machine.disks()?;
+    let found = machine.devices_to_erase()?;
+    found.iter().for_each(drive::recover);
     let disks = OpenDisk::open_all(found.iter().map(|found| &*found.path))?;
     meter.set_total(disks.iter().map(OpenDisk::size_bytes).sum());
     let left = Left::of_task(machine.state_dir(), task_id);
@@ -76,7 +76,9 @@ fn erase(
     if stop.is_cancelled() {
         return Err(TaskError::Cancelled);
     }
-    if let Some((method, verified_bytes)) = erased_by_itself(disk) {
+    if let Some((method, verified_bytes)) =
+        Drive::of(found).and_then(|drive| erased_by_itself(drive, disk))
+    {
         meter.add_done(disk.size_bytes());
         disk.reread_partition_table();
         return Ok(report(found, disk, method, verified_bytes));
@@ -114,18 +116,13 @@ fn report(found: &FoundDisk, disk: &OpenDisk, method: &str, verified_bytes: u64)
     }
 }
 
-/// Has an NVMe drive erase itself; how it did, and how many bytes are known to be gone. None when it does not, and has to be
+/// Has a drive erase itself; how it did, and how many bytes are known to be gone. None when it does not, and has to be
 /// overwritten.
-fn erased_by_itself(disk: &OpenDisk) -> Option<(&'static str, u64)> {
-    let name = disk.path().file_name()?.to_string_lossy();
-    if !name.starts_with("nvme") {
-        return None;
-    }
+fn erased_by_itself(drive: Drive, disk: &OpenDisk) -> Option<(&'static str, u64)> {
     let erased = || -> Result<(&'static str, u64), Box<dyn std::error::Error>> {
         let before = samples(disk.size_bytes()).map(|sample| Content::of(disk, sample));
         let before = before.collect::<Result<Vec<_>, _>>()?;
-        let device = File::options().read(true).write(true).open(disk.path())?;
-        let method = nvme::erase(&device)?;
+        let method = drive.erase(disk.path())?;
         let mut verified_bytes = 0;
         for (sample, before) in samples(disk.size_bytes()).zip(before) {
             let now = Content::of(disk, sample)?;

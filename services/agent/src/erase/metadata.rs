@@ -44,7 +44,9 @@ pub(crate) fn erase_devices_metadata(
     meter: &Meter,
     stop: &CancellationToken,
 ) -> Result<EraseReport, TaskError> {
-    let disks = OpenDisk::open_all(machine.disks()?.iter().map(|found| &*found.path))?;
+    let found = machine.devices_to_erase()?;
+    found.iter().for_each(super::drive::recover);
+    let disks = OpenDisk::open_all(found.iter().map(|found| &*found.path))?;
     let plans: Vec<_> = disks.iter().map(plan).collect();
     meter.set_total(plans.iter().flatten().map(|extent| extent.size_bytes).sum());
     for (disk, extents) in disks.iter().zip(plans) {

@@ -1,6 +1,8 @@
 //! Erasing disks: what they are recognised by, or all of their content. What was erased is read back.
 
+mod ata;
 mod devices;
+mod drive;
 mod metadata;
 
 use bessemer_image::partition::Extent;

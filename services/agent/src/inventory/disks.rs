@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use bessemer_proto::v1::Disk;
 
 use super::attachment::{self, Attachment};
-use super::attribute;
+use super::{attribute, by_path, entries, multipath};
 use crate::machine::FoundDisk;
 
 const BLOCK_DIR: &str = "/sys/block";
@@ -25,13 +25,10 @@ const NOT_DISKS: [&str; 7] = ["loop", "ram", "zram", "sr", "fd", "nbd", "dm-"];
 
 /// The disks that the kernel knows and lets us write, by name. An array is one; the disks that it is made of are none.
 pub(crate) fn disks() -> Vec<FoundDisk> {
-    let mut disks: Vec<_> = std::fs::read_dir(BLOCK_DIR)
+    let mut disks: Vec<_> = multipath::group(entries(Path::new(BLOCK_DIR)))
         .into_iter()
-        .flatten()
-        .flatten()
-        .map(|entry| entry.path())
-        .filter(|path| is_disk(path))
-        .map(|path| block_device(&path))
+        .filter(|paths| is_disk(&paths[0]) && !paths.iter().any(|path| is_in_array(path)))
+        .map(|paths| block_device(&paths[0]))
         .filter(|found| found.disk.size_bytes > 0)
         .collect();
     disks.sort_by(|one, other| one.path.cmp(&other.path));
@@ -72,6 +69,44 @@ pub(crate) fn members(found: &FoundDisk) -> Vec<FoundDisk> {
     slaves.into_iter().flatten().flatten().map(|it| block_device(&whole_disk(it.path()))).collect()
 }
 
+/// The disks of which an array has only partitions.
+pub(crate) fn partitioned_members(array: &Path) -> Vec<FoundDisk> {
+    let members = sysfs_of(array).map(|sysfs| entries(&sysfs.join("slaves"))).unwrap_or_default();
+    members
+        .iter()
+        .filter(|member| member.join("partition").exists())
+        .map(|member| block_device(&member.join("..")))
+        .collect()
+}
+
+/// Whether it is all of a drive in this machine, so that an order to erase the drive affects nothing else.
+pub(crate) fn is_whole_local_disk(found: &FoundDisk) -> bool {
+    sysfs_of(&found.path).is_some_and(|sysfs| {
+        !sysfs.join("partition").exists()
+            && attachment::of(&sysfs, &found.disk) == Attachment::Local
+    })
+}
+
+/// The disk under each name that a hint may use: for each of its paths, with each of udev's links to it.
+pub(crate) fn aliases(found: &FoundDisk) -> Vec<Disk> {
+    let mut aliases = vec![found.disk.clone()];
+    let own = sysfs_of(&found.path).and_then(|sysfs| std::fs::canonicalize(sysfs).ok());
+    let Some(own) = own else { return aliases };
+    let is_own = |path: &PathBuf| std::fs::canonicalize(path).is_ok_and(|path| path == own);
+    for path in multipath::group(entries(Path::new(BLOCK_DIR)))
+        .into_iter()
+        .find(|paths| paths.iter().any(is_own))
+        .unwrap_or_default()
+    {
+        let disk = block_device(&path).disk;
+        aliases.extend(
+            by_path::names(&path).into_iter().map(|by_path| Disk { by_path, ..disk.clone() }),
+        );
+        aliases.push(disk);
+    }
+    aliases
+}
+
 /// The directory of a block device in sysfs.
 fn sysfs_of(path: &Path) -> Option<PathBuf> {
     let device = std::fs::metadata(path).ok().filter(|it| it.file_type().is_block_device())?.rdev();
@@ -86,14 +121,14 @@ fn is_disk(sysfs: &Path) -> bool {
     !NOT_DISKS.iter().any(|prefix| name.starts_with(prefix))
         && attribute(&sysfs.join("ro")) != "1"
         && attribute(&sysfs.join("hidden")) != "1"
-        && !is_in_array(sysfs)
 }
 
 /// Whether the disk is a part of an array that runs.
 fn is_in_array(sysfs: &Path) -> bool {
-    let holders = std::fs::read_dir(sysfs.join("holders")).into_iter().flatten().flatten();
-    holders
-        .map(|holder| Path::new(BLOCK_DIR).join(holder.file_name()))
+    let partitions = entries(sysfs).into_iter().filter(|entry| entry.join("partition").exists());
+    partitions
+        .chain([sysfs.to_owned()])
+        .flat_map(|device| entries(&device.join("holders")))
         .any(|holder| holder.join("md").exists() && attribute(&holder.join("size")) != "0")
 }
 
@@ -133,6 +168,7 @@ fn block_device(sysfs: &Path) -> FoundDisk {
         by_path: Some(known("ID_PATH"))
             .filter(|path| !path.is_empty())
             .map(|path| format!("/dev/disk/by-path/{path}"))
+            .or_else(|| by_path::names(sysfs).into_iter().next())
             .unwrap_or_default(),
         hctl: hctl(&sysfs.join("device")),
     };

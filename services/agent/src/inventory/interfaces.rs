@@ -38,7 +38,10 @@ fn interfaces_in(class: &Path) -> Vec<NetworkInterface> {
 fn interface(path: &Path, addresses: &mut BTreeMap<String, Vec<String>>) -> NetworkInterface {
     let name = path.file_name().map(OsStr::to_string_lossy).unwrap_or_default().into_owned();
     NetworkInterface {
-        mac_address: attribute(&path.join("address")),
+        // A bond gives its members its own address.
+        mac_address: Some(attribute(&path.join("bonding_slave/perm_hwaddr")))
+            .filter(|it| !it.is_empty())
+            .unwrap_or_else(|| attribute(&path.join("address"))),
         addresses: addresses.remove(&name).unwrap_or_default(),
         // Unreadable while the interface is down.
         has_carrier: attribute(&path.join("carrier")) == "1",

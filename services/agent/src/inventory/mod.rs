@@ -3,28 +3,35 @@
 
 mod addresses;
 mod attachment;
+mod by_path;
 mod details;
 mod disks;
 mod interfaces;
+mod lldp;
+mod multipath;
 mod partitions;
 mod system;
+mod topology;
 
 use std::path::Path;
 
 use bessemer_proto::v1::{Disk, Inventory};
 
 pub(crate) use attachment::Attachment;
-pub(crate) use disks::{attachment, disk_at, disks, members};
+pub(crate) use disks::{
+    aliases, attachment, disk_at, disks, is_whole_local_disk, members, partitioned_members,
+};
 pub(crate) use interfaces::network_interfaces;
+pub(crate) use lldp::Neighbours;
 pub(crate) use partitions::partitions;
 pub(crate) use system::{serial_numbers, system_uuid};
 
 /// The inventory of this machine, with `disks` as its disks.
-pub(crate) fn of(disks: Vec<Disk>) -> Inventory {
+pub(crate) fn of(disks: Vec<Disk>, neighbours: &Neighbours) -> Inventory {
     let cpu_info = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     let interfaces = network_interfaces();
     Inventory {
-        details: Some(details::read(&cpu_info, &interfaces)),
+        details: Some(details::read(&cpu_info, &interfaces, neighbours)),
         cpu_architecture: std::env::consts::ARCH.to_owned(),
         cpu_model: system::cpu_model(&cpu_info),
         cpu_count: system::cpu_count(),
@@ -40,4 +47,22 @@ pub(crate) fn of(disks: Vec<Disk>) -> Inventory {
 /// The trimmed text of an attribute; empty when it cannot be read.
 fn attribute(path: &Path) -> String {
     std::fs::read_to_string(path).unwrap_or_default().trim().to_owned()
+}
+
+/// The last component of the path that a link in sysfs leads to; empty if there is none.
+fn link_name(link: &Path) -> String {
+    let target = std::fs::canonicalize(link).unwrap_or_default();
+    target.file_name().unwrap_or_default().to_string_lossy().into_owned()
+}
+
+/// The entries of a directory in order; none if it cannot be read.
+fn entries(directory: &Path) -> Vec<std::path::PathBuf> {
+    let mut entries: Vec<_> = std::fs::read_dir(directory)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path())
+        .collect();
+    entries.sort();
+    entries
 }

@@ -102,6 +102,7 @@ impl Api {
             | CommandBody::UnregisterConductor { conductor, .. }
             | CommandBody::ClaimNode { conductor, .. }
             | CommandBody::SyncPower { conductor, .. }
+            | CommandBody::SyncHealth { conductor, .. }
             | CommandBody::ReportHealth { conductor, .. } => self.check_name(caller, conductor),
             CommandBody::ReleaseNode { .. }
             | CommandBody::ReportStep { .. }

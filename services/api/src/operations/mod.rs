@@ -3,6 +3,7 @@
 
 pub(crate) mod allocation;
 pub(crate) mod api;
+mod bmc;
 pub(crate) mod caller;
 pub(crate) mod chassis;
 pub(crate) mod cluster;

@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use bessemer_domain::Invalid;
+use bessemer_proto::v1::conductor_bmc_service_client::ConductorBmcServiceClient;
 use bessemer_proto::v1::conductor_console_service_client::ConductorConsoleServiceClient;
 use bessemer_proto::v1::python_agent_relay_service_client::PythonAgentRelayServiceClient;
 use bessemer_proto::v1::{
-    ConsoleRequest, ConsoleResponse, RelayHeartbeatRequest, RelayInventoryRequest,
+    CallVendorMethodRequest, ConsoleRequest, ConsoleResponse, GetNodeHealthRequest, NodeHealth,
+    RelayHeartbeatRequest, RelayInventoryRequest,
 };
 use bessemer_runtime::chain;
 use bessemer_runtime::tls::Transport;
@@ -24,6 +26,9 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A conductor waits up to 20 s for an inventory to be recorded, and the agent gives up after 30 s.
 const INVENTORY_TIMEOUT: Duration = Duration::from_secs(25);
+
+/// A vendor method takes several requests to a BMC.
+const VENDOR_TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn call<T, F>(
     transport: &Transport,
@@ -94,4 +99,33 @@ pub(crate) async fn relay_inventory(
         .await
         .map(drop)
         .map_err(|status| unreachable(&status, address))
+}
+
+pub(crate) async fn health(
+    transport: &Transport,
+    address: &str,
+    request: GetNodeHealthRequest,
+) -> Result<NodeHealth, Failure> {
+    let relay =
+        |channel| async move { ConductorBmcServiceClient::new(channel).get_health(request).await };
+    call(transport, address, TIMEOUT, relay).await.map_err(|status| unreachable(&status, address))
+}
+
+/// Returns the result as JSON.
+pub(crate) async fn call_vendor_method(
+    transport: &Transport,
+    address: &str,
+    request: CallVendorMethodRequest,
+) -> Result<String, Failure> {
+    let method = request.method.clone();
+    let relay = |channel| async move {
+        ConductorBmcServiceClient::new(channel).call_vendor_method(request).await
+    };
+    match call(transport, address, VENDOR_TIMEOUT, relay).await {
+        Ok(response) => Ok(response.result),
+        Err(status) if status.code() == Code::InvalidArgument => {
+            Err(Invalid::new("method", &method, format!("failed: {}", status.message())).into())
+        }
+        Err(status) => Err(unreachable(&status, address)),
+    }
 }

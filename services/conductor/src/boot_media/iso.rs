@@ -63,11 +63,14 @@ impl Layout {
             std::fs::File::create(&path)?.set_len(size_bytes)?;
             tree.insert(name, Node::file(host::file(path)?))?;
         }
-        let boot = ElTorito::new()
-            .with_entry(
+        let mut boot = ElTorito::new();
+        // arm64 has no BIOS.
+        if loaders.join(BIOS_IMAGE).is_file() {
+            boot = boot.with_entry(
                 BootEntry::bios(BIOS_IMAGE).with_load_size(4).with_boot_info(BootInfo::Table),
-            )
-            .with_entry(BootEntry::uefi(EFI_IMAGE));
+            );
+        }
+        let boot = boot.with_entry(BootEntry::uefi(EFI_IMAGE));
         let options = IsoOptions::new()
             .with_id(IsoId::Volume, "BESSEMER_BOOT")
             .with_level(IsoLevel::L3)

@@ -7,19 +7,20 @@ mod iso;
 mod serve;
 
 use std::collections::HashMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use bessemer_domain::ids::{CommandId, NodeId};
-use bessemer_domain::node::{BootInterface, Deployment, DeploymentSpec};
+use bessemer_domain::node::{Architecture, BootInterface, Deployment, DeploymentSpec};
 use bessemer_image::format::VERBATIM;
 use bessemer_proto::v1::{Image, ImageSpec, PrepareImageRequest};
 use bessemer_runtime::trace::Trace;
 use iso::Layout;
-pub(crate) use serve::router;
+pub(crate) use serve::{client, router};
 
 use crate::images::{ImageCaches, PrepareError};
+use crate::network_boot::DeployRamdisk;
 
 /// The directory of the boot loaders, within `ramdisk_dir`.
 const LOADERS: &str = "loaders";
@@ -76,6 +77,13 @@ fn is_local(source: &str) -> bool {
     source.starts_with("file://")
 }
 
+/// A deployment, and the architecture of its machine.
+#[derive(Debug)]
+pub(crate) struct Boot {
+    pub(crate) deployment: Deployment,
+    pub(crate) architecture: Option<Architecture>,
+}
+
 /// A file as it is served: prepared files at their offsets, and between them the rest of an ISO.
 #[derive(Debug)]
 pub(crate) struct Medium {
@@ -87,37 +95,41 @@ pub(crate) struct Medium {
 /// A medium, and when it was last read.
 type LastRead = (Instant, Arc<Medium>);
 
-/// The sizes of kernel and ramdisk, and the kernel's arguments.
-type LayoutKey = ([u64; 2], String);
+/// The sizes of kernel and ramdisk, the kernel's arguments, and the architecture.
+type LayoutKey = ([u64; 2], String, Option<Architecture>);
 
 /// The media that were read recently.
 #[derive(Debug)]
 pub(crate) struct BootMedia {
-    loaders: Option<PathBuf>,
+    ramdisk: Option<DeployRamdisk>,
     media: Mutex<HashMap<(CommandId, Part), LastRead>>,
     /// The nodes of a rollout share one.
     layouts: tokio::sync::Mutex<HashMap<LayoutKey, Weak<Layout>>>,
 }
 
 impl BootMedia {
-    pub(crate) fn new(ramdisk_dir: Option<&Path>) -> Self {
-        let loaders =
-            ramdisk_dir.map(|it| it.join(LOADERS)).filter(|it| it.join(iso::EFI_IMAGE).is_file());
-        Self { loaders, media: Mutex::default(), layouts: tokio::sync::Mutex::default() }
+    pub(crate) fn new(ramdisk: Option<DeployRamdisk>) -> Self {
+        Self { ramdisk, media: Mutex::default(), layouts: tokio::sync::Mutex::default() }
+    }
+
+    fn loaders(&self, architecture: Option<Architecture>) -> Option<PathBuf> {
+        let directory = self.ramdisk.as_ref()?.directory_of(architecture)?.join(LOADERS);
+        directory.join(iso::EFI_IMAGE).is_file().then_some(directory)
     }
 
     /// Whether an ISO can be built.
-    pub(crate) const fn has_loaders(&self) -> bool {
-        self.loaders.is_some()
+    pub(crate) fn has_loaders(&self) -> bool {
+        self.loaders(None).is_some()
     }
 
     /// The medium as it was last read, or else from the present sources.
     pub(crate) async fn open(
         &self,
         caches: &ImageCaches,
-        deployment: &Deployment,
+        wanted: &Boot,
         part: Part,
     ) -> Result<Arc<Medium>, PrepareError> {
+        let deployment = &wanted.deployment;
         let known = {
             let mut media = self.media.lock().unwrap_or_else(PoisonError::into_inner);
             media.retain(|_, (read_at, _)| read_at.elapsed() < IDLE_TIMEOUT);
@@ -128,7 +140,7 @@ impl BootMedia {
         };
         match known {
             Some(medium) => Ok(medium),
-            None => self.reopen(caches, deployment, part).await,
+            None => self.reopen(caches, wanted, part).await,
         }
     }
 
@@ -136,21 +148,27 @@ impl BootMedia {
     async fn reopen(
         &self,
         caches: &ImageCaches,
-        deployment: &Deployment,
+        wanted: &Boot,
         part: Part,
     ) -> Result<Arc<Medium>, PrepareError> {
+        let deployment = &wanted.deployment;
         let medium = match (part.source(&deployment.spec), &deployment.spec.network_boot) {
             (Some(source), _) => {
-                let file = prepare(caches, deployment, source).await?;
+                let file = prepare(caches, deployment.id, source).await?;
                 Medium { size_bytes: size_of(&file), layout: None, files: vec![(0, file)] }
             }
             (None, Some(boot)) => {
                 let files = [
-                    prepare(caches, deployment, &boot.kernel).await?,
-                    prepare(caches, deployment, &boot.ramdisk).await?,
+                    prepare(caches, deployment.id, &boot.kernel).await?,
+                    prepare(caches, deployment.id, &boot.ramdisk).await?,
                 ];
-                let layout =
-                    self.layout(files.each_ref().map(size_of), boot.arguments.to_string()).await?;
+                let layout = self
+                    .layout(
+                        files.each_ref().map(size_of),
+                        boot.arguments.to_string(),
+                        wanted.architecture,
+                    )
+                    .await?;
                 let files = layout.offsets.into_iter().zip(files).collect();
                 Medium { size_bytes: layout.size_bytes, layout: Some(layout), files }
             }
@@ -168,17 +186,17 @@ impl BootMedia {
         &self,
         sizes: [u64; 2],
         arguments: String,
+        architecture: Option<Architecture>,
     ) -> Result<Arc<Layout>, PrepareError> {
         let mut layouts = self.layouts.lock().await;
         layouts.retain(|_, layout| layout.strong_count() > 0);
-        let key = (sizes, arguments.clone());
+        let key = (sizes, arguments.clone(), architecture);
         if let Some(layout) = layouts.get(&key).and_then(Weak::upgrade) {
             return Ok(layout);
         }
-        let loaders = self
-            .loaders
-            .clone()
-            .ok_or_else(|| not_built("http.ramdisk_dir has no boot loaders"))?;
+        let loaders = self.loaders(architecture).ok_or_else(|| {
+            not_built("http.ramdisk_dir has no boot loaders for the machine's architecture")
+        })?;
         let built =
             tokio::task::spawn_blocking(move || Layout::new(&loaders, sizes, &arguments)).await;
         let layout = Arc::new(built.map_err(not_built)?.map_err(not_built)?);
@@ -187,9 +205,10 @@ impl BootMedia {
     }
 }
 
-async fn prepare(
+/// Has a cache fetch a file as it is, for the plan or deployment with this id.
+pub(crate) async fn prepare(
     caches: &ImageCaches,
-    deployment: &Deployment,
+    id: CommandId,
     source: &str,
 ) -> Result<Image, PrepareError> {
     let image = ImageSpec {
@@ -198,10 +217,10 @@ async fn prepare(
         ..ImageSpec::default()
     };
     let request = PrepareImageRequest { image: Some(image), ..PrepareImageRequest::default() };
-    caches.prepare(Trace::of(deployment.id.as_uuid().as_u128()), &request, |_| {}).await
+    caches.prepare(Trace::of(id.as_uuid().as_u128()), &request, |_| {}).await
 }
 
-fn size_of(file: &Image) -> u64 {
+pub(crate) fn size_of(file: &Image) -> u64 {
     file.resolved.as_ref().map_or(0, |resolved| resolved.raw_size_bytes)
 }
 

@@ -11,15 +11,15 @@ use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use bessemer_domain::ids::{CommandId, NodeId};
-use bessemer_domain::node::Deployment;
 use bessemer_image::permit::masked;
 use bessemer_proto::v1::Image;
 use bessemer_runtime::chain;
+use bessemer_runtime::tls::Transport;
 use futures::stream::try_unfold;
 use http::{HeaderMap, StatusCode, header};
 use reqwest::Client;
 
-use super::{Medium, Part, size_of};
+use super::{Boot, Medium, Part, size_of};
 use crate::{Context, ranges};
 
 /// Bytes that are read from a cache in one request.
@@ -33,13 +33,18 @@ struct Server {
     client: Client,
 }
 
-pub(crate) fn router(context: Arc<Context>) -> Router {
-    let mut client =
+/// A client for reading from image caches.
+pub(crate) fn client(transport: &Transport) -> reqwest::Result<Client> {
+    let client =
         Client::builder().connect_timeout(CONNECT_TIMEOUT).read_timeout(READ_TIMEOUT).no_proxy();
-    if let Some(tls) = context.transport.http_client() {
-        client = client.tls_backend_preconfigured(tls);
+    match transport.http_client() {
+        Some(tls) => client.tls_backend_preconfigured(tls).build(),
+        None => client.build(),
     }
-    match client.build() {
+}
+
+pub(crate) fn router(context: Arc<Context>) -> Router {
+    match client(&context.transport) {
         Ok(client) => Router::new()
             .route("/v1/boot-media/{node}/{deployment}/{name}", get(serve))
             .with_state(Arc::new(Server { context, client })),
@@ -55,12 +60,12 @@ async fn serve(
     Path((node, deployment, name)): Path<(NodeId, CommandId, String)>,
     headers: HeaderMap,
 ) -> Response {
-    let Some((deployment, part)) = server.find(node, deployment, &name) else {
+    let Some((boot, part)) = server.find(node, deployment, &name) else {
         return StatusCode::NOT_FOUND.into_response();
     };
-    match server.context.boot_media.open(&server.context.images, &deployment, part).await {
+    match server.context.boot_media.open(&server.context.images, &boot, part).await {
         Ok(medium) => ranges::answer(medium.size_bytes, &headers, |range| {
-            body(server, deployment, part, medium, range)
+            body(server, boot, part, medium, range)
         }),
         Err(error) => {
             tracing::warn!(node.id = %node, error = masked(&error.to_string()), "cannot serve a boot medium");
@@ -71,24 +76,24 @@ async fn serve(
 
 fn body(
     server: Arc<Server>,
-    deployment: Deployment,
+    boot: Boot,
     part: Part,
     medium: Arc<Medium>,
     range: Range<u64>,
 ) -> Body {
-    let (deployment, end) = (Arc::new(deployment), range.end);
+    let (boot, end) = (Arc::new(boot), range.end);
     Body::from_stream(try_unfold((range.start, medium), move |(at, mut medium)| {
-        let (server, deployment) = (Arc::clone(&server), Arc::clone(&deployment));
+        let (server, boot) = (Arc::clone(&server), Arc::clone(&boot));
         async move {
             if at == end {
                 return io::Result::Ok(None);
             }
             let range = at..end.min(at + PIECE_BYTES);
-            let piece = match server.read(deployment.id, &medium, range.clone()).await {
+            let piece = match server.read(boot.deployment.id, &medium, range.clone()).await {
                 Ok(piece) => piece,
                 Err(_) => {
-                    medium = server.prepare_again(&deployment, part, &medium).await?;
-                    server.read(deployment.id, &medium, range.clone()).await?
+                    medium = server.prepare_again(&boot, part, &medium).await?;
+                    server.read(boot.deployment.id, &medium, range.clone()).await?
                 }
             };
             Ok(Some((piece, (range.end, medium))))
@@ -97,23 +102,26 @@ fn body(
 }
 
 impl Server {
-    fn find(&self, node: NodeId, deployment: CommandId, name: &str) -> Option<(Deployment, Part)> {
+    fn find(&self, node: NodeId, deployment: CommandId, name: &str) -> Option<(Boot, Part)> {
         let state = self.context.replica.state();
         let node = state.node(node)?;
         let deployment = node.deployment.as_deref().filter(|held| held.id == deployment)?;
         let served = Part::served(&deployment.spec, node.spec.boot_interface());
-        Some((deployment.clone(), served.into_iter().find(|part| part.name() == name)?))
+        Some((
+            Boot { deployment: deployment.clone(), architecture: node.architecture() },
+            served.into_iter().find(|part| part.name() == name)?,
+        ))
     }
 
     /// Finds the files again after their cache was lost or has evicted them. A response cannot continue with other contents.
     async fn prepare_again(
         &self,
-        deployment: &Deployment,
+        boot: &Boot,
         part: Part,
         before: &Medium,
     ) -> io::Result<Arc<Medium>> {
         let Context { boot_media, images, .. } = &*self.context;
-        let medium = boot_media.reopen(images, deployment, part).await.map_err(io::Error::other)?;
+        let medium = boot_media.reopen(images, boot, part).await.map_err(io::Error::other)?;
         let digests = |medium: &Medium| -> Vec<_> {
             medium
                 .files

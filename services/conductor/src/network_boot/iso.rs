@@ -79,15 +79,25 @@ impl Isos {
         let state = self.replica.state();
         let node = state.node(id)?;
         let network = StaticNetwork::read(&node.spec.network_data).ok()?;
-        if network.is_none() && secret.is_none() {
+        let prefix = self.ramdisk.prefix_for(node, None).ok()?;
+        let site = self.ramdisk.site_settings(&prefix);
+        if network.is_none() && secret.is_none() && site.is_empty() {
             return None;
         }
         let mut text = network.as_ref().map(ToString::to_string).unwrap_or_default();
-        let token = secret.map(|secret| format!("\ntoken {id}.{}\n", secret.simple()));
-        text.extend(token.filter(|token| text.len() + token.len() <= StaticNetwork::BYTES_MAX));
+        let token = secret.map(|secret| ("token", format!("{id}.{}", secret.simple())));
+        let time = ("time", super::unix_minute().to_string());
+        for (key, value) in site.into_iter().chain(token).chain([time]) {
+            let line = format!("{key} {value}\n");
+            if text.len() + line.len() <= StaticNetwork::BYTES_MAX {
+                text.push_str(&line);
+            } else {
+                tracing::warn!(node.id = %id, key, "network_data leaves no room for a setting in the deploy ISO");
+            }
+        }
         let mut content = text.into_bytes();
         content.resize(StaticNetwork::BYTES_MAX, b'\n');
-        let path = self.ramdisk.directory.join(self.ramdisk.prefix_for(node)).join(NAME);
+        let path = self.ramdisk.directory.join(prefix).join(NAME);
         Some(NodeFile { path, content: content.into(), has_network: network.is_some() })
     }
 

@@ -5,20 +5,19 @@
 //! node's state changes. In the clear and to anybody, as firmware knows nothing else: a script holds no secret.
 
 mod iso;
+mod ramdisk;
 mod script;
 
 pub(crate) use iso::path as iso_path;
+pub(crate) use ramdisk::DeployRamdisk;
 
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{Query, State};
 use axum::response::IntoResponse;
 use axum::routing::get;
-use bessemer_domain::node::{
-    BootInterface, DeployInterface, JsonMap, KernelAndRamdisk, Node, PlanKind, Step,
-};
+use bessemer_domain::node::{Architecture, BootInterface, JsonMap, KernelAndRamdisk, Node, Step};
 use bessemer_domain::port::{LinkKey, MacAddress};
 use bessemer_domain::{Invalid, lookup};
 use http::header;
@@ -34,77 +33,6 @@ const SCRIPT: &str = "/v1/boot.ipxe";
 
 /// Where the files of the deploy ramdisk are.
 const FILES: &str = "/v1/ramdisk";
-
-/// The deploy ramdisk as `deploy/ramdisk/build` makes it. It may be built anew at any time.
-#[derive(Debug, Clone)]
-pub(crate) struct DeployRamdisk {
-    directory: PathBuf,
-    /// Network boot does without.
-    has_iso: bool,
-    /// Whether the directory has a second ramdisk, with the bootc tool set.
-    has_bootc: bool,
-}
-
-impl DeployRamdisk {
-    /// That in the directory.
-    ///
-    /// # Errors
-    /// The path of a file that is missing, or whose words cannot be in a boot script.
-    pub(crate) async fn open(directory: PathBuf) -> Result<Self, String> {
-        let iso = directory.join(iso::NAME);
-        let has_iso = tokio::fs::try_exists(&iso).await.map_err(|error| unusable(&iso, &error))?;
-        let has_bootc = tokio::fs::metadata(directory.join(BOOTC).join(RAMDISK)).await.is_ok();
-        let ramdisk = Self { directory, has_iso, has_bootc };
-        for name in [KERNEL, RAMDISK] {
-            let path = ramdisk.directory.join(name);
-            tokio::fs::metadata(&path).await.map_err(|error| unusable(&path, &error))?;
-        }
-        ramdisk.files("").await?;
-        Ok(ramdisk)
-    }
-
-    /// Whether it is known to lack the bootc tool set. A ramdisk from another builder, which writes no `inputs`, may have one.
-    pub(crate) fn lacks_bootc(&self) -> bool {
-        !self.has_bootc && self.directory.join("inputs").exists()
-    }
-
-    /// The subdirectory with the ramdisk for the node's present work: empty, or ending in a slash.
-    fn prefix_for(&self, node: &Node) -> &'static str {
-        let deploys = node.current_step().is_some_and(|(plan, ..)| plan.kind == PlanKind::Deploy);
-        let is_bootc = node
-            .deployment
-            .as_ref()
-            .is_some_and(|it| it.spec.deploy_interface == DeployInterface::Bootc);
-        if self.has_bootc && deploys && is_bootc { BOOTC } else { "" }
-    }
-
-    /// Where the deploy ISO is found by those who reach this conductor at `url`; none when the directory had none at the start.
-    pub(crate) fn iso_url(&self, url: &str) -> Option<String> {
-        self.has_iso.then(|| format!("{url}{FILES}/{}", iso::NAME))
-    }
-
-    /// What machines boot, as a script names it: relative to its own URL, so that it comes from whoever gave the script.
-    async fn files(&self, prefix: &str) -> Result<KernelAndRamdisk, String> {
-        let path = self.directory.join(prefix).join("cmdline");
-        let words =
-            tokio::fs::read_to_string(&path).await.map_err(|error| unusable(&path, &error))?;
-        let arguments =
-            words.trim().parse().map_err(|invalid: Invalid| unusable(&path, &invalid))?;
-        Ok(KernelAndRamdisk {
-            kernel: format!("ramdisk/{prefix}{KERNEL}"),
-            ramdisk: format!("ramdisk/{prefix}{RAMDISK}"),
-            arguments,
-        })
-    }
-}
-
-fn unusable(path: &Path, reason: &dyn std::fmt::Display) -> String {
-    format!("http.ramdisk_dir: {}: {reason}", path.display())
-}
-
-const BOOTC: &str = "bootc/";
-const KERNEL: &str = "vmlinuz";
-const RAMDISK: &str = "initramfs.zst";
 
 struct Face {
     replica: Replica,
@@ -135,13 +63,15 @@ async fn serve(
     Query(pairs): Query<Vec<(String, String)>>,
 ) -> impl IntoResponse {
     let addresses = pairs.iter().filter(|(key, _)| key == "mac").map(|(_, value)| value.as_str());
-    let script = face.script(addresses.collect()).await;
+    let architecture =
+        pairs.iter().find(|(key, _)| key == "arch").and_then(|(_, name)| Architecture::named(name));
+    let script = face.script(addresses.collect(), architecture).await;
     ([(header::CONTENT_TYPE, "text/plain; charset=us-ascii")], script.to_string())
 }
 
 impl Face {
     /// What the machine with the addresses is to boot. Those that are not addresses are interfaces that it does not have.
-    async fn script(&self, addresses: Vec<&str>) -> Script {
+    async fn script(&self, addresses: Vec<&str>, architecture: Option<Architecture>) -> Script {
         if addresses.is_empty() {
             return Script::Introduce;
         }
@@ -157,11 +87,27 @@ impl Face {
             return installer_script(node, &self.url);
         }
         let own = match &self.ramdisk {
-            Some(ramdisk) => ramdisk.files(ramdisk.prefix_for(node)).await.map(Some),
+            Some(ramdisk) => {
+                async { with_time(ramdisk.files(&ramdisk.prefix_for(node, architecture)?).await?) }
+                    .await
+                    .map(Some)
+            }
             None => Ok(None),
         };
         script_of(node, &self.url, own)
     }
+}
+
+/// The time for a machine whose clock is wrong, in seconds since 1970. It is rounded, so that conductors usually agree.
+fn unix_minute() -> u64 {
+    std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() / 60 * 60
+}
+
+fn with_time(mut boot: KernelAndRamdisk) -> Result<KernelAndRamdisk, String> {
+    boot.arguments = format!("{} bessemer.time={}", boot.arguments, unix_minute())
+        .parse()
+        .map_err(|invalid: Invalid| invalid.to_string())?;
+    Ok(boot)
 }
 
 /// An installer, which is not done yet.

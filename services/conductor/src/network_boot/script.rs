@@ -90,7 +90,11 @@ fn introduce(f: &mut fmt::Formatter<'_>) -> fmt::Result {
     let addresses: Vec<_> =
         (0..INTERFACES).map(|it| format!("mac=${{net{it}/mac:hexhyp}}")).collect();
     writeln!(f, ":ask")?;
-    writeln!(f, "chain --replace boot.ipxe?{} || goto again", addresses.join("&"))?;
+    writeln!(
+        f,
+        "chain --replace boot.ipxe?{}&arch=${{buildarch}} || goto again",
+        addresses.join("&")
+    )?;
     writeln!(f, ":again")?;
     writeln!(f, "sleep {ASK_AGAIN_SECONDS}")?;
     writeln!(f, "goto ask")

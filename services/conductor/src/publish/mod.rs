@@ -4,6 +4,7 @@
 //! so it does not matter who published before, or that the server lost everything: the rest is taken from the ledger.
 //! Two publishers that overlap while the ring moves are told apart by JetStream's expected-last-subject-sequence.
 
+pub(crate) mod login;
 mod stream;
 
 use std::collections::BTreeSet;

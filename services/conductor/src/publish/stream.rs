@@ -1,6 +1,5 @@
 //! The JetStream stream that holds the events.
 
-use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use async_nats::jetstream::context::PublishErrorKind;
@@ -12,10 +11,10 @@ use bessemer_domain::ids::ClusterId;
 use bessemer_domain::outbox::{Acknowledgement, Cursor};
 use bessemer_domain::{SealedEvent, Subject, Timestamp};
 use bessemer_proto::v1::Event;
-use bessemer_wire::redact;
 use bessemer_wire::time;
 use bytes::Bytes;
 
+use super::login;
 use crate::config::NatsConfig;
 
 /// The stream's name.
@@ -89,15 +88,9 @@ pub(super) enum PublishError {
         #[source]
         source: async_nats::ConnectError,
     },
-    /// Nobody to be.
-    #[error("nats.credentials_file {} cannot be read", path.display())]
-    Credentials {
-        /// As configured.
-        path: PathBuf,
-        /// Why.
-        #[source]
-        source: std::io::Error,
-    },
+    /// The login cannot be read.
+    #[error("{0}")]
+    Login(String),
     /// The server does not do what was asked.
     #[error("cannot {action}")]
     Server {
@@ -139,13 +132,8 @@ pub(super) struct EventStream {
 impl EventStream {
     /// Connects, and makes the stream if it is not there.
     pub(super) async fn open(config: &NatsConfig) -> Result<Self, PublishError> {
-        let mut options = match &config.credentials_file {
-            None => async_nats::ConnectOptions::new(),
-            Some(path) => {
-                let read = async_nats::ConnectOptions::with_credentials_file(path).await;
-                read.map_err(|source| PublishError::Credentials { path: path.clone(), source })?
-            }
-        };
+        let mut options = login::options(config).map_err(PublishError::Login)?;
+        let servers = login::servers(config);
         if let Some(ca_file) = &config.ca_file {
             options = options.require_tls(true).add_root_certificates(ca_file.clone());
         }
@@ -155,9 +143,9 @@ impl EventStream {
         let client = options
             .connection_timeout(ANSWER_LIMIT)
             .ping_interval(PING_EVERY)
-            .connect(config.url.split(',').map(str::trim).collect::<Vec<_>>())
+            .connect(&servers)
             .await
-            .map_err(|source| PublishError::Connect { url: redact::text(&config.url), source })?;
+            .map_err(|source| PublishError::Connect { url: servers.join(","), source })?;
         let mut jetstream = jetstream::new(client);
         jetstream.set_timeout(ANSWER_LIMIT);
         let wanted = Config {

@@ -38,24 +38,40 @@ pub(super) async fn inventory(
     session: Session,
 ) -> Result<Inventory, Failure> {
     let node = node_of(context, job)?;
+    if job.step == Step::PrepareInspection && !super::machine::is_simulated(&node) {
+        return Ok(find_disks(context, job, &node, session, 0).await?.1);
+    }
+    let mut inventory = with_all_disks(context, job, &node, session).await?;
+    if let Some(earlier) = &node.inventory {
+        inventory.keep_neighbours(earlier);
+    }
+    Ok(inventory)
+}
+
+async fn with_all_disks(
+    context: &Context,
+    job: &Job,
+    node: &Node,
+    session: Session,
+) -> Result<Inventory, Failure> {
     let Some(plan) = &node.plan else { return Ok(session.inventory) };
     if plan
         .steps
         .iter()
         .any(|planned| matches!(planned.step, Step::EraseDevicesMetadata | Step::EraseDevices))
     {
-        let expected = DiskPolicy::of(&node.spec)?.disks_to_find(&node);
-        let (found, inventory) = find_disks(context, job, &node, session, expected).await?;
+        let expected = DiskPolicy::of(&node.spec)?.disks_to_find(node);
+        let (found, inventory) = find_disks(context, job, node, session, expected).await?;
         return check_count(found.unwrap_or(expected), expected).map(|()| inventory);
     }
-    let shrinks = |known: &&Inventory| session.inventory.disks.len() < known.disks.len();
+    let shrinks = |known: &&Inventory| session.inventory.disks.len() < known.seen_disks().len();
     let Some(known) =
         node.inventory.as_deref().filter(shrinks).filter(|_| plan.kind != PlanKind::Inspect)
     else {
         return Ok(session.inventory);
     };
-    let expected = DiskPolicy::of(&node.spec).unwrap_or_default().disks_to_find(&node);
-    let (found, inventory) = find_disks(context, job, &node, session, expected).await?;
+    let expected = DiskPolicy::of(&node.spec).unwrap_or_default().disks_to_find(node);
+    let (found, inventory) = find_disks(context, job, node, session, expected).await?;
     Ok(if found.is_some_and(|found| found < expected) { known.clone() } else { inventory })
 }
 
@@ -75,7 +91,12 @@ async fn find_disks(
     }
     let limit =
         if super::machine::is_simulated(node) { SIMULATED_APPEAR_TIMEOUT } else { APPEAR_TIMEOUT };
-    let task = Task::WaitForDisks(WaitForDisksTask { count, limit: limit.try_into().ok() });
+    let waits_for_neighbours = job.step == Step::PrepareInspection;
+    let task = Task::WaitForDisks(WaitForDisksTask {
+        count,
+        limit: limit.try_into().ok(),
+        waits_for_neighbours,
+    });
     match agent_task::perform(context, job, false, task).await? {
         Some(TaskResult::Disks(report)) => {
             Ok((Some(report.count), context.sessions.inventory(report.inventory)))

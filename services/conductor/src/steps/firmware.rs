@@ -1,32 +1,23 @@
 //! Steps that the BMC does: the machine's firmware and its settings. The firmware takes most of it while the machine starts, so each
 //! of them restarts it, into the agent where one is to run, and leaves it on: firmware may still be at work.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bessemer_domain::node::{
-    Firmware, FirmwareComponent, FirmwareImage, FirmwareStep, JsonMap, PowerState, RequestedStep,
-    StepResult,
+    Firmware, FirmwareComponent, FirmwareStep, JsonMap, PowerState, RequestedStep, StepResult,
 };
-use bessemer_hardware::{self as hardware, FirmwareChange};
-use bessemer_image::permit::masked;
-use bessemer_runtime::chain;
+use bessemer_hardware::{self as hardware, FirmwareChange, Upkeep};
 use bessemer_wire::redact;
-use tokio::time::{sleep, timeout};
+use serde_json::Value;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::hardware::bmc;
-use super::{Failure, Job, Trouble, boot_agent, machine, node_of, universal};
+use super::{Failure, Job, Trouble, machine, universal, update, volumes};
 use crate::Context;
 use crate::bmc::Bmc;
-use serde_json::Value;
-
-/// The limit of a read that is optional. Two of them fit into the limit of `verify_power`.
-const READ_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How long an inspection waits for a BMC to tell of the firmware: some take a second for each of a hundred parts.
 const TELL_LIMIT: Duration = Duration::from_secs(180);
-
-/// How long after a take-over a BMC may still be busy with what a predecessor ordered.
-const BUSY_LIMIT: Duration = Duration::from_secs(15 * 60);
 
 /// Does the step. One that was begun before is done again: settings are compared first, an image is written once more.
 pub(super) async fn run(
@@ -46,15 +37,14 @@ pub(super) async fn run(
             job.persist(async || bmc.change_firmware(FirmwareChange::ResetBios).await).await?;
             universal::reboot(context, job).await?;
         }
-        Some(FirmwareStep::Update(images)) => {
-            if resume {
-                settled(context, job, &bmc).await?;
+        Some(FirmwareStep::Update(images)) => update::run(context, job, &images, resume).await?,
+        Some(FirmwareStep::ApplyRaid(apply)) => return volumes::apply(context, job, &apply).await,
+        Some(FirmwareStep::ResetBmc { restart, clear_jobs }) => {
+            let wanted = [(restart, Upkeep::Restart), (clear_jobs, Upkeep::ClearJobs)];
+            for (_, upkeep) in wanted.into_iter().filter(|(is_wanted, _)| *is_wanted) {
+                job.persist(async || bmc.maintain(upkeep).await).await?;
             }
-            let busy_until = Instant::now() + if resume { BUSY_LIMIT } else { Duration::ZERO };
-            for image in &images {
-                update(job, &bmc, image, busy_until).await?;
-            }
-            restart_once(context, job).await?;
+            return Ok(StepResult::Done);
         }
         Some(FirmwareStep::SetSecureBoot(enabled)) => {
             let change = FirmwareChange::SecureBoot(enabled);
@@ -67,7 +57,8 @@ pub(super) async fn run(
         }
     }
     machine::observe(context, job).await?;
-    let firmware = recorded(context, &bmc, job.persist(async || bmc.firmware().await).await?).await;
+    let firmware = job.persist(async || bmc.firmware().await).await?;
+    let firmware = recorded(context, &bmc, firmware, Instant::now() + TELL_LIMIT).await;
     let on = job.persist(async || bmc.is_on().await).await?;
     let power = if on { PowerState::On } else { PowerState::Off };
     Ok(StepResult::Firmware { firmware, power })
@@ -82,7 +73,7 @@ pub(super) async fn inspected(context: &Context, job: &Job) -> Option<Firmware> 
             if firmware == hardware::Firmware::default() {
                 None
             } else {
-                Some(recorded(context, &bmc, firmware).await)
+                Some(recorded(context, &bmc, firmware, Instant::now() + TELL_LIMIT).await)
             }
         }
         Ok(Err(Failure { message, .. })) => {
@@ -94,30 +85,6 @@ pub(super) async fn inspected(context: &Context, job: &Job) -> Option<Firmware> 
             None
         }
     }
-}
-
-/// Restarts the machine, and waits for its agent until the step's deadline. Its power is not cut again: the firmware may still
-/// be writing itself, and would not survive that.
-async fn restart_once(context: &Context, job: &Job) -> Result<(), Failure> {
-    if !node_of(context, job)?.expects_agent() {
-        return universal::reboot(context, job).await.map(drop);
-    }
-    boot_agent::boot(context, job).await?;
-    context.sessions.connected(job.node).await;
-    Ok(())
-}
-
-/// Returns when firmware that a predecessor had restarted the machine for is done with itself: only an agent can tell.
-async fn settled(context: &Context, job: &Job, bmc: &Bmc<'_>) -> Result<(), Failure> {
-    if !job.persist(async || bmc.is_on().await).await? {
-        return Ok(());
-    }
-    if !node_of(context, job)?.expects_agent() {
-        let message = "the update was interrupted, and the machine may be writing its firmware: look at it, then update again";
-        return Err(Failure::new("FIRMWARE_UPDATE_INTERRUPTED", message));
-    }
-    context.sessions.connected(job.node).await;
-    Ok(())
 }
 
 /// Sets what differs, and waits until the BIOS shows it.
@@ -161,27 +128,6 @@ fn difference(wanted: &JsonMap, found: &JsonMap) -> Option<String> {
     Some(format!("BIOS setting {name} is {now}, not {value}"))
 }
 
-async fn update(
-    job: &Job,
-    bmc: &Bmc<'_>,
-    image: &FirmwareImage,
-    busy_until: Instant,
-) -> Result<(), Failure> {
-    let FirmwareImage { component, url, wait } = image;
-    let change = FirmwareChange::Update { component, url };
-    job.persist(async || {
-        match bmc.change_firmware(change).await {
-            // A BMC that is busy with the order of a predecessor's may refuse in words that sound final.
-            Err(error) if Instant::now() < busy_until => Err(Trouble::Passing(chain(&error))),
-            done => done.map_err(Trouble::from),
-        }
-    })
-    .await?;
-    tracing::info!(node.id = %job.node, image = masked(&image.to_string()), "firmware updated");
-    sleep(Duration::from_secs((*wait).into())).await;
-    Ok(())
-}
-
 fn told(mut firmware: hardware::Firmware) -> Firmware {
     redact::bios(&mut firmware.bios);
     let component = |(name, version)| FirmwareComponent { name, version };
@@ -207,22 +153,31 @@ fn typed_like(current: &Value, wanted: &Value) -> Value {
 }
 
 /// The firmware as it is recorded, with the BIOS registry if the BMC serves one in time.
-async fn recorded(context: &Context, bmc: &Bmc<'_>, firmware: hardware::Firmware) -> Firmware {
+async fn recorded(
+    context: &Context,
+    bmc: &Bmc<'_>,
+    firmware: hardware::Firmware,
+    deadline: Instant,
+) -> Firmware {
     let mut firmware = told(firmware);
     if !firmware.bios.is_empty() && machine::can_record(context) {
-        let registry = timeout(READ_TIMEOUT, bmc.bios_registry()).await;
+        let registry = timeout_at(deadline, bmc.bios_registry()).await;
         firmware.bios_registry = registry.ok().and_then(Result::ok).unwrap_or_default();
     }
     firmware
 }
 
 /// Reads the firmware for `manage`, which succeeds without it.
-pub(super) async fn read_once(context: &Context, job: &Job) -> Option<Firmware> {
+pub(super) async fn read_until(
+    context: &Context,
+    job: &Job,
+    deadline: Instant,
+) -> Option<Firmware> {
     let bmc = bmc(context, job).ok()?;
-    let firmware = timeout(READ_TIMEOUT, bmc.firmware())
+    let firmware = timeout_at(deadline, bmc.firmware())
         .await
         .ok()?
         .ok()
         .filter(|it| *it != hardware::Firmware::default())?;
-    Some(recorded(context, &bmc, firmware).await)
+    Some(recorded(context, &bmc, firmware, deadline).await)
 }

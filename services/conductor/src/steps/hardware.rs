@@ -1,13 +1,19 @@
 //! Steps that only the BMC does.
 
+use std::time::Duration;
+
 use bessemer_domain::node::{BootInterface, BootOnce, Node, PlanKind, PowerState, StepResult};
 use bessemer_hardware::{BootDevice, HardwareError, NetworkProtocol};
 use bessemer_runtime::chain;
+use tokio::time::{Instant, timeout_at};
 
 use super::boot_settings::{self, Booting};
-use super::{Failure, Job, Trouble, firmware, machine, node_of};
+use super::{Failure, Job, Trouble, begun_here, firmware, machine, node_of};
 use crate::Context;
 use crate::bmc::Bmc;
+
+/// The time that is kept free to report the end of a step.
+const REPORT_MARGIN: Duration = Duration::from_secs(10);
 
 impl From<HardwareError> for Trouble {
     fn from(error: HardwareError) -> Self {
@@ -29,8 +35,16 @@ pub(super) async fn verify_power(context: &Context, job: &Job) -> Result<StepRes
         return Ok(StepResult::Power(power));
     }
     machine::observe(context, job).await?;
-    let is_managed = node.plan.is_some_and(|plan| plan.kind == PlanKind::Verify);
-    let firmware = if is_managed { firmware::read_once(context, job).await } else { None };
+    let mut firmware = None;
+    if node.plan.is_some_and(|plan| plan.kind == PlanKind::Verify) {
+        // The step succeeds without these, so they get only the time that it can spare.
+        let spare = begun_here(context, job)
+            .map(|begun| begun.left.saturating_sub(REPORT_MARGIN))
+            .unwrap_or_default();
+        let deadline = Instant::now() + spare;
+        timeout_at(deadline, machine::describe(context, job)).await.unwrap_or(Ok(()))?;
+        firmware = firmware::read_until(context, job, deadline).await;
+    }
     Ok(firmware
         .map_or(StepResult::Power(power), |firmware| StepResult::Firmware { firmware, power }))
 }
@@ -49,9 +63,18 @@ pub(super) async fn power_off(context: &Context, job: &Job) -> Result<StepResult
 pub(super) async fn boot_instance(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     boot_settings::apply(context, job, Booting::Instance).await?;
     let bmc = bmc(context, job)?;
-    job.persist(async || bmc.set_boot_device(BootDevice::Disk).await).await?;
+    job.persist(async || bmc.boot_installed_system().await).await?;
     job.persist(async || bmc.start(false).await).await?;
     Ok(StepResult::Power(PowerState::On))
+}
+
+pub(super) async fn prepare_instance_boot(
+    context: &Context,
+    job: &Job,
+) -> Result<StepResult, Failure> {
+    let bmc = bmc(context, job)?;
+    job.persist(async || bmc.boot_installed_system().await).await?;
+    Ok(StepResult::Done)
 }
 
 pub(super) async fn boot_from_disk(context: &Context, job: &Job) -> Result<StepResult, Failure> {

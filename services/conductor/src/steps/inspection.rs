@@ -2,10 +2,14 @@
 
 use bessemer_domain::ids::PortId;
 use bessemer_domain::inspection::findings;
-use bessemer_domain::node::{Inspected, Inventory, StepResult};
+use bessemer_domain::node::{
+    Disk, Firmware, Inspected, InterfaceDetails, Inventory, InventoryDetails, NetworkInterface,
+    StepResult,
+};
 use uuid::Uuid;
 
-use super::{Failure, Job, boot_agent, firmware, node_of};
+use super::hardware::bmc;
+use super::{Failure, Job, boot_agent, firmware, machine, node_of};
 use crate::Context;
 
 /// Boots the agent, and judges the machine by the rules as they are when it has called back.
@@ -19,6 +23,69 @@ pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<St
             return Err(Failure::new("NO_INVENTORY", message));
         }
     };
+    judge(context, job, inventory, firmware)
+}
+
+/// Reads the inventory from the BMC. The machine's power is not touched.
+pub(super) async fn out_of_band(context: &Context, job: &Job) -> Result<StepResult, Failure> {
+    let bmc = bmc(context, job)?;
+    let found = job.persist(async || bmc.inventory().await).await?;
+    machine::observe(context, job).await?;
+    machine::record_summary(context, job, found.summary.clone()).await?;
+    judge(context, job, from_bmc(found), firmware::inspected(context, job).await)
+}
+
+fn from_bmc(found: bessemer_hardware::Inventory) -> Inventory {
+    let disks = found.disks.into_iter().map(|disk| Disk {
+        name: disk.id,
+        size_bytes: disk.size_bytes,
+        model: disk.model,
+        vendor: disk.vendor,
+        serial: disk.serial,
+        wwn: disk.wwn,
+        rotational: disk.rotational,
+        ..Disk::default()
+    });
+    let speeds = found.interfaces.iter().map(|it| InterfaceDetails {
+        name: it.id.clone(),
+        speed_mbps: it.speed_mbps,
+        ..InterfaceDetails::default()
+    });
+    let details = InventoryDetails {
+        bios_version: found.bios_version,
+        interfaces: speeds.collect(),
+        is_from_bmc: true,
+        ..InventoryDetails::default()
+    };
+    let interfaces = found.interfaces.into_iter();
+    Inventory {
+        cpu_architecture: found.summary.architecture,
+        cpu_model: found.cpu_model,
+        cpu_count: found.cpu_count,
+        memory_bytes: found.memory_bytes,
+        disks: disks.collect(),
+        interfaces: interfaces
+            .map(|it| NetworkInterface {
+                name: it.id,
+                mac_address: it.mac_address,
+                addresses: Vec::new(),
+                has_carrier: it.has_carrier,
+            })
+            .collect(),
+        system_vendor: found.summary.vendor,
+        system_product: found.summary.product,
+        system_serial: found.serial,
+        details: Some(Box::new(details)),
+    }
+}
+
+/// Applies the hooks and rules.
+fn judge(
+    context: &Context,
+    job: &Job,
+    inventory: Inventory,
+    firmware: Option<Firmware>,
+) -> Result<StepResult, Failure> {
     let node = node_of(context, job)?;
     let state = context.replica.state();
     let rules = state.inspection_rules().iter().map(|rule| &rule.spec);

@@ -2,8 +2,8 @@
 
 use bessemer_domain::FeatureLevel;
 use bessemer_domain::command::CommandBody;
-use bessemer_domain::node::{BootChangeCause, MachineFact, Node, SystemIdentity};
-use bessemer_hardware::SystemInfo;
+use bessemer_domain::node::{BootChangeCause, MachineFact, MachineModel, Node, SystemIdentity};
+use bessemer_hardware::{Summary, SystemInfo};
 use bessemer_runtime::chain;
 
 use super::{Failure, Job, RETRY_PAUSE, node_of};
@@ -34,6 +34,32 @@ pub(super) async fn observe(context: &Context, job: &Job) -> Result<Option<Syste
     facts.extend(info.secure_boot.map(|enabled| MachineFact::SecureBoot(enabled, cause)));
     record(context, job, facts).await?;
     Ok(Some(info))
+}
+
+/// Records the machine's model and health, if the BMC reports them.
+pub(super) async fn describe(context: &Context, job: &Job) -> Result<(), Failure> {
+    match async { context.bmc(job.node, job.epoch)?.summary().await }.await {
+        Ok(summary) => record_summary(context, job, summary).await,
+        Err(error) => {
+            tracing::warn!(node.id = %job.node, error = chain(&error), "cannot read the machine's model and health");
+            Ok(())
+        }
+    }
+}
+
+pub(super) async fn record_summary(
+    context: &Context,
+    job: &Job,
+    summary: Summary,
+) -> Result<(), Failure> {
+    let Summary { vendor, product, architecture, health } = summary;
+    let model = Some(MachineModel { vendor, product, architecture })
+        .filter(|model| *model != MachineModel::default());
+    let facts = model
+        .map(MachineFact::Model)
+        .into_iter()
+        .chain(health.map(crate::sensors::recorded).map(MachineFact::Health));
+    record(context, job, facts.collect()).await
 }
 
 async fn read(context: &Context, job: &Job) -> Option<SystemInfo> {

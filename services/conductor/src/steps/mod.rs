@@ -22,10 +22,14 @@ mod pull_secret;
 mod raid;
 mod ramdisk;
 mod rescue;
+mod restart;
 mod universal;
+mod update;
+mod volumes;
 
 pub(crate) use config_drive::{config_drive_files, config_drive_iso};
 pub(crate) use hardware::once;
+pub(crate) use ramdisk::renew_boot_source;
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
@@ -255,7 +259,10 @@ async fn perform(context: &Context, job: &Job, resume: bool) -> Result<StepResul
         Step::EraseDevices => agent_task::erase(context, job, resume).await,
         Step::DeleteRaid => raid::delete(context, job, resume).await,
         Step::CreateRaid => raid::create(context, job, resume).await,
-        Step::PrepareInstanceBoot => hardware::boot_from_disk(context, job).await,
+        Step::DeleteVolumes => volumes::delete(context, job).await,
+        Step::CreateVolumes => volumes::create(context, job).await,
+        Step::InspectOutOfBand => inspection::out_of_band(context, job).await,
+        Step::PrepareInstanceBoot => hardware::prepare_instance_boot(context, job).await,
         Step::TearDownAgent | Step::TearDownCleaning | Step::TearDownService => {
             agent_task::sync(context, job, resume).await?;
             hardware::power_off(context, job).await

@@ -6,13 +6,16 @@ use bessemer_domain::Timestamp;
 use bessemer_domain::node::{Node, PowerState, RequestedStep, StepResult, StepStatus};
 
 use super::hardware::bmc;
-use super::{Failure, Job, boot_agent, hardware, node_of};
+use super::{Failure, Job, boot_agent, hardware, node_of, renew_boot_source};
 use crate::Context;
 
 /// Switches the machine on: into the agent while one is to run, else into what its boot device says.
 pub(super) async fn power_on(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     let bmc = bmc(context, job)?;
     if !node_of(context, job)?.expects_agent() {
+        if !job.persist(async || bmc.is_on().await).await? {
+            job.persist(async || renew_boot_source(context, &bmc, job.node).await).await?;
+        }
         job.persist(async || bmc.power_on().await).await?;
     } else if job.persist(async || bmc.is_on().await).await? {
         boot_agent::connected(context, job, context.limits.silence()).await?;
@@ -33,6 +36,7 @@ pub(super) async fn reboot(context: &Context, job: &Job) -> Result<StepResult, F
     if node_of(context, job)?.expects_agent() {
         boot_agent::booted(context, job).await?;
     } else {
+        job.persist(async || renew_boot_source(context, &bmc, job.node).await).await?;
         job.persist(async || bmc.start(false).await).await?;
     }
     Ok(StepResult::Power(PowerState::On))

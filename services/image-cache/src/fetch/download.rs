@@ -19,6 +19,9 @@ const MAX_ATTEMPTS: u32 = 6;
 /// Pause before the second attempt; doubles with each.
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 
+/// The longest `Retry-After` that is waited for.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);
+
 /// What a source has to bring in so much waiting for it, or it counts as gone. A GiB takes most of a day at that rate, and
 /// others wait for their turn.
 const SLOWEST_BYTES: u64 = 1 << 20;
@@ -41,6 +44,8 @@ pub(crate) struct Download {
     skip_bytes: u64,
     /// Requests since the last new byte.
     attempts: u32,
+    /// The pause that the server has asked for with `Retry-After`.
+    retry_after: Duration,
     pace: Pace,
     body: Option<BoxStream<'static, reqwest::Result<Bytes>>>,
 }
@@ -105,6 +110,7 @@ impl Download {
             position_bytes: 0,
             skip_bytes: 0,
             attempts: 0,
+            retry_after: Duration::ZERO,
             pace: Pace::default(),
             body: None,
         }
@@ -175,7 +181,10 @@ impl Download {
     async fn reconnect(&mut self) -> Result<(), PrepareError> {
         loop {
             if let Some(earlier) = self.attempts.checked_sub(1) {
-                tokio::time::sleep(FIRST_PAUSE * 2_u32.pow(earlier)).await;
+                tokio::time::sleep(
+                    (FIRST_PAUSE * 2_u32.pow(earlier)).max(std::mem::take(&mut self.retry_after)),
+                )
+                .await;
             }
             self.attempts += 1;
             match self.request().await {
@@ -207,6 +216,19 @@ impl Download {
                 FetchError::Transient(_) => Attempt::Again(error.of_source(&self.url)),
                 FetchError::Permanent(_) => Attempt::Final(error.of_source(&self.url)),
             })?;
+        if let Some(pause) = retry_after(&response) {
+            if pause > RETRY_AFTER_MAX {
+                let (status, seconds) = (response.status(), pause.as_secs());
+                let message = format!(
+                    "the server says {status}, and to retry after {seconds} s; wait, or log in for a higher rate limit"
+                );
+                return Err(Attempt::Final(PrepareError::SourceRefused {
+                    source_url: self.url.to_string(),
+                    message,
+                }));
+            }
+            self.retry_after = pause;
+        }
         self.check_status(response.status())?;
         self.check_same(&response)?;
         self.skip_bytes = if response.status() == StatusCode::OK { self.position_bytes } else { 0 };
@@ -342,6 +364,22 @@ pub(crate) async fn remote_version(
     let period = || UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() / UNVERSIONED_SECONDS;
     let validator = etag.or(last_modified).unwrap_or_else(|| period().to_string());
     Ok(format!("{validator}/{}", total_bytes.unwrap_or_default()))
+}
+
+/// The pause that an overloaded server asks for, in seconds or as a date (RFC 9110, 10.2.3).
+fn retry_after(response: &reqwest::Response) -> Option<Duration> {
+    let is_overloaded = [StatusCode::TOO_MANY_REQUESTS, StatusCode::SERVICE_UNAVAILABLE]
+        .contains(&response.status());
+    let value = response
+        .headers()
+        .get(header::RETRY_AFTER)
+        .filter(|_| is_overloaded)?
+        .to_str()
+        .ok()?
+        .trim();
+    let until_date =
+        || httpdate::parse_http_date(value).ok()?.duration_since(std::time::SystemTime::now()).ok();
+    value.parse().ok().map(Duration::from_secs).or_else(until_date)
 }
 
 /// First byte and length of the whole in a `Content-Range: bytes 5-9/10`.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use http::{HeaderMap, StatusCode, header};
 use reqwest::redirect::Policy;
@@ -15,7 +15,7 @@ use url::Url;
 use super::FetchError;
 use super::s3::{S3Config, Store};
 use crate::glance::{self, Glance, GlanceConfig};
-use crate::registry::{Challenge, Reference, Token};
+use crate::registry::{Challenge, DOCKER_HUB, Reference, Token};
 
 /// How URLs of objects in S3 begin.
 pub(crate) const S3_SCHEME: &str = "s3";
@@ -66,8 +66,8 @@ pub(crate) struct Origins {
     glance: Option<Glance>,
     credentials: Vec<Credentials>,
     insecure_registries: Vec<String>,
-    /// Tokens that registries gave, by what they are for.
-    tokens: Mutex<BTreeMap<String, String>>,
+    /// Tokens that registries gave, by what they are for, and when they must be renewed.
+    tokens: Mutex<BTreeMap<String, (String, Instant)>>,
 }
 
 struct Credentials {
@@ -139,7 +139,7 @@ impl Origins {
 
     /// Where a registry has a manifest or a blob.
     pub(crate) fn registry_url(&self, reference: &Reference, kind: &str, version: &str) -> Url {
-        let Reference { host, repository, .. } = reference;
+        let (host, repository) = reference.endpoint();
         let scheme = if self.is_insecure(reference) { "http" } else { "https" };
         format!("{scheme}://{host}/v2/{repository}/{kind}/{version}")
             .parse()
@@ -171,15 +171,15 @@ impl Origins {
         let challenge = challenge.and_then(|value| Challenge::parse(value.to_str().ok()?));
         let Some(challenge) = challenge else { return Ok(response) };
         match self.fetch_token(url, &challenge).await? {
-            Some(token) => {
-                self.tokens().insert(token_scope(url), token);
-                self.request(url).headers(headers).send().await
+            Some((token, lifetime)) => {
+                self.tokens().insert(token_scope(url), (token.clone(), Instant::now() + lifetime));
+                self.client.get(url.clone()).bearer_auth(token).headers(headers).send().await
             }
             None => Ok(response),
         }
     }
 
-    fn tokens(&self) -> MutexGuard<'_, BTreeMap<String, String>> {
+    fn tokens(&self) -> MutexGuard<'_, BTreeMap<String, (String, Instant)>> {
         self.tokens.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -189,7 +189,7 @@ impl Origins {
         &self,
         asked: &Url,
         challenge: &Challenge,
-    ) -> reqwest::Result<Option<String>> {
+    ) -> reqwest::Result<Option<(String, Duration)>> {
         let url = challenge.token_url();
         if !is_private(&url) && !self.is_named_insecure(asked) {
             tracing::info!(%url, "no token is asked for without TLS");
@@ -209,7 +209,7 @@ impl Origins {
             }
         }
         let token = serde_json::from_slice::<Token>(&answer).ok();
-        Ok(token.and_then(Token::into_text))
+        Ok(token.and_then(Token::into_text_and_lifetime))
     }
 
     /// A request for a URL, with the token or the credentials for its server. A redirection to
@@ -220,7 +220,10 @@ impl Origins {
             return self.client.get(signed.signed(url).unwrap_or_else(|| url.clone()));
         }
         let request = self.client.get(url.clone());
-        if let Some(token) = self.tokens().get(&token_scope(url)) {
+        // Some registries answer 400, and no challenge, to an expired token.
+        if let Some((token, _)) =
+            self.tokens().get(&token_scope(url)).filter(|(_, until)| Instant::now() < *until)
+        {
             return request.bearer_auth(token);
         }
         self.with_credentials(request, url)
@@ -249,6 +252,11 @@ fn client_builder(config: &HttpConfig) -> io::Result<ClientBuilder> {
         .connect_timeout(CONNECT_TIMEOUT)
         .read_timeout(READ_TIMEOUT)
         .tcp_nodelay(true)
+        .user_agent(concat!("bessemer-image-cache/", env!("CARGO_PKG_VERSION")))
+        .default_headers(HeaderMap::from_iter([(
+            header::ACCEPT_ENCODING,
+            http::HeaderValue::from_static("identity"),
+        )]))
         .no_proxy();
     if let Some(url) = &config.proxy {
         let exceptions = NoProxy::from_string(&config.no_proxy.join(","));
@@ -273,6 +281,7 @@ fn is_private(url: &Url) -> bool {
 /// Whether `server`, which is `host` or `host:port`, is the one of a URL.
 fn is_at(server: &str, url: &Url) -> bool {
     let host = url.host_str().unwrap_or_default();
+    let server = if DOCKER_HUB.contains(&server) { DOCKER_HUB[0] } else { server };
     let port = url.port_or_known_default().unwrap_or_default();
     server.eq_ignore_ascii_case(&format!("{host}:{port}"))
         || (url.port().is_none() && server.eq_ignore_ascii_case(host))

@@ -27,6 +27,10 @@ pub struct S3Config {
     pub access_key_id: Option<String>,
     /// A file with the key's secret; white space around it does not count.
     pub secret_access_key_file: Option<PathBuf>,
+    /// A file with the session token of temporary credentials.
+    pub session_token_file: Option<PathBuf>,
+    /// A file with the key's id, in place of `access_key_id`. All files are read for each request, so that they can be rotated.
+    pub access_key_id_file: Option<PathBuf>,
 }
 
 fn default_region() -> String {
@@ -37,33 +41,18 @@ fn default_region() -> String {
 pub(super) struct Store {
     endpoint: Url,
     config: S3Config,
-    credentials: Option<Credentials>,
 }
 
 impl Store {
     /// Reads the secret, and sees that buckets can be reached by the endpoint.
     pub(super) fn new(config: &S3Config) -> io::Result<Self> {
         let invalid = |message: String| io::Error::new(io::ErrorKind::InvalidInput, message);
-        let credentials = match (&config.access_key_id, &config.secret_access_key_file) {
-            (Some(id), Some(path)) => {
-                let secret = bessemer_runtime::config::secret(path)
-                    .map_err(|error| invalid(format!("s3.secret_access_key_file: {error}")))?;
-                let secret = String::from_utf8(secret).map_err(|_| {
-                    invalid(format!("s3.secret_access_key_file `{}` is no text", path.display()))
-                })?;
-                Some(Credentials::new(id, secret))
-            }
-            (None, None) => None,
-            (Some(_), None) | (None, Some(_)) => {
-                let message = "s3.access_key_id and s3.secret_access_key_file go together";
-                return Err(invalid(message.to_owned()));
-            }
-        };
+        credentials(config).map_err(invalid)?;
         let unusable = |error: &dyn std::fmt::Display| {
             invalid(format!("s3.endpoint `{}` cannot be used: {error}", config.endpoint))
         };
         let endpoint = config.endpoint.parse().map_err(|error| unusable(&error))?;
-        let store = Self { endpoint, config: config.clone(), credentials };
+        let store = Self { endpoint, config: config.clone() };
         store.bucket("bucket").map_err(|error| unusable(&error))?;
         Ok(store)
     }
@@ -79,7 +68,31 @@ impl Store {
         let bucket = self.bucket(object.host_str()?).ok()?;
         let key = object.path().strip_prefix('/')?;
         let key = percent_encoding::percent_decode_str(key).decode_utf8().ok()?;
-        Some(bucket.get_object(self.credentials.as_ref(), &key).sign(VALID_FOR))
+        let credentials = credentials(&self.config)
+            .inspect_err(|error| tracing::warn!(error, "request to S3 not signed"));
+        Some(bucket.get_object(credentials.ok().flatten().as_ref(), &key).sign(VALID_FOR))
+    }
+}
+
+fn credentials(config: &S3Config) -> Result<Option<Credentials>, String> {
+    let read = |field: &str, path: &Option<PathBuf>| {
+        let Some(path) = path else { return Ok(None) };
+        let secret = bessemer_runtime::config::secret(path)
+            .map_err(|error| format!("s3.{field}: {error}"))?;
+        String::from_utf8(secret)
+            .map(Some)
+            .map_err(|_| format!("s3.{field} `{}` is no text", path.display()))
+    };
+    if config.access_key_id.is_some() && config.access_key_id_file.is_some() {
+        return Err("s3.access_key_id and s3.access_key_id_file are both set; keep one".to_owned());
+    }
+    let id = read("access_key_id_file", &config.access_key_id_file)?
+        .or_else(|| config.access_key_id.clone());
+    match (id, read("secret_access_key_file", &config.secret_access_key_file)?, read("session_token_file", &config.session_token_file)?) {
+        (Some(id), Some(secret), Some(token)) => Ok(Some(Credentials::new_with_token(id, secret, token))),
+        (Some(id), Some(secret), None) => Ok(Some(Credentials::new(id, secret))),
+        (None, None, None) => Ok(None),
+        _ => Err("s3.access_key_id and s3.secret_access_key_file go together, and s3.session_token_file needs both".to_owned()),
     }
 }
 
@@ -94,6 +107,8 @@ mod tests {
             bucket_in_host,
             access_key_id: None,
             secret_access_key_file: None,
+            session_token_file: None,
+            access_key_id_file: None,
         }
     }
 
@@ -131,5 +146,26 @@ mod tests {
             let wrong = S3Config { endpoint: endpoint.to_owned(), ..config(false) };
             assert!(Store::new(&wrong).is_err_and(|it| it.to_string().contains("s3.endpoint")));
         }
+    }
+
+    #[test]
+    fn temporary_credentials_are_read_for_each_request() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let path = || Some(file.path().to_owned());
+        std::fs::write(file.path(), "first").unwrap();
+        let store = Store::new(&S3Config {
+            access_key_id_file: path(),
+            secret_access_key_file: path(),
+            session_token_file: path(),
+            ..config(false)
+        })
+        .unwrap();
+        std::fs::write(file.path(), "second\n").unwrap();
+        let url = store.signed(&"s3://images/a".parse().unwrap()).unwrap();
+        assert!(
+            url.as_str().contains("X-Amz-Security-Token=second&")
+                && url.as_str().contains("X-Amz-Credential=second%2F"),
+            "{url}"
+        );
     }
 }

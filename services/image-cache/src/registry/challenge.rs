@@ -17,11 +17,18 @@ pub(crate) struct Challenge {
 pub(crate) struct Token {
     token: Option<String>,
     access_token: Option<String>,
+    #[serde(default)]
+    expires_in: serde_json::Value,
 }
 
 impl Token {
-    pub(crate) fn into_text(self) -> Option<String> {
-        self.token.or(self.access_token)
+    /// The token, and how long it may be used: a little less than its lifetime, which is 60 s by default.
+    pub(crate) fn into_text_and_lifetime(self) -> Option<(String, std::time::Duration)> {
+        let seconds = self.expires_in.as_u64().unwrap_or(60).min(24 * 60 * 60);
+        Some((
+            self.token.or(self.access_token)?,
+            std::time::Duration::from_secs(seconds).mul_f64(0.8),
+        ))
     }
 }
 

@@ -9,5 +9,5 @@ mod resolve;
 pub(crate) use challenge::{Challenge, Token};
 pub(crate) use pin::pin;
 pub(crate) use pull_secret::PullSecret;
-pub(crate) use reference::Reference;
+pub(crate) use reference::{DOCKER_HUB, Reference};
 pub(crate) use resolve::{container, resolve};

@@ -30,7 +30,19 @@ pub(crate) enum Version {
     Digest(Digest),
 }
 
+/// The names of Docker Hub. Only the first serves the registry API.
+pub(crate) const DOCKER_HUB: [&str; 3] = ["registry-1.docker.io", "docker.io", "index.docker.io"];
+
 impl Reference {
+    /// The host and repository to request. Docker Hub keeps its official images below `library/`.
+    pub(crate) fn endpoint(&self) -> (&str, String) {
+        if !DOCKER_HUB.iter().any(|name| name.eq_ignore_ascii_case(&self.host)) {
+            return (&self.host, self.repository.clone());
+        }
+        let namespace = if self.repository.contains('/') { "" } else { "library/" };
+        (DOCKER_HUB[0], format!("{namespace}{}", self.repository))
+    }
+
     /// Reads what follows `oci://`.
     ///
     /// # Errors
@@ -139,6 +151,17 @@ mod tests {
             &long,
         ] {
             assert!(Reference::parse(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn docker_hub_is_asked_at_its_api_host() {
+        for (given, host, repository) in [
+            ("docker.io/debian:12", "registry-1.docker.io", "library/debian"),
+            ("index.docker.io/team/os:1", "registry-1.docker.io", "team/os"),
+            ("quay.io/os:1", "quay.io", "os"),
+        ] {
+            assert_eq!(Reference::parse(given).unwrap().endpoint(), (host, repository.to_owned()));
         }
     }
 }

@@ -158,9 +158,11 @@ async fn the_raw_digest_follows_ironics_rule() {
         hasher.update(bytes);
         hasher.finish().to_string()
     };
-    for (given, of_raw, of_qcow2) in
-        [("md5", "md5", "sha256"), ("sha256", "sha256", "sha256"), ("sha512", "sha512", "sha512")]
-    {
+    for (given, of_raw, of_qcow2) in [
+        ("md5", "sha256", "sha256"),
+        ("sha256", "sha256", "sha256"),
+        ("sha512", "sha512", "sha512"),
+    ] {
         for (url, source, expected) in [(&raw_url, &disk, of_raw), (&qcow2_url, &image, of_qcow2)] {
             let mut spec = spec(url, "");
             spec.os_hash_algo = given.to_owned();

@@ -384,3 +384,55 @@ async fn a_token_of_one_registry_is_not_shown_to_another() {
     assert_eq!(known.requests("token").len(), 2);
     assert!(shown.lock().unwrap().is_empty(), "{shown:?}");
 }
+
+/// As public registries do, it requires a User-Agent, limits the rate, and answers 400 to an expired token.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_token_is_renewed_before_it_expires_and_retry_after_is_honoured() {
+    use std::time::{Duration, Instant};
+
+    let registry = Registry::start();
+    registry.put_image("os/b", "1", &[&disk(57)]).await;
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let host = listener.local_addr().unwrap().to_string();
+    let (own, behind, start) = (host.clone(), registry.host.clone(), Instant::now());
+    let limited_until = Arc::new(std::sync::OnceLock::new());
+    let front = async move |request: Request| -> Response {
+        let text = |name| {
+            request.headers().get(name).map_or("", |it: &http::HeaderValue| it.to_str().unwrap())
+        };
+        if !text(header::USER_AGENT).starts_with("bessemer-image-cache/") {
+            return StatusCode::FORBIDDEN.into_response();
+        }
+        let now = start.elapsed().as_millis();
+        if request.uri().path() == "/token" {
+            return json!({"token": (now + 10_000).to_string(), "expires_in": 2})
+                .to_string()
+                .into_response();
+        }
+        let Some(expiry) = text(header::AUTHORIZATION).strip_prefix("Bearer ") else {
+            let challenge = format!(r#"Bearer realm="http://{own}/token",service="registry""#);
+            return (StatusCode::UNAUTHORIZED, [(header::WWW_AUTHENTICATE, challenge)])
+                .into_response();
+        };
+        if expiry.parse::<u128>().unwrap() < now {
+            return StatusCode::BAD_REQUEST.into_response();
+        }
+        // The pause outlasts the token, and all retries that ignore it.
+        if Instant::now() < *limited_until.get_or_init(|| Instant::now() + Duration::from_secs(11))
+        {
+            return (StatusCode::TOO_MANY_REQUESTS, [(header::RETRY_AFTER, "11")]).into_response();
+        }
+        (
+            StatusCode::TEMPORARY_REDIRECT,
+            [(header::LOCATION, format!("http://{behind}{}", request.uri()))],
+        )
+            .into_response()
+    };
+    tokio::spawn(
+        async move { axum::serve(listener, Router::new().fallback(front)).await.unwrap() },
+    );
+
+    let image =
+        cache_of(&host).await.prepare(spec(&format!("oci://{host}/os/b:1"), "")).await.unwrap();
+    assert_eq!(image.resolved.unwrap().raw_hash_value, sha256(&disk(57)));
+}

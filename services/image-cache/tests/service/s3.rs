@@ -32,6 +32,8 @@ async fn an_object_is_fetched_by_signed_urls_and_resumed() {
             bucket_in_host: false,
             access_key_id: Some("KEY".to_owned()),
             secret_access_key_file: Some(secret),
+            session_token_file: None,
+            access_key_id_file: None,
         });
     })
     .await;

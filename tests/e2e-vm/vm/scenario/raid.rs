@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::Context;
-use bessemer_proto::v1::{CleanNodeRequest, NodeSpec, RequestedStep};
+use bessemer_proto::v1::{CleanNodeRequest, NodeSpec, RequestedStep, UpdateNodeRequest};
 use bessemer_testkit::verb;
 use serde_json::json;
 use uuid::Uuid;
@@ -26,7 +26,35 @@ pub(crate) async fn run(site: &mut Site) -> anyhow::Result<()> {
     encrypt(&machine.disks[1])?;
     machine.nvme.iter().try_for_each(|drive| encrypt(drive))?;
     site.lab.install(&machine)?;
-    mirrored(site, &mut machine).await.with_context(|| machine.console.last_words())
+    mirrored(site, &mut machine).await.with_context(|| machine.console.last_words())?;
+    on_shared_disks(site, &mut machine).await.with_context(|| machine.console.last_words())
+}
+
+/// Metal3's layout: a mirror for the system, and a stripe on the rest of the same disks.
+async fn on_shared_disks(site: &Site, machine: &mut Domain) -> anyhow::Result<()> {
+    for disk in &machine.disks {
+        File::options().write(true).open(disk)?.set_len(3 << 30)?;
+    }
+    let node = &machine.name;
+    let disks = json!([{"serial": "SN-vm3-a"}, {"serial": "SN-vm3-b"}]);
+    let array = |size, level| json!({"size_gb": size, "raid_level": level, "controller": "software", "physical_disks": disks});
+    let config = json!({"logical_disks": [array(json!(1), "1"), array(json!("MAX"), "0")]});
+    let mut request = UpdateNodeRequest {
+        command_id: Uuid::new_v4().to_string(),
+        node: node.clone(),
+        spec: Some(NodeSpec { target_raid_config: Some(object(config)), ..NodeSpec::default() }),
+        ..UpdateNodeRequest::default()
+    };
+    request.update_mask.get_or_insert_default().paths.push("spec.target_raid_config".to_owned());
+    site.cluster.client.update_node(request).await?;
+    clean(site, node, &["create_configuration"], &[]).await?;
+    let arrays = site.cluster.node(node).await?.status.unwrap_or_default().raid;
+    anyhow::ensure!(arrays.len() == 2 && arrays.iter().all(|it| it.disks.len() == 2), "{arrays:?}");
+
+    site.cluster.client.provide_node(verb(node)).await?;
+    site.cluster.until_state(node, "available").await?;
+    machine.console.forget();
+    deployed(site, machine, "shared.example").await
 }
 
 async fn mirrored(site: &Site, machine: &mut Domain) -> anyhow::Result<()> {

@@ -158,8 +158,13 @@ async fn a_machine_is_deployed_over_ipmi_and_network_boot() {
         "{orders}"
     );
     assert_eq!(site.record("booted"), "a kernel, and its ramdisk");
-    let told = format!("ramdisk/vmlinuz initrd=initrd {CMDLINE} console=ttyS1 || goto again");
-    assert_eq!(site.record("kernels.log").lines().last(), Some(told.as_str()));
+    let kernels = site.record("kernels.log");
+    let (before, time) = kernels.lines().last().unwrap().split_once(" bessemer.time=").unwrap();
+    assert_eq!(before, format!("ramdisk/vmlinuz initrd=initrd {CMDLINE}"));
+    assert_eq!(
+        time.trim_start_matches(|it: char| it.is_ascii_digit()),
+        " console=ttyS1 || goto again"
+    );
 
     // One that comes by the network all the same, be it when it is switched on, and strangers, go on to their disks.
     let at_disk = site.record("script-at-disk");

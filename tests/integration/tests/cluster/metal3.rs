@@ -109,7 +109,7 @@ async fn dell_host_registers_and_has_typed_bios_settings_after_manage() {
     site.provision(json!({"target": "clean", "clean_steps": [create]}), "clean failed").await;
     let node = site.get("nodes/n").await;
     assert_eq!(node["target_raid_config"], hardware);
-    assert!(node["last_error"].as_str().unwrap().contains("controller RAID"), "{node}");
+    assert!(node["last_error"].as_str().unwrap().contains("no deploy ramdisk"), "{node}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

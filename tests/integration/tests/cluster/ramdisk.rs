@@ -115,7 +115,7 @@ async fn a_config_drive_is_beside_the_iso_and_served_in_parts_too() {
     assert!(text.contains("config-2") && text.contains("runs-from-memory"));
     assert_eq!(get(&["--range", "2048-4095"]), whole[2048..4096]);
     assert_eq!(get(&["--range", "-10"]), whole[whole.len() - 10..]);
-    let other = url.replace(".iso", "0.iso");
+    let other = url.replace(".img", "0.img");
     let status = Command::new("curl").args(["-sSf", &other]).output().unwrap().status;
     assert!(!status.success());
 

@@ -1,4 +1,4 @@
-//! A cluster with machines behind Redfish BMCs. A machine that boots its virtual CD runs an agent.
+//! A cluster with machines behind Redfish BMCs. A machine that boots its virtual CD or the network runs an agent.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -24,12 +24,19 @@ pub(crate) struct Site {
 
 impl Site {
     pub(crate) async fn start(machines: usize) -> Self {
+        Self::with_config(
+            machines,
+            "[redfish]\ndeploy_iso = \"http://images.example/deploy.iso\"\n".into(),
+        )
+        .await
+    }
+
+    pub(crate) async fn with_config(machines: usize, conductor_config: String) -> Self {
         let options = Options {
             members: 1,
             conductors: 1,
             nats: false,
-            conductor_config: "[redfish]\ndeploy_iso = \"http://images.example/deploy.iso\"\n"
-                .into(),
+            conductor_config,
             ..Options::default()
         };
         let cluster = Cluster::start(&options).await.unwrap();
@@ -125,7 +132,7 @@ async fn run_machines(
         if let Some(mut agent) = agents[machine].take() {
             agent.kill().await.unwrap();
         }
-        if boots == Some(Boot::Cd) {
+        if matches!(boots, Some(Boot::Cd | Boot::Network)) {
             agents[machine] = Some(start_agent(machine, &homes[machine], &api_urls));
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use bessemer_testkit::{Cluster, Options, wait_for};
+use bessemer_testkit::{Cluster, Options, Pki, wait_for};
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{
     TraceService, TraceServiceServer,
 };
@@ -93,6 +93,34 @@ async fn one_deployment_is_one_trace() {
         let found: BTreeSet<_> =
             of_deployment.map(|(_, service, name)| (service.as_str(), name.as_str())).collect();
         if expected.is_subset(&found) { Ok(()) } else { Err(format!("{found:?}")) }
+    })
+    .await
+    .unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn traces_reach_a_collector_by_https() {
+    let home = tempfile::tempdir().unwrap();
+    let pki = Pki::init(&home.path().join("pki")).unwrap();
+    let files = pki.issue("image-cache", "collector", &["--host", "127.0.0.1"]).unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let member_config = format!(
+        "[telemetry]\notlp_endpoint = \"https://{}\"\notlp_ca_file = \"{}\"\n",
+        listener.local_addr().unwrap(),
+        pki.ca_file().display()
+    );
+    let collector = Collector::default();
+    let server = Server::builder().add_service(TraceServiceServer::new(collector.clone()));
+    tokio::spawn(server.serve_with_incoming(files.service(&[]).unwrap().grpc(listener).incoming()));
+
+    let options =
+        Options { members: 1, conductors: 1, nats: false, member_config, ..Options::default() };
+    let cluster = Cluster::start(&options).await.unwrap();
+    cluster.enrol("m", LARGE_DISK_BYTES).await.unwrap();
+    wait_for("span", Duration::from_secs(60), async || {
+        let has_span =
+            collector.0.lock().unwrap().iter().any(|(_, service, _)| service == "bessemer-api");
+        has_span.then_some(()).ok_or_else(|| "none".to_owned())
     })
     .await
     .unwrap();

@@ -123,6 +123,9 @@ impl Conductor {
             | Step::Firmware(_)
             | Step::DeleteRaid
             | Step::CreateRaid
+            | Step::DeleteVolumes
+            | Step::CreateVolumes
+            | Step::InspectOutOfBand
             | Step::PinContainer
             | Step::ExecuteBootcInstall
             | Step::PrepareKickstart

@@ -21,6 +21,9 @@ pub fn inventory_json(inventory: &Inventory) -> Value {
                 "vendor": model.map(|it| &it.vendor),
                 "product": model.map(|it| &it.product),
                 "speed_mbps": model.map(|it| it.speed_mbps),
+                "driver": model.map(|it| &it.driver),
+                "pci_address": model.map(|it| &it.pci_address),
+                "neighbour": model.map(|it| &it.neighbour),
                 "mac_address": interface.mac_address,
                 "ipv4_address": address(|address| address.contains('.')),
                 "ipv6_address": address(|address| address.contains(':')),
@@ -60,6 +63,8 @@ pub fn inventory_json(inventory: &Inventory) -> Value {
         },
         "hostname": details.hostname,
         "bmc_address": null,
+        "pci_devices": details.pci_devices,
+        "numa_nodes": details.numa_nodes,
         "disks": disks,
         "interfaces": interfaces,
         "system_vendor": {

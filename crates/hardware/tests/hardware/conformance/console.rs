@@ -70,17 +70,18 @@ async fn redfish_says_where_the_console_is() {
     let peer = Peer::start();
     peer.ready().await;
     let mut serial_port = serial_port(&peer);
-    let open = async |told: Value| {
-        let info = json!({
-            "redfish_address": redfish(told).address, "redfish_username": "admin",
-            "redfish_password": "secret", "ipmi_address": "127.0.0.1", "ipmi_cipher_suite": "3",
-        });
+    let open = async |told: Value, has_ipmi_keys: bool| {
+        let mut info = json!({"redfish_address": redfish(told).address, "redfish_username": "admin", "redfish_password": "secret"});
+        // With these, IPMI is tried whatever the BMC lists.
+        if has_ipmi_keys {
+            (info["ipmi_address"], info["ipmi_cipher_suite"]) = ("127.0.0.1".into(), "3".into());
+        }
         let machine = Redfish::default().machine(info.as_object().unwrap()).unwrap();
         machine.serial_console(false).await
     };
     let port = peer.bmc.port;
     let told = json!({"IPMI": {"ServiceEnabled": true, "Port": port}, "SSH": {"Port": 22}});
-    let mut console = open(told).await.unwrap();
+    let mut console = open(told, true).await.unwrap();
     serial_port.write_all(b"login: ").await.unwrap();
     hears(&mut console.line, "login: ").await;
     end(console).await;
@@ -88,7 +89,7 @@ async fn redfish_says_where_the_console_is() {
         (json!({"SSH": {"ServiceEnabled": true}, "IPMI": {"ServiceEnabled": false}}), "SSH"),
         (Value::Null, "no serial console"),
     ] {
-        let refused = open(told).await.unwrap_err();
+        let refused = open(told, false).await.unwrap_err();
         assert!(!refused.is_retryable());
         assert!(refused.to_string().ends_with(&format!("the BMC offers {offered}")), "{refused}");
     }

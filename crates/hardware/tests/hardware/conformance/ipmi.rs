@@ -124,8 +124,10 @@ async fn ipmi_errors_name_bmc_request_and_answer() {
     assert!(error.ends_with("another driver_info.ipmi_cipher_suite may do"), "{error}");
 
     let stranger = peer.machine(json!({"ipmi_password": "hunter2"}));
-    let error = format!("{0:?} {0}", stranger.is_on().await.unwrap_err());
-    assert!(error.contains("Unable to establish IPMI v2 / RMCP+ session"), "{error}");
+    let error = stranger.is_on().await.unwrap_err();
+    assert!(!error.is_retryable(), "a retry could lock the account: {error}");
+    let error = format!("{error:?} {error}");
+    assert!(error.contains("see driver_info.ipmi_password"), "{error}");
     assert!(!error.contains("hunter2") && !format!("{stranger:?}").contains("hunter2"));
 }
 
@@ -226,4 +228,29 @@ esac
     }
     let log = fs::read_to_string(home.path().join("log")).unwrap();
     assert!(log.lines().all(|line| line.contains("-b 0x07 -t 0x72")), "{log}");
+}
+
+#[tokio::test]
+async fn supermicro_gets_its_own_boot_byte_for_a_uefi_disk() {
+    let home = tempfile::tempdir().unwrap();
+    let program = home.path().join("ipmitool");
+    let script = r#"#!/bin/sh
+cd "$(dirname "$0")"
+case "$*" in
+    *"mc info") echo "Manufacturer ID           : $(cat manufacturer)" ;;
+    *"raw 0x00 0x08 0x05"*) echo "$*" | sed 's/.*0x08 0x05 //; s/0x//g' > flags ;;
+    *"raw 0x00 0x09 0x05"*) echo " 01 05 $(cat flags)" ;;
+esac
+"#;
+    fs::write(&program, script).unwrap();
+    fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
+    for (manufacturer, expected) in [("10876", "e0 24"), ("674", "e0 08")] {
+        fs::write(home.path().join("manufacturer"), manufacturer).unwrap();
+        let info = json!({"ipmi_address": "10.0.0.1"});
+        let machine = Ipmi { program: program.clone() }.machine(info.as_object().unwrap()).unwrap();
+        let machine = machine.with_boot_mode(Some(BootMode::Uefi));
+        machine.set_boot_device(BootDevice::Disk, &unclaimed).await.unwrap();
+        let flags = fs::read_to_string(home.path().join("flags")).unwrap();
+        assert!(flags.starts_with(expected), "{manufacturer}: {flags}");
+    }
 }

@@ -247,6 +247,61 @@ async fn a_bmcs_own_certificate_is_taken_from_a_file_and_no_other() {
         let error = machine.is_on().await.unwrap_err();
         assert!(!error.is_retryable(), "{error}");
         let error = error.to_string();
-        assert!(error.contains("certificate") && error.ends_with("redfish_verify_ca"), "{error}");
+        assert!(error.contains("certificate") && error.contains("redfish_verify_ca"), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn a_pinned_certificate_is_accepted_and_no_other() {
+    install_tls_provider();
+    let home = tempfile::tempdir().unwrap();
+    let emulator = Emulator::start_with_own_certificate(home.path());
+    let output = std::process::Command::new("openssl")
+        .args(["x509", "-noout", "-fingerprint", "-sha256", "-in"])
+        .arg(home.path().join("certificate.pem"))
+        .output()
+        .unwrap();
+    let output = String::from_utf8(output.stdout).unwrap();
+    let fingerprint = output.trim().split_once('=').unwrap().1;
+    emulator.ready(json!({"redfish_verify_ca": format!("sha256:{fingerprint}")})).await;
+
+    let other = json!({"redfish_verify_ca": format!("sha256:{}", "0".repeat(64))});
+    let error = emulator.machine(other).is_on().await.unwrap_err();
+    assert!(!error.is_retryable() && error.to_string().contains("not the pinned one"), "{error}");
+}
+
+#[tokio::test]
+async fn old_tls_is_refused_with_its_cause() {
+    install_tls_provider();
+    let home = tempfile::tempdir().unwrap();
+    Emulator::start_with_own_certificate(home.path());
+    let cases = [
+        (&["-tls1", "-cipher", "ALL@SECLEVEL=0"], "only TLS 1.1 or older"),
+        (&["-tls1_2", "-cipher", "ECDHE-RSA-AES128-SHA:ECDHE-ECDSA-AES128-SHA"], "no cipher suite"),
+    ];
+    for (options, cause) in cases {
+        let address = format!("127.0.0.1:{}", bessemer_testkit::free_port());
+        let file = |name| home.path().join(name).display().to_string();
+        let (certificate, key) = (file("certificate.pem"), file("key.pem"));
+        let arguments =
+            ["s_server", "-www", "-accept", &address, "-cert", &certificate, "-key", &key];
+        let arguments: Vec<_> =
+            arguments.iter().chain(options).map(|it| (*it).to_owned()).collect();
+        let _server = bessemer_testkit::Process::start(
+            "openssl",
+            "openssl".as_ref(),
+            &arguments,
+            home.path(),
+        )
+        .unwrap();
+        let info =
+            json!({"redfish_address": format!("https://{address}"), "redfish_verify_ca": false});
+        let machine = Redfish::default().machine(info.as_object().unwrap()).unwrap();
+        wait_for(cause, START_LIMIT, async || match machine.is_on().await {
+            Err(error) if !error.is_retryable() && error.to_string().contains(cause) => Ok(()),
+            other => Err(format!("{other:?}")),
+        })
+        .await
+        .unwrap();
     }
 }

@@ -103,7 +103,7 @@ async fn a_machine_without_a_drive_for_cds_says_so_and_boots_its_disk() {
     let error = machine.set_boot_device(BootDevice::Ramdisk, &unclaimed).await.unwrap_err();
     assert!(!error.is_retryable());
     let expected = format!(
-        "BMC {}: GET {SYSTEM}: neither the system nor its managers have a virtual drive for CDs",
+        "BMC {}: GET {SYSTEM}: neither the system nor its managers have a virtual drive for CDs; use boot interface ipxe",
         server.address
     );
     assert_eq!(error.to_string(), expected);
@@ -177,7 +177,10 @@ async fn changes_for_the_next_boot_go_where_the_bmc_takes_them() {
 #[tokio::test]
 async fn a_bmc_that_knows_no_continuous_override_boots_the_disk_once() {
     let server = Server::start();
-    server.fail("PATCH /redfish/v1/Systems/1", 400, "Continuous is not supported");
+    // With and without the boot mode.
+    for _ in 0..2 {
+        server.fail("PATCH /redfish/v1/Systems/1", 400, "Continuous is not supported");
+    }
     boot(&server, BootDevice::Disk).await;
     assert_eq!(server.shows(SYSTEM, "/Boot/BootSourceOverrideEnabled"), "Once");
 }

@@ -2,6 +2,7 @@
 
 mod act;
 mod form;
+mod health;
 mod history;
 mod panels;
 mod verb;
@@ -52,7 +53,9 @@ pub(super) async fn page(
     Extension(who): Extension<Who>,
     Path(reference): Path<String>,
 ) -> Result<Html<String>, Problem> {
-    shown(&dashboard, &who, &reference, None)
+    let id = dashboard.api.ledger.look(|state| found(state, &reference))?;
+    let health = health::Reader::new(&who, id).read(&dashboard).await;
+    page_with(&dashboard, &who, &reference, None, health.as_ref())
 }
 
 /// `GET /nodes/{node}/live`
@@ -63,11 +66,13 @@ pub(super) async fn live(
 ) -> Result<Response, Problem> {
     let id = dashboard.api.ledger.look(|state| found(state, &reference))?;
     let (shared, may_act) = (Arc::clone(&dashboard), may_act(&who));
+    let health = Arc::new(health::Reader::new(&who, id));
     let render = Box::new(move || {
-        let dashboard = Arc::clone(&shared);
+        let (dashboard, health) = (Arc::clone(&shared), Arc::clone(&health));
         let sections = async move {
+            let health = health.read(&dashboard).await;
             match known(&dashboard, id) {
-                Ok(known) => sections(&known, may_act),
+                Ok(known) => sections(&known, may_act, health.as_ref()),
                 Err(problem) => {
                     vec![Section::new("head", html! { p.chip.failed { (problem.message()) } })]
                 }
@@ -85,6 +90,16 @@ fn shown(
     reference: &str,
     problem: Option<&Problem>,
 ) -> Result<Html<String>, Problem> {
+    page_with(dashboard, who, reference, problem, None)
+}
+
+fn page_with(
+    dashboard: &Dashboard,
+    who: &Who,
+    reference: &str,
+    problem: Option<&Problem>,
+    health: Option<&v1::NodeHealth>,
+) -> Result<Html<String>, Problem> {
     let id = dashboard.api.ledger.look(|state| found(state, reference))?;
     let known = known(dashboard, id)?;
     let live = format!("/nodes/{id}/live");
@@ -92,7 +107,7 @@ fn shown(
     let page = Page { tab: Tab::None, title: &title, live: Some(&live), scripts: &[] };
     let main = html! {
         @if let Some(problem) = problem { (problem.notice()) }
-        @for section in sections(&known, may_act(who)) { (layout::placed(&section)) }
+        @for section in sections(&known, may_act(who), health) { (layout::placed(&section)) }
     };
     Ok(Html(page.with(&dashboard.api, &main).into_string()))
 }
@@ -153,13 +168,14 @@ pub(super) fn may_act(who: &Who) -> bool {
     }
 }
 
-fn sections(known: &Known, may_act: bool) -> Vec<Section> {
+fn sections(known: &Known, may_act: bool, health: Option<&v1::NodeHealth>) -> Vec<Section> {
     let events = history::read(&known.events);
     vec![
         Section::new("head", panels::head(known, may_act)),
         Section::new("waiting", panels::waiting(known)),
         Section::new("waterfall", waterfall::waterfall(&events)),
         Section::new("facts", panels::facts(known)),
+        Section::new("health", health.map(health::panels).unwrap_or_default()),
         Section::new("history", history::history(&events, known)),
     ]
 }

@@ -101,6 +101,8 @@ pub(super) fn facts(known: &Known) -> Markup {
                 (list(vec![
                     ("UUID", code(&metadata.id)),
                     ("Driver", text(&spec.driver)),
+                    ("Model", text(format!("{} {}", status.vendor, status.product).trim())),
+                    ("Health", super::health::chip(&status.health)),
                     ("Conductor", text(&status.conductor)),
                     ("Claimed by", text(claim.as_deref().unwrap_or_default())),
                     ("Conductor group", text(&spec.conductor_group)),

@@ -16,6 +16,8 @@ const IPMI: &[Property] = &[
     ("ipmi_username", "Name of the login. Optional."),
     ("ipmi_password", "Its password. Optional."),
     ("ipmi_cipher_suite", "By default 17, or 3 if the BMC lacks that. Optional."),
+    ("ipmi_protocol_version", "2.0 (the default) or 1.5. Optional."),
+    ("ipmi_hex_kg_key", "The BMC key for two-key authentication, in hexadecimal. Optional."),
     ("ipmi_priv_level", "ADMINISTRATOR (the default), OPERATOR, USER or CALLBACK. Optional."),
     ("ipmi_bridging", "no (the default), single or dual. Optional."),
     ("ipmi_target_channel", "Channel of the bridged controller; needed with bridging. Optional."),
@@ -31,7 +33,13 @@ const REDFISH: &[Property] = &[
     ("redfish_username", "Name of the login. Optional."),
     ("redfish_password", "Its password. Optional."),
     ("redfish_auth_type", "auto (the default), session or basic. Optional."),
-    ("redfish_verify_ca", "true (the default), false, or a PEM file of the conductor's. Optional."),
+    (
+        "redfish_verify_ca",
+        "true (the default), false, sha256:FINGERPRINT, or a PEM file of the conductor's. Optional.",
+    ),
+    ("redfish_connect_timeout", "Timeout for a connection, in seconds. Optional."),
+    ("redfish_request_timeout", "Timeout for a request, in seconds. Optional."),
+    ("bmc_profile", "A vendor profile in place of the detected one. Optional."),
     (
         "deploy_iso",
         "URL of the ISO with the deploy ramdisk, in place of the conductor's. Optional.",
@@ -56,7 +64,7 @@ const DEPLOY: &[Property] = &[
 pub(super) const LOGICAL_DISK: [Property; 5] = [
     ("raid_level", "0, 1, 5, 6 or 1+0. Required."),
     ("size_gb", "Size in GiB, or MAX for all that its disks have. Required."),
-    ("controller", "software, the only one. Optional."),
+    ("controller", "software, or the name of a RAID controller. Optional."),
     (
         "physical_disks",
         "Root device hints for each of its disks; else all that are free. Optional.",

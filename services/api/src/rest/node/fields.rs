@@ -116,7 +116,9 @@ const FIELDS: &[F] = &[
         node.machine.secure_boot.map_or(Shown::Nothing, Shown::from)
     }),
     F::new("disable_power_off", 95, |node, _| node.spec.disable_power_off.into()),
-    F::new("health", 109, |_, _| Shown::Nothing),
+    F::new("health", 109, |node, _| {
+        node.machine.health.map_or(Shown::Nothing, |health| Shown::Text(health.as_str()))
+    }),
     F::new("console_enabled", 1, |node, _| node.spec.console_enabled.into()),
     // Links to what belongs to it.
     F::new("ports", 1, |node, context| children(node, context, "ports")).unsortable(),

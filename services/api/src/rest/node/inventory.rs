@@ -105,8 +105,12 @@ pub(in crate::rest) fn read(sent: &Value) -> Result<v1::Inventory, Fault> {
                     vendor: text(&it["vendor"]),
                     product: text(&it["product"]),
                     speed_mbps: whole(&it["speed_mbps"]).unwrap_or_default(),
+                    driver: text(&it["driver"]),
+                    pci_address: text(&it["pci_address"]),
+                    neighbour: None,
                 })
                 .collect(),
+            ..v1::InventoryDetails::default()
         })
         .filter(|details| *details != v1::InventoryDetails::default()),
     };
@@ -135,9 +139,10 @@ mod tests {
             "interfaces": [{
                 "name": "eno1", "mac_address": "52:54:00:00:00:01", "ipv4_address": "10.0.0.7",
                 "ipv6_address": null, "has_carrier": true, "vendor": "0x8086", "product": "0x1572", "speed_mbps": 10_000,
+                "driver": "i40e", "pci_address": "0000:3b:00.0", "neighbour": null,
             }],
             "system_vendor": {"manufacturer": "a", "product_name": "b", "serial_number": "c", "firmware": {"vendor": "d", "version": "1.2", "build_date": "e"}},
-            "hostname": "h", "bmc_address": null,
+            "hostname": "h", "bmc_address": null, "numa_nodes": [], "pci_devices": [],
         });
         assert_eq!(inventory_json(&from_proto(read(&sent).unwrap())), sent);
         let odd = json!({"cpu": 7, "disks": [{}, 1], "interfaces": "none"});

@@ -1,8 +1,8 @@
 //! Nodes: enrolled, listed, shown, changed and forgotten as Ironic's clients do it.
 
-pub(super) mod absent;
 pub(super) mod boot_device;
 mod config_drive;
+pub(super) mod console;
 mod fields;
 mod filter;
 pub(super) mod firmware;
@@ -18,6 +18,7 @@ pub(super) mod states;
 pub(super) mod steps;
 pub(super) mod traits;
 pub(super) mod validate;
+pub(super) mod vendor;
 pub(super) mod vif;
 
 use self::instance::Association;

@@ -1,8 +1,8 @@
-//! `…/states/raid`: the software RAID that cleaning makes, and the one that there is.
+//! `…/states/raid`: the RAID that cleaning makes, and the one that there is.
 
 use axum::extract::Path;
 use axum::http::StatusCode;
-use bessemer_domain::node::{JsonMap, Node, RaidArray, RaidConfig};
+use bessemer_domain::node::{JsonMap, Node, RaidArray, RaidConfig, RaidVolume};
 use bessemer_domain::{FeatureLevel, State};
 use bessemer_proto::v1;
 use bessemer_wire::json;
@@ -84,7 +84,7 @@ pub(super) fn target(node: &Node) -> Value {
 
 /// The arrays that the node's disks form, in the form in which they are asked for.
 pub(super) fn formed(node: &Node) -> Value {
-    if node.raid.is_empty() {
+    if node.raid.is_empty() && node.machine.volumes.is_empty() {
         return json!({});
     }
     let disk = |array: &RaidArray| {
@@ -96,5 +96,14 @@ pub(super) fn formed(node: &Node) -> Value {
             "physical_disks": array.disks,
         })
     };
-    json!({ "logical_disks": node.raid.iter().map(disk).collect::<Vec<_>>() })
+    let volume = |volume: &RaidVolume| {
+        json!({
+            "size_gb": volume.size_bytes >> 30,
+            "raid_level": volume.raid_level,
+            "controller": volume.controller,
+            "volume_name": volume.name,
+            "physical_disks": volume.disks,
+        })
+    };
+    json!({ "logical_disks": node.raid.iter().map(disk).chain(node.machine.volumes.iter().map(volume)).collect::<Vec<_>>() })
 }

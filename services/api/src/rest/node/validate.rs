@@ -52,14 +52,11 @@ fn without_work(node: &Node, field: &str) -> (String, Value) {
     if node.spec.interface(&interface).starts_with("no-") {
         return (interface, json!({ "result": null, "reason": "not supported" }));
     }
-    let config = node.spec.target_raid_config.as_ref().filter(|_| interface == "raid");
-    if let Some(Err(reason)) =
-        config.map(|config| config.check_supported(node.spec.interface("raid")))
+    if interface == "raid"
+        && node.spec.target_raid_config.is_some()
+        && let Err(problem) = bessemer_domain::readiness::check_raid(node, true)
     {
-        return (
-            interface,
-            json!({ "result": false, "reason": format!("target_raid_config {reason}") }),
-        );
+        return (interface, json!({ "result": false, "reason": problem.message }));
     }
     (interface, json!({ "result": true }))
 }

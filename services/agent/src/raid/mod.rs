@@ -1,11 +1,12 @@
-//! Software RAID by mdadm: making arrays of whole disks, and dissolving them.
+//! Software RAID by mdadm: creating and deleting arrays. An array has whole disks, unless it shares them with others.
 //!
 //! The ramdisk assembles none but those that were made here (its `mdadm.conf`): what a tenant made of the disks is erased
 //! with them. A mirror has its superblock at the end, so that firmware finds on each of its disks what it boots from.
 
-use std::ffi::OsStr;
+pub(crate) mod shared;
+
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use bessemer_proto::v1::{RaidArray, RaidReport, WantedArray};
@@ -32,7 +33,7 @@ struct Level {
     data_disks: fn(u64) -> u64,
 }
 
-const LEVELS: [Level; 5] = [
+static LEVELS: [Level; 5] = [
     Level { name: "0", kernel_name: "raid0", data_disks: |n| n },
     Level { name: "1", kernel_name: "raid1", data_disks: |_| 1 },
     Level { name: "5", kernel_name: "raid5", data_disks: |n| n - 1 },
@@ -60,10 +61,37 @@ pub(crate) fn create(
     let protected = arrays();
     let numbers =
         (0..).filter(|number| protected.iter().all(|it| it.device != format!("/dev/md{number}")));
-    for (number, (array, disks)) in numbers.zip(wanted.iter().zip(&chosen)) {
-        make(number, array, disks)?;
+    let levels = wanted.iter().map(level_of).collect::<Result<Vec<_>, _>>()?;
+    let mut members: Vec<Vec<PathBuf>> =
+        chosen.iter().map(|disks| disks.iter().map(|found| found.path.clone()).collect()).collect();
+    let groups: Vec<_> = (0..wanted.len()).map(|index| sharing(wanted, index)).collect();
+    for (_, group) in
+        groups.iter().enumerate().filter(|(index, group)| group.len() > 1 && group[0] == *index)
+    {
+        let disks = &chosen[group[0]];
+        let sizes: Vec<_> = group
+            .iter()
+            .map(|index| {
+                member_kib(&wanted[*index], levels[*index], disks.len()).map(|kib| kib << 10)
+            })
+            .collect();
+        for (index, partitions) in group.iter().zip(shared::divide(disks, &sizes)?) {
+            members[*index] = partitions;
+        }
+    }
+    for (number, index) in numbers.zip(0..wanted.len()) {
+        make(number, &wanted[index], levels[index], &members[index], groups[index].len() > 1)?;
     }
     Ok(RaidReport { arrays: arrays() })
+}
+
+/// The indexes of the arrays that have the same disks as the one at `index`, which is among them.
+fn sharing(wanted: &[WantedArray], index: usize) -> Vec<usize> {
+    let own = &wanted[index].disks;
+    let is_same = |other: &WantedArray| {
+        other.disks.len() == own.len() && other.disks.iter().all(|hints| own.contains(hints))
+    };
+    (0..wanted.len()).filter(|other| is_same(&wanted[*other])).collect()
 }
 
 /// The arrays that the task may touch.
@@ -84,12 +112,19 @@ fn check_empty(path: &Path) -> Result<(), TaskError> {
 /// Dissolves the arrays that the task may touch. Their disks are disks again, and hold what the arrays held. With `resume`, also one that an agent
 /// before this one had stopped: it is seen no more, but would be there again after the next boot.
 pub(crate) fn delete(machine: &Machine, resume: bool) -> Result<RaidReport, TaskError> {
+    let mut divided = Vec::new();
     for RaidArray { device, disks, .. } in own_arrays(machine)? {
+        divided.extend(shared::disks_of(Path::new(&device)));
         mdadm("stop", &device, Command::new("mdadm").arg("--stop").arg(&device))?;
         let mut forget = Command::new("mdadm");
         mdadm("dissolve", &device, forget.arg("--zero-superblock").args(disks))?;
     }
     let disks = machine.disks()?;
+    // Those that another array still uses are not among the disks.
+    disks
+        .iter()
+        .filter(|found| divided.contains(&found.path))
+        .try_for_each(|found| shared::release(&found.path))?;
     if resume && !disks.is_empty() {
         let names = disks.iter().map(|found| &found.path);
         let mut forget = Command::new("mdadm");
@@ -118,6 +153,7 @@ fn arrays() -> Vec<RaidArray> {
                 raid_level: level.map_or_else(String::new, |level| level.name.to_owned()),
                 size_bytes: found.disk.size_bytes,
                 disks,
+                controller: String::new(),
             })
         })
         .collect();
@@ -130,10 +166,10 @@ fn choose(
     mut free: Vec<FoundDisk>,
     wanted: &[WantedArray],
 ) -> Result<Vec<Vec<FoundDisk>>, TaskError> {
-    let mut chosen = Vec::new();
-    for array in wanted {
-        let mut disks = Vec::new();
-        for asked in &array.disks {
+    let mut chosen: Vec<Vec<FoundDisk>> = Vec::new();
+    for (index, array) in wanted.iter().enumerate() {
+        let mut disks = chosen.get(sharing(wanted, index)[0]).cloned().unwrap_or_default();
+        for asked in array.disks.iter().skip(disks.len()) {
             let disk = root_device::choose(&free, &asked.hints)?;
             free.retain(|other| other.path != disk.path);
             disks.push(disk);
@@ -142,32 +178,45 @@ fn choose(
     }
     for (array, disks) in wanted.iter().zip(&mut chosen) {
         if array.disks.is_empty() {
-            disks.append(&mut free);
+            disks.clone_from(&free);
         }
     }
     Ok(chosen)
 }
 
-fn make(number: usize, wanted: &WantedArray, disks: &[FoundDisk]) -> Result<(), TaskError> {
-    let WantedArray { raid_level, size_gib, .. } = wanted;
-    let level = LEVELS.iter().find(|level| level.name == raid_level);
-    let level =
-        level.ok_or_else(|| TaskError::invalid("raid_level", raid_level, "is not known"))?;
+fn level_of(wanted: &WantedArray) -> Result<&'static Level, TaskError> {
+    LEVELS
+        .iter()
+        .find(|level| level.name == wanted.raid_level)
+        .ok_or_else(|| TaskError::invalid("raid_level", &wanted.raid_level, "is not known"))
+}
+
+/// The array's data on each of its disks; `None` if it takes all the space.
+fn member_kib(wanted: &WantedArray, level: &Level, disks: usize) -> Option<u64> {
+    let data_disks = (level.data_disks)((disks as u64).max(2)).max(1);
+    (wanted.size_gib > 0).then(|| (u64::from(wanted.size_gib) * KIB_IN_GIB).div_ceil(data_disks))
+}
+
+fn make(
+    number: usize,
+    wanted: &WantedArray,
+    level: &Level,
+    members: &[PathBuf],
+    is_shared: bool,
+) -> Result<(), TaskError> {
     let device = format!("/dev/md{number}");
     let mut command = Command::new("mdadm");
     command
         .args(["--create", &device, "--run", HOME_HOST])
         .arg(format!("--name={number}"))
         .arg(format!("--level={}", level.kernel_name))
-        .arg(format!("--metadata={}", if level.name == "1" { "1.0" } else { "1.2" }))
-        .arg(format!("--raid-devices={}", disks.len()));
-    if *size_gib > 0 {
-        let data_disks = (level.data_disks)(disks.len() as u64).max(1);
-        let of_each_kib = (u64::from(*size_gib) * KIB_IN_GIB).div_ceil(data_disks);
-        command.arg(format!("--size={of_each_kib}"));
+        .arg(format!("--metadata={}", if level.name == "1" && !is_shared { "1.0" } else { "1.2" }))
+        .arg(format!("--raid-devices={}", members.len()));
+    // RAID 0 takes no size; its partitions have the right one.
+    if let Some(kib) = member_kib(wanted, level, members.len()).filter(|_| level.name != "0") {
+        command.arg(format!("--size={kib}"));
     }
-    let names: Vec<&OsStr> = disks.iter().map(|found| found.path.as_os_str()).collect();
-    mdadm("make", &device, command.args(names))
+    mdadm("make", &device, command.args(members))
 }
 
 fn mdadm(action: &'static str, device: &str, command: &mut Command) -> Result<(), TaskError> {

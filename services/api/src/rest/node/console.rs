@@ -1,10 +1,8 @@
-//! Paths of what no node has here, answered as Ironic does for a node without it: a console on a port of its own, and vendors'
-//! methods.
+//! `…/states/console`, answered as Ironic does for a node without a console port.
 
 use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::response::Response;
-use bessemer_domain::State;
 use serde_json::json;
 
 use bessemer_proto::v1;
@@ -16,11 +14,6 @@ use crate::rest::body::Body;
 use crate::rest::fault::Fault;
 use crate::rest::value::Fields;
 use crate::rest::{Shared, answer};
-
-async fn check_known(rest: &Shared, node: &str) -> Result<(), Fault> {
-    let node = reference(node)?;
-    Ok(rest.api.look(Freshness::Latest, |state: &State| node.find(state).map(drop)).await??)
-}
 
 /// `GET /v1/nodes/{node}/states/console`
 pub(in crate::rest) async fn console(
@@ -59,18 +52,4 @@ pub(in crate::rest) async fn set_console(
         set_field(&rest, &asked, &node, &body, &["spec.console_enabled"], spec).await?;
     }
     Ok(StatusCode::ACCEPTED)
-}
-
-/// `GET /v1/nodes/{node}/vendor_passthru/methods`
-pub(in crate::rest) async fn vendor_methods(
-    rest: Shared,
-    Path(node): Path<String>,
-) -> Result<Response, Fault> {
-    check_known(&rest, &node).await?;
-    Ok(answer::ok(&json!({})))
-}
-
-/// `/v1/nodes/{node}/vendor_passthru`, by any method.
-pub(in crate::rest) async fn vendor_passthru(rest: Shared, Path(node): Path<String>) -> Fault {
-    check_known(&rest, &node).await.err().unwrap_or_else(Fault::no_vendor)
 }

@@ -1,0 +1,55 @@
+//! A machine's sensors and event log, as its BMC reports them.
+
+/// Log entries that are read.
+pub(crate) const LOG_ENTRIES_MAX: usize = 20;
+
+/// The condition of a machine or a component, or the severity of an event.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Health {
+    /// Normal.
+    Ok,
+    /// Needs attention.
+    Warning,
+    /// Needs attention now.
+    Critical,
+}
+
+/// The sensors and the event log.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct HealthReport {
+    /// The worst health of the machine's components.
+    pub health: Option<Health>,
+    /// The sensors that have a reading or a health.
+    pub sensors: Vec<Sensor>,
+    /// The latest entries of the system event log, newest first.
+    pub log: Vec<LogEntry>,
+}
+
+/// A sensor.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Sensor {
+    /// The BMC's name for it.
+    pub name: String,
+    /// Its reading.
+    pub value: Option<f64>,
+    /// `Cel`, `RPM`, `%`, `V`, `A`, `W`, or the BMC's own word.
+    pub unit: String,
+    /// The BMC's judgement of the reading.
+    pub health: Option<Health>,
+}
+
+/// An entry of the event log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LogEntry {
+    /// The time by the BMC's clock, in its format.
+    pub at: String,
+    /// Its severity.
+    pub severity: Option<Health>,
+    /// Its text.
+    pub message: String,
+}
+
+/// Text from a BMC, limited in length and without control characters.
+pub(crate) fn printable(text: &str) -> String {
+    text.trim().chars().filter(|letter| !letter.is_control()).take(300).collect()
+}

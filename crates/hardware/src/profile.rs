@@ -1,0 +1,188 @@
+//! What a family of BMCs needs beyond what it advertises. This is the only table of vendor behaviour.
+
+use serde_json::{Map, Value};
+
+use crate::HardwareError;
+use crate::driver_info::{text, wrong};
+
+/// The behaviour of a family of BMCs.
+#[derive(Debug)]
+pub(crate) struct Profile {
+    /// The value of `driver_info.bmc_profile` that selects it.
+    pub(crate) name: &'static str,
+    /// Lower-case words in the system's `Manufacturer` or the service root's `Vendor`.
+    vendors: &'static [&'static str],
+    /// The manager's `Model`, in lower case.
+    manager_model: Option<&'static str>,
+    /// Major versions of the BMC's firmware. Empty for all.
+    firmware_majors: &'static [&'static str],
+    /// IANA enterprise numbers, which IPMI reports as the manufacturer.
+    enterprise_numbers: &'static [u32],
+    /// Boot sources that mean the virtual CD, in order of preference.
+    pub(crate) cd_sources: &'static [&'static str],
+    /// A change of `Boot` must state target, duration and mode. Other BMCs refuse values that are unchanged.
+    pub(crate) needs_full_boot_request: bool,
+    /// The virtual CD can only be chosen as boot device by importing a Dell configuration profile.
+    pub(crate) boots_cd_by_dell_import: bool,
+    /// Pending settings are applied by jobs in Dell's queue.
+    pub(crate) has_dell_jobs: bool,
+    /// In UEFI mode, a disk override after an installation makes the firmware restore its old boot entries.
+    pub(crate) keeps_uefi_boot_order: bool,
+    /// The beginning of the ids of the virtual drives that accept a URL.
+    pub(crate) drive_prefix: &'static str,
+    /// Virtual media cannot be fetched by plain HTTP.
+    pub(crate) needs_https_media: bool,
+    /// The IPMI boot device selector of the disk in UEFI mode.
+    pub(crate) ipmi_uefi_disk: u8,
+}
+
+const STANDARD: Profile = Profile {
+    name: "standard",
+    vendors: &[],
+    manager_model: None,
+    firmware_majors: &[],
+    enterprise_numbers: &[],
+    cd_sources: &["Cd", "UsbCd"],
+    needs_full_boot_request: false,
+    boots_cd_by_dell_import: false,
+    has_dell_jobs: false,
+    keeps_uefi_boot_order: false,
+    drive_prefix: "",
+    needs_https_media: false,
+    ipmi_uefi_disk: 0x08,
+};
+
+/// The first entry that matches applies.
+const PROFILES: &[Profile] = &[
+    // Source: bmcweb, `virtual_media.hpp`. It comes first because Supermicro and NVIDIA ship it under their own names.
+    Profile {
+        name: "openbmc",
+        manager_model: Some("openbmc"),
+        needs_https_media: true,
+        ..STANDARD
+    },
+    // Source: Ironic, `redfish/boot.py`. `Cd` is the virtual drive only in iDRAC 9 with firmware 6 or 7.
+    Profile {
+        name: "dell",
+        vendors: &["dell"],
+        firmware_majors: &["6", "7"],
+        has_dell_jobs: true,
+        ..STANDARD
+    },
+    // Source: Ironic, `drac/boot.py`. iDRAC 8, older iDRAC 9, and iDRAC 10, whose versions start again at 1.
+    Profile {
+        name: "dell-oem",
+        vendors: &["dell"],
+        boots_cd_by_dell_import: true,
+        has_dell_jobs: true,
+        ..STANDARD
+    },
+    // Sources: Ironic bug 2053064; Lenovo's XClarity Controller REST API guide.
+    Profile {
+        name: "lenovo",
+        vendors: &["lenovo"],
+        enterprise_numbers: &[19046],
+        keeps_uefi_boot_order: true,
+        drive_prefix: "EXT",
+        ..STANDARD
+    },
+    // Sources: sushy, `system.py`; Supermicro FAQ 25559.
+    Profile {
+        name: "supermicro",
+        vendors: &["supermicro"],
+        enterprise_numbers: &[10876, 47488],
+        cd_sources: &["UsbCd", "Cd"],
+        needs_full_boot_request: true,
+        ipmi_uefi_disk: 0x24,
+        ..STANDARD
+    },
+    // Source: Ironic, `redfish/management.py`.
+    Profile {
+        name: "ami",
+        vendors: &["ami", "megatrends", "asrockrack"],
+        needs_full_boot_request: true,
+        ..STANDARD
+    },
+    STANDARD,
+];
+
+/// How a Redfish service names itself.
+#[derive(Debug, Default)]
+pub(crate) struct Names<'a> {
+    pub(crate) manufacturer: &'a str,
+    pub(crate) vendor: &'a str,
+    pub(crate) manager_model: &'a str,
+    pub(crate) firmware_version: &'a str,
+}
+
+impl Profile {
+    /// The profile that `driver_info` names, if it names one.
+    pub(crate) fn configured(
+        info: &Map<String, Value>,
+    ) -> Result<Option<&'static Self>, HardwareError> {
+        let Some(name) = text(info, "bmc_profile")?.filter(|name| !["", "auto"].contains(name))
+        else {
+            return Ok(None);
+        };
+        let reason =
+            "is none of auto, ami, dell, dell-oem, lenovo, openbmc, standard and supermicro";
+        let profile = PROFILES.iter().find(|profile| profile.name == name);
+        profile.map(Some).ok_or_else(|| wrong("bmc_profile", &name.into(), reason))
+    }
+
+    pub(crate) fn of_redfish(names: &Names<'_>) -> &'static Self {
+        let vendor = format!("{} {}", names.manufacturer, names.vendor).to_ascii_lowercase();
+        let words: Vec<_> = vendor.split(|letter: char| !letter.is_ascii_alphabetic()).collect();
+        let major = names.firmware_version.split('.').next().unwrap_or_default();
+        let matches = |profile: &&Self| {
+            let is_model = profile
+                .manager_model
+                .is_some_and(|model| names.manager_model.eq_ignore_ascii_case(model));
+            let is_vendor = profile.vendors.iter().any(|word| words.contains(word));
+            let is_version =
+                profile.firmware_majors.is_empty() || profile.firmware_majors.contains(&major);
+            (is_model || is_vendor) && is_version
+        };
+        PROFILES.iter().find(matches).unwrap_or(&STANDARD)
+    }
+
+    pub(crate) fn of_ipmi(enterprise_number: u32) -> &'static Self {
+        PROFILES
+            .iter()
+            .find(|profile| profile.enterprise_numbers.contains(&enterprise_number))
+            .unwrap_or(&STANDARD)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_profile_is_chosen_by_vendor_model_and_version() {
+        for (manufacturer, vendor, manager_model, firmware_version, expected) in [
+            ("Dell Inc.", "Dell", "15G Monolithic", "7.10.30.00", "dell"),
+            ("Dell Inc.", "", "13G Monolithic", "2.86.86.86", "dell-oem"),
+            ("Dell Inc.", "Dell", "17G Monolithic", "1.20.25.00", "dell-oem"),
+            ("Supermicro", "Supermicro", "OpenBmc", "70.01", "openbmc"),
+            ("Supermicro", "", "ASPEED", "01.01", "supermicro"),
+            ("GIGABYTE", "AMI", "410810600", "12.84", "ami"),
+            ("Dynamics Ltd", "", "", "", "standard"),
+        ] {
+            let names = Names { manufacturer, vendor, manager_model, firmware_version };
+            assert_eq!(Profile::of_redfish(&names).name, expected, "{names:?}");
+        }
+    }
+
+    #[test]
+    fn the_error_for_an_unknown_profile_lists_all() {
+        let error = Profile::configured(json!({"bmc_profile": "acme"}).as_object().unwrap())
+            .unwrap_err()
+            .to_string();
+        for profile in PROFILES {
+            assert!(error.contains(profile.name), "{error}");
+        }
+    }
+}

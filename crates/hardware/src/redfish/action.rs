@@ -1,0 +1,83 @@
+//! Actions, and what a BMC advertises about their parameters (DSP0266 9.9.5, `ActionInfo`).
+
+use serde_json::Value;
+
+use super::resource::Resource;
+use super::service::Service;
+use crate::HardwareError;
+
+/// An action of a resource.
+pub(super) struct Action {
+    pub(super) target: String,
+    entry: Value,
+    /// The parameters in its `ActionInfo`, if that was read.
+    parameters: Option<Vec<Value>>,
+}
+
+impl Action {
+    /// The standard or OEM action whose name ends with `name`, without its `ActionInfo`.
+    pub(super) fn of(resource: &Resource, name: &str) -> Option<Self> {
+        let vendors = resource.body["Oem"].as_object().into_iter().flat_map(|oem| oem.values());
+        let places = [&resource.body["Actions"], &resource.body["Actions"]["Oem"]];
+        let places = places.into_iter().chain(vendors.map(|vendor| &vendor["Actions"]));
+        let (_, entry) =
+            places.filter_map(Value::as_object).flatten().find(|(key, _)| key.ends_with(name))?;
+        Some(Self {
+            target: entry["target"].as_str()?.to_owned(),
+            entry: entry.clone(),
+            parameters: None,
+        })
+    }
+
+    /// The same for an action that is needed.
+    pub(super) fn required(resource: &Resource, name: &str) -> Result<Self, HardwareError> {
+        resource.required(&format!("/Actions/#{name}/target"), Self::of(resource, name), false)
+    }
+
+    /// The same action, with its `ActionInfo` if it has one.
+    pub(super) async fn with_info(mut self, service: &Service) -> Result<Self, HardwareError> {
+        if let Some(path) = self.entry["@Redfish.ActionInfo"].as_str() {
+            self.parameters = service
+                .optional(path)
+                .await?
+                .and_then(|info| info.body["Parameters"].as_array().cloned());
+        }
+        Ok(self)
+    }
+
+    fn parameter(&self, name: &str) -> Option<&Value> {
+        self.parameters.as_ref()?.iter().find(|parameter| parameter["Name"] == name)
+    }
+
+    /// The allowed values of a parameter; empty if the BMC does not list them.
+    pub(super) fn allowed(&self, name: &str) -> Vec<&str> {
+        let inline = self.entry.get(format!("{name}@Redfish.AllowableValues"));
+        let values = inline
+            .or_else(|| self.parameter(name)?.get("AllowableValues"))
+            .and_then(Value::as_array);
+        values.into_iter().flatten().filter_map(Value::as_str).collect()
+    }
+
+    /// Whether nothing says that the parameter cannot have this value.
+    pub(super) fn allows(&self, name: &str, value: &str) -> bool {
+        let allowed = self.allowed(name);
+        allowed.is_empty() || allowed.contains(&value)
+    }
+
+    /// Whether nothing says that the action lacks the parameter.
+    pub(super) fn accepts(&self, name: &str) -> bool {
+        self.parameters.is_none() || self.parameter(name).is_some()
+    }
+
+    pub(super) fn requires(&self, name: &str) -> bool {
+        self.parameter(name).is_some_and(|parameter| parameter["Required"] == true)
+    }
+}
+
+/// Redfish's name for the transfer protocol of a URL.
+pub(super) fn protocol_of(url: &str) -> String {
+    match url.split_once("://").map(|(scheme, _)| scheme.to_ascii_uppercase()).unwrap_or_default() {
+        scheme if scheme == "SMB" => "CIFS".to_owned(),
+        scheme => scheme,
+    }
+}

@@ -1,0 +1,100 @@
+//! Following links and reading collections.
+
+use futures::future::try_join_all;
+
+use super::resource::Resource;
+use super::service::Service;
+use crate::HardwareError;
+
+/// Members of a collection that are read; real ones have up to some hundred.
+pub(super) const MEMBERS_MAX: usize = 2000;
+
+/// Pages of a collection that are read.
+const PAGES_MAX: usize = 100;
+
+/// Requests that are sent to one BMC at a time.
+const REQUESTS_AT_ONCE: usize = 4;
+
+impl Service {
+    /// The resource that a property links to, if the BMC serves it.
+    pub(super) async fn linked(
+        &self,
+        from: &Resource,
+        pointer: &str,
+    ) -> Result<Option<Resource>, HardwareError> {
+        match from.link(pointer)? {
+            Some(path) => self.optional(path).await,
+            None => Ok(None),
+        }
+    }
+
+    /// The same for a resource that is needed.
+    pub(super) async fn required(
+        &self,
+        from: &Resource,
+        pointer: &str,
+    ) -> Result<Resource, HardwareError> {
+        let missing = || {
+            from.request
+                .failed(format!("the BMC has no {}", pointer.trim_start_matches('/')), false)
+        };
+        self.find(from.link(pointer)?.ok_or_else(missing)?).await?.ok_or_else(missing)
+    }
+
+    /// The BMC's own resource.
+    pub(super) async fn manager(
+        &self,
+        system: &Resource,
+    ) -> Result<Option<Resource>, HardwareError> {
+        self.linked(system, "/Links/ManagedBy/0").await
+    }
+
+    /// All pages of a collection (DSP0266 9.3), given its first.
+    pub(super) async fn pages(&self, first: Resource) -> Result<Vec<Resource>, HardwareError> {
+        let mut pages = vec![first];
+        while let Some(next) =
+            pages[pages.len() - 1].text("/Members@odata.nextLink")?.map(str::to_owned)
+            && pages.len() < PAGES_MAX
+            && pages.iter().all(|page| page.path != next)
+        {
+            let Some(page) = self.find(&next).await? else { break };
+            pages.push(page);
+        }
+        Ok(pages)
+    }
+
+    /// The paths of a collection's members.
+    pub(super) async fn member_paths(
+        &self,
+        collection: Resource,
+    ) -> Result<Vec<String>, HardwareError> {
+        let mut paths = Vec::new();
+        for page in self.pages(collection).await? {
+            paths.extend(page.links("/Members")?);
+        }
+        paths.truncate(MEMBERS_MAX);
+        Ok(paths)
+    }
+
+    /// The members of the collection that a property links to.
+    pub(super) async fn members(
+        &self,
+        from: &Resource,
+        pointer: &str,
+    ) -> Result<Vec<Resource>, HardwareError> {
+        match self.linked(from, pointer).await? {
+            Some(collection) => self.each(&self.member_paths(collection).await?).await,
+            None => Ok(Vec::new()),
+        }
+    }
+
+    /// Those of the resources that the BMC serves.
+    pub(super) async fn each(&self, paths: &[String]) -> Result<Vec<Resource>, HardwareError> {
+        let mut resources = Vec::new();
+        for paths in paths.chunks(REQUESTS_AT_ONCE) {
+            let requests: Vec<_> = paths.iter().map(|path| self.optional(path)).collect();
+            resources.extend(try_join_all(requests).await?.into_iter().flatten());
+        }
+        Ok(resources)
+    }
+}

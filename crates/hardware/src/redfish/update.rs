@@ -1,0 +1,253 @@
+//! Firmware components and their updates (DSP0268, `UpdateService`).
+
+use futures::{StreamExt, stream};
+use reqwest::{Body, StatusCode};
+use serde_json::{Value, json};
+
+use super::action::{Action, protocol_of};
+use super::answer::Answer;
+use super::resource::{Resource, same_path};
+use super::service::Service;
+use super::task;
+use crate::{Entitled, FirmwareFile, HardwareError, StagedTask, Update};
+
+const SIMPLE_UPDATE: &str = "#UpdateService.SimpleUpdate";
+
+/// Words in the id or name of an image that is not the running one.
+const SPARE_WORDS: [&str; 7] =
+    ["previous", "backup", "golden", "staging", "pending", "redundant", "available"];
+
+/// Separates the parts of an upload. It is too long to occur in an image by chance.
+const BOUNDARY: &str = "bessemer-7d1f0c5e9a3b48e6b2d4c8f16a90e753";
+
+/// An entry of the firmware inventory.
+#[derive(Debug, Default)]
+pub(super) struct Component {
+    path: String,
+    id: String,
+    /// The name by which it is listed.
+    pub(super) name: String,
+    pub(super) version: String,
+    is_spare: bool,
+}
+
+/// The ways in which a BMC gets a firmware image.
+pub(super) struct Methods {
+    updates: Resource,
+    /// The BMC fetches a URL.
+    pub(super) fetch: Option<Action>,
+    /// The path for an upload, and whether it takes a multipart form.
+    pub(super) upload: Option<(String, bool)>,
+}
+
+impl Methods {
+    pub(super) async fn read(service: &Service) -> Result<Self, HardwareError> {
+        let updates = service.required(&service.root().await?, "/UpdateService").await?;
+        let fetch = match Action::of(&updates, SIMPLE_UPDATE) {
+            Some(action) => Some(action.with_info(service).await?),
+            None => None,
+        };
+        let multipart = updates.text("/MultipartHttpPushUri")?.map(|path| (path.to_owned(), true));
+        let plain = updates.text("/HttpPushUri")?.map(|path| (path.to_owned(), false));
+        if fetch.is_none() && multipart.is_none() && plain.is_none() {
+            return Err(updates
+                .request
+                .failed("the BMC has neither SimpleUpdate nor a URI for uploads", false));
+        }
+        Ok(Self { updates, fetch, upload: multipart.or(plain) })
+    }
+}
+
+pub(super) async fn components(
+    service: &Service,
+    updates: &Resource,
+) -> Result<Vec<Component>, HardwareError> {
+    let entries = service.members(updates, "/FirmwareInventory").await?;
+    let component = |entry: &Resource| Component {
+        path: entry.path.clone(),
+        id: entry.id(),
+        name: entry.label("/Name"),
+        version: entry.label("/Version"),
+        is_spare: false,
+    };
+    Ok(named(entries.iter().map(component).collect()))
+}
+
+/// Marks spare images, and gives every component a name that tells it from the others.
+fn named(mut components: Vec<Component>) -> Vec<Component> {
+    // iDRAC lists an installed image again as `Current-…`.
+    let ids: Vec<_> = components.iter().map(|component| component.id.clone()).collect();
+    components.retain(|it| {
+        it.id
+            .strip_prefix("Current-")
+            .is_none_or(|rest| !ids.contains(&format!("Installed-{rest}")))
+    });
+    for component in &mut components {
+        let (id, name) = (component.id.to_ascii_lowercase(), component.name.to_ascii_lowercase());
+        let has = |text: &str, word: &str| {
+            text.split(|letter: char| !letter.is_ascii_alphabetic()).any(|it| it == word)
+        };
+        if let Some(word) = SPARE_WORDS.iter().find(|word| has(&id, word) || has(&name, word)) {
+            component.is_spare = true;
+            if !has(&name, word) {
+                component.name = format!("{} ({word})", component.name);
+            }
+        }
+    }
+    let names: Vec<_> = components.iter().map(|component| component.name.clone()).collect();
+    for component in &mut components {
+        if component.name.is_empty()
+            || names.iter().filter(|name| **name == component.name).count() > 1
+        {
+            component.name.clone_from(&component.id);
+        }
+    }
+    components
+}
+
+/// The component with this id or listed name. Without one, the BMC decides by the image.
+fn find<'a>(components: &'a [Component], name: &str) -> Option<&'a Component> {
+    components
+        .iter()
+        .find(|it| it.id == name)
+        .or_else(|| components.iter().find(|it| it.name == name))
+}
+
+/// Has the BMC fetch and install an image.
+pub(super) async fn fetch(
+    service: &Service,
+    component: &str,
+    url: &str,
+    entitled: Entitled<'_>,
+) -> Result<Update, HardwareError> {
+    let Methods { updates, fetch, upload } = Methods::read(service).await?;
+    let protocol = protocol_of(url);
+    let action = match fetch {
+        Some(action) if action.allows("TransferProtocol", &protocol) => action,
+        Some(action) if upload.is_none() => {
+            let allowed = action.allowed("TransferProtocol").join(", ");
+            return Err(updates.request.failed(
+                format!("the BMC cannot fetch firmware by {protocol}, only by: {allowed}"),
+                false,
+            ));
+        }
+        Some(_) | None => return Ok(Update::NeedsUpload),
+    };
+    let mut body = json!({"ImageURI": url});
+    if action.requires("TransferProtocol") || !action.allowed("TransferProtocol").is_empty() {
+        body["TransferProtocol"] = protocol.into();
+    }
+    if let Some(target) = find(&components(service, &updates).await?, component) {
+        let allowed = action.allowed("Targets");
+        if action.accepts("Targets")
+            && (allowed.is_empty() || allowed.iter().any(|path| same_path(path, &target.path)))
+        {
+            body["Targets"] = json!([target.path]);
+        } else if target.is_spare {
+            // Without a target, the running image would be replaced.
+            return Err(updates.request.failed(
+                format!("the BMC does not allow `{component}` as the target of an update"),
+                false,
+            ));
+        }
+    }
+    // AMI's parameter.
+    if let Some(kind) =
+        action.allowed("UpdateComponent").iter().find(|kind| kind.eq_ignore_ascii_case(component))
+    {
+        body["UpdateComponent"] = (*kind).into();
+    }
+    let answer = service.post(&action.target, &body, entitled).await?;
+    Ok(follow(service, answer).await?.map_or(Update::Done, Update::Staged))
+}
+
+/// Sends an image (DSP0266 12.6.2).
+pub(super) async fn upload(
+    service: &Service,
+    component: &str,
+    file: FirmwareFile,
+    entitled: Entitled<'_>,
+) -> Result<Option<StagedTask>, HardwareError> {
+    let Methods { updates, upload, .. } = Methods::read(service).await?;
+    let (path, is_multipart) = updates.required("/MultipartHttpPushUri", upload, false)?;
+    let (content_type, head, tail) = if is_multipart {
+        // Packages name the running images that they replace, and BMCs refuse most of those as targets.
+        let components = components(service, &updates).await?;
+        let spare = find(&components, component).filter(|target| target.is_spare);
+        let parameters =
+            json!({"Targets": spare.map(|target| &target.path).into_iter().collect::<Vec<_>>()});
+        (
+            format!("multipart/form-data; boundary={BOUNDARY}"),
+            form_head(&parameters, &file.name),
+            format!("\r\n--{BOUNDARY}--\r\n"),
+        )
+    } else {
+        ("application/octet-stream".to_owned(), String::new(), String::new())
+    };
+    let size_bytes = (head.len() + tail.len()) as u64 + file.size_bytes;
+    let content = stream::iter([Ok(head.into_bytes())])
+        .chain(file.content)
+        .chain(stream::iter([Ok(tail.into_bytes())]));
+    follow(
+        service,
+        service
+            .upload(&path, &content_type, (size_bytes, Body::wrap_stream(content)), entitled)
+            .await?,
+    )
+    .await
+}
+
+/// A multipart form up to the content of its file.
+fn form_head(parameters: &Value, file_name: &str) -> String {
+    let name = file_name
+        .replace(|letter: char| !letter.is_ascii_alphanumeric() && !".-_".contains(letter), "_");
+    format!(
+        "--{BOUNDARY}\r\nContent-Disposition: form-data; name=\"UpdateParameters\"\r\nContent-Type: application/json\r\n\r\n{parameters}\r\n\
+         --{BOUNDARY}\r\nContent-Disposition: form-data; name=\"UpdateFile\"; filename=\"{name}\"\r\n\
+         Content-Type: application/octet-stream\r\n\r\n"
+    )
+}
+
+async fn follow(service: &Service, answer: Answer) -> Result<Option<StagedTask>, HardwareError> {
+    if answer.status == StatusCode::ACCEPTED && task::started_by(&answer).is_none() {
+        return Err(answer.request.failed("accepted, but without a task", false));
+    }
+    task::finish_or_stage(service, answer).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn inventory(entries: &[(&str, &str)]) -> Vec<Component> {
+        named(
+            entries
+                .iter()
+                .map(|(id, name)| Component {
+                    id: (*id).to_owned(),
+                    name: (*name).to_owned(),
+                    ..Component::default()
+                })
+                .collect(),
+        )
+    }
+
+    #[test]
+    fn spare_images_and_generic_names_are_told_apart() {
+        let components = inventory(&[
+            ("Current-1-2.0", "BIOS"),
+            ("Installed-1-2.0", "BIOS"),
+            ("Previous-1-1.0", "BIOS"),
+            ("8", "Redundant System ROM"),
+            ("FW_BMC_0", "Software Inventory"),
+            ("FW_CPLD_0", "Software Inventory"),
+        ]);
+        let names: Vec<_> = components.iter().map(|component| component.name.as_str()).collect();
+        assert_eq!(
+            names,
+            ["BIOS", "BIOS (previous)", "Redundant System ROM", "FW_BMC_0", "FW_CPLD_0"]
+        );
+        assert_eq!(find(&components, "BIOS").unwrap().id, "Installed-1-2.0");
+        assert!(find(&components, "Software Inventory").is_none());
+    }
+}

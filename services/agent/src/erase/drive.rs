@@ -1,0 +1,55 @@
+//! Drives that erase themselves, including the spare blocks that cannot be written to.
+
+use std::fs::File;
+use std::io;
+use std::path::Path;
+
+use super::ata;
+use crate::machine::FoundDisk;
+use crate::{inventory, nvme};
+
+const HDPARM: &str = "hdparm";
+
+/// The command set by which a drive may erase itself.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Drive {
+    Nvme,
+    Ata,
+}
+
+impl Drive {
+    pub(super) fn of(found: &FoundDisk) -> Option<Self> {
+        if !inventory::is_whole_local_disk(found) {
+            return None;
+        }
+        let is_nvme = found.path.file_name()?.to_string_lossy().starts_with("nvme");
+        // Behind a USB bridge or a RAID controller, a SATA drive has another vendor.
+        if is_nvme { Some(Self::Nvme) } else { (found.disk.vendor == "ATA").then_some(Self::Ata) }
+    }
+
+    /// Returns the method. An error leaves the drive as it was, or erased in part.
+    pub(super) fn erase(self, path: &Path) -> io::Result<&'static str> {
+        match self {
+            Self::Nvme => nvme::erase(&open(path)?),
+            Self::Ata => ata::erase(Path::new(HDPARM), path),
+        }
+    }
+}
+
+/// Makes a drive usable again after an erasure that was interrupted. One that is not fails at its first read.
+pub(super) fn recover(found: &FoundDisk) {
+    let recovered = match Drive::of(found) {
+        Some(Drive::Nvme) => {
+            open(&found.path).and_then(|device| nvme::finish_sanitize(&device).map(drop))
+        }
+        Some(Drive::Ata) => ata::unlock(Path::new(HDPARM), &found.path),
+        None => Ok(()),
+    };
+    if let Err(error) = recovered {
+        tracing::info!(disk = found.disk.name, %error, "cannot check for an interrupted erasure");
+    }
+}
+
+fn open(path: &Path) -> io::Result<File> {
+    File::options().read(true).write(true).open(path)
+}

@@ -1,0 +1,72 @@
+//! Requests for a node's BMC that change no state of the cluster. They are relayed to the node's conductor.
+
+use bessemer_domain::node::JsonMap;
+use bessemer_domain::{Invalid, State};
+use bessemer_proto::v1;
+use bessemer_wire::Failure;
+use serde_json::Value;
+
+use crate::operations::api::{Api, Freshness};
+use crate::operations::caller::Requester;
+use crate::operations::lookup::conductor_address;
+use crate::operations::project;
+use crate::operations::reference::NodeReference;
+use crate::upstream::conductors;
+
+impl Api {
+    pub(crate) async fn get_node_health(
+        &self,
+        requester: &Requester,
+        request: v1::GetNodeHealthRequest,
+    ) -> Result<v1::NodeHealth, Failure> {
+        let reference: NodeReference = request.node.parse()?;
+        let place = |state: &State| {
+            let node = reference.find(state)?;
+            project::check_look(requester.who.project(), node)?;
+            Ok::<_, Failure>((node.id.to_string(), conductor_address(state, node)?))
+        };
+        let (node, address) = self.look(Freshness::Latest, place).await??;
+        conductors::health(&self.transport, &address, v1::GetNodeHealthRequest { node, ..request })
+            .await
+    }
+
+    /// Calls a method of the node's vendor interface. A lessee may not: subscriptions outlast a lease.
+    pub(crate) async fn call_vendor_method(
+        &self,
+        project: Option<&str>,
+        reference: &NodeReference,
+        method: String,
+        arguments: JsonMap,
+    ) -> Result<Value, Failure> {
+        let place = |state: &State| {
+            let node = reference.find(state)?;
+            project::check_look(project, node)?;
+            if let Some(project) = project.filter(|project| node.spec.owner != *project) {
+                let message = format!(
+                    "project {project} may not call vendor methods of node {}: it is not its owner",
+                    node.label()
+                );
+                return Err(Failure::PermissionDenied {
+                    who: format!("project {project}"),
+                    what: method.clone(),
+                    message,
+                });
+            }
+            let interface = node.spec.interface("vendor");
+            if !interface.ends_with("redfish") {
+                return Err(
+                    Invalid::new("vendor_interface", interface, "has no vendor methods").into()
+                );
+            }
+            Ok((node.id.to_string(), conductor_address(state, node)?))
+        };
+        let (node_id, address) = self.look(Freshness::Latest, place).await??;
+        let request = v1::CallVendorMethodRequest {
+            node_id,
+            method,
+            arguments: Value::from(arguments).to_string(),
+        };
+        let result = conductors::call_vendor_method(&self.transport, &address, request).await?;
+        Ok(serde_json::from_str(&result).unwrap_or_default())
+    }
+}

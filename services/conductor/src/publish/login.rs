@@ -1,0 +1,74 @@
+//! Authentication to NATS.
+
+use std::path::Path;
+
+use async_nats::ConnectOptions;
+use percent_encoding::percent_decode_str;
+use reqwest::Url;
+
+use crate::config::NatsConfig;
+
+/// The options for the configured login. Files are read for every connection, so they can be replaced.
+///
+/// # Errors
+/// The field that is wrong, and why.
+pub(crate) fn options(config: &NatsConfig) -> Result<ConnectOptions, String> {
+    let mut logins = Vec::new();
+    if let Some(path) = &config.credentials_file {
+        let options = ConnectOptions::with_credentials(
+            &secret("credentials_file", path).map(|text| text + "\n")?,
+        );
+        logins.push(options.map_err(|error| {
+            format!("nats.credentials_file {} cannot be read: {error}", path.display())
+        })?);
+    }
+    match (&config.username, &config.password_file) {
+        (Some(user), Some(path)) => logins.push(ConnectOptions::with_user_and_password(
+            user.clone(),
+            secret("password_file", path)?,
+        )),
+        (None, None) => {}
+        (Some(_), None) | (None, Some(_)) => {
+            return Err("nats.username and nats.password_file must be set together".to_owned());
+        }
+    }
+    if let Some(path) = &config.token_file {
+        logins.push(ConnectOptions::with_token(secret("token_file", path)?));
+    }
+    if let Some(path) = &config.nkey_seed_file {
+        logins.push(ConnectOptions::with_nkey(secret("nkey_seed_file", path)?));
+    }
+    logins.extend(config.url.split(',').find_map(in_url));
+    if logins.len() > 1 {
+        return Err("[nats] has several logins; keep one of credentials_file, username, token_file, nkey_seed_file and the one in url".to_owned());
+    }
+    Ok(logins.pop().unwrap_or_default())
+}
+
+fn secret(field: &str, path: &Path) -> Result<String, String> {
+    let secret = bessemer_runtime::config::secret(path)
+        .map_err(|error| format!("nats.{field}: {}", bessemer_runtime::chain(&error)))?;
+    String::from_utf8(secret).map_err(|_| format!("nats.{field} {} is not text", path.display()))
+}
+
+/// `nats://user:password@host` or `nats://token@host`, which the client library ignores.
+fn in_url(url: &str) -> Option<ConnectOptions> {
+    let url = Url::parse(url.trim()).ok().filter(|url| !url.username().is_empty())?;
+    let decoded = |text| percent_decode_str(text).decode_utf8_lossy().into_owned();
+    Some(match url.password() {
+        Some(password) => {
+            ConnectOptions::with_user_and_password(decoded(url.username()), decoded(password))
+        }
+        None => ConnectOptions::with_token(decoded(url.username())),
+    })
+}
+
+/// The servers' URLs without a login.
+pub(super) fn servers(config: &NatsConfig) -> Vec<String> {
+    let without_login = |url: &str| match (url.split_once("://"), url.rsplit_once('@')) {
+        (Some((scheme, _)), Some((_, host))) => format!("{scheme}://{host}"),
+        (None, Some((_, host))) => host.to_owned(),
+        (_, None) => url.to_owned(),
+    };
+    config.url.split(',').map(str::trim).map(without_login).collect()
+}

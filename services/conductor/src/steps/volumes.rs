@@ -1,0 +1,181 @@
+//! Controller RAID, which the BMC configures.
+
+use bessemer_domain::node::{
+    ApplyRaid, DiskPolicy, JsonMap, RaidSize, RaidVolume, StepResult, VolumeRequest, Volumes,
+};
+use bessemer_hardware::{StagedTask, Volume, WantedVolume};
+
+use super::hardware::bmc;
+use super::{Failure, Job, Trouble, boot_agent, node_of, restart};
+use crate::Context;
+
+pub(super) async fn delete(context: &Context, job: &Job) -> Result<StepResult, Failure> {
+    configure(context, job, true, &[]).await
+}
+
+pub(super) async fn create(context: &Context, job: &Job) -> Result<StepResult, Failure> {
+    let document = node_of(context, job)?
+        .spec
+        .target_raid_config
+        .as_ref()
+        .map(|config| config.to_json())
+        .unwrap_or_default();
+    let requests = VolumeRequest::all_in(&document).map_err(|reason| {
+        Failure::new("RAID_UNSUPPORTED", format!("target_raid_config {reason}"))
+    })?;
+    configure(context, job, false, &requests).await
+}
+
+pub(super) async fn apply(
+    context: &Context,
+    job: &Job,
+    apply: &ApplyRaid,
+) -> Result<StepResult, Failure> {
+    let requests = apply
+        .volumes()
+        .map_err(|reason| Failure::new("STEP_ARGUMENTS", format!("raid_config {reason}")))?;
+    configure(context, job, apply.delete_existing, &requests).await
+}
+
+/// Success means that the BMC shows the result. Volumes that exist as requested are kept, so this is idempotent.
+async fn configure(
+    context: &Context,
+    job: &Job,
+    deletes: bool,
+    requests: &[VolumeRequest],
+) -> Result<StepResult, Failure> {
+    let bmc = bmc(context, job)?;
+    let before = job.persist(async || bmc.volumes().await).await?;
+    let mut needs_restart = false;
+    if deletes {
+        let keep = protected_volumes(context, job, &before)?;
+        let staged = job.persist(async || bmc.delete_volumes(&keep).await).await?;
+        needs_restart = !apply_staged(context, job, &staged).await?;
+        job.persist(async || {
+            match bmc.volumes().await?.iter().find(|volume| !keep.contains(&volume.name)) {
+                Some(left) => Err(Trouble::Passing(format!(
+                    "volume `{}` of controller `{}` still exists",
+                    left.name, left.controller
+                ))),
+                None => Ok(()),
+            }
+        })
+        .await?;
+    }
+    let mut root_device = None;
+    if !requests.is_empty() {
+        let wanted: Vec<_> = requests.iter().map(wanted).collect();
+        let staged = job.persist(async || bmc.create_volumes(&wanted).await).await?;
+        needs_restart = !apply_staged(context, job, &staged).await?;
+        let missing =
+            || Trouble::Passing("the controller does not show all new volumes yet".to_owned());
+        let created: Vec<_> = job
+            .persist(async || {
+                bmc.match_volumes(&wanted)
+                    .await?
+                    .into_iter()
+                    .collect::<Option<_>>()
+                    .ok_or_else(missing)
+            })
+            .await?;
+        root_device = requests
+            .iter()
+            .zip(&created)
+            .find(|(request, _)| request.is_root())
+            .map(|(_, volume)| hints(volume));
+    }
+    let after = job.persist(async || bmc.volumes().await).await?;
+    let current = node_of(context, job)?.spec.properties.get("root_device").cloned();
+    let names_one =
+        |volumes: &[Volume]| volumes.iter().any(|volume| current == Some(hints(volume).into()));
+    let root_device =
+        root_device.or_else(|| (names_one(&before) && !names_one(&after)).then(JsonMap::new));
+    let has_changed = after != before
+        || context.replica.look(|state| {
+            state.node(job.node).is_some_and(|node| node.machine.volumes.len() != after.len())
+        });
+    if has_changed && needs_restart && agent_works_later(context, job)? {
+        boot_agent::booted(context, job).await?;
+    }
+    Ok(StepResult::Volumes(Volumes {
+        volumes: after.into_iter().map(recorded).collect(),
+        has_changed,
+        root_device,
+    }))
+}
+
+/// Whether there were tasks, for which the machine was restarted.
+async fn apply_staged(
+    context: &Context,
+    job: &Job,
+    staged: &[StagedTask],
+) -> Result<bool, Failure> {
+    if !staged.is_empty() {
+        restart::and_wait(context, job, staged).await?;
+    }
+    Ok(!staged.is_empty())
+}
+
+/// Whether a later step has the agent work on disks. Its kernel need not notice new volumes without a boot.
+fn agent_works_later(context: &Context, job: &Job) -> Result<bool, Failure> {
+    use bessemer_domain::node::Step::{CreateVolumes, DeleteVolumes};
+    let node = node_of(context, job)?;
+    let mut later = node
+        .plan
+        .iter()
+        .flat_map(|plan| &plan.steps)
+        .skip(job.index + 1)
+        .map(|planned| &planned.step);
+    Ok(later.any(|step| step.waits_for_agent() && !matches!(step, CreateVolumes | DeleteVolumes)))
+}
+
+/// The names of the volumes to keep. The BMC cannot tell which volume a root device hint means.
+fn protected_volumes(
+    context: &Context,
+    job: &Job,
+    volumes: &[Volume],
+) -> Result<Vec<String>, Failure> {
+    let policy = DiskPolicy::of(&node_of(context, job)?.spec)?;
+    if policy.skip.is_empty() || volumes.is_empty() {
+        return Ok(policy.skip_volumes);
+    }
+    let message = "properties.skip_block_devices has hints that a RAID controller cannot evaluate, so no volume was deleted; protect \
+                   volumes with {\"volume_name\": NAME} alone, or remove the property";
+    Err(Failure::new("PROTECTED_DISK_AT_RISK", message))
+}
+
+fn wanted(request: &VolumeRequest) -> WantedVolume {
+    WantedVolume {
+        level: request.raid_level.clone(),
+        size_bytes: match request.size_gb {
+            RaidSize::Gib(gib) => Some(u64::from(gib) << 30),
+            RaidSize::Max(_) => None,
+        },
+        name: request.volume_name.clone(),
+        controller: request.controller.clone(),
+        drives: request.physical_disks.clone().unwrap_or_default(),
+        drive_count: request.number_of_physical_disks,
+        rotational: request.disk_type.as_ref().map(|kind| kind == "hdd"),
+        protocol: request.interface_type.clone(),
+        shares_drives: request.share_physical_disks == Some(true),
+    }
+}
+
+fn hints(Volume { disk, .. }: &Volume) -> JsonMap {
+    let hint = if disk.wwn.is_empty() {
+        ("size", (disk.size_bytes >> 30).into())
+    } else {
+        ("wwn_with_extension", disk.wwn.as_str().into())
+    };
+    JsonMap::from_iter([(hint.0.to_owned(), hint.1)])
+}
+
+fn recorded(volume: Volume) -> RaidVolume {
+    RaidVolume {
+        name: volume.name,
+        controller: volume.controller,
+        raid_level: volume.level,
+        size_bytes: volume.disk.size_bytes,
+        disks: volume.drives,
+    }
+}

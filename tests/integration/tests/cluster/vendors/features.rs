@@ -1,0 +1,188 @@
+//! Features around BMCs that need only one of them.
+
+use std::fs;
+use std::process::Command;
+use std::time::Duration;
+
+use bessemer_testkit::redfish::{Behaviour, Recorded, Tree};
+use bessemer_testkit::wait_for;
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use super::operations::Machine;
+use super::{Lab, example};
+
+async fn lab_with(behaviours: &[Behaviour]) -> Lab {
+    let mut bmc = Recorded::new(example());
+    bmc.behaviours.extend(behaviours);
+    Lab::start(vec![bmc]).await
+}
+
+fn machine(lab: &Lab) -> Machine<'_> {
+    Machine { lab, number: 0, name: "n".to_owned() }
+}
+
+async fn get(url: &str) -> String {
+    reqwest::get(url).await.unwrap().text().await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recording_has_no_secret_and_is_probed_like_its_bmc() {
+    let lab = lab_with(&[]).await;
+    let (machine, file) = (machine(&lab), lab.file("recording.json"));
+    let original = machine.probe(&format!("--record {file}")).await;
+    assert_eq!(lab.site.bmc(0).service().token, None, "it has not logged out");
+    let recording = fs::read_to_string(file).unwrap();
+    assert!(!recording.contains("5e884898da28") && !recording.contains("secret"), "{recording}");
+    lab.site.bmc(0).serve(Recorded::new(Tree::parse(recording.as_bytes()).unwrap()));
+    assert_eq!(machine.probe("").await, original);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sensors_and_log_show_in_the_cli_and_in_metrics_and_a_change_of_health_is_recorded() {
+    let lab = lab_with(&[]).await;
+    let machine = machine(&lab);
+    machine.enroll("").await;
+    assert_eq!(lab.site.status("n").await.health, "Warning");
+    machine.bmc(|bmc| bmc.tree.edit(&bmc.system)["Status"]["HealthRollup"] = "Critical".into());
+    assert!(machine.node("health", "").await.contains("Inlet: 21 °C OK"));
+    let shown = machine.node("show", "").await;
+    assert!(
+        ["Example One", "Fan 2: 600 RPM Warning", "Fan 2 is slow"]
+            .iter()
+            .all(|part| shown.contains(part)),
+        "{shown}"
+    );
+    lab.site.until("n", |status| status.health == "Critical").await;
+    let metrics = get(&(lab.site.cluster.metrics_url("conductor-0").unwrap() + "/metrics")).await;
+    for line in [
+        "node_health{node=\"n\"} 2",
+        "node_sensor{node=\"n\",sensor=\"Inlet\",unit=\"Cel\"} 21",
+        "node_sensors_abnormal{node=\"n\"} 1",
+    ] {
+        assert!(metrics.contains(line), "{line} is not in {metrics}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn subscriptions_are_created_and_deleted_as_metal3_does_it() {
+    let lab = lab_with(&[]).await;
+    machine(&lab).enroll("").await;
+    let call = async |verb: Method, method: &str, body: Value| {
+        let url = format!(
+            "{}/v1/nodes/n/vendor_passthru?method={method}",
+            lab.site.cluster.rest_url(1).unwrap()
+        );
+        let request = reqwest::Client::new()
+            .request(verb, url)
+            .header("x-openstack-ironic-api-version", "1.110");
+        let response = request
+            .header("content-type", "application/json")
+            .body(body.to_string())
+            .send()
+            .await
+            .unwrap();
+        (
+            response.status().as_u16(),
+            serde_json::from_str::<Value>(&response.text().await.unwrap()).unwrap_or_default(),
+        )
+    };
+    let wanted = json!({"Destination": "https://events.example/", "Context": "rack1", "HttpHeaders": [{"Authorization": "hunter2"}]});
+    let created = json!({"Id": "1", "Destination": "https://events.example/", "Context": "rack1", "Protocol": "Redfish", "EventTypes": ["Alert"]});
+    assert_eq!(call(Method::POST, "create_subscription", wanted).await, (200, created.clone()));
+    assert_eq!(call(Method::GET, "get_subscription", json!({"id": "1"})).await, (200, created));
+    assert_eq!(
+        call(Method::DELETE, "delete_subscription", json!({"id": "../../Systems/1"})).await.0,
+        400
+    );
+    assert_eq!(call(Method::DELETE, "delete_subscription", json!({"id": "1"})).await.0, 204);
+    assert_eq!(call(Method::GET, "get_all_subscriptions", json!({})).await.1["Members"], json!([]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_arm_machine_gets_its_own_ramdisk_by_tls_1_2_from_its_second_drive() {
+    let lab = lab_with(&[Behaviour::NeedsHttpsMedia, Behaviour::FirstDriveRefuses]).await;
+    let machine = machine(&lab);
+    machine.bmc(|bmc| {
+        bmc.tree.edit("/redfish/v1/Systems/1/Processors/1")["InstructionSet"] = "ARM-A64".into();
+    });
+    // The test's agent will report this host's architecture, which would count before the BMC's.
+    machine.enroll("--property cpu_arch=aarch64").await;
+    assert!(machine.node("history", "-o json").await.contains(r#""architecture": "aarch64""#));
+    machine.node("clean", "--clean-step erase_devices_metadata --wait").await;
+    let booted = machine.bmc(|bmc| bmc.boots[0].clone());
+    let url = booted.strip_prefix("cd ").filter(|url| url.starts_with("https://")).expect(&booted);
+    let fetched = Command::new("curl")
+        .args(["--silent", "--insecure", "--noproxy", "*", "--tls-max", "1.2", url])
+        .output()
+        .unwrap();
+    assert_eq!(
+        fetched.stdout,
+        fs::read(lab.ramdisk.path().join("arm64/bessemer-ramdisk.iso")).unwrap()
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_reason_of_a_failed_insertion_task_is_reported() {
+    let lab = lab_with(&[Behaviour::InsertsByTask]).await;
+    let machine = machine(&lab);
+    machine.bmc(|bmc| bmc.tree.remove("/redfish/v1/Systems/1/VirtualMedia/2"));
+    machine.enroll("").await;
+    machine.node("provide", "--wait").await;
+    lab.site.fails("node deploy n --deploy-interface ramdisk --boot-iso nfs://files.example/missing.iso --wait", &["The image was not found"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn raid_is_applied_in_a_deployment_and_protected_volumes_are_kept() {
+    let lab = lab_with(&[]).await;
+    let machine = machine(&lab);
+    machine.enroll("").await;
+    // The simulated disk has the volume's size, by which the root device is found.
+    let gib = fs::metadata(lab.site.file(0, "a.img")).unwrap().len().div_ceil(1 << 30);
+    fs::File::create(lab.site.file(0, "a.img")).unwrap().set_len(gib << 30).unwrap();
+    let config = json!({"logical_disks": [{"size_gb": gib, "raid_level": "1", "volume_name": "system", "is_root_volume": true}]});
+    let steps = json!([{"interface": "raid", "step": "apply_configuration", "priority": 97, "args": {"raid_config": config}}]);
+    machine.node("provide", "--wait").await;
+    machine
+        .node("deploy", &format!("--image {} --deploy-steps {steps} --wait", lab.file("disk.raw")))
+        .await;
+    assert!(machine.node("show", "").await.contains("RAID.1 system: RAID 1"));
+    machine.node("undeploy", "--wait").await;
+    machine.node("manage", "--wait").await;
+
+    let volumes = || machine.bmc(|bmc| bmc.volumes().len());
+    machine.node("set", r#"--property skip_block_devices=[{"volume_name":"system"}]"#).await;
+    machine.node("clean", "--clean-step delete_configuration --wait").await;
+    machine.node("set", r#"--property skip_block_devices=[{"serial":"S1"}]"#).await;
+    lab.site
+        .fails("node clean n --clean-step delete_configuration --wait", &["skip_block_devices"])
+        .await;
+    assert_eq!(volumes(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rejected_password_is_not_repeated_and_a_conductor_logs_out() {
+    let mut site = crate::redfish_site::Site::with_config(
+        2,
+        "[power_sync]\ninterval_seconds = 1\n".to_owned(),
+    )
+    .await;
+    for (number, name) in ["wrong", "right"].into_iter().enumerate() {
+        site.bmc(number).service().has_login = true;
+        site.enroll(
+            number,
+            name,
+            "--driver-info redfish_username=admin --driver-info redfish_password=secret",
+        )
+        .await;
+    }
+    site.succeeds("node set wrong --driver-info redfish_password=other").await;
+    site.until("wrong", |status| status.maintenance).await;
+    // Three failed polls lead to maintenance. That change of the node permits one more attempt.
+    let attempts = site.bmc(0).orders().iter().filter(|order| order.contains("other")).count();
+    assert!((1..=2).contains(&attempts), "{attempts} attempts");
+
+    site.cluster.conductors[0].stop().unwrap();
+    let logged_out = async || site.bmc(1).service().token.clone().map_or(Ok(()), Err);
+    wait_for("the logout", Duration::from_secs(60), logged_out).await.unwrap();
+}

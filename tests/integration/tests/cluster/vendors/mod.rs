@@ -1,0 +1,127 @@
+//! The conformance suite for BMCs: every operation, through a cluster, against recorded trees.
+//!
+//! `BESSEMER_BMC_TREES` names a folder of recordings. `example.json` is an invented tree for the tests that need only one.
+
+mod features;
+mod operations;
+mod variants;
+
+use std::fs;
+use std::path::Path;
+
+use bessemer_testkit::redfish::{Recorded, Tree};
+use bessemer_testkit::{free_port, with_partition_table};
+use futures::{StreamExt, stream};
+
+use crate::baremetal::WebServer;
+use crate::redfish_site::Site;
+use operations::Machine;
+
+const FIRMWARE: &str = "new\0firmware";
+
+/// Machines that are tested at a time.
+const AT_ONCE: usize = 6;
+
+/// A site whose conductor serves the deploy ISO by HTTP and HTTPS, with the files that the operations use.
+struct Lab {
+    site: Site,
+    web: WebServer,
+    ramdisk: tempfile::TempDir,
+}
+
+impl Lab {
+    async fn start(bmcs: Vec<Recorded>) -> Self {
+        let ramdisk = tempfile::tempdir().unwrap();
+        for architecture in ["", "arm64"] {
+            let directory = ramdisk.path().join(architecture);
+            fs::create_dir_all(&directory).unwrap();
+            for name in ["vmlinuz", "initramfs.zst", "cmdline", "bessemer-ramdisk.iso"] {
+                fs::write(directory.join(name), format!("ramdisk{architecture}")).unwrap();
+            }
+        }
+        let (http, https) = (free_port(), free_port());
+        let config = format!(
+            "[http]\nlisten = \"127.0.0.1:{http}\"\nramdisk_dir = {:?}\n[http.https]\nlisten = \"127.0.0.1:{https}\"\n",
+            ramdisk.path()
+        );
+        let site = Site::with_config(bmcs.len(), config).await;
+        for (number, recorded) in bmcs.into_iter().enumerate() {
+            site.bmc(number).serve(recorded);
+            site.bmc(number).service().has_login = true;
+        }
+        let files = [
+            ("password", "secret".into()),
+            ("live.iso", "live".into()),
+            ("bios.bin", FIRMWARE.into()),
+        ];
+        for (name, content) in
+            files.into_iter().chain([("disk.raw", with_partition_table(vec![7; 4 << 20]))])
+        {
+            fs::write(site.cluster.home().join(name), content).unwrap();
+        }
+        Self { web: WebServer::start(&site.cluster).await, site, ramdisk }
+    }
+
+    fn file(&self, name: &str) -> String {
+        self.site.cluster.home().join(name).display().to_string()
+    }
+}
+
+fn example() -> Tree {
+    Tree::parse(include_bytes!("example.json")).unwrap()
+}
+
+/// Runs the suite, and returns a row of the table for each BMC.
+async fn rows(bmcs: Vec<(String, Recorded)>) -> Vec<String> {
+    let (names, bmcs): (Vec<_>, Vec<_>) = bmcs.into_iter().unzip();
+    let lab = Lab::start(bmcs).await;
+    let runs = names
+        .into_iter()
+        .enumerate()
+        .map(|(number, name)| Machine { lab: &lab, number, name }.row());
+    stream::iter(runs).buffered(AT_ONCE).collect().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_invented_bmc_passes_every_operation() {
+    let rows = rows(vec![("example".to_owned(), Recorded::new(example()))]).await;
+    assert_eq!(
+        rows,
+        [
+            "| example | standard | yes | yes | yes | yes | yes | 1 MAC, 2 disks | 2 | yes | 3 | upload | yes |"
+        ]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs recordings: set BESSEMER_BMC_TREES, and scripts/test runs it"]
+async fn recorded_bmcs_pass_whatever_they_offer() {
+    let folder = std::env::var("BESSEMER_BMC_TREES")
+        .expect("BESSEMER_BMC_TREES names a folder of recordings");
+    let mut files: Vec<_> =
+        fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+    files.retain(|file| file.extension().is_some_and(|extension| extension == "json"));
+    files.sort();
+    assert!(!files.is_empty(), "{folder} has no recordings");
+    let bmcs = files.iter().flat_map(|file| {
+        variants::of(
+            file.file_stem().unwrap().to_str().unwrap(),
+            &Tree::parse(&fs::read(file).unwrap()).unwrap(),
+        )
+    });
+    let rows = rows(bmcs.collect()).await;
+    println!("{}", rows.join("\n"));
+
+    // A BMC that the documentation lists must have the documented result.
+    let page = fs::read_to_string(
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/supported-hardware.md"),
+    )
+    .unwrap();
+    for row in &rows {
+        let name = row.split_inclusive(" |").next().unwrap();
+        assert!(
+            page.lines().filter(|line| line.starts_with(name)).all(|line| line == row),
+            "the documentation differs from: {row}"
+        );
+    }
+}
