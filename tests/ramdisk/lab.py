@@ -24,6 +24,7 @@ FIRMWARE = {
     "bios": ("q35", "", ""),
     "secure-boot": ("q35,smm=on", "/usr/share/OVMF/OVMF_CODE_4M.ms.fd", "/usr/share/OVMF/OVMF_VARS_4M.ms.fd"),
     "arm64": ("virt", "/usr/share/AAVMF/AAVMF_CODE.fd", "/usr/share/AAVMF/AAVMF_VARS.fd"),
+    "arm64-secure-boot": ("virt", "/usr/share/AAVMF/AAVMF_CODE.fd", "/usr/share/AAVMF/AAVMF_VARS.ms.fd"),
 }
 
 
@@ -211,7 +212,7 @@ class Machine:
             file.truncate(1 << 30)
         machine, code, variables = FIRMWARE[firmware]
         self._command = [
-            *(["qemu-system-aarch64", "-cpu", "cortex-a57"] if firmware == "arm64" else ["qemu-system-x86_64"]),
+            *(["qemu-system-aarch64", "-cpu", "cortex-a57"] if machine == "virt" else ["qemu-system-x86_64"]),
             *f"-nodefaults -display none -machine {machine},accel=tcg -m 1536 -device virtio-rng-pci".split(),
             *["-serial", f"file:{self._console}", "-drive", f"if=none,id=disk,format=raw,cache=unsafe,file={disk}"],
             *["-device", "virtio-blk-pci,drive=disk,bootindex=1", *hardware],

@@ -260,7 +260,7 @@ def settings(builds: Builds, home: Path) -> None:
 
 
 def arm64(builds: Builds, home: Path) -> None:
-    """An arm64 machine is deployed with the ramdisk in ramdisk_dir/arm64, and boots the deployed system."""
+    """The ramdisk in ramdisk_dir/arm64 boots with Secure Boot, and deploys a system that then boots."""
     if builds.arm64_agent is None:
         raise Failed("this scenario needs --arm64-agent")
     top, image = builds.get("site"), builds.directory / "arm64.raw"
@@ -269,8 +269,15 @@ def arm64(builds: Builds, home: Path) -> None:
         run(HERE / "build-arm64-image", builds.cache, image)
     check((top / "arm64/architecture").read_text() == "arm64\n", "the file `architecture` is wrong")
     with Lab(home) as lab:
-        machine = Machine(lab, "arm64", lab.tap("lan", MAC, f"{HOST}/24"))
+        lan = lab.tap("lan", MAC, f"{HOST}/24")
         lab.dhcp("dhcp-range=10.77.0.100,10.77.0.100")
+        machine = Machine(lab, "arm64-secure-boot", lan)
+        machine.power_on(*cd(top / "arm64" / ISO))
+        machine.expect("firmware  UEFI, Secure Boot on")
+        machine.power_off()
+
+        # The system to deploy is unsigned.
+        machine = Machine(lab, "arm64", lan)
         lab.cluster(HOST, top, builds.directory)
         lab.enroll(attach_bmc(lab, machine).url, "--property=cpu_arch=aarch64", "--automated-clean=false")
         lab.verb("provide")
