@@ -14,7 +14,8 @@ use crate::input::{self, yaml};
 /// Longest duration: ten years.
 const DURATION_DAYS_MAX: u64 = 3650;
 
-/// `KEY=VALUE`. The value is JSON when it reads as such, as in Ironic's client, and text otherwise. `KEY=@FILE` takes the text of
+/// `KEY=VALUE`. The value is JSON when it reads as such, as in Ironic's client, and text otherwise or
+/// where the key is a name or secret. `KEY=@FILE` takes the text of
 /// a file, without the white space at its end: others on the machine see arguments, which are no place for a password.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct KeyValue {
@@ -34,7 +35,14 @@ impl FromStr for KeyValue {
                 .map_err(|error| format!("cannot read {path}: {error}"))?
                 .trim_end()
                 .into(),
-            None => serde_json::from_str(value).unwrap_or_else(|_| value.into()),
+            None => match input::typed(value) {
+                serde_json::Value::Number(_) | serde_json::Value::Bool(_)
+                    if input::holds_text(key) =>
+                {
+                    value.into()
+                }
+                typed => typed,
+            },
         };
         if depth(&value) >= DEPTH_MAX {
             return Err(format!("is nested deeper than {DEPTH_MAX} levels"));

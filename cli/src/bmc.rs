@@ -101,11 +101,8 @@ pub(crate) fn driver_info(
 ) -> Result<Map<String, Value>, Failure> {
     let mut info = Map::from_iter([("redfish_address".to_owned(), address.into())]);
     if let Some((username, path)) = login {
-        let password = input::value(path).map_err(|error| {
-            Failure::refused(format!("cannot read --password-file {}: {error}", path.display()))
-        })?;
         info.insert("redfish_username".to_owned(), username.into());
-        info.insert("redfish_password".to_owned(), password.trim_end_matches(['\r', '\n']).into());
+        info.insert("redfish_password".to_owned(), input::password(path)?.into());
     }
     info.extend(more.iter().map(|pair| (pair.key.clone(), pair.value.clone())));
     Ok(info)

@@ -89,6 +89,13 @@ struct Global {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Set up a secure site on this host, or add this host to one, and start it. Safe to repeat
+    Init(crate::site::Init),
+    /// Run the services that `init` has set up, in the foreground
+    Serve(crate::site::Serve),
+    /// Bring nodes or settings over from Ironic
+    #[command(subcommand)]
+    Import(crate::import::ImportCommand),
     /// Machines
     #[command(subcommand)]
     Node(Box<NodeCommand>),
@@ -174,6 +181,9 @@ impl CommandLine {
         let session = || self.global.session();
         match self.command {
             Command::Node(command) => Box::pin(command.run(&session()?)).await,
+            Command::Init(init) => Box::pin(init.run()).await,
+            Command::Serve(serve) => Box::pin(serve.run()).await,
+            Command::Import(command) => Box::pin(command.run(session)).await,
             Command::Apply(apply) => Box::pin(apply.run(&session()?)).await,
             Command::Rollout(command) => Box::pin(command.run(&session()?)).await,
             Command::Bmc(command) => Box::pin(command.run(self.global.output)).await,

@@ -108,6 +108,23 @@ pub(crate) fn find(name: Option<&str>) -> Result<Option<Context>, Failure> {
     all.find(name, &file).cloned().map(Some)
 }
 
+/// Saves a context and makes it the current one. Another site's context of that name is kept, and this one gets a number.
+pub(crate) fn make_current(name: &str, context: Context) -> Result<(), Failure> {
+    let file = file()?;
+    let mut all = Contexts::read(&file)?;
+    let mut names =
+        std::iter::once(name.to_owned()).chain((2..).map(|number| format!("{name}-{number}")));
+    let name = names
+        .find(|name| all.contexts.get(name).is_none_or(|other| other.ca_file == context.ca_file))
+        .unwrap_or_default();
+    if all.current.as_ref() == Some(&name) && all.contexts.get(&name) == Some(&context) {
+        return Ok(());
+    }
+    all.contexts.insert(name.clone(), context);
+    all.current = Some(name);
+    all.write(&file)
+}
+
 impl Context {
     /// The same wherever it is used from.
     fn with_whole_paths(mut self) -> Result<Self, Failure> {

@@ -67,6 +67,10 @@ impl Failure {
         ExitCode::from(self.exit as u8)
     }
 
+    pub(crate) fn message(&self) -> &str {
+        &self.message
+    }
+
     /// The kind of failure.
     pub(crate) const fn exit(&self) -> Exit {
         self.exit

@@ -108,6 +108,11 @@ fn details(image: &Image, _: SystemTime) -> Vec<(&'static str, String)> {
 /// What can be asked of images.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ImageCommand {
+    /// Write a small qcow2 image for simulated machines. It holds no operating system
+    Sample {
+        /// A file that does not exist yet
+        file: std::path::PathBuf,
+    },
     /// Make a prepared image of a source, or find the one that was made
     Prepare(Prepare),
     /// Have an image prepared in every image cache, ahead of many deployments
@@ -162,6 +167,9 @@ impl ImageCommand {
     /// Does it.
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         match self {
+            Self::Sample { file } => crate::demo::sample::save(&file).map_err(|error| {
+                Failure::refused(format!("cannot write {}: {error}", file.display()))
+            }),
             Self::Prepare(prepare) => prepare.run(session, false).await,
             Self::Prefetch(prepare) => prepare.run(session, true).await,
             Self::List => {
@@ -236,7 +244,9 @@ impl Prepare {
             Failure::refused(format!("`{}` is neither a URL nor a file here", self.source))
                 .hint("a path on the image cache's host begins with `/`")
         })?;
-        let image = Some(self.digest.of(source));
+        let mut image = self.digest.of(source);
+        crate::upload::if_needed(session, &self.source, &mut image).await?;
+        let image = Some(image);
         let request = PrepareImageRequest {
             image,
             name: self.name,

@@ -39,7 +39,7 @@ def every_page(browser, node):
     """No complaint and no barrier, dark, light and on a phone."""
     for scheme, width in [("light", 1440), ("dark", 1440), ("light", 390)]:
         page = browser.page(color_scheme=scheme, viewport={"width": width, "height": 900})
-        for path in [*PAGES, f"/nodes/{node}", f"/nodes/{node}/maintenance"]:
+        for path in [*PAGES, f"/nodes/{node}", f"/nodes/{node}/maintenance", f"/nodes/{node}/edit", "/enroll", "/images/add"]:
             page.goto(path)
             page.wait_for_timeout(600)
             wider = page.evaluate("document.documentElement.scrollWidth - document.documentElement.clientWidth")
@@ -61,6 +61,7 @@ def deployment(browser, fleet, node):
     page.get_by_role("link", name="Deploy…").press("Enter")
     expect(page.get_by_role("heading", name=f"Deploy {node}?")).to_be_visible()
     page.get_by_label("Image", exact=False).first.fill(f"file://{fleet.image}")
+    page.get_by_label("SSH public keys").fill("ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAABAgMEBQYHCAkKCwwNDg8QERITFBUWFxgZGhscHR4f me")
     page.get_by_role("button", name=f"Deploy {node}").press("Enter")
     page.wait_for_url(re.compile(r"/nodes/[0-9a-f-]+$"))
     page.evaluate("window.same = true")
@@ -68,6 +69,45 @@ def deployment(browser, fleet, node):
     assert page.evaluate("window.same"), "the page was loaded again"
     page.get_by_text("deploy.write_image done").first.click()
     assert "node.step_completed" in page.locator("details[open] pre").first.inner_text()
+    page.context.close()
+    browser.assert_calm()
+
+
+def work(browser, fleet):
+    """A node is enrolled and edited, an image is added, and nodes of two pages are selected and acted on."""
+    page = browser.page(viewport={"width": 1440, "height": 900})
+    page.goto("/")
+    page.get_by_role("link", name="Enrol a node…").click()
+    page.get_by_label("Name", exact=True).fill("zz-new")
+    page.get_by_label("Hardware type").select_option("fake")
+    page.get_by_role("button", name="Enrol and verify").click()
+    expect(page.locator("[data-section=head] .chip").first).to_have_text(re.compile("manageable"), timeout=30_000)
+    page.get_by_role("link", name="Edit…").click()
+    page.get_by_label("Resource class").fill("platinum")
+    page.get_by_role("button", name="Save").click()
+    expect(page.get_by_text("platinum").first).to_be_visible()
+
+    page.goto("/images")
+    page.get_by_role("link", name="Add an image…").click()
+    page.get_by_label("URL").first.fill(f"file://{fleet.image}")
+    page.get_by_label("Name").fill("added-here")
+    page.get_by_role("button", name="Add", exact=True).click()
+    expect(page.get_by_text("added-here").first).to_be_visible(timeout=30_000)
+
+    page.goto("/")
+    page.wait_for_selector("#map[data-shown]")
+    page.get_by_role("link", name="Node", exact=True).click()
+    expect(page.locator("#list tbody tr").first).to_contain_text("zz-new")
+    page.get_by_label("Select zz-new").check()
+    page.get_by_role("link", name="Next").click()
+    expect(page.locator("#listed")).to_contain_text("101 to 200 of")
+    page.locator("#list tbody input").first.check()
+    expect(page.locator("#listed")).to_contain_text("2 selected")
+    page.get_by_label("Action for the selected nodes").select_option("maintenance")
+    page.get_by_role("button", name="Continue…").click()
+    page.get_by_role("button", name="Set maintenance 2 nodes").click()
+    page.get_by_placeholder("Name or UUID").fill("zz-new")
+    expect(page.locator("#list tbody tr").first).to_contain_text("maintenance")
     page.context.close()
     browser.assert_calm()
 
@@ -177,7 +217,7 @@ def main():
                 screenshots(browser, fleet, free, arguments.screenshots)
                 return
             for check, given in [(every_page, (names[0],)), (deployment, (fleet, free[0])),
-                                 (without_scripts, (free[1],)), (keyboard, ())]:
+                                 (work, (fleet,)), (without_scripts, (free[1],)), (keyboard, ())]:
                 check(browser, *given)
                 print(f"{check.__name__}: fine")
         finally:

@@ -131,8 +131,8 @@ def expected_contents(site: Site) -> Contents:
         if node["instance_uuid"] and not node["allocation_uuid"]:
             node["allocation_uuid"] = node["instance_uuid"]
             expected["allocations"][node["instance_uuid"]] = {"node_uuid": uuid, "state": "active"}
-        # Simulated machines have their own power state and firmware.
-        if node["driver"] == "fake-hardware":
+        # Simulated machines have their own power state and firmware. The BMC of an available node is not read yet.
+        if node["driver"] == "fake-hardware" or node["provision_state"] == "available":
             for field in ("power_state", "boot_mode", "secure_boot"):
                 del node[field]
     return expected

@@ -15,6 +15,7 @@ import re
 import sys
 import time
 
+from ironicclient.common import utils
 from ironicclient.shell import main
 
 CHECKSUM = "a" * 64
@@ -283,6 +284,10 @@ DEPLOYMENT = [
     ("node history list {a} --long", 0, "deploying"),
     ("node delete {a}", 0, None),
 ]
+
+
+# The client polls every 2 to 10 s in `--wait`.
+utils.poll = lambda timeout, _, *rest, poll=utils.poll: poll(timeout, 0.25, *rest)
 
 
 class Server:

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use serde::Deserialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, Error};
+use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
 
 use crate::failure::Failure;
@@ -35,8 +35,25 @@ struct Metadata {
     name: String,
     #[serde(default)]
     namespace: Option<String>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "texts")]
     labels: BTreeMap<String, String>,
+}
+
+/// A map of texts, of which numbers and booleans may be written without quotes.
+pub(super) fn texts<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<BTreeMap<String, String>, D::Error> {
+    let text = |(key, value)| match value {
+        Value::String(text) => Ok((key, text)),
+        Value::Null => Ok((key, String::new())),
+        Value::Number(_) | Value::Bool(_) => Ok((key, value.to_string())),
+        Value::Array(_) | Value::Object(_) => Err(D::Error::custom(format!("{key} is not text"))),
+    };
+    Option::<Map<String, Value>>::deserialize(deserializer)?
+        .into_iter()
+        .flatten()
+        .map(text)
+        .collect()
 }
 
 impl Manifest {
@@ -64,6 +81,20 @@ impl Manifest {
     }
 }
 
+/// Whether a document is Kubernetes' or another controller's. An unknown kind of ours or of Metal3's hosts may be a misspelling, or ask
+/// for work on a machine.
+fn is_unrelated(body: &Value) -> bool {
+    let kind = body["kind"].as_str().unwrap_or_default();
+    let is_known =
+        ["", "Node", "Secret", "BareMetalHost", "Metal3Machine", "Metal3MachineTemplate"]
+            .contains(&kind)
+            || kind.ends_with("List");
+    !is_known
+        && body["apiVersion"].as_str().map_or(kind == "Kustomization", |version| {
+            !version.starts_with("metal3.io/") && !version.contains("bessemer")
+        })
+}
+
 /// All documents of all files.
 pub(super) fn read(files: &[PathBuf]) -> Result<Vec<Manifest>, Failure> {
     let mut manifests = Vec::new();
@@ -80,6 +111,16 @@ pub(super) fn read(files: &[PathBuf]) -> Result<Vec<Manifest>, Failure> {
 }
 
 fn documents(file: &str, text: &str, into: &mut Vec<Manifest>) -> Result<(), Failure> {
+    let first = bessemer_runtime::text::entries(text).next().map_or("", |(_, line)| line);
+    if first.contains([',', ';', '\t'])
+        && !first.contains([':', '{', '['])
+        && !first.starts_with("---")
+    {
+        return Err(Failure::refused(format!(
+            "{file} is a CSV table, and apply takes YAML or JSON manifests"
+        ))
+        .hint(format!("bessemer node import {file}")));
+    }
     let bodies = yaml::documents(text).map_err(|(number, reason)| {
         Failure::refused(format!("{file}, document {number} is no YAML that can be used: {reason}"))
     })?;
@@ -87,9 +128,18 @@ fn documents(file: &str, text: &str, into: &mut Vec<Manifest>) -> Result<(), Fai
         let place = format!("{file}, document {number}");
         match body.get("items").and_then(Value::as_array) {
             _ if body.is_null() => {}
+            _ if is_unrelated(&body) => {
+                let kind = body["kind"].as_str().unwrap_or_default();
+                eprintln!(
+                    "{}",
+                    crate::output::escaped(&format!(
+                        "note: {place} is skipped: a {kind} describes no machine"
+                    ))
+                );
+            }
             // What `kubectl get -o yaml` prints of several.
             Some(items) if body["kind"].as_str().is_some_and(|kind| kind.ends_with("List")) => {
-                for item in items {
+                for item in items.iter().filter(|item| !is_unrelated(item)) {
                     into.push(Manifest::read(place.clone(), item.clone())?);
                 }
             }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use bessemer_domain::port::MacAddress;
 use bessemer_proto::v1::{ConfigDrive, DeploymentSpec, ImageSpec, NodeSpec};
+use bessemer_runtime::text;
 use bessemer_wire::redact::without_login;
 use prost_types::Struct;
 use serde::Deserialize;
@@ -12,11 +13,12 @@ use serde_json::{Map, Value, json};
 use url::Url;
 
 use super::manifest::Manifest;
-use super::secrets::Secrets;
+use super::secrets::{Secrets, Values};
 use super::{Claim, Machine, Usage};
 use crate::arguments::to_struct;
 use crate::failure::Failure;
 use crate::input::yaml;
+use crate::output::escaped;
 
 /// The resource class of hosts, from which machines are given one.
 pub(super) const RESOURCE_CLASS: &str = "baremetal";
@@ -24,14 +26,15 @@ pub(super) const RESOURCE_CLASS: &str = "baremetal";
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct HostSpec {
+    #[serde(default, deserialize_with = "boolean")]
     online: Option<bool>,
     #[serde(rename = "bootMACAddress")]
     boot_mac_address: Option<MacAddress>,
     #[serde(default)]
     boot_mode: String,
     bmc: Bmc,
-    #[serde(default)]
-    externally_provisioned: bool,
+    #[serde(default, deserialize_with = "boolean")]
+    externally_provisioned: Option<bool>,
     #[serde(default)]
     root_device_hints: Option<RootDeviceHints>,
     #[serde(default)]
@@ -49,6 +52,21 @@ struct HostSpec {
     _hardware_profile: Value,
     #[serde(rename = "architecture", default)]
     _architecture: Value,
+    #[serde(rename = "taints", default)]
+    _taints: Value,
+    #[serde(rename = "inspectionMode", default)]
+    _inspection_mode: Value,
+    #[serde(default, deserialize_with = "boolean")]
+    disable_power_off: Option<bool>,
+    #[serde(default)]
+    preprovisioning_network_data_name: String,
+}
+
+fn boolean<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<bool>, D::Error> {
+    let wrong = || serde::de::Error::custom("a field takes true or false");
+    Option::<Value>::deserialize(deserializer)?
+        .map(|value| crate::input::boolean(&value).ok_or_else(wrong))
+        .transpose()
 }
 
 #[derive(Deserialize)]
@@ -57,8 +75,8 @@ struct Bmc {
     address: String,
     #[serde(default)]
     credentials_name: String,
-    #[serde(default)]
-    disable_certificate_verification: bool,
+    #[serde(default, deserialize_with = "boolean")]
+    disable_certificate_verification: Option<bool>,
 }
 
 #[derive(Deserialize)]
@@ -99,7 +117,7 @@ struct MachineSpec {
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct Selector {
-    #[serde(default)]
+    #[serde(default, deserialize_with = "super::manifest::texts")]
     match_labels: BTreeMap<String, String>,
 }
 
@@ -130,6 +148,9 @@ struct RootDeviceHints {
     serial_number: Option<String>,
     min_size_gigabytes: Option<u64>,
     wwn: Option<String>,
+    wwn_with_extension: Option<String>,
+    wwn_vendor_extension: Option<String>,
+    #[serde(default, deserialize_with = "boolean")]
     rotational: Option<bool>,
 }
 
@@ -149,6 +170,8 @@ impl RootDeviceHints {
             ("serial", "s== ", self.serial_number),
             ("size", ">= ", size.map(|size| size.to_string())),
             ("wwn", "s== ", self.wwn),
+            ("wwn_with_extension", "s== ", self.wwn_with_extension),
+            ("wwn_vendor_extension", "s== ", self.wwn_vendor_extension),
             ("rotational", "", self.rotational.map(|rotational| rotational.to_string())),
         ];
         let given = hints.into_iter().filter_map(|(name, operator, hint)| {
@@ -169,7 +192,7 @@ pub(super) fn host(manifest: &Manifest, secrets: &Secrets) -> Result<Machine, Fa
         });
     }
     let spec: HostSpec = manifest.part("spec")?;
-    let usage = if spec.externally_provisioned || is_provisioned(manifest) {
+    let usage = if spec.externally_provisioned == Some(true) || is_provisioned(manifest) {
         Usage::InUse
     } else {
         Usage::Free
@@ -196,6 +219,15 @@ pub(super) fn host(manifest: &Manifest, secrets: &Secrets) -> Result<Machine, Fa
     if !manifest.labels.is_empty() {
         let labels = json!({ "labels": manifest.labels });
         node.extra = labels.as_object().map(to_struct);
+    }
+    node.disable_power_off = spec.disable_power_off.unwrap_or_default();
+    if !spec.preprovisioning_network_data_name.is_empty() {
+        let key = "spec.preprovisioningNetworkDataName";
+        let values = secrets.find(manifest, key, "", &spec.preprovisioning_network_data_name)?;
+        let data = values
+            .get("networkData")
+            .ok_or_else(|| manifest.refused(&format!("the secret of {key} has no networkData")))?;
+        node.network_data = Some(document(manifest, key, data)?);
     }
     reach(manifest, &spec.bmc, &credentials, &mut node)?;
     let drive = [&spec.user_data, &spec.network_data, &spec.meta_data];
@@ -298,7 +330,7 @@ fn cleaned(manifest: &Manifest, mode: &str) -> Result<Option<bool>, Failure> {
 fn reach(
     manifest: &Manifest,
     bmc: &Bmc,
-    credentials: &BTreeMap<String, String>,
+    credentials: &Values,
     node: &mut NodeSpec,
 ) -> Result<(), Failure> {
     let refuse = |reason: &str| {
@@ -334,12 +366,15 @@ fn reach(
         if url.path().len() > 1 {
             info.insert("redfish_system_id".to_owned(), url.path().into());
         }
-        if bmc.disable_certificate_verification {
+        if bmc.disable_certificate_verification == Some(true) {
             info.insert("redfish_verify_ca".to_owned(), false.into());
         }
     }
     for key in ["username", "password"] {
-        let value = credentials.get(key).map(|value| value.trim_end().into());
+        let value = credentials.get(key).map(|value| text::decode(value)).transpose();
+        let value = value
+            .map_err(|error| manifest.refused(&format!("the BMC's {key}: {error}")))?
+            .map(|value| value.trim_end().into());
         info.extend(value.map(|value| (format!("{driver}_{key}"), value)));
     }
     node.driver = driver.to_owned();
@@ -361,7 +396,7 @@ fn deployment(
             ..DeploymentSpec::default()
         });
     }
-    if image.checksum.is_empty() {
+    if image.checksum.is_empty() && !image.url.starts_with("oci://") {
         return Err(manifest.refused("image.checksum is required"));
     }
     let is_found_out = ["", "auto"].contains(&image.checksum_type.as_str());
@@ -386,6 +421,15 @@ fn deployment(
     })
 }
 
+fn document(manifest: &Manifest, key: &str, bytes: &[u8]) -> Result<Struct, Failure> {
+    let object = text::decode(bytes)
+        .map_err(|error| error.to_string())
+        .and_then(|text| yaml::parse::<Option<Map<String, Value>>>(&text));
+    let object = object
+        .map_err(|error| manifest.refused(&format!("{key} is neither YAML nor JSON: {error}")))?;
+    Ok(to_struct(&object.unwrap_or_default()))
+}
+
 /// What the secrets for user, network and meta data hold: under their usual key, or `value`.
 fn config_drive(
     manifest: &Manifest,
@@ -403,15 +447,25 @@ fn config_drive(
         let missing = || manifest.refused(&format!("secret `{}` has no {key}", reference.name));
         texts.push(Some(text.ok_or_else(missing)?));
     }
-    let document = |key: &str, text: Option<&String>| -> Result<Option<Struct>, Failure> {
-        let object = text.map(|text| yaml::parse::<Map<String, Value>>(text));
-        let wrong = |error| manifest.refused(&format!("{key} is neither YAML nor JSON: {error}"));
-        Ok(object.transpose().map_err(wrong)?.map(|object| to_struct(&object)))
-    };
+    // It is kept as it is, because a change would rebuild the machines that have it.
+    match texts[0].map(|bytes| (bytes, crate::config_drive::user_data::checked(bytes.clone()))) {
+        Some((_, Err(reason))) => eprintln!(
+            "{}",
+            escaped(&format!("warning: the userData of {} {reason}", manifest.name))
+        ),
+        Some((given, Ok(clean))) if *given != clean => eprintln!(
+            "{}",
+            escaped(&format!(
+                "warning: the userData of {} has a byte-order mark or Windows line ends, which cloud-init may not read",
+                manifest.name
+            ))
+        ),
+        _ => {}
+    }
     let drive = ConfigDrive {
-        user_data: texts[0].map(|text| text.clone().into_bytes()).unwrap_or_default(),
-        network_data: document("networkData", texts[1])?,
-        meta_data: document("metaData", texts[2])?,
+        user_data: texts[0].cloned().unwrap_or_default(),
+        network_data: texts[1].map(|bytes| document(manifest, "networkData", bytes)).transpose()?,
+        meta_data: texts[2].map(|bytes| document(manifest, "metaData", bytes)).transpose()?,
         ..ConfigDrive::default()
     };
     Ok(Some(drive).filter(|drive| *drive != ConfigDrive::default()))
@@ -550,8 +604,8 @@ spec:
             ("{bmc: {address: 'ipmi://a'}, raid: {}}", "unknown field `raid`"),
             ("{bmc: {address: 'ipmi://a'}, bootMode: bios}", "spec.bootMode `bios` is none of"),
             (
-                "{bmc: {address: 'ipmi://a'}, rootDeviceHints: {wwnWithExtension: a}}",
-                "unknown field `wwnWithExtension`",
+                "{bmc: {address: 'ipmi://a'}, rootDeviceHints: {serial: a}}",
+                "unknown field `serial`",
             ),
             ("{bmc: {address: 'ipmi://a'}, image: {url: 'http://a'}}", "checksum is required"),
         ];

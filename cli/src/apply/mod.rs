@@ -119,6 +119,19 @@ impl Wanted {
         {
             return Err(Failure::refused(format!("`{twice}` is there twice")));
         }
+        let mut owners = BTreeMap::new();
+        for machine in &wanted.machines {
+            for address in &machine.ports {
+                if let Some(other) =
+                    owners.insert(address, &machine.name).filter(|other| **other != machine.name)
+                {
+                    return Err(Failure::refused(format!(
+                        "`{other}` and `{}` both have MAC address {address}",
+                        machine.name
+                    )));
+                }
+            }
+        }
         Ok(wanted)
     }
 }

@@ -5,24 +5,24 @@ use std::collections::BTreeMap;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use super::manifest::Manifest;
+use super::manifest::{Manifest, texts};
 use crate::failure::Failure;
 
-/// The texts of one Secret.
-type Texts = BTreeMap<String, String>;
+/// The values of one Secret.
+pub(super) type Values = BTreeMap<String, Vec<u8>>;
 
 /// By name, then by namespace, which is empty where a Secret names none.
 #[derive(Debug, Default)]
-pub(super) struct Secrets(BTreeMap<String, BTreeMap<String, Texts>>);
+pub(super) struct Secrets(BTreeMap<String, BTreeMap<String, Values>>);
 
 impl Secrets {
     pub(super) fn read(manifests: &[Manifest]) -> Result<Self, Failure> {
         let mut secrets = Self::default();
         for manifest in manifests.iter().filter(|manifest| manifest.kind == "Secret") {
-            let texts = texts(manifest)?;
+            let values = values(manifest)?;
             let namespaces = secrets.0.entry(manifest.name.clone()).or_default();
-            if *namespaces.entry(manifest.namespace.clone()).or_insert_with(|| texts.clone())
-                != texts
+            if *namespaces.entry(manifest.namespace.clone()).or_insert_with(|| values.clone())
+                != values
             {
                 return Err(manifest
                     .refused("another Secret has the same namespace and name, and other data"));
@@ -38,7 +38,7 @@ impl Secrets {
         field: &str,
         namespace: &str,
         name: &str,
-    ) -> Result<&Texts, Failure> {
+    ) -> Result<&Values, Failure> {
         let refuse =
             |reason: &str| manifest.refused(&format!("{field} names secret `{name}`, {reason}"));
         let namespaces =
@@ -48,7 +48,7 @@ impl Secrets {
         let only = namespaces
             .first_key_value()
             .filter(|(own, _)| namespaces.len() == 1 && (own.is_empty() || namespace.is_empty()));
-        namespaces.get(namespace).or_else(|| only.map(|(_, texts)| texts)).ok_or_else(|| {
+        namespaces.get(namespace).or_else(|| only.map(|(_, values)| values)).ok_or_else(|| {
             let others =
                 namespaces.keys().map(|other| format!("`{other}`")).collect::<Vec<_>>().join(", ");
             refuse(&format!(
@@ -58,14 +58,19 @@ impl Secrets {
     }
 }
 
-fn texts(manifest: &Manifest) -> Result<Texts, Failure> {
-    let mut texts: Texts = manifest.part("stringData")?;
-    for (key, value) in manifest.part::<Texts>("data")? {
-        let bytes = STANDARD.decode(value.split_whitespace().collect::<String>()).ok();
-        let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
-        texts.entry(key.clone()).or_insert(
-            text.ok_or_else(|| manifest.refused(&format!("data.{key} is no base64 text")))?,
-        );
+fn values(manifest: &Manifest) -> Result<Values, Failure> {
+    let part = |key: &str| {
+        texts(manifest.body.get(key).unwrap_or(&serde_json::Value::Null)).map_err(|error| {
+            manifest.refused(&format!("{key}: {}", crate::input::without_value(&error)))
+        })
+    };
+    let mut values: Values =
+        part("stringData")?.into_iter().map(|(key, text)| (key, text.into_bytes())).collect();
+    for (key, value) in part("data")? {
+        let bytes = STANDARD.decode(value.split_whitespace().collect::<String>());
+        let bytes =
+            bytes.map_err(|_| manifest.refused(&format!("data.{key} is no base64 text")))?;
+        values.entry(key).or_insert(bytes);
     }
-    Ok(texts)
+    Ok(values)
 }

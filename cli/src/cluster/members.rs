@@ -50,7 +50,7 @@ pub(super) const MEMBERS: View<Member> = View {
 };
 
 /// Promotes a member, and asks again while it catches up if that is wanted.
-pub(super) async fn promote(
+pub(crate) async fn promote(
     session: &Session,
     id: u64,
     wait: bool,

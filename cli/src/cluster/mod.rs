@@ -3,6 +3,8 @@
 mod backup;
 mod members;
 
+pub(crate) use members::promote;
+
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 

@@ -4,7 +4,7 @@ mod compare;
 mod fleet;
 mod reference;
 mod report;
-mod sample;
+pub(crate) mod sample;
 mod story;
 
 use std::path::{Path, PathBuf};

@@ -111,10 +111,11 @@ Bessemer is up: {} members, a conductor for simulated machines, an image cache.
 In another terminal:
 
   export BESSEMER_API={api}
-{credentials}  bessemer node create --name m1 --driver fake --port 52:54:00:00:00:01
+{credentials}  bessemer node create --name m1 --driver fake --port 52:54:00:ff:00:01
   bessemer node manage m1 --wait
   bessemer node provide m1 --wait
-  bessemer node deploy m1 --image /path/to/image.qcow2 --wait
+  bessemer image sample sample.qcow2
+  bessemer node deploy m1 --image sample.qcow2 --wait
   bessemer node history m1
 
 Ctrl-C stops it; started again, it goes on where it was.

@@ -8,6 +8,7 @@ use serde::de::{
 };
 use serde_json::Value;
 
+use super::spelled::{Shape, Spelled};
 use super::without_value;
 
 /// Most values in a text.
@@ -24,17 +25,63 @@ const OPEN_BRACKETS_MAX: usize = 1000;
 
 /// One document.
 pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {
+    let mut documents = documents(text).map_err(|(_, reason)| reason)?;
+    documents.retain(|document| !document.is_null());
+    if documents.len() > 1 {
+        return Err(format!("it has {} documents, not one", documents.len()));
+    }
+    serde_json::from_value(documents.pop().unwrap_or_default())
+        .map_err(|error| without_value(&error))
+}
+
+/// Checks that a text for another program is a map or empty.
+pub(crate) fn check_syntax(text: &str) -> Result<(), String> {
     check(text).map_err(|(_, reason)| reason)?;
-    serde_norway::from_str(text).map_err(|error| without_value(&error))
+    match serde_norway::from_str(text).map_err(|error| without_value(&error))? {
+        serde_norway::Value::Mapping(_) | serde_norway::Value::Null => Ok(()),
+        _ => Err("it is not a map of keys".to_owned()),
+    }
 }
 
 /// All documents. An error has the number of its document, from 1.
 pub(crate) fn documents(text: &str) -> Result<Vec<Value>, (usize, String)> {
+    let is_json = serde_json::from_str::<de::IgnoredAny>(text).is_ok();
+    // JSON's escapes for characters beyond 16 bits are not YAML.
+    let joined = is_json.then(|| with_joined_surrogates(text));
+    let text = joined.as_deref().unwrap_or(text);
     check(text)?;
-    let parse = |(document, number)| {
-        de::Deserialize::deserialize(document).map_err(|error| (number, without_value(&error)))
+    let passes =
+        serde_norway::Deserializer::from_str(text).zip(serde_norway::Deserializer::from_str(text));
+    let parse = |((first, second), number)| {
+        let failed = |error: serde_norway::Error| (number, without_value(&error));
+        let shape: Shape = de::Deserialize::deserialize(first).map_err(failed)?;
+        // JSON has quotes for all that is text.
+        if is_json {
+            de::Deserialize::deserialize(second)
+        } else {
+            Spelled { shape: &shape, is_text: false }.deserialize(second)
+        }
+        .map_err(failed)
     };
-    serde_norway::Deserializer::from_str(text).zip(1..).map(parse).collect()
+    passes.zip(1..).map(parse).collect()
+}
+
+/// Replaces each pair of escapes such as `\\ud83d\\ude00` by its character.
+fn with_joined_surrogates(json: &str) -> String {
+    let (mut joined, mut rest) = (String::new(), json);
+    while let Some(at) = rest.find('\\') {
+        joined.push_str(&rest[..at]);
+        rest = &rest[at..];
+        let pair = rest
+            .get(..12)
+            .and_then(|pair| serde_json::from_str::<char>(&format!("\"{pair}\"")).ok());
+        match pair {
+            Some(character) => joined.push(character),
+            None => joined.push_str(&rest[..2]),
+        }
+        rest = &rest[if pair.is_some() { 12 } else { 2 }..];
+    }
+    joined + rest
 }
 
 fn check(text: &str) -> Result<(), (usize, String)> {
@@ -204,5 +251,44 @@ mod tests {
     fn brackets_in_scripts_are_text() {
         let script = "  printf \"\\033[1mready\\033[0m\"\n".repeat(2000);
         assert_eq!(documents(&format!("script: |\n{script}")).unwrap().len(), 1);
+    }
+
+    #[test]
+    fn values_keep_their_spelling_and_merge_keys_apply() {
+        let text = "base: &b {os: 22.10, cpus: 8}\nnode: {<<: *b, cpus: 4, ipmi_password: 1234, tag: 0x1F, 7: 1.5}";
+        let value: Value = parse(text).unwrap();
+        assert_eq!(
+            value["node"],
+            serde_json::json!({"os": "22.10", "cpus": 4, "ipmi_password": "1234", "tag": "0x1F", "7": 1.5})
+        );
+    }
+
+    #[test]
+    fn a_duplicate_key_is_refused() {
+        for text in ["a: 1\nb: 2\na: 3", r#"{"a": 1, "a": 2}"#] {
+            assert!(parse::<Value>(text).unwrap_err().contains("duplicate"), "{text}");
+        }
+    }
+
+    #[test]
+    fn long_numbers_and_words_under_text_keys_stay_as_written() {
+        let value: Value =
+            parse("wwn: 0x6b083fe0d89b5e002a1b3c4d5e6f7081\npassword: True").unwrap();
+        assert_eq!(
+            value,
+            serde_json::json!({"wwn": "0x6b083fe0d89b5e002a1b3c4d5e6f7081", "password": "True"})
+        );
+    }
+
+    #[test]
+    fn json_is_read_as_json() {
+        assert_eq!(
+            parse::<Value>(r#"{"weight": 1.0, "key": 5}"#).unwrap(),
+            serde_json::json!({"weight": 1.0, "key": 5})
+        );
+        assert_eq!(
+            parse::<Vec<String>>(r#"["\ud83d\ude00\u00e9\\ud83d\\ude00"]"#).unwrap(),
+            ["😀é\\ud83d\\ude00"]
+        );
     }
 }

@@ -248,6 +248,7 @@ fn deployment(status: &NodeStatus) -> Vec<(&'static str, String)> {
     let mut fields = vec![
         ("Deployment", format!("{} ({})", deployment.id, spec.deploy_interface)),
         ("Image", spec.image.unwrap_or_default().source),
+        ("Addresses", deployment.addresses.join(", ")),
         ("Boot ISO", spec.boot_iso),
         ("Kernel", spec.kernel),
     ];

@@ -19,9 +19,12 @@ use crate::step_argument::RequestedSteps;
 /// `node deploy`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Deploy {
-    /// URL, path on the image cache's host, UUID of a Glance image, or name or id of a prepared image
+    /// URL, file, UUID of a Glance image, or name or id of a prepared image. A file that the image cache cannot read is uploaded
     #[arg(long, value_name = "URL|PATH|NAME|ID", help_heading = "Image")]
     image: Option<String>,
+    /// First make a `manageable` node available, which erases its disks
+    #[arg(long, conflicts_with_all = ["version", "command_id"])]
+    provide: bool,
     #[command(flatten)]
     details: DeploymentArguments,
     #[command(flatten)]
@@ -124,6 +127,12 @@ pub(crate) struct DeploymentArguments {
     /// Root device hint, as in Ironic; repeatable
     #[arg(long, value_name = "KEY=VALUE")]
     root_device: Vec<RootDeviceHint>,
+    /// End the deployment only when the system has reported in, and show its address. Implies --wait
+    #[arg(long, help_heading = "Waiting")]
+    wait_for_boot: bool,
+    /// The time that the system has for it
+    #[arg(long, value_name = "DURATION", value_parser = crate::arguments::duration, default_value = "30m", requires = "wait_for_boot", help_heading = "Waiting")]
+    boot_timeout: std::time::Duration,
     #[command(flatten)]
     partitions: PartitionArguments,
     #[command(flatten)]
@@ -145,19 +154,70 @@ impl std::str::FromStr for RootDeviceHint {
 
 impl Deploy {
     /// Asks for it, and waits if told to.
-    pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let spec = Some(self.details.spec(session, self.image.as_deref()).await?);
+    pub(super) async fn run(mut self, session: &Session) -> Result<(), Failure> {
+        let spec =
+            Some(self.details.uploaded(session, self.image.as_deref(), &mut self.verb).await?);
+        if self.provide {
+            check_before_cleaning(
+                session,
+                &spec.clone().unwrap_or_default(),
+                self.verb.change.selection.is_dry_run(),
+            )
+            .await?;
+            self.verb.provide_manageable(session).await?;
+        }
         let ask = async |asked: Asked| {
-            let node = session.client.deploy_node(request(asked, spec.clone())).await?;
+            let node = session.client.deploy_node(request(asked, spec.clone())).await.map_err(
+                |error| {
+                    let is_manageable = error.to_string().contains("`manageable`");
+                    let failure = Failure::from(error);
+                    if is_manageable {
+                        failure.hint("--provide cleans the node first, which erases its disks")
+                    } else {
+                        failure
+                    }
+                },
+            )?;
             Ok((node, Goal::State("active")))
         };
         self.verb.each(session, ask).await
     }
 }
 
+/// Nothing is to be erased for a deployment that would be refused, or whose image cannot be had.
+async fn check_before_cleaning(
+    session: &Session,
+    deployment: &DeploymentSpec,
+    is_dry_run: bool,
+) -> Result<(), Failure> {
+    if deployment.image.is_none() && deployment.deploy_interface.is_empty() {
+        return Err(Failure::refused("--provide needs --image or --deploy-interface"));
+    }
+    let interface = bessemer_domain::node::DeployInterface::Autodetect;
+    let is_local = ["", "direct"].contains(&deployment.deploy_interface.as_str())
+        && ["", "local"].contains(&deployment.image_download_source.as_str());
+    let image = deployment.image.clone().filter(|_| is_local && !is_dry_run);
+    // An image in Glance gets its type from there.
+    if deployment
+        .image
+        .as_ref()
+        .is_none_or(|image| bessemer_domain::node::glance_image(&image.source).is_none())
+    {
+        bessemer_wire::deployment::spec_from_proto(deployment, interface)
+            .map_err(|invalid| Failure::refused(invalid.to_string()))?;
+    }
+    if let Some(image) = image.filter(|image| !image.source.starts_with("oci://")) {
+        crate::upload::prepare(session, image).await?;
+    }
+    Ok(())
+}
+
 impl Adopt {
     /// Asks for it, and waits if told to.
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
+        if self.details.wait_for_boot {
+            return Err(Failure::refused("--wait-for-boot does not apply: adoption boots nothing"));
+        }
         let spec = Some(self.details.spec(session, self.image.as_deref()).await?);
         let ask = async |asked: Asked| {
             let node = session.client.adopt_node(request(asked, spec.clone())).await?;
@@ -169,11 +229,19 @@ impl Adopt {
 
 impl Rebuild {
     /// Asks for it, and waits if told to.
-    pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
+    pub(super) async fn run(mut self, session: &Session) -> Result<(), Failure> {
+        if self.details.wait_for_boot
+            && self.image.is_none()
+            && self.details.deploy_interface.is_empty()
+        {
+            return Err(Failure::refused("--wait-for-boot needs --image").hint("without options, a rebuild repeats the last deployment, and its wait if it had one"));
+        }
         let is_repeat = self.image.is_none() && self.details.is_bare();
         let spec = match is_repeat {
             true => None,
-            false => Some(self.details.spec(session, self.image.as_deref()).await?),
+            false => {
+                Some(self.details.uploaded(session, self.image.as_deref(), &mut self.verb).await?)
+            }
         };
         let ask = async |asked: Asked| {
             let node = session.client.rebuild_node(request(asked, spec.clone())).await?;
@@ -184,6 +252,23 @@ impl Rebuild {
 }
 
 impl DeploymentArguments {
+    /// The request, with its image uploaded if the caches cannot read it.
+    async fn uploaded(
+        &self,
+        session: &Session,
+        image: Option<&str>,
+        verb: &mut Verb,
+    ) -> Result<DeploymentSpec, Failure> {
+        verb.wait.wait |= self.wait_for_boot;
+        let mut spec = self.spec(session, image).await?;
+        if let Some((argument, image)) =
+            image.zip(spec.image.as_mut()).filter(|_| !verb.change.selection.is_dry_run())
+        {
+            crate::upload::if_needed(session, argument, image).await?;
+        }
+        Ok(spec)
+    }
+
     /// The request, with that image.
     pub(crate) async fn spec(
         &self,
@@ -218,6 +303,11 @@ impl DeploymentArguments {
             ramdisk: self.ramdisk.clone(),
             kernel_arguments: self.kernel_arguments.clone(),
             traits: self.traits.clone(),
+            boot_timeout_seconds: if self.wait_for_boot {
+                u32::try_from(self.boot_timeout.as_secs().max(1)).unwrap_or(u32::MAX)
+            } else {
+                0
+            },
         })
     }
 
@@ -232,6 +322,9 @@ impl DeploymentArguments {
 
     fn bootc(&self) -> Result<Option<BootcOptions>, Failure> {
         let authorized_keys = match &self.bootc_authorized_keys {
+            None if self.deploy_interface == "bootc" => {
+                self.config_drive.ssh_keys()?.iter().map(|key| format!("{key}\n")).collect()
+            }
             None => String::new(),
             Some(path) => read("--bootc-authorized-keys", path)?,
         };
@@ -262,6 +355,7 @@ impl DeploymentArguments {
             && self.ramdisk.is_empty()
             && self.kernel_arguments.is_empty()
             && self.traits.is_empty()
+            && !self.wait_for_boot
     }
 }
 

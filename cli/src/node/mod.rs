@@ -5,6 +5,7 @@ pub(crate) mod columns;
 mod console;
 pub(crate) mod deploy;
 mod edit;
+pub(crate) mod enroll;
 pub(crate) mod fan_out;
 mod firmware;
 mod health;
@@ -32,6 +33,10 @@ use crate::session::Session;
 /// What can be asked of nodes.
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodeCommand {
+    /// Enrol the machines behind Redfish BMCs and make them `manageable`. Erases nothing
+    Enroll(enroll::Enroll),
+    /// Enrol machines from a spreadsheet (CSV, XLSX), instackenv.json, a Bifrost inventory or a `baremetal create` file
+    Import(crate::import::inventory::Import),
     /// Enrol a machine
     Create(edit::Create),
     /// List machines
@@ -98,6 +103,8 @@ impl NodeCommand {
     /// Does it.
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         match self {
+            Self::Enroll(enroll) => Box::pin(enroll.run(session)).await,
+            Self::Import(import) => Box::pin(import.run(session)).await,
             Self::Create(create) => create.run(session).await,
             Self::List(list) => list.run(session).await,
             Self::Show(show) => show.run(session).await,
@@ -106,7 +113,7 @@ impl NodeCommand {
             Self::Manage(verb) => verb.manage(session).await,
             Self::Inspect(verb) => verb.inspect(session).await,
             Self::Adopt(adopt) => Box::pin(adopt.run(session)).await,
-            Self::Clean(clean) => clean.run(session).await,
+            Self::Clean(clean) => Box::pin(clean.run(session)).await,
             Self::Provide(verb) => verb.provide(session).await,
             Self::Deploy(deploy) => Box::pin(deploy.run(session)).await,
             Self::Rebuild(rebuild) => Box::pin(rebuild.run(session)).await,

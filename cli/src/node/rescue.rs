@@ -33,11 +33,6 @@ impl Rescue {
     }
 
     fn password(&self) -> Result<String, Failure> {
-        let text =
-            input::file_or_stdin(&self.password_file, input::VALUE_BYTES_MAX).map_err(|error| {
-                let file = self.password_file.display();
-                Failure::refused(format!("--password-file {file} cannot be read: {error}"))
-            })?;
-        Ok(text.lines().next().unwrap_or_default().to_owned())
+        input::password(&self.password_file)
     }
 }

@@ -45,7 +45,15 @@ pub(super) async fn settle(
             format!("is `{}` after {took}", super::state(&node))
         }
     };
-    super::answer(session.format, &node, &sentence)
+    let addresses = node
+        .status
+        .as_ref()
+        .and_then(|status| status.deployment.as_ref())
+        .map(|it| it.addresses.join(", "));
+    let at = addresses
+        .filter(|it| !it.is_empty() && *goal == Goal::State("active"))
+        .map(|it| format!(", at {it}"));
+    super::answer(session.format, &node, &(sentence + &at.unwrap_or_default()))
 }
 
 /// Reads a node every `interval` until it has come to the goal, or cannot any more; shows it each time.

@@ -4,7 +4,7 @@
 use std::sync::LazyLock;
 
 use prost::{Message, Name};
-use prost_reflect::{DescriptorPool, DynamicMessage, SerializeOptions};
+use prost_reflect::{DescriptorPool, DynamicMessage, Kind, SerializeOptions};
 use serde_json::Value;
 
 static DESCRIPTORS: LazyLock<DescriptorPool> = LazyLock::new(|| {
@@ -28,13 +28,47 @@ pub(crate) fn json<M: Message + Name>(message: &M) -> Value {
 }
 
 /// A message of ours from JSON with the same names. What no field is called is an error.
-pub(crate) fn from_json<M: Message + Name + Default>(value: Value) -> Result<M, String> {
+pub(crate) fn from_json<M: Message + Name + Default>(mut value: Value) -> Result<M, String> {
     let descriptor = DESCRIPTORS
         .get_message_by_name(&M::full_name())
         .expect("the descriptors hold every message of the build");
+    fit(&mut value, &descriptor);
     let dynamic =
         DynamicMessage::deserialize(descriptor, value).map_err(|error| error.to_string())?;
     dynamic.transcode_to().map_err(|error| error.to_string())
+}
+
+/// Gives values that were written without quotes the types of their fields.
+fn fit(value: &mut Value, message: &prost_reflect::MessageDescriptor) {
+    if message.package_name() == "google.protobuf" {
+        return;
+    }
+    for (name, value) in value.as_object_mut().into_iter().flatten() {
+        let Some(field) =
+            message.get_field_by_name(name).or_else(|| message.get_field_by_json_name(name))
+        else {
+            continue;
+        };
+        let (kind, items): (_, Vec<_>) = match (field.kind(), value) {
+            (Kind::Message(entry), Value::Object(map)) if field.is_map() => {
+                (entry.map_entry_value_field().kind(), map.values_mut().collect())
+            }
+            (kind, Value::Array(items)) => (kind, items.iter_mut().collect()),
+            (kind, single) => (kind, vec![single]),
+        };
+        for item in items {
+            match &kind {
+                Kind::Message(inner) => fit(item, inner),
+                Kind::String if item.is_number() || item.is_boolean() => {
+                    *item = item.to_string().into()
+                }
+                Kind::Bool => {
+                    *item = crate::input::boolean(item).map_or_else(|| item.clone(), Value::Bool)
+                }
+                _ => {}
+            }
+        }
+    }
 }
 
 /// `google.protobuf.Struct` knows only doubles; 4096 was meant by 4096.0.

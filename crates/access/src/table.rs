@@ -172,6 +172,7 @@ mod tests {
                 ".RaftService",
                 ".ImageService",
                 ".ImageSourceService",
+                ".ImageUploadService",
                 ".ConductorBmcService",
                 ".ConductorConsoleService",
                 ".PythonAgentRelayService",

@@ -63,7 +63,7 @@ impl Tokens {
     /// [`InvalidTokenFile`] with every line that is wrong.
     pub fn open(path: &Path) -> Result<Self, InvalidTokenFile> {
         let invalid = |reason| InvalidTokenFile { path: path.to_owned(), reason };
-        let text = std::fs::read_to_string(path)
+        let text = bessemer_runtime::text::read(path)
             .map_err(|error| invalid(format!("cannot be read: {error}")))?;
         let entries = Arc::new(parse(&text).map_err(invalid)?);
         let held = Held { text, looked_at: Instant::now(), entries };
@@ -83,7 +83,7 @@ impl Tokens {
         let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
         if held.looked_at.elapsed() >= LOOK_EVERY {
             held.looked_at = Instant::now();
-            match std::fs::read_to_string(&self.path) {
+            match bessemer_runtime::text::read(&self.path) {
                 Ok(text) if text == held.text => {}
                 Ok(text) => {
                     match parse(&text) {

@@ -24,7 +24,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         name: name.clone(),
         spec: Some(spec),
         // An agent finds its node by the address of a port.
-        port_addresses: vec!["52:54:00:00:00:01".to_owned()],
+        port_addresses: vec!["52:54:00:ff:00:01".to_owned()],
         ..CreateNodeRequest::default()
     };
     let node = client.create_node(new).await?.metadata.unwrap_or_default().id;

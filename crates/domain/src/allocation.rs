@@ -13,6 +13,7 @@ pub const CANDIDATE_NODES_MAX: usize = 1000;
 
 /// What is asked for.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct AllocationSpec {
     /// Unique among allocations. A node of that name comes first.
@@ -53,6 +54,7 @@ pub struct Allocation {
 
 /// What came of an allocation: known at once, for it is decided with the request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "state", content = "data", rename_all = "snake_case")]
 pub enum AllocationOutcome {
     /// It has this node.

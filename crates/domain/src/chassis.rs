@@ -11,6 +11,7 @@ use crate::resource::{Resource, Spec};
 
 /// What the caller says of a chassis.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ChassisSpec {
     /// In the caller's words.
     #[serde(default, skip_serializing_if = "String::is_empty")]

@@ -6,6 +6,7 @@ use crate::node::{PlannedStep, Step, StepStatus};
 
 /// The priorities of the two erase steps, as Ironic's `[deploy]` options have them. Higher runs first, and 0 disables a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct CleaningPolicy {
     /// Above 0, all disks of all nodes are overwritten. Otherwise only those of nodes with `erase_devices` are.
     #[serde(default, skip_serializing_if = "Option::is_none")]

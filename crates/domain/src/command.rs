@@ -411,6 +411,15 @@ pub enum CommandBody {
         /// Epoch of its claim.
         epoch: u64,
     },
+    /// A deployed system called a conductor after its first boot.
+    ReportBoot {
+        /// The node.
+        node: NodeId,
+        /// The deployment that the system is from.
+        deployment: CommandId,
+        /// Its IP addresses.
+        addresses: Vec<std::net::IpAddr>,
+    },
     /// A conductor read another overall health from the BMC of a node that it owns.
     SyncHealth {
         /// The node.
@@ -509,6 +518,7 @@ impl CommandBody {
             Self::ReportPower { .. } => "report_power",
             Self::ReportManagement { .. } => "report_management",
             Self::SyncPower { .. } => "sync_power",
+            Self::ReportBoot { .. } => "report_boot",
             Self::SyncHealth { .. } => "sync_health",
             Self::ResetAgent { .. } => "reset_agent",
             Self::RecordMachine { .. } => "record_machine",

@@ -9,6 +9,7 @@ use crate::ids::{ConductorId, Incarnation};
 
 /// What a conductor says of itself when it starts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Registration {
     /// Which life of it.
     pub incarnation: Incarnation,

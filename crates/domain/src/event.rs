@@ -1,8 +1,11 @@
 //! Facts: what is stored, watched and published.
 
 mod record;
+#[cfg(test)]
+mod schema;
 mod subject;
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -31,6 +34,7 @@ use crate::{FeatureLevel, Timestamp};
 
 /// What happened. Names are stored for ever: never rename or reuse one.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "type", content = "data")]
 pub enum Event {
     /// The first event of a cluster.
@@ -193,6 +197,12 @@ pub enum Event {
     ModelRecorded {
         /// Vendor, product and architecture.
         model: MachineModel,
+    },
+    /// The deployed system reported in.
+    #[serde(rename = "node.instance_booted")]
+    InstanceBooted {
+        /// Its IP addresses.
+        addresses: Vec<IpAddr>,
     },
     /// The BMC reported another overall health.
     #[serde(rename = "node.health_changed")]
@@ -529,6 +539,7 @@ impl Event {
             Self::ManagementFailed { .. } => "node.management_failed",
             Self::IdentityRecorded { .. } => "node.identity_recorded",
             Self::ModelRecorded { .. } => "node.model_recorded",
+            Self::InstanceBooted { .. } => "node.instance_booted",
             Self::HealthChanged { .. } => "node.health_changed",
             Self::BootTokenIssued { .. } => "node.boot_token_issued",
             Self::LookupConflictRecorded { .. } => "node.lookup_conflict_recorded",

@@ -264,6 +264,9 @@ impl Node {
             Event::ManagementChanged { change } => self.fold_management_changed(change),
             Event::IdentityRecorded { identity } => self.machine.identity = identity.clone(),
             Event::ModelRecorded { model } => self.machine.model = Some(model.clone()),
+            Event::InstanceBooted { addresses } => {
+                self.deployment.iter_mut().for_each(|it| it.addresses = Some(addresses.clone()));
+            }
             Event::HealthChanged { health } => self.machine.health = Some(*health),
             Event::BootTokenIssued { token_digest } => {
                 self.machine.boot_token_digest = Some(token_digest.clone());
@@ -526,6 +529,7 @@ impl Node {
             | Step::WriteConfigdrive
             | Step::PrepareInstanceBoot
             | Step::BootInstance
+            | Step::WaitForBoot(_)
             | Step::BootRamdisk
             | Step::EraseDevicesMetadata
             | Step::EraseDevices

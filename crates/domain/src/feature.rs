@@ -17,6 +17,7 @@ use crate::port::PortChange;
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(transparent)]
 pub struct FeatureLevel(pub u32);
 
@@ -189,7 +190,9 @@ impl CommandBody {
                 return FeatureLevel::RECORDS_MACHINES;
             }
             Self::ConfigureCleaning { .. } => return FeatureLevel::CONFIGURES_CLEANING,
-            Self::ExtendPlan { .. } => return FeatureLevel::EXTENDS_DEPLOYMENTS,
+            Self::ExtendPlan { .. } | Self::ReportBoot { .. } => {
+                return FeatureLevel::EXTENDS_DEPLOYMENTS;
+            }
             Self::Provision {
                 verb:
                     ProvisionVerb::Deploy(spec)

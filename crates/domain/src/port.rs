@@ -63,6 +63,7 @@ impl<'de> Deserialize<'de> for MacAddress {
 
 /// What the caller says of a port.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PortSpec {
     /// The machine it is in.
     pub node: NodeId,

@@ -9,6 +9,7 @@ use crate::resource::{Resource, Spec};
 
 /// What the caller says of a port group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PortgroupSpec {
     /// The machine that its ports are in.
     pub node: NodeId,

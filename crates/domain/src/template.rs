@@ -15,6 +15,7 @@ use crate::resource::{Resource, Spec};
 
 /// What a list is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum TemplateKind {
     /// Deployments with its trait do its steps, by their priorities.
@@ -53,6 +54,7 @@ impl FromStr for TemplateKind {
 
 /// What the caller says of a list of steps.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TemplateSpec {
     /// What it is for.
     pub kind: TemplateKind,

@@ -10,6 +10,7 @@ use crate::resource::{Resource, Spec};
 
 /// What the caller says of a volume connector.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct VolumeConnectorSpec {
     /// The machine that it is in.
     pub node: NodeId,
@@ -46,6 +47,7 @@ pub type VolumeConnector = Resource<VolumeConnectorSpec>;
 
 /// What the caller says of a volume target.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct VolumeTargetSpec {
     /// The machine that has it.
     pub node: NodeId,

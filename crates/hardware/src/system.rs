@@ -20,4 +20,6 @@ pub struct SystemInfo {
     pub boot_mode: Option<BootMode>,
     /// Whether the next boot uses Secure Boot.
     pub secure_boot: Option<bool>,
+    /// Whether the boot progress says that an operating system runs.
+    pub is_os_running: Option<bool>,
 }

@@ -25,22 +25,37 @@ pub enum NoChecksum {
 /// Finds the strongest digest of `file_name` (percent-decoded, no directory) in a checksum file.
 ///
 /// Understands lines of `sha256sum` (`digest  name`, `digest *name`), of BSD and openssl
-/// (`SHA256 (name) = digest`), names that begin with `./`, and a file that is one bare digest.
+/// (`SHA256 (name) = digest`), PowerShell's `Get-FileHash`, and a file that is one bare digest. A name with a directory counts
+/// only if no line has the name alone.
 /// Everything else is skipped: comments, signatures, other algorithms.
 pub fn find(file: &[u8], file_name: &str) -> Result<Digest, NoChecksum> {
     if file.len() > MAX_CHECKSUM_FILE_BYTES {
         return Err(NoChecksum::TooLarge { found_bytes: file.len() });
     }
     let text = std::str::from_utf8(file).map_err(|_| NoChecksum::NotText)?;
-    if let Ok(bare) = Digest::parse(text.trim()) {
+    let lines: Vec<_> = text
+        .lines()
+        .map(str::trim)
+        .filter(|line| !line.is_empty() && !line.starts_with('#'))
+        .collect();
+    if let [only] = lines[..]
+        && let Ok(bare) = Digest::parse(only)
+    {
         return Ok(bare);
     }
-    let listed: Vec<Digest> = text
-        .lines()
-        .filter_map(|line| bsd_line(line).or_else(|| gnu_line(line)))
-        .filter(|(_, name)| name.strip_prefix("./").unwrap_or(name) == file_name)
-        .map(|(digest, _)| digest)
+    let entries: Vec<_> = lines
+        .into_iter()
+        .filter_map(|line| {
+            bsd_line(line).or_else(|| gnu_line(line)).or_else(|| powershell_line(line))
+        })
         .collect();
+    let digests = |matches: &dyn Fn(&str) -> bool| -> Vec<Digest> {
+        entries.iter().filter(|(_, name)| matches(name)).map(|(digest, _)| *digest).collect()
+    };
+    let mut listed = digests(&|name| name.strip_prefix("./").unwrap_or(name) == file_name);
+    if listed.is_empty() {
+        listed = digests(&|name| name.rsplit(['/', '\\']).next() == Some(file_name));
+    }
     let file_name = file_name.to_owned();
     let Some(&strongest) = listed.iter().max_by_key(|digest| digest.algorithm()) else {
         return Err(NoChecksum::NotListed { file_name });
@@ -58,6 +73,13 @@ fn gnu_line(line: &str) -> Option<(Digest, &str)> {
     let rest = rest.trim_start_matches([' ', '\t']);
     let name = rest.strip_prefix('*').unwrap_or(rest).trim_end();
     Some((Digest::parse(digest).ok()?, name))
+}
+
+/// `SHA256   DIGEST   C:\images\name`.
+fn powershell_line(line: &str) -> Option<(Digest, &str)> {
+    let (algorithm, rest) = line.split_once(' ')?;
+    let algorithm: Algorithm = algorithm.to_ascii_lowercase().parse().ok()?;
+    gnu_line(rest.trim_start()).filter(|(digest, _)| digest.algorithm() == algorithm)
 }
 
 /// `SHA256 (name) = digest`, and openssl's `SHA2-256(name)= digest`.
@@ -93,6 +115,13 @@ mod tests {
             format!("{sha256} *disk.img\r\n"),
             format!("{sha256}\tdisk.img"),
             format!("{sha256}  ./disk.img"),
+            format!("{sha256}  /srv/images/disk.img"),
+            format!("{}  old/disk.img\n{sha256}  disk.img", "b".repeat(64)),
+            format!("# built today\n{sha256}\n"),
+            format!(
+                "# SHA256 (disk.img) = {}\nSHA256    {sha256}   C:\\out\\disk.img",
+                "b".repeat(64)
+            ),
             format!("SHA256 (disk.img) = {sha256}"),
             format!("SHA2-256(disk.img)= {sha256}"),
             format!("# a comment\n-----BEGIN PGP-----\nHash: SHA256\n\n{sha256}  disk.img\n"),
@@ -104,7 +133,7 @@ mod tests {
     #[test]
     fn names_match_exactly() {
         let sha256 = digest(Algorithm::Sha256, 'a');
-        for other in ["diskximg", "my-disk.img", "disk.img.bak", "sub/disk.img"] {
+        for other in ["diskximg", "my-disk.img", "disk.img.bak", "disk.img/other"] {
             let file = format!("{sha256}  {other}\nSHA256 ({other}) = {sha256}\n");
             assert!(
                 matches!(found(&file, "disk.img"), Err(NoChecksum::NotListed { .. })),

@@ -16,6 +16,8 @@ pub enum Compression {
     Zstd,
     /// bzip2, several streams too.
     Bzip2,
+    /// The older format of xz's tools.
+    Lzma,
 }
 
 /// What is read of the compressed source at once.
@@ -34,6 +36,7 @@ impl Compression {
             Self::Xz => "xz",
             Self::Zstd => "zstd",
             Self::Bzip2 => "bzip2",
+            Self::Lzma => "lzma",
         }
     }
 
@@ -59,6 +62,10 @@ impl Compression {
                 let mut decoder = zstd::Decoder::with_buffer(source)?;
                 decoder.window_log_max(ZSTD_WINDOW_LOG)?;
                 Box::new(decoder)
+            }
+            Self::Lzma => {
+                let stream = liblzma::stream::Stream::new_lzma_decoder(XZ_MEMORY_BYTES)?;
+                Box::new(liblzma::bufread::XzDecoder::new_stream(source, stream))
             }
             Self::Bzip2 => Box::new(bzip2::bufread::MultiBzDecoder::new(source)),
         })

@@ -101,6 +101,16 @@ pub enum Content {
 }
 
 impl Content {
+    /// A zip archive; see [`crate::archive`].
+    pub const ZIP: Self = Self::Foreign("a zip archive");
+    /// A tar archive, such as an OVA.
+    pub const TAR: Self = Self::Foreign("a tar archive");
+
+    /// Whether an image may be inside it.
+    pub fn is_wrapper(self) -> bool {
+        matches!(self, Self::Compressed(_)) || self == Self::ZIP || self == Self::TAR
+    }
+
     /// The format to decode it as, if it is what was declared.
     pub fn check(self, declared: Option<DiskFormat>) -> Result<DiskFormat, FormatRefused> {
         let found = match self {
@@ -151,7 +161,7 @@ pub enum FormatRefused {
     /// Recognised, but not a format that can be prepared.
     #[error(
         "the content is {content}; raw, qcow2, vmdk, vhd, vhdx and vdi images can be prepared, and \
-         those compressed once by gzip, xz, zstd or bzip2"
+         those compressed once by gzip, xz, lzma, zstd or bzip2, or alone in a tar, zip or OVA"
     )]
     Unsupported {
         /// What it is.
@@ -176,7 +186,7 @@ const fn foreign(offset_bytes: usize, bytes: &'static [u8], name: &'static str) 
 
 /// What is recognised; of two marks that fit, the first counts. Foreign ones are refused by name:
 /// preparing them as raw would put a container's bytes on a disk and find out at boot.
-const MARKS: [Mark; 22] = [
+const MARKS: [Mark; 23] = [
     foreign(0, b"QFI\xfb\0\0\0\x01", "a qcow version 1 image"),
     mark(0, b"QFI\xfb", Content::Image(DiskFormat::Qcow2)),
     mark(0, b"KDMV", Content::Image(DiskFormat::Vmdk)),
@@ -194,8 +204,9 @@ const MARKS: [Mark; 22] = [
     foreign(0, b"WithoutFreeSpace", "a Parallels image"),
     foreign(0, b"WithouFreSpacExt", "a Parallels image"),
     foreign(0, b"\x04\x22\x4d\x18", "lz4-compressed"),
-    foreign(0, b"PK\x03\x04", "a zip archive"),
-    foreign(257, b"ustar", "a tar archive"),
+    mark(0, b"PK\x03\x04", Content::ZIP),
+    mark(257, b"ustar", Content::TAR),
+    foreign(0, b"7z\xbc\xaf\x27\x1c", "a 7z archive"),
     foreign(0, b"<!DOCTYPE", "an HTML page"),
     foreign(0, b"<!doctype", "an HTML page"),
     foreign(0, b"<html", "an HTML page"),
@@ -217,6 +228,15 @@ pub fn probe(start: &[u8]) -> Content {
     };
     if let Some(mark) = MARKS.iter().find(|mark| has(mark.offset_bytes, mark.bytes)) {
         return mark.content;
+    }
+    // A skippable frame (RFC 8878, 3.1.2), with which pzstd begins.
+    if matches!(start, [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..]) {
+        return Content::Compressed(Compression::Zstd);
+    }
+    // It has no magic number: the usual properties, a dictionary size, and a length that is unknown or plausible.
+    if matches!(start, [0x5d, 0, 0, a, b, _, _, _, _, _, _, 0, 0, 0, ..] | [0x5d, 0, 0, a, b, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0, ..] if a | b != 0)
+    {
+        return Content::Compressed(Compression::Lzma);
     }
     if has(0x8001, b"CD001") {
         return Content::Iso;

@@ -10,6 +10,7 @@
 //!
 //! Nothing here knows where bytes come from or go to: no HTTP, no gRPC, no async.
 
+pub mod archive;
 pub mod boot;
 mod read_at;
 

@@ -12,6 +12,7 @@ pub mod trace;
 use std::error::Error;
 use std::iter::successors;
 
+pub use bessemer_text as text;
 pub use parse_error::without_value;
 pub use shutdown::on_signal;
 

@@ -68,7 +68,7 @@ impl KeyRing {
     /// [`InvalidKeyRing`] with every line that is wrong.
     pub fn open(path: &Path) -> Result<Self, InvalidKeyRing> {
         let invalid = |reason| InvalidKeyRing { path: path.to_owned(), reason };
-        let text = std::fs::read_to_string(path)
+        let text = bessemer_text::read(path)
             .map_err(|error| invalid(format!("cannot be read: {error}")))?;
         let keys = parse(&text).map_err(invalid)?.into();
         if std::fs::metadata(path).is_ok_and(|file| file.permissions().mode() & OTHERS != 0) {
@@ -109,7 +109,7 @@ impl Held {
     fn look(&mut self, path: &Path) {
         self.looked_at = Instant::now();
         let file = path.display();
-        match std::fs::read_to_string(path) {
+        match bessemer_text::read(path) {
             Ok(text) if text == self.text => {}
             Ok(text) => {
                 match parse(&text) {

@@ -34,6 +34,7 @@ pub fn to_proto(deployment: &Deployment) -> v1::Deployment {
         container: deployment.container.as_ref().map(container::pinned_to_proto),
         install: deployment.install.as_ref().map(container::report_to_proto),
         ks_template: deployment.ks_template.clone().unwrap_or_default(),
+        addresses: deployment.addresses.iter().flatten().map(ToString::to_string).collect(),
         installer: deployment.installer.as_ref().map(installation::report_to_proto),
     }
 }
@@ -62,6 +63,7 @@ pub fn spec_to_proto(spec: &DeploymentSpec) -> v1::DeploymentSpec {
         ramdisk: boot.map_or_else(String::new, |boot| boot.ramdisk.clone()),
         kernel_arguments: boot.map_or_else(String::new, |boot| boot.arguments.to_string()),
         traits: Vec::new(),
+        boot_timeout_seconds: spec.boot_timeout_seconds.unwrap_or_default(),
         bootc: spec.bootc.as_ref().map(container::options_to_proto),
         anaconda: installed.map(installation::options_to_proto),
     }
@@ -131,11 +133,22 @@ fn checked_spec(
         "" => ImageDownloadSource::default(),
         name => name.parse()?,
     };
+    let boot_timeout_seconds = Some(spec.boot_timeout_seconds).filter(|seconds| *seconds > 0);
+    // The config drive tells cloud-init to report in. A ramdisk's BMC may have no drive for it.
+    let for_report = boot_timeout_seconds
+        .filter(|_| deploy_interface != DeployInterface::Ramdisk)
+        .map(|_| v1::ConfigDrive::default());
     let checked = DeploymentSpec {
+        boot_timeout_seconds,
         image_download_source: download_source.effective_for(checked_image.as_ref()),
         image: checked_image,
         deploy_interface,
-        config_drive: spec.config_drive.as_ref().map(config_drive_from_proto).transpose()?,
+        config_drive: spec
+            .config_drive
+            .as_ref()
+            .or(for_report.as_ref())
+            .map(config_drive_from_proto)
+            .transpose()?,
         root_device: spec.root_device.clone().into_iter().collect(),
         partitions: checked_partitions(image, spec.partitions.as_ref())?,
         deploy_steps: step::requested_from_proto("deploy_steps", &spec.deploy_steps)?,

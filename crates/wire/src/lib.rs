@@ -29,6 +29,7 @@ pub mod redact;
 mod resource;
 pub mod rollout;
 pub mod spec;
+pub mod ssh_key;
 pub mod step;
 pub mod template;
 mod text;

@@ -86,6 +86,7 @@ pub fn describe(kind: &str, data: &Value) -> String {
         },
         "node.identity_recorded" => "the BMC reported the machine's identity".to_owned(),
         "node.model_recorded" => "the BMC reported the machine's model".to_owned(),
+        "node.instance_booted" => "the deployed system reported in".to_owned(),
         "node.health_changed" => format!("health is {}", text("health")),
         "node.boot_token_issued" => "a boot token was issued for its virtual media".to_owned(),
         "node.lookup_conflict_recorded" => format!("an agent was refused: {}", text("message")),

@@ -15,7 +15,7 @@ from .v1.cluster_pb2_grpc import ClusterServiceStub
 from .v1.conductor_pb2_grpc import ConductorServiceStub
 from .v1.event_pb2 import Event, EventFilter, WatchRequest
 from .v1.event_pb2_grpc import EventServiceStub
-from .v1.image_pb2_grpc import ImageServiceStub
+from .v1.image_pb2_grpc import ImageServiceStub, ImageUploadServiceStub
 from .v1.inspection_rule_pb2_grpc import InspectionRuleServiceStub
 from .v1.node_pb2 import GetNodeRequest, Node
 from .v1.node_pb2_grpc import NodeServiceStub
@@ -60,6 +60,7 @@ class Client:
         self.cluster = ClusterServiceStub(members)
         self.conductors = ConductorServiceStub(members)
         self.events = EventServiceStub(members)
+        self.image_uploads = ImageUploadServiceStub(members)
         self.images = ImageServiceStub(members)
         self.inspection_rules = InspectionRuleServiceStub(members)
         self.nodes = NodeServiceStub(members)

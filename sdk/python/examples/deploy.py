@@ -16,7 +16,7 @@ def main():
     client = Client(api.split(","))
 
     # An agent finds its node by the address of a port.
-    port = "52:54:00:00:00:01"
+    port = "52:54:00:ff:00:01"
     spec = NodeSpec(driver="fake")
     client.nodes.CreateNode(CreateNodeRequest(name=name, spec=spec, port_addresses=[port]))
     client.nodes.ManageNode(NodeVerbRequest(node=name))

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 
 use bessemer_configdrive::{LABEL, MAX_SIZE_BYTES, read_files};
-use bessemer_image::partition::{Extent, Table};
+use bessemer_image::partition::{CannotAdd, Extent, LogicalPartition, Mbr, Table};
 use bessemer_proto::v1::{ConfigDriveReport, WriteConfigDriveTask};
 
 use crate::disk::OpenDisk;
@@ -23,6 +23,9 @@ const DESCRIPTOR_OFFSET_BYTES: u64 = 32 * 1024;
 
 /// The largest sectors, in bytes, of a disk on which Linux mounts an ISO 9660: its own blocks.
 const ISO_SECTOR_BYTES_MAX: u64 = 2048;
+
+/// Room for the record of a logical partition, which keeps the partition aligned.
+const RECORD_BYTES: u64 = 1 << 20;
 
 /// Writes the task's volume.
 pub(crate) fn write(
@@ -47,29 +50,33 @@ fn write_to(disk: &OpenDisk, iso: &[u8]) -> Result<ConfigDriveReport, TaskError>
     };
     let table = partition::read(disk)?.ok_or_else(|| no_room("it has no partition table"))?;
 
-    let extent = match existing(disk, &table)? {
-        Some(extent) if extent.size_bytes < drive_bytes => {
-            let reason =
-                format!("its partition {LABEL} has {} bytes; deploy anew", extent.size_bytes);
-            return Err(no_room(&reason));
-        }
-        Some(extent) => {
-            fill(disk, extent, iso)?;
-            extent
-        }
-        None => {
-            let extent = table
-                .place_at_end(disk.geometry(), MAX_SIZE_BYTES, drive_bytes)
-                .ok_or_else(|| no_room("too little is free behind its last partition"))?;
-            fill(disk, extent, iso)?;
-            add(disk, table, extent).map_err(|reason| match reason {
-                AddError::Table(reason) => no_room(&reason),
-                AddError::Task(error) => error,
-            })?;
-            disk.reread_partition_table();
-            extent
-        }
+    let existing = existing(disk, &table)?;
+    let extent = if let Some(&extent) =
+        existing.iter().find(|extent| extent.size_bytes >= drive_bytes)
+    {
+        fill(disk, extent, iso)?;
+        extent
+    } else {
+        // A logical partition follows a record of its own.
+        let gap = if matches!(&table, Table::Mbr(mbr) if mbr.is_full()) { RECORD_BYTES } else { 0 };
+        let place = table
+            .place_at_end(disk.geometry(), MAX_SIZE_BYTES + gap, drive_bytes + gap)
+            .ok_or_else(|| no_room("too little is free behind its last partition"))?;
+        let extent =
+            Extent { offset_bytes: place.offset_bytes + gap, size_bytes: place.size_bytes - gap };
+        fill(disk, extent, iso)?;
+        add(disk, table, extent).map_err(|reason| match reason {
+            AddError::Table(reason) => no_room(&reason),
+            AddError::Task(error) => error,
+        })?;
+        disk.reread_partition_table();
+        extent
     };
+    // The image's own config drives would compete with this one.
+    for stale in existing.into_iter().filter(|other| *other != extent) {
+        disk.zero(stale.offset_bytes, stale.size_bytes.min(2 * DESCRIPTOR_OFFSET_BYTES))?;
+    }
+    disk.flush()?;
     Ok(ConfigDriveReport {
         device: disk.name(),
         offset_bytes: extent.offset_bytes,
@@ -77,25 +84,51 @@ fn write_to(disk: &OpenDisk, iso: &[u8]) -> Result<ConfigDriveReport, TaskError>
     })
 }
 
-/// The partition that is a config drive already, by its name or by its volume's.
-fn existing(disk: &OpenDisk, table: &Table) -> Result<Option<Extent>, TaskError> {
-    if let Table::Gpt(gpt) = table
-        && let Some(named) = gpt.partitions().find(|partition| partition.name == LABEL)
-    {
-        return Ok(Some(named.extent));
+/// The partitions that are config drives already, by their name or by their volume's.
+fn existing(disk: &OpenDisk, table: &Table) -> Result<Vec<Extent>, TaskError> {
+    let (mut found, mut all) = (Vec::new(), table.partitions());
+    match table {
+        Table::Gpt(gpt) => {
+            found.extend(gpt.partitions().filter(|it| it.name == LABEL).map(|it| it.extent))
+        }
+        Table::Mbr(mbr) => all.extend(logical(disk, mbr)?.into_iter().map(|it| it.extent)),
     }
     let whole = Extent { offset_bytes: 0, size_bytes: disk.size_bytes() };
-    for extent in table.partitions().into_iter().filter_map(|extent| extent.clipped_to(whole)) {
-        if holds_config_drive(disk, extent)? {
-            return Ok(Some(extent));
+    for extent in all.into_iter().filter_map(|extent| extent.clipped_to(whole)) {
+        if !found.contains(&extent) && holds_config_drive(disk, extent)? {
+            found.push(extent);
         }
     }
-    Ok(None)
+    Ok(found)
+}
+
+fn logical(disk: &OpenDisk, mbr: &Mbr) -> Result<Vec<LogicalPartition>, TaskError> {
+    Ok(mbr.logical_partitions(disk.geometry(), |into, offset| disk.read_at(into, offset))?)
+}
+
+fn add_logical(
+    disk: &OpenDisk,
+    mbr: &mut Mbr,
+    extent: Extent,
+) -> Result<Result<(), CannotAdd>, TaskError> {
+    let mut last = logical(disk, mbr)?.last().map(|it| (it.record.offset_bytes, [0; 512]));
+    if let Some((offset, sector)) = &mut last {
+        disk.read_at(sector, *offset)?;
+    }
+    let writes = match mbr.add_logical(extent.offset_bytes - RECORD_BYTES, extent, last) {
+        Ok(writes) => writes,
+        Err(reason) => return Ok(Err(reason)),
+    };
+    for (offset, sector) in writes {
+        disk.write_at(&sector, offset)?;
+        disk.flush()?;
+    }
+    Ok(Ok(()))
 }
 
 /// Whether a partition has the volume of a config drive, which is known by its name.
 fn holds_config_drive(disk: &OpenDisk, extent: Extent) -> Result<bool, TaskError> {
-    let (mut boot_sector, mut descriptor) = ([0; 62], [0; 72]);
+    let (mut boot_sector, mut descriptor) = ([0; 90], [0; 72]);
     if extent.size_bytes < DESCRIPTOR_OFFSET_BYTES + descriptor.len() as u64 {
         return Ok(false);
     }
@@ -103,9 +136,11 @@ fn holds_config_drive(disk: &OpenDisk, extent: Extent) -> Result<bool, TaskError
     disk.read_at(&mut descriptor, extent.offset_bytes + DESCRIPTOR_OFFSET_BYTES)?;
     // Names are padded with spaces.
     let is_named = |name: &[u8]| name.trim_ascii_end().eq_ignore_ascii_case(LABEL.as_bytes());
-    // ISO 9660: type 1, "CD001". FAT12 and FAT16 say what they are behind their name; a FAT32 would be larger.
+    // ISO 9660: type 1, "CD001". A FAT states its kind behind its name.
     let is_iso = descriptor.starts_with(b"\x01CD001") && is_named(&descriptor[40..72]);
-    let is_fat = boot_sector[54..].starts_with(b"FAT1") && is_named(&boot_sector[43..54]);
+    let is_fat = [43, 71].into_iter().any(|at| {
+        boot_sector[at + 11..].starts_with(b"FAT") && is_named(&boot_sector[at..at + 11])
+    });
     Ok(is_iso || is_fat)
 }
 
@@ -159,6 +194,11 @@ fn add(disk: &OpenDisk, table: Table, extent: Extent) -> Result<(), AddError> {
         Table::Gpt(mut gpt) => {
             gpt.add(LABEL, extent).map_err(|reason| full(&reason))?;
             partition::write_gpt(&gpt, disk)
+        }
+        Table::Mbr(mut mbr) if mbr.is_full() => {
+            return add_logical(disk, &mut mbr, extent)
+                .map_err(AddError::Task)?
+                .map_err(|reason| full(&reason));
         }
         Table::Mbr(mut mbr) => {
             mbr.add(extent).map_err(|reason| full(&reason))?;
@@ -341,6 +381,61 @@ mod tests {
         let disk = disk(200, "label: gpt\nsize=50MiB\n");
         for iso in [Vec::new(), vec![1; MAX_SIZE_BYTES as usize + 1]] {
             assert_eq!(write_drive(disk.path(), iso).unwrap_err().reason(), "INVALID_TASK");
+        }
+    }
+
+    /// The offsets of the partitions, as sfdisk reads them, in which blkid finds a config drive.
+    fn found_by_blkid(disk: &Path) -> Vec<u64> {
+        let output = Command::new("sfdisk").arg("--json").arg(disk).output().unwrap();
+        let table: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+        let offsets = table["partitiontable"]["partitions"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|it| it["start"].as_u64().unwrap() * 512);
+        let is_drive = |offset: &u64| {
+            let arguments = ["-p", "-s", "LABEL", "-o", "value", "--offset", &offset.to_string()];
+            Command::new("blkid")
+                .args(arguments)
+                .arg(disk)
+                .output()
+                .unwrap()
+                .stdout
+                .eq_ignore_ascii_case(b"config-2\n")
+        };
+        offsets.filter(is_drive).collect()
+    }
+
+    #[test]
+    fn a_full_mbr_gets_a_logical_partition() {
+        for logical in ["", "size=5MiB\nsize=5MiB\n"] {
+            let disk = disk(
+                200,
+                &format!(
+                    "label: dos\nsize=9MiB\nsize=9MiB\nsize=9MiB\nsize=20MiB, type=5\n{logical}"
+                ),
+            );
+            let report = write_drive(disk.path(), drive("one")).unwrap();
+            assert_eq!(write_drive(disk.path(), drive("two")).unwrap(), report);
+            assert_eq!(found_by_blkid(disk.path()), [report.offset_bytes]);
+        }
+    }
+
+    #[test]
+    fn config_drives_of_the_image_give_way() {
+        use std::os::unix::fs::FileExt;
+
+        for script in [
+            "label: gpt\nsize=2MiB\nsize=2MiB\n",
+            "label: dos\nstart=2048, size=40KiB\nstart=6144, size=40KiB\n",
+        ] {
+            let disk = disk(200, script);
+            for offset in [MIB, 3 * MIB] {
+                disk.as_file().write_all_at(&drive("stale")[..40 << 10], offset).unwrap();
+            }
+            let report = write_drive(disk.path(), drive("one")).unwrap();
+            assert_eq!(found_by_blkid(disk.path()), [report.offset_bytes]);
+            assert_eq!(name_on(disk.path(), &report), "one");
         }
     }
 }

@@ -23,16 +23,18 @@ pub(crate) fn path(node: NodeId, deployment: CommandId) -> String {
     format!("/v1/config-drives/{node}/{deployment}.img")
 }
 
-pub(crate) fn router(replica: Replica) -> Router {
-    Router::new().route("/v1/config-drives/{node}/{name}", get(serve)).with_state(Arc::new(replica))
+pub(crate) fn router(replica: Replica, url: String) -> Router {
+    Router::new()
+        .route("/v1/config-drives/{node}/{name}", get(serve))
+        .with_state(Arc::new((replica, url)))
 }
 
 async fn serve(
-    State(replica): State<Arc<Replica>>,
+    State(shared): State<Arc<(Replica, String)>>,
     Path((node, name)): Path<(NodeId, String)>,
     headers: HeaderMap,
 ) -> Response {
-    let Some(iso) = find(&replica, node, &name) else {
+    let Some(iso) = find(&shared.0, &shared.1, node, &name) else {
         return StatusCode::NOT_FOUND.into_response();
     };
     match iso {
@@ -44,7 +46,7 @@ async fn serve(
     }
 }
 
-fn find(replica: &Replica, node: NodeId, name: &str) -> Option<Result<Vec<u8>, String>> {
+fn find(replica: &Replica, url: &str, node: NodeId, name: &str) -> Option<Result<Vec<u8>, String>> {
     let deployment: CommandId =
         name.strip_suffix(".img").or_else(|| name.strip_suffix(".iso"))?.parse().ok()?;
     let state = replica.state();
@@ -52,5 +54,5 @@ fn find(replica: &Replica, node: NodeId, name: &str) -> Option<Result<Vec<u8>, S
     if node.deployment.as_ref()?.id != deployment {
         return None;
     }
-    config_drive_iso(node)
+    config_drive_iso(node, Some(url))
 }

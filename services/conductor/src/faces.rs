@@ -212,7 +212,8 @@ async fn listen_by_https(config: &HttpsConfig) -> Result<(Listener, String), Sta
 
 async fn serve_files(files: Files, context: Arc<Context>) {
     let replica = context.replica.clone();
-    let router = config_drives::router(replica.clone())
+    let router = config_drives::router(replica.clone(), files.url.clone())
+        .merge(crate::boot_report::router(Arc::clone(&context)))
         .merge(network_boot::router(replica, files.url, files.ramdisk))
         .merge(boot_media::router(Arc::clone(&context)))
         .merge(kickstart::router(context));

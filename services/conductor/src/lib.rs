@@ -7,6 +7,7 @@
 mod bmc;
 mod bmc_requests;
 mod boot_media;
+mod boot_report;
 mod cluster;
 mod config;
 mod config_drives;

@@ -4,7 +4,6 @@ use std::collections::HashMap;
 use std::io;
 use std::path::PathBuf;
 
-use bessemer_image::compression::Compression;
 use bessemer_image::digest::Digest;
 use bessemer_image::disk::DiskError;
 use bessemer_image::format::FormatRefused;
@@ -38,7 +37,9 @@ pub enum PrepareError {
     #[error(
         "source `{source_url}` is damaged: its {compression} stream does not unpack: {message}"
     )]
-    NotUnpacked { source_url: String, compression: Compression, message: String },
+    NotUnpacked { source_url: String, compression: &'static str, message: String },
+    #[error("source `{source_url}` is an archive that cannot be deployed: {message}")]
+    Archive { source_url: String, message: String },
     #[error(
         "source `{source_url}` takes at least {image_bytes} bytes, max_image_bytes is {limit_bytes}"
     )]
@@ -103,6 +104,7 @@ impl PrepareError {
                 FormatRefused::Unsupported { .. } => "IMAGE_FORMAT_UNSUPPORTED",
             },
             Self::Disk { error, .. } => error.fault.reason(),
+            Self::Archive { .. } => "IMAGE_FORMAT_UNSUPPORTED",
             Self::NotUnpacked { .. } => "IMAGE_MALFORMED",
             Self::TooLarge { .. } => "IMAGE_TOO_LARGE",
             Self::Truncated { .. } => "IMAGE_TRUNCATED",
@@ -132,6 +134,7 @@ impl PrepareError {
             | Self::Format { .. }
             | Self::Disk { .. }
             | Self::NotUnpacked { .. }
+            | Self::Archive { .. }
             | Self::TooLarge { .. }
             | Self::Truncated { .. }
             | Self::DecoderEnded { .. }
@@ -159,6 +162,7 @@ impl PrepareError {
             Self::Format { .. }
             | Self::Disk { .. }
             | Self::NotUnpacked { .. }
+            | Self::Archive { .. }
             | Self::TooLarge { .. }
             | Self::Truncated { .. }
             | Self::SourceUnreachable { .. }
@@ -187,6 +191,7 @@ impl PrepareError {
             Self::Format { source_url, .. }
             | Self::Disk { source_url, .. }
             | Self::NotUnpacked { source_url, .. }
+            | Self::Archive { source_url, .. }
             | Self::TooLarge { source_url, .. }
             | Self::Truncated { source_url, .. }
             | Self::SourceUnreachable { source_url, .. }

@@ -25,7 +25,7 @@ use crate::catalogue::{Entry, Key};
 use crate::decode::{Answer, Work, frame_is_whole};
 use crate::durable;
 use crate::error::PrepareError;
-use crate::fetch::{open_local, whole};
+use crate::fetch::{open_source, whole};
 use crate::prepare::{Preparation, Progress, download_whole};
 use crate::request::{Request, Source};
 
@@ -232,9 +232,7 @@ async fn heal(shared: &Arc<Shared>, id: ManifestDigest, entry: &Entry) -> Result
     let source = match &preparation.request.source {
         Source::File(path) => {
             let path = path.clone();
-            preparation
-                .blocking(move |this| open_local(&this.shared.config.file_roots, &path))
-                .await?
+            preparation.blocking(move |this| open_source(&this.shared, &path)).await?
         }
         Source::Http(url) => download_source(&preparation, url, &staged).await?,
         Source::Oci(reference) => {

@@ -4,6 +4,7 @@
 //! images/ID.pack, images/ID.manifest   prepared images, immutable but for healing
 //! catalogue/KEY.json                   what was asked for and which image it became
 //! downloads/KEY.part, KEY.etag         an unfinished download, kept for resumption
+//! uploads/ID                           a source that a caller uploaded, kept for a day
 //! staging/                             work in progress, emptied at start
 //! ```
 
@@ -33,7 +34,7 @@ impl Layout {
         if layout.staging_dir().exists() {
             fs::remove_dir_all(layout.staging_dir())?;
         }
-        for name in ["images", "catalogue", "downloads", "staging"] {
+        for name in ["images", "catalogue", "downloads", "staging", "uploads"] {
             fs::create_dir_all(root.join(name))?;
         }
         // Without an ETag none of them can be resumed.
@@ -45,10 +46,20 @@ impl Layout {
     /// Removes unfinished downloads that nobody came back for.
     pub(crate) fn drop_old_downloads(&self) -> io::Result<()> {
         // One in progress is written to all the time; its ETag is as old as its beginning.
-        self.drop_downloads(|part| {
-            let written = fs::metadata(part).and_then(|part| part.modified());
+        let is_old = |file: &Path| {
+            let written = fs::metadata(file).and_then(|file| file.modified());
             !written.is_ok_and(|at| at.elapsed().unwrap_or_default() < KEEP_DOWNLOAD)
-        })
+        };
+        for upload in fs::read_dir(self.uploads_dir())? {
+            Some(upload?.path())
+                .filter(|path| is_old(path))
+                .map_or(Ok(()), |path| durable::remove(&path))?;
+        }
+        self.drop_downloads(is_old)
+    }
+
+    pub(crate) fn uploads_dir(&self) -> PathBuf {
+        self.root.join("uploads")
     }
 
     fn drop_downloads(&self, is_useless: impl Fn(&Path) -> bool) -> io::Result<()> {

@@ -15,7 +15,7 @@ use crate::cache::Shared;
 use crate::catalogue::Key;
 use crate::error::PrepareError;
 use crate::fetch::{
-    FetchError, Origins, S3_SCHEME, check_root, fetch_small, open_local, remote_version,
+    FetchError, Origins, S3_SCHEME, check_source, fetch_small, open_source, remote_version,
 };
 use crate::registry;
 use crate::request::{Checksum, ImageSpec, MD5_REFUSED, Request, Source, glance_image};
@@ -91,7 +91,7 @@ pub(crate) fn warn_of_md5(request: &Request, expected: Option<Digest>) {
 
 fn check_configured(shared: &Shared, request: &Request) -> Result<(), PrepareError> {
     match &request.source {
-        Source::File(path) => check_root(&shared.config.file_roots, path).map(drop),
+        Source::File(path) => check_source(shared, path),
         Source::Http(url) if url.scheme() == S3_SCHEME && !shared.origins.has_s3() => {
             Err(PrepareError::InvalidField {
                 field: "image.source",
@@ -111,7 +111,7 @@ async fn local_version(
     let (shared, path, source_url) =
         (Arc::clone(shared), path.to_owned(), request.spec.source.clone());
     let version = move || {
-        let file = open_local(&shared.config.file_roots, &path)?;
+        let file = open_source(&shared, &path)?;
         file_version(&file).map_err(|error| PrepareError::SourceUnreachable {
             source_url,
             message: error.to_string(),
@@ -128,6 +128,7 @@ async fn listed(shared: &Shared, request: &Request, url: &Url) -> Result<Digest,
         value: url.to_string(),
         message,
     };
+    let file = bessemer_runtime::text::decode(&file).map_or(file, String::into_bytes);
     let digest = checksum_file::find(&file, &request.file_name())
         .map_err(|error| invalid(error.to_string()))?;
     if digest.algorithm() == Algorithm::Md5 && !shared.config.allow_md5 {

@@ -24,7 +24,7 @@ use crate::config::{Config, InvalidConfig};
 use crate::fetch::Origins;
 use crate::metrics;
 use crate::replicas::Replicas;
-use crate::serve::{Containers, Images, Sources, router};
+use crate::serve::{Containers, Images, Sources, Uploads, router};
 
 /// What waits in the kernel to be sent on one connection. By default it would be megabytes, which hundreds of connections
 /// would take of the memory and, when they begin at different times, of each other's share.
@@ -208,6 +208,11 @@ async fn serve_grpc(
     health.set_serving::<ImageServiceServer<Images>>().await;
     let routes = Routes::new(health_service)
         .add_service(ImageReplicaServiceServer::new(Images(Arc::clone(&shared))))
+        .add_service(
+            bessemer_proto::v1::image_upload_service_server::ImageUploadServiceServer::new(
+                Uploads(Arc::clone(&shared)),
+            ),
+        )
         .add_service(ImageSourceServiceServer::new(Sources(Arc::clone(&shared))))
         .add_service(ContainerServiceServer::new(Containers(Arc::clone(&shared))))
         .add_service(ImageServiceServer::new(Images(shared)));

@@ -308,5 +308,6 @@ fn deployment(image: Option<Image>) -> DeploymentSpec {
         bootc: None,
         network_boot: None,
         installation: None,
+        boot_timeout_seconds: None,
     }
 }

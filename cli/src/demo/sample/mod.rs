@@ -35,6 +35,13 @@ pub(crate) struct Sample {
     pub raw: PathBuf,
 }
 
+/// Writes the image to a new file.
+pub(crate) fn save(path: &Path) -> io::Result<()> {
+    let mut file = File::create_new(path)?;
+    let directory = tempfile::tempdir()?;
+    io::copy(&mut File::open(make(directory.path())?.qcow2)?, &mut file).map(drop)
+}
+
 /// Makes the image in a directory.
 ///
 /// # Errors

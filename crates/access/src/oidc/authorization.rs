@@ -103,7 +103,7 @@ pub(super) fn credentials(config: &Config) -> Result<Option<HeaderValue>, Invali
         value: path.display().to_string(),
         reason,
     };
-    let secret = std::fs::read_to_string(path)
+    let secret = bessemer_runtime::text::read(path)
         .map_err(|error| invalid(format!("cannot be read: {error}")))?;
     if secret.trim().is_empty() {
         return Err(invalid("is empty".to_owned()));

@@ -1,8 +1,10 @@
 //! Facts about a machine: its identity, its boot settings, and lookups that could not be resolved.
 
+use std::net::IpAddr;
+
 use crate::State;
 use crate::event::{Event, Subject};
-use crate::ids::NodeId;
+use crate::ids::{CommandId, NodeId};
 use crate::node::{MachineFact, Node};
 
 /// Records the facts that are new.
@@ -17,6 +19,17 @@ pub(super) fn record(node: &Node, facts: &[MachineFact]) -> Vec<(Subject, Event)
     };
     let new = facts.iter().filter(|fact| fact.is_new_to(&node.machine)).cloned();
     new.map(|fact| (Subject::Node(node.id), event(fact))).collect()
+}
+
+/// Records the first report of the system that a deployment waits for. Any other is ignored.
+pub(super) fn booted(
+    node: &Node,
+    deployment: CommandId,
+    addresses: &[IpAddr],
+) -> Vec<(Subject, Event)> {
+    let event =
+        || (Subject::Node(node.id), Event::InstanceBooted { addresses: addresses.to_vec() });
+    node.expects_boot_report(deployment).then(event).into_iter().collect()
 }
 
 /// A node keeps its first conflict: lookups are unauthenticated, and must not be able to fill the history.

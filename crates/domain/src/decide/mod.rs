@@ -72,6 +72,9 @@ pub(crate) fn decide(state: &State, command: &Command) -> Decision {
             let node = owned(state, *node, *version, (conductor, *incarnation))?;
             Ok(power::sync(state, node, seen, *force))
         }
+        Body::ReportBoot { node, deployment, addresses } => {
+            Ok(machine::booted(known(state, *node)?, *deployment, addresses))
+        }
         Body::SyncHealth { node, conductor, incarnation, health } => {
             let node = known(state, *node)?;
             conductor::check_owner(state, node, conductor, *incarnation)?;

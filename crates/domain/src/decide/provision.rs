@@ -396,6 +396,7 @@ fn requested(
         install: None,
         ks_template: None,
         installer: None,
+        addresses: None,
     };
     Ok(Event::DeploymentRequested { deployment: Box::new(deployment) })
 }

@@ -15,6 +15,7 @@ use crate::ids::CommandId;
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(transparent)]
 pub struct Revision(pub u64);
 
@@ -76,6 +77,7 @@ impl<'de> Deserialize<'de> for EventHash {
 
 /// A fact with everything that says where it came from.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct EventRecord {
     /// Its place in the cluster's history.
     pub revision: Revision,

@@ -12,6 +12,7 @@ use crate::node::{FieldChange, Trait};
 
 /// What a rule does.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Action {
     /// What.
     pub op: ActionOperation,
@@ -25,6 +26,7 @@ pub struct Action {
 
 /// What can be done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum ActionOperation {
     /// Give a field a value.

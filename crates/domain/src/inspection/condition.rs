@@ -16,6 +16,7 @@ const PATTERN_BYTES_MAX: usize = 1 << 20;
 
 /// What must be so.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Condition {
     /// Path of what is looked at: `inventory.…` or `node.…`.
     pub field: String,
@@ -34,6 +35,7 @@ pub struct Condition {
 
 /// How many of several values must be so.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Multiple {
     /// One at least.
@@ -45,6 +47,7 @@ pub enum Multiple {
 
 /// How a value is compared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum Operator {
     /// The same.

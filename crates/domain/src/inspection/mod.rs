@@ -35,6 +35,7 @@ const PARTS_MAX: usize = 64;
 
 /// What the caller says of an inspection rule.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct InspectionRuleSpec {
     /// Unique among rules.
     pub name: NodeName,

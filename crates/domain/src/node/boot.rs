@@ -14,6 +14,7 @@ pub const SKIP_BOOT_CHECK: &str = "skip_boot_check";
 
 /// The way in which firmware starts an operating system. The names are Ironic's, and stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum BootMode {
     /// Legacy BIOS: the code in the disk's first sector.

@@ -10,6 +10,7 @@ use crate::Invalid;
 
 /// How a machine gets at what it boots instead of its disk. Names are Ironic's, and stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum BootInterface {
     /// Simulated machines: as their simulation has it.

@@ -17,6 +17,7 @@ const PATH_BYTES_MAX: usize = 255;
 
 /// First-boot configuration, in OpenStack's layout.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ConfigDrive {
     /// `meta_data.json`.
     pub meta_data: JsonMap,
@@ -33,6 +34,7 @@ pub struct ConfigDrive {
 
 /// The content of one or more files. Nova repeats each document for every metadata version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ConfigDriveFile {
     /// Relative to the root of the drive.
     pub paths: Vec<String>,

@@ -16,6 +16,7 @@ const REGISTRY_SCHEME: &str = "oci://";
 
 /// What the container is told beside the disk. Ironic's `instance_info` keys `bootc_…`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct BootcOptions {
     /// Who may log in as root by SSH, in the form of `authorized_keys`; empty adds nobody.
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -30,6 +31,7 @@ pub struct BootcOptions {
 
 /// A root file system that bootc can create.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 #[expect(missing_docs, reason = "the variants are the names of the file systems")]
 pub enum RootFilesystem {
@@ -65,6 +67,7 @@ impl std::str::FromStr for RootFilesystem {
 
 /// Which container a deployment's tag meant when it began.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PinnedContainer {
     /// `host[:port]/repository@sha256:digest`, of the manifest or of the index over several architectures.
     pub reference: String,
@@ -75,6 +78,7 @@ pub struct PinnedContainer {
 
 /// What became of a container that installed itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct InstallReport {
     /// Where it installed itself.
     pub device: String,

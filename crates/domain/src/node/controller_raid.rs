@@ -39,6 +39,7 @@ pub struct VolumeRequest {
 
 /// A volume that exists.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RaidVolume {
     /// Its name.
     pub name: String,
@@ -54,6 +55,7 @@ pub struct RaidVolume {
 
 /// The result of a step that configures RAID controllers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Volumes {
     /// All volumes.
     pub volumes: Vec<RaidVolume>,

@@ -10,6 +10,7 @@ use crate::Invalid;
 
 /// How a deployment gets onto the machine. Names are Ironic's, and stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum DeployInterface {
     /// The agent writes an image.

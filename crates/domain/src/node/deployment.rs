@@ -19,6 +19,7 @@ use crate::{Invalid, Timestamp};
 
 /// A deployment that a node holds or is getting.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Deployment {
     /// Named after the command that asked for it; in a rollout, after that and the node. One that repeats a manifest's keeps the
     /// first half of its id.
@@ -46,6 +47,9 @@ pub struct Deployment {
     /// What the installer said last, since the machine was booted for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub installer: Option<InstallerReport>,
+    /// The addresses from which the deployed system reported in, if it has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub addresses: Option<Vec<std::net::IpAddr>>,
 }
 
 impl Deployment {
@@ -68,6 +72,7 @@ impl Deployment {
 
 /// What is asked for.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct DeploymentSpec {
     /// What goes on the disk; none where the operator's steps see to that.
     pub image: Option<ImageSpec>,
@@ -97,10 +102,14 @@ pub struct DeploymentSpec {
     /// What `anaconda` installs, in the place of an image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub installation: Option<Installation>,
+    /// If set, the deployment ends only when the system has reported in, and fails if it has not after this time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub boot_timeout_seconds: Option<u32>,
 }
 
 /// A kernel and its initial ramdisk.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct KernelAndRamdisk {
     /// URL of the kernel.
     pub kernel: String,
@@ -113,6 +122,7 @@ pub struct KernelAndRamdisk {
 
 /// From where the agent reads the image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum ImageDownloadSource {
     /// From the image cache, prepared and verified chunk by chunk.
@@ -164,6 +174,7 @@ impl FromStr for ImageDownloadSource {
 
 /// Format of an image's content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum DiskFormat {
     /// The disk's bytes as they are.
@@ -209,6 +220,7 @@ impl DiskFormat {
 
 /// Digest algorithms of image checksums.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum HashAlgorithm {
     /// Kept for old checksum files; proves transfer, not origin.
@@ -260,6 +272,7 @@ impl FromStr for HashAlgorithm {
 
 /// How the image is known to be the right one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum ImageChecksum {
     /// The digest itself, lower case hexadecimal.
@@ -278,6 +291,7 @@ pub enum ImageChecksum {
 
 /// An image, checked as far as it can be without reading it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ImageSpec {
     /// `http://`, `https://`, `s3://`, `file://`, `oci://` or `glance://` URL.
     pub source: String,
@@ -489,6 +503,7 @@ fn digest(field: &str, algorithm: HashAlgorithm, value: &str) -> Result<ImageChe
 
 /// What the image cache made of the source.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ResolvedImage {
     /// BLAKE3 of its manifest, hexadecimal.
     pub id: String,
@@ -506,6 +521,7 @@ pub struct ResolvedImage {
 
 /// How the disk was written.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct WriteReport {
     /// Which disk.
     pub device: String,

@@ -17,6 +17,7 @@ const NAME_CHARACTERS_MAX: usize = 255;
 
 /// A machine's firmware.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Firmware {
     /// Settings of the BIOS by name: texts, numbers and truth values.
     #[serde(default, skip_serializing_if = "JsonMap::is_empty")]
@@ -34,6 +35,7 @@ pub struct Firmware {
 
 /// A part of a machine's firmware.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FirmwareComponent {
     /// As its BMC names it.
     pub name: String,

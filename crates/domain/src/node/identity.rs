@@ -43,6 +43,7 @@ const VALUE_BYTES_MAX: usize = 64;
 
 /// A machine's system UUID and serial numbers, in lower case and without placeholders.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct SystemIdentity {
     /// The SMBIOS system UUID.

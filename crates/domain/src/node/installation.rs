@@ -25,6 +25,7 @@ const LEAST_DISK_BYTES: u64 = 4 << 30;
 
 /// What is installed, and by which installer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Installation {
     /// What is installed.
     pub source: InstallSource,
@@ -40,6 +41,7 @@ pub struct Installation {
 
 /// What an installer installs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum InstallSource {
     /// Packages.
@@ -58,6 +60,7 @@ pub enum InstallSource {
 
 /// A kickstart with Jinja in it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum KsTemplate {
     /// The template itself.
@@ -68,6 +71,7 @@ pub enum KsTemplate {
 
 /// How far an installer says that it is. The names of the last three are Ironic's `agent_status`, and stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum InstallerStatus {
     /// It has been given its kickstart, and with it the right to speak.
@@ -95,6 +99,7 @@ impl InstallerStatus {
 
 /// What an installer said last.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct InstallerReport {
     /// How far it is.
     pub status: InstallerStatus,

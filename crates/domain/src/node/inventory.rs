@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// Hardware of a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Inventory {
     /// Such as `x86_64`.
@@ -31,6 +32,7 @@ pub struct Inventory {
 
 /// Facts about a machine that no step depends on. An unknown one is empty or 0.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct InventoryDetails {
     /// The ramdisk's host name, usually from DHCP.
@@ -60,6 +62,7 @@ pub struct InventoryDetails {
 
 /// A PCI device. Ids are hexadecimal, such as `0x10de`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct PciDevice {
     /// Such as `0000:3b:00.0`.
@@ -78,6 +81,7 @@ pub struct PciDevice {
 
 /// A NUMA node.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct NumaNode {
     /// Its number.
@@ -90,6 +94,7 @@ pub struct NumaNode {
 
 /// The switch port at the other end of a link, from LLDP.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Neighbour {
     /// The switch's id, usually a MAC address.
@@ -106,6 +111,7 @@ pub struct Neighbour {
 
 /// The model and speed of a network interface.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct InterfaceDetails {
     /// The interface's name.
@@ -172,6 +178,7 @@ impl Inventory {
 
 /// A block device.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Disk {
     /// Device path, such as `/dev/sda`.
@@ -198,6 +205,7 @@ pub struct Disk {
 
 /// A network interface.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct NetworkInterface {
     /// Kernel name.

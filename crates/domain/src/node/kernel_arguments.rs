@@ -16,6 +16,7 @@ const BYTES_MAX: usize = 1024;
 /// a command at `;`, `||`, `&&` and before a word that begins with `#`. Words that would mean something there are refused, so
 /// that nobody can put commands of his own into the script (Ironic's CVE-2026-46447).
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(transparent)]
 pub struct KernelArguments(String);
 

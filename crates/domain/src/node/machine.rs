@@ -34,6 +34,7 @@ pub struct Machine {
 
 /// A kind of machine. An unknown value is empty.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct MachineModel {
     /// The manufacturer.
@@ -46,6 +47,7 @@ pub struct MachineModel {
 
 /// A machine's overall health. The names are Redfish's, and are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum MachineHealth {
     /// Normal.
     #[serde(rename = "OK")]
@@ -122,6 +124,7 @@ impl Machine {
 
 /// The cause of a change of boot mode or Secure Boot. Operators' requests have events of their own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum BootChangeCause {
     /// The BMC or the agent reported a value other than the recorded one.

@@ -16,6 +16,7 @@ pub(crate) const MANAGEMENT_LIMIT: Duration = Duration::from_secs(300);
 
 /// What the light does by which a machine is found. Names are Ironic's, and stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum IndicatorState {
     /// It is lit.
@@ -51,6 +52,7 @@ impl FromStr for IndicatorState {
 
 /// What can be asked for. Each is safe to repeat. Names are stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "type", content = "data", rename_all = "snake_case")]
 pub enum ManagementChange {
     /// The light is to do this.

@@ -151,6 +151,7 @@ pub struct Node {
 
 /// What is wrong with a machine. Names are Ironic's, and stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum Fault {
     /// Its power could not be changed.
     #[serde(rename = "power failure")]
@@ -269,7 +270,20 @@ impl Node {
     /// Whether an agent is expected on the machine now.
     #[must_use]
     pub fn expects_agent(&self) -> bool {
-        self.current_step().is_some_and(|(plan, ..)| plan.uses_agent())
+        self.current_step().is_some_and(|(plan, _, planned)| {
+            plan.uses_agent() && !matches!(planned.step, Step::WaitForBoot(_))
+        })
+    }
+
+    /// Whether the system of this deployment may have been started, and has not reported in yet.
+    #[must_use]
+    pub fn expects_boot_report(&self, deployment: crate::ids::CommandId) -> bool {
+        let is_started = |(.., planned): (_, _, &PlannedStep)| {
+            matches!(planned.step, Step::BootInstance | Step::BootRamdisk | Step::WaitForBoot(_))
+        };
+        self.deployment.as_ref().is_some_and(|it| {
+            it.id == deployment && it.spec.boot_timeout_seconds.is_some() && it.addresses.is_none()
+        }) && self.current_step().is_some_and(is_started)
     }
 
     /// Whether an installer is expected on the machine now, which is given its kickstart and heard.

@@ -8,6 +8,7 @@ use crate::Invalid;
 
 /// The partitions beside the EFI system partition. Sizes count as Ironic's keys do: its GB are GiB, its MB are MiB.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PartitionLayout {
     /// Size of the root partition; none gives it all that the others leave.
     pub root_gib: Option<u32>,
@@ -19,6 +20,7 @@ pub struct PartitionLayout {
 
 /// A partition with an empty file system, found by its label `ephemeral0`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Ephemeral {
     /// Its size.
     pub size_gib: u32,
@@ -30,6 +32,7 @@ pub struct Ephemeral {
 
 /// A file system that the agent can make.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum EphemeralFormat {
     /// Linux' usual one.

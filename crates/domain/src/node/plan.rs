@@ -20,6 +20,7 @@ use crate::port::MacAddress;
 
 /// Why the steps are done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum PlanKind {
     /// Try the machine's power control.
@@ -66,6 +67,7 @@ impl fmt::Display for PlanKind {
 
 /// How far a step is.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "state", rename_all = "snake_case")]
 pub enum StepStatus {
     /// Not begun.
@@ -103,6 +105,7 @@ pub enum StepStatus {
 
 /// A step and how far it is.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PlannedStep {
     /// What is done.
     pub step: Step,
@@ -133,6 +136,7 @@ impl PlannedStep {
 
 /// Steps in the order in which they are done.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Plan {
     /// Named after the command that caused it.
     pub id: PlanId,
@@ -182,7 +186,9 @@ impl Plan {
             })
             .collect();
         let added = spec.added_steps(own).map(|step| Step::asked_for(step.clone()));
-        steps.extend(added.map(PlannedStep::new));
+        steps.extend(
+            added.chain(spec.boot_timeout_seconds.map(Step::WaitForBoot)).map(PlannedStep::new),
+        );
         Self::sorted(id, PlanKind::Deploy, steps)
     }
 
@@ -392,6 +398,7 @@ pub enum StepReport {
 
 /// What a step found out or did.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "type", content = "data", rename_all = "snake_case")]
 pub enum StepResult {
     /// Nothing to tell.
@@ -433,6 +440,7 @@ pub enum StepResult {
 
 /// What an inspection found, and what hooks and inspection rules made of it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Inspected {
     /// As the agent told it.
     pub inventory: Inventory,
@@ -449,6 +457,7 @@ pub struct Inspected {
 
 /// A device whose content is gone, and how that is known.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ErasedDevice {
     /// Which.
     pub device: String,

@@ -14,6 +14,7 @@ pub(crate) const POWER_CHANGE_LIMIT: Duration = Duration::from_secs(600);
 
 /// What the hardware says.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum PowerState {
     /// Running.
@@ -34,6 +35,7 @@ impl PowerState {
 
 /// Why a power state is another one than before. Names are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum PowerCause {
     /// It was asked for.
@@ -52,6 +54,7 @@ impl PowerCause {
 
 /// What can be asked for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum PowerTarget {
     /// Start it.
@@ -94,6 +97,7 @@ impl fmt::Display for PowerTarget {
 
 /// What a machine boots when it is switched on, this once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum BootOnce {
     /// What the network has for it.

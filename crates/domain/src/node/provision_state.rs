@@ -13,7 +13,8 @@ macro_rules! named {
     ($(#[$doc:meta])* $name:ident, $field:literal { $($(#[$vdoc:meta])* $variant:ident = $text:literal),+ $(,)? }) => {
         $(#[$doc])*
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub enum $name { $($(#[$vdoc])* $variant),+ }
+        #[cfg_attr(test, derive(schemars::JsonSchema))]
+        pub enum $name { $($(#[$vdoc])* #[cfg_attr(test, schemars(rename = $text))] $variant),+ }
 
         impl $name {
             /// All of them, in the order of the table.
@@ -157,6 +158,7 @@ named!(
 
 /// What moves a node: a verb, or how its work goes. Ironic's event names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Trigger {
     /// A user asked.

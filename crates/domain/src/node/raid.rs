@@ -14,6 +14,7 @@ const ARRAYS_MAX: usize = 16;
 
 /// What a machine's disks are to form. The first array is the root device of deployments that name none.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RaidConfig {
     /// In the order in which they are made.
@@ -25,6 +26,7 @@ pub struct RaidConfig {
 
 /// An array to create. Arrays with the same `physical_disks` share them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct LogicalDisk {
     /// Its size.
@@ -41,6 +43,7 @@ pub struct LogicalDisk {
 
 /// Size of an array.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(untagged)]
 pub enum RaidSize {
     /// In GiB.
@@ -51,6 +54,7 @@ pub enum RaidSize {
 
 /// `MAX`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum Max {
     /// The only value.
     #[serde(rename = "MAX")]
@@ -59,6 +63,7 @@ pub enum Max {
 
 /// Who runs an array.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum RaidController {
     /// The Linux kernel.
@@ -68,6 +73,7 @@ pub enum RaidController {
 
 /// How an array spreads data over its disks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum RaidLevel {
     /// In stripes, without redundancy.
     #[serde(rename = "0")]
@@ -117,6 +123,7 @@ impl RaidLevel {
 
 /// An array that a machine's disks form.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RaidArray {
     /// As the agent names it: `/dev/md0`.
     pub device: String,

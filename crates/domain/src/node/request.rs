@@ -20,8 +20,26 @@ impl DeploymentSpec {
     /// could not write as it arrives, or the config drive is too large.
     pub fn check(&self) -> Result<(), Invalid> {
         self.check_content()?;
+        self.check_boot_timeout()?;
         self.check_steps(self.detected_interface())?;
         self.config_drive.as_ref().map_or(Ok(()), ConfigDrive::check)
+    }
+
+    fn check_boot_timeout(&self) -> Result<(), Invalid> {
+        let Some(seconds) = self.boot_timeout_seconds else { return Ok(()) };
+        let refuse =
+            |reason| Err(Invalid::new("boot_timeout_seconds", &seconds.to_string(), reason));
+        let boots_nothing = [DeployInterface::Noop, DeployInterface::Fake]
+            .contains(&self.deploy_interface)
+            || self.request_for(&super::Step::BootInstance).is_some();
+        if boots_nothing {
+            return refuse("is given, but this deployment boots no system");
+        }
+        if (1..=24 * 3600).contains(&seconds) {
+            Ok(())
+        } else {
+            refuse("is not between 1 and 86400")
+        }
     }
 
     /// Whether the request uses something that members below feature level 5 do not know or accept.
@@ -40,6 +58,7 @@ impl DeploymentSpec {
             || self.config_drive.as_ref().is_some_and(|drive| !drive.files.is_empty())
             || self.bootc.as_ref().is_some_and(|options| options.filesystem.is_some())
             || self.boots_local_file()
+            || self.boot_timeout_seconds.is_some()
             || self.deploy_interface == DeployInterface::Fake
             || (self.network_boot.is_some() && self.config_drive.is_some())
     }

@@ -76,6 +76,7 @@ impl UniversalStep {
 /// A step that an operator asks for: a universal one, one that the BMC does ([`FirmwareStep`]), one of the agent's plug-ins, or
 /// one of the interface's own, to be moved or left out.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RequestedStep {
     /// Its name within interface `deploy`; one of another interface has that before it, and a dot.
     pub step: String,

@@ -15,6 +15,7 @@ pub type JsonMap = serde_json::Map<String, Value>;
 
 /// What the caller says of a node. Ironic's fields.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct NodeSpec {
     /// Hardware type.
@@ -152,6 +153,7 @@ impl NodeSpec {
 
 /// One change to the caller's part. Changes of different fields and keys never undo one another.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "field", content = "to", rename_all = "snake_case")]
 pub enum FieldChange {
     /// The name, or none.

@@ -10,6 +10,7 @@ use crate::Invalid;
 
 /// A step of a plan. Stored by name: never rename or reuse one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Step {
     /// Look at the power state with the credentials given.
@@ -42,6 +43,8 @@ pub enum Step {
     TearDownAgent,
     /// Power on into the deployed system.
     BootInstance,
+    /// Wait for at most so many seconds until the deployed system reports in.
+    WaitForBoot(u32),
     /// Boot the machine from the ISO that it is to run from.
     BootRamdisk,
     /// Power off what the last user ran.
@@ -145,6 +148,9 @@ impl Step {
             }
             Self::TearDownAgent => ("deploy", "tear_down_agent", 40, minutes(10), false),
             Self::BootInstance => ("deploy", "boot_instance", 20, minutes(10), false),
+            Self::WaitForBoot(seconds) => {
+                ("deploy", "wait_for_boot", 10, Duration::from_secs((*seconds).into()), false)
+            }
             Self::BootRamdisk => ("deploy", "boot_ramdisk", 100, minutes(10), false),
             Self::TearDown => ("deploy", "tear_down", 100, minutes(10), false),
             Self::EraseDevicesMetadata => {
@@ -329,6 +335,7 @@ impl Step {
                 "the agent to flush the disks and the BMC to power off"
             }
             Self::BootInstance => "the BMC to power on",
+            Self::WaitForBoot(_) => "the deployed system to boot and report in",
             Self::BootRamdisk => "the BMC to insert the ISO and power on",
             Self::TearDown | Self::TearDownInspection => "the BMC to power off",
             Self::EraseDevicesMetadata => "the agent to erase the disks' metadata",

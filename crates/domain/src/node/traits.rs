@@ -15,6 +15,7 @@ const CHARACTERS_MAX: usize = 255;
 
 /// A trait: one of os-traits, such as `HW_CPU_X86_VMX`, or the site's own, which begin with `CUSTOM_`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(transparent)]
 pub struct Trait(String);
 

@@ -58,6 +58,7 @@ pub struct Rollout {
 
 /// The machines of a rollout, chosen when it begins.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RolloutPlan {
     /// Those that take part, in the order of their turns.
     pub nodes: Vec<NodeId>,
@@ -68,6 +69,7 @@ pub struct RolloutPlan {
 
 /// A machine that did not get the deployment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct NotDeployed {
     /// Which.
     pub node: NodeId,
@@ -77,6 +79,7 @@ pub struct NotDeployed {
 
 /// Whether a rollout goes on.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "state", content = "reason", rename_all = "snake_case")]
 pub enum Standing {
     /// Machines begin as others end.

@@ -17,6 +17,7 @@ const HEALTH_LIMIT_SECONDS_MAX: u32 = 24 * 3600;
 
 /// A rollout as asked for. It stays as it is; the machines are chosen once, when it begins.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RolloutSpec {
     /// Unique among rollouts that have not ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -34,6 +35,7 @@ pub struct RolloutSpec {
 
 /// How many machines a rollout may work on at once, and may lose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Limits {
     /// So many must succeed before any other begins. One that fails stops the rollout.
     pub canary: u32,
@@ -51,6 +53,7 @@ impl Default for Limits {
 
 /// How it is known that a machine is well.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct HealthCheck {
     /// Who tells.
     #[serde(flatten)]
@@ -61,6 +64,7 @@ pub struct HealthCheck {
 
 /// Who tells that a machine is well. Names are stored: never rename or reuse one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum HealthCheckKind {
     /// A page of the deployed system, which the node's conductor asks for. `{name}` and `{id}` in it stand for those of the node.

@@ -122,3 +122,32 @@ pub(crate) fn scenario() -> World {
     world.settle();
     world
 }
+
+/// A deployment that ends when its system has reported in.
+pub(crate) fn reported_boot() -> World {
+    use bessemer_domain::node::{DeploymentSpec, Step, StepReport, StepResult};
+
+    let mut world = World::available().upgraded();
+    let spec = DeploymentSpec { boot_timeout_seconds: Some(600), ..crate::world::deployment() };
+    world.verb(ProvisionVerb::Deploy(Box::new(spec))).unwrap();
+    let (node, deployment) = (world.node().id, world.node().deployment.as_ref().unwrap().id);
+    let report = |address: &str| CommandBody::ReportBoot {
+        node,
+        deployment,
+        addresses: vec![address.parse().unwrap()],
+    };
+    world.expect(report("10.0.0.1"));
+    world.begin(Step::WaitForBoot(600));
+    assert!(!world.node().expects_agent(), "the deployed system could pose as the agent");
+    world.expect(report("10.0.0.2"));
+    world.expect(report("10.0.0.3"));
+    world.report(StepReport::Completed(Box::new(StepResult::Done)));
+    world.settle();
+    world
+}
+
+#[test]
+fn only_the_first_report_after_the_boot_counts() {
+    let addresses = reported_boot().node().deployment.as_ref().unwrap().addresses.clone();
+    assert_eq!(addresses, Some(vec!["10.0.0.2".parse().unwrap()]));
+}

@@ -40,7 +40,7 @@ use crate::world::{
 /// A life and the directory that holds it.
 type Life = (&'static str, fn() -> World);
 
-pub(crate) const LIVES: [Life; 22] = [
+pub(crate) const LIVES: [Life; 23] = [
     ("first", life),
     ("rescue", rescued_life),
     ("allocation", allocated_life),
@@ -62,6 +62,7 @@ pub(crate) const LIVES: [Life; 22] = [
     ("deploy_interfaces", every_deploy_interface),
     ("machine", recorded_machine),
     ("bmc_reports", reported_by_bmc),
+    ("reported_boot", crate::extended_deployments::reported_boot),
     ("extended_deployments", crate::extended_deployments::scenario),
 ];
 
@@ -640,7 +641,7 @@ fn reported_by_bmc() -> World {
     world.record(vec![MachineFact::Model(model), MachineFact::Health(MachineHealth::Ok)]);
     world.expect(CommandBody::SyncHealth {
         node: node_id(),
-        conductor: "c1".parse().unwrap(),
+        conductor: ConductorId::try_new("c1").unwrap(),
         incarnation: Incarnation::new(Uuid::from_u128(1)),
         health: MachineHealth::Critical,
     });

@@ -283,6 +283,7 @@ pub(crate) fn deployment() -> DeploymentSpec {
         bootc: None,
         network_boot: None,
         installation: None,
+        boot_timeout_seconds: None,
     }
 }
 
@@ -414,6 +415,7 @@ pub(crate) fn result_of(step: Step) -> StepResult {
         | Step::WriteConfigdrive
         | Step::PrepareInstanceBoot
         | Step::Rescue
+        | Step::WaitForBoot(_)
         | Step::Hold(_)
         | Step::Wait(_) => StepResult::Done,
         Step::PinContainer => StepResult::Pinned(PinnedContainer {

@@ -239,6 +239,7 @@ impl Machine {
             serials: serials.map(|(_, serial)| serial.trim().to_owned()).collect(),
             boot_mode,
             secure_boot: None,
+            is_os_running: None,
         })
     }
 }

@@ -62,7 +62,13 @@ impl Access {
         let mut origin = url(address)?;
         let (root_path, system_in_address) = split_path(origin.path());
         origin.set_path("/");
-        let system_path = system_path.or(system_in_address);
+        // Metal3 passes on whatever path its address has, which may name no system.
+        let names_none = |path: &str| {
+            ["/redfish/v1", "/redfish/v1/Systems"]
+                .iter()
+                .any(|end| path.trim_end_matches('/').ends_with(end))
+        };
+        let system_path = system_path.filter(|path| !names_none(path)).or(system_in_address);
         Ok(Self { origin, root_path, system_path, login, trust: Trust::read(info)? })
     }
 }
@@ -142,6 +148,8 @@ mod tests {
 
     #[test]
     fn an_address_may_name_the_service_root_or_the_system() {
+        let by_metal3 = json!({"redfish_address": "bmc", "redfish_system_id": "/redfish/v1/"});
+        assert_eq!(read(&by_metal3).unwrap().system_path, None);
         for (address, root, system) in [
             ("https://bmc/redfish/v1", "/redfish/v1/", None),
             ("bmc/redfish/v1/Systems/", "/redfish/v1/", None),

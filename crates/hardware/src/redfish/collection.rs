@@ -72,6 +72,9 @@ impl Service {
         for page in self.pages(collection).await? {
             paths.extend(page.links("/Members")?);
         }
+        // NVIDIA's GH200 lists a member twice.
+        let mut seen = std::collections::HashSet::new();
+        paths.retain(|path| seen.insert(path.clone()));
         paths.truncate(MEMBERS_MAX);
         Ok(paths)
     }

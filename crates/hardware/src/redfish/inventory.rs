@@ -73,12 +73,6 @@ pub(super) async fn read(service: &Service, system: &Resource) -> Result<Invento
     if disks.is_empty() {
         disks = simple_disks(service, system).await?;
     }
-    let mut interfaces = ethernet_interfaces(service, system).await?;
-    if interfaces.is_empty() {
-        interfaces = boot_interfaces(service, system).await?;
-    }
-    let mut seen = std::collections::BTreeSet::new();
-    interfaces.retain(|interface| seen.insert(interface.mac_address.clone()));
     Ok(Inventory {
         summary: summarize(service, system, &processors).await?,
         serial: system.label("/SerialNumber"),
@@ -87,8 +81,21 @@ pub(super) async fn read(service: &Service, system: &Resource) -> Result<Invento
         cpu_count: u32::try_from(threads).unwrap_or_default(),
         memory_bytes: ((memory_gib * 1024.0) as u64).saturating_mul(1 << 20),
         disks,
-        interfaces,
+        interfaces: interfaces(service, system).await?,
     })
+}
+
+pub(super) async fn interfaces(
+    service: &Service,
+    system: &Resource,
+) -> Result<Vec<Interface>, HardwareError> {
+    let mut interfaces = ethernet_interfaces(service, system).await?;
+    if interfaces.is_empty() {
+        interfaces = boot_interfaces(service, system).await?;
+    }
+    let mut seen = std::collections::BTreeSet::new();
+    interfaces.retain(|interface| seen.insert(interface.mac_address.clone()));
+    Ok(interfaces)
 }
 
 async fn simple_disks(service: &Service, system: &Resource) -> Result<Vec<Disk>, HardwareError> {

@@ -11,7 +11,7 @@ use super::resource::Resource;
 use super::service::unanswered;
 use super::{Machine, ami, console, dell, firmware, health, inventory, power, storage, update};
 use crate::profile::Profile;
-use crate::{BootDevice, HardwareError, NetworkProtocol, Summary};
+use crate::{BootDevice, HardwareError, Interface, NetworkProtocol, Summary};
 
 /// What a BMC is, and what it offers.
 #[derive(Debug, Clone)]
@@ -54,6 +54,15 @@ impl Machine {
             .get::<TlsInfo>()
             .and_then(TlsInfo::peer_certificate)
             .map(Fingerprint::of))
+    }
+
+    /// The serial number and the network interfaces. Unlike an inventory, they can be read when the storage resources cannot.
+    ///
+    /// # Errors
+    /// [`HardwareError::Bmc`] when the system or its interfaces cannot be read.
+    pub async fn serial_and_interfaces(&self) -> Result<(String, Vec<Interface>), HardwareError> {
+        let system = self.system().await?;
+        Ok((system.label("/SerialNumber"), inventory::interfaces(&self.service, &system).await?))
     }
 
     /// Reads what the BMC offers. Nothing is changed, so an operation may still fail when it is tried.

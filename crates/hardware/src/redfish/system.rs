@@ -27,6 +27,11 @@ impl Machine {
             serials: serials.collect(),
             boot_mode: boot::mode(&self.service, &system).await?,
             secure_boot,
+            is_os_running: system
+                .body
+                .get("BootProgress")
+                .and_then(|it| it["LastState"].as_str())
+                .map(|state| state == "OSRunning"),
         })
     }
 

@@ -153,17 +153,68 @@ impl Mbr {
     /// # Errors
     /// When there is no free entry, or none can say where the partition is.
     pub fn add(&mut self, extent: Extent) -> Result<(), CannotAdd> {
-        let end_sector = extent.end_bytes() / self.unit_bytes;
-        let unaddressable = CannotAdd::Unaddressable { end_sector };
-        let first = u32::try_from(extent.offset_bytes / self.unit_bytes);
-        let count = u32::try_from(extent.size_bytes / self.unit_bytes);
-        let (Ok(first), Ok(count)) = (first, count) else { return Err(unaddressable) };
-
         let free = self.entries().position(|entry| entry[4] == 0).ok_or(CannotAdd::NoFreeEntry)?;
-        let entry = entry_mut(&mut self.sector, free);
+        self.set(free, TYPE_LINUX, extent, 0)
+    }
+
+    /// Whether all four entries are taken.
+    pub fn is_full(&self) -> bool {
+        self.partitions().count() == ENTRY_COUNT
+    }
+
+    /// Adds a logical partition behind all others, with its record at `record_offset_bytes`. The extended partition grows to hold it.
+    /// `last` is the offset and content of the last record in its chain. Returns the sectors to write, in an order in which the table
+    /// is valid after each.
+    ///
+    /// # Errors
+    /// When the last partition on the disk is not an extended one, or no entry can say where the partition is.
+    pub fn add_logical(
+        &mut self,
+        record_offset_bytes: u64,
+        new: Extent,
+        last: Option<(u64, [u8; SECTOR_BYTES])>,
+    ) -> Result<Vec<(u64, [u8; SECTOR_BYTES])>, CannotAdd> {
+        let used = self.entries().enumerate().filter(|(_, entry)| entry[4] != 0);
+        let (index, entry) = used
+            .max_by_key(|(_, entry)| extent(entry, self.unit_bytes).end_bytes())
+            .filter(|(_, entry)| TYPES_EXTENDED.contains(&entry[4]))
+            .ok_or(CannotAdd::NoFreeEntry)?;
+        let (kind, first) = (entry[4], extent(entry, self.unit_bytes).offset_bytes);
+        let until_end =
+            |offset_bytes| Extent { offset_bytes, size_bytes: new.end_bytes() - offset_bytes };
+        self.set(index, kind, until_end(first), 0)?;
+        // The first record of a chain is at the start of the extended partition.
+        let at = if last.is_some() { record_offset_bytes } else { first };
+        let mut record = Self { unit_bytes: self.unit_bytes, sector: [0; SECTOR_BYTES] };
+        record.sector[SECTOR_BYTES - 2..].copy_from_slice(&BOOT_SIGNATURE);
+        record.set(0, TYPE_LINUX, new, at)?;
+        let mut writes = vec![(0, self.sector), (at, record.sector)];
+        if let Some((offset, sector)) = last {
+            record.sector = sector;
+            record.set(1, TYPES_EXTENDED[0], until_end(at), first)?;
+            writes.push((offset, record.sector));
+        }
+        Ok(writes)
+    }
+
+    /// Fills an entry, whose start counts from `base_bytes`.
+    fn set(
+        &mut self,
+        index: usize,
+        kind: u8,
+        extent: Extent,
+        base_bytes: u64,
+    ) -> Result<(), CannotAdd> {
+        let end_sector = extent.end_bytes() / self.unit_bytes;
+        let first = u32::try_from((extent.offset_bytes - base_bytes) / self.unit_bytes);
+        let count = u32::try_from(extent.size_bytes / self.unit_bytes);
+        let (Ok(first), Ok(count)) = (first, count) else {
+            return Err(CannotAdd::Unaddressable { end_sector });
+        };
+        let entry = entry_mut(&mut self.sector, index);
         entry.fill(0);
         entry[1..4].copy_from_slice(&CHS_BEYOND);
-        entry[4] = TYPE_LINUX;
+        entry[4] = kind;
         entry[5..8].copy_from_slice(&CHS_BEYOND);
         entry[8..12].copy_from_slice(&first.to_le_bytes());
         entry[12..16].copy_from_slice(&count.to_le_bytes());

@@ -21,6 +21,7 @@ fn compress(compression: Compression, bytes: &[u8]) -> Vec<u8> {
             encoder.write_all(bytes).unwrap();
             encoder.finish().unwrap()
         }
+        Compression::Lzma => unreachable!("it has no check, and no several streams"),
         Compression::Zstd => zstd::encode_all(bytes, 1).unwrap(),
         Compression::Bzip2 => {
             let mut encoder = bzip2::write::BzEncoder::new(Vec::new(), Default::default());

@@ -49,7 +49,7 @@ impl Settings {
     pub fn read(path: Option<&Path>) -> Result<Self, ConfigError> {
         let (name, text) = match path {
             Some(path) => {
-                let text = std::fs::read_to_string(path)
+                let text = crate::text::read(path)
                     .map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
                 (format!("configuration file {}", path.display()), text)
             }
@@ -76,7 +76,12 @@ pub fn secret(path: &Path) -> Result<Vec<u8>, ConfigError> {
         let file = path.display();
         tracing::warn!(%file, "every user of this host may read the secret; `chmod o= FILE` ends that");
     }
-    Ok(bytes.trim_ascii().to_vec())
+    // A key may be random bytes, which must stay as they are. Only a password in ASCII is taken for UTF-16.
+    let is_utf8 = std::str::from_utf8(&bytes).is_ok() && bytes.starts_with("\u{feff}".as_bytes());
+    let text = crate::text::decode(&bytes)
+        .ok()
+        .filter(|text| is_utf8 || (text.is_ascii() && !bytes.is_ascii()));
+    Ok(text.as_ref().map_or(bytes.as_slice(), String::as_bytes).trim_ascii().to_vec())
 }
 
 #[cfg(test)]

@@ -134,8 +134,9 @@ mod tests {
 
     #[test]
     fn names_are_those_of_udev() {
+        type Files<'a> = &'a [(&'a str, &'a str)];
         let sas = "0000:3b:00.0/host0/port-0:0/expander-0:0";
-        let cases: [(String, &[(&str, &str)], &str); 8] = [
+        let cases: [(String, Files<'_>, &str); 8] = [
             (
                 "0000:00:17.0/ata3/host2/target2:0:0/2:0:0:0/block/sda".into(),
                 &[("../../../../../ata_port/ata3/port_no", "2")],

@@ -36,10 +36,17 @@ struct Preparing {
 }
 
 /// `GET /images`
-pub(super) async fn page(State(dashboard): Shared) -> Html<String> {
+pub(super) async fn page(
+    State(dashboard): Shared,
+    axum::Extension(who): axum::Extension<bessemer_access::Who>,
+) -> Html<String> {
     let sections = sections(&dashboard).await;
     let page = Page { tab: Tab::Images, title: "Images", live: Some("/images/live"), scripts: &[] };
-    Html(page.of(&dashboard.api, &sections).into_string())
+    let main = html! {
+        @for section in &sections { (layout::placed(section)) }
+        @if super::node::may_act(&who) { div.actions { a.button href="/images/add" { "Add an image…" } } }
+    };
+    Html(page.with(&dashboard.api, &main).into_string())
 }
 
 /// `GET /images/live`

@@ -214,6 +214,17 @@ pub(super) fn facts(facts: Vec<(&str, Markup)>) -> Markup {
     }
 }
 
+/// A text field of a form.
+pub(super) fn input(label: &str, name: &str, value: &str, note: &str) -> Markup {
+    html! { label.field { (label) input name=(name) value=(value) autocomplete="off" spellcheck="false"; @if !note.is_empty() { span.note { (note) } } } }
+}
+
+/// The end of a UUID. The start of a version 7 UUID is the time, which many share.
+pub(super) fn short_id(id: impl ToString) -> String {
+    let id = id.to_string();
+    format!("…{}", id.get(id.len().saturating_sub(8)..).unwrap_or_default())
+}
+
 /// Text, or nothing.
 pub(super) fn text(text: &str) -> Markup {
     html! { (text) }

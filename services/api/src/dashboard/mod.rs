@@ -5,6 +5,7 @@
 //! asks for next, so a slow one holds nothing up. What a form asks for goes the way of every other request. With TLS people
 //! sign in, as who they are to the API.
 
+mod add_image;
 mod assets;
 mod chart;
 mod cluster;
@@ -72,6 +73,12 @@ fn routes() -> Vec<Route<Arc<Dashboard>>> {
         GET "/" Read => fleet::page;
         GET "/fleet.json" Read => fleet::snapshot;
         GET "/fleet/live" Read => fleet::live;
+        GET "/enroll" Operate => node::edit::enroll_form;
+        POST "/enroll" Operate => node::edit::enroll;
+        POST "/selection" Operate => node::many::form;
+        POST "/selection/{action}" Operate => node::many::act;
+        GET "/nodes/{node}/edit" Operate => node::edit::form;
+        POST "/nodes/{node}/edit" Operate => node::edit::save;
         GET "/nodes/{node}" Read => node::page;
         GET "/nodes/{node}/live" Read => node::live;
         GET "/nodes/{node}/{action}" Operate => node::form;
@@ -84,6 +91,8 @@ fn routes() -> Vec<Route<Arc<Dashboard>>> {
         GET "/rollouts/{rollout}/live" Read => rollout::one_live;
         POST "/rollouts/{rollout}/{action}" Operate => rollout::act;
         GET "/images" Read => image::page;
+        GET "/images/add" Operate => add_image::form;
+        POST "/images/add" Operate => add_image::add;
         GET "/images/live" Read => image::live;
         GET "/cluster" Read => cluster::page;
         GET "/cluster/live" Read => cluster::live;

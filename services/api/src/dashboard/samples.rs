@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use bessemer_domain::node::{PlanKind, ProvisionState};
-use bessemer_domain::{State, Timestamp};
+use bessemer_domain::node::ProvisionState;
+use bessemer_domain::{Event, EventRecord, Revision, State};
 use bessemer_wire::quantity;
 use maud::{Markup, html};
 use tokio::time::{MissedTickBehavior, interval};
@@ -13,7 +13,6 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::Dashboard;
 use super::chart::{self, Line};
 use super::phase::Phase;
-use crate::operations::api::now;
 
 /// How often a sample is taken.
 const EVERY: Duration = Duration::from_secs(5);
@@ -41,13 +40,12 @@ pub(super) struct Samples {
 pub(super) async fn run(dashboard: Arc<Dashboard>) {
     let mut looks = interval(EVERY);
     looks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-    let mut before = now();
+    let mut seen = dashboard.api.ledger.state().tip().revision;
     loop {
         looks.tick().await;
-        let at = now();
         let commits = dashboard.api.commits.take_latency();
-        let sample = Sample::of(&dashboard.api.ledger.state(), before, commits);
-        before = at;
+        let completed = completed_after(&dashboard, &mut seen);
+        let sample = Sample::of(&dashboard.api.ledger.state(), completed, commits);
         let mut kept = dashboard.samples.lock();
         if kept.len() == KEPT {
             kept.pop_front();
@@ -56,18 +54,44 @@ pub(super) async fn run(dashboard: Arc<Dashboard>) {
     }
 }
 
+/// Counts the deployments that ended well after revision `seen`, and advances it. States alone would miss a node that has moved on.
+fn completed_after(dashboard: &Dashboard, seen: &mut Revision) -> u64 {
+    let (ledger, mut count) = (&dashboard.api.ledger, 0);
+    let tip = ledger.state().tip().revision;
+    while *seen < tip {
+        let batch = ledger.events_after(*seen, 1000).unwrap_or_default();
+        *seen = if batch.is_empty() { tip } else { Revision(seen.0 + batch.len() as u64) };
+        let changes = batch
+            .iter()
+            .filter(|stored| stored.record.windows(ACTIVE.len()).any(|bytes| bytes == ACTIVE));
+        let is_deployed = |record: &EventRecord| {
+            matches!(
+                record.event,
+                Event::ProvisionStateChanged {
+                    from: ProvisionState::Deploying | ProvisionState::WaitCallBack,
+                    ..
+                }
+            )
+        };
+        count += changes
+            .filter_map(|stored| EventRecord::decode(&stored.record).ok())
+            .filter(is_deployed)
+            .count() as u64;
+    }
+    count
+}
+
+/// Only records with this are decoded.
+const ACTIVE: &[u8] = br#""to":"active""#;
+
 impl Sample {
-    fn of(state: &State, before: Timestamp, commits: crate::operations::commit::Latency) -> Self {
-        let mut sample = Self { nodes: Default::default(), completed: 0, commits };
+    fn of(state: &State, completed: u64, commits: crate::operations::commit::Latency) -> Self {
+        let mut sample = Self { nodes: Default::default(), completed, commits };
         for node in state.nodes() {
             let phase = Phase::of(node.provision.state);
             if let Some(place) = Phase::ALL.iter().position(|known| *known == phase) {
                 sample.nodes[place] += 1;
             }
-            let deployed = node.plan.as_ref().is_some_and(|plan| plan.kind == PlanKind::Deploy);
-            let is_new = node.provision.since >= before;
-            sample.completed +=
-                u64::from(node.provision.state == ProvisionState::Active && deployed && is_new);
         }
         sample
     }

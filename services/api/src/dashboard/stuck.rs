@@ -89,7 +89,7 @@ fn board(dashboard: &Dashboard) -> Section {
         html! {
             div.head {
                 h1 { "Waiting" }
-                span.note { (layout::grouped(total as u64)) " nodes wait" }
+                span.note { (layout::grouped(total as u64)) (if total == 1 { " node waits" } else { " nodes wait" }) }
                 @if late > 0 { span.chip.failed { (late) " past half of their time" } }
             }
             section.panel {
@@ -174,17 +174,24 @@ fn advice(state: &ClusterState, node: &Node) -> &'static str {
     }
 }
 
-const fn step_advice(step: &Step) -> &'static str {
+fn step_advice(step: &Step) -> &'static str {
     match step {
         Step::PrepareImage => "See Images: the image cache's log has the source's answers",
-        Step::Deploy | Step::PrepareCleaning | Step::PrepareInspection => {
-            "Look at the machine's console; it is power-cycled when no agent calls"
+        Step::Hold(_) => "Unhold the node when the work on it is done, or abort",
+        Step::Wait(_) => "Nothing: the step ends by itself",
+        Step::WaitForBoot(_) | Step::RunInstaller | Step::TearDownInstaller => {
+            "Look at the machine's console"
+        }
+        Step::PinContainer | Step::PrepareKickstart | Step::RunPlaybook => {
+            "Read the conductor's log"
         }
         Step::WriteImage => "The agent tries its sources until the deadline; look at its rate",
         Step::EraseDevices => "Overwriting takes hours; abort stops it between two pieces",
-        Step::WriteConfigdrive | Step::EraseDevicesMetadata => {
-            "Look at the agent on the machine's console"
+        Step::DeleteVolumes | Step::CreateVolumes => "Look at the BMC's job queue",
+        step if step.boots_agent() => {
+            "Look at the machine's console; it is power-cycled when no agent calls"
         }
+        step if step.waits_for_agent() => "Look at the agent on the machine's console",
         _ => "Read the last error: is the BMC reachable, and its login right?",
     }
 }
@@ -199,5 +206,16 @@ mod tests {
         let mut all = [Bounded(100), Maintenance, Bounded(900), Unbounded];
         all.sort_by_key(|urgency| Reverse(*urgency));
         assert_eq!(all, [Unbounded, Bounded(900), Bounded(100), Maintenance]);
+    }
+
+    #[test]
+    fn a_hold_is_not_blamed_on_the_bmc() {
+        let hold = bessemer_domain::node::RequestedStep {
+            step: "hold".to_owned(),
+            args: Default::default(),
+            priority: 50,
+            limit_seconds: None,
+        };
+        assert!(step_advice(&Step::asked_for(hold)).starts_with("Unhold"));
     }
 }

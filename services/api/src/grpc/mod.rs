@@ -89,6 +89,7 @@ pub(crate) fn routes(api: Arc<Api>, raft: RaftServiceServer) -> Routes {
     let reflection = tonic_reflection::server::Builder::configure()
         .register_encoded_file_descriptor_set(FILE_DESCRIPTOR_SET)
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+        .register_encoded_file_descriptor_set(tonic_types::pb::FILE_DESCRIPTOR_SET)
         .build_v1()
         .expect("the descriptors were encoded by our own build");
     add_services(Routes::new(raft).add_service(reflection), &Arc::new(Grpc(api)))

@@ -112,6 +112,7 @@ impl Api {
             | CommandBody::ResetAgent { .. }
             | CommandBody::RecordMachine { .. }
             | CommandBody::ExtendPlan { .. }
+            | CommandBody::ReportBoot { .. }
             | CommandBody::ReportInstaller { .. } => Ok(()),
             other => Err(self.denied(caller, &format!("the command {}", other.name()))),
         }

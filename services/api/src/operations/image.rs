@@ -69,4 +69,30 @@ impl Api {
     ) -> Result<v1::EvictImageResponse, RelayError> {
         self.image_caches.evict(request).await
     }
+
+    pub(crate) async fn find_local_image(
+        &self,
+        _requester: &Requester,
+        request: v1::FindLocalImageRequest,
+    ) -> Result<v1::FindLocalImageResponse, RelayError> {
+        let answers = self.image_caches.ask_uploads(|mut cache| {
+            let request = request.clone();
+            async move { cache.find_local_image(request).await }
+        });
+        Ok(v1::FindLocalImageResponse {
+            is_readable: answers.await?.iter().all(|it| it.is_readable),
+        })
+    }
+
+    pub(crate) async fn upload_image(
+        &self,
+        _requester: &Requester,
+        request: v1::UploadImageRequest,
+    ) -> Result<v1::UploadImageResponse, RelayError> {
+        let answers = self.image_caches.ask_uploads(|mut cache| {
+            let request = request.clone();
+            async move { cache.upload_image(request).await }
+        });
+        Ok(answers.await?.pop().unwrap_or_default())
+    }
 }

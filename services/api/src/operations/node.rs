@@ -223,6 +223,28 @@ impl Api {
         self.verb("provide_node", requester, request, ProvisionVerb::Provide).await
     }
 
+    pub(crate) async fn make_node_available(
+        &self,
+        requester: &Requester,
+        request: v1::NodeVerbRequest,
+    ) -> Result<v1::Node, Failure> {
+        let (caller, request) = requester.identify("make_node_available", request)?;
+        if request.version != 0 {
+            return Err(bessemer_domain::Invalid::new(
+                "version",
+                &request.version.to_string(),
+                "is not taken by MakeNodeAvailable; leave it out",
+            )
+            .into());
+        }
+        let node = self
+            .mutate(caller, &request.node, Freshness::Any, |_, node| {
+                Ok(CommandBody::MakeAvailable { node })
+            })
+            .await?;
+        self.committed_node(node)
+    }
+
     pub(crate) async fn deploy_node(
         &self,
         requester: &Requester,

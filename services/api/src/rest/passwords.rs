@@ -33,8 +33,8 @@ impl Passwords {
     /// # Errors
     /// What is wrong with the file.
     pub(super) fn open(file: &Path) -> Result<Self, String> {
-        let text =
-            std::fs::read_to_string(file).map_err(|error| format!("cannot be read: {error}"))?;
+        let text = bessemer_runtime::text::read(file)
+            .map_err(|error| format!("cannot be read: {error}"))?;
         check_file(&text)?;
         Ok(Self {
             file: file.to_owned(),
@@ -72,13 +72,15 @@ impl Passwords {
 
     /// The hash of a user's password. Read each time, so that who is taken out of the file is out at once.
     async fn hash(&self, user: &str) -> Option<String> {
-        let text = tokio::fs::read_to_string(&self.file)
+        let text = tokio::fs::read(&self.file)
             .await
+            .and_then(|bytes| bessemer_runtime::text::decode(&bytes))
             .inspect_err(|error| {
                 tracing::error!(file = %self.file.display(), %error, "htpasswd file cannot be read");
             })
             .ok()?;
-        let mut entries = text.lines().filter_map(|line| line.trim().split_once(':'));
+        let mut entries =
+            bessemer_runtime::text::entries(&text).filter_map(|(_, line)| line.split_once(':'));
         entries.find(|(name, _)| *name == user).map(|(_, hash)| hash.to_owned())
     }
 
@@ -104,7 +106,7 @@ impl Passwords {
 
 /// Every line is a user and a bcrypt hash, as Ironic wants them.
 fn check_file(text: &str) -> Result<(), String> {
-    let lines = text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty());
+    let lines = bessemer_runtime::text::entries(text);
     let mut users = 0;
     for (number, line) in lines {
         users += 1;
@@ -112,7 +114,7 @@ fn check_file(text: &str) -> Result<(), String> {
         if !hash.is_some_and(|it| it.len() == 60 && it.starts_with("$2")) {
             return Err(format!(
                 "has no user with a bcrypt hash in line {}; `htpasswd -nB USER` makes one",
-                number + 1
+                number
             ));
         }
     }

@@ -8,6 +8,7 @@ use bessemer_domain::rendezvous::preference;
 use bessemer_proto::v1;
 use bessemer_proto::v1::image_service_client::ImageServiceClient;
 use bessemer_proto::v1::image_source_service_client::ImageSourceServiceClient;
+use bessemer_proto::v1::image_upload_service_client::ImageUploadServiceClient;
 use bessemer_proto::v1::prepare_image_response::Update;
 use bessemer_runtime::tls::Transport;
 use bessemer_wire::Failure;
@@ -193,6 +194,25 @@ impl ImageCaches {
         Ok(evicted.await?.into_iter().next().unwrap_or_default())
     }
 
+    /// Sends an upload's request to every cache, and returns the answers of those that are up.
+    pub(crate) async fn ask_uploads<T, Fut>(
+        &self,
+        call: impl Fn(ImageUploadServiceClient<Channel>) -> Fut,
+    ) -> Result<Vec<T>, RelayError>
+    where
+        Fut: Future<Output = Result<Response<T>, Status>>,
+    {
+        let answers = join_all(
+            self.channels
+                .iter()
+                .map(|channel| call(ImageUploadServiceClient::new(channel.clone()))),
+        )
+        .await;
+        Ok(self.reachable(
+            answers.into_iter().map(|answer| answer.map(Response::into_inner)).collect(),
+        )?)
+    }
+
     /// The answer of the first cache that can be reached, of those that are to be asked for an image of `source`.
     async fn ask_first<T, F, Fut>(&self, source: &str, call: F) -> Result<T, Status>
     where
@@ -234,9 +254,13 @@ impl ImageCaches {
         F: Fn(ImageServiceClient<Channel>) -> Fut,
         Fut: Future<Output = Result<Response<T>, Status>>,
     {
+        self.reachable(self.ask_each(call).await)
+    }
+
+    fn reachable<T>(&self, all: Vec<Result<T, Status>>) -> Result<Vec<T>, Status> {
         let mut last = "none is configured".to_owned();
         let mut answers = Vec::new();
-        for answer in self.ask_each(call).await {
+        for answer in all {
             match answer {
                 Ok(answer) => answers.push(answer),
                 Err(status) if status.code() == Code::Unavailable => {

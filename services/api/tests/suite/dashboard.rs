@@ -351,3 +351,79 @@ async fn events_are_found_by_what_is_known_of_them_page_by_page() {
     assert_eq!(first["event"]["type"], "node.created");
     running.stop().await;
 }
+
+#[tokio::test]
+async fn a_node_is_enrolled_and_edited_without_its_password_being_shown() {
+    let dir = tempfile::tempdir().unwrap();
+    let running = Running::with_conductor(dir.path()).await;
+    let mut fields = vec![
+        ("name", "m1"),
+        ("driver", "redfish"),
+        ("address", "10.0.7.1"),
+        ("username", "root"),
+        ("password", "hunter2"),
+        ("mac_addresses", "wrong"),
+    ];
+    let refused = running.submit("/enroll", &running.dashboard, &fields).await;
+    assert_eq!(refused.status(), 400);
+    let page = refused.text().await.unwrap();
+    assert!(page.contains("10.0.7.1") && !page.contains("hunter2"), "{page}");
+    fields.pop();
+    // The node is created, but the conductor has no `redfish` to verify it with.
+    assert_eq!(running.submit("/enroll", &running.dashboard, &fields).await.status(), 409);
+    assert_eq!(
+        running
+            .submit("/enroll", &running.dashboard, &[("name", "m2"), ("driver", "fake")])
+            .await
+            .status(),
+        303
+    );
+    assert_eq!(running.get("m2").await.status.unwrap().provision_state, "verifying");
+    assert!(!running.page("/nodes/m1/edit").await.1.contains("hunter2"));
+
+    let edit =
+        [("name", "m1"), ("address", "10.0.7.1"), ("username", "root"), ("resource_class", "gold")];
+    let saved = running.submit("/nodes/m1/edit", &running.dashboard, &edit).await;
+    assert_eq!(saved.status(), 303, "{}", saved.text().await.unwrap());
+    let spec = running.get("m1").await.spec.unwrap();
+    assert!(
+        spec.resource_class == "gold"
+            && spec.driver_info.unwrap().fields.contains_key("redfish_password")
+    );
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_selection_is_acted_on_and_the_table_is_sorted_and_paged() {
+    let dir = tempfile::tempdir().unwrap();
+    let running = Running::with_conductor(dir.path()).await;
+    for number in 0..101 {
+        running.create(&format!("m{number:03}")).await;
+    }
+    for (query, shown) in [("page=1", ">m100<"), ("page=9&sort=-name", ">m000<")] {
+        let (_, page) = running.page(&format!("/?{query}")).await;
+        assert!(
+            page.contains("101 to 101 of 101 nodes")
+                && page.contains(shown)
+                && !page.contains(">m050<"),
+            "{page}"
+        );
+    }
+
+    running.make_available("m000").await;
+    let chosen = [("action", "provide"), ("node", "m000"), ("node", "m001")];
+    let asked =
+        running.submit("/selection", &running.dashboard, &chosen).await.text().await.unwrap();
+    assert!(asked.contains("Provide 2 nodes?") && asked.contains("m000, m001"), "{asked}");
+    let fields =
+        [("nodes", "m000,m001"), ("image", "http://h/a.raw"), ("checksum", &"0".repeat(64))];
+    let done = running
+        .submit("/selection/deploy", &running.dashboard, &fields)
+        .await
+        .text()
+        .await
+        .unwrap();
+    assert!(done.contains("1 of 2 refused") && done.contains(">m001<"), "{done}");
+    assert_eq!(running.get("m000").await.status.unwrap().provision_state, "deploying");
+    running.stop().await;
+}

@@ -125,3 +125,29 @@ async fn a_node_that_cannot_be_made_is_refused_by_its_field() {
     assert_eq!(api.revision().await, revision);
     api.stop().await;
 }
+
+/// Without it, grpcurl cannot show an error's reason.
+#[tokio::test]
+async fn reflection_resolves_the_details_of_errors() {
+    use tonic_reflection::pb::v1::ServerReflectionRequest;
+    use tonic_reflection::pb::v1::server_reflection_client::ServerReflectionClient;
+    use tonic_reflection::pb::v1::server_reflection_request::MessageRequest;
+    use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
+
+    let dir = tempfile::tempdir().unwrap();
+    let running = Running::start(dir.path()).await;
+    let symbol = MessageRequest::FileContainingSymbol("google.rpc.ErrorInfo".to_owned());
+    let requests = futures::stream::iter([ServerReflectionRequest {
+        host: String::new(),
+        message_request: Some(symbol),
+    }]);
+    let mut answers = ServerReflectionClient::new(running.channel())
+        .server_reflection_info(requests)
+        .await
+        .unwrap()
+        .into_inner();
+    let answer = answers.message().await.unwrap().unwrap().message_response;
+    assert!(matches!(answer, Some(MessageResponse::FileDescriptorResponse(_))), "{answer:?}");
+    drop(answers);
+    running.stop().await;
+}

@@ -82,7 +82,7 @@ pub(crate) async fn render(
         let line = text[..at].matches('\n').count() + 1;
         return Err(format!("line {line}: %ksappend is not taken; use %include"));
     }
-    text.push_str(&conclusion(node, deployment, &heartbeat_url, token)?);
+    text.push_str(&conclusion(node, deployment, base, &heartbeat_url, token)?);
     Ok(text)
 }
 
@@ -129,6 +129,7 @@ fn variables(
 fn conclusion(
     node: &Node,
     deployment: &Deployment,
+    base: &str,
     heartbeat_url: &str,
     token: &str,
 ) -> Result<String, String> {
@@ -140,7 +141,7 @@ fn conclusion(
     };
     let disk = kickstart_disk(&deployment.spec.root_device).map_err(|it| it.to_string())?;
     let disk = disk.map_or_else(String::new, |disk| format!("ignoredisk --only-use={disk}\n"));
-    let seed = seed(node)?;
+    let seed = seed(node, base)?;
     Ok(format!(
         "\n# Bessemer's own. The machine is switched off when all is written, and on again for its own system.\n\
          {disk}poweroff\n\
@@ -155,8 +156,8 @@ fn conclusion(
 }
 
 /// Puts the config drive where cloud-init finds it; there is no agent to write it.
-fn seed(node: &Node) -> Result<String, String> {
-    let Some(drive) = config_drive_files(node) else { return Ok(String::new()) };
+fn seed(node: &Node, base: &str) -> Result<String, String> {
+    let Some(drive) = config_drive_files(node, Some(base)) else { return Ok(String::new()) };
     let mut script = "\n%post\numask 077\n".to_owned();
     let files = drive?;
     let mut written: HashMap<&[u8], String> = HashMap::new();

@@ -29,6 +29,9 @@ use crate::replica::Replica;
 /// The ISO among the files of the deploy ramdisk.
 pub(super) const NAME: &str = "bessemer-ramdisk.iso";
 
+/// In place of a node, for the ISO that has only the site's settings.
+pub(super) const SITE: &str = "site";
+
 /// How the file begins that is replaced.
 const MARK: &[u8] = b"# bessemer: the network of this machine";
 
@@ -72,27 +75,31 @@ impl Isos {
 
     fn file_of(&self, name: &str) -> Option<NodeFile> {
         let name = name.strip_suffix(".iso")?;
-        let (id, secret): (NodeId, Option<Uuid>) = match name.split_once('_') {
-            Some((id, secret)) => (id.parse().ok()?, Some(secret.parse().ok()?)),
-            None => (name.parse().ok()?, None),
+        let (prefix, network, token) = if name == SITE {
+            (String::new(), None, None)
+        } else {
+            let (id, secret): (NodeId, Option<Uuid>) = match name.split_once('_') {
+                Some((id, secret)) => (id.parse().ok()?, Some(secret.parse().ok()?)),
+                None => (name.parse().ok()?, None),
+            };
+            let state = self.replica.state();
+            let node = state.node(id)?;
+            let token = secret.map(|secret| ("token", format!("{id}.{}", secret.simple())));
+            (
+                self.ramdisk.prefix_for(node, None).ok()?,
+                StaticNetwork::read(&node.spec.network_data).ok()?,
+                token,
+            )
         };
-        let state = self.replica.state();
-        let node = state.node(id)?;
-        let network = StaticNetwork::read(&node.spec.network_data).ok()?;
-        let prefix = self.ramdisk.prefix_for(node, None).ok()?;
         let site = self.ramdisk.site_settings(&prefix);
-        if network.is_none() && secret.is_none() && site.is_empty() {
-            return None;
-        }
         let mut text = network.as_ref().map(ToString::to_string).unwrap_or_default();
-        let token = secret.map(|secret| ("token", format!("{id}.{}", secret.simple())));
         let time = ("time", super::unix_minute().to_string());
         for (key, value) in site.into_iter().chain(token).chain([time]) {
             let line = format!("{key} {value}\n");
             if text.len() + line.len() <= StaticNetwork::BYTES_MAX {
                 text.push_str(&line);
             } else {
-                tracing::warn!(node.id = %id, key, "network_data leaves no room for a setting in the deploy ISO");
+                tracing::warn!(key, "network_data leaves no room for a setting in the deploy ISO");
             }
         }
         let mut content = text.into_bytes();

@@ -100,7 +100,12 @@ impl DeployRamdisk {
 
     /// Where the deploy ISO is found by those who reach this conductor at `url`; none when the directory had none at the start.
     pub(crate) fn iso_url(&self, url: &str) -> Option<String> {
-        self.has_iso.then(|| format!("{url}{FILES}/{}", iso::NAME))
+        let path = if self.site_settings("").is_empty() {
+            format!("{FILES}/{}", iso::NAME)
+        } else {
+            format!("/v1/deploy-isos/{}.iso", iso::SITE)
+        };
+        self.has_iso.then(|| format!("{url}{path}"))
     }
 
     /// The settings that a generic ramdisk needs to reach this site. One with built-in URLs, or from another builder, gets none.

@@ -155,8 +155,16 @@ async fn bring_up(
                 pass_expired(&mut events, &mut cursor, stream.keeps_since());
             }
             Next::Publish => {
+                let name = match subject {
+                    Subject::Node(id) => context
+                        .replica
+                        .look(|state| Some(state.node(*id)?.name.as_ref()?.to_string())),
+                    _ => None,
+                };
                 for event in events.drain(..) {
-                    cursor = stream.publish(cluster_id, subject, &event, cursor).await?;
+                    cursor = stream
+                        .publish(cluster_id, subject, name.as_deref(), &event, cursor)
+                        .await?;
                 }
             }
         }

@@ -31,6 +31,7 @@ const REVISION_HEADER: &str = "Bessemer-Revision";
 
 /// The event's place in the hash chain, hexadecimal.
 const HASH_HEADER: &str = "Bessemer-Hash";
+const NAME_HEADER: &str = "Bessemer-Node-Name";
 
 /// JetStream drops a message whose id it saw within this time, even if the first one was deleted since. The expected
 /// sequence already keeps doubles out, so the shortest time that spares a resend is enough.
@@ -206,6 +207,7 @@ impl EventStream {
         &self,
         cluster_id: ClusterId,
         subject: &Subject,
+        node_name: Option<&str>,
         message: &Message,
         cursor: Cursor,
     ) -> Result<Cursor, PublishError> {
@@ -215,6 +217,8 @@ impl EventStream {
             .header(SEQUENCE_HEADER, message.sequence.to_string().as_str())
             .header(REVISION_HEADER, message.revision.to_string().as_str())
             .header(HASH_HEADER, message.hash.as_str());
+        let headers =
+            node_name.into_iter().fold(headers, |headers, name| headers.header(NAME_HEADER, name));
         let whole = headers.clone().payload(message.record.clone());
         let outcome = match self.send(subject, whole).await {
             Err(error) if error.kind() == PublishErrorKind::MaxPayloadExceeded => {

@@ -111,8 +111,15 @@ async fn hold_sessions(
     hello: AgentHello,
     commands: Option<Commands>,
 ) {
-    let mut sessions =
-        Sessions::new(PythonAgent { replica: context.replica.clone(), node, commands }, 0);
+    let mut sessions = Sessions::new(
+        PythonAgent {
+            http_url: context.http_url.clone(),
+            replica: context.replica.clone(),
+            node,
+            commands,
+        },
+        0,
+    );
     let digest = hex::encode(Sha256::digest(&hello.token));
     let recorded_inventory = |state: &State| {
         let node = state.node(node)?;
@@ -181,6 +188,7 @@ fn offered_step(step: &Value) -> Option<OfferedStep> {
 
 /// An ironic-python-agent, as the session has it.
 struct PythonAgent {
+    http_url: Option<String>,
     replica: Replica,
     node: NodeId,
     /// None before it has said where it takes them.
@@ -201,11 +209,11 @@ impl Agent for PythonAgent {
         let step = step_of(wanted.task.as_ref());
         tracing::info!(node.id = %self.node, task.id = wanted.task_id, step, "told to ironic-python-agent");
         let (replica, node, commands) = (self.replica.clone(), self.node, self.commands.clone());
-        let task = wanted.task;
+        let (task, http_url) = (wanted.task, self.http_url.clone());
         let work = tokio::spawn(async move {
             let message = "ironic-python-agent has not said yet where it takes commands".to_owned();
             let commands = commands.ok_or(Refusal { reason: "AGENT_SILENT", message })?;
-            work::perform(&replica, node, &commands, task).await
+            work::perform(&replica, http_url.as_deref(), node, &commands, task).await
         });
         Commanded { task_id: wanted.task_id, step, work }
     }

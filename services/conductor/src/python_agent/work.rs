@@ -61,6 +61,7 @@ pub(super) fn node_and_ports(replica: &Replica, node: NodeId) -> Value {
 /// Has the agent do a task.
 pub(super) async fn perform(
     replica: &Replica,
+    http_url: Option<&str>,
     node: NodeId,
     commands: &Commands,
     task: Option<Task>,
@@ -68,8 +69,7 @@ pub(super) async fn perform(
     let done = match task {
         Some(Task::WriteImage(task)) => {
             let image = image_info(replica, node, &task)?;
-            let params =
-                json!({ "image_info": image, "configdrive": config_drive(replica, node)? });
+            let params = json!({ "image_info": image, "configdrive": config_drive(replica, http_url, node)? });
             let began = Instant::now();
             let response = commands.run("standby.prepare_image", params).await?;
             Done::WriteImage(written(replica, node, &response, began))
@@ -115,7 +115,7 @@ pub(super) async fn perform(
                     .is_some_and(|plan| plan.kind == PlanKind::Deploy)
             });
             let result = if deploys {
-                deploy_step(replica, node, commands, &task.step, args).await?["deploy_result"]
+                deploy_step(replica, http_url, node, commands, &task.step, args).await?["deploy_result"]
                     .take()
             } else {
                 step(replica, node, commands, &task.step, args).await?["clean_result"].take()
@@ -150,6 +150,7 @@ async fn step(
 /// An in-band deploy step. It gets the node's `instance_info`, from which such steps read their image.
 async fn deploy_step(
     replica: &Replica,
+    http_url: Option<&str>,
     node: NodeId,
     commands: &Commands,
     name: &str,
@@ -158,7 +159,7 @@ async fn deploy_step(
     let mut params = node_and_ports(replica, node);
     params["node"]["instance_info"] =
         replica.look(|state| state.node(node).map(instance_info).unwrap_or_default()).into();
-    params["node"]["instance_info"]["configdrive"] = config_drive(replica, node)?.into();
+    params["node"]["instance_info"]["configdrive"] = config_drive(replica, http_url, node)?.into();
     params["step"] = json!({ "interface": "deploy", "step": name, "args": args, "priority": 1 });
     Ok(commands.run("deploy.execute_deploy_step", params).await?)
 }
@@ -239,10 +240,19 @@ fn deployment(replica: &Replica, node: NodeId) -> Result<Deployment, Refusal> {
 }
 
 /// The deployment's config drive as Ironic sends it: an ISO, gzipped and in base64.
-fn config_drive(replica: &Replica, node: NodeId) -> Result<Option<String>, Refusal> {
+fn config_drive(
+    replica: &Replica,
+    http_url: Option<&str>,
+    node: NodeId,
+) -> Result<Option<String>, Refusal> {
     let failed = |message| Refusal { reason: "CONFIG_DRIVE", message };
     let node = replica.look(|state| state.node(node).cloned());
-    let Some(iso) = node.as_ref().and_then(config_drive_iso).transpose().map_err(failed)? else {
+    let Some(iso) = node
+        .as_ref()
+        .and_then(|node| config_drive_iso(node, http_url))
+        .transpose()
+        .map_err(failed)?
+    else {
         return Ok(None);
     };
     let mut encoder = GzEncoder::new(Vec::new(), Compression::default());

@@ -23,7 +23,9 @@ pub(super) async fn write(
 ) -> Result<StepResult, Failure> {
     let node = node_of(context, job)?;
     let deployment = deployment_of(context, job)?;
-    let Some(iso) = config_drive_iso(&node) else { return Ok(StepResult::Done) };
+    let Some(iso) = config_drive_iso(&node, context.http_url.as_deref()) else {
+        return Ok(StepResult::Done);
+    };
     let iso = iso.map_err(|message| Failure::new("CONFIG_DRIVE", message))?;
     let task = WriteConfigDriveTask {
         iso,
@@ -37,15 +39,27 @@ pub(super) async fn write(
 }
 
 /// The config drive of the node's deployment, if it has one: the same bytes each time.
-pub(crate) fn config_drive_iso(node: &Node) -> Option<Result<Vec<u8>, String>> {
-    let files = config_drive_files(node)?;
+pub(crate) fn config_drive_iso(
+    node: &Node,
+    http_url: Option<&str>,
+) -> Option<Result<Vec<u8>, String>> {
+    let files = config_drive_files(node, http_url)?;
     Some(files.and_then(|files| build_volume(&files).map_err(|error| error.to_string())))
 }
 
 /// The files of that drive.
-pub(crate) fn config_drive_files(node: &Node) -> Option<Result<Files, String>> {
+pub(crate) fn config_drive_files(
+    node: &Node,
+    http_url: Option<&str>,
+) -> Option<Result<Files, String>> {
     let deployment = node.deployment.as_ref()?;
-    Some(files_of(&node.label(), deployment.id, deployment.spec.config_drive.as_ref()?))
+    let files = files_of(&node.label(), deployment.id, deployment.spec.config_drive.as_ref()?);
+    Some(files.and_then(|mut files| {
+        if let Some(url) = http_url.filter(|_| deployment.spec.boot_timeout_seconds.is_some()) {
+            crate::boot_report::add_to(&mut files, url, node.id, deployment.id)?;
+        }
+        Ok(files)
+    }))
 }
 
 /// A complete volume keeps its files as they are, unless its metadata lacks the `uuid` that cloud-init requires.

@@ -67,10 +67,13 @@ async fn template(
     match (&installation.ks_template, &context.anaconda.ks_template) {
         (Some(KsTemplate::Text(text)), _) => Ok(text.clone()),
         (Some(KsTemplate::Url(url)), _) => job.persist(async || fetch(url).await).await,
-        (None, Some(path)) => tokio::fs::read_to_string(path).await.map_err(|error| {
-            let message = format!("anaconda.ks_template {}: {error}", path.display());
-            Failure::new("KICKSTART_NOT_FOUND", message)
-        }),
+        (None, Some(path)) => tokio::fs::read(path)
+            .await
+            .and_then(|bytes| bessemer_runtime::text::decode(&bytes))
+            .map_err(|error| {
+                let message = format!("anaconda.ks_template {}: {error}", path.display());
+                Failure::new("KICKSTART_NOT_FOUND", message)
+            }),
         (None, None) => Ok(kickstart::DEFAULT_TEMPLATE.to_owned()),
     }
 }

@@ -10,6 +10,7 @@ mod config_drive;
 mod container;
 mod disks;
 mod firmware;
+mod first_boot;
 mod hardware;
 mod image;
 mod inspection;
@@ -267,6 +268,7 @@ async fn perform(context: &Context, job: &Job, resume: bool) -> Result<StepResul
             agent_task::sync(context, job, resume).await?;
             hardware::power_off(context, job).await
         }
+        Step::WaitForBoot(seconds) => first_boot::wait(context, job, *seconds).await,
         Step::BootRamdisk => ramdisk::boot(context, job).await,
         Step::TearDown => ramdisk::tear_down(context, job).await,
         Step::TearDownInspection | Step::TearDownRescue | Step::PowerOff(_) => {

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use bessemer_image::digest::Algorithm;
 use bessemer_image::disk::{Disk, DiskError};
-use bessemer_image::format::{self, Content, DiskFormat, PROBE_BYTES};
+use bessemer_image::format::{self, DiskFormat, PROBE_BYTES};
 use bessemer_image::pack::{Packed, RawSource};
 
 use super::confine::{bound_cpu_time, confine};
@@ -134,14 +134,11 @@ impl<'a> Decoding<'a> {
 
     fn run(self) -> Result<Said, PrepareError> {
         let start = self.source.start(PROBE_BYTES).map_err(|error| unreadable(self.job, &error))?;
-        let compression = match format::probe(&start) {
-            Content::Compressed(compression) => Some(compression),
-            _ => None,
-        };
+        let wrapper = Some(format::probe(&start)).filter(|content| content.is_wrapper());
         match &self.target {
             Target::Output { output, given } => {
-                let (packed, format) = match compression {
-                    Some(compression) => self.convert_compressed(output, *given, compression)?,
+                let (packed, format) = match wrapper {
+                    Some(wrapper) => self.convert_compressed(output, *given, wrapper)?,
                     None => self.convert(output, *given, &start)?,
                 };
                 Ok(Said::Converted {
@@ -151,9 +148,9 @@ impl<'a> Decoding<'a> {
                 })
             }
             Target::Pack { pack, format } => {
-                let repaired = match compression {
-                    Some(compression) => {
-                        let image = self.expand_whole(compression)?;
+                let repaired = match wrapper {
+                    Some(wrapper) => {
+                        let image = self.expand_whole(wrapper)?;
                         self.repair(pack, *format, &image)?
                     }
                     None => self.repair(pack, *format, &self.source)?,

@@ -1,16 +1,16 @@
-//! Sources that are compressed as a whole: unpacked while they are read.
+//! Sources that are compressed as a whole or in an archive: unpacked while they are read.
 //!
 //! A raw image inside is converted as it comes out. An image of another format is read at random,
 //! so what comes out is kept in a file without a name for as long as the conversion takes.
 
 use std::io::{self, Cursor, Read};
+use std::sync::Arc;
 use std::thread;
 
-use bessemer_image::SequentialReader;
-use bessemer_image::compression::Compression;
 use bessemer_image::digest::Algorithm;
-use bessemer_image::format::{DiskFormat, PROBE_BYTES};
+use bessemer_image::format::{Content, DiskFormat, PROBE_BYTES, probe};
 use bessemer_image::pack::{Packed, SequentialSource};
+use bessemer_image::{SequentialReader, archive};
 
 use super::child::Decoding;
 use super::growing::GrowingFile;
@@ -41,10 +41,10 @@ impl Decoding<'_> {
         &self,
         output: &Output,
         given: Option<Algorithm>,
-        compression: Compression,
+        wrapper: Content,
     ) -> Result<(Packed, DiskFormat), PrepareError> {
-        let failed = |error| self.not_unpacked(compression, &error);
-        let mut inside = self.unpack(compression).map_err(failed)?;
+        let failed = |error| self.not_unpacked(wrapper, &error);
+        let (mut inside, is_archive) = self.unpack(wrapper).map_err(failed)?;
         let mut start = Vec::new();
         inside.by_ref().take(PROBE_BYTES as u64).read_to_end(&mut start).map_err(failed)?;
         let format = self.format(&start)?;
@@ -56,9 +56,12 @@ impl Decoding<'_> {
         } else {
             let expanded = self.expanded()?;
             let (unpacked, packed) = thread::scope(|scope| {
-                let unpacking = scope.spawn(|| self.expand(inside, compression, &expanded));
+                let unpacking = scope.spawn(|| self.expand(inside, wrapper, &expanded));
                 let packed = self.convert_disk(output, raw_algorithm, format, &expanded);
-                expanded.abandon();
+                // Only its end shows whether an archive has a second disk.
+                if packed.is_err() || !is_archive {
+                    expanded.abandon();
+                }
                 (unpacking.join().map_err(|_| PrepareError::Lost), packed)
             });
             // A source that does not unpack explains an image that cannot be read.
@@ -69,20 +72,32 @@ impl Decoding<'_> {
     }
 
     /// The image inside a compressed source.
-    pub(super) fn expand_whole(
-        &self,
-        compression: Compression,
-    ) -> Result<GrowingFile, PrepareError> {
-        let inside =
-            self.unpack(compression).map_err(|error| self.not_unpacked(compression, &error))?;
+    pub(super) fn expand_whole(&self, wrapper: Content) -> Result<GrowingFile, PrepareError> {
+        let (inside, _) =
+            self.unpack(wrapper).map_err(|error| self.not_unpacked(wrapper, &error))?;
         let expanded = self.expanded()?;
-        self.expand(inside, compression, &expanded)?;
+        self.expand(inside, wrapper, &expanded)?;
         Ok(expanded)
     }
 
-    fn unpack(&self, compression: Compression) -> io::Result<impl Read + Send + '_> {
-        let reader = compression.decompress(SequentialReader::new(&*self.source))?;
-        Ok(Bounded { reader, rest_bytes: self.job.max_image_bytes })
+    /// The image inside, and whether it is in an archive.
+    fn unpack(&self, wrapper: Content) -> io::Result<(impl Read + Send, bool)> {
+        let (source, rest_bytes) = (Arc::clone(&self.source), self.job.max_image_bytes);
+        let mut outer: Box<dyn Read + Send> = match wrapper {
+            Content::Compressed(compression) => {
+                compression.decompress(SequentialReader::new(source))?
+            }
+            _ if wrapper == Content::ZIP => Box::new(archive::disk_in_zip(source)),
+            _ => Box::new(SequentialReader::new(source)),
+        };
+        let mut start = Vec::new();
+        outer.by_ref().take(PROBE_BYTES as u64).read_to_end(&mut start)?;
+        let is_tar = probe(&start) == Content::TAR;
+        let mut reader: Box<dyn Read + Send> = Box::new(Cursor::new(start).chain(outer));
+        if is_tar {
+            reader = Box::new(archive::disk_in_tar(Bounded { reader, rest_bytes }));
+        }
+        Ok((Bounded { reader, rest_bytes }, is_tar || wrapper == Content::ZIP))
     }
 
     fn expanded(&self) -> Result<GrowingFile, PrepareError> {
@@ -96,7 +111,7 @@ impl Decoding<'_> {
     fn expand(
         &self,
         mut inside: impl Read,
-        compression: Compression,
+        wrapper: Content,
         expanded: &GrowingFile,
     ) -> Result<(), PrepareError> {
         let mut piece = vec![0; PIECE_BYTES];
@@ -111,25 +126,37 @@ impl Decoding<'_> {
                     }
                 },
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => break Err(self.not_unpacked(compression, &error)),
+                Err(error) => break Err(self.not_unpacked(wrapper, &error)),
             }
         };
         expanded.end();
         outcome
     }
 
-    fn not_unpacked(&self, compression: Compression, error: &io::Error) -> PrepareError {
+    fn not_unpacked(&self, wrapper: Content, error: &io::Error) -> PrepareError {
         let source_url = self.job.source_url.clone();
         let limit_bytes = self.job.max_image_bytes;
+        let kind = if let Content::Compressed(compression) = wrapper {
+            compression.name()
+        } else {
+            "archive"
+        };
         match error.kind() {
             io::ErrorKind::FileTooLarge => {
                 PrepareError::TooLarge { source_url, image_bytes: limit_bytes + 1, limit_bytes }
             }
             io::ErrorKind::UnexpectedEof => PrepareError::Truncated {
                 source_url,
-                message: format!("the {compression} stream ends before its end"),
+                message: format!("the {kind} stream ends before its end"),
             },
-            _ => PrepareError::NotUnpacked { source_url, compression, message: error.to_string() },
+            io::ErrorKind::Unsupported => {
+                PrepareError::Archive { source_url, message: error.to_string() }
+            }
+            _ => PrepareError::NotUnpacked {
+                source_url,
+                compression: kind,
+                message: error.to_string(),
+            },
         }
     }
 }

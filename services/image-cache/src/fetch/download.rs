@@ -38,6 +38,8 @@ pub(crate) struct Download {
     limit_bytes: u64,
     etag: Option<String>,
     last_modified: Option<String>,
+    /// Whether the server says `Content-Encoding: gzip`, as object stores do for files that were uploaded so.
+    is_gzip_encoded: bool,
     total_bytes: Option<u64>,
     position_bytes: u64,
     /// What a server that ignores ranges sends again before `position_bytes`.
@@ -106,6 +108,7 @@ impl Download {
             limit_bytes,
             etag: None,
             last_modified: None,
+            is_gzip_encoded: false,
             total_bytes: None,
             position_bytes: 0,
             skip_bytes: 0,
@@ -129,6 +132,10 @@ impl Download {
     /// The strong ETag, if the server has one: what a later resumption needs.
     pub(crate) fn etag(&self) -> Option<&str> {
         self.etag.as_deref()
+    }
+
+    pub(crate) fn is_gzip_encoded(&self) -> bool {
+        self.is_gzip_encoded
     }
 
     /// The next piece; nothing at the end.
@@ -321,6 +328,8 @@ impl Download {
         }
         self.etag = self.etag.take().or(etag);
         self.last_modified = header(header::LAST_MODIFIED).map(str::to_owned);
+        self.is_gzip_encoded |= header(header::CONTENT_ENCODING)
+            .is_some_and(|name| name.to_ascii_lowercase().ends_with("gzip"));
         self.total_bytes = self.total_bytes.or(total_bytes);
         self.check_limit(self.total_bytes.unwrap_or_default()).map_err(Attempt::Final)
     }

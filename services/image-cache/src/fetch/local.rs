@@ -5,14 +5,38 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Mode, OFlags, ResolveFlags};
 
+use crate::cache::Shared;
 use crate::error::PrepareError;
+
+/// The directory in `file://` URLs that stands for each cache's own directory of uploads.
+pub(crate) const UPLOADS: &str = "/bessemer-uploads";
+
+/// Refuses a source that is neither an upload nor under `file_roots`.
+pub(crate) fn check_source(shared: &Shared, path: &Path) -> Result<(), PrepareError> {
+    if path.starts_with(UPLOADS) {
+        Ok(())
+    } else {
+        check_root(&shared.config.file_roots, path).map(drop)
+    }
+}
+
+/// Opens an upload, or a file under `file_roots`.
+pub(crate) fn open_source(shared: &Shared, path: &Path) -> Result<File, PrepareError> {
+    let Some(id) = path.strip_prefix(UPLOADS).ok().and_then(|rest| rest.iter().next()) else {
+        return open_local(&shared.config.file_roots, path);
+    };
+    let directory = shared.layout.uploads_dir();
+    open_local(std::slice::from_ref(&directory), &directory.join(id)).map_err(|_| {
+        refused(path, "this cache no longer has the upload; give the file again".to_owned())
+    })
+}
 
 fn refused(path: &Path, message: String) -> PrepareError {
     PrepareError::SourceRefused { source_url: format!("file://{}", path.display()), message }
 }
 
 /// The root that `path` lies under, and the rest. Looks at names only.
-pub(crate) fn check_root<'a>(
+fn check_root<'a>(
     roots: &'a [PathBuf],
     path: &'a Path,
 ) -> Result<(&'a Path, &'a Path), PrepareError> {
@@ -24,7 +48,7 @@ pub(crate) fn check_root<'a>(
 
 /// Opens a regular file under one of `roots`. The kernel refuses links that lead out of the root,
 /// so no change of the tree between a check and the opening can get around it.
-pub(crate) fn open_local(roots: &[PathBuf], path: &Path) -> Result<File, PrepareError> {
+fn open_local(roots: &[PathBuf], path: &Path) -> Result<File, PrepareError> {
     let (root, relative) = check_root(roots, path)?;
     let failed = |error: rustix::io::Errno| match error {
         rustix::io::Errno::XDEV => refused(path, "a link leads out of its file_root".to_owned()),

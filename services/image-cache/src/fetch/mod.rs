@@ -11,7 +11,7 @@ mod spool;
 pub(crate) use body::Body;
 pub(crate) use download::{Download, fetch_small, remote_version};
 pub(crate) use error::FetchError;
-pub(crate) use local::{check_root, open_local};
+pub(crate) use local::{UPLOADS, check_source, open_source};
 pub use origins::{CredentialsConfig, HttpConfig};
 pub(crate) use origins::{Origins, S3_SCHEME};
 pub use s3::S3Config;

@@ -298,7 +298,7 @@ fn token_scope(url: &Url) -> String {
 impl Credentials {
     fn read(config: &CredentialsConfig) -> io::Result<Self> {
         let path = &config.password_file;
-        let password = std::fs::read_to_string(path)
+        let password = bessemer_runtime::text::read(path)
             .map_err(|error| named("password_file", path.display(), &error))?;
         Ok(Self {
             host: Some(config.host.clone()),

@@ -12,7 +12,7 @@ use bessemer_image::{ReadAt as _, SourceFile};
 
 use super::{Converted, Preparation};
 use crate::error::PrepareError;
-use crate::fetch::{open_local, whole};
+use crate::fetch::{open_source, whole};
 use crate::resolve::file_version;
 
 /// What is hashed at once: large enough that system calls do not matter.
@@ -24,7 +24,7 @@ pub(super) async fn convert(
 ) -> Result<Converted, PrepareError> {
     let path = path.to_owned();
     let opened = preparation.blocking(move |preparation| {
-        let file = open_local(&preparation.shared.config.file_roots, &path)?;
+        let file = open_source(&preparation.shared, &path)?;
         let failed = |error| unreadable(preparation, &error);
         let version = file_version(&file).map_err(failed)?;
         // Another file may have taken its name while the preparation waited for its turn.

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bessemer_image::digest::{Algorithm, Digest};
-use bessemer_image::format::{self, Content, DiskFormat};
+use bessemer_image::format::{self, DiskFormat};
 use bessemer_image::pack::{Packed, RawSource};
 use bessemer_image::permit::masked;
 use url::Url;
@@ -135,7 +135,7 @@ impl Preparation {
         }
         let content = format::probe(start);
         tracing::info!(source = masked(self.source_url()), %content, "source probed");
-        if matches!(content, Content::Compressed(_)) {
+        if content.is_wrapper() {
             return Ok(false);
         }
         let format = content.check(self.request.declared).map_err(|refused| {

@@ -9,9 +9,11 @@ use std::fs::File;
 use std::io::Read;
 use std::sync::Arc;
 
+use bessemer_image::compression::Compression;
 use bessemer_image::digest::{Digest, Hasher};
 use bessemer_image::format::{DiskFormat, PROBE_BYTES};
 use bessemer_image::pack::SequentialSource;
+use bessemer_image::{SequentialReader, SourceFile};
 use bytes::{Bytes, BytesMut};
 use url::Url;
 
@@ -122,6 +124,7 @@ async fn spool_and_convert(
     });
     let (file, source) = opened.await?;
     let stored = source.try_clone().map_err(|error| preparation.cut_short(&error))?;
+    let encoded = encoded(preparation, &download, &source)?;
     let (spool, growth) = Spool::new(file, resumed_bytes, total_bytes);
     // A damaged source is read to its end: its digest tells more than the damage.
     let mut wanted = Some(growth.clone());
@@ -129,7 +132,10 @@ async fn spool_and_convert(
     let spool = preparation.blocking(move |preparation| {
         let digest = store(preparation, body, &spool, resumed_bytes);
         spool.end();
-        Ok((digest?, spool.available_bytes()))
+        Ok((
+            digest?.map(|digest| or_decoded(preparation, digest, encoded)),
+            spool.available_bytes(),
+        ))
     });
     let conversion = async {
         // A file of unknown length is packed once it is complete. The decoder would unpack it.
@@ -164,6 +170,31 @@ async fn spool_and_convert(
         None => (preparation.blocking(move |it| pack_stored(it, stored)).await?, DiskFormat::Raw),
     };
     Ok(Converted { staged, format, source_bytes })
+}
+
+/// The stored download, if its checksum may be that of the decoded bytes. The decoder unpacks an image, but no verbatim file.
+fn encoded(
+    preparation: &Preparation,
+    download: &Download,
+    file: &File,
+) -> Result<Option<File>, PrepareError> {
+    let applies = download.is_gzip_encoded() && !preparation.request.is_verbatim;
+    applies.then(|| file.try_clone()).transpose().map_err(|error| preparation.cut_short(&error))
+}
+
+/// `digest` if it is the expected one, else that of the decoded file. Publishers give either.
+fn or_decoded(preparation: &Preparation, digest: Digest, encoded: Option<File>) -> Digest {
+    let decoded = |file| -> std::io::Result<Digest> {
+        let decoded =
+            Compression::Gzip.decompress(SequentialReader::new(SourceFile::new(file)?))?;
+        let mut hasher = Hasher::new(digest.algorithm());
+        hash(decoded.take(preparation.shared.config.max_image_bytes + 1), &mut hasher)?;
+        Ok(hasher.finish())
+    };
+    encoded
+        .filter(|_| preparation.expected != Some(digest))
+        .and_then(|file| decoded(file).ok())
+        .unwrap_or(digest)
 }
 
 fn pack_stored(preparation: &Preparation, file: File) -> Result<Staged, PrepareError> {
@@ -249,7 +280,10 @@ fn hash_stored(
     hasher: &mut Hasher,
 ) -> std::io::Result<()> {
     let part = File::open(preparation.shared.layout.part(&preparation.key))?;
-    let mut stored = part.take(stored_bytes);
+    hash(part.take(stored_bytes), hasher)
+}
+
+fn hash(mut stored: impl Read, hasher: &mut Hasher) -> std::io::Result<()> {
     let mut buffer = vec![0; 1 << 20];
     loop {
         match stored.read(&mut buffer)? {
@@ -278,6 +312,7 @@ pub(crate) async fn download_whole(
     let Preparation { shared, origins, .. } = &**preparation;
     let download = Download::start(origins, url, shared.config.max_image_bytes, None).await?;
     let total_bytes = download.total_bytes();
+    let encoded = encoded(preparation, &download, &file)?;
     let reserved = preparation.blocking(move |preparation| {
         // What does not fit is not to fill the disk before that is found out.
         if let Some(total_bytes) = total_bytes {
@@ -288,7 +323,10 @@ pub(crate) async fn download_whole(
     });
     let (spool, _wanted) = Spool::new(reserved.await?, 0, total_bytes);
     let (body, feed) = Body::of(Bytes::new(), download);
-    let spool = preparation.blocking(move |preparation| store(preparation, body, &spool, 0));
+    let spool = preparation.blocking(move |preparation| {
+        Ok(store(preparation, body, &spool, 0)?
+            .map(|digest| or_decoded(preparation, digest, encoded)))
+    });
     let (fed, spooled) = tokio::join!(feed, spool);
     fed?;
     spooled?.map_or(Ok(()), |digest| preparation.check_digest(digest))

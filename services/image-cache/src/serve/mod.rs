@@ -10,6 +10,7 @@ mod problem;
 mod range;
 mod reader;
 mod sources;
+mod uploads;
 
 pub(crate) use blocks::BlockLists;
 pub(crate) use containers::Containers;
@@ -17,3 +18,4 @@ pub(crate) use grpc::Images;
 pub(crate) use http::router;
 pub(crate) use pace::Shares;
 pub(crate) use sources::Sources;
+pub(crate) use uploads::Uploads;

@@ -31,6 +31,7 @@ pub(crate) struct Served {
     pub(crate) authorization: Option<&'static str>,
     /// Answers only by URLs that are signed with this key, as S3 wants it.
     pub(crate) signed_with: Option<&'static str>,
+    pub(crate) content_encoding: Option<&'static str>,
     /// Sends who asks somewhere else.
     pub(crate) location: Option<String>,
 }
@@ -136,6 +137,9 @@ async fn serve(
         .map(|start| start.parse::<usize>().unwrap())
         .filter(|_| is_same && !served.chunked);
     let mut response = Response::builder();
+    if let Some(encoding) = served.content_encoding {
+        response = response.header(header::CONTENT_ENCODING, encoding);
+    }
     if let Some(etag) = served.etag {
         response = response.header(header::ETAG, etag);
     }

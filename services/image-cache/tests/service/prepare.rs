@@ -398,3 +398,77 @@ async fn a_server_is_told_its_own_credentials_only() {
     assert!(error.message().contains("[[http.credentials]]"), "{error}");
     assert_eq!(other.requests("closed").len(), 1);
 }
+
+/// What a shell command writes to `out`, in a directory with `disk.raw`, `disk.vmdk` and `notes.ovf`.
+fn published(disk: &[u8], command: &str) -> Vec<u8> {
+    let directory = tempfile::tempdir().unwrap();
+    let vmdk = converted(disk, "vmdk", &["-o", "subformat=streamOptimized"]);
+    for (name, content) in [("disk.raw", disk), ("disk.vmdk", &vmdk), ("notes.ovf", b"<Envelope/>")]
+    {
+        std::fs::write(directory.path().join(name), content).unwrap();
+    }
+    let output = std::process::Command::new("sh")
+        .args(["-c", command])
+        .current_dir(directory.path())
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{command}: {output:?}");
+    std::fs::read(directory.path().join("out")).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn images_are_taken_as_their_publishers_pack_them() {
+    let (cache, origin, disk) = (Cache::start().await, Origin::start().await, disk(71));
+    for (command, number) in [
+        "pzstd -q disk.raw -o out",
+        "xz -0 --format=lzma <disk.raw >out",
+        "tar czf out notes.ovf disk.raw",
+        "fallocate -d disk.raw; tar --format=oldgnu -Sczf out disk.raw",
+        "tar --format=ustar -cf out notes.ovf disk.vmdk",
+        "python3 -m zipfile -c out notes.ovf disk.raw",
+        "python3 -m zipfile -c out disk.vmdk",
+    ]
+    .into_iter()
+    .zip(0..)
+    {
+        let source = published(&disk, command);
+        let url = origin.put_bytes(&format!("published-{number}"), &source);
+        let image = cache
+            .prepare(spec(&url, &sha256(&source)))
+            .await
+            .unwrap_or_else(|error| panic!("{command}: {error}"));
+        assert_serves(&cache, &image, &disk).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_archive_must_hold_exactly_one_disk() {
+    let (cache, disk) = (Cache::start().await, disk(72));
+    for (command, reason) in [
+        ("tar cf out disk.vmdk disk.raw", "more than one"),
+        ("python3 -m zipfile -c out disk.raw disk.vmdk", "more than one"),
+        ("tar czf out notes.ovf", "no uncompressed disk image"),
+    ] {
+        let source = published(&disk, command);
+        let error = cache
+            .prepare(spec(&cache.local("archive", &source), &sha256(&source)))
+            .await
+            .unwrap_err();
+        assert!(error.message().contains(reason), "{command}: {error}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_checksum_may_be_that_of_an_encoded_file_or_of_its_content() {
+    let (cache, origin, disk) = (Cache::start().await, Origin::start().await, disk(73));
+    let content = Bytes::from(gzip(&disk));
+    let url = origin.put(
+        "disk.raw",
+        Served { content: content.clone(), content_encoding: Some("gzip"), ..Served::default() },
+    );
+    let error = cache.prepare(spec(&url, &sha256(b"other"))).await.unwrap_err();
+    assert_eq!(error_info(&error).0, "IMAGE_CHECKSUM_MISMATCH");
+    for checksum in [sha256(&disk), sha256(&content)] {
+        assert_serves(&cache, &cache.prepare(spec(&url, &checksum)).await.unwrap(), &disk).await;
+    }
+}

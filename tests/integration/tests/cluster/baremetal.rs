@@ -9,6 +9,9 @@ use bessemer_testkit::{Cluster, Process, free_port, python, wait_for};
 /// Runs each argument as a command line, in one process: starting the client takes longer than a command.
 const SHELL: &str = r#"
 import shlex, sys
+from ironicclient.common import utils
+# The client polls every 2 to 10 s in `--wait`.
+utils.poll = lambda timeout, _, *rest, poll=utils.poll: poll(timeout, 0.25, *rest)
 from ironicclient.shell import main
 for line in sys.argv[1:]:
     if main(shlex.split(line)):

@@ -16,6 +16,7 @@ mod demo;
 mod deploy;
 mod deploy_methods;
 mod disaster;
+mod first_hour;
 mod full_disk;
 mod glance;
 mod health_checks;

@@ -229,7 +229,8 @@ async fn the_tour_can_be_taken() {
     let dev = Dev::start(&["--listen", "127.0.0.1:0"], &home.path().join("data")).await;
     let readme = document("README.md");
     let tour = readme.split("\n## ").find(|section| section.starts_with("A short tour")).unwrap();
-    let terminal = Terminal::new(home.path(), &dev.api);
+    // An empty directory, as a new user has.
+    let terminal = Terminal { home: home.path().to_owned(), api: dev.api.clone() };
     let blocks_run = follow("README.md, the tour", tour, &terminal).await;
     assert!(blocks_run > 0, "the tour has no commands");
     dev.interrupt().await;
@@ -297,4 +298,53 @@ fn is_command(help: &str, word: &str) -> bool {
 async fn help(path: &[&str]) -> Result<String, std::io::Error> {
     let output = Command::new(binary("bessemer")).args(path).arg("--help").output().await?;
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// The anchors of a page's headings, as GitHub makes them.
+fn anchors(text: &str) -> Vec<String> {
+    let titles = text
+        .lines()
+        .filter(|line| line.starts_with('#'))
+        .map(|line| line.trim_start_matches('#').trim().to_lowercase());
+    titles
+        .map(|title| {
+            title
+                .chars()
+                .filter(|it| it.is_alphanumeric() || " -_".contains(*it))
+                .collect::<String>()
+                .replace(' ', "-")
+        })
+        .collect()
+}
+
+#[test]
+fn links_and_anchors_exist() {
+    let others = [
+        "README.md",
+        "ARCHITECTURE.md",
+        "CHANGELOG.md",
+        "CONTRIBUTING.md",
+        "SECURITY.md",
+        "sdk/python/README.md",
+    ];
+    let mut broken = Vec::new();
+    for name in pages_in("docs").into_iter().chain(others.map(str::to_owned)) {
+        let (text, page) = (document(&name), repository_root().join(&name));
+        for link in text
+            .split("](")
+            .skip(1)
+            .filter_map(|rest| rest.split(')').next())
+            .filter(|link| !link.contains(':'))
+        {
+            let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let target = if file.is_empty() { page.clone() } else { page.with_file_name(file) };
+            let has_anchor = || {
+                anchors(&std::fs::read_to_string(&target).unwrap()).iter().any(|it| it == anchor)
+            };
+            if !target.exists() || !(anchor.is_empty() || has_anchor()) {
+                broken.push(format!("{name}: {link}"));
+            }
+        }
+    }
+    assert_eq!(broken, Vec::<String>::new());
 }

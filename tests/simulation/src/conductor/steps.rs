@@ -79,6 +79,7 @@ impl Conductor {
         self.propose(CommandBody::ReportStep { node, epoch, plan, index, report }).await
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each step")]
     async fn perform_step(self: &Rc<Self>, job: &Job, resume: bool) -> Result<StepResult, Failure> {
         match &job.step {
             Step::VerifyPower => Ok(StepResult::Power(self.order(job, Order::ReadPower).await)),
@@ -126,6 +127,7 @@ impl Conductor {
             | Step::DeleteVolumes
             | Step::CreateVolumes
             | Step::InspectOutOfBand
+            | Step::WaitForBoot(_)
             | Step::PinContainer
             | Step::ExecuteBootcInstall
             | Step::PrepareKickstart

@@ -21,6 +21,7 @@ use crate::node::{Inventory, JsonMap, Node};
 
 /// The conditions and actions of a rule, in Ironic's syntax.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct IronicRule {
     /// All must hold.

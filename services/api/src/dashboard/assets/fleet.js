@@ -1,12 +1,14 @@
 // The fleet's page: fetches every row once, follows the changes, and shows what the filters leave of them.
 "use strict";
 (() => {
-  const LISTED_MAX = 100, RESET_EVERY = 2000;
+  const PAGE_ROWS = 100, RESET_EVERY = 2000;
   const element = (id) => document.getElementById(id);
   const search = element("search"), grouping = element("group"), pointed = element("pointed");
   const hint = pointed.textContent;
   const nodes = new Map();
-  let states = [], state = new URLSearchParams(location.search).get("state") || "";
+  const query = new URLSearchParams(location.search), selected = new Set(), all = element("all");
+  let states = [], state = query.get("state") || "", sort = query.get("sort") || "name", page = Number(query.get("page")) || 0;
+  let matching = [], drawn = new Map();
   let loaded = false, loading = 0, ordered = false, waiting = [], painted = false, resetAt = 0;
 
   const map = new NodeMap(element("cells"), {
@@ -25,13 +27,15 @@
     return parts.join(" · ");
   }
 
-  function take([id, name, version, place, since, group, cls, conductor, flags, what, waitSince, until]) {
+  function take([id, name, version, place, since, group, cls, conductor, flags, what, waitSince, until, details]) {
+    const [power, image, address, hardware, failure] = details;
     const known = nodes.get(id);
     // A row that was fetched may be older than one that was sent meanwhile.
     if (known && known.version > version) return;
     if (!known || known.name !== name) ordered = false;
     nodes.set(id, {
       id, name, version, state: place, since, group, class: cls, conductor, what, waitSince, until,
+      power, image, address, hardware, why: failure || what,
       label: name || id, phase: states[place].phase, maintenance: flags & 1, error: flags & 2,
       sought: `${name.toLowerCase()} ${id}`,
     });
@@ -136,58 +140,89 @@
     }
   }
 
+  function line(node) {
+    const line = document.createElement("tr");
+    const cell = (content, name) => {
+      const cell = line.insertCell();
+      if (name) cell.className = name;
+      cell.append(content);
+    };
+    const make = (tag, properties) => Object.assign(document.createElement(tag), properties);
+    if (all) cell(make("input", { type: "checkbox", value: node.id, ariaLabel: `Select ${node.label}` }));
+    cell(make("a", { href: `/nodes/${node.id}`, textContent: node.label }));
+    const chip = make("span", { className: `chip ${node.phase}` });
+    chip.append(make("span", { className: "mark", ariaHidden: "true", textContent: states[node.state].mark }), states[node.state].name);
+    cell(chip);
+    if (node.maintenance) line.lastChild.append(" ", make("span", { className: "chip", textContent: "maintenance" }));
+    const at = new Date(node.since).toISOString();
+    const since = make("time", { dateTime: at, title: at, textContent: live.long(Date.now() - node.since) });
+    since.dataset.relative = "for";
+    cell(since, "right");
+    for (const key of ["power", "image", "address", "hardware", "why", "group", "class", "conductor"]) cell(node[key], key === "why" && key);
+    return line;
+  }
+
+  // `found` is in the order of names.
   function list(found) {
-    const lines = found.slice(0, LISTED_MAX).map((node) => {
-      const line = document.createElement("tr");
-      const cell = (content, name) => {
-        const cell = line.insertCell();
-        if (name) cell.className = name;
-        cell.append(content);
-      };
-      const link = document.createElement("a");
-      link.href = `/nodes/${node.id}`;
-      link.textContent = node.label;
-      cell(link);
-      const chip = document.createElement("span"), mark = document.createElement("span");
-      chip.className = `chip ${node.phase}`;
-      mark.className = "mark";
-      mark.ariaHidden = "true";
-      mark.textContent = states[node.state].mark;
-      chip.append(mark, states[node.state].name);
-      cell(chip);
-      if (node.maintenance) {
-        const chip = document.createElement("span");
-        chip.className = "chip";
-        chip.textContent = "maintenance";
-        line.lastChild.append(" ", chip);
-      }
-      const since = document.createElement("time");
-      since.dateTime = new Date(node.since).toISOString();
-      since.title = since.dateTime;
-      since.dataset.relative = "for";
-      since.textContent = live.long(Date.now() - node.since);
-      cell(since, "right");
-      for (const text of [node.what, node.group, node.class, node.conductor]) cell(text);
-      return line;
+    const key = sort.replace("-", ""), descending = sort.startsWith("-");
+    const text = (node) => key === "state" ? states[node.state].name : String(node[key]);
+    if (key === "since") found.sort((a, b) => b.since - a.since);
+    else if (key !== "name") found.sort((a, b) => collator.compare(text(a), text(b)));
+    if (descending) found.reverse();
+    matching = found;
+    for (const id of selected) if (!nodes.has(id)) selected.delete(id);
+    page = Math.max(0, Math.min(page, Math.ceil(found.length / PAGE_ROWS) - 1));
+    const first = page * PAGE_ROWS, shown = found.slice(first, first + PAGE_ROWS), body = element("list").tBodies[0];
+    // Rows that have not changed stay in place, so that focus and clicks are not lost.
+    drawn = new Map(shown.map((node) => [node, drawn.get(node) || line(node)]));
+    const kept = new Set(drawn.values());
+    for (const row of [...body.rows]) if (!kept.has(row)) row.remove();
+    [...drawn].forEach(([node, row], index) => {
+      if (body.rows[index] !== row) body.insertBefore(row, body.rows[index] || null);
+      if (all) row.querySelector("input").checked = selected.has(node.id);
     });
-    element("list").tBodies[0].replaceChildren(...lines);
+    for (const header of element("list").querySelectorAll("th[data-key]")) {
+      header.ariaSort = header.dataset.key === key ? (descending ? "descending" : "ascending") : null;
+    }
+    if (all) all.checked = found.length > 0 && found.every((node) => selected.has(node.id));
+    element("previous").hidden = page === 0;
+    element("next").hidden = first + PAGE_ROWS >= found.length;
     if (nodes.size) {
-      element("listed").textContent = found.length > LISTED_MAX
-        ? `The first ${LISTED_MAX} of ${found.length} nodes` : `${found.length} of ${nodes.size} nodes`;
+      const count = found.length > PAGE_ROWS ? `${first + 1} to ${first + shown.length} of ${found.length}` : `${found.length} of ${nodes.size}`;
+      element("listed").textContent = `${count} nodes${selected.size ? `, ${selected.size} selected` : ""}`;
     }
   }
 
+  function navigate(event, change) {
+    if (!loaded || event.ctrlKey || event.metaKey) return;
+    event.preventDefault();
+    change();
+    const pairs = Object.entries({ state, sort: sort === "name" ? "" : sort, page }).filter(([, value]) => value);
+    history.replaceState(null, "", pairs.length ? `/?${new URLSearchParams(pairs)}` : "/");
+    soon();
+  }
+
+  element("previous").addEventListener("click", (event) => navigate(event, () => page--));
+  element("next").addEventListener("click", (event) => navigate(event, () => page++));
+  element("list").tHead.addEventListener("click", (event) => {
+    const key = event.target.closest("a")?.parentElement.dataset.key;
+    if (key) navigate(event, () => { sort = sort === key ? `-${key}` : key; page = 0; });
+  });
+  element("list").addEventListener("change", ({ target }) => {
+    for (const id of target === all ? matching.map((node) => node.id) : [target.value]) {
+      if (target.checked) selected.add(id); else selected.delete(id);
+    }
+    soon();
+  });
+  element("selection").addEventListener("formdata", ({ formData }) => selected.forEach((id) => formData.append("node", id)));
+  if (all) all.hidden = false;
   element("grouping").hidden = false;
   search.addEventListener("input", soon);
   search.form.addEventListener("submit", (event) => event.preventDefault());
   grouping.addEventListener("change", soon);
   element("states").addEventListener("click", (event) => {
     const chip = event.target.closest("a.state");
-    if (!chip || event.ctrlKey || event.metaKey) return;
-    event.preventDefault();
-    state = chip.dataset.state === state ? "" : chip.dataset.state;
-    history.replaceState(null, "", state ? `/?state=${encodeURIComponent(state)}` : "/");
-    soon();
+    if (chip) navigate(event, () => { state = chip.dataset.state === state ? "" : chip.dataset.state; page = 0; });
   });
   addEventListener("keydown", (event) => {
     if (event.key === "/" && !event.target.matches("input, textarea, select")) { event.preventDefault(); search.focus(); }

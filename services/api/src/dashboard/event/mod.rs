@@ -93,7 +93,7 @@ fn form(fields: &Fields) -> Markup {
         form.filters method="get" action="/events" role="search" {
             h1 { "Events" }
             label.field { span { "Node" } input name="node" value=(fields.node) placeholder="name or UUID"; }
-            label.field { span { "Type" } input name="kind" value=(fields.kind) placeholder="node.step" list="kinds"; }
+            label.field { span { "Type" } input name="kind" value=(fields.kind) placeholder="such as node.step" list="kinds"; }
             label.field { span { "Actor" } input name="actor" value=(fields.actor); }
             label.field { span { "From revision" } input.number name="from" value=(fields.from) inputmode="numeric" pattern="[0-9]*"; }
             label.field { span { "to" } input.number name="to" value=(fields.to) inputmode="numeric" pattern="[0-9]*"; }
@@ -125,7 +125,7 @@ fn table(found: &Found, fields: &Fields) -> Markup {
                     td.nowrap { (layout::instant(record.at)) }
                     td.nowrap { (subject(&record.subject, found)) }
                     td.nowrap { a href=(format!("/events?{}", query(&Fields { kind: record.event.name().to_owned(), ..fields.clone() }, None))) { (record.event.name()) } }
-                    td { details { summary { (described(record)) } pre { (masked_text(&stored.record)) } } }
+                    td { details { summary { (found.with_names(&described(record))) } pre { (masked_text(&stored.record)) } } }
                     td { (record.actor) }
                 } } }
             } }
@@ -136,15 +136,17 @@ fn table(found: &Found, fields: &Fields) -> Markup {
 fn subject(subject: &Subject, found: &Found) -> Markup {
     match subject {
         Subject::Node(id) => {
-            let name = found.names.get(id);
-            html! { a href=(format!("/nodes/{id}")) { "node " (name.map_or_else(|| id.to_string()[..8].to_owned(), Clone::clone)) } }
+            let name = found.names.get(&id.as_uuid());
+            html! { a href=(format!("/nodes/{id}")) { "node " (name.map_or_else(|| layout::short_id(id), Clone::clone)) } }
         }
         Subject::Rollout(id) => {
-            html! { a href=(format!("/rollouts/{id}")) { "rollout " (id.to_string()[..8]) } }
+            html! { a href=(format!("/rollouts/{id}")) { "rollout " (found.names.get(&id.as_uuid()).cloned().unwrap_or_else(|| layout::short_id(id))) } }
         }
         Subject::Conductor(id) => html! { "conductor " (id) },
         other => match other.to_string().split_once('/') {
-            Some((kind, id)) => html! { (kind.replace('_', " ")) " " code { (id[..8]) } },
+            Some((kind, id)) => {
+                html! { (kind.replace('_', " ")) " " code { (layout::short_id(id)) } }
+            }
             None => html! { (other) },
         },
     }

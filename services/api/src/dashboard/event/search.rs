@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use bessemer_domain::ids::NodeId;
 use bessemer_domain::{EventRecord, Invalid, Revision, State, Subject};
 use bessemer_ledger::{Ledger, StoredEvent};
 use bessemer_wire::Failure;
@@ -33,8 +32,8 @@ pub(super) struct Found {
     pub(super) events: Vec<(EventRecord, StoredEvent)>,
     /// The newest revision that was not looked at, if there may be more.
     pub(super) older: Option<u64>,
-    /// Names of the nodes that they are about.
-    pub(super) names: BTreeMap<NodeId, String>,
+    /// Names of the nodes and rollouts that they are about.
+    pub(super) names: BTreeMap<uuid::Uuid, String>,
 }
 
 impl Search {
@@ -143,11 +142,30 @@ impl Search {
 }
 
 impl Found {
+    /// The text with names in place of the UUIDs that have one.
+    pub(super) fn with_names(&self, text: &str) -> String {
+        self.names
+            .iter()
+            .fold(text.to_owned(), |text, (id, name)| text.replace(&id.to_string(), name))
+    }
+
     fn note(&mut self, record: EventRecord, stored: StoredEvent, state: &State) {
         if let Subject::Node(id) = record.subject
             && let Some(node) = state.node(id)
         {
-            self.names.insert(id, node.label());
+            self.names.insert(id.as_uuid(), node.label());
+        }
+        if let Subject::Rollout(id) = record.subject {
+            self.names.extend(
+                state
+                    .rollout(id)
+                    .and_then(|it| it.spec.name.as_ref())
+                    .map(|name| (id.as_uuid(), name.to_string())),
+            );
+            let node = serde_json::json!(record.event)["data"]["node"]
+                .as_str()
+                .and_then(|id| state.node(id.parse().ok()?));
+            self.names.extend(node.map(|node| (node.id.as_uuid(), node.label())));
         }
         self.events.push((record, stored));
     }

@@ -2,6 +2,7 @@
 
 mod changes;
 mod row;
+mod table;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,16 +12,12 @@ use axum::extract::{Query, State};
 use axum::response::{Html, IntoResponse, Response};
 use bessemer_domain::node::{Node, ProvisionState};
 use bessemer_domain::{State as ClusterState, Tip};
-use bessemer_wire::time;
 use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::layout::{self, Page, Section, Tab};
 use super::phase::Phase;
 use super::{Dashboard, Shared, live as stream};
-
-/// Lines of the list without scripts; a search narrows it.
-const LISTED_MAX: usize = 100;
 
 /// What is looked for.
 #[derive(Debug, Default, Deserialize)]
@@ -30,6 +27,10 @@ pub(super) struct Search {
     q: String,
     /// A provision state.
     state: String,
+    /// The key of a column, after `-` for descending order.
+    sort: String,
+    /// From 0.
+    page: usize,
 }
 
 impl Search {
@@ -44,7 +45,11 @@ impl Search {
 }
 
 /// `GET /`
-pub(super) async fn page(State(dashboard): Shared, Query(search): Query<Search>) -> Html<String> {
+pub(super) async fn page(
+    State(dashboard): Shared,
+    axum::Extension(who): axum::Extension<bessemer_access::Who>,
+    Query(search): Query<Search>,
+) -> Html<String> {
     let state = dashboard.api.ledger.state();
     let main = html! {
         (filters(&state, &search))
@@ -53,7 +58,7 @@ pub(super) async fn page(State(dashboard): Shared, Query(search): Query<Search>)
             p.note #pointed aria-live="polite" { "Point at a cell, or move with the arrow keys; Enter opens the node." }
         }
         (layout::placed(&charts(&dashboard)))
-        (list(&state, &search))
+        (table::table(&state, &search, super::node::may_act(&who)))
     };
     let page = Page {
         tab: Tab::Fleet,
@@ -119,46 +124,6 @@ fn filters(state: &ClusterState, search: &Search) -> Markup {
                     (state) " " b { (layout::grouped(count)) }
                 }
             }
-        }
-    }
-}
-
-fn list(state: &ClusterState, search: &Search) -> Markup {
-    let found: Vec<_> = state.nodes().filter(|node| search.matches(node)).collect();
-    let said = if found.is_empty() && state.node_count() == 0 {
-        "No node is enrolled yet: bessemer node create --name m1 --driver fake --port 52:54:00:00:00:01".to_owned()
-    } else {
-        format!("{} of {} nodes", found.len().min(LISTED_MAX), found.len())
-    };
-    html! {
-        section.panel aria-label="List of nodes" {
-            p.note #listed { (said) }
-            div.scroll tabindex="0" {
-                table #list {
-                    thead { tr {
-                        th { "Node" } th { "State" } th.right { "For" } th { "Waits for" }
-                        th { "Group" } th { "Class" } th { "Conductor" }
-                    } }
-                    tbody {
-                        @for node in found.into_iter().take(LISTED_MAX) { (line(state, node)) }
-                    }
-                }
-            }
-        }
-    }
-}
-
-fn line(state: &ClusterState, node: &Node) -> Markup {
-    let wait = bessemer_domain::effects::waiting_on(state, node);
-    html! {
-        tr {
-            td { a href=(format!("/nodes/{}", node.id)) { (node.label()) } }
-            td { (layout::state_chip(node.provision.state.as_str())) @if node.maintenance.is_some() { " " span.chip { "maintenance" } } }
-            td.right { (layout::lasting(Some(&time::to_proto(node.provision.since)))) }
-            td { @if let Some(wait) = wait { (wait.what) } }
-            td { (node.spec.conductor_group) }
-            td { (node.spec.resource_class) }
-            td { @if let Some(owner) = state.owner(node) { (owner) } }
         }
     }
 }

@@ -1,7 +1,8 @@
 //! A node as the map has it: as little as a cell and a line need.
 
-use bessemer_domain::node::{Node, ProvisionState};
+use bessemer_domain::node::{Node, PowerState, ProvisionState};
 use bessemer_domain::{State, Timestamp, effects};
+use bessemer_wire::{quantity, redact};
 use serde_json::{Value, json};
 
 use crate::dashboard::phase::Phase;
@@ -19,7 +20,7 @@ pub(super) fn snapshot(state: &State) -> Value {
     json!({ "revision": state.tip().revision.0, "states": states, "rows": rows })
 }
 
-/// `[id, name, version, state, since, group, class, conductor, flags, what it waits for, since, until]`; times are
+/// `[id, name, version, state, since, group, class, conductor, flags, what it waits for, since, until, details]`; times are
 /// milliseconds since 1970, 0 for none. Flags: 1 in maintenance, 2 has an error.
 pub(super) fn row(state: &State, node: &Node) -> Value {
     let wait = effects::waiting_on(state, node);
@@ -44,7 +45,43 @@ pub(super) fn row(state: &State, node: &Node) -> Value {
         what,
         since,
         until,
+        details(node),
     ])
+}
+
+/// Power, image, address, hardware and failure reason. Readers see them too, so URLs are redacted.
+pub(super) fn details(node: &Node) -> [String; 5] {
+    let deployment = node.deployment.as_deref();
+    let source = deployment.and_then(|it| {
+        it.spec.image.as_ref().map(|image| &image.source).or(it.spec.boot_iso.as_ref())
+    });
+    let image =
+        source.and_then(|source| source.split(['?', '#']).next()?.rsplit(['/', '@']).next());
+    let addresses: Vec<_> = deployment
+        .iter()
+        .flat_map(|it| it.addresses.iter().flatten())
+        .map(ToString::to_string)
+        .collect();
+    let product = node.machine.model.as_ref().map(|model| model.product.clone());
+    let size = node
+        .inventory
+        .as_ref()
+        .map(|it| format!("{} CPUs, {}", it.cpu_count, quantity::bytes(it.memory_bytes)));
+    let hardware: Vec<_> =
+        product.into_iter().chain(size).filter(|part| !part.is_empty()).collect();
+    [
+        node.power
+            .state
+            .map_or("", |state| if state == PowerState::On { "on" } else { "off" })
+            .to_owned(),
+        image.unwrap_or_default().to_owned(),
+        addresses.join(", "),
+        hardware.join(", "),
+        node.last_error
+            .as_deref()
+            .map(|error| redact::text(error).chars().take(200).collect())
+            .unwrap_or_default(),
+    ]
 }
 
 const fn milliseconds(at: Timestamp) -> u64 {

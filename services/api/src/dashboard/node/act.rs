@@ -19,10 +19,14 @@ use crate::operations::api::Api;
 use crate::operations::caller::Requester;
 
 /// All fields that any form has; those that a form has not are empty.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(in crate::dashboard) struct Fields {
-    command_id: String,
+    pub(super) command_id: String,
+    /// Of a selection: their ids, separated by commas.
+    pub(super) nodes: String,
+    ssh_key: String,
+    wait_for_boot: bool,
     reason: String,
     image: String,
     checksum: String,
@@ -54,7 +58,7 @@ pub(in crate::dashboard) async fn act(
     }
 }
 
-async fn send(
+pub(super) async fn send(
     api: &Api,
     who: &Who,
     node: String,
@@ -146,19 +150,22 @@ fn clean_steps(fields: &Fields) -> Vec<String> {
 
 async fn deploy(api: &Api, node: String, fields: Fields) -> Result<v1::DeployNodeRequest, Problem> {
     let command_id = fields.command_id.clone();
-    let Fields { checksum, image_type, disk_format, hostname, user_data, .. } = &fields;
-    let goes_with_image = [checksum, image_type, disk_format, hostname, user_data];
+    let Fields { checksum, image_type, disk_format, hostname, user_data, ssh_key, .. } = &fields;
+    let goes_with_image = [checksum, image_type, disk_format, hostname, user_data, ssh_key];
     let deployment = match fields.image.trim() {
         // The last deployment is repeated as it was: these would be lost.
-        "" if goes_with_image.iter().any(|field| !field.trim().is_empty()) => {
-            let reason = "is required with a checksum, type, format, host name or user data";
+        "" if fields.wait_for_boot
+            || goes_with_image.iter().any(|field| !field.trim().is_empty()) =>
+        {
+            let reason = "is required with a checksum, type, format, host name, SSH key, user data or a wait for the boot";
             return Err(Failure::from(Invalid::new("image", "", reason)).into());
         }
         // Only a rebuild may leave it out; the others are refused for want of it.
         "" => None,
         image => Some(v1::DeploymentSpec {
             image: Some(image_spec(api, image, &fields).await?),
-            config_drive: config_drive(&fields),
+            config_drive: config_drive(&fields).map_err(Failure::from)?,
+            boot_timeout_seconds: if fields.wait_for_boot { 30 * 60 } else { 0 },
             ..v1::DeploymentSpec::default()
         }),
     };
@@ -182,17 +189,24 @@ async fn image_spec(api: &Api, image: &str, fields: &Fields) -> Result<v1::Image
     })
 }
 
-fn config_drive(fields: &Fields) -> Option<v1::ConfigDrive> {
-    let hostname = fields.hostname.trim();
-    if hostname.is_empty() && fields.user_data.is_empty() {
-        return None;
+fn config_drive(fields: &Fields) -> Result<Option<v1::ConfigDrive>, Invalid> {
+    let mut meta_data = serde_json::Map::new();
+    if !fields.hostname.trim().is_empty() {
+        meta_data.insert("hostname".to_owned(), fields.hostname.trim().into());
     }
-    let meta_data = (!hostname.is_empty()).then(|| {
-        let kind = prost_types::value::Kind::StringValue(hostname.to_owned());
-        let name = prost_types::Value { kind: Some(kind) };
-        prost_types::Struct { fields: [("hostname".to_owned(), name)].into() }
-    });
+    if !fields.ssh_key.trim().is_empty() {
+        let keys = bessemer_wire::ssh_key::parse(&fields.ssh_key)
+            .map_err(|reason| Invalid::new("ssh_key", "", reason))?;
+        meta_data.insert(
+            "public_keys".to_owned(),
+            (1..).zip(keys).map(|(number, key)| (format!("ssh-key-{number}"), key)).collect(),
+        );
+    }
+    if meta_data.is_empty() && fields.user_data.is_empty() {
+        return Ok(None);
+    }
+    let meta_data = (!meta_data.is_empty()).then(|| bessemer_wire::json::to_proto(&meta_data));
     // Browsers send lines as the mail of old did; scripts are not run with such lines.
     let user_data = fields.user_data.replace("\r\n", "\n").into_bytes();
-    Some(v1::ConfigDrive { meta_data, user_data, ..v1::ConfigDrive::default() })
+    Ok(Some(v1::ConfigDrive { meta_data, user_data, ..v1::ConfigDrive::default() }))
 }

@@ -22,7 +22,7 @@ pub(in crate::dashboard) async fn form(
         .ok_or_else(|| Problem::not_found("there is nothing of that name to do"))?;
     let id = dashboard.api.ledger.look(|state| found(state, &reference))?;
     let known = known(&dashboard, id)?;
-    let fields = fields(&dashboard, action).await;
+    let fields = fields(&dashboard, action, true).await;
     let title = format!("{} {}", action.title(), known.label());
     let page = Page { tab: Tab::None, title: &title, live: None, scripts: &[] };
     Ok(Html(page.with(&dashboard.api, &confirmation(&known, action, &fields)).into_string()))
@@ -42,17 +42,21 @@ fn confirmation(known: &Known, action: Action, fields: &Markup) -> Markup {
                 (fields)
                 div.actions {
                     button class=(if action.consequence().is_some() { "primary danger" } else { "primary" }) type="submit" { (action.title()) " " (label) }
-                    a.button href=(format!("/nodes/{id}")) { "Leave it" }
+                    a.button href=(format!("/nodes/{id}")) { "Cancel" }
                 }
             }
         }
     }
 }
 
-async fn fields(dashboard: &Dashboard, action: Action) -> Markup {
+/// `is_single` is false for a selection, whose nodes cannot share a host name.
+pub(super) async fn fields(dashboard: &Dashboard, action: Action, is_single: bool) -> Markup {
     match action {
-        Action::Provision(Verb::Deploy | Verb::Adopt) => deployment(dashboard, true).await,
-        Action::Provision(Verb::Rebuild) => deployment(dashboard, false).await,
+        Action::Provision(Verb::Adopt) => deployment(dashboard, true, is_single).await,
+        Action::Provision(verb @ (Verb::Deploy | Verb::Rebuild)) => html! {
+            (deployment(dashboard, verb == Verb::Deploy, is_single).await)
+            label { input type="checkbox" name="wait_for_boot" value="true"; " Fail unless the system reports in within 30 minutes" }
+        },
         Action::Provision(Verb::Clean) => html! {
             fieldset {
                 legend { "Steps" }
@@ -74,7 +78,7 @@ async fn fields(dashboard: &Dashboard, action: Action) -> Markup {
     }
 }
 
-async fn deployment(dashboard: &Dashboard, is_required: bool) -> Markup {
+async fn deployment(dashboard: &Dashboard, is_required: bool, is_single: bool) -> Markup {
     let prepared = prepared_names(dashboard).await;
     let note = if is_required {
         "URL, or the name of a prepared image"
@@ -92,7 +96,8 @@ async fn deployment(dashboard: &Dashboard, is_required: bool) -> Markup {
                 @for format in ["raw", "qcow2", "vmdk", "vhd", "vhdx", "vdi"] { option { (format) } }
             } }
         }
-        label.field { "Host name" input name="hostname" autocomplete="off" spellcheck="false"; span.note { "meta data of the config drive" } }
+        @if is_single { label.field { "Host name" input name="hostname" autocomplete="off" spellcheck="false"; span.note { "meta data of the config drive" } } }
+        label.field { "SSH public keys" textarea name="ssh_key" rows="2" spellcheck="false" {} span.note { "one for each line; for the image's default user" } }
         label.field { "User data" textarea name="user_data" rows="5" spellcheck="false" {} span.note { "for cloud-init, by the config drive" } }
     }
 }

@@ -1,9 +1,11 @@
 //! A node: where it stands, how it came there, and what can be done.
 
 mod act;
+pub(super) mod edit;
 mod form;
 mod health;
 mod history;
+pub(super) mod many;
 mod panels;
 mod verb;
 mod waterfall;

@@ -23,6 +23,7 @@ pub(super) fn head(known: &Known, may_act: bool) -> Markup {
         }
         @if may_act {
             div.actions role="group" aria-label="What can be done" {
+                a.button href=(format!("/nodes/{}/edit", known.metadata().id)) { "Edit…" }
                 @for action in Action::allowed(&status) {
                     a.button href=(format!("/nodes/{}/{}", metadata.id, action.name())) { (action.title()) "…" }
                 }
@@ -225,7 +226,7 @@ fn inventory(inventory: &v1::Inventory) -> Markup {
             div.scroll tabindex="0" { table {
                 thead { tr { th { "Disk" } th.right { "Size" } th { "Model" } th { "Serial" } } }
                 tbody { @for disk in &inventory.disks { tr {
-                    td { code { (disk.name) } }
+                    td.wrap { code { (disk.name) } }
                     td.right { (quantity::bytes(disk.size_bytes)) }
                     td { (disk.vendor) " " (disk.model) @if disk.rotational { " (rotational)" } }
                     td { (disk.serial) }

@@ -78,9 +78,12 @@ impl Action {
         CONSEQUENCES.iter().find(|(action, _)| *action == self).map(|(_, what)| *what)
     }
 
+    pub(super) fn all() -> impl Iterator<Item = Self> {
+        Verb::ALL.iter().copied().map(Self::Provision).chain(Self::FIXED)
+    }
+
     pub(super) fn named(name: &str) -> Option<Self> {
-        let verbs = Verb::ALL.iter().copied().map(Self::Provision);
-        verbs.chain(Self::FIXED).find(|action| action.name() == name)
+        Self::all().find(|action| action.name() == name)
     }
 
     /// What the node's state allows. The cluster decides when it is asked; this is to spare people what it would refuse.

@@ -84,6 +84,7 @@ pub(crate) fn described(node: &Node, brought: Brought) -> Result<v1::DeploymentS
         boot_iso,
         bootc: bootc(&info, interface)?,
         anaconda: if installs { Some(anaconda(&info)?) } else { None },
+        boot_timeout_seconds: 0,
         kernel: booted("kernel")?,
         ramdisk: booted("ramdisk")?,
         kernel_arguments: booted("ramdisk_kernel_arguments")?,

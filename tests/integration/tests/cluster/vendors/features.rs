@@ -123,6 +123,22 @@ async fn an_arm_machine_gets_its_own_ramdisk_by_tls_1_2_from_its_second_drive() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_generic_iso_is_served_with_the_members_and_the_time() {
+    let lab = lab_with(&[]).await;
+    fs::write(lab.ramdisk.path().join("inputs"), "").unwrap();
+    fs::write(
+        lab.ramdisk.path().join("bessemer-ramdisk.iso"),
+        format!("{:4096}", "# bessemer: the network of this machine"),
+    )
+    .unwrap();
+    let iso = get(&format!("http://127.0.0.1:{}/v1/deploy-isos/site.iso", lab.http_port)).await;
+    assert!(
+        iso.starts_with(&format!("api_urls {}\ntime 1", lab.site.cluster.api_urls()[0])),
+        "{iso}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_reason_of_a_failed_insertion_task_is_reported() {
     let lab = lab_with(&[Behaviour::InsertsByTask]).await;
     let machine = machine(&lab);
@@ -185,4 +201,30 @@ async fn a_rejected_password_is_not_repeated_and_a_conductor_logs_out() {
     site.cluster.conductors[0].stop().unwrap();
     let logged_out = async || site.bmc(1).service().token.clone().map_or(Ok(()), Err);
     wait_for("the logout", Duration::from_secs(60), logged_out).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn enroll_finds_the_machine_and_its_ports_and_changes_nothing_on_it() {
+    let lab = lab_with(&[]).await;
+    let enroll = format!(
+        "node enroll {} --username admin --password-file {}",
+        lab.site.bmc(0).address,
+        lab.file("password")
+    );
+    lab.site.fails(&enroll, &["not confirmed", "--yes"]).await;
+    assert_eq!(
+        lab.site.bmc(0).service().token,
+        None,
+        "the password was sent before the confirmation"
+    );
+    for name in ["n", "again"] {
+        lab.site.succeeds(&format!("{enroll} --yes --name {name}")).await;
+    }
+    assert_eq!(lab.site.succeeds("node list -o name").await, "n\n");
+    let status = lab.site.status("n").await;
+    assert_eq!(
+        (status.provision_state.as_str(), status.power_state()),
+        ("manageable", bessemer_proto::v1::PowerState::Off)
+    );
+    assert_eq!(lab.site.succeeds("port list --node n -o name").await.lines().count(), 1);
 }

@@ -27,6 +27,7 @@ struct Lab {
     site: Site,
     web: WebServer,
     ramdisk: tempfile::TempDir,
+    http_port: u16,
 }
 
 impl Lab {
@@ -59,7 +60,7 @@ impl Lab {
         {
             fs::write(site.cluster.home().join(name), content).unwrap();
         }
-        Self { web: WebServer::start(&site.cluster).await, site, ramdisk }
+        Self { web: WebServer::start(&site.cluster).await, site, ramdisk, http_port: http }
     }
 
     fn file(&self, name: &str) -> String {

@@ -1,11 +1,14 @@
 //! The config drive on the command line: a JSON file, a directory in OpenStack's layout, or its parts.
 
+pub(crate) mod user_data;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use bessemer_proto::v1::ConfigDrive;
 use bessemer_wire::deployment::config_drive_files;
 use prost_types::Struct;
+use prost_types::value::Kind;
 use serde::Deserialize;
 
 use crate::arguments::{KeyValue, to_proto, to_struct};
@@ -25,6 +28,9 @@ pub(crate) struct ConfigDriveArguments {
     /// User data, such as a cloud-config
     #[arg(long, value_name = "FILE", help_heading = "Config drive")]
     user_data: Option<PathBuf>,
+    /// File with SSH public keys for the image's default user, such as ~/.ssh/id_ed25519.pub; repeatable
+    #[arg(long, value_name = "FILE", help_heading = "Config drive")]
+    ssh_key: Vec<PathBuf>,
     /// Key of the meta data, such as `hostname`; repeatable
     #[arg(long, value_name = "KEY=VALUE", help_heading = "Config drive")]
     meta_data: Vec<KeyValue>,
@@ -43,7 +49,23 @@ struct Document {
 impl ConfigDriveArguments {
     /// Whether nothing was given.
     pub(crate) fn is_empty(&self) -> bool {
-        self.config_drive.is_none() && self.user_data.is_none() && self.meta_data.is_empty()
+        self.config_drive.is_none()
+            && self.user_data.is_none()
+            && self.meta_data.is_empty()
+            && self.ssh_key.is_empty()
+    }
+
+    /// The keys of `--ssh-key`.
+    pub(crate) fn ssh_keys(&self) -> Result<Vec<String>, Failure> {
+        let mut keys = Vec::new();
+        for path in &self.ssh_key {
+            let text = input::value(path).map_err(|error| format!("cannot be read: {error}"));
+            let parsed = text.and_then(|text| bessemer_wire::ssh_key::parse(&text));
+            keys.extend(parsed.map_err(|reason| {
+                Failure::refused(format!("--ssh-key {} {reason}", path.display()))
+            })?);
+        }
+        Ok(keys)
     }
 
     /// Reads the files; none when nothing was given. What is given by itself wins over the file or directory.
@@ -65,18 +87,26 @@ impl ConfigDriveArguments {
                 self.meta_data.iter().map(|pair| (pair.key.clone(), to_proto(&pair.value))),
             );
         }
+        drive.user_data = user_data::checked(drive.user_data)
+            .map_err(|reason| Failure::refused(format!("the user data {reason}")))?;
+        for (number, key) in (1..).zip(self.ssh_keys()?) {
+            let keys =
+                drive.meta_data.get_or_insert_default().fields.entry("public_keys".to_owned());
+            let Some(Kind::StructValue(keys)) =
+                &mut keys.or_insert_with(|| to_proto(&serde_json::json!({}))).kind
+            else {
+                return Err(Failure::refused(
+                    "--ssh-key cannot be added: public_keys of the meta data is not a map",
+                ));
+            };
+            keys.fields.insert(format!("ssh-key-{number}"), to_proto(&key.into()));
+        }
         Ok(Some(drive))
     }
 }
 
 fn from_document(path: &Path) -> Result<ConfigDrive, Failure> {
-    let document: Document = serde_json::from_slice(&read(path)?).map_err(|error| {
-        Failure::refused(format!(
-            "config drive {} is wrong: {}",
-            path.display(),
-            input::without_value(&error)
-        ))
-    })?;
+    let document: Document = parsed(path, &read(path)?)?;
     let user_data = match document.user_data {
         None | Some(serde_json::Value::Null) => Vec::new(),
         Some(serde_json::Value::String(text)) => text.into_bytes(),
@@ -95,6 +125,9 @@ fn from_directory(path: &Path) -> Result<ConfigDrive, Failure> {
     let latest = path.join("openstack/latest");
     let is_volume = latest.is_dir();
     let directory = if is_volume { latest } else { path.to_owned() };
+    if !is_volume {
+        warn_of_others(path)?;
+    }
     let drive = ConfigDrive {
         meta_data: json_file(&directory.join("meta_data.json"))?,
         network_data: json_file(&directory.join("network_data.json"))?,
@@ -126,6 +159,15 @@ fn other_files(root: &Path) -> Result<BTreeMap<String, Vec<u8>>, Failure> {
                 directory == "openstack/" && name.starts_with(|it: char| it.is_ascii_digit());
             let is_document = directory == "openstack/latest/"
                 && ["meta_data.json", "network_data.json", "user_data"].contains(&name.as_str());
+            if is_dated || name.starts_with('.') {
+                eprintln!(
+                    "{}",
+                    crate::output::escaped(&format!(
+                        "warning: config drive {}: left out: {directory}{name}",
+                        root.display()
+                    ))
+                );
+            }
             if is_dated || is_document || name.starts_with('.') {
                 continue;
             }
@@ -141,10 +183,40 @@ fn other_files(root: &Path) -> Result<BTreeMap<String, Vec<u8>>, Failure> {
 
 fn json_file(path: &Path) -> Result<Option<Struct>, Failure> {
     let Some(bytes) = if_there(path)? else { return Ok(None) };
-    let object: serde_json::Map<_, _> = serde_json::from_slice(&bytes).map_err(|error| {
-        Failure::refused(format!("{} is wrong: {}", path.display(), input::without_value(&error)))
-    })?;
+    let object = parsed(path, &bytes)?;
     Ok(Some(to_struct(&object)))
+}
+
+fn parsed<T: serde::de::DeserializeOwned>(path: &Path, bytes: &[u8]) -> Result<T, Failure> {
+    let text = bessemer_runtime::text::decode(bytes).map_err(|error| error.to_string());
+    text.and_then(|text| input::yaml::parse(&text))
+        .map_err(|reason| Failure::refused(format!("{} is wrong: {reason}", path.display())))
+}
+
+/// Names the files that are not put on the drive.
+fn warn_of_others(directory: &Path) -> Result<(), Failure> {
+    let unreadable =
+        |error| Failure::refused(format!("cannot read {}: {error}", directory.display()));
+    let mut others = Vec::new();
+    for entry in std::fs::read_dir(directory).map_err(unreadable)? {
+        let name = entry.map_err(unreadable)?.file_name().to_string_lossy().into_owned();
+        if !name.starts_with('.')
+            && !["meta_data.json", "network_data.json", "user_data", "vendor_data.json"]
+                .contains(&name.as_str())
+        {
+            others.push(name);
+        }
+    }
+    others.sort();
+    if !others.is_empty() {
+        let message = format!(
+            "warning: config drive {}: left out: {}. It takes meta_data.json, network_data.json, user_data and vendor_data.json; for other files, put those into openstack/latest",
+            directory.display(),
+            others.join(", ")
+        );
+        eprintln!("{}", crate::output::escaped(&message));
+    }
+    Ok(())
 }
 
 fn if_there(path: &Path) -> Result<Option<Vec<u8>>, Failure> {
@@ -185,6 +257,7 @@ mod tests {
             config_drive: Some(document),
             user_data: Some(user_data),
             meta_data: vec!["hostname=b".parse().unwrap()],
+            ssh_key: Vec::new(),
         };
         let drive = drive.read().unwrap().unwrap();
         assert_eq!(drive.user_data, b"#cloud-config\n");

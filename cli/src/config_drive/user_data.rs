@@ -1,0 +1,57 @@
+//! User data as editors save it, checked as far as cloud-init would silently ignore it.
+
+use serde_json::Value;
+
+use crate::input::yaml;
+
+/// The bytes for the drive. Text for cloud-init or Ignition gets plain UTF-8 and Unix line ends; anything else stays as it is.
+pub(crate) fn checked(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
+    let Ok(text) = bessemer_runtime::text::decode(&bytes) else { return Ok(bytes) };
+    let first =
+        text.trim_start().lines().next().unwrap_or_default().trim_end().to_ascii_lowercase();
+    if first == "# cloud-config" {
+        return Err(
+            "begins with `# cloud-config`, which cloud-init ignores; remove the space".to_owned()
+        );
+    }
+    if first == "#cloud-config" {
+        yaml::check_syntax(&text)
+            .map_err(|reason| format!("is not a valid cloud-config: {reason}"))?;
+    }
+    let is_known = ["#cloud-", "#!", "#include", "## template", "#boothook"]
+        .iter()
+        .any(|start| first.starts_with(start))
+        || serde_json::from_str::<Value>(&text).is_ok();
+    Ok(if is_known { text.into_bytes() } else { bytes })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_saved_on_windows_is_cleaned_unless_it_is_for_windows() {
+        assert_eq!(checked("\u{feff}#!/bin/sh\r\nid\r\n".into()).unwrap(), b"#!/bin/sh\nid\n");
+        for same in [
+            &b"#ps1\r\ndir\r\n"[..],
+            b"\x1f\x8b\r\n",
+            b"#cloud-config\n",
+            b"#cloud-config\na: !!binary aGk=\n",
+        ] {
+            assert_eq!(checked(same.into()).unwrap(), same);
+        }
+    }
+
+    #[test]
+    fn a_broken_cloud_config_is_refused() {
+        for (text, reason) in [
+            ("#cloud-config\nusers:\n\t- a", "line 3"),
+            ("#cloud-config\n- a", "map"),
+            ("# cloud-config\n", "space"),
+            ("#cloud-config\na: 1\na: 2", "duplicate"),
+        ] {
+            let error = checked(text.into()).unwrap_err();
+            assert!(error.contains(reason), "{error}");
+        }
+    }
+}

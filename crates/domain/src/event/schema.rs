@@ -1,0 +1,81 @@
+//! Generates the published JSON Schema of event records, and checks it against the frozen events.
+
+use std::borrow::Cow;
+use std::path::Path;
+
+use schemars::generate::SchemaSettings;
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use serde_json::{Value, json};
+
+use super::{EventHash, EventRecord, Subject};
+use crate::port::MacAddress;
+
+/// Relative to this crate.
+const FILE: &str = "../../docs/schemas/events-v1.json";
+
+macro_rules! as_text {
+    ($($name:ident: $pattern:literal),+) => {$(
+        impl JsonSchema for $name {
+            fn schema_name() -> Cow<'static, str> {
+                stringify!($name).into()
+            }
+
+            fn json_schema(_: &mut SchemaGenerator) -> Schema {
+                json_schema!({"type": "string", "pattern": $pattern})
+            }
+        }
+    )+};
+}
+
+as_text!(EventHash: "^[0-9a-f]{64}$", MacAddress: "^([0-9a-f]{2}:){5}[0-9a-f]{2}$", Subject: "^[a-z_]+(/.+)?$");
+
+fn schema() -> Value {
+    let mut settings = SchemaSettings::draft2020_12().for_serialize();
+    // Later versions add fields.
+    settings.transforms.push(Box::new(schemars::transform::RecursiveTransform(
+        |schema: &mut Schema| {
+            if schema.get("additionalProperties") == Some(&json!(false)) {
+                schema.remove("additionalProperties");
+            }
+        },
+    )));
+    let mut schema = settings.into_generator().into_root_schema_for::<EventRecord>().to_value();
+    schema["$id"] = "urn:bessemer:events:1".into();
+    schema
+}
+
+#[test]
+fn the_published_schema_is_current() {
+    let (path, text) =
+        (Path::new(env!("CARGO_MANIFEST_DIR")).join(FILE), format!("{:#}\n", schema()));
+    if std::env::var_os("BLESS").is_some() {
+        std::fs::write(&path, &text).unwrap();
+    }
+    assert!(
+        std::fs::read_to_string(path).unwrap() == text,
+        "run `BLESS=1 cargo test -p bessemer-domain --lib schema`"
+    );
+}
+
+#[test]
+fn every_frozen_event_matches_the_schema() {
+    let (mut compiler, mut schemas) = (boon::Compiler::new(), boon::Schemas::new());
+    compiler.add_resource("urn:bessemer:events:1", schema()).unwrap();
+    let index = compiler.compile("urn:bessemer:events:1", &mut schemas).unwrap();
+    let mut count = 0;
+    for life in Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/core/frozen").read_dir().unwrap()
+    {
+        for line in
+            std::fs::read_to_string(life.unwrap().path().join("events.jsonl")).unwrap().lines()
+        {
+            let mut record: Value = serde_json::from_str(line).unwrap();
+            if let Err(error) = schemas.validate(&record, index) {
+                panic!("{line}: {error:#}");
+            }
+            record["event"]["data"] = "wrong".into();
+            assert!(schemas.validate(&record, index).is_err(), "{line}");
+            count += 1;
+        }
+    }
+    assert!(count > 500, "{count}");
+}

@@ -1,0 +1,111 @@
+//! The call by which a deployed system reports in: cloud-init's `phone_home`, which the config drive's vendor data sets up.
+//!
+//! The URL holds the deployment's id, which only the config drive and callers of the API have.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::{ConnectInfo, Path, State};
+use axum::routing::post;
+use bessemer_configdrive::Files;
+use bessemer_domain::command::CommandBody;
+use bessemer_domain::ids::{CommandId, NodeId};
+use bessemer_runtime::tls::Peer;
+use http::StatusCode;
+use serde_json::{Value, json};
+
+use crate::Context;
+
+/// cloud-init retries after its own timeout.
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+pub(crate) fn router(context: Arc<Context>) -> Router {
+    Router::new().route("/v1/booted/{node}/{deployment}", post(report)).with_state(context)
+}
+
+async fn report(
+    State(context): State<Arc<Context>>,
+    ConnectInfo(peer): ConnectInfo<Peer>,
+    Path((node, deployment)): Path<(NodeId, CommandId)>,
+) -> StatusCode {
+    // A late or repeated call is answered as the first, or cloud-init would retry and then fail.
+    if !context
+        .replica
+        .look(|state| state.node(node).is_some_and(|it| it.expects_boot_report(deployment)))
+    {
+        return StatusCode::OK;
+    }
+    let body = CommandBody::ReportBoot {
+        node,
+        deployment,
+        addresses: vec![peer.address.ip().to_canonical()],
+    };
+    match tokio::time::timeout(TIMEOUT, context.propose(body)).await {
+        Ok(Ok(())) => StatusCode::OK,
+        Ok(Err(_)) | Err(_) => StatusCode::SERVICE_UNAVAILABLE,
+    }
+}
+
+/// Adds the call to the vendor data of every version on the drive, after what is there.
+pub(crate) fn add_to(
+    files: &mut Files,
+    base_url: &str,
+    node: NodeId,
+    deployment: CommandId,
+) -> Result<(), String> {
+    let config = json!({"phone_home": {"url": format!("{base_url}/v1/booted/{node}/{deployment}"), "post": ["instance_id"], "tries": 20}});
+    let versions = files
+        .keys()
+        .filter(|path| path.starts_with("openstack/"))
+        .filter_map(|path| path.strip_suffix("meta_data.json"));
+    let paths: Vec<_> = versions.map(|directory| format!("{directory}vendor_data.json")).collect();
+    for path in paths {
+        let given = files.get(&path).map(|bytes| serde_json::from_slice(bytes)).transpose();
+        let (mut document, parts) = match given
+            .map_err(|error| format!("{path} of the config drive is not JSON: {error}"))?
+        {
+            Some(Value::Object(mut document)) => {
+                let parts = document.remove("cloud-init");
+                (document, parts)
+            }
+            other => (serde_json::Map::new(), other),
+        };
+        let mut parts = match parts {
+            Some(Value::Array(parts)) => parts,
+            None | Some(Value::Null) => Vec::new(),
+            Some(part) => vec![part],
+        };
+        parts.push(format!("#cloud-config\n{config}\n").into());
+        let parts = if parts.len() == 1 { parts.remove(0) } else { parts.into() };
+        document.insert("cloud-init".to_owned(), parts);
+        files.insert(path, Value::Object(document).to_string().into_bytes().into());
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn given_vendor_data_is_kept() {
+        let file =
+            |path: &str, text: &str| (format!("openstack/latest/{path}"), text.as_bytes().into());
+        let mut files = Files::from([
+            file("meta_data.json", "{}"),
+            file("vendor_data.json", r#"{"a": 1, "cloud-init": "own"}"#),
+        ]);
+        let id = "00000000-0000-4000-8000-000000000001";
+        add_to(&mut files, "http://c", id.parse().unwrap(), id.parse().unwrap()).unwrap();
+        let document: Value =
+            serde_json::from_slice(&files["openstack/latest/vendor_data.json"]).unwrap();
+        assert_eq!((&document["a"], &document["cloud-init"][0]), (&json!(1), &json!("own")));
+        assert!(
+            document["cloud-init"][1]
+                .as_str()
+                .unwrap()
+                .contains(&format!("http://c/v1/booted/{id}/{id}"))
+        );
+    }
+}

@@ -1,0 +1,68 @@
+//! Waits for the deployed system to report in.
+
+use std::time::Duration;
+
+use bessemer_domain::node::{Node, Step, StepResult};
+use tokio::time::sleep;
+
+use super::{Failure, Job};
+use crate::Context;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
+
+/// After the BMC's report, the time that cloud-init still gets for its call, which brings the address.
+const GRACE: Duration = Duration::from_secs(180);
+
+/// Refuses a plan whose system would have nobody to call. It trusts no authority of ours.
+pub(super) fn check(context: &Context, node: &Node) -> Result<(), Failure> {
+    let waits = node
+        .plan
+        .iter()
+        .flat_map(|plan| &plan.steps)
+        .any(|it| matches!(it.step, Step::WaitForBoot(_)));
+    if waits && !context.http_url.as_ref().is_some_and(|url| url.starts_with("http://")) {
+        let message = format!(
+            "the deployed system cannot report in: conductor {} has no [http] that serves plain HTTP",
+            context.own.id
+        );
+        return Err(Failure::new("NOT_SERVED", message));
+    }
+    Ok(())
+}
+
+pub(super) async fn wait(
+    context: &Context,
+    job: &Job,
+    timeout_seconds: u32,
+) -> Result<StepResult, Failure> {
+    job.note_trouble("the system has not booted, has no network route to the conductor, or has no cloud-init; look at its console".to_owned());
+    let called = context.replica.until(|state: &bessemer_domain::State| {
+        state.node(job.node)?.deployment.as_ref()?.addresses.as_ref().map(drop)
+    });
+    let seen_by_bmc = async {
+        os_started(context, job).await;
+        sleep(GRACE.min(Duration::from_secs(u64::from(timeout_seconds) / 10))).await;
+    };
+    tokio::select! {
+        () = called => {}
+        () = seen_by_bmc => {}
+    }
+    Ok(StepResult::Done)
+}
+
+/// Ends when the boot progress changes to a running system. One that says so from the start may be left from the deploy ramdisk.
+async fn os_started(context: &Context, job: &Job) {
+    let mut was_booting = false;
+    loop {
+        match async { context.bmc(job.node, job.epoch)?.system_info().await }
+            .await
+            .map(|info| info.is_os_running)
+        {
+            Ok(Some(true)) if was_booting => return,
+            Ok(Some(is_running)) => was_booting |= !is_running,
+            Err(error) if error.is_retryable() => {}
+            Ok(None) | Err(_) => std::future::pending().await,
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
