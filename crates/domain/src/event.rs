@@ -46,7 +46,7 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "FeatureLevel::is_first")]
         feature_level: FeatureLevel,
     },
-    /// Every member supports more than before.
+    /// All members support a higher feature level, which is now in effect.
     #[serde(rename = "cluster.feature_level_raised")]
     FeatureLevelRaised {
         /// What the cluster uses from now on.
@@ -64,7 +64,7 @@ pub enum Event {
         /// Each goes among the pending steps by its priority.
         steps: Vec<RequestedStep>,
     },
-    /// The cluster was restored from a backup: what came after it is lost.
+    /// The cluster was restored from a backup; events after the backup are lost.
     #[serde(rename = "cluster.restored")]
     ClusterRestored {
         /// Identity of the restoration.
@@ -80,7 +80,7 @@ pub enum Event {
         /// As the caller gave it.
         spec: Arc<NodeSpec>,
     },
-    /// The caller's part of a node changed.
+    /// A node's name or spec changed.
     #[serde(rename = "node.updated")]
     NodeUpdated {
         /// The name from now on.
@@ -88,10 +88,10 @@ pub enum Event {
         /// The spec from now on.
         spec: Arc<NodeSpec>,
     },
-    /// The machine is no longer managed.
+    /// A node was deleted.
     #[serde(rename = "node.deleted")]
     NodeDeleted {},
-    /// A conductor drives the node from now on; older epochs are refused.
+    /// A conductor claimed the node; older epochs are refused from now on.
     #[serde(rename = "node.claimed")]
     NodeClaimed {
         /// Who.
@@ -101,13 +101,13 @@ pub enum Event {
         /// The fencing token.
         epoch: u64,
     },
-    /// The conductor that drove the node has let go of it: another one may claim it.
+    /// A conductor released its claim, so another may claim the node.
     #[serde(rename = "node.released")]
     NodeReleased {
         /// The fencing token: what was sent under the claim's own is refused from now on.
         epoch: u64,
     },
-    /// The node moved along the table of provision states.
+    /// The node's provision state changed.
     #[serde(rename = "node.provision_state_changed")]
     ProvisionStateChanged {
         /// The state it left.
@@ -119,7 +119,7 @@ pub enum Event {
         /// Where it is heading, if anywhere.
         target: Option<ProvisionState>,
     },
-    /// Conductors leave the node alone from now on.
+    /// Maintenance mode was turned on, by a caller or because of a fault.
     #[serde(rename = "node.maintenance_set")]
     MaintenanceSet {
         /// Why.
@@ -128,14 +128,14 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         fault: Option<Fault>,
     },
-    /// Conductors drive the node again.
+    /// Maintenance mode was turned off.
     #[serde(rename = "node.maintenance_cleared")]
     MaintenanceCleared {
         /// When the step in progress is given up now; nobody worked on it meanwhile. None when there is none.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         until: Option<Timestamp>,
     },
-    /// Power is to be changed.
+    /// A power change was requested.
     #[serde(rename = "node.power_requested")]
     PowerRequested {
         /// To what.
@@ -146,10 +146,10 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         boot_device: Option<BootOnce>,
     },
-    /// A conductor is about to carry out the request, which must not be carried out twice.
+    /// A conductor is about to execute a power request that must not be repeated.
     #[serde(rename = "node.power_begun")]
     PowerBegun {},
-    /// Power was seen to be in a state.
+    /// The power state changed; `cause` gives the origin of the change.
     #[serde(rename = "node.power_changed")]
     PowerChanged {
         /// Which.
@@ -158,13 +158,13 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "PowerCause::is_request")]
         cause: PowerCause,
     },
-    /// Power could not be changed.
+    /// A power change failed.
     #[serde(rename = "node.power_failed")]
     PowerFailed {
         /// What the hardware said.
         message: String,
     },
-    /// The indicator, or what is in the virtual CD drive, is to be changed.
+    /// A change of the indicator LED, virtual media or a boot setting was requested.
     #[serde(rename = "node.management_requested")]
     ManagementRequested {
         /// To what.
@@ -172,13 +172,13 @@ pub enum Event {
         /// When it is given up.
         until: Timestamp,
     },
-    /// The BMC has done so.
+    /// The BMC applied the requested management change.
     #[serde(rename = "node.management_changed")]
     ManagementChanged {
         /// What.
         change: ManagementChange,
     },
-    /// It was given up.
+    /// The requested management change failed.
     #[serde(rename = "node.management_failed")]
     ManagementFailed {
         /// What.
@@ -186,13 +186,13 @@ pub enum Event {
         /// What the hardware said.
         message: String,
     },
-    /// The BMC reported the machine's identity.
+    /// The BMC reported a new system UUID or serial numbers.
     #[serde(rename = "node.identity_recorded")]
     IdentityRecorded {
         /// System UUID and serial numbers.
         identity: SystemIdentity,
     },
-    /// The BMC reported the kind of machine.
+    /// The BMC reported a new vendor, product or architecture.
     #[serde(rename = "node.model_recorded")]
     ModelRecorded {
         /// Vendor, product and architecture.
@@ -204,7 +204,7 @@ pub enum Event {
         /// Its IP addresses.
         addresses: Vec<IpAddr>,
     },
-    /// The BMC reported another overall health.
+    /// The BMC reported a new overall health: `OK`, `Warning` or `Critical`.
     #[serde(rename = "node.health_changed")]
     HealthChanged {
         /// The new one.
@@ -216,7 +216,7 @@ pub enum Event {
         /// SHA-256 of the token, in hexadecimal.
         token_digest: String,
     },
-    /// An agent's evidence pointed to the node without establishing it.
+    /// An agent's lookup was refused, because its evidence matched the node only in part.
     #[serde(rename = "node.lookup_conflict_recorded")]
     LookupConflictRecorded {
         /// The conflict and its remedy.
@@ -230,7 +230,7 @@ pub enum Event {
         /// The cause of the change.
         cause: BootChangeCause,
     },
-    /// The same for Secure Boot.
+    /// Secure Boot was changed for a deployment, or found to differ from the recorded state.
     #[serde(rename = "node.secure_boot_changed")]
     SecureBootChanged {
         /// Whether it is enabled from now on.
@@ -250,7 +250,7 @@ pub enum Event {
         /// Of user `rescue`, as crypt(3) has it.
         password_hash: String,
     },
-    /// The node holds no deployment any more.
+    /// The node's deployment was removed.
     #[serde(rename = "node.deployment_cleared")]
     DeploymentCleared {},
     /// A plan of steps was recorded.
@@ -259,7 +259,7 @@ pub enum Event {
         /// The plan.
         plan: Box<Plan>,
     },
-    /// The plan was stopped by a verb.
+    /// A provision verb aborted the plan.
     #[serde(rename = "node.plan_aborted")]
     PlanAborted {
         /// What was said about it.
@@ -277,7 +277,7 @@ pub enum Event {
         /// When it is given up.
         until: Timestamp,
     },
-    /// A step ended well.
+    /// A step succeeded.
     #[serde(rename = "node.step_completed")]
     StepCompleted {
         /// Place in the plan.
@@ -287,7 +287,7 @@ pub enum Event {
         /// What it found out or did.
         result: Box<StepResult>,
     },
-    /// A step ended the plan.
+    /// A step failed, which ends the plan.
     #[serde(rename = "node.step_failed")]
     StepFailed {
         /// Place in the plan.
@@ -305,10 +305,10 @@ pub enum Event {
         /// SHA-256 of the token, hexadecimal.
         token_digest: String,
     },
-    /// The machine is about to be booted anew; the agent before it is no longer trusted.
+    /// The machine is about to reboot; the previous agent is no longer trusted.
     #[serde(rename = "node.agent_reset")]
     AgentReset {},
-    /// The installer that runs on the machine said how far it is.
+    /// The installer on the machine reported its status.
     #[serde(rename = "node.installer_reported")]
     InstallerReported {
         /// How far.
@@ -316,94 +316,94 @@ pub enum Event {
         /// In its own words.
         message: String,
     },
-    /// What the machine is made of.
+    /// The hardware inventory was recorded.
     #[serde(rename = "node.inventory_recorded")]
     InventoryRecorded {
         /// As the agent reported it.
         inventory: Box<Inventory>,
     },
-    /// What the machine's firmware is, and how it is set.
+    /// Firmware versions and BIOS settings were recorded.
     #[serde(rename = "node.firmware_recorded")]
     FirmwareRecorded {
         /// As the BMC told it.
         firmware: Box<Firmware>,
     },
-    /// A network interface was added.
+    /// A port was created.
     #[serde(rename = "port.created")]
     PortCreated {
         /// As the caller gave it.
         spec: Box<PortSpec>,
     },
-    /// What the caller says of a network interface changed.
+    /// A port was updated.
     #[serde(rename = "port.updated")]
     PortUpdated {
         /// The spec from now on.
         spec: Box<PortSpec>,
     },
-    /// A network interface was removed.
+    /// A port was deleted.
     #[serde(rename = "port.deleted")]
     PortDeleted {},
-    /// A port group was made.
+    /// A port group was created.
     #[serde(rename = "portgroup.created")]
     PortgroupCreated {
         /// As the caller gave it.
         spec: Box<PortgroupSpec>,
     },
-    /// What the caller says of a port group changed.
+    /// A port group was updated.
     #[serde(rename = "portgroup.updated")]
     PortgroupUpdated {
         /// The spec from now on.
         spec: Box<PortgroupSpec>,
     },
-    /// A port group is no more.
+    /// A port group was deleted.
     #[serde(rename = "portgroup.deleted")]
     PortgroupDeleted {},
-    /// A volume of a node was made.
+    /// A volume target was created.
     #[serde(rename = "volume_target.created")]
     VolumeTargetCreated {
         /// As the caller gave it.
         spec: Box<VolumeTargetSpec>,
     },
-    /// What the caller says of a volume of a node changed.
+    /// A volume target was updated.
     #[serde(rename = "volume_target.updated")]
     VolumeTargetUpdated {
         /// The spec from now on.
         spec: Box<VolumeTargetSpec>,
     },
-    /// A volume of a node is no more.
+    /// A volume target was deleted.
     #[serde(rename = "volume_target.deleted")]
     VolumeTargetDeleted {},
-    /// A volume connector of a node was made.
+    /// A volume connector was created.
     #[serde(rename = "volume_connector.created")]
     VolumeConnectorCreated {
         /// As the caller gave it.
         spec: Box<VolumeConnectorSpec>,
     },
-    /// What the caller says of a volume connector of a node changed.
+    /// A volume connector was updated.
     #[serde(rename = "volume_connector.updated")]
     VolumeConnectorUpdated {
         /// The spec from now on.
         spec: Box<VolumeConnectorSpec>,
     },
-    /// A volume connector of a node is no more.
+    /// A volume connector was deleted.
     #[serde(rename = "volume_connector.deleted")]
     VolumeConnectorDeleted {},
-    /// A chassis was made.
+    /// A chassis was created.
     #[serde(rename = "chassis.created")]
     ChassisCreated {
         /// As the caller gave it.
         spec: Box<ChassisSpec>,
     },
-    /// What the caller says of a chassis changed.
+    /// A chassis was updated.
     #[serde(rename = "chassis.updated")]
     ChassisUpdated {
         /// The spec from now on.
         spec: Box<ChassisSpec>,
     },
-    /// A chassis is no more.
+    /// A chassis was deleted.
     #[serde(rename = "chassis.deleted")]
     ChassisDeleted {},
-    /// An allocation was asked for, and decided.
+    /// An allocation was created; `outcome` holds its node or its error.
     #[serde(rename = "allocation.created")]
     AllocationCreated {
         /// As the caller gave it.
@@ -411,16 +411,16 @@ pub enum Event {
         /// What came of it.
         outcome: AllocationOutcome,
     },
-    /// An allocation's name, or what is free for its caller, changed.
+    /// An allocation's name or `extra` changed.
     #[serde(rename = "allocation.updated")]
     AllocationUpdated {
         /// The spec from now on.
         spec: Box<AllocationSpec>,
     },
-    /// An allocation is no more.
+    /// An allocation was deleted.
     #[serde(rename = "allocation.deleted")]
     AllocationDeleted {},
-    /// A deploy template or a runbook was made.
+    /// A deploy template or a runbook was created.
     #[serde(rename = "template.created")]
     TemplateCreated {
         /// As the caller gave it.
@@ -432,10 +432,10 @@ pub enum Event {
         /// The spec from now on.
         spec: Box<TemplateSpec>,
     },
-    /// A deploy template or a runbook is no more.
+    /// A deploy template or a runbook was deleted.
     #[serde(rename = "template.deleted")]
     TemplateDeleted {},
-    /// An inspection rule was made.
+    /// An inspection rule was created.
     #[serde(rename = "inspection_rule.created")]
     InspectionRuleCreated {
         /// As the caller gave it.
@@ -447,10 +447,10 @@ pub enum Event {
         /// The spec from now on.
         spec: Box<InspectionRuleSpec>,
     },
-    /// An inspection rule is no more.
+    /// An inspection rule was deleted.
     #[serde(rename = "inspection_rule.deleted")]
     InspectionRuleDeleted {},
-    /// A rollout was asked for, and its machines chosen.
+    /// A rollout was created and its nodes were selected.
     #[serde(rename = "rollout.created")]
     RolloutCreated {
         /// As the caller gave it.
@@ -458,13 +458,13 @@ pub enum Event {
         /// Who takes part.
         plan: Box<RolloutPlan>,
     },
-    /// A machine's turn in a rollout has come.
+    /// A rollout started to deploy a node.
     #[serde(rename = "rollout.node_begun")]
     RolloutNodeBegun {
         /// Which.
         node: NodeId,
     },
-    /// A machine's turn in a rollout is over.
+    /// A rollout's deployment of a node succeeded or failed.
     #[serde(rename = "rollout.node_ended")]
     RolloutNodeEnded {
         /// Which.
@@ -473,23 +473,23 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         failure: Option<String>,
     },
-    /// A rollout goes on, is held, or has ended.
+    /// A rollout was resumed, paused, stopped, aborted or completed.
     #[serde(rename = "rollout.state_changed")]
     RolloutStateChanged {
         /// How it stands from now on.
         #[serde(flatten)]
         standing: Standing,
     },
-    /// A rollout that ended long ago is in history alone.
+    /// An old, ended rollout was removed from the state; its events remain.
     #[serde(rename = "rollout.forgotten")]
     RolloutForgotten {},
-    /// The node is an allocation's.
+    /// The node was assigned to an allocation.
     #[serde(rename = "node.allocated")]
     NodeAllocated {
         /// Whose.
         allocation: AllocationId,
     },
-    /// The node is no allocation's any more.
+    /// The node was released from its allocation.
     #[serde(rename = "node.returned")]
     NodeReturned {},
     /// A conductor started.
@@ -498,16 +498,16 @@ pub enum Event {
         /// What it said of itself.
         registration: Box<Registration>,
     },
-    /// A conductor's lease ran out.
+    /// A conductor's lease expired.
     #[serde(rename = "conductor.lost")]
     ConductorLost {},
-    /// A conductor stopped on purpose.
+    /// A conductor shut down cleanly.
     #[serde(rename = "conductor.unregistered")]
     ConductorUnregistered {},
-    /// A conductor hands its nodes over and gets no others.
+    /// A conductor started to drain: it hands over its nodes and gets no new ones.
     #[serde(rename = "conductor.drain_started")]
     ConductorDrainStarted {},
-    /// A conductor gets nodes again.
+    /// A drained conductor was resumed.
     #[serde(rename = "conductor.drain_ended")]
     ConductorDrainEnded {},
 }

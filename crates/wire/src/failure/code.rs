@@ -1,4 +1,4 @@
-//! The reasons that callers see, each with its gRPC code.
+//! The reasons that callers see, each with its gRPC code. The error reference is generated from their doc comments.
 
 use tonic::Code;
 
@@ -28,94 +28,184 @@ macro_rules! error_codes {
 }
 
 error_codes! {
-    /// A field's value cannot be accepted, whatever the state.
+    /// A field has an invalid value.
+    ///
+    /// Remedy: correct the field named in the metadata.
     InvalidField = "INVALID_FIELD", InvalidArgument;
-    /// No such node.
+    /// The node does not exist, or the caller may not see it.
+    ///
+    /// Remedy: check the name or id with `bessemer node list`.
     NodeNotFound = "NODE_NOT_FOUND", NotFound;
-    /// No such port.
+    /// The port does not exist.
+    ///
+    /// Remedy: check the address, name or id with `bessemer port list`.
     PortNotFound = "PORT_NOT_FOUND", NotFound;
-    /// No such resource of another kind.
+    /// A resource of another kind does not exist.
+    ///
+    /// Remedy: check the name or id with the resource's `list` command.
     ResourceNotFound = "RESOURCE_NOT_FOUND", NotFound;
-    /// An identity, name or address is taken.
+    /// An id, name or address is already in use.
+    ///
+    /// Remedy: choose another, or change the resource that holds it.
     AlreadyExists = "ALREADY_EXISTS", AlreadyExists;
     /// The node's provision state does not allow the verb.
+    ///
+    /// Remedy: use one of the verbs in `allowed`.
     IllegalTransition = "ILLEGAL_TRANSITION", FailedPrecondition;
-    /// The node moved on since the caller read it.
+    /// The resource changed after the caller read it.
+    ///
+    /// Remedy: read it again and retry.
     VersionConflict = "VERSION_CONFLICT", Aborted;
-    /// Maintenance does not allow the verb.
+    /// The verb is not allowed in maintenance mode.
+    ///
+    /// Remedy: run `bessemer node maintenance NODE off`.
     InMaintenance = "IN_MAINTENANCE", FailedPrecondition;
     /// The node is protected.
+    ///
+    /// Remedy: unset `protected`.
     NodeProtected = "NODE_PROTECTED", FailedPrecondition;
     /// The node is retired.
+    ///
+    /// Remedy: unset `retired`.
     NodeRetired = "NODE_RETIRED", FailedPrecondition;
-    /// The node is working.
+    /// Another operation is running on the node.
+    ///
+    /// Remedy: wait for it, or abort it.
     NodeBusy = "NODE_BUSY", FailedPrecondition;
-    /// The command id was used for something else.
+    /// The command id was already used for a different request.
+    ///
+    /// Remedy: generate a new command id.
     CommandIdReused = "COMMAND_ID_REUSED", InvalidArgument;
-    /// A repeat came too late to tell whether what was asked has happened; it is not done now.
+    /// A retry came after the first outcome had expired, and was not executed.
+    ///
+    /// Remedy: check whether the change took effect. If not, send it with a new command id.
     OutcomeForgotten = "OUTCOME_FORGOTTEN", Aborted;
-    /// No registered conductor has the hardware type in that group.
+    /// No conductor of the node's group has its hardware type.
+    ///
+    /// Remedy: correct `driver` or `conductor_group`, or start such a conductor.
     NoConductorForDriver = "NO_CONDUCTOR_FOR_DRIVER", FailedPrecondition;
-    /// Nobody could take over a conductor's nodes.
+    /// No other conductor can take over the nodes of the one to drain.
+    ///
+    /// Remedy: start another conductor, or drain with `--force`.
     NoSuccessor = "NO_SUCCESSOR", FailedPrecondition;
-    /// The claim was lost.
+    /// The conductor's claim on the node was superseded.
+    ///
+    /// Remedy: none: the conductor stops work on the node.
     StaleEpoch = "STALE_EPOCH", FailedPrecondition;
-    /// The ring gives the node to another conductor.
+    /// The hash ring assigns the node to another conductor.
+    ///
+    /// Remedy: none: that conductor claims the node.
     NotOwner = "NOT_OWNER", FailedPrecondition;
-    /// The conductor that held the node before has not let go of it.
+    /// The previous conductor has not released the node.
+    ///
+    /// Remedy: none: the new conductor retries.
     StillClaimed = "STILL_CLAIMED", FailedPrecondition;
-    /// The conductor must register first.
+    /// This incarnation of the conductor is not registered.
+    ///
+    /// Remedy: if it recurs, check that no two conductors share an `id`.
     ConductorNotRegistered = "CONDUCTOR_NOT_REGISTERED", FailedPrecondition;
-    /// The report came too late, or twice.
+    /// A step report is late or a duplicate.
+    ///
+    /// Remedy: none: the report is ignored.
     StepNotInProgress = "STEP_NOT_IN_PROGRESS", FailedPrecondition;
-    /// The rollout has ended, or has stopped by itself.
+    /// The rollout's state does not allow the verb.
+    ///
+    /// Remedy: check `bessemer rollout status`.
     RolloutNotRunning = "ROLLOUT_NOT_RUNNING", FailedPrecondition;
-    /// Whether the node is well is not waited for: not yet, no more, or never.
+    /// The rollout is not waiting for a health report of this node.
+    ///
+    /// Remedy: report while the node is `checking`, in a rollout with `--health-call-back`.
     NodeNotChecking = "NODE_NOT_CHECKING", FailedPrecondition;
-    /// No agent is expected on the node now.
+    /// The node's current state needs no agent.
+    ///
+    /// Remedy: if the machine should boot its disk, check its boot order.
     AgentNotExpected = "AGENT_NOT_EXPECTED", FailedPrecondition;
-    /// Another agent speaks for the node.
+    /// Another agent holds the node's token.
+    ///
+    /// Remedy: check that no two machines share a MAC address. Abort and repeat the operation.
     AgentAlreadyBound = "AGENT_ALREADY_BOUND", PermissionDenied;
-    /// The cluster has its identity already.
+    /// The cluster already has an id.
+    ///
+    /// Remedy: none: the cluster keeps its id.
     ClusterAlreadyInitialised = "CLUSTER_ALREADY_INITIALISED", FailedPrecondition;
-    /// No such member of the Raft group.
+    /// The member does not exist.
+    ///
+    /// Remedy: check the id with `bessemer cluster status`.
     MemberNotFound = "MEMBER_NOT_FOUND", NotFound;
-    /// The id or address is another member's.
+    /// Another member has this id or address.
+    ///
+    /// Remedy: remove that member first, or choose another id and address.
     MemberTaken = "MEMBER_TAKEN", AlreadyExists;
-    /// The member does not hold the log, or does not vote.
+    /// The member has not caught up, or is not a voter.
+    ///
+    /// Remedy: wait until it has caught up, and promote it.
     MemberNotReady = "MEMBER_NOT_READY", FailedPrecondition;
-    /// Too few voters would be left to decide anything.
+    /// Too few reachable voters would remain for a quorum.
+    ///
+    /// Remedy: start the stopped voters, or remove dead ones first.
     QuorumAtRisk = "QUORUM_AT_RISK", FailedPrecondition;
-    /// A change of members is under way.
+    /// A membership change did not finish in time.
+    ///
+    /// Remedy: retry; the change is idempotent.
     ChangeUnfinished = "CHANGE_UNFINISHED", DeadlineExceeded;
-    /// Some member runs a version that does not know what was asked.
+    /// The request needs a feature level that some member lacks.
+    ///
+    /// Remedy: upgrade all members.
     NotYetSupported = "NOT_YET_SUPPORTED", FailedPrecondition;
-    /// No member can be asked to commit now.
+    /// The cluster has no leader.
+    ///
+    /// Remedy: retry. If it persists, start enough members for a quorum.
     NoLeader = "NO_LEADER", Unavailable;
-    /// It took too long; what was asked may or may not have happened.
+    /// The request timed out, and may or may not have taken effect.
+    ///
+    /// Remedy: retry with the same command id.
     TimedOut = "TIMED_OUT", DeadlineExceeded;
-    /// No online conductor can drive the node.
+    /// No online conductor can manage the node.
+    ///
+    /// Remedy: start a conductor of the node's group, and retry.
     NoConductorOnline = "NO_CONDUCTOR_ONLINE", Unavailable;
     /// No image cache answers.
+    ///
+    /// Remedy: start one, and check the members' `image_caches`.
     NoImageCache = "NO_IMAGE_CACHE", Unavailable;
-    /// A member cannot reach the conductor that drives the node.
+    /// The member cannot reach the node's conductor.
+    ///
+    /// Remedy: check the conductor's `advertised_address` and the network.
     ConductorUnreachable = "CONDUCTOR_UNREACHABLE", Unavailable;
-    /// Somebody else has the machine's serial console.
+    /// Another user has the serial console open.
+    ///
+    /// Remedy: wait, or take the console over.
     ConsoleInUse = "CONSOLE_IN_USE", FailedPrecondition;
-    /// The machine's serial console cannot be opened, or was ended by something else than the caller.
+    /// The serial console cannot be opened, or was closed from the other side.
+    ///
+    /// Remedy: fix the cause in the message, and open it again.
     ConsoleClosed = "CONSOLE_CLOSED", Unavailable;
-    /// The agent's session belongs with another conductor, or its token is not the node's.
+    /// The agent contacted the wrong conductor, or with the wrong token.
+    ///
+    /// Remedy: none: the agent repeats its lookup.
     SessionNotAdmitted = "SESSION_NOT_ADMITTED", FailedPrecondition;
-    /// The caller showed nothing that says who it is, or something that is not believed.
+    /// The request has no valid credentials.
+    ///
+    /// Remedy: present a client certificate or a token.
     Unauthenticated = "UNAUTHENTICATED", Unauthenticated;
-    /// The caller is known and may not.
+    /// The caller's role or project does not allow the request.
+    ///
+    /// Remedy: use credentials with the role named in the message.
     PermissionDenied = "PERMISSION_DENIED", PermissionDenied;
-    /// The caller asks too much at once; `google.rpc.RetryInfo` says when to ask again.
+    /// The caller exceeded its rate limit.
+    ///
+    /// Remedy: retry after the delay in `google.rpc.RetryInfo`.
     RateLimited = "RATE_LIMITED", ResourceExhausted;
-    /// Events that were asked for are kept no more.
+    /// The requested events are no longer retained.
+    ///
+    /// Remedy: start at `first_revision`, or read an export.
     EventsDropped = "EVENTS_DROPPED", OutOfRange;
-    /// The member has stopped or is about to; another one answers.
+    /// The member is shutting down.
+    ///
+    /// Remedy: retry at another member.
     Stopping = "STOPPING", Unavailable;
-    /// The disk, or a defect of ours: what is stored cannot be used.
+    /// Stored data cannot be read or written.
+    ///
+    /// Remedy: check the service's disk and log.
     StorageFailed = "STORAGE_FAILED", Internal;
 }

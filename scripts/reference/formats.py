@@ -1,0 +1,44 @@
+"""The stored formats, with the markers and versions that the code defines."""
+
+from .markdown import table
+from .source import find
+
+INTRODUCTION = """\
+The markers and versions that this release writes. It also reads those of all earlier releases;
+[Compatibility](../compatibility.md#stored-formats) describes how each format is tested."""
+
+# Each format's name, what it holds, the file that defines it, and its constants there.
+FORMATS = [
+    ("Raft log segment", "a member's log of commands", "crates/ledger/src/log/segment.rs", ["MAGIC"]),
+    ("Compressed log entry", "a batch of commands", "crates/ledger/src/entry.rs", ["COMPRESSED"]),
+    ("Event file", "a member's event history", "crates/ledger/src/store/files.rs", ["MAGIC"]),
+    ("Event block", "compressed events in an event file", "crates/ledger/src/store/block.rs", ["FORMAT"]),
+    ("Event index", "the positions of events", "crates/ledger/src/store/tree.rs", ["FORMAT"]),
+    ("Snapshot", "the state at a revision", "crates/ledger/src/store/snapshot.rs", ["FORMAT"]),
+    ("`member` file", "a data directory's identity", "crates/ledger/src/standing.rs", ["FORMAT"]),
+    ("Feature level", "the commands and events in use", "crates/domain/src/feature.rs", ["SUPPORTED"]),
+    ("Backup", "the event history and the state", "crates/ledger/src/backup/mod.rs", ["FORMAT", "VERSION"]),
+    ("Pack manifest", "the chunks of a prepared image", "crates/image/src/pack/manifest.rs", ["MAGIC", "VERSION"]),
+    ("Image cache entry", "an image's source and digests", "services/image-cache/src/catalogue.rs", ["ENTRY_VERSION"]),
+    ("Sealed secret", "an encrypted node secret", "crates/secrets/src/seal.rs", ["PREFIX"]),
+    ("Key ring file", "the keys that seal secrets", "crates/secrets/src/keys.rs", ["FORMAT"]),
+    ("Token file", "token hashes and roles", "crates/access/src/token.rs", ["FORMAT"]),
+    ("Contexts file", "the CLI's clusters and credentials", "cli/src/context.rs", ["FORMAT"]),
+    ("`join.json`", "a site's keys and hosts", "cli/src/site/secrets.rs", ["VERSION"]),
+]
+
+
+def page() -> list[str]:
+    rows = [
+        [name, content, " ".join(value(file, it) for it in constants), f"[`{file}`](../../{file})"]
+        for name, content, file, constants in FORMATS
+    ]
+    return ["# Stored formats", INTRODUCTION, table(["format", "holds", "marker and version", "definition"], rows)]
+
+
+def value(file: str, constant: str) -> str:
+    """The strings and numbers in a constant's initialiser."""
+    expression = find(rf"const {constant}: [^=]+= (.*);$", file)
+    parts = expression.split('"')
+    digits = "".join(filter(str.isdigit, "".join(parts[::2])))
+    return " ".join([f"`{text}`" for text in parts[1::2]] + [digits] * bool(digits))
