@@ -68,13 +68,13 @@ fn label(allocation: &Allocation) -> String {
 /// What can be asked of allocations.
 #[derive(Debug, Subcommand)]
 pub(crate) enum AllocationCommand {
-    /// Get a machine that fits
+    /// Allocate a matching node.
     Create(Create),
     /// List allocations
     List(List),
-    /// Show one
+    /// Show one entry.
     Show(Show),
-    /// Give its machine back
+    /// Delete an allocation and release its node.
     Delete(Delete),
 }
 
@@ -84,22 +84,22 @@ pub(crate) struct Create {
     /// The resource class that the node must have
     #[arg(long, required_unless_present = "node", default_value = "", hide_default_value = true)]
     resource_class: String,
-    /// Unique among allocations; a node of that name comes first
+    /// Allocation name; must be unique. A node of the same name is preferred.
     #[arg(long, default_value = "", hide_default_value = true)]
     name: String,
     /// A trait that the node must have; repeatable
     #[arg(long = "trait", value_name = "TRAIT")]
     traits: Vec<String>,
-    /// Name or id of a node that may be taken; repeatable. Others are not
+    /// Name or id of a candidate node; repeatable. If given, only candidates are considered.
     #[arg(long = "candidate-node", value_name = "NODE")]
     candidate_nodes: Vec<String>,
-    /// The project that it is for
+    /// Project that owns the allocation.
     #[arg(long, default_value = "", hide_default_value = true)]
     owner: String,
-    /// Free for you; repeatable
+    /// Custom metadata; repeatable.
     #[arg(long, value_name = "KEY=VALUE")]
     extra: Vec<KeyValue>,
-    /// Name or id of the node that gets this allocation, whatever its state
+    /// Allocate this node, by name or id, regardless of its state.
     #[arg(long, default_value = "", hide_default_value = true)]
     node: String,
     #[command(flatten)]
@@ -109,13 +109,13 @@ pub(crate) struct Create {
 /// `allocation list`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct List {
-    /// That of this node, by name or id
+    /// Filter by node name or id.
     #[arg(long, default_value = "", hide_default_value = true)]
     node: String,
-    /// Of this resource class
+    /// Filter by resource class.
     #[arg(long, default_value = "", hide_default_value = true)]
     resource_class: String,
-    /// For this project
+    /// Filter by owner.
     #[arg(long, default_value = "", hide_default_value = true)]
     owner: String,
     /// `active` or `error`
@@ -175,8 +175,9 @@ impl Create {
         match status(&allocation) {
             AllocationStatus { state, last_error, .. } if state == "error" => {
                 let delete = format!("bessemer allocation delete {}", label(&allocation));
-                Err(Failure::failed(last_error)
-                    .hint(format!("`{delete}` forgets it; then ask again when there is one")))
+                Err(Failure::failed(last_error).hint(format!(
+                    "`{delete}` deletes it; retry when a matching node is available"
+                )))
             }
             _ => Ok(()),
         }

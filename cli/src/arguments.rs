@@ -111,7 +111,7 @@ pub(crate) fn to_struct(object: &serde_json::Map<String, serde_json::Value>) -> 
 /// A list as JSON or YAML, or from the file that is named; `what` says what is in it.
 pub(crate) fn list<T: DeserializeOwned>(text: &str, what: &str) -> Result<Vec<T>, String> {
     let list = given_or_in_file(text, '[')?;
-    yaml::parse(&list).map_err(|error| format!("is no list of {what}: {error}"))
+    yaml::parse(&list).map_err(|error| format!("is not a list of {what}: {error}"))
 }
 
 /// An object as JSON or YAML, or from the file that is named.
@@ -153,8 +153,7 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
 /// What every request that changes something takes.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct Mutation {
-    /// Identity of the command: sent again, it answers with the first outcome and changes nothing. Drawn when not
-    /// given
+    /// Idempotency key: a retry with the same id returns the first outcome and changes nothing. Default: a random one.
     #[arg(long, value_name = "UUID", help_heading = "Safety")]
     command_id: Option<Uuid>,
 }
@@ -174,7 +173,7 @@ impl Mutation {
 /// Refuses the request when the node has changed since it was read.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct Version {
-    /// Only if the node still has this version
+    /// Update only if the node still has this version.
     #[arg(
         long,
         value_name = "N",
@@ -195,10 +194,10 @@ impl Version {
 /// Whether to wait for what was asked.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct Wait {
-    /// Wait until the node rests, and show its progress
+    /// Wait until the node reaches a stable state, and show its progress.
     #[arg(long, help_heading = "Waiting")]
     pub wait: bool,
-    /// Longest wait: 90, 90s, 10m, 2h. Without it, as long as it takes
+    /// Timeout for --wait, such as 90, 90s, 10m or 2h. Default: none.
     #[arg(long, value_name = "DURATION", value_parser = duration, requires = "wait",
           help_heading = "Waiting")]
     pub timeout: Option<Duration>,

@@ -37,23 +37,23 @@ fn id(chassis: &Chassis) -> String {
 /// What can be asked of chassis.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ChassisCommand {
-    /// List them
+    /// List all entries.
     List,
-    /// Show one; `node list --chassis` shows its nodes
+    /// Show a chassis; `node list --chassis` shows its nodes.
     Show {
-        /// Its id
+        /// Id of the entry.
         chassis: String,
     },
-    /// Make one; `node set --chassis` puts nodes into it
+    /// Create a chassis; `node set --chassis` adds nodes to it.
     Create {
         #[command(flatten)]
         fields: Fields,
         #[command(flatten)]
         mutation: Mutation,
     },
-    /// Change what you said of one; what is not given stays as it is
+    /// Update the given fields, and keep the others.
     Set {
-        /// Its id
+        /// Id of the entry.
         chassis: String,
         #[command(flatten)]
         fields: Fields,
@@ -62,9 +62,9 @@ pub(crate) enum ChassisCommand {
         #[command(flatten)]
         mutation: Mutation,
     },
-    /// Forget one that has no nodes
+    /// Delete a chassis that has no nodes.
     Delete {
-        /// Its id
+        /// Id of the entry.
         chassis: String,
         #[command(flatten)]
         mutation: Mutation,
@@ -74,10 +74,10 @@ pub(crate) enum ChassisCommand {
 /// What is said of one.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Fields {
-    /// In your words
+    /// Free-form description.
     #[arg(long)]
     description: Option<String>,
-    /// Free for you; repeatable
+    /// Custom metadata; repeatable.
     #[arg(long, value_name = "KEY=VALUE")]
     extra: Vec<KeyValue>,
 }

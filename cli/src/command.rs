@@ -35,12 +35,12 @@ use crate::volume::VolumeCommand;
 const EXIT_CODES: &str = "\
 Exit codes:
   0  done
-  1  the work failed, or something broke
+  1  the operation failed
   2  wrong usage, or the request was refused: nothing has changed
-  3  --timeout passed; the work goes on
+  3  --timeout passed; the operation continues
   4  the cluster cannot be reached";
 
-/// Provisions bare metal: enrols machines, puts images on them, tells what happened.
+/// Provisions bare metal: enrols machines, deploys images and records their history.
 #[derive(Debug, Parser)]
 #[command(name = "bessemer", version, after_help = EXIT_CODES)]
 pub(crate) struct CommandLine {
@@ -65,11 +65,10 @@ struct Global {
         help_heading = "Global options"
     )]
     api: Vec<String>,
-    /// A cluster that `bessemer context save` keeps, with its credentials; wins over --api. Where neither is given, the variable
-    /// BESSEMER_CONTEXT names one
+    /// Use a context saved by `bessemer context save`; overrides --api. Without either flag, BESSEMER_CONTEXT selects one.
     #[arg(long, value_name = "NAME", global = true, help_heading = "Global options")]
     context: Option<String>,
-    /// How results are printed
+    /// Output format.
     #[arg(
         short,
         long,
@@ -80,7 +79,7 @@ struct Global {
         help_heading = "Global options"
     )]
     output: Format,
-    /// Who asks, as history will tell where the cluster does not ask for certificates or tokens
+    /// Caller name for the event history, if the cluster requires neither certificates nor tokens.
     #[arg(long, env = "BESSEMER_ACTOR", global = true, help_heading = "Global options")]
     actor: Option<String>,
     #[command(flatten)]
@@ -96,81 +95,81 @@ enum Command {
     /// Bring nodes or settings over from Ironic
     #[command(subcommand)]
     Import(crate::import::ImportCommand),
-    /// Machines
+    /// Manage nodes.
     #[command(subcommand)]
     Node(Box<NodeCommand>),
-    /// Have machines be as manifests say: Metal3's, or our own
+    /// Apply Metal3 or Bessemer manifests.
     Apply(Apply),
-    /// One deployment for many machines, a few first
+    /// Deploy an image to many nodes in stages.
     #[command(subcommand)]
     Rollout(RolloutCommand),
-    /// BMCs, reached directly from this computer
+    /// Query BMCs directly from this computer.
     #[command(subcommand)]
     Bmc(BmcCommand),
-    /// Network interfaces of machines
+    /// Manage ports (network interfaces).
     #[command(subcommand)]
     Port(PortCommand),
-    /// Network interfaces that are one link
+    /// Manage port groups (bonded interfaces).
     #[command(subcommand)]
     Portgroup(PortgroupCommand),
-    /// What machines have over a storage network
+    /// Manage volume connectors and targets.
     #[command(subcommand)]
     Volume(VolumeCommand),
-    /// What several machines are in
+    /// Manage chassis.
     #[command(subcommand)]
     Chassis(ChassisCommand),
-    /// Machines for those who say what it has to have
+    /// Allocate nodes by resource class and traits.
     #[command(subcommand)]
     Allocation(AllocationCommand),
-    /// Steps of deployments, by traits
+    /// Manage deploy templates: deploy steps selected by a trait.
     #[command(subcommand)]
     DeployTemplate(TemplateCommand),
-    /// Steps of cleanings and services, by name
+    /// Manage runbooks: named lists of clean or service steps.
     #[command(subcommand)]
     Runbook(TemplateCommand),
-    /// What nodes' own fields become by what inspections find
+    /// Manage rules that set node fields from inspection results.
     #[command(subcommand)]
     InspectionRule(InspectionRuleCommand),
-    /// Prepared images
+    /// Manage prepared images.
     #[command(subcommand)]
     Image(ImageCommand),
-    /// History
+    /// Follow, verify, export and replay the event history.
     #[command(subcommand)]
     Event(EventCommand),
-    /// The whole of it, its members, and backups
+    /// Manage cluster members, snapshots and backups.
     #[command(subcommand)]
     Cluster(ClusterCommand),
-    /// Who drives the machines
+    /// List, drain and resume conductors.
     #[command(subcommand)]
     Conductor(ConductorCommand),
-    /// Look at members, conductors, image caches and nodes, and say what is wrong and what to do
+    /// Check members, conductors, image caches and nodes, and suggest fixes.
     Doctor(Doctor),
-    /// Certificates, for those who have no authority of their own
+    /// Create a certificate authority and issue certificates.
     #[command(subcommand)]
     Pki(PkiCommand),
-    /// Keys that seal the secrets of nodes
+    /// Manage the keys that seal node secrets.
     #[command(subcommand)]
     Secrets(SecretsCommand),
-    /// Tokens of people and programs
+    /// Issue access tokens.
     #[command(subcommand)]
     Token(TokenCommand),
     /// Run a whole cluster in this process, for development
     Dev(Dev),
-    /// Show what Bessemer does: a cluster, machines, an image, and every byte checked
+    /// Start a temporary cluster, deploy an image to simulated machines and verify their disks.
     Demo(Demo),
-    /// Clusters that you work with, and who you are there
+    /// Manage contexts: saved cluster addresses and credentials.
     #[command(subcommand)]
     Context(ContextCommand),
-    /// Write one file with what somebody needs to help from afar
+    /// Collect diagnostics into one archive.
     SupportBundle(SupportBundle),
     /// Write manual pages, one for each command
     Manual {
-        /// Where to, such as /usr/local/share/man/man1
+        /// Output directory, such as /usr/local/share/man/man1.
         directory: PathBuf,
     },
-    /// Print a script that completes commands in a shell
+    /// Print a shell completion script.
     Completion {
-        /// For which shell
+        /// The shell.
         shell: Shell,
     },
 }

@@ -48,26 +48,26 @@ pub(crate) const CONDUCTORS: View<Conductor> = View {
 /// What can be asked of conductors.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConductorCommand {
-    /// All conductors that ever registered
+    /// List all registered conductors, online or not.
     List,
-    /// Have a conductor hand its nodes over, work in progress and all, and get no others
+    /// Move a conductor's nodes and running work to other conductors, and assign it no new nodes.
     Drain {
-        /// Its id
+        /// Id of the entry.
         conductor: String,
-        /// Also if no other conductor can take them over: they then wait until there is one
+        /// Drain even if no other conductor can take over; the nodes then wait for one.
         #[arg(long, help_heading = "Safety")]
         force: bool,
-        /// Wait until it has let go of every node that is worked on: then it can be stopped
+        /// Wait until the conductor has released all busy nodes and can be stopped.
         #[arg(long, help_heading = "Waiting")]
         wait: bool,
-        /// Longest wait: 90, 90s, 10m, 2h. Without it, as long as it takes
+        /// Timeout for --wait, such as 90, 90s, 10m or 2h. Default: none.
         #[arg(long, value_name = "DURATION", value_parser = duration, requires = "wait",
               help_heading = "Waiting")]
         timeout: Option<Duration>,
     },
-    /// Give a conductor nodes again
+    /// Assign nodes to a drained conductor again.
     Resume {
-        /// Its id
+        /// Id of the entry.
         conductor: String,
     },
 }
@@ -111,7 +111,7 @@ async fn until_drained(
             return Err(Failure::new(
                 Exit::TimedOut,
                 format!(
-                    "conductor {} has yet to let go of {} nodes; it goes on doing so",
+                    "conductor {} still has {} nodes to release; draining continues",
                     conductor.id, conductor.handing_over_count
                 ),
             ));

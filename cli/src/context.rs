@@ -55,13 +55,13 @@ struct Contexts {
 /// `bessemer context`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ContextCommand {
-    /// Keep the cluster and the credentials of this call under a name: `bessemer --api URL --ca-file FILE context save prod`
+    /// Save this call's cluster and credentials under a name: `bessemer --api URL --ca-file FILE context save prod`.
     Save { name: String },
-    /// Have commands go to this one from now on, where neither --context, --api, BESSEMER_API nor BESSEMER_CONTEXT says otherwise
+    /// Set the default context. The flags --context and --api and their environment variables override it.
     Use { name: String },
-    /// Show all that are kept
+    /// List saved contexts.
     List,
-    /// Forget one
+    /// Delete an entry.
     Delete { name: String },
 }
 

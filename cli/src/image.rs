@@ -113,21 +113,21 @@ pub(crate) enum ImageCommand {
         /// A file that does not exist yet
         file: std::path::PathBuf,
     },
-    /// Make a prepared image of a source, or find the one that was made
+    /// Prepare an image, or return it if it is already prepared.
     Prepare(Prepare),
-    /// Have an image prepared in every image cache, ahead of many deployments
+    /// Prepare an image in every image cache, ahead of many deployments.
     Prefetch(Prepare),
     /// List prepared images
     List,
-    /// Show all that is known of a prepared image
+    /// Show a prepared image's details.
     Show(Named),
-    /// Read all that is stored of an image and check it; what is damaged is made again
+    /// Verify an image's stored data, and prepare it again if it is damaged.
     Verify(Named),
-    /// Keep an image whatever the cache's limit
+    /// Protect an image from eviction.
     Pin(Named),
-    /// Let the cache drop an image again
+    /// Allow an image to be evicted again.
     Unpin(Named),
-    /// Drop an image; who asks for it again has it prepared anew
+    /// Evict an image; the next request prepares it again.
     Evict(Evict),
 }
 
@@ -136,10 +136,10 @@ pub(crate) enum ImageCommand {
 pub(crate) struct Prepare {
     /// URL, or path on the image cache's host
     source: String,
-    /// What it is to be called; the last part of the source when not given
+    /// Image name. Default: the last part of the source.
     #[arg(long, default_value = "", hide_default_value = true)]
     name: String,
-    /// Which image of an oci:// index: x86_64, aarch64, …
+    /// Architecture to select from an oci:// index, such as `x86_64` or `aarch64`.
     #[arg(long, default_value = "", hide_default_value = true)]
     architecture: String,
     #[command(flatten)]
@@ -149,7 +149,7 @@ pub(crate) struct Prepare {
 /// An image.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Named {
-    /// Name, id, or the beginning of an id
+    /// Name, id or id prefix.
     image: String,
 }
 
@@ -158,7 +158,7 @@ pub(crate) struct Named {
 pub(crate) struct Evict {
     #[command(flatten)]
     named: Named,
-    /// Though it was used a moment ago
+    /// Evict the image even if it was used recently.
     #[arg(long)]
     force: bool,
 }

@@ -19,7 +19,7 @@ pub(crate) struct ImageDigest {
     /// Digest by --os-hash-algo, or the URL of a checksum file
     #[arg(long, default_value = "", hide_default_value = true, help_heading = "Image")]
     os_hash_value: String,
-    /// raw, qcow2, vmdk, vhd, vhdx or vdi; found out when not given (all but a fixed VHD)
+    /// raw, qcow2, vmdk, vhd, vhdx or vdi. Default: detected, except for a fixed VHD.
     #[arg(long, default_value = "", hide_default_value = true, help_heading = "Image")]
     disk_format: String,
 }

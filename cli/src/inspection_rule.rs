@@ -64,21 +64,21 @@ fn words(part: &Value, order: [&str; 2]) -> String {
 /// What can be asked of inspection rules.
 #[derive(Debug, Subcommand)]
 pub(crate) enum InspectionRuleCommand {
-    /// Make one
+    /// Create an entry.
     Create {
         #[command(flatten)]
         fields: Fields,
         #[command(flatten)]
         mutation: Mutation,
     },
-    /// List them, in the order in which they are applied
+    /// List rules in the order in which they are applied.
     List,
-    /// Show one
+    /// Show one entry.
     Show {
         /// Name or id
         name: String,
     },
-    /// Replace one; what is not given is empty afterwards
+    /// Replace an entry; omitted fields are cleared.
     Replace {
         #[command(flatten)]
         fields: Fields,
@@ -87,7 +87,7 @@ pub(crate) enum InspectionRuleCommand {
         #[command(flatten)]
         mutation: Mutation,
     },
-    /// Forget one; what it has changed stays
+    /// Delete a rule; changes that it has made are kept.
     Delete {
         /// Name or id
         name: String,
@@ -99,7 +99,7 @@ pub(crate) enum InspectionRuleCommand {
 /// What is said of one.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Fields {
-    /// What a node's name may be
+    /// Rule name, with the same syntax as a node name.
     name: String,
     /// A list of {field, op, value, multiple} as JSON or YAML, or a file with it; all must hold
     #[arg(long, value_name = "FILE|JSON")]
@@ -107,10 +107,10 @@ pub(crate) struct Fields {
     /// A list of {op, field, value} as JSON or YAML, or a file with it
     #[arg(long, value_name = "FILE|JSON")]
     actions: Actions,
-    /// Higher comes first, up to 9999
+    /// Priority, up to 9999; higher priorities run first.
     #[arg(long, value_name = "N", default_value_t, hide_default_value = true)]
     priority: u32,
-    /// In your words
+    /// Free-form description.
     #[arg(long, default_value = "", hide_default_value = true)]
     description: String,
 }

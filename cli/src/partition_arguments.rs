@@ -5,10 +5,10 @@ use bessemer_proto::v1::PartitionLayout;
 /// Partitions beside the EFI system partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq, clap::Args)]
 pub(crate) struct PartitionArguments {
-    /// `whole-disk` (default) or `partition`: the image is one file system, and the disk is divided for it
+    /// `whole-disk` (default), or `partition` for an image of one file system, for which the agent partitions the disk.
     #[arg(long, default_value = "", hide_default_value = true, help_heading = "Partitions")]
     pub(crate) image_type: String,
-    /// Size of the root partition in GiB; all that the others leave when not given
+    /// Size of the root partition in GiB. Default: the remaining space.
     #[arg(long, default_value_t, hide_default_value = true, help_heading = "Partitions")]
     root_gb: u32,
     /// Size of a swap partition in MiB
@@ -20,7 +20,7 @@ pub(crate) struct PartitionArguments {
     /// ext4 (default) or vfat
     #[arg(long, default_value = "", hide_default_value = true, help_heading = "Partitions")]
     ephemeral_format: String,
-    /// Keep what an earlier deployment left on the partition for scratch data
+    /// Keep the contents of an existing ephemeral partition.
     #[arg(long, help_heading = "Partitions")]
     preserve_ephemeral: bool,
 }

@@ -72,20 +72,20 @@ fn pxe(port: &Port) -> String {
 /// What can be asked of ports.
 #[derive(Debug, Subcommand)]
 pub(crate) enum PortCommand {
-    /// List network interfaces
+    /// List ports.
     List(List),
-    /// Add a network interface to a node
+    /// Add a port to a node.
     Create(Create),
-    /// Change what you said of a network interface
+    /// Update a port.
     Set(Set),
-    /// Remove a network interface
+    /// Delete a port.
     Delete(Delete),
 }
 
 /// `port list`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct List {
-    /// Only of this node, by name or id
+    /// Filter by node name or id.
     #[arg(long, default_value = "", hide_default_value = true)]
     node: String,
 }
@@ -93,34 +93,34 @@ pub(crate) struct List {
 /// What is said of a port beside its address.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Fields {
-    /// Whether the node boots the agent from it
+    /// Whether the node can network-boot from this port.
     #[arg(long, value_name = "true|false")]
     pxe_enabled: Option<bool>,
-    /// The network it is plugged into
+    /// Physical network.
     #[arg(long)]
     physical_network: Option<String>,
-    /// Unique among ports
+    /// Port name; must be unique.
     #[arg(long)]
     name: Option<String>,
-    /// In your words
+    /// Free-form description.
     #[arg(long)]
     description: Option<String>,
-    /// The port group that it is a part of, by name or id; an empty one takes it out
+    /// Name or id of the port group; an empty value removes the port from its group.
     #[arg(long)]
     portgroup: Option<String>,
-    /// Where its cable ends: port_id with switch_id or hostname; repeatable, given whole
+    /// Switch connection: `port_id` with `switch_id` or `hostname`; repeatable. Replaces all existing keys.
     #[arg(long, value_name = "KEY=VALUE")]
     local_link_connection: Vec<KeyValue>,
-    /// Whether it is that of a smart NIC
+    /// Whether the port belongs to a smart NIC.
     #[arg(long, value_name = "true|false")]
     is_smartnic: Option<bool>,
-    /// Who made the card
+    /// Vendor of the network card.
     #[arg(long)]
     vendor: Option<String>,
-    /// What kind your site takes it for
+    /// Site-defined category.
     #[arg(long)]
     category: Option<String>,
-    /// Free for you; repeatable. Other keys stay as they are
+    /// Custom metadata; repeatable. Other keys are kept.
     #[arg(long, value_name = "KEY=VALUE")]
     extra: Vec<KeyValue>,
 }

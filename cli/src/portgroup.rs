@@ -54,16 +54,16 @@ fn label(group: &Portgroup) -> String {
 pub(crate) enum PortgroupCommand {
     /// List port groups
     List {
-        /// Only of this node, by name or id
+        /// Filter by node name or id.
         #[arg(long, default_value = "", hide_default_value = true)]
         node: String,
     },
-    /// Show one; `port list` shows its ports
+    /// Show a port group; `port list` shows its ports.
     Show {
         /// Name, MAC address or id
         portgroup: String,
     },
-    /// Make one; `port set --portgroup` puts ports into it
+    /// Create a port group; `port set --portgroup` adds ports to it.
     Create {
         /// Name or id of the node
         node: String,
@@ -72,7 +72,7 @@ pub(crate) enum PortgroupCommand {
         #[command(flatten)]
         mutation: Mutation,
     },
-    /// Change what you said of one; what is not given stays as it is
+    /// Update the given fields, and keep the others.
     Set {
         /// Name, MAC address or id
         portgroup: String,
@@ -83,7 +83,7 @@ pub(crate) enum PortgroupCommand {
         #[command(flatten)]
         mutation: Mutation,
     },
-    /// Forget one that has no ports
+    /// Delete a port group that has no ports.
     Delete {
         /// Name, MAC address or id
         portgroup: String,
@@ -95,28 +95,28 @@ pub(crate) enum PortgroupCommand {
 /// What is said of one.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Fields {
-    /// Unique among port groups
+    /// Port group name; must be unique.
     #[arg(long)]
     name: Option<String>,
     /// MAC address, unique among port groups
     #[arg(long)]
     address: Option<String>,
-    /// How its ports share the traffic, as Linux's bonding driver calls it, such as 802.3ad
+    /// Linux bonding mode, such as 802.3ad.
     #[arg(long)]
     mode: Option<String>,
-    /// Whether its ports also work alone
+    /// Whether its ports can also be used individually.
     #[arg(long, value_name = "true|false")]
     standalone_ports: Option<bool>,
-    /// What else the bond is set up with, such as xmit_hash_policy=layer3+4; repeatable
+    /// Bonding option, such as xmit_hash_policy=layer3+4; repeatable.
     #[arg(long = "property", value_name = "KEY=VALUE")]
     properties: Vec<KeyValue>,
-    /// The network that it is plugged into; its ports follow
+    /// Physical network; also applied to its ports.
     #[arg(long)]
     physical_network: Option<String>,
-    /// What kind your site takes it for
+    /// Site-defined category.
     #[arg(long)]
     category: Option<String>,
-    /// Free for you; repeatable
+    /// Custom metadata; repeatable.
     #[arg(long, value_name = "KEY=VALUE")]
     extra: Vec<KeyValue>,
 }

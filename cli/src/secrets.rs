@@ -19,9 +19,9 @@ use crate::volume::all_targets;
 /// `bessemer secrets`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum SecretsCommand {
-    /// Print a new key as a line for secret_keys_file, which members and conductors have
+    /// Print a new key as a line for the `secret_keys_file` of members and conductors.
     Key,
-    /// Seal the secrets of all nodes with the newest key, those that are stored in the clear among them
+    /// Seal all node secrets with the newest key, including unencrypted ones.
     Rotate,
 }
 
@@ -89,14 +89,14 @@ impl SecretsCommand {
         if !refused.is_empty() {
             let (count, refused) = (refused.len(), refused.join("; "));
             return Err(Failure::failed(format!("those of {count} were not: {refused}"))
-                .hint("once more: a node that was changed meanwhile is read anew"));
+                .hint("again: it rereads nodes that changed in the meantime"));
         }
         if !deployed.is_empty() {
             let names = deployed.join(", ");
             return Err(Failure::failed(format!(
                 "the old key is still needed: deploy steps of {names} have secrets, which stay as they were stored"
             ))
-            .hint("keep it until these nodes are deployed anew with their arguments; those that were since the new key came need it no more"));
+            .hint("keep it until these nodes are redeployed with their arguments; nodes deployed since the new key was added do not need it"));
         }
         Ok(())
     }

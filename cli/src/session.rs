@@ -23,16 +23,16 @@ const TOKEN_VARIABLE: &str = "BESSEMER_TOKEN";
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Credentials {
-    /// The authority that the cluster's certificates are from, PEM; URLs then begin with https://
+    /// The cluster's CA certificate (PEM); URLs must then use https://.
     #[arg(long, env = "BESSEMER_CA_FILE", value_name = "FILE", global = true)]
     ca_file: Option<PathBuf>,
-    /// A certificate that says who asks, PEM
+    /// Client certificate (PEM).
     #[arg(long, env = "BESSEMER_CERTIFICATE_FILE", value_name = "FILE", global = true)]
     certificate_file: Option<PathBuf>,
-    /// The private key of that certificate, PEM
+    /// Private key of the client certificate (PEM).
     #[arg(long, env = "BESSEMER_KEY_FILE", value_name = "FILE", global = true)]
     key_file: Option<PathBuf>,
-    /// A file with a token that says who asks; the variable BESSEMER_TOKEN may hold the token itself
+    /// File with an access token; BESSEMER_TOKEN can hold the token instead.
     #[arg(long, env = "BESSEMER_TOKEN_FILE", value_name = "FILE", global = true)]
     token_file: Option<PathBuf>,
 }
@@ -113,7 +113,7 @@ impl Session {
     ) -> Result<Self, Failure> {
         let (transport, token) = (credentials.transport()?, credentials.token()?);
         if token.is_some() && !transport.is_secure() {
-            return Err(Failure::refused("a token is not sent in the clear").hint(
+            return Err(Failure::refused("a token requires TLS").hint(
                 "--ca-file or BESSEMER_CA_FILE names the authority of the cluster's certificates",
             ));
         }
@@ -138,9 +138,9 @@ fn client(transport: &Transport, token: Option<&str>, urls: &[String]) -> Result
     let client = Client::over(transport, urls)?;
     match token {
         None => Ok(client),
-        Some(token) => client
-            .with_token(token)
-            .ok_or_else(|| Failure::refused("the token holds characters that none of ours has")),
+        Some(token) => client.with_token(token).ok_or_else(|| {
+            Failure::refused("the token holds characters that are not valid in a token")
+        }),
     }
 }
 
@@ -157,7 +157,7 @@ impl From<Error> for Failure {
             Error::Unreachable { operation, endpoints, waited, last } => Self::new(
                 Exit::Unreachable,
                 format!(
-                    "no answer to {operation} within {} from {}; the last thing said was: {last}",
+                    "no answer to {operation} within {} from {}; last error: {last}",
                     quantity::duration(*waited),
                     endpoints.join(", ")
                 ),
@@ -207,7 +207,7 @@ fn hint(refusal: &Refusal) -> Option<&'static str> {
     let is_of = |kind: &str| refusal.metadata.get("kind").is_some_and(|of| of == kind);
     Some(match refusal.reason.as_str() {
         "UNAUTHENTICATED" => {
-            "--token-file, BESSEMER_TOKEN or --certificate-file with --key-file say who you are"
+            "authenticate with --token-file, BESSEMER_TOKEN, or --certificate-file and --key-file"
         }
         "PERMISSION_DENIED" => "`bessemer token issue` or `pki issue` give people other roles",
         "NODE_NOT_FOUND" => "`bessemer node list` shows what there is",
@@ -216,9 +216,11 @@ fn hint(refusal: &Refusal) -> Option<&'static str> {
             "`bessemer image list` shows what there is; a path begins with `./` or `/`"
         }
         "IMAGE_PINNED" => "`bessemer image unpin` lets the cache drop it",
-        "IMAGE_IN_USE" => "--force drops it anyway; who reads it has it prepared anew",
-        "VERSION_CONFLICT" => "`bessemer node show` tells its version now",
-        "NO_SUCCESSOR" => "`bessemer conductor list` shows who is there; --force drains it anyway",
+        "IMAGE_IN_USE" => "--force evicts it anyway; the next request prepares it again",
+        "VERSION_CONFLICT" => "`bessemer node show` shows its current version",
+        "NO_SUCCESSOR" => {
+            "`bessemer conductor list` shows the conductors; --force drains it anyway"
+        }
         "NODE_PROTECTED" => "`bessemer node set --protected false` ends that",
         "NODE_RETIRED" => "`bessemer node set --retired false` ends that",
         "IN_MAINTENANCE" => "`bessemer node maintenance off` ends it",

@@ -29,13 +29,13 @@ const PAGE_SIZE: u32 = 1000;
 /// `support-bundle`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct SupportBundle {
-    /// Where to write it, a gzipped tar
+    /// Output file (gzipped tar).
     #[arg(default_value = "bessemer-support.tar.gz")]
     file: PathBuf,
-    /// How many of the newest events go in, their secrets masked
+    /// Number of recent events to include, with secrets masked.
     #[arg(long, value_name = "COUNT", default_value_t = 10_000)]
     events: u64,
-    /// All of history too, to be checked and replayed. It holds what the cluster stores: passwords in the clear unless keys seal them
+    /// Also include the whole event history. It contains passwords, unencrypted unless they are sealed.
     #[arg(long)]
     with_history: bool,
 }

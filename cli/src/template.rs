@@ -77,18 +77,18 @@ impl Kind {
 /// What can be asked of named lists of steps.
 #[derive(Debug, Subcommand)]
 pub(crate) enum TemplateCommand {
-    /// Make one
+    /// Create an entry.
     Create(Create),
-    /// List them
+    /// List all entries.
     List,
-    /// Show one
+    /// Show one entry.
     Show {
         /// Name or id
         name: String,
     },
-    /// Replace one; what is not given is empty afterwards
+    /// Replace an entry; omitted fields are cleared.
     Replace(Replace),
-    /// Forget one; what runs already has its steps
+    /// Delete an entry; running operations keep their steps.
     Delete(Delete),
 }
 
@@ -100,16 +100,16 @@ pub(crate) struct Fields {
     /// A list of {step, args, priority, limit_seconds} as JSON or YAML, or a file with it
     #[arg(long, value_name = "FILE|JSON")]
     steps: RequestedSteps,
-    /// In your words
+    /// Free-form description.
     #[arg(long, default_value = "", hide_default_value = true)]
     description: String,
-    /// Of a runbook: for nodes with this trait; repeatable. Its name is one, when none is given
+    /// Runbooks only: a trait of the nodes that may run it; repeatable. Default: the runbook's name.
     #[arg(long = "trait", value_name = "TRAIT")]
     traits: Vec<String>,
-    /// The project that it belongs to
+    /// Owning project.
     #[arg(long, default_value = "", hide_default_value = true)]
     owner: String,
-    /// Free for you; repeatable
+    /// Custom metadata; repeatable.
     #[arg(long, value_name = "KEY=VALUE")]
     extra: Vec<KeyValue>,
 }

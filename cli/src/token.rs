@@ -14,17 +14,17 @@ use crate::output::{Format, print};
 /// `bessemer token`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum TokenCommand {
-    /// Make a token and the line for the members' token_file; the token is shown this once
+    /// Issue a token and print its line for the members' `token_file`; the token is shown only once.
     Issue {
-        /// Whose it is, as history will tell
+        /// Name of the holder, recorded in the event history.
         name: String,
-        /// What it may do: admin, operator or reader
+        /// Role: admin, operator or reader.
         #[arg(long)]
         role: String,
-        /// Only for the nodes whose owner or lessee this is
+        /// Limit the token to the nodes that this project owns or leases.
         #[arg(long, value_name = "NAME")]
         project: Option<String>,
-        /// How long it holds, such as 90d [default: until its line is removed]
+        /// Validity period, such as 90d. Default: until its line is removed.
         #[arg(long, value_name = "DURATION", value_parser = duration)]
         valid_for: Option<Duration>,
     },

@@ -77,10 +77,10 @@ fn target_id(it: &VolumeTarget) -> String {
 /// What can be asked of volumes.
 #[derive(Debug, Subcommand)]
 pub(crate) enum VolumeCommand {
-    /// By which storage knows a machine
+    /// Manage volume connectors: a node's identifiers on a storage network.
     #[command(subcommand)]
     Connector(PartCommand<ConnectorFields>),
-    /// The volumes of machines
+    /// Manage volume targets: a node's remote volumes.
     #[command(subcommand)]
     Target(PartCommand<TargetFields>),
 }
@@ -88,18 +88,18 @@ pub(crate) enum VolumeCommand {
 /// What can be asked of either.
 #[derive(Debug, Subcommand)]
 pub(crate) enum PartCommand<F: clap::Args> {
-    /// List them
+    /// List all entries.
     List {
-        /// Only of this node, by name or id
+        /// Filter by node name or id.
         #[arg(long, default_value = "", hide_default_value = true)]
         node: String,
     },
-    /// Show one
+    /// Show one entry.
     Show {
-        /// Its id
+        /// Id of the entry.
         id: String,
     },
-    /// Make one
+    /// Create an entry.
     Create {
         /// Name or id of the node
         node: String,
@@ -108,9 +108,9 @@ pub(crate) enum PartCommand<F: clap::Args> {
         #[command(flatten)]
         mutation: Mutation,
     },
-    /// Change what you said of one; what is not given stays as it is
+    /// Update the given fields, and keep the others.
     Set {
-        /// Its id
+        /// Id of the entry.
         id: String,
         #[command(flatten)]
         fields: F,
@@ -119,9 +119,9 @@ pub(crate) enum PartCommand<F: clap::Args> {
         #[command(flatten)]
         mutation: Mutation,
     },
-    /// Forget one
+    /// Delete an entry.
     Delete {
-        /// Its id
+        /// Id of the entry.
         id: String,
         #[command(flatten)]
         mutation: Mutation,
@@ -134,10 +134,10 @@ pub(crate) struct ConnectorFields {
     /// iqn, ip, mac, wwnn, wwpn, port or portgroup
     #[arg(long = "type")]
     kind: Option<String>,
-    /// The identifier itself, unique among those of its type
+    /// The identifier; must be unique within its type.
     #[arg(long)]
     connector_id: Option<String>,
-    /// Free for you; repeatable
+    /// Custom metadata; repeatable.
     #[arg(long, value_name = "KEY=VALUE")]
     extra: Vec<KeyValue>,
 }
@@ -145,19 +145,19 @@ pub(crate) struct ConnectorFields {
 /// What is said of a target.
 #[derive(Debug, clap::Args)]
 pub(crate) struct TargetFields {
-    /// How it is reached: iscsi, fibre_channel, …
+    /// Volume type, such as `iscsi` or `fibre_channel`.
     #[arg(long = "type")]
     kind: Option<String>,
-    /// Its place among the node's; 0 is what it boots from
+    /// Boot index; 0 is the boot volume.
     #[arg(long, value_name = "N")]
     boot_index: Option<u32>,
-    /// By which storage knows it
+    /// Id of the volume in the storage system.
     #[arg(long)]
     volume_id: Option<String>,
-    /// What it takes to reach it; repeatable. KEY=@FILE keeps a password off the command line
+    /// Connection property; repeatable. KEY=@FILE keeps a password off the command line.
     #[arg(long = "property", value_name = "KEY=VALUE")]
     properties: Vec<KeyValue>,
-    /// Free for you; repeatable
+    /// Custom metadata; repeatable.
     #[arg(long, value_name = "KEY=VALUE")]
     extra: Vec<KeyValue>,
 }

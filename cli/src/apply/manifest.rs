@@ -62,7 +62,9 @@ impl Manifest {
             Failure::refused(format!("{place} is no manifest: {}", without_value(&error)))
         })?;
         let Value::Object(body) = body else {
-            return Err(Failure::refused(format!("{place} is no manifest: it is no object")));
+            return Err(Failure::refused(format!(
+                "{place} is not a manifest: it is not an object"
+            )));
         };
         let Head { kind, metadata: Metadata { name, namespace, labels } } = head;
         Ok(Self { place, kind, name, namespace: namespace.unwrap_or_default(), labels, body })
@@ -173,7 +175,7 @@ mod tests {
     #[test]
     fn what_is_no_manifest_is_told_with_its_place() {
         for (text, said) in
-            [("a: [", "is no YAML"), ("kind: Node", "`metadata`"), ("7", "no manifest")]
+            [("a: [", "is no YAML"), ("kind: Node", "`metadata`"), ("7", "not a manifest")]
         {
             let error = documents("m.yaml", text, &mut Vec::new()).unwrap_err().to_string();
             assert!(error.contains("m.yaml, document 1") && error.contains(said), "{error}");

@@ -282,7 +282,7 @@ fn capabilities(manifest: &Manifest, boot_mode: &str) -> Result<Option<&'static 
         "UEFISecureBoot" => Ok(Some("boot_mode:uefi,secure_boot:true")),
         "legacy" => Ok(Some("boot_mode:bios")),
         other => Err(manifest.refused(&format!(
-            "spec.bootMode `{other}` is none of UEFI, UEFISecureBoot and legacy"
+            "spec.bootMode `{other}` is not one of UEFI, UEFISecureBoot and legacy"
         ))),
     }
 }
@@ -352,7 +352,7 @@ fn reach(
         _ => return refuse("begins with no protocol that is known"),
     };
     let Ok(url) = Url::parse(&format!("{transport}://{rest}")) else {
-        return refuse("is no address");
+        return refuse("is not an address");
     };
     let host = url.host_str().unwrap_or_default();
     let port = url.port().map(|port| format!(":{port}")).unwrap_or_default();
@@ -602,7 +602,7 @@ spec:
             ("{bmc: {address: 'telnet://a'}}", "`telnet://a` begins with no protocol"),
             ("{bmc: {address: 'ipmi://a', credentialsName: s}}", "secret `s`, which is not among"),
             ("{bmc: {address: 'ipmi://a'}, raid: {}}", "unknown field `raid`"),
-            ("{bmc: {address: 'ipmi://a'}, bootMode: bios}", "spec.bootMode `bios` is none of"),
+            ("{bmc: {address: 'ipmi://a'}, bootMode: bios}", "spec.bootMode `bios` is not one of"),
             (
                 "{bmc: {address: 'ipmi://a'}, rootDeviceHints: {serial: a}}",
                 "unknown field `serial`",
@@ -614,7 +614,7 @@ spec:
             assert!(error.contains("BareMetalHost `h`") && error.contains(said), "{error}");
         }
         let error = Wanted::read(&of("kind: Pod\nmetadata: {name: p}")).unwrap_err().to_string();
-        assert!(error.contains("kind `Pod` is none of"), "{error}");
+        assert!(error.contains("kind `Pod` is not one of"), "{error}");
     }
 
     #[test]

@@ -29,20 +29,20 @@ use crate::session::Session;
 /// `apply`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Apply {
-    /// Manifests in YAML or JSON: BareMetalHost, Metal3Machine, Metal3MachineTemplate and the Secrets that they name, or our own kind Node.
-    /// Repeatable; `-` is standard input
+    /// Manifests in YAML or JSON: BareMetalHost, Metal3Machine, Metal3MachineTemplate and their Secrets, or Bessemer's kind
+    /// Node. Repeatable; `-` reads standard input.
     #[arg(short, long = "filename", value_name = "FILE", required = true)]
     files: Vec<PathBuf>,
-    /// Show what would be done, and do nothing
+    /// Show the plan, and change nothing.
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask before disks are erased or overwritten. Without a terminal nothing is asked anyway
+    /// Do not prompt before disks are erased or overwritten. Without a terminal there is no prompt.
     #[arg(short, long)]
     yes: bool,
-    /// Refuse to begin if more machines than that are to be changed
+    /// Refuse to start if more nodes than this would change.
     #[arg(long, value_name = "N", default_value_t = 100)]
     max_nodes: usize,
-    /// Longest wait for each state that a machine goes through: 90, 90s, 10m, 2h
+    /// Timeout for each state transition, such as 90, 90s, 10m or 2h.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     timeout: Option<Duration>,
 }
@@ -108,7 +108,7 @@ impl Wanted {
                 }
                 other => {
                     let known = "Node, BareMetalHost, Metal3Machine, Metal3MachineTemplate, Secret";
-                    return Err(manifest.refused(&format!("kind `{other}` is none of: {known}")));
+                    return Err(manifest.refused(&format!("kind `{other}` is not one of: {known}")));
                 }
             }
         }

@@ -143,14 +143,14 @@ impl Applied<'_> {
                 }
                 let message = format!("node {}: `{step}` was not in the plan", machine.name);
                 return Err(Failure::refused(message).hint(
-                    "somebody else has deployed it meanwhile; apply again to see what would be done now",
+                    "another caller has deployed it in the meantime; apply again to see the new plan",
                 ));
             }
             if last.as_ref() == Some(&step) {
                 let message =
                     format!("node {}: `{step}` was done, and is still to be done", machine.name);
                 return Err(Failure::failed(message).hint(
-                    "somebody else may want it otherwise; `bessemer node history` tells who",
+                    "another caller may be changing it; `bessemer node history` shows which",
                 ));
             }
             let (node, goal) = Box::pin(self.take(machine, node, &step)).await?;

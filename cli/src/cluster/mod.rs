@@ -25,52 +25,52 @@ use crate::session::Session;
 /// What can be asked of the cluster.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterCommand {
-    /// Members, leader, conductors, and how many nodes are in which state
+    /// Show members, leader, conductors and node counts by state.
     Status,
-    /// Add a new member: it gets the log and does not vote yet
+    /// Add a member as a learner, which replicates the log but does not vote.
     Add {
-        /// Its id, as in its configuration
+        /// The member's `member_id`.
         #[arg(value_parser = clap::value_parser!(u64).range(1..))]
         id: u64,
         /// HOST:PORT of its listener, as the other members reach it
         address: String,
     },
-    /// Make a member that has caught up a voter
+    /// Promote a learner that has caught up to a voter.
     Promote {
-        /// Its id
+        /// Id of the entry.
         #[arg(value_parser = clap::value_parser!(u64).range(1..))]
         id: u64,
-        /// Wait until it has caught up
+        /// Wait until the member has caught up.
         #[arg(long, help_heading = "Waiting")]
         wait: bool,
-        /// Longest wait: 90, 90s, 10m, 2h. Without it, as long as it takes
+        /// Timeout for --wait, such as 90, 90s, 10m or 2h. Default: none.
         #[arg(long, value_name = "DURATION", value_parser = duration, requires = "wait",
               help_heading = "Waiting")]
         timeout: Option<Duration>,
     },
-    /// Remove a member: a dead one, or one that is to be stopped for good. A leader hands over first
+    /// Remove a member permanently. A leader first transfers its leadership.
     Remove {
-        /// Its id
+        /// Id of the entry.
         #[arg(value_parser = clap::value_parser!(u64).range(1..))]
         id: u64,
-        /// Also if too few of the other voters answer: the cluster stands still until enough of them are back
+        /// Remove the member even if that loses quorum; the cluster is then unavailable until enough voters return.
         #[arg(long, help_heading = "Safety")]
         force: bool,
     },
-    /// Make another voter lead
+    /// Transfer leadership to another voter.
     TransferLeader {
-        /// Its id
+        /// Id of the entry.
         #[arg(value_parser = clap::value_parser!(u64).range(1..))]
         id: u64,
     },
-    /// Have the member that is asked write its state down, so that it needs less of its log
+    /// Take a snapshot on the contacted member, so that it can truncate its log.
     Snapshot,
-    /// Write all of history and the state to a file, and check it
+    /// Write the event history and state to a file, and verify it.
     Backup {
-        /// Where to; replaced once the new one is whole
+        /// Output file; an existing backup is replaced atomically.
         file: PathBuf,
     },
-    /// Make the data directory of a new cluster of one member from a backup; no server may run on it
+    /// Restore a backup into the data directory of a new one-member cluster; the directory must not be in use.
     Restore(backup::Restore),
 }
 

@@ -57,12 +57,12 @@ const DISK_ROOM_BYTES: u64 = 128 * MIB;
 /// `bessemer demo`.
 #[derive(Debug, Args)]
 pub(crate) struct Demo {
-    /// Image to deploy, of any format; without it, a small one is made
+    /// Image to deploy, in any supported format. Default: a small generated image.
     #[arg(long, value_name = "PATH|URL")]
     image: Option<String>,
     #[command(flatten)]
     digest: ImageDigest,
-    /// How many machines
+    /// Number of machines.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=200))]
     machines: u32,
 }
@@ -91,7 +91,7 @@ impl Demo {
         if let Err(failure) = result {
             let kept = directory.keep();
             return Err(failure.hint(format!(
-                "everything is left in {}; what the services said is in {}",
+                "all files are kept in {}; the services' log is {}",
                 kept.display(),
                 log.display()
             )));

@@ -73,7 +73,7 @@ async fn choose(listen: SocketAddr, members: usize) -> Result<Vec<TcpListener>, 
 
 async fn bind_one(address: SocketAddr) -> Result<TcpListener, Failure> {
     TcpListener::bind(address).await.map_err(|error| {
-        Failure::refused(format!("cannot listen at {address}: {error}"))
+        Failure::refused(format!("cannot listen on {address}: {error}"))
             .hint("is it running already? --listen and --data choose another place")
     })
 }
@@ -141,6 +141,6 @@ mod tests {
         let taken = bind(homes[0].path(), ANY, None).await.unwrap();
         let address = taken[0].local_addr().unwrap();
         let error = bind(homes[1].path(), Some(address), None).await.unwrap_err().to_string();
-        assert!(error.contains(&format!("cannot listen at {address}")), "{error}");
+        assert!(error.contains(&format!("cannot listen on {address}")), "{error}");
     }
 }

@@ -215,10 +215,10 @@ fn exposed(
     let open = members.into_iter().chain(faces).filter(|address| !address.ip().is_loopback());
     let open: Vec<_> = open.collect();
     match open.first() {
-        Some(address) if !config.tls => {
-            Err(Failure::refused(format!("{address} can be reached by others"))
-                .hint("--tls has them prove who they are; without it everybody may do everything"))
-        }
+        Some(address) if !config.tls => Err(Failure::refused(format!(
+            "{address} can be reached by others"
+        ))
+        .hint("add --tls to require authentication; without it every caller has full access")),
         _ => Ok(open),
     }
 }

@@ -23,35 +23,35 @@ use crate::output::print;
 /// they all do; what an operator must know of it, the ledger says.
 const LOG_FILTER: &str = "warn,openraft=off";
 
-/// Where the dashboard is served if nothing else is said: beside the API and the conductors.
+/// Listen address of the dashboard. Default: 127.0.0.1:6387, or any free port.
 const DASHBOARD_DEFAULT: SocketAddr =
     SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 6387);
 
 /// `bessemer dev`.
 #[derive(Debug, Args)]
 pub(crate) struct Dev {
-    /// Where it keeps its data, across restarts [default: ~/.local/share/bessemer/dev]
+    /// Data directory, kept across restarts. Default: `~/.local/share/bessemer/dev`.
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Where the first member listens [default: 127.0.0.1:6385, then as before]
+    /// Listen address of the first member. Default: that of the previous run, or 127.0.0.1:6385.
     #[arg(long, value_name = "ADDRESS")]
     listen: Option<SocketAddr>,
-    /// How many members the cluster has [default: 1, then as before]
+    /// Number of members. Default: that of the previous run, or 1.
     #[arg(long, value_name = "1|3", value_parser = ["1", "3"])]
     members: Option<String>,
-    /// Where the dashboard is served [default: 127.0.0.1:6387, or any free port]
+    /// Listen address of the dashboard. Default: 127.0.0.1:6387, or any free port.
     #[arg(long, value_name = "ADDRESS")]
     dashboard: Option<SocketAddr>,
-    /// Where Ironic's REST API is served, on this machine only, without a sign-in [default: it is not]
+    /// Serve Ironic's REST API at this loopback address, without authentication.
     #[arg(long, value_name = "ADDRESS")]
     rest: Option<SocketAddr>,
-    /// NATS server that gets the events in JetStream
+    /// NATS server to publish events to, with JetStream.
     #[arg(long, value_name = "URL")]
     nats: Option<String>,
-    /// Everything by TLS, with an authority of its own: callers must then be somebody
+    /// Use TLS with a generated certificate authority; callers must then authenticate.
     #[arg(long)]
     tls: bool,
-    /// Enrol so many simulated machines, named machine-1 and on
+    /// Number of simulated machines to enrol, named machine-1, machine-2 and so on.
     #[arg(long, value_name = "N", default_value_t = 0)]
     machines: u32,
 }

@@ -180,7 +180,7 @@ fn members(seen: &Seen) -> Vec<Finding> {
         let message = format!("members name different leaders: {}", listed(&leaders));
         subject.warn(
             message,
-            "ask again: an election takes a second; if it stays so, the network is cut",
+            "retry: an election takes a second; if this persists, check the network between the members",
         );
     }
     let versions: BTreeSet<_> = said().map(|said| &said.status.version).collect();
@@ -282,7 +282,7 @@ fn conductors(seen: &Seen) -> Vec<Finding> {
                 format!("start one{of_group} that has the hardware type `{driver}`"),
             ),
             1 => subject.warn(
-                format!("one conductor drives {nodes} with driver `{driver}`{of_group}: nobody takes over from it"),
+                format!("one conductor drives {nodes} with driver `{driver}`{of_group}: no other conductor can take over"),
                 "start a second one",
             ),
             _ => {}
@@ -314,15 +314,15 @@ fn nodes(seen: &Seen) -> Vec<Finding> {
             waiting.and_then(|it| it.until).and_then(|until| SystemTime::try_from(until).ok());
         if let Some(waiting) = waiting.filter(|_| is_late.is_some_and(|until| until < seen.now)) {
             let what = format!("past the deadline, waiting for {}", waiting.what);
-            group(Severity::Problem, what, "`bessemer node show` tells more".to_owned());
+            group(Severity::Problem, what, "`bessemer node show` shows more".to_owned());
         }
         let state = &status.provision_state;
         if state.ends_with("failed") || state == "error" {
-            let advice = format!("`bessemer node list --state \"{state}\" -o wide` tells why");
+            let advice = format!("`bessemer node list --state \"{state}\" -o wide` shows why");
             group(Severity::Warning, format!("`{state}`"), advice);
         } else if !status.fault.is_empty() {
             let advice =
-                format!("`bessemer node list --fault \"{}\" -o wide` tells why", status.fault);
+                format!("`bessemer node list --fault \"{}\" -o wide` shows why", status.fault);
             group(Severity::Warning, format!("with fault `{}`", status.fault), advice);
         }
     }

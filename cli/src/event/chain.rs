@@ -36,7 +36,7 @@ pub(crate) struct Broken {
 pub(crate) enum Flaw {
     /// Its record was changed by the member, for a caller who may not have secrets.
     #[error(
-        "its secrets are masked, so its hash cannot be checked; an admin is told the whole record"
+        "its secrets are masked, so its hash cannot be checked; only an admin can read the whole record"
     )]
     Masked,
     /// Another revision is where this one should be.

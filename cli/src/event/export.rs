@@ -17,7 +17,7 @@ use crate::session::Session;
 /// `event export`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Export {
-    /// Where to write it; an earlier export there is replaced once the new one is whole
+    /// Output file; an existing export is replaced atomically.
     file: PathBuf,
 }
 

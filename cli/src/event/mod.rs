@@ -24,11 +24,11 @@ use crate::session::Session;
 pub(crate) enum EventCommand {
     /// Print events as they happen
     Tail(tail::Tail),
-    /// Check all of history: nothing missing, nothing altered
+    /// Verify that no event is missing or altered.
     Verify(verify::Verify),
-    /// Write all of history to a file, checked on the way
+    /// Verify the event history and write it to a file.
     Export(export::Export),
-    /// What the cluster was like at a revision, from an exported history alone
+    /// Show the cluster's state at a revision, from an exported history.
     Replay(replay::Replay),
 }
 

@@ -14,12 +14,12 @@ use crate::session::Session;
 /// `event replay`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Replay {
-    /// What `bessemer event export` wrote
+    /// File from `bessemer event export`.
     file: PathBuf,
-    /// Up to this revision; without it, all of it
+    /// Last revision to replay. Default: the whole history.
     #[arg(long = "at", value_name = "REVISION", value_parser = clap::value_parser!(u64).range(1..))]
     at_revision: Option<u64>,
-    /// Only this node, by name or id, with all that is known of it
+    /// Show the details of this node, by name or id.
     #[arg(long)]
     node: Option<String>,
 }
@@ -31,7 +31,7 @@ impl Replay {
         let chain = history::of_file(&self.file, self.at_revision, |chain, event| {
             if let Some(dropped) = chain.dropped() {
                 return Err(Failure::refused(format!(
-                    "{} cannot be replayed: its events up to revision {} were kept no more",
+                    "{} cannot be replayed: its events up to revision {} were no longer retained",
                     self.file.display(),
                     dropped.revision
                 )));

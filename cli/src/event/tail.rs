@@ -13,13 +13,13 @@ use crate::session::Session;
 /// `event tail`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Tail {
-    /// Begin with this revision; 1 is the beginning of history. Without it, with what happens next
+    /// Start at this revision; the history starts at 1. Default: new events only.
     #[arg(long, value_name = "REVISION")]
     from: Option<u64>,
-    /// Only of this node, by name or id
+    /// Filter by node name or id.
     #[arg(long, default_value = "", hide_default_value = true)]
     node: String,
-    /// Only of this type, such as node.provision_state_changed; repeatable
+    /// Filter by event type, such as `node.provision_state_changed`; repeatable.
     #[arg(long = "type", value_name = "TYPE")]
     types: Vec<String>,
 }

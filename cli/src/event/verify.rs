@@ -16,10 +16,10 @@ use crate::session::Session;
 /// `event verify`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Verify {
-    /// A hash that was printed before, and its revision: history must still have it there. Repeatable
+    /// A revision and hash from an earlier run, which the history must still contain; repeatable.
     #[arg(long = "against", value_name = "HASH@REVISION")]
     witnesses: Vec<Witness>,
-    /// Check what `bessemer event export` wrote, and ask no cluster
+    /// Verify a file from `bessemer event export` instead of a cluster.
     #[arg(long)]
     file: Option<PathBuf>,
 }

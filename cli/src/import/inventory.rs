@@ -457,7 +457,7 @@ mod tests {
         );
         assert_eq!(found[1], "row 4: it has no BMC address");
         assert!(
-            found[2].as_str().unwrap().starts_with("row 5: driver `ilo` is none of"),
+            found[2].as_str().unwrap().starts_with("row 5: driver `ilo` is not one of"),
             "{}",
             found[2]
         );

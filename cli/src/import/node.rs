@@ -52,7 +52,7 @@ pub(super) fn spec(node: &Value, lost: &mut Vec<String>) -> Result<NodeSpec, Str
     let driver = node["driver"].as_str().unwrap_or_default();
     let driver = if driver == "fake-hardware" { "fake" } else { driver };
     if !DRIVERS.contains(&driver) {
-        return Err(format!("driver `{driver}` is none of: {}", DRIVERS.join(", ")));
+        return Err(format!("driver `{driver}` is not one of: {}", DRIVERS.join(", ")));
     }
     let checked = |fields: &[&str]| {
         let spec = NodeSpec { driver: driver.to_owned(), ..message(node, fields)? };

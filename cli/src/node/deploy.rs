@@ -34,7 +34,7 @@ pub(crate) struct Deploy {
 /// `node rebuild`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Rebuild {
-    /// URL, path, or name or id of a prepared image; with nothing given at all, the last deployment is repeated as it was
+    /// URL, path, or name or id of a prepared image. Without any option, the last deployment is repeated.
     #[arg(long, value_name = "URL|PATH|NAME|ID", help_heading = "Image")]
     image: Option<String>,
     #[command(flatten)]
@@ -46,7 +46,7 @@ pub(crate) struct Rebuild {
 /// `node adopt`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Adopt {
-    /// What runs on it: URL, path, or name or id of a prepared image; a rebuild puts this on it
+    /// The image that the machine runs, used by a later rebuild: URL, path, or name or id of a prepared image.
     #[arg(long, value_name = "URL|PATH|NAME|ID", help_heading = "Image")]
     image: Option<String>,
     #[command(flatten)]
@@ -66,10 +66,10 @@ pub(crate) struct DeploymentArguments {
     /// `direct`, `custom-agent`, `ramdisk`, `ansible`, `bootc`, `anaconda`, `noop` or `autodetect`; the node's when not given
     #[arg(long, default_value = "", hide_default_value = true)]
     deploy_interface: String,
-    /// URL of the ISO that the machine is to run from, with `ramdisk`
+    /// URL of the ISO to boot, with `ramdisk`.
     #[arg(long, default_value = "", hide_default_value = true, value_name = "URL")]
     boot_iso: String,
-    /// Who may log in as root by SSH, as `authorized_keys` has it; with `bootc`
+    /// SSH keys for root, in `authorized_keys` format; with `bootc`.
     #[arg(long, value_name = "FILE", help_heading = "Container")]
     bootc_authorized_keys: Option<std::path::PathBuf>,
     /// Encrypt the root file system with a key that the machine's TPM holds; with `bootc`
@@ -93,7 +93,7 @@ pub(crate) struct DeploymentArguments {
         help_heading = "Installer"
     )]
     stage2: String,
-    /// Kickstart with Jinja in it, with `anaconda`; the conductor's when not given
+    /// Kickstart template (Jinja), with `anaconda`. Default: the conductor's.
     #[arg(
         long,
         default_value = "",
@@ -108,7 +108,7 @@ pub(crate) struct DeploymentArguments {
     /// URL of that kernel's ramdisk
     #[arg(long, default_value = "", hide_default_value = true, value_name = "URL")]
     ramdisk: String,
-    /// Words for that kernel's command line
+    /// Arguments for that kernel's command line.
     #[arg(
         long,
         default_value = "",
@@ -117,11 +117,11 @@ pub(crate) struct DeploymentArguments {
         allow_hyphen_values = true
     )]
     kernel_arguments: String,
-    /// Steps among those of the interface: a list of {step, args, priority, limit_seconds} as JSON or YAML, or a file with
-    /// it. Priority 0 leaves a step of the interface out
+    /// Additional deploy steps: a list of {step, args, priority, limit_seconds} as JSON, YAML or a file. Priority 0
+    /// disables a step of the deploy interface.
     #[arg(long, value_name = "FILE|JSON")]
     deploy_steps: Option<RequestedSteps>,
-    /// Trait whose deploy template adds its steps; repeatable. Those of the node's allocation, when none is given
+    /// Trait that selects a deploy template; repeatable. Default: the traits of the node's allocation.
     #[arg(long = "instance-trait", value_name = "TRAIT")]
     traits: Vec<String>,
     /// Root device hint, as in Ironic; repeatable
@@ -130,7 +130,7 @@ pub(crate) struct DeploymentArguments {
     /// End the deployment only when the system has reported in, and show its address. Implies --wait
     #[arg(long, help_heading = "Waiting")]
     wait_for_boot: bool,
-    /// The time that the system has for it
+    /// Timeout for the system to report in.
     #[arg(long, value_name = "DURATION", value_parser = crate::arguments::duration, default_value = "30m", requires = "wait_for_boot", help_heading = "Waiting")]
     boot_timeout: std::time::Duration,
     #[command(flatten)]

@@ -16,13 +16,13 @@ use crate::session::Session;
 /// `node create`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Create {
-    /// Unique among nodes
+    /// Node name; must be unique.
     #[arg(long, default_value = "", hide_default_value = true)]
     name: String,
-    /// Drawn when not given
+    /// Node UUID. Default: a random one.
     #[arg(long, value_name = "UUID")]
     id: Option<Uuid>,
-    /// MAC address of a network interface; repeatable. The agent finds its node by them
+    /// MAC address of a network interface; repeatable. The agent looks up its node by these addresses.
     #[arg(long = "port", value_name = "MAC")]
     ports: Vec<String>,
     #[command(flatten)]

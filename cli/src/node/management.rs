@@ -14,7 +14,7 @@ use crate::session::Session;
 /// `node indicator`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Indicator {
-    /// What the light is to do; many machines know only one way to be seen
+    /// LED state; many machines do not distinguish `on` from `blinking`.
     #[arg(id = "light", value_name = "STATE", value_parser = ["on", "off", "blinking"])]
     state: String,
     #[command(flatten)]
@@ -39,10 +39,10 @@ impl Indicator {
 pub(crate) struct Media {
     #[command(flatten)]
     verb: Verb,
-    /// Put this image into its virtual CD drive; its BMC fetches it
+    /// Insert this image into the virtual CD drive; the BMC downloads it.
     #[arg(long, value_name = "URL", group = "medium")]
     attach: Option<String>,
-    /// Take out what is in it
+    /// Eject the current image.
     #[arg(long, group = "medium")]
     detach: bool,
 }
@@ -65,7 +65,7 @@ impl Media {
 /// `node boot-mode`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct BootMode {
-    /// The mode of every boot from the next one on
+    /// Boot mode, from the next boot on.
     #[arg(value_parser = ["bios", "uefi"])]
     mode: String,
     #[command(flatten)]
@@ -87,7 +87,7 @@ impl BootMode {
 /// `node secure-boot`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct SecureBoot {
-    /// The state for every boot from the next one on
+    /// Secure Boot state, from the next boot on.
     #[arg(id = "secure_boot", value_name = "STATE", value_parser = ["on", "off"])]
     state: String,
     #[command(flatten)]

@@ -37,65 +37,65 @@ pub(crate) enum NodeCommand {
     Enroll(enroll::Enroll),
     /// Enrol machines from a spreadsheet (CSV, XLSX), instackenv.json, a Bifrost inventory or a `baremetal create` file
     Import(crate::import::inventory::Import),
-    /// Enrol a machine
+    /// Create a node.
     Create(edit::Create),
-    /// List machines
+    /// List nodes.
     List(query::List),
-    /// Show all that is known of a machine
+    /// Show a node's details.
     Show(query::Show),
-    /// Change what you said of a machine
+    /// Update node fields.
     Set(edit::Set),
-    /// Stop managing a machine
+    /// Delete nodes.
     Delete(edit::Delete),
-    /// Take under management: enroll → manageable; available → manageable
+    /// Make nodes manageable: enroll → manageable; available → manageable.
     Manage(fan_out::Verb),
-    /// Boot the agent and record what the machine is made of: manageable → inspecting → manageable
+    /// Record the hardware inventory: manageable → inspecting → manageable.
     Inspect(fan_out::Verb),
-    /// Take over a machine with what runs on it, and touch nothing: manageable → active
+    /// Adopt a running machine without changing it: manageable → active.
     Adopt(deploy::Adopt),
-    /// Do steps of cleaning: manageable → cleaning → manageable
+    /// Run clean steps: manageable → cleaning → manageable.
     Clean(provision::Clean),
-    /// Clean and offer: manageable → available
+    /// Clean nodes and make them available: manageable → available.
     Provide(fan_out::Verb),
-    /// Put an image on it: available → active
+    /// Deploy an image: available → active.
     Deploy(deploy::Deploy),
-    /// Put an image on it again; without --image, the last deployment is repeated
+    /// Redeploy a node; without --image, repeat its last deployment.
     Rebuild(deploy::Rebuild),
-    /// Take the image off it and clean: active → available
+    /// Remove the deployment and clean the node: active → available.
     Undeploy(fan_out::Verb),
-    /// Stop what is going on
+    /// Abort the current operation.
     Abort(fan_out::Verb),
     /// Boot the ramdisk, and let user `rescue` log in: active → rescue
     Rescue(rescue::Rescue),
-    /// Boot its own system again: rescue → active
+    /// Boot the deployed system again: rescue → active.
     Unrescue(fan_out::Verb),
-    /// Do steps on a machine that keeps its deployment: active → servicing → active
+    /// Run service steps and keep the deployment: active → servicing → active.
     Service(provision::Service),
-    /// Go on after a step `hold`
+    /// Continue after a `hold` step.
     Unhold(fan_out::Verb),
-    /// Switch on, off, or off and on; shut down; send an NMI
+    /// Power on, power off, reboot, shut down or send an NMI.
     Power(power::Power),
-    /// Have the light by which it is found in its rack lit, blinking or dark
+    /// Set the identification LED.
     Indicator(management::Indicator),
-    /// Put an image into its virtual CD drive, or take it out
+    /// Insert or eject virtual media.
     Media(management::Media),
     /// Change between legacy BIOS and UEFI, without a reboot
     BootMode(management::BootMode),
     /// Enable or disable Secure Boot, without a reboot
     SecureBoot(management::SecureBoot),
-    /// Be at its serial console: what it prints is shown, what you type goes there
+    /// Attach to the serial console.
     Console(console::Console),
-    /// Have conductors leave it alone, or not
+    /// Turn maintenance mode on or off.
     Maintenance(power::Maintenance),
-    /// Tell what it lacks for what may be asked of it, and touch nothing
+    /// Report the settings that a node lacks for each operation. Changes nothing.
     Validate(validate::Validate),
-    /// Tell what happened to it, and when
+    /// Show a node's event history.
     History(history::History),
-    /// Tell its firmware's versions and settings, as its BMC told them last
+    /// Show the firmware versions and BIOS settings last read from the BMC.
     Firmware(firmware::Firmware),
     /// Read the machine's sensors and event log from its BMC
     Health(health::Health),
-    /// Tell what was found to be another one in it, from inspection to inspection
+    /// Show hardware changes between inspections.
     Changes(changes::Changes),
 }
 

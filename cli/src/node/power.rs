@@ -11,39 +11,39 @@ use crate::session::Session;
 /// `node power`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Power {
-    /// What to do
+    /// Power action.
     target: Target,
     #[command(flatten)]
     verb: Verb,
-    /// When it is given up; an operating system may take its time to shut down, or not listen
+    /// Timeout for the power change; an operating system may shut down slowly or ignore the request.
     #[arg(long, value_name = "SECONDS", default_value_t = 600)]
     limit_seconds: u32,
-    /// What it boots this once, when it is switched on or rebooted
+    /// Boot device for this power-on or reboot only.
     #[arg(long, value_name = "DEVICE")]
     boot_device: Option<BootDevice>,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum BootDevice {
-    /// What the network has for it
+    /// Network boot.
     Network,
-    /// Its disk
+    /// Local disk.
     Disk,
-    /// The menus of its firmware
+    /// Firmware setup.
     Setup,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum Target {
-    /// Switch on
+    /// Power on.
     On,
-    /// Switch off, at once
+    /// Power off immediately.
     Off,
-    /// Switch off and on
+    /// Power off and on.
     Reboot,
-    /// Ask what runs on it to shut down
+    /// Ask the operating system to shut down.
     SoftOff,
-    /// Ask what runs on it to shut down, and switch it on
+    /// Ask the operating system to shut down, then power on.
     SoftReboot,
     /// Send a non-maskable interrupt
     Nmi,
@@ -84,20 +84,20 @@ impl Power {
 /// `node maintenance`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Maintenance {
-    /// Whether conductors leave it alone
+    /// Maintenance mode.
     switch: Switch,
     #[command(flatten)]
     change: Change,
-    /// Why, for those who find it so
+    /// Reason for the maintenance.
     #[arg(long, default_value = "", hide_default_value = true)]
     reason: String,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum Switch {
-    /// They leave it alone
+    /// Conductors stop working on the node.
     On,
-    /// They drive it again
+    /// Conductors resume work on the node.
     Off,
 }
 

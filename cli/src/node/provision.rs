@@ -90,10 +90,10 @@ pub(crate) struct Clean {
         required_unless_present_any = ["plugin_steps", "runbook"]
     )]
     clean_steps: Vec<String>,
-    /// Universal steps and steps of the agent's plug-ins: a list of {step, args, priority, limit_seconds} as JSON or YAML, or a file with it
+    /// Built-in steps and plug-in steps: a list of {step, args, priority, limit_seconds} as JSON, YAML or a file.
     #[arg(long, value_name = "FILE|JSON")]
     plugin_steps: Option<RequestedSteps>,
-    /// Name or id of a runbook whose steps are done
+    /// Name or id of a runbook to run.
     #[arg(long, conflicts_with_all = ["clean_steps", "plugin_steps"])]
     runbook: Option<String>,
 }
@@ -122,11 +122,11 @@ impl Clean {
 pub(crate) struct Service {
     #[command(flatten)]
     verb: Verb,
-    /// Universal steps (`reboot`, `power_on`, `power_off`, `hold`, `wait`) and steps of the agent's plug-ins: a list of {step, args,
-    /// priority, limit_seconds} as JSON or YAML, or a file with it
+    /// Built-in steps (`reboot`, `power_on`, `power_off`, `hold`, `wait`) and plug-in steps: a list of {step, args,
+    /// priority, limit_seconds} as JSON, YAML or a file.
     #[arg(long, value_name = "FILE|JSON", required_unless_present = "runbook")]
     service_steps: Option<RequestedSteps>,
-    /// Name or id of a runbook whose steps are done
+    /// Name or id of a runbook to run.
     #[arg(long, conflicts_with = "service_steps")]
     runbook: Option<String>,
 }

@@ -11,49 +11,49 @@ use crate::session::{PAGE_SIZE, Session, pages};
 /// `node list`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct List {
-    /// In one of these provision states; repeatable
+    /// Filter by provision state; repeatable.
     #[arg(long = "state", value_name = "STATE")]
     states: Vec<String>,
-    /// Of this hardware type
+    /// Filter by hardware type.
     #[arg(long, default_value = "", hide_default_value = true)]
     driver: String,
-    /// Of this resource class
+    /// Filter by resource class.
     #[arg(long, default_value = "", hide_default_value = true)]
     resource_class: String,
-    /// Of this conductor group
+    /// Filter by conductor group.
     #[arg(long, default_value = "", hide_default_value = true)]
     conductor_group: String,
-    /// Of this owner
+    /// Filter by owner.
     #[arg(long, default_value = "", hide_default_value = true)]
     owner: String,
-    /// In maintenance, or not
+    /// Filter by maintenance mode.
     #[arg(long, value_name = "true|false")]
     maintenance: Option<bool>,
-    /// Driven by this conductor
+    /// Filter by conductor.
     #[arg(long, default_value = "", hide_default_value = true)]
     conductor: String,
-    /// Lent to this project
+    /// Filter by lessee.
     #[arg(long, default_value = "", hide_default_value = true)]
     lessee: String,
-    /// In this part of the fleet
+    /// Filter by shard.
     #[arg(long, default_value = "", hide_default_value = true)]
     shard: String,
-    /// Parts of the node with this id
+    /// Filter by the id of the parent node.
     #[arg(long, value_name = "UUID", default_value = "", hide_default_value = true)]
     parent_node: String,
-    /// In this chassis, by its id
+    /// Filter by chassis id.
     #[arg(long, default_value = "", hide_default_value = true, value_name = "UUID")]
     chassis: String,
-    /// Protected, or not
+    /// Filter by protection.
     #[arg(long, value_name = "true|false")]
     protected: Option<bool>,
-    /// Retired, or not
+    /// Filter by retirement.
     #[arg(long, value_name = "true|false")]
     retired: Option<bool>,
-    /// With this fault, such as `clean failure`
+    /// Filter by fault, such as `clean failure`.
     #[arg(long, default_value = "", hide_default_value = true)]
     fault: String,
-    /// With this trait; repeatable
+    /// Filter by trait; repeatable.
     #[arg(long = "trait", value_name = "TRAIT")]
     traits: Vec<String>,
 }
@@ -116,7 +116,7 @@ async fn listed(
 pub(crate) struct Show {
     /// Name or id
     node: String,
-    /// As it was when history had come to this revision; by id also of a node that is no more
+    /// Show the node as of this revision. A deleted node must be given by id.
     #[arg(long = "at", value_name = "REVISION", value_parser = clap::value_parser!(u64).range(1..))]
     at_revision: Option<u64>,
 }

@@ -23,11 +23,11 @@ pub(crate) struct Selection {
     /// Names or ids. `rack1-n[01-40]` and `n[1,3,7-9]` stand for several
     #[arg(value_name = "NODE", required_unless_present = "select")]
     nodes: Vec<NodeRange>,
-    /// All nodes that match instead, such as `state=available,trait=CUSTOM_GPU`. `state` given twice takes either value, `trait` wants
-    /// both; other keys are given once
+    /// Select nodes by filter instead, such as `state=available,trait=CUSTOM_GPU`. A repeated `state` matches any of its
+    /// values, a repeated `trait` requires all; other keys cannot be repeated.
     #[arg(long, value_name = "KEY=VALUE,…", conflicts_with = "nodes")]
     select: Option<Selector>,
-    /// List the nodes that are meant, and ask nothing of them
+    /// List the selected nodes, and change nothing.
     #[arg(long)]
     dry_run: bool,
 }
@@ -159,7 +159,7 @@ impl FromStr for Selector {
                 "retired" => filter.retired = flag()?,
                 _ => {
                     return Err(format!(
-                        "`{key}` is none of: state, driver, resource_class, trait, conductor_group, conductor, owner, \
+                        "`{key}` is not one of: state, driver, resource_class, trait, conductor_group, conductor, owner, \
                          lessee, shard, parent_node, chassis, fault, maintenance, protected, retired"
                     ));
                 }
@@ -186,7 +186,7 @@ mod tests {
         let cases = [
             ("state", "KEY=VALUE"),
             ("", "KEY=VALUE"),
-            ("colour=red", "`colour` is none of: state"),
+            ("colour=red", "`colour` is not one of: state"),
             ("retired=maybe", "retired is true or false"),
             ("state=active,owner=", "`owner=` has no value"),
             ("owner=a,owner=b", "`owner` is there twice"),

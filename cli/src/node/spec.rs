@@ -11,79 +11,83 @@ pub(crate) struct SpecArguments {
     /// Hardware type, such as `fake`
     #[arg(long)]
     driver: Option<String>,
-    /// What the hardware type needs to reach the machine; repeatable. The value is JSON where it reads as JSON; `@FILE` takes it from a file, as a password should be
+    /// BMC connection setting; repeatable. The value is parsed as JSON if it is valid JSON; `@FILE` reads it from a file,
+    /// which keeps passwords off the command line.
     #[arg(long, value_name = "KEY=VALUE")]
     driver_info: Vec<KeyValue>,
-    /// What is known of the machine; repeatable
+    /// Hardware property; repeatable.
     #[arg(long = "property", value_name = "KEY=VALUE")]
     properties: Vec<KeyValue>,
-    /// Free for you; repeatable
+    /// Custom metadata; repeatable.
     #[arg(long, value_name = "KEY=VALUE")]
     extra: Vec<KeyValue>,
-    /// What kind of machine schedulers take it for
+    /// Resource class, used for allocation and scheduling.
     #[arg(long)]
     resource_class: Option<String>,
-    /// Only conductors of this group drive it
+    /// Conductor group that manages the node.
     #[arg(long)]
     conductor_group: Option<String>,
-    /// Deploy interface of its deployments, unless they say otherwise
+    /// Default deploy interface of the node's deployments.
     #[arg(long)]
     deploy_interface: Option<String>,
-    /// `redfish-virtual-media`, `ipxe` or `http`: how it gets at the deploy ramdisk
+    /// How the machine boots the deploy ramdisk: `redfish-virtual-media`, `ipxe` or `http`.
     #[arg(long)]
     boot_interface: Option<String>,
-    /// How it is inspected: `agent` boots the deploy ramdisk, `redfish` only reads the BMC
+    /// Inspect interface: `agent` boots the deploy ramdisk, `redfish` only reads the BMC.
     #[arg(long)]
     inspect_interface: Option<String>,
-    /// Who configures RAID: `agent` (software RAID) or `redfish` (the controllers)
+    /// RAID interface: `agent` (software RAID) or `redfish` (RAID controllers).
     #[arg(long)]
     raid_interface: Option<String>,
-    /// Whether it is cleaned on its way to `available`
+    /// Whether the node is cleaned before it becomes `available`.
     #[arg(long, value_name = "true|false")]
     automated_clean: Option<bool>,
-    /// Whether that cleaning erases the content of all disks, too, which can take days; for a new node, unset takes what the members' configuration says
+    /// Whether automated cleaning also erases all data on all disks, which can take days. A new node defaults to the
+    /// members' configuration.
     #[arg(long, value_name = "true|false")]
     erase_devices: Option<bool>,
-    /// In your words
+    /// Free-form description.
     #[arg(long)]
     description: Option<String>,
-    /// The project that owns it
+    /// Project that owns the node.
     #[arg(long)]
     owner: Option<String>,
-    /// The project that it is lent to
+    /// Project that leases the node.
     #[arg(long)]
     lessee: Option<String>,
-    /// The part of the fleet that it is in
+    /// Shard that the node belongs to.
     #[arg(long)]
     shard: Option<String>,
-    /// Id of the node that it is a part of
+    /// Id of the parent node.
     #[arg(long, value_name = "UUID")]
     parent_node: Option<String>,
-    /// What it boots once, when it is next switched on or rebooted: network, disk or setup
+    /// Boot device for the next power-on or reboot only: network, disk or setup.
     #[arg(long, value_name = "DEVICE")]
     boot_device: Option<String>,
-    /// Id of the chassis that it is in
+    /// Id of the node's chassis.
     #[arg(long, value_name = "UUID")]
     chassis: Option<String>,
-    /// What it has, such as `CUSTOM_GPU`; repeatable
+    /// Trait, such as `CUSTOM_GPU`; repeatable.
     #[arg(long = "trait", value_name = "TRAIT")]
     traits: Vec<String>,
-    /// The software RAID that `node clean --clean-step create_configuration` makes: JSON or YAML as Ironic has it, or a file with it
+    /// Target RAID configuration for `node clean --clean-step create_configuration`, in Ironic's format: JSON, YAML or a
+    /// file.
     #[arg(long, value_name = "FILE|JSON", value_parser = read_object)]
     target_raid_config: Option<Struct>,
-    /// What its links are to have while it runs the deploy ramdisk, where there is no DHCP: OpenStack's `network_data.json`, or a file with it
+    /// Static network configuration of the deploy ramdisk, for networks without DHCP: OpenStack's `network_data.json`,
+    /// inline or as a file.
     #[arg(long, value_name = "FILE|JSON", value_parser = read_object)]
     network_data: Option<Struct>,
-    /// Whether it can be neither rebuilt, nor undeployed, nor deleted
+    /// Whether the node is protected from rebuild, undeploy and deletion.
     #[arg(long, value_name = "true|false")]
     protected: Option<bool>,
-    /// Why it is protected
+    /// Reason for the protection.
     #[arg(long, value_name = "TEXT")]
     protected_reason: Option<String>,
-    /// Whether it is offered to nobody any more
+    /// Whether the node is retired, so that it does not become available again.
     #[arg(long, value_name = "true|false")]
     retired: Option<bool>,
-    /// Why it is retired
+    /// Reason for the retirement.
     #[arg(long, value_name = "TEXT")]
     retired_reason: Option<String>,
     /// Never power the machine off; reset it instead.

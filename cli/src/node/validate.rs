@@ -12,7 +12,7 @@ use crate::session::Session;
 pub(crate) struct Validate {
     /// Name or id
     node: String,
-    /// What it might be asked to deploy; without any of these, what its instance_info describes, or what it holds
+    /// Deployment to validate. Default: the node's `instance_info`, or its current deployment.
     #[arg(long, value_name = "URL|PATH|NAME|ID", help_heading = "Image")]
     image: Option<String>,
     #[command(flatten)]

@@ -86,19 +86,19 @@ fn failed(node: &Node, status: &NodeStatus, goal: &str) -> Verdict {
     let name = super::label(node);
     let hint = match state.as_str() {
         "deploy failed" => format!(
-            "mend the cause, then `bessemer node rebuild {name}` repeats the deployment and \
-             `bessemer node undeploy {name}` gives it up; `bessemer node history {name}` tells what happened"
+            "fix the cause, then `bessemer node rebuild {name}` repeats the deployment and \
+             `bessemer node undeploy {name}` abandons it; `bessemer node history {name}` shows what happened"
         ),
         "clean failed" => format!(
-            "mend the cause, then `bessemer node manage {name}` and `bessemer node provide {name}`; \
-             `bessemer node history {name}` tells what happened"
+            "fix the cause, then `bessemer node manage {name}` and `bessemer node provide {name}`; \
+             `bessemer node history {name}` shows what happened"
         ),
         "service failed" => format!(
-            "mend the cause, then `bessemer node service {name}` does other steps and `bessemer node abort {name}` boots its own \
+            "fix the cause, then `bessemer node service {name}` does other steps and `bessemer node abort {name}` boots its own \
              system again"
         ),
         "rescue failed" | "unrescue failed" => format!(
-            "`bessemer node unrescue {name}` boots its own system again; `bessemer node history {name}` tells what happened"
+            "`bessemer node unrescue {name}` boots its own system again; `bessemer node history {name}` shows what happened"
         ),
         "enroll" => format!(
             "check driver and driver_info (`bessemer node show {name}`), then `bessemer node manage {name}`"
@@ -109,7 +109,7 @@ fn failed(node: &Node, status: &NodeStatus, goal: &str) -> Verdict {
 }
 
 fn history_hint(node: &Node) -> String {
-    format!("`bessemer node history {}` tells what happened", super::label(node))
+    format!("`bessemer node history {}` shows what happened", super::label(node))
 }
 
 fn or_else(text: &str, otherwise: impl FnOnce() -> String) -> String {

@@ -100,6 +100,6 @@ fn timed_out(node: &Node, timeout: Duration) -> Failure {
         quantity::duration(timeout)
     );
     Failure::new(Exit::TimedOut, message).hint(format!(
-        "it goes on; `bessemer node show {name}` tells how far it is, `bessemer node abort {name}` stops it"
+        "it continues; `bessemer node show {name}` shows its progress, `bessemer node abort {name}` stops it"
     ))
 }

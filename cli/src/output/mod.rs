@@ -19,18 +19,18 @@ pub(crate) use table::{Table, fields};
 
 use crate::failure::Failure;
 
-/// How results are printed.
+/// Output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Format {
-    /// Aligned columns.
+    /// A table.
     Table,
-    /// Aligned columns, more of them.
+    /// A table with more columns.
     Wide,
     /// JSON with the field names of the API.
     Json,
     /// YAML with the field names of the API.
     Yaml,
-    /// Names, one a line; ids of what has no name.
+    /// One name per line, or the id if there is no name.
     Name,
 }
 

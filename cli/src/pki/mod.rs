@@ -24,19 +24,19 @@ pub(crate) const CA_KEY_FILE: &str = "ca-key.pem";
 /// `bessemer pki`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum PkiCommand {
-    /// Make an authority: ca.pem, which everybody is given, and ca-key.pem, which nobody is
+    /// Create a certificate authority: ca.pem (public) and ca-key.pem (secret).
     Init(Init),
-    /// Make a certificate and its key: for a service, an agent or a person
+    /// Issue a certificate and key for a service, an agent or a user.
     Issue(Issue),
 }
 
 /// `bessemer pki init`.
 #[derive(Debug, Args)]
 pub(crate) struct Init {
-    /// Where the authority's files are kept
+    /// Directory of the certificate authority.
     #[arg(long, value_name = "DIR", default_value = "pki")]
     dir: PathBuf,
-    /// How long it holds
+    /// Validity period.
     #[arg(long, value_name = "DURATION", value_parser = validity, default_value = "3650d")]
     valid_for: Duration,
 }
@@ -44,23 +44,23 @@ pub(crate) struct Init {
 /// `bessemer pki issue`.
 #[derive(Debug, Args)]
 pub(crate) struct Issue {
-    /// What for: member, conductor, image-cache, agent, admin, operator or reader
+    /// Role: member, conductor, image-cache, agent, admin, operator or reader.
     role: String,
     /// The name: a conductor's id, a member's number, or a person's name
     name: String,
-    /// Where the authority's files are
+    /// Directory of the certificate authority.
     #[arg(long, value_name = "DIR", default_value = "pki")]
     dir: PathBuf,
     /// A host name or address by which others reach the service; repeatable
     #[arg(long = "host", value_name = "HOST")]
     hosts: Vec<String>,
-    /// Of a person: only for the nodes whose owner or lessee this is
+    /// Limit a user to the nodes that this project owns or leases.
     #[arg(long, value_name = "NAME")]
     project: Option<String>,
-    /// How long it holds
+    /// Validity period.
     #[arg(long, value_name = "DURATION", value_parser = validity, default_value = "365d")]
     valid_for: Duration,
-    /// Replace files of that name, to renew a certificate: services take note of it within a second
+    /// Overwrite existing files, to renew a certificate; services reload it within a second.
     #[arg(long)]
     force: bool,
 }

@@ -18,10 +18,10 @@ use crate::session::Session;
 pub(crate) struct Asked {
     #[command(flatten)]
     selection: Selection,
-    /// Its name, by which the other commands find it
+    /// Name of the rollout.
     #[arg(long, default_value = "", hide_default_value = true)]
     name: String,
-    /// For machines that hold a deployment: it is replaced, and what is on their disks is lost
+    /// Rebuild deployed nodes. The data on their disks is lost.
     #[arg(long)]
     rebuild: bool,
     /// URL, path on the image cache's host, or name or id of a prepared image
@@ -37,27 +37,26 @@ pub(crate) struct Asked {
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Limits")]
 struct Limits {
-    /// So many machines must succeed before any other begins; one that fails stops it
+    /// Number of nodes that must succeed before others start; one failure among them stops the rollout.
     #[arg(long, value_name = "N", default_value_t = 1)]
     canary: u32,
-    /// Most machines in flight. After the canary their number grows as machines succeed
+    /// Maximum concurrent deployments. After the canary, concurrency grows as nodes succeed.
     #[arg(long, value_name = "N", default_value_t = 20)]
     max_in_flight: u32,
-    /// It stops once more than this part of its machines has failed
+    /// Stop the rollout when more than this percentage of its nodes has failed.
     #[arg(long, value_name = "PERCENT", default_value_t = 10)]
     max_failed: u32,
-    /// Page of the deployed system that answers with 200 to 299 once the machine is well; `{name}` and `{id}` are those of
-    /// the node. Its conductor asks for it
+    /// URL that returns 200 to 299 once the deployed system is healthy, polled by the node's conductor. `{name}` and `{id}`
+    /// are replaced by the node's.
     #[arg(long, value_name = "URL", group = "health")]
     health_url: Option<String>,
-    /// Program that ends with exit status 0 once the machine is well, one of those that the conductors have. The node's
-    /// conductor runs it
+    /// Name of a health check command on the node's conductor, which exits with 0 once the deployed system is healthy.
     #[arg(long, value_name = "NAME", group = "health")]
     health_command: Option<String>,
-    /// Whoever knows says by `rollout report` whether a machine is well; nobody is asked
+    /// Wait for `rollout report` to report each node's health.
     #[arg(long, group = "health")]
     health_call_back: bool,
-    /// How long a machine has until it is well; 5 minutes unless told
+    /// Timeout for a node to become healthy. Default: 5 minutes.
     #[arg(long, value_name = "DURATION", value_parser = duration, requires = "health")]
     health_limit: Option<Duration>,
 }
@@ -79,7 +78,7 @@ impl Limits {
 pub(crate) struct Apply {
     #[command(flatten)]
     asked: Asked,
-    /// Refuse to begin if more machines than that would take part
+    /// Refuse to start if the rollout would include more nodes than this.
     #[arg(long, value_name = "N", default_value_t = 100, help_heading = "Limits")]
     max_nodes: usize,
     #[command(flatten)]

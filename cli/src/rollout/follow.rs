@@ -60,7 +60,7 @@ fn verdict(rollout: &Rollout, status: &RolloutStatus) -> Option<Result<(), Failu
         "stopped" => {
             let error = failed(format!("has stopped: {}", status.reason));
             let on = format!(
-                "`bessemer rollout resume {name}` goes on, `bessemer rollout abort {name}` ends it"
+                "`bessemer rollout resume {name}` resumes it, `bessemer rollout abort {name}` ends it"
             );
             Some(Err(error.hint(look).hint(on)))
         }
@@ -75,7 +75,7 @@ fn timed_out(rollout: &Rollout, status: &RolloutStatus, timeout: Duration) -> Fa
     let message =
         format!("rollout {name} is still {state} after {timeout}{}", waits.unwrap_or_default());
     Failure::new(Exit::TimedOut, message)
-        .hint(format!("it goes on; `bessemer rollout pause {name}` holds it"))
+        .hint(format!("it continues; `bessemer rollout pause {name}` pauses it"))
 }
 
 /// The machines in flight, as far as they are drawn. One that cannot be read now is read the next time.

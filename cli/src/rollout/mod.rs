@@ -18,21 +18,21 @@ use crate::session::Session;
 /// What can be asked of rollouts.
 #[derive(Debug, Subcommand)]
 pub(crate) enum RolloutCommand {
-    /// Show which machines would take part, how fast it would go and what it could cost; change nothing
+    /// Show the nodes, pace and worst case of a rollout. Changes nothing.
     Plan(Box<begin::Asked>),
-    /// Show the plan, and begin
+    /// Show the plan, and start the rollout.
     Apply(Box<begin::Apply>),
-    /// Show how far one is
+    /// Show a rollout's progress.
     Status(Status),
-    /// List those that go on, and the last that have ended
+    /// List running and recently ended rollouts.
     List,
-    /// Let what is in flight end, and begin nothing
+    /// Pause a rollout; deployments in progress finish.
     Pause(Steer),
-    /// Go on after a pause, or after it has stopped by itself
+    /// Resume a paused or stopped rollout.
     Resume(Steer),
-    /// End it; what is in flight is left to end
+    /// Abort a rollout; deployments in progress finish.
     Abort(Steer),
-    /// Say whether a machine is well, to a rollout that was begun with `--health-call-back`
+    /// Report a node's health to a rollout started with `--health-call-back`.
     Report(Report),
 }
 
@@ -61,10 +61,10 @@ pub(crate) struct Report {
     rollout: String,
     /// Name or id of the node, which must be `checking`
     node: String,
-    /// It is well
+    /// The node is healthy.
     #[arg(long, required_unless_present = "failed", conflicts_with = "failed")]
     healthy: bool,
-    /// It is not, and why
+    /// The node is unhealthy, for this reason.
     #[arg(long, value_name = "REASON")]
     failed: Option<String>,
     #[command(flatten)]

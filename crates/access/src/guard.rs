@@ -195,7 +195,7 @@ fn may(who: &Who, what: &str, need: Option<Need>) -> Result<(), Refusal> {
         }));
     }
     if identity.project.is_some() && !matches!(need, Some(Need::One { by_project: true, .. })) {
-        return Err(denied("somebody who is not held to the nodes of a project".to_owned()));
+        return Err(denied("a caller who is not limited to a project".to_owned()));
     }
     Ok(())
 }

@@ -26,10 +26,9 @@ const FORGET_EVERY: usize = 1024;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct RateLimits {
-    /// Of each person or program that has a role of people's; where nobody is asked who they are, of each address. None unless
-    /// set.
+    /// Limit for each caller with a user role, or for each address if there is no authentication. Unlimited if unset.
     pub people: Option<RateLimit>,
-    /// Of each service, and of each address from which agents and monitoring call. None unless set.
+    /// Limit for each service, and for each address of agents and monitoring. Unlimited if unset.
     pub services: Option<RateLimit>,
 }
 
@@ -37,9 +36,9 @@ pub struct RateLimits {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct RateLimit {
-    /// For as long as it likes.
+    /// The sustained rate.
     pub requests_per_second: NonZeroU32,
-    /// At once, after it was quiet.
+    /// The number of requests allowed at once after an idle period.
     pub burst: NonZeroU32,
 }
 

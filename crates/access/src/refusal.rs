@@ -13,7 +13,7 @@ use prometheus_client::registry::Registry;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// Nobody is known to be calling.
-    #[error("{what} is for those who are known: {why}; show a client certificate or a token")]
+    #[error("{what} requires authentication: {why}; present a client certificate or a token")]
     Unauthenticated {
         /// What was called.
         what: String,
@@ -21,7 +21,7 @@ pub enum Refusal {
         why: String,
     },
     /// The caller is known and may not.
-    #[error("{who} may not call {what}: it takes {needed}")]
+    #[error("{who} may not call {what}: it requires {needed}")]
     Denied {
         /// Who called.
         who: String,
@@ -31,7 +31,7 @@ pub enum Refusal {
         needed: String,
     },
     /// The caller asks too much at once.
-    #[error("too many requests of {who}: {allowed}; ask again in {:.1} s", retry_after.as_secs_f64())]
+    #[error("too many requests from {who}: {allowed}; retry in {:.1} s", retry_after.as_secs_f64())]
     TooMany {
         /// Who called, or from where.
         who: String,
@@ -72,7 +72,7 @@ impl Refused {
     pub fn register(&self, registry: &mut Registry) {
         registry.register(
             "access_refused",
-            "Calls that were refused for who made them, by what was called and why",
+            "Calls refused by access control, by method and reason",
             self.0.clone(),
         );
     }

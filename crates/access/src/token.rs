@@ -90,14 +90,14 @@ impl Tokens {
                         Ok(entries) => held.entries = Arc::new(entries),
                         Err(reason) => tracing::error!(
                             file = %self.path.display(), reason,
-                            "the token file cannot be used; what it said before is kept"
+                            "the token file cannot be used; keeping its previous contents"
                         ),
                     }
                     held.text = text;
                 }
                 Err(error) => tracing::error!(
                     file = %self.path.display(), %error,
-                    "the token file cannot be read; what it said before is kept"
+                    "the token file cannot be read; keeping its previous contents"
                 ),
             }
         }
@@ -152,7 +152,9 @@ fn entry(line: &str) -> Result<([u8; 32], Entry), String> {
             hash = Some(digest);
         } else {
             // Not repeated: it may be a token, put here by mistake.
-            return Err("it holds a word that is none of project=, expires= and sha256:".to_owned());
+            return Err(
+                "it holds a word that is not one of project=, expires= and sha256:".to_owned()
+            );
         }
     }
     let hash = hash.ok_or("it has no `sha256:`; `bessemer token issue` makes such lines")?;

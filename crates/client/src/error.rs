@@ -13,7 +13,7 @@ pub enum Error {
     #[error("{0}")]
     Refused(Box<Refusal>),
     /// No member could be made to answer.
-    #[error("no answer to {operation} within {waited:?} from {}; the last one said: {last}", endpoints.join(", "))]
+    #[error("no answer to {operation} within {waited:?} from {}; last error: {last}", endpoints.join(", "))]
     Unreachable {
         /// What was asked.
         operation: &'static str,

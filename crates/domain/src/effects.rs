@@ -130,8 +130,9 @@ pub fn waiting_on(state: &State, node: &Node) -> Option<WaitingOn> {
     }
     let Some(owner) = state.owner(node) else {
         let what = format!(
-            "a conductor of group `{}` with hardware type `{}` to be online and not draining",
-            node.spec.conductor_group, node.spec.driver
+            "a conductor of {} with hardware type `{}` to be online and not draining",
+            crate::rejection::describe_group(&node.spec.conductor_group),
+            node.spec.driver
         );
         return Some(WaitingOn { what, since, until: None });
     };

@@ -117,7 +117,8 @@ pub enum Rejection {
     },
     /// No registered conductor has the hardware type in that group.
     #[error(
-        "no conductor of group `{group}` has hardware type `{driver}`; there are: {}",
+        "no conductor of {} has hardware type `{driver}`; available: {}",
+        describe_group(group),
         list(known)
     )]
     NoConductor {
@@ -130,8 +131,9 @@ pub enum Rejection {
     },
     /// Nobody could take over what the conductor is to hand over.
     #[error(
-        "no other online conductor can take over {nodes} of the nodes of {conductor}, such as those of group `{group}` with \
-         hardware type `{driver}`; start one, or drain it with force: the nodes then wait until there is one"
+        "no other online conductor can take over {nodes} of the nodes of {conductor}, such as those of {} with \
+         hardware type `{driver}`; start one, or drain it with force: the nodes then wait until there is one",
+        describe_group(group)
     )]
     NoSuccessor {
         /// Who was to be drained.
@@ -229,6 +231,11 @@ impl From<Invalid> for Rejection {
     fn from(invalid: Invalid) -> Self {
         Self::Invalid(invalid)
     }
+}
+
+/// A conductor group for a message. The default group has an empty name.
+pub(crate) fn describe_group(group: &str) -> String {
+    if group.is_empty() { "the default group".to_owned() } else { format!("group `{group}`") }
 }
 
 fn list<T: ToString>(items: &[T]) -> String {

@@ -125,7 +125,7 @@ impl Profile {
             return Ok(None);
         };
         let reason =
-            "is none of auto, ami, dell, dell-oem, lenovo, openbmc, standard and supermicro";
+            "is not one of auto, ami, dell, dell-oem, lenovo, openbmc, standard and supermicro";
         let profile = PROFILES.iter().find(|profile| profile.name == name);
         profile.map(Some).ok_or_else(|| wrong("bmc_profile", &name.into(), reason))
     }

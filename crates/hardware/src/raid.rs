@@ -166,7 +166,7 @@ pub(crate) fn plan<'a>(
         });
         let unplaced = || {
             format!(
-                "logical_disks[{index}] fits on no controller; there are: {}",
+                "logical_disks[{index}] fits on no controller; available: {}",
                 describe(controllers)
             )
         };

@@ -74,7 +74,7 @@ pub enum Refused {
     TooLarge { found_bytes: usize },
     #[error("its manifest cannot be read: {reason}")]
     Unreadable { reason: String },
-    #[error("`{text}` is no sha256")]
+    #[error("`{text}` is not a SHA-256 digest")]
     NoDigest { text: String },
     #[error("its manifest has no layer")]
     NoLayer,
@@ -85,14 +85,14 @@ pub enum Refused {
     #[error("it stands for {count} images; name one by its digest, as in …@sha256:…: {images}")]
     SeveralImages { count: usize, images: String },
     #[error(
-        "it has images for several architectures; say which one (a node's properties.cpu_arch, or `architecture` of the \
+        "it has images for several architectures; select one (a node's properties.cpu_arch, or `architecture` of the \
          request), or name an image by its digest, as in …@sha256:…: {images}"
     )]
     SeveralArchitectures { images: String },
     #[error("it has no image for architecture `{architecture}`, only {images}")]
     OtherArchitecture { architecture: String, images: String },
     #[error(
-        "it is no container (its configuration is of type `{media_type}`); an image of a disk is for deploy_interface \
+        "it is not a container image (its configuration is of type `{media_type}`); an image of a disk is for deploy_interface \
          `direct`"
     )]
     NoContainer { media_type: String },
@@ -311,7 +311,7 @@ mod tests {
         let two = format!(r#"[{{"digest":"{ONE}","mediaType":"a/b"}},{{"digest":"{TWO}"}}]"#);
         for (document, said) in [
             ("{}", "no layer"),
-            (r#"{"layers":[{"digest":"sha512:12"}]}"#, "`sha512:12` is no sha256"),
+            (r#"{"layers":[{"digest":"sha512:12"}]}"#, "`sha512:12` is not a SHA-256 digest"),
             (&format!(r#"{{"layers":{two}}}"#), "2 layers (a/b, )"),
             (&format!(r#"{{"manifests":{two}}}"#), TWO),
         ] {

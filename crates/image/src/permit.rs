@@ -46,7 +46,7 @@ impl fmt::Debug for PermitKey {
 
 /// A secret that is too short to be one.
 #[derive(Debug, Eq, PartialEq, thiserror::Error)]
-#[error("a secret of {secret_bytes} bytes is too short, {SECRET_BYTES_MIN} are the least")]
+#[error("a secret of {secret_bytes} bytes is too short, the minimum is {SECRET_BYTES_MIN}")]
 pub struct WeakSecret {
     /// Its length.
     pub secret_bytes: usize,
@@ -65,10 +65,10 @@ pub struct Permit {
 #[derive(Debug, Eq, PartialEq, thiserror::Error)]
 pub enum PermitRefused {
     /// It is not written as one.
-    #[error("it is no permit")]
+    #[error("it is not a signed URL")]
     Malformed,
     /// It was not signed with any of the keys, or not for this image.
-    #[error("its signature does not fit")]
+    #[error("its signature is invalid")]
     Signature,
     /// It was good once.
     #[error("it expired {seconds} s ago")]

@@ -89,7 +89,7 @@ pub enum ChangeError {
     },
     /// The member does not hold the log yet.
     #[error(
-        "member {id} is not ready after {waited:?}: {}; repeat when it has caught up",
+        "member {id} is not ready after {waited:?}: {}; retry when it has caught up",
         behind(*up, *lag)
     )]
     Behind {
@@ -103,7 +103,7 @@ pub enum ChangeError {
         waited: Duration,
     },
     /// Without it there is no cluster.
-    #[error("member {id} is the last voter; a cluster without voters is none")]
+    #[error("member {id} is the last voter and cannot be removed")]
     LastVoter {
         /// Which.
         id: MemberId,
@@ -128,7 +128,7 @@ pub enum ChangeError {
     },
     /// It may still come about; a repeat is safe.
     #[error(
-        "not done within {waited:?}: waiting for {waits_for}; it may still be done, a repeat is safe"
+        "not done within {waited:?}: waiting for {waits_for}; it may still complete, and a retry is safe"
     )]
     TimedOut {
         /// How long it was tried.

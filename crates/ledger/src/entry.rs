@@ -170,7 +170,7 @@ fn decompress(frame: &[u8]) -> io::Result<Bytes> {
         Ok(Some(length)) if length <= PLAIN_BYTES_MAX => {
             zstd::bulk::decompress(frame, length as usize).map(Bytes::from)
         }
-        Ok(_) | Err(_) => Err(io::Error::other("it tells no length that a batch can have")),
+        Ok(_) | Err(_) => Err(io::Error::other("its batch length is invalid")),
     }
 }
 

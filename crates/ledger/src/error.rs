@@ -93,14 +93,14 @@ pub enum StoreError {
 pub enum ProposeError {
     /// No leader was found in time. Nothing is known to have happened; a repeat with the same ids is safe.
     #[error(
-        "no leader of the cluster was found within {waited:?}; repeat with the same command ids"
+        "no leader of the cluster was found within {waited:?}; retry with the same command ids"
     )]
     NoLeader {
         /// How long it was tried.
         waited: Duration,
     },
     /// The leader did not answer in time. The commands may yet happen; a repeat with the same ids is safe.
-    #[error("the commands were not committed within {waited:?}; repeat with the same command ids")]
+    #[error("the commands were not committed within {waited:?}; retry with the same command ids")]
     TimedOut {
         /// How long it was tried.
         waited: Duration,
@@ -121,7 +121,7 @@ pub enum ProposeError {
     },
     /// What a command holds is nested too deep.
     #[error(
-        "a command has more than {levels_max} levels of objects and lists in each other; make it flatter"
+        "a command has more than {levels_max} levels of nested objects and lists; reduce the nesting"
     )]
     TooDeep {
         /// The bound on levels.
@@ -150,7 +150,7 @@ pub enum ProposeError {
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ReadError {
     /// No leader confirmed the read in time.
-    #[error("no leader confirmed the read within {waited:?}; repeat it, or accept a stale read")]
+    #[error("no leader confirmed the read within {waited:?}; retry, or accept a stale read")]
     NoLeader {
         /// How long it was tried.
         waited: Duration,
@@ -181,7 +181,9 @@ pub enum WatchError {
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum SnapshotError {
     /// It is still being written.
-    #[error("the snapshot is not written after {waited:?}; it may still come, a repeat is safe")]
+    #[error(
+        "the snapshot is not written after {waited:?}; it may still complete, and a retry is safe"
+    )]
     TimedOut {
         /// How long it was waited for.
         waited: Duration,

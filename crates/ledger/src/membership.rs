@@ -298,7 +298,7 @@ impl Changer {
             let mut request = Request::new(message);
             request.set_timeout(NOTICE_TIMEOUT);
             if let Err(status) = client.notice_removal(request).await {
-                tracing::info!(%id, reason = status.message(), "the removed member was not told");
+                tracing::info!(%id, reason = status.message(), "cannot notify the removed member");
             }
         });
     }

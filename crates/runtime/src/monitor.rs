@@ -63,7 +63,7 @@ impl fmt::Debug for Monitor {
 
 /// An address that cannot be listened at.
 #[derive(Debug, thiserror::Error)]
-#[error("metrics_listen: cannot listen at {address}")]
+#[error("metrics_listen: cannot listen on {address}")]
 pub struct ListenError {
     /// As configured.
     pub address: SocketAddr,

@@ -29,14 +29,14 @@ static PROVIDER: OnceLock<SdkTracerProvider> = OnceLock::new();
 #[derive(Debug, Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Config {
-    /// What is logged, in `tracing`'s filter syntax. The environment variable `BESSEMER_LOG` wins.
+    /// Log filter, in `tracing`'s syntax. `BESSEMER_LOG` overrides it.
     pub filter: String,
-    /// Where logs are appended as lines of text; none writes them to standard error.
+    /// File to append text logs to. If unset, logs go to standard error.
     pub file: Option<PathBuf>,
-    /// gRPC endpoint of an OpenTelemetry collector, such as `http://127.0.0.1:4317`; none sends no traces. The environment variable
-    /// `BESSEMER_OTLP_ENDPOINT` wins.
+    /// gRPC endpoint of an OpenTelemetry collector, such as `http://127.0.0.1:4317`; no traces are sent if unset.
+    /// `BESSEMER_OTLP_ENDPOINT` overrides it.
     pub otlp_endpoint: Option<String>,
-    /// The authorities of an `https://` collector as PEM, in place of the system's.
+    /// CA certificates (PEM) for an `https://` collector. If unset, the system's.
     pub otlp_ca_file: Option<PathBuf>,
 }
 

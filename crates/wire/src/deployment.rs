@@ -159,7 +159,7 @@ fn checked_spec(
         installation: if installs { Some(installation::from_proto(spec)?) } else { None },
     };
     if spec.anaconda.is_some() && !installs {
-        let reason = format!("is nothing that deploy_interface `{deploy_interface}` uses");
+        let reason = format!("is not used by deploy_interface `{deploy_interface}`");
         return Err(Invalid::new("anaconda", "", reason));
     }
     checked.check()?;

@@ -78,7 +78,7 @@ pub enum Failure {
     #[error("no leader is known; the members are electing one, or too few of them are up")]
     NoLeader,
     /// It took too long.
-    #[error("{operation} was not done within {limit:?}; repeat it with the same command id")]
+    #[error("{operation} was not done within {limit:?}; retry with the same command id")]
     TimedOut {
         /// What was attempted.
         operation: &'static str,
@@ -92,7 +92,7 @@ pub enum Failure {
         node: String,
     },
     /// No image cache answers.
-    #[error("none of the {configured} configured image caches answers; the last said: {last}")]
+    #[error("none of the {configured} configured image caches answers; last error: {last}")]
     NoImageCache {
         /// How many were tried.
         configured: usize,
@@ -165,7 +165,7 @@ pub enum Failure {
     },
     /// Events that were asked for are kept no more.
     #[error(
-        "{what} are kept no more: by event_retention_days, history begins with revision {first} at this member"
+        "{what} are no longer retained: by event_retention_days, history begins with revision {first} at this member"
     )]
     EventsDropped {
         /// Which.
@@ -174,7 +174,7 @@ pub enum Failure {
         first: u64,
     },
     /// The member has stopped or is about to.
-    #[error("this member is stopping; ask another one")]
+    #[error("this member is stopping; use another member")]
     Stopping,
     /// What is stored cannot be used.
     #[error("stored data cannot be used: {what}")]

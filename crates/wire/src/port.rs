@@ -104,7 +104,7 @@ fn change(path: &str, given: &v1::PortSpec) -> Result<PortChange, Invalid> {
         field => match field.strip_prefix("extra.").filter(|key| !key.is_empty()) {
             Some(key) => PortChange::ExtraKey(key.to_owned(), extra()?.remove(key)),
             None => {
-                let reason = "is no field of a port that can be updated, such as spec.address";
+                let reason = "is not a field of a port that can be updated, such as spec.address";
                 return Err(Invalid::new("update_mask", path, reason));
             }
         },

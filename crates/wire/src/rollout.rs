@@ -165,7 +165,7 @@ pub fn failure_from_proto(report: &v1::ReportHealthRequest) -> Result<Option<Str
     match (report.healthy, reason.is_empty()) {
         (true, true) => Ok(None),
         (false, false) => Ok(Some(reason)),
-        (true, false) => Err(Invalid::new("reason", &reason, "is said of a node that is healthy")),
+        (true, false) => Err(Invalid::new("reason", &reason, "cannot be given for a healthy node")),
         (false, true) => Err(Invalid::new("reason", "", "is required unless the node is healthy")),
     }
 }

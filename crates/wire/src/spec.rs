@@ -211,7 +211,7 @@ fn is_later_default(change: &FieldChange) -> bool {
 
 fn unknown(path: &str) -> Invalid {
     let reason = format!(
-        "is not a field that can be updated; there are: name, spec, spec.FIELD with FIELD one of {}, \
+        "is not a field that can be updated; available: name, spec, spec.FIELD with FIELD one of {}, \
          and spec.driver_info.KEY, spec.instance_info.KEY, spec.properties.KEY, spec.extra.KEY, \
          spec.interfaces.KIND, spec.traits.TRAIT",
         SPEC_FIELDS.join(", ")

@@ -45,7 +45,7 @@ pub fn describe(kind: &str, data: &Value) -> String {
         "node.claimed" => {
             format!("claimed by conductor {}, epoch {}", text("conductor"), number("epoch"))
         }
-        "node.released" => "its conductor let go of it".to_owned(),
+        "node.released" => "released by its conductor".to_owned(),
         "node.provision_state_changed" => format!("{} → {}", text("from"), text("to")),
         "node.maintenance_set" => format!("maintenance: {}", text("reason")),
         "node.maintenance_cleared" => "maintenance ended".to_owned(),
@@ -53,7 +53,7 @@ pub fn describe(kind: &str, data: &Value) -> String {
             Some(device) => format!("power {} into {device} asked for", text("target")),
             None => format!("power {} asked for", text("target")),
         },
-        "node.power_begun" => "the order is given now".to_owned(),
+        "node.power_begun" => "sending the power request".to_owned(),
         "node.power_changed" => format!("power is {}{}", text("state"), cause(data)),
         "node.power_failed" => format!("power was not changed: {}", text("message")),
         "node.management_requested" => format!("{} asked for", managed(data)),
@@ -61,7 +61,7 @@ pub fn describe(kind: &str, data: &Value) -> String {
         "node.management_failed" => text("message"),
         "node.deployment_requested" => requested(data),
         "node.rescue_requested" => "rescue asked for".to_owned(),
-        "node.deployment_cleared" => "holds no deployment any more".to_owned(),
+        "node.deployment_cleared" => "deployment removed".to_owned(),
         "node.plan_started" => {
             let kind = data.pointer("/plan/kind").and_then(Value::as_str).unwrap_or("?");
             let steps = data.pointer("/plan/steps").and_then(Value::as_array).map_or(0, Vec::len);
@@ -79,7 +79,7 @@ pub fn describe(kind: &str, data: &Value) -> String {
             format!("{} failed: {} ({})", text("step"), text("message"), text("reason"))
         }
         "node.agent_bound" => "agent called in".to_owned(),
-        "node.agent_reset" => "rebooting; the agent before is not trusted any more".to_owned(),
+        "node.agent_reset" => "rebooting; the previous agent is no longer trusted".to_owned(),
         "node.installer_reported" => match text("status").as_str() {
             "fetched" => "installer has its kickstart".to_owned(),
             status => format!("installer says `{status}`: {}", text("message")),
@@ -163,7 +163,7 @@ fn of_resource(kind: &str, data: &Value) -> Option<String> {
     let verb = match what {
         "created" => "made",
         "updated" => "changed",
-        "deleted" => return Some("is no more".to_owned()),
+        "deleted" => return Some("deleted".to_owned()),
         _ => return None,
     };
     let spec = data.get("spec")?;
@@ -189,7 +189,7 @@ fn of_rollout(kind: &str, data: &Value) -> String {
         }
         ("rollout.state_changed", _, Some(reason)) => format!("{}: {reason}", text("/state")),
         ("rollout.state_changed", ..) => text("/state").to_owned(),
-        _ => "is in history alone from now on".to_owned(),
+        _ => "removed from the list of rollouts".to_owned(),
     }
 }
 
@@ -296,7 +296,7 @@ mod tests {
                 "runbook CUSTOM_A made",
             ),
             ("portgroup.updated", json!({"spec": {"mode": "802.3ad"}}), "portgroup changed"),
-            ("portgroup.deleted", json!({}), "is no more"),
+            ("portgroup.deleted", json!({}), "deleted"),
             (
                 "rollout.created",
                 json!({"spec": {"verb": "deploy"}, "plan": {"nodes": ["a", "b"]}}),

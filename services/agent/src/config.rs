@@ -33,11 +33,10 @@ pub struct Config {
         value_name = "URL"
     )]
     pub api_urls: Vec<String>,
-    /// The authority whose certificates the servers have, PEM. URLs then begin with https://, and nothing is sent in the
-    /// clear.
+    /// The servers' CA certificate (PEM). URLs must then use https://, and all traffic is encrypted.
     #[arg(long, env = "BESSEMER_CA_FILE", value_name = "PATH")]
     pub ca_file: Option<PathBuf>,
-    /// The SHA-256 of that authority's certificate, where the certificate itself is not at hand: the servers send it.
+    /// SHA-256 of the CA certificate, if the file is not available; the servers then supply the certificate.
     #[arg(
         long,
         env = "BESSEMER_CA_SHA256",
@@ -46,19 +45,19 @@ pub struct Config {
         value_parser = fingerprint
     )]
     pub ca_sha256: Option<Fingerprint>,
-    /// MAC address of a network interface. Default: those that the kernel knows.
+    /// MAC address of a network interface. Default: all that the kernel reports.
     #[arg(long = "mac", value_name = "MAC")]
     pub mac_addresses: Vec<String>,
-    /// UUID of the machine. Default: what the firmware says.
+    /// UUID of the machine. Default: the firmware's.
     #[arg(long, value_name = "UUID")]
     pub system_uuid: Option<String>,
-    /// A block device, or a regular file that acts as a disk of the machine. Default: all disks that the kernel knows.
+    /// A block device, or a regular file to use as a disk. Default: all disks that the kernel reports.
     #[arg(long = "disk", value_name = "PATH")]
     pub disks: Vec<PathBuf>,
-    /// Where the agent keeps what must survive its own restart, but not the machine's.
+    /// Directory for state that must survive an agent restart, but not a reboot.
     #[arg(long, env = "BESSEMER_AGENT_STATE_DIR", default_value = "/run/bessemer-agent")]
     pub state_dir: PathBuf,
-    /// Where plug-ins are: executables that do steps of their own.
+    /// Directory of step plug-ins.
     #[arg(
         long,
         env = "BESSEMER_AGENT_STEPS_DIR",
@@ -66,7 +65,7 @@ pub struct Config {
         value_name = "DIR"
     )]
     pub steps_dir: PathBuf,
-    /// What lets a person log in for a rescue; called with the file that holds the password's hash.
+    /// Program that enables the rescue login; called with the file that holds the password hash.
     #[arg(
         long,
         env = "BESSEMER_AGENT_RESCUE_PROGRAM",
@@ -74,10 +73,10 @@ pub struct Config {
         value_name = "PATH"
     )]
     pub rescue_program: PathBuf,
-    /// What runs the containers of deploy interface `bootc`: a name to be found in `PATH`, or a path.
+    /// Container runtime for the `bootc` deploy interface: a name in `PATH`, or a path.
     #[arg(long, env = "BESSEMER_AGENT_PODMAN", default_value = "podman", value_name = "PATH")]
     pub podman: PathBuf,
-    /// Where to append logs, as lines of text. Default: standard error, as JSON if that is no terminal.
+    /// File to append text logs to. Default: standard error, as JSON unless it is a terminal.
     #[arg(long, env = "BESSEMER_AGENT_LOG_FILE", value_name = "PATH")]
     pub log_file: Option<PathBuf>,
     /// gRPC endpoint of an OpenTelemetry collector that traces are sent to, such as `http://10.0.0.1:4317`.

@@ -23,74 +23,72 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 #[derive(Debug, Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// This member; one of `members`.
+    /// This member's id; must be listed in `members`.
     pub member_id: u64,
-    /// Where its ledger is kept.
+    /// Directory of the ledger.
     pub data_dir: PathBuf,
-    /// Where it listens, for clients, conductors, agents and the other members alike.
+    /// gRPC listen address for clients, conductors, agents and other members.
     #[serde(default = "default_listen")]
     pub listen: SocketAddr,
-    /// The members of the cluster, this one among them. A member whose directory is empty asks them whether there is a
-    /// cluster; when all of them are new, they form one.
+    /// All members, including this one. A member with an empty `data_dir` asks them whether a cluster exists; if all are
+    /// new, they form one.
     pub members: Vec<Member>,
-    /// gRPC URLs of the image caches, tried in turn; without one, calls about images are refused.
+    /// gRPC URLs of the image caches, tried in order. Without one, image requests are refused.
     #[serde(default)]
     pub image_caches: Vec<String>,
-    /// Where the dashboard is served; unset serves none. Without TLS nobody has to sign in to it: whoever reaches it may do
-    /// everything.
+    /// Listen address of the dashboard; off if unset. Without TLS there is no sign-in, and every visitor has full access.
     #[serde(default)]
     pub dashboard_listen: Option<SocketAddr>,
-    /// Names by which browsers reach the dashboard, beside `localhost` and addresses: other names are refused, so that
-    /// no foreign page can pose as it by DNS.
+    /// Host names of the dashboard, in addition to `localhost` and IP addresses. Other names are refused, to prevent DNS
+    /// rebinding.
     #[serde(default)]
     pub dashboard_hosts: Vec<String>,
-    /// Where Ironic's REST API is served; unset serves none.
+    /// Listen address of Ironic's REST API; off if unset.
     #[serde(default)]
     pub rest_listen: Option<SocketAddr>,
-    /// How its callers prove who they are; unset takes what a file or table is given for, else `token` with certificates, else asks
-    /// for nothing on a loopback address.
+    /// Authentication of REST callers. If unset: the strategy whose file or table is configured, else `token` with TLS,
+    /// else `noauth` on a loopback address.
     #[serde(default)]
     pub rest_auth_strategy: Option<AuthStrategy>,
-    /// Users and their passwords, as bcrypt hashes, in Apache's htpasswd format.
+    /// Apache htpasswd file with bcrypt hashes, for `http_basic`.
     #[serde(default)]
     pub rest_htpasswd_file: Option<PathBuf>,
-    /// Keystone, whose tokens its callers show.
+    /// Keystone authentication of REST callers.
     #[serde(default)]
     pub rest_keystone: Option<KeystoneConfig>,
-    /// What links begin with that it gives out, such as `https://metal.example.org:6385`; unset takes the host that the
-    /// request names, by `https` where the member has certificates, else by `http`.
+    /// Base URL of links in REST responses, such as `https://metal.example.org:6385`. If unset: the request's host, with
+    /// `https` if the member has certificates.
     #[serde(default)]
     pub rest_public_endpoint: Option<String>,
-    /// Directories, as URLs that end in `/`, below which a provision request may name a config drive for the member to fetch.
+    /// URL prefixes, ending in `/`, from which the member may fetch a config drive named in a provision request.
     #[serde(default)]
     pub rest_configdrive_urls: Vec<String>,
-    /// People and programs that come with a token, by the tokens' hashes, as `bessemer token issue` writes them; needs
-    /// `tls`.
+    /// File of token hashes, as printed by `bessemer token issue`. Requires `tls`.
     #[serde(default)]
     pub token_file: Option<PathBuf>,
-    /// People who come with a token of an OpenID Connect provider; needs `tls`.
+    /// Authentication by an OpenID Connect provider. Requires `tls`.
     #[serde(default)]
     pub oidc: Option<oidc::Config>,
-    /// How much each caller may ask.
+    /// Rate limits per caller.
     #[serde(default)]
     pub rate_limits: RateLimits,
-    /// This member drops events that are older than so many days, once they are published; unset keeps all for ever.
+    /// Delete published events after this many days. If unset, events are kept forever.
     #[serde(default)]
     pub event_retention_days: Option<NonZeroU32>,
-    /// Reads with `stale_ok` see everything that was acknowledged longer ago than this, or are refused. Unset, they are
-    /// answered however far behind this member is, and so also while the cluster has no leader.
+    /// Maximum lag of reads with `stale_ok`; a member that is further behind refuses them. If unset, they are always
+    /// answered, even without a leader.
     #[serde(default)]
     pub staleness_max_milliseconds: Option<u32>,
-    /// Keys that seal the secrets of nodes before they enter the log, as `bessemer secrets key` writes them, the newest first;
-    /// the same for all members and conductors. Unset, secrets are stored in the clear.
+    /// File of keys from `bessemer secrets key`, newest first, that seal node secrets before they enter the log. Use the
+    /// same file on all members and conductors. If unset, secrets are stored unencrypted.
     #[serde(default)]
     pub secret_keys_file: Option<PathBuf>,
-    /// Hardware type of nodes that are made of machines whose agents call and that no node is known for; unset makes none. Whoever
-    /// reaches a member can have nodes made then, in state `enroll`.
+    /// Hardware type of nodes created for unknown machines whose agent calls in; off if unset. Anyone who can reach a
+    /// member can then create nodes in state `enroll`.
     #[serde(default)]
     pub discovery_driver: Option<String>,
-    /// What new nodes get whose makers do not say whether automated cleaning erases the content of all disks, too; the same for
-    /// all members. For existing nodes too, see `deploy.erase_devices_priority`.
+    /// Default for new nodes: whether automated cleaning erases all data on all disks. Use the same value on all members.
+    /// To affect existing nodes too, see `deploy.erase_devices_priority`.
     #[serde(default)]
     pub erase_devices: bool,
     /// The deploy interfaces that nodes and deployments may use; all by default.
@@ -105,16 +103,16 @@ pub struct Config {
     /// Priorities of automated cleaning.
     #[serde(default)]
     pub deploy: DeployConfig,
-    /// Certificates, for every listener and for what the member asks of others. Callers must then be somebody.
+    /// Certificates for all listeners and outgoing connections. With them, callers must authenticate.
     #[serde(default)]
     pub tls: tls::Config,
-    /// Where metrics and health are served over HTTP; unset serves none.
+    /// Listen address of metrics and health checks; off if unset.
     #[serde(default)]
     pub metrics_listen: Option<SocketAddr>,
-    /// A conductor that is not heard of for so long loses its nodes to others.
+    /// Lease duration: a conductor without a heartbeat for this long loses its nodes.
     #[serde(default = "default_lease")]
     pub conductor_lease_milliseconds: u32,
-    /// What it tells of itself.
+    /// Logs and traces.
     #[serde(default)]
     pub telemetry: telemetry::Config,
 }
@@ -123,9 +121,9 @@ pub struct Config {
 #[derive(Debug, Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Member {
-    /// Its number, chosen once and kept for ever.
+    /// The member's id, which never changes.
     pub id: u64,
-    /// `host:port` of its listener.
+    /// `host:port` of the member's gRPC listener.
     pub address: String,
 }
 

@@ -10,14 +10,14 @@ use clap::Parser;
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// A member of the Bessemer API: takes requests, keeps the ledger.
+/// A Bessemer API member: serves requests and replicates the ledger.
 #[derive(Debug, Parser)]
 #[command(version)]
 struct Arguments {
     /// Configuration file, TOML.
     #[arg(long, default_value = "/etc/bessemer/api.toml")]
     config: PathBuf,
-    /// Look at the configuration, print it with where each value comes from, and end.
+    /// Validate the configuration, print each value with its source, and exit.
     #[arg(long)]
     check_config: bool,
 }

@@ -47,7 +47,7 @@ pub enum StartError {
         reason: String,
     },
     /// The address cannot be listened at.
-    #[error("cannot listen at {address}")]
+    #[error("cannot listen on {address}")]
     Listen {
         /// As configured.
         address: SocketAddr,
@@ -138,7 +138,7 @@ impl Parts {
             return Err(StartError::Config { field: "member_id", reason });
         }
         if config.conductor_lease().is_zero() {
-            let reason = "is 0; conductors need time to be heard of".to_owned();
+            let reason = "is 0; a lease must be longer than the heartbeat interval".to_owned();
             return Err(StartError::Config { field: "conductor_lease_milliseconds", reason });
         }
         let transport = config.tls.service(&[
@@ -260,8 +260,7 @@ fn guard(config: &Config, transport: &Transport) -> Result<Guard, StartError> {
         let provider = config.oidc.as_ref().map(Provider::new).transpose()?;
         Guard::holding(tokens, provider)
     } else if let Some((field, _)) = shown.into_iter().find(|(_, is_set)| *is_set) {
-        let reason =
-            "needs certificates: a token is not to be sent in the clear; set those of [tls]";
+        let reason = "needs certificates: tokens require TLS; configure [tls]";
         return Err(StartError::Config { field, reason: reason.to_owned() });
     } else {
         Guard::open()

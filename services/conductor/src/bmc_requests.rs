@@ -83,7 +83,7 @@ fn operation<'a>(method: &str, arguments: &'a JsonMap) -> Result<Subscriptions<'
         "delete_subscription" => text("id").map(Subscriptions::Delete),
         "create_subscription" => {
             match arguments.keys().find(|key| !PROPERTIES.contains(&key.as_str())) {
-                Some(key) => Err(format!("`{key}` is none of {}", PROPERTIES.join(", "))),
+                Some(key) => Err(format!("`{key}` is not one of {}", PROPERTIES.join(", "))),
                 None => text("Destination").map(|_| Subscriptions::Create(arguments)),
             }
         }

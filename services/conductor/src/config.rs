@@ -14,23 +14,23 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// Its name, unique among conductors and kept across restarts: its place on the ring follows from it.
+    /// The conductor's name, unique and stable across restarts. It determines the position on the hash ring.
     pub id: String,
-    /// It drives nodes of this group only.
+    /// The conductor manages only nodes of this group.
     #[serde(default)]
     pub conductor_group: String,
     /// gRPC addresses of all members of the API, such as `http://10.0.0.1:6385`.
     pub api_urls: Vec<String>,
     /// gRPC addresses of the image caches.
     pub image_caches: Vec<String>,
-    /// Where agents open their sessions.
+    /// Listen address for agent sessions.
     #[serde(default = "default_listen")]
     pub listen: SocketAddr,
-    /// The same as agents reach it, such as `http://10.0.1.1:6386`; the bound address when unset.
+    /// URL at which agents and members reach `listen`, such as `http://10.0.1.1:6386`. If unset, the bound address.
     pub advertised_address: Option<String>,
-    /// NATS server whose JetStream gets the events; unset publishes none.
+    /// Event publishing to NATS JetStream; off if unset.
     pub nats: Option<NatsConfig>,
-    /// Hardware type `fake`; unset leaves it out.
+    /// Hardware type `fake`; off if unset.
     pub fake: Option<FakeConfig>,
     /// Hardware type `redfish`, which every conductor has.
     #[serde(default)]
@@ -38,40 +38,40 @@ pub struct Config {
     /// Hardware type `ipmi`, which every conductor has.
     #[serde(default)]
     pub ipmi: IpmiConfig,
-    /// What BMCs, firmware and installers fetch from here; unset, deployments by `ramdisk` can have neither config drives nor
-    /// kernels, and there are none by `anaconda`.
+    /// HTTP server for BMCs, firmware and installers. Required for `anaconda`, and for `ramdisk` deployments with a kernel
+    /// or config drive.
     pub http: Option<HttpConfig>,
-    /// Deploy interface `ansible`; unset, deployments by it fail here.
+    /// Deploy interface `ansible`; its deployments fail if unset.
     pub ansible: Option<AnsibleConfig>,
-    /// Health checks of rollouts by command; unset, nodes that are to pass one fail here.
+    /// Health check commands of rollouts; such checks fail if unset.
     pub health_checks: Option<HealthChecksConfig>,
-    /// What becomes of what an inspection finds.
+    /// Processing of inspection results.
     #[serde(default)]
     pub inspection: InspectionConfig,
     /// Deploy interface `anaconda`.
     #[serde(default)]
     pub anaconda: AnacondaConfig,
-    /// How URLs of images are signed; unset, they are not.
+    /// Signing of image URLs; off if unset.
     pub signed_urls: Option<SignedUrlsConfig>,
-    /// How much is done at once.
+    /// Concurrency limits. Further work is queued.
     #[serde(default)]
     pub concurrency: Concurrency,
-    /// Patience with agents.
+    /// Agent timeouts.
     #[serde(default)]
     pub agent: AgentLimits,
-    /// How the recorded power of nodes is kept true.
+    /// Periodic reading of power states.
     #[serde(default)]
     pub power_sync: PowerSyncConfig,
     /// Reading sensors and event logs.
     #[serde(default)]
     pub sensors: SensorsConfig,
-    /// Keys that open the secrets of nodes, as `bessemer secrets key` writes them: those of the members.
+    /// File of keys that unseal node secrets; the same as the members'.
     #[serde(default)]
     pub secret_keys_file: Option<PathBuf>,
-    /// Certificates, for every listener but that for BMCs, and for what the conductor asks of others.
+    /// Certificates for outgoing connections and all listeners except `http`.
     #[serde(default)]
     pub tls: bessemer_runtime::tls::Config,
-    /// Where metrics and health are served over HTTP; unset serves none.
+    /// Listen address of metrics and health checks; off if unset.
     #[serde(default)]
     pub metrics_listen: Option<SocketAddr>,
     /// Logs and traces.
@@ -83,12 +83,12 @@ pub struct Config {
 #[derive(Debug, Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct NatsConfig {
-    /// Such as `nats://127.0.0.1:4222`; several servers of one NATS cluster are told apart by commas.
+    /// Server URL, such as `nats://127.0.0.1:4222`. Separate the servers of one NATS cluster with commas.
     pub url: String,
-    /// Copies that JetStream keeps; needs as many NATS servers.
+    /// Number of JetStream replicas; requires as many NATS servers.
     #[serde(default = "default_replicas")]
     pub replicas: usize,
-    /// The authorities whose certificates NATS servers may have, PEM; set, the connection is TLS whatever the URL says.
+    /// CA certificates (PEM) for NATS. If set, TLS is used regardless of the URL.
     #[serde(default)]
     pub ca_file: Option<PathBuf>,
     /// The conductor's certificate for NATS, PEM.
@@ -97,7 +97,7 @@ pub struct NatsConfig {
     /// The private key of that certificate, PEM.
     #[serde(default)]
     pub key_file: Option<PathBuf>,
-    /// A credentials file, as `nsc` and `nats` write them, that says who the conductor is to NATS.
+    /// Credentials file, as written by `nsc` and `nats`.
     #[serde(default)]
     pub credentials_file: Option<PathBuf>,
     /// The user name, with `password_file`.
@@ -137,11 +137,11 @@ impl NatsConfig {
 #[derive(Debug, Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct FakeConfig {
-    /// Where machines that name no directory have theirs.
+    /// Parent directory of simulated machines that do not set their own.
     pub machines_dir: PathBuf,
     /// The agent's program, `bessemer-agent`.
     pub agent_program: PathBuf,
-    /// Where the agents find their plug-ins; the agent's own default when unset.
+    /// Plug-in directory of the agents. If unset, the agent's default.
     #[serde(default)]
     pub steps_dir: Option<PathBuf>,
 }
@@ -150,8 +150,8 @@ pub struct FakeConfig {
 #[derive(Debug, Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct RedfishConfig {
-    /// URL of the ISO with the deploy ramdisk, as BMCs reach it; for nodes without `driver_info.deploy_iso`.
-    /// Unset, it is the one in [`HttpConfig::ramdisk_dir`], if that has one.
+    /// URL at which BMCs reach the deploy ISO, for nodes without `driver_info.deploy_iso`. If unset, the ISO in
+    /// `http.ramdisk_dir`.
     pub deploy_iso: Option<String>,
     /// The timeout for a connection and its TLS handshake.
     pub connect_timeout_seconds: NonZeroU32,
@@ -204,7 +204,7 @@ impl Default for IpmiConfig {
 #[derive(Debug, Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct SignedUrlsConfig {
-    /// A file with the secret that the image caches check signatures with, one of their `url_key_files`.
+    /// File with the signing key; must be among the image caches' `url_key_files`.
     pub key_file: PathBuf,
 }
 
@@ -212,16 +212,15 @@ pub struct SignedUrlsConfig {
 #[derive(Debug, Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct HttpConfig {
-    /// Where they are served.
+    /// The address to listen on.
     pub listen: SocketAddr,
-    /// The same as BMCs reach it, such as `http://10.0.1.1:6387`; the bound address when unset.
+    /// URL at which BMCs reach `listen`, such as `http://10.0.1.1:6387`. If unset, the bound address.
     pub advertised_url: Option<String>,
-    /// Serves it in the clear though the conductor has certificates, or on an address that others reach though it has none:
-    /// few BMCs believe an authority of one's own. URLs of config drives cannot be guessed, but they can be overheard.
+    /// Serve plain HTTP although the conductor has certificates, or on a non-loopback address without them; few BMCs trust
+    /// a private CA. Config drive URLs cannot be guessed, but they can be intercepted.
     #[serde(default)]
     pub insecure: bool,
-    /// The directory that `deploy/ramdisk/build` has made: kernel and ramdisk for machines that boot over the network, and the
-    /// ISO.
+    /// Output directory of `deploy/ramdisk/build`, with the kernel and ramdisk for network boot, and the ISO.
     #[serde(default)]
     pub ramdisk_dir: Option<PathBuf>,
     /// The members' URLs as machines reach them, for a ramdisk that was built without any. Default: `api_urls`.
@@ -250,7 +249,7 @@ pub struct HttpsConfig {
 #[derive(Debug, Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct InspectionConfig {
-    /// What is taken from every inventory, before inspection rules are applied.
+    /// Hooks that process every inventory before inspection rules are applied.
     pub hooks: Vec<Hook>,
 }
 
@@ -264,9 +263,9 @@ impl Default for InspectionConfig {
 #[derive(Debug, Clone, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct AnacondaConfig {
-    /// The file with the template of the kickstart, for deployments that bring none; one of ours when unset.
+    /// Default kickstart template. If unset, the built-in one.
     pub ks_template: Option<PathBuf>,
-    /// pykickstart's program `ksvalidator`, which reads every kickstart before a machine does; unset, none does.
+    /// Path of pykickstart's `ksvalidator`, to validate each kickstart before use; off if unset.
     pub ksvalidator: Option<PathBuf>,
 }
 
@@ -274,23 +273,23 @@ pub struct AnacondaConfig {
 #[derive(Debug, Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct AnsibleConfig {
-    /// Where the playbooks are.
+    /// Directory of the playbooks.
     pub playbooks_dir: PathBuf,
     /// The playbook of nodes that name none in `driver_info.ansible_deploy_playbook`.
     #[serde(default = "default_playbook")]
     pub deploy_playbook: String,
-    /// Who to log in as on the ramdisk, for nodes without `driver_info.ansible_deploy_username`.
+    /// SSH user on the ramdisk, for nodes without `driver_info.ansible_deploy_username`.
     #[serde(default = "default_ansible_user")]
     pub user: String,
-    /// The private key to log in with; what SSH itself finds when unset.
+    /// SSH private key. If unset, SSH's default.
     pub key_file: Option<PathBuf>,
-    /// Where the ramdisk's SSH server listens.
+    /// SSH port on the ramdisk.
     #[serde(default = "default_ssh_port")]
     pub port: u16,
     /// The program: a name to be found in `PATH`, or a path.
     #[serde(default = "default_ansible_playbook")]
     pub ansible_playbook: PathBuf,
-    /// Ansible's own configuration; what it finds itself when unset.
+    /// Ansible's configuration file. If unset, Ansible's default.
     pub config_file: Option<PathBuf>,
 }
 
@@ -298,7 +297,7 @@ pub struct AnsibleConfig {
 #[derive(Debug, Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct HealthChecksConfig {
-    /// Where they are. Whoever begins a rollout may have any of them run, by its name.
+    /// Directory of the commands. Anyone who may start a rollout can run any of them by name.
     pub commands_dir: PathBuf,
 }
 
@@ -306,9 +305,9 @@ pub struct HealthChecksConfig {
 #[derive(Debug, Clone, Copy, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Concurrency {
-    /// Deployments.
+    /// Maximum concurrent deployments.
     pub deploys: NonZeroUsize,
-    /// Cleanings.
+    /// Maximum concurrent cleanings.
     pub cleans: NonZeroUsize,
 }
 
@@ -331,7 +330,7 @@ impl From<Concurrency> for AtOnce {
 pub struct AgentLimits {
     /// A machine whose agent has not called back this long after power on is power-cycled.
     pub boot_seconds: u64,
-    /// A machine whose agent went silent in the middle of a task for so long is booted into a new one.
+    /// A machine whose agent is silent for this long during a task is rebooted.
     pub silence_seconds: u64,
 }
 
@@ -357,17 +356,17 @@ impl AgentLimits {
 #[derive(Debug, Clone, Copy, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct PowerSyncConfig {
-    /// Each node is looked at once in so many seconds, evenly spread; 0 looks at none (`sync_power_state_interval`).
+    /// Interval between reads of each node's power state, evenly spread; 0 disables them (Ironic's
+    /// `sync_power_state_interval`).
     pub interval_seconds: u32,
-    /// BMCs that are asked at once (`sync_power_state_workers`).
+    /// Maximum concurrent BMC requests (`sync_power_state_workers`).
     pub at_once: NonZeroUsize,
-    /// A BMC that did not answer so many times in a row puts its node into maintenance
-    /// (`power_state_sync_max_retries`).
+    /// Consecutive failures after which a node is put into maintenance (`power_state_sync_max_retries`).
     pub tries: NonZeroU32,
-    /// Longest pause between two looks at a node whose BMC is silent, if it is longer than the interval
+    /// Maximum interval for a node whose BMC does not answer, if longer than `interval_seconds`
     /// (`power_failure_recovery_interval`).
     pub recovery_seconds: u32,
-    /// Whether a machine that was switched outside is switched back (`force_power_state_during_sync`).
+    /// Whether a power change made outside Bessemer is reverted (`force_power_state_during_sync`).
     pub force: bool,
 }
 

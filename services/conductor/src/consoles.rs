@@ -44,7 +44,7 @@ const OUTBOX_MESSAGES: usize = 4;
 const PRINTED_BYTES_MAX: usize = 4096;
 
 /// Why a console ends whose node another conductor has by now, or will have.
-const GIVEN_AWAY: &str = "its conductor has let go of the node; open it again";
+const GIVEN_AWAY: &str = "its conductor has released the node; open it again";
 
 type Outbox = mpsc::Sender<Result<ConsoleResponse, Status>>;
 
@@ -75,7 +75,7 @@ impl Consoles {
         stop.cancelled().await;
         self.running.close();
         if timeout(FAREWELL_LIMIT, self.running.wait()).await.is_err() {
-            tracing::warn!("stopped before all BMCs had let go of their consoles");
+            tracing::warn!("stopped before all BMCs had closed their consoles");
         }
     }
 

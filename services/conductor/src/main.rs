@@ -16,7 +16,7 @@ struct Arguments {
     /// Configuration file, TOML.
     #[arg(long, env = "BESSEMER_CONDUCTOR_CONFIG")]
     config: PathBuf,
-    /// Look at the configuration, print it with where each value comes from, and end.
+    /// Validate the configuration, print each value with its source, and exit.
     #[arg(long)]
     check_config: bool,
 }

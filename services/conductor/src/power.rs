@@ -80,7 +80,7 @@ pub(crate) async fn inject_nmi(
         (request.is_some_and(|request| request.is_begun), state.feature_level())
     };
     if is_begun {
-        return Err("the NMI may have been sent: its conductor was stopped before it could tell; see whether the machine \
+        return Err("the NMI may have been sent: its conductor stopped before it recorded the result; check whether the machine \
                     writes a crash dump before you ask for another one"
             .to_owned());
     }

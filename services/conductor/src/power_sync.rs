@@ -78,7 +78,7 @@ impl Watch {
             tracing::warn!(
                 nodes,
                 lag_seconds = lag.as_secs(),
-                "a look at the power of all nodes takes longer than power_sync.interval_seconds; raise \
+                "reading the power state of all nodes takes longer than power_sync.interval_seconds; raise \
                  power_sync.at_once, or start more conductors"
             );
         }

@@ -14,11 +14,11 @@ use crate::glance::GlanceConfig;
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Config {
-    /// Where prepared images and unfinished downloads are kept.
+    /// Directory of prepared images and unfinished downloads.
     pub data_dir: PathBuf,
-    /// Where the gRPC service listens.
+    /// gRPC listen address.
     pub grpc_listen: SocketAddr,
-    /// Where manifests, packs and raw images are served from.
+    /// HTTP listen address for manifests, packs and raw images.
     pub http_listen: SocketAddr,
     /// The base URL under which agents reach `http_listen`. Default: its address, which suits a single
     /// machine only.
@@ -32,39 +32,39 @@ pub struct Config {
     pub compression_level: i32,
     /// zstd level of packs that are made ahead of their deployments.
     pub prefetch_compression_level: i32,
-    /// Most bytes that prepared images take. Those used longest ago make room for a new one; where the pinned ones and those
-    /// used within `keep_used_seconds` leave none, it is refused.
+    /// Size limit of all prepared images. The least recently used are evicted for a new one; it is refused if only pinned
+    /// images and those used within `keep_used_seconds` remain.
     pub cache_limit_bytes: u64,
     /// How long an image that is not pinned is kept after its last use; 0 is no limit. A week by default, as Ironic's
     /// `image_cache_ttl`.
     pub cache_ttl_seconds: u64,
-    /// How long an image is safe from being dropped after it was prepared, asked for or read.
+    /// How long an image is protected from eviction after it was prepared, requested or read.
     pub keep_used_seconds: u64,
-    /// gRPC addresses of the site's other image caches. What one of them has is copied from it instead of being
-    /// prepared again, and what this one prepares is copied by them.
+    /// gRPC URLs of the site's other image caches. Peers copy prepared images from each other instead of preparing them
+    /// again.
     pub peers: Vec<String>,
-    /// How many caches have each image, this one among them: with two, the death of one ends no deployment.
+    /// Number of caches that hold each image, including this one. With two, deployments survive the loss of a cache.
     pub copies: usize,
-    /// Bytes a second that are sent to all who read, each with the same share; 0 is no limit.
+    /// Total send rate limit, shared equally among clients; 0 is no limit.
     pub send_limit_bytes_per_second: u64,
-    /// Bytes a second that one machine gets, in however many responses; 0 is no limit. Machines are told apart by the
-    /// deployments that URLs are signed for, and by their addresses where URLs are not signed.
+    /// Send rate limit for each machine; 0 is no limit. A machine is identified by its signed URL's deployment, or else by
+    /// its address.
     pub client_limit_bytes_per_second: u64,
-    /// Files with secrets of at least 32 bytes. If there are any, images are read only by URLs that a conductor has signed
-    /// with one of them; the first is what this cache itself signs with, when it copies from a peer.
+    /// Files with signing keys of at least 32 bytes. If any is set, images are served only at URLs signed with one of them.
+    /// The cache signs its own requests to peers with the first.
     pub url_key_files: Vec<PathBuf>,
-    /// Whether md5 is accepted as a checksum. It is by default, as in Ironic, with a warning: two images with the same md5 can
-    /// be made at will.
+    /// Whether MD5 checksums are accepted, as in Ironic. Their use logs a warning, because MD5 collisions can be
+    /// constructed.
     pub allow_md5: bool,
     /// How sources are fetched over HTTP.
     pub http: HttpConfig,
-    /// Where `s3://` sources are; unset, there are none.
+    /// Access to an object store; `s3://` sources are refused if unset.
     pub s3: Option<S3Config>,
     /// Access to Glance; unset, `glance://` sources are refused.
     pub glance: Option<GlanceConfig>,
-    /// Certificates, for every listener and for what the cache asks of its peers.
+    /// Certificates for all listeners and for connections to peers.
     pub tls: bessemer_runtime::tls::Config,
-    /// Where metrics and health are served; unset serves none.
+    /// Listen address of metrics and health checks; off if unset.
     pub metrics_listen: Option<SocketAddr>,
     /// The program that decodes images, and does so when it finds the name that [`crate::is_decoder`] looks for. This
     /// very one, unless the cache runs in one that does not ask that.

@@ -52,7 +52,7 @@ pub enum PrepareError {
     Peer { peer: String, message: String },
     #[error("source `{source_url}` is refused: {message}")]
     SourceRefused { source_url: String, message: String },
-    #[error("source `{source_url}` cannot be prepared: its decoder did not end well: {how}")]
+    #[error("source `{source_url}` cannot be prepared: its decoder failed: {how}")]
     DecoderEnded { source_url: String, is_killed: bool, how: String },
     /// What the decoder said.
     #[error("{message}")]

@@ -93,7 +93,7 @@ impl Healer {
 /// Why a healing failed.
 #[derive(Debug, thiserror::Error)]
 enum HealError {
-    #[error("the source cannot be had again: {0}")]
+    #[error("the source cannot be fetched again: {0}")]
     Source(#[from] PrepareError),
     #[error("the pack cannot be repaired: {0}")]
     Pack(#[from] io::Error),

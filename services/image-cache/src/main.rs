@@ -12,10 +12,10 @@ use clap::Parser;
 #[derive(Debug, Parser)]
 #[command(version)]
 struct Arguments {
-    /// Configuration file (TOML). Without one, the defaults.
+    /// Configuration file (TOML). Without one, the defaults apply.
     #[arg(long, value_name = "FILE", env = "BESSEMER_IMAGE_CACHE_CONFIG")]
     config: Option<PathBuf>,
-    /// Look at the configuration, print it with where each value comes from, and end.
+    /// Validate the configuration, print each value with its source, and exit.
     #[arg(long)]
     check_config: bool,
 }

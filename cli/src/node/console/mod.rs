@@ -20,7 +20,7 @@ use crate::failure::Failure;
 use crate::session::Session;
 
 /// What `~?` tells.
-const HELP: &str = "\r\n~.  end the console\r\n~~  type ~\r\n~?  tell this\r\n\
+const HELP: &str = "\r\n~.  end the console\r\n~~  type ~\r\n~?  show this help\r\n\
     Only at the beginning of a line.\r\n";
 
 /// How long the BMC may take to end a console that somebody leaves.
@@ -34,7 +34,7 @@ const KEYS_WAITING: usize = 4;
 pub(crate) struct Console {
     /// Name or id
     node: String,
-    /// End the console of whoever has it open
+    /// Disconnect the current user of the console.
     #[arg(long)]
     take_over: bool,
 }
@@ -51,7 +51,7 @@ impl Console {
         if responses.message().await.map_err(Error::from)?.is_none() {
             return Ok(());
         }
-        eprintln!("the console of {node} is open; `~.` ends it, `~?` tells more");
+        eprintln!("the console of {node} is open; `~.` ends it, `~?` shows more");
         let broken =
             |error: std::io::Error| Failure::failed(format!("cannot use this terminal: {error}"));
         let stop = bessemer_runtime::on_signal().map_err(broken)?;

@@ -125,7 +125,7 @@ impl Enroll {
         }
         if silent > 0 {
             eprintln!(
-                "{silent} addresses of the ranges have no BMC that answers by Redfish; `bessemer bmc probe ADDRESS` tells why"
+                "{silent} addresses of the ranges have no BMC that answers by Redfish; `bessemer bmc probe ADDRESS` shows why"
             );
         }
         if bmcs.is_empty() && failures.is_empty() {

@@ -24,7 +24,8 @@ impl Claims {
             reason,
         };
         if config.roles.is_empty() {
-            let reason = "names no group, so that nobody could come: GROUP = \"operator\"";
+            let reason =
+                "maps no group to a role, so all users would be refused; add GROUP = \"operator\"";
             return Err(invalid("", reason.to_owned()));
         }
         let mut roles = BTreeMap::new();

@@ -44,7 +44,7 @@ impl Issuer {
             value: issuer.to_owned(),
             reason: reason.to_owned(),
         };
-        let url: Url = issuer.parse().map_err(|_| wrong("is no URL"))?;
+        let url: Url = issuer.parse().map_err(|_| wrong("is not a URL"))?;
         let is_secure = url.scheme() == "https";
         let is_near = url.scheme() == "http" && is_loopback(&url);
         if !is_secure && !is_near {
@@ -59,7 +59,7 @@ impl Issuer {
             http = http.proxy(reqwest::Proxy::all(url).map_err(|_| InvalidOidc {
                 field: "proxy",
                 value,
-                reason: "is no URL of a proxy".to_owned(),
+                reason: "is not a proxy URL".to_owned(),
             })?);
         }
         if let Some(path) = ca_file {

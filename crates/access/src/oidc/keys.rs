@@ -70,7 +70,7 @@ impl Keys {
         self.ask().await;
         let issuer = self.0.issuer.url();
         let known = self.known().ok_or_else(|| {
-            format!("{issuer} does not tell its keys now, by which the token could be checked; the log says why")
+            format!("{issuer} did not return its signing keys, so the token cannot be verified; see the member's log")
         })?;
         let key = fitting(&known.keys, id, algorithm);
         key.cloned().ok_or_else(|| match id {
@@ -103,7 +103,7 @@ impl Keys {
             Err(reason) => tracing::warn!(
                 issuer,
                 reason,
-                "the identity provider does not tell its keys; those it told before are kept"
+                "cannot fetch the identity provider's keys; keeping the previous ones"
             ),
         }
         *asked = Some(Instant::now());

@@ -45,33 +45,32 @@ const ALGORITHMS: [Algorithm; 9] = [
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// The provider's URL, as its tokens have it in `iss`.
+    /// The provider's URL, as in the `iss` claim.
     pub issuer: String,
-    /// What `aud` of a token must hold: this cluster, as the provider knows it. It is the client's id when a browser is sent there.
+    /// The required `aud` claim; also the client id for browser sign-in.
     pub audience: String,
-    /// Holds the client's secret, for providers that want one when a browser's code is exchanged for a token.
+    /// File with the client secret, for providers that require one in the code exchange.
     #[serde(default)]
     pub client_secret_file: Option<PathBuf>,
-    /// What a browser asks for: some providers tell groups only when asked for the scope `groups`.
+    /// Scopes for browser sign-in. Some providers return groups only with the scope `groups`.
     #[serde(default = "default_scopes")]
     pub scopes: Vec<String>,
-    /// Authorities of the provider's certificate, PEM; the system's unless set.
+    /// CA certificates (PEM) for the provider. If unset, the system's.
     #[serde(default)]
     pub ca_file: Option<PathBuf>,
     /// The URL of an HTTP proxy for requests to the provider. The environment's proxy settings do not apply.
     #[serde(default)]
     pub proxy: Option<String>,
-    /// The role of each group: `admin`, `operator` or `reader`. Who is in several groups has the role that may most; who is in none
-    /// of them is refused.
+    /// Maps groups to `admin`, `operator` or `reader`. The highest applies; a user in none of the groups is refused.
     pub roles: BTreeMap<String, String>,
     /// The claim that holds the groups.
     #[serde(default = "default_groups_claim")]
     pub groups_claim: String,
-    /// The claim that holds the name, as history tells it.
+    /// The claim that holds the user name for the event history.
     #[serde(default = "default_name_claim")]
     pub name_claim: String,
-    /// The claim that holds the project, whose nodes alone somebody sees. Set, who has none is refused, except for admins. Unset,
-    /// everybody sees all nodes.
+    /// The claim that limits a user to a project's nodes. If set, users without it are refused, except admins. If unset,
+    /// all users see all nodes.
     #[serde(default)]
     pub project_claim: Option<String>,
 }

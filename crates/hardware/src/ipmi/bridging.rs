@@ -14,7 +14,7 @@ pub(super) fn options(info: &Map<String, Value>) -> Result<Vec<String>, Hardware
         Some("single") => target.to_vec(),
         Some("dual") => [transit, target].concat(),
         Some(other) => {
-            return Err(wrong("ipmi_bridging", &other.into(), "is none of no, single and dual"));
+            return Err(wrong("ipmi_bridging", &other.into(), "is not one of no, single and dual"));
         }
     };
     let mut options = Vec::new();

@@ -96,7 +96,8 @@ impl Tool {
                 // Killed, it tells the BMC nothing.
                 child.kill().await.ok();
                 self.free_console().await.ok();
-                let answer = format!("told to end, it went on for {} s", COMMAND_LIMIT.as_secs());
+                let answer =
+                    format!("it ignored the stop signal for {} s", COMMAND_LIMIT.as_secs());
                 Err(self.failed(&ACTIVATE, answer, true))
             }
         }

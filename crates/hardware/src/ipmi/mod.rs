@@ -75,7 +75,7 @@ impl Ipmi {
     pub fn machine(&self, driver_info: &Map<String, Value>) -> Result<Machine, HardwareError> {
         let level = text(driver_info, "ipmi_priv_level")?.unwrap_or(PRIV_LEVELS[0]);
         if !PRIV_LEVELS.contains(&level) {
-            let reason = "is none of ADMINISTRATOR, OPERATOR, USER and CALLBACK";
+            let reason = "is not one of ADMINISTRATOR, OPERATOR, USER and CALLBACK";
             return Err(wrong("ipmi_priv_level", &level.into(), reason));
         }
         let cipher_suite = number(driver_info, "ipmi_cipher_suite", CIPHER_SUITE_MAX)?;

@@ -51,7 +51,10 @@ const FINAL: &[(&str, &str)] = &[
     ("invalid command", ""),
     ("invalid data field in request", "; the BMC cannot do that"),
     ("sol payload disabled", "; Serial-over-LAN is switched off in the BMC"),
-    ("sol payload already active", "; another program has it open, which taking it over ends"),
+    (
+        "sol payload already active",
+        "; another program has it open; taking over disconnects that program",
+    ),
     ("sol payload already de-activated", ""),
 ];
 

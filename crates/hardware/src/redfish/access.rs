@@ -52,7 +52,7 @@ impl Access {
             Some("basic") => Way::Basic,
             Some("session") => Way::Session,
             Some(other) => {
-                let reason = "is none of basic, session and auto";
+                let reason = "is not one of basic, session and auto";
                 return Err(wrong("redfish_auth_type", &other.into(), reason));
             }
         };
@@ -135,11 +135,11 @@ mod tests {
             ),
             (
                 json!({"redfish_address": "bmc", "redfish_auth_type": "kerberos"}),
-                "driver_info.redfish_auth_type `kerberos` is none of basic, session and auto",
+                "driver_info.redfish_auth_type `kerberos` is not one of basic, session and auto",
             ),
             (
                 json!({"redfish_address": "bmc", "redfish_verify_ca": "maybe"}),
-                "driver_info.redfish_verify_ca `maybe` is none of true, false, sha256:FINGERPRINT and the absolute path of a PEM file",
+                "driver_info.redfish_verify_ca `maybe` is not one of true, false, sha256:FINGERPRINT and the absolute path of a PEM file",
             ),
         ] {
             assert_eq!(read(&info).err().as_deref(), Some(expected), "{info}");

@@ -51,7 +51,7 @@ impl Trust {
                 Ok(Self::These { path, pem })
             }
             _ => {
-                let reason = "is none of true, false, sha256:FINGERPRINT and the absolute path of a PEM file";
+                let reason = "is not one of true, false, sha256:FINGERPRINT and the absolute path of a PEM file";
                 Err(wrong("redfish_verify_ca", value, reason))
             }
         }

@@ -18,7 +18,7 @@ pub struct DiskError {
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say what each field is")]
 pub enum DiskFault {
-    #[error("has no mark of its format where one belongs")]
+    #[error("has no format signature")]
     NoMark,
     #[error("has version {version}; {readable} can be read")]
     Version { version: u32, readable: &'static str },

@@ -110,7 +110,7 @@ fn numbers(disk: &dyn Disk) -> io::Result<Vec<u64>> {
     let mut numbers = Vec::new();
     for name in disk.list()? {
         let number = segment::number(&name)
-            .ok_or_else(|| damaged(format!("`{name}` is none of its files")))?;
+            .ok_or_else(|| damaged(format!("`{name}` is not one of its files")))?;
         numbers.push(number);
     }
     numbers.sort_unstable();

@@ -117,7 +117,7 @@ async fn send_state(
 async fn put(parts: &mpsc::Sender<pb::SnapshotMessage>, part: Part) -> Result<(), Status> {
     let message = pb::SnapshotMessage { part: Some(part) };
     let sending = parts.send_timeout(message, PROGRESS_TIMEOUT).await;
-    sending.map_err(|_| Status::unavailable("the member takes no more of the snapshot"))
+    sending.map_err(|_| Status::unavailable("the member stopped receiving the snapshot"))
 }
 
 async fn reply(

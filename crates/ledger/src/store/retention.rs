@@ -41,7 +41,7 @@ impl Store {
         }
         let Some(dropped) = dropped else { return Ok(()) };
         self.begin_after(dropped)?;
-        tracing::info!(revision = %dropped.revision, "events up to this one are kept no more");
+        tracing::info!(revision = %dropped.revision, "events up to this one are no longer retained");
         Ok(())
     }
 

@@ -237,7 +237,7 @@ async fn without_a_majority_nothing_is_accepted_and_the_caller_is_told() {
     cluster.crash(3).await;
     cluster.crash(2).await;
     let refused = ledger.propose(vec![create_node(1)]).await.unwrap_err();
-    assert!(refused.to_string().contains("repeat with the same command ids"), "{refused}");
+    assert!(refused.to_string().contains("retry with the same command ids"), "{refused}");
     let refused = ledger.linearizable_state().await.unwrap_err();
     assert!(refused.to_string().contains("no leader confirmed the read"), "{refused}");
     cluster.restart(2).await;

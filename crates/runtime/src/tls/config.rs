@@ -23,14 +23,14 @@ const HTTP_2: &[u8] = b"h2";
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Config {
-    /// Its own certificate and those up to the authority, PEM. The subject's alternative names hold its hosts and, as a
-    /// URI, what it is: `bessemer://conductor/c1`.
+    /// The service's certificate chain (PEM). Its alternative names hold its hosts, and its identity as a URI such as
+    /// `bessemer://conductor/c1`.
     pub certificate_file: Option<PathBuf>,
     /// The private key of that certificate, PEM.
     pub key_file: Option<PathBuf>,
-    /// The authorities whose certificates are believed, PEM; several while one takes the place of another.
+    /// Trusted CA certificates (PEM); list several during a CA rotation.
     pub ca_file: Option<PathBuf>,
-    /// Says that everything may be in the clear, and everybody do everything, on other addresses than loopback too.
+    /// Allow unencrypted, unauthenticated access on addresses other than loopback.
     pub insecure: bool,
 }
 
@@ -65,8 +65,7 @@ impl Config {
                 if let Some(address) = open.filter(|_| !self.insecure) {
                     problems.push(format!(
                         "{field} {address} can be reached by others, without TLS: set tls.certificate_file, tls.key_file \
-                         and tls.ca_file (`bessemer pki init` and `issue` make them), or say tls.insecure = true to let \
-                         everybody in"
+                         and tls.ca_file (`bessemer pki init` and `issue` make them), or set tls.insecure = true to allow unauthenticated access"
                     ));
                 }
             }
@@ -109,7 +108,7 @@ impl Config {
         let has_trust = self.ca_file.is_some() || pinned.is_some();
         if self.certificate_file.is_some() && !has_trust {
             problems.push(
-                "tls.ca_file is missing: without it no server of the cluster can be believed"
+                "tls.ca_file is missing: without it the cluster's servers cannot be verified"
                     .to_owned(),
             );
         }
@@ -214,7 +213,7 @@ mod tests {
         plain.endpoint("http://h:1").unwrap();
         let tls = Config::default().client(Some(Fingerprint::of(b"x"))).unwrap();
         let told = tls.endpoint("http://h:1").unwrap_err().to_string();
-        assert!(told.contains("write https://"), "{told}");
+        assert!(told.contains("use https://"), "{told}");
         tls.endpoint("https://h:1").unwrap();
         for wrong in ["h:1", "", "https://", "https://a b"] {
             tls.endpoint(wrong).unwrap_err();

@@ -34,10 +34,10 @@ impl Transport {
         match (self.is_secure(), url.split_once("://").map(|(scheme, _)| scheme)) {
             (true, Some("https")) | (false, Some("http")) => {}
             (true, Some("http")) => {
-                return Err(refuse("is in the clear, yet TLS is configured: write https://"));
+                return Err(refuse("is unencrypted, but TLS is configured: use https://"));
             }
             (false, Some("https")) => {
-                return Err(refuse("needs TLS: name the authority to believe, its ca_file"));
+                return Err(refuse("needs TLS: set ca_file to the cluster's CA certificate"));
             }
             (true, _) => return Err(refuse("does not begin with https://")),
             (false, _) => return Err(refuse("does not begin with http://")),

@@ -153,7 +153,7 @@ impl Files {
         match self.paths.parse(&read) {
             Ok(credentials) => {
                 held.credentials = Arc::new(credentials);
-                tracing::info!("certificates were read anew");
+                tracing::info!("reloaded the certificates");
             }
             Err(problems) => refused(problems),
         }

@@ -204,7 +204,7 @@ impl Left {
             .and_then(|()| std::fs::rename(&next, &self.path));
         if let Err(error) = written {
             let path = self.path.display();
-            tracing::warn!(%path, %error, "an agent that is restarted will begin anew");
+            tracing::warn!(%path, %error, "a restarted agent will start from the beginning");
         }
     }
 }

@@ -76,7 +76,7 @@ impl Sources {
         }
         for url in urls.iter().rev() {
             if let Err(error) = reqwest::Url::parse(url) {
-                return Err(TaskError::invalid("urls", url, format!("is no URL: {error}")));
+                return Err(TaskError::invalid("urls", url, format!("is not a URL: {error}")));
             }
             self.current = match self.servers.iter().position(|server| server.url == *url) {
                 Some(known) => known,

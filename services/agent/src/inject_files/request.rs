@@ -69,7 +69,7 @@ impl Request {
             let written = match input.pointer(list) {
                 None | Some(Value::Null) => continue,
                 Some(Value::Array(written)) => written,
-                Some(_) => return Err(TaskError::invalid("files", list, "is no list")),
+                Some(_) => return Err(TaskError::invalid("files", list, "is not a list")),
             };
             for (place, file) in written.iter().enumerate() {
                 let file = read(file)

@@ -18,9 +18,7 @@ pub(crate) enum TaskError {
     Invalid { field: &'static str, value: String, reason: String },
     #[error("no disk matches root device hints {hints}; found: {found}")]
     NoRootDevice { hints: String, found: String },
-    #[error(
-        "several disks may be meant: {candidates}; name one with a root_device hint such as serial"
-    )]
+    #[error("several disks match: {candidates}; name one with a root_device hint such as serial")]
     AmbiguousRootDevice { candidates: String },
     #[error("image of {image_bytes} bytes is larger than {place} of {place_bytes} bytes")]
     ImageLargerThanDisk { image_bytes: u64, place: String, place_bytes: u64 },
@@ -37,7 +35,7 @@ pub(crate) enum TaskError {
     ImageType { content: String, image_type: &'static str },
     #[error("the image brings no boot loader: {reason}")]
     NoBootLoader { reason: String },
-    #[error("the firmware takes no boot entry for {loader}, and would not find it by itself")]
+    #[error("the firmware accepts no boot entry for {loader}, and would not find it by itself")]
     BootEntry {
         loader: String,
         #[source]
@@ -88,7 +86,7 @@ pub(crate) enum TaskError {
     #[error("{message}")]
     StepFailed { message: String },
     #[error(
-        "step `{step}` was cut off half way, and its plug-in does not say that it can be repeated; look at what it left"
+        "step `{step}` was interrupted, and its plug-in does not declare it repeatable; check the machine before you run it again"
     )]
     StepInterrupted { step: String },
     #[error("disk {disk} has no partition {wanted}; the kernel sees partitions: {known}")]

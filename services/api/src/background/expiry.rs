@@ -39,7 +39,7 @@ pub(crate) async fn run(api: Arc<Api>) {
 }
 
 async fn expire(api: &Api, conductor: ConductorId, incarnation: Incarnation) {
-    tracing::warn!(conductor.id = %conductor, "a conductor was not heard of for its lease");
+    tracing::warn!(conductor.id = %conductor, "a conductor's lease expired");
     let caller = Caller::once(format!("member/{}", api.config.member_id));
     let body = CommandBody::ExpireConductor { conductor: conductor.clone(), incarnation };
     // Confirms that this member still leads, or follows one that may expire it as well.

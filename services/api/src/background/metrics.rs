@@ -79,7 +79,7 @@ impl Looked {
         );
         r.register(
             "raft_member_lag",
-            "Log entries that a member lacks; told by the leader",
+            "Log entries that a member lacks; reported by the leader",
             self.member_lag.clone(),
         );
         r.register("nodes", "Nodes in each provision state", self.nodes.clone());

@@ -193,7 +193,7 @@ fn preparing(preparing: &BTreeMap<&str, Preparing>) -> Markup {
                         (quantity::bytes(progress.done_bytes))
                         @if progress.total_bytes > 0 { " of " (quantity::bytes(progress.total_bytes)) }
                         @if progress.bytes_per_second > 0 { ", " (quantity::bytes(progress.bytes_per_second)) "/s" }
-                    } @else { span.note { "not told yet" } } }
+                    } @else { span.note { "not reported yet" } } }
                 } } }
             } }
         }

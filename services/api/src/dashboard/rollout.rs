@@ -86,7 +86,7 @@ pub(super) async fn act(
         "pause" => api.pause_rollout(&requester, steer).await,
         "resume" => api.resume_rollout(&requester, steer).await,
         "abort" => api.abort_rollout(&requester, steer).await,
-        _ => return Err(Problem::not_found("there is nothing of that name to do")),
+        _ => return Err(Problem::not_found("unknown action")),
     };
     match steered {
         Ok(_) => Ok(Redirect::to(&format!("/rollouts/{reference}")).into_response()),
@@ -166,7 +166,7 @@ fn list(dashboard: &Dashboard) -> Section {
         html! {
             div.head { h1 { "Rollouts" } }
             section.panel {
-                @if rollouts.is_empty() { p.note { "There is none. One begins with: bessemer rollout apply" } } @else {
+                @if rollouts.is_empty() { p.note { "No rollouts. Start one with: bessemer rollout apply" } } @else {
                     div.scroll tabindex="0" { table {
                         thead { tr { th { "Rollout" } th { "State" } th { "Nodes" } th.right { "Failed" } th.right { "In flight" } th { "What" } th { "Begun" } th { "Waits for" } } }
                         tbody { @for rollout in &rollouts { (line(rollout)) } }

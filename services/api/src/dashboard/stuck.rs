@@ -185,7 +185,9 @@ fn step_advice(step: &Step) -> &'static str {
         Step::PinContainer | Step::PrepareKickstart | Step::RunPlaybook => {
             "Read the conductor's log"
         }
-        Step::WriteImage => "The agent tries its sources until the deadline; look at its rate",
+        Step::WriteImage => {
+            "The agent tries its sources until the deadline; check its transfer rate"
+        }
         Step::EraseDevices => "Overwriting takes hours; abort stops it between two pieces",
         Step::DeleteVolumes | Step::CreateVolumes => "Look at the BMC's job queue",
         step if step.boots_agent() => {

@@ -42,7 +42,7 @@ pub(crate) fn check_change(
         CommandBody::SetMaintenance { .. } if is_owner => Ok(()),
         CommandBody::UpdateNode { changes, .. } if is_owner => {
             if changes.iter().any(|change| matches!(change, FieldChange::Owner(_))) {
-                return Err(denied("change the owner of", "that is for who sees all nodes"));
+                return Err(denied("change the owner of", "that requires access to all nodes"));
             }
             Ok(())
         }
@@ -53,7 +53,7 @@ pub(crate) fn check_change(
         CommandBody::SetMaintenance { .. } => {
             Err(denied("set the maintenance of", "it is its lessee, not its owner"))
         }
-        _ => Err(denied(body.name(), "that is for who sees all nodes")),
+        _ => Err(denied(body.name(), "that requires access to all nodes")),
     }
 }
 

@@ -25,7 +25,7 @@ pub(crate) async fn hash(password: String) -> Result<String, Failure> {
         return refuse("is longer than 255 bytes");
     }
     if password.contains(['\0', '\n', '\r']) {
-        return refuse("holds a line break or a zero byte, which nobody can type");
+        return refuse("holds a line break or a zero byte, which cannot be typed");
     }
     let hashed = tokio::task::spawn_blocking(move || {
         let params = Params::new(ROUNDS).expect("crypt(3) takes so many rounds");

@@ -163,6 +163,6 @@ fn power(node: &Node) -> Result<(), String> {
     match (node.power.state, &node.last_error) {
         (Some(_), _) => Ok(()),
         (None, Some(error)) => Err(error.clone()),
-        (None, None) => Err("its power has not been seen yet; `manage` looks at it".to_owned()),
+        (None, None) => Err("its power has not been seen yet; `manage` reads it".to_owned()),
     }
 }

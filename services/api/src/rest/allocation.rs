@@ -153,7 +153,7 @@ pub(super) async fn update(
     let patch = Patch::read(body.json()?)?;
     if let Some(field) = patch.fields().find(|field| field != "name" && field != "extra") {
         let message =
-            format!("`{field}` of an allocation cannot be changed; there are: name, extra");
+            format!("`{field}` of an allocation cannot be changed; available: name, extra");
         return Err(Fault::bad_request(message));
     }
     let attempt = |part| update_once(&rest, &asked, &allocation, &patch, (&body.0, part));

@@ -81,8 +81,7 @@ impl Auth {
             None => {
                 return Err(wrong(
                     "rest_auth_strategy",
-                    "must be said where rest_listen is not a loopback address: `http_basic`, `keystone`, or `noauth` to \
-                     let everybody in",
+                    "is required when rest_listen is not a loopback address: `http_basic`, `keystone`, or `noauth` to allow unauthenticated access",
                 ));
             }
         };
@@ -112,10 +111,10 @@ impl Auth {
             AuthStrategy::Token if is_secure => Ok(Self::Guarded),
             AuthStrategy::Token => Err(wrong(
                 "rest_auth_strategy",
-                "`token` needs certificates: a token is not to be sent in the clear; set those of [tls]",
+                "`token` needs certificates: tokens require TLS; configure [tls]",
             )),
             AuthStrategy::Keystone => {
-                let missing = "is required with rest_auth_strategy `keystone`: it says where Keystone is, and who this service is there";
+                let missing = "is required with rest_auth_strategy `keystone`: it holds Keystone's URL and this service's credentials";
                 let config = keystone.as_ref().ok_or_else(|| wrong("rest_keystone", missing))?;
                 let keystone = Keystone::try_new(config).map(|it| Self::Keystone(Box::new(it)));
                 keystone.map_err(|reason| wrong("rest_keystone", &reason))

@@ -155,7 +155,7 @@ fn check_settable<C: Collection>(asked: &Asked, name: &str, is_new: bool) -> Res
     let known = C::RESOURCE.fields.iter().find(|field| field.name == name);
     let may = |set: Settable| set == Settable::Always || (is_new && set == Settable::AtCreation);
     let Some(known) = known.filter(|field| may(field.set)) else {
-        let message = format!("`{name}` is nothing that can be set of {}", C::RESOURCE.name);
+        let message = format!("`{name}` is not a writable field of {}", C::RESOURCE.name);
         return Err(Fault::bad_request(message));
     };
     if known.since > asked.version.0 {

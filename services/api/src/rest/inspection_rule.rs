@@ -162,7 +162,7 @@ fn path_in(path: &str) -> Result<String, Fault> {
     }
     if !ROOTS.iter().any(|root| path.starts_with(root)) {
         let known: Vec<_> = PATHS.iter().map(|(theirs, _)| *theirs).chain(ROOTS).collect();
-        let message = format!("`{path}` leads nowhere here; there are: {}", known.join(", "));
+        let message = format!("`{path}` is not a valid path; available: {}", known.join(", "));
         return Err(Fault::bad_request(message));
     }
     Ok(match path.strip_suffix(".size") {
@@ -275,7 +275,7 @@ fn action(given: &Value) -> Result<v1::InspectionAction, Fault> {
     let (op, args) = (given["op"].as_str().unwrap_or_default(), &given["args"]);
     let Some((_, operation, argument)) = ACTIONS.iter().find(|(name, ..)| *name == op) else {
         let names = ACTIONS.map(|(name, ..)| name).join(", ");
-        let message = format!("actions holds {given}, whose `op` is none of: {names}");
+        let message = format!("actions holds {given}, whose `op` is not one of: {names}");
         return Err(Fault::bad_request(message));
     };
     if !given["loop"].is_null() {

@@ -131,7 +131,7 @@ impl<T> Listing<T> {
         let id = Uuid::parse_str(marker).ok().filter(|_| self.sort.is_none());
         let Some(id) = id.map(|id| id.to_string()) else {
             let name = self.resource.name;
-            return Err(Fault::bad_request(format!("marker `{marker}` is none of the {name}")));
+            return Err(Fault::bad_request(format!("marker `{marker}` is not one of the {name}")));
         };
         let is_before = |item: &&I| if self.descending { key(item) > id } else { key(item) < id };
         Ok(items.partition_point(is_before))

@@ -142,7 +142,7 @@ impl<T> Resource<T> {
         let Some(field) = self.fields.iter().find(|field| field.name == name) else {
             let known: Vec<_> = self.all(version).iter().map(|field| field.name).collect();
             return Err(Fault::bad_request(format!(
-                "{parameter} `{name}` is no field of {}; there are: {}",
+                "{parameter} `{name}` is not a field of {}; available: {}",
                 self.name,
                 known.join(", ")
             )));

@@ -172,7 +172,7 @@ impl<const IS_RUNBOOK: bool> Collection for Templates<IS_RUNBOOK> {
         if let Some(step) = steps.iter().find(|step| !INTERFACES.contains(&step.interface.as_str()))
         {
             return Err(Fault::bad_request(format!(
-                "interface `{}` of a step is none of: {}",
+                "interface `{}` of a step is not one of: {}",
                 step.interface,
                 INTERFACES.join(", ")
             )));

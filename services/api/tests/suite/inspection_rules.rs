@@ -84,7 +84,7 @@ async fn a_node_is_told_what_it_lacks_for_a_deployment() {
     let nothing = lacking(None).await;
     assert!(of(&nothing, "boot").contains("no port"), "{nothing:?}");
     assert!(of(&nothing, "deploy").contains("no deployment is given"), "{nothing:?}");
-    assert!(of(&nothing, "power").contains("`manage` looks at it"), "{nothing:?}");
+    assert!(of(&nothing, "power").contains("`manage` reads it"), "{nothing:?}");
     assert_eq!(of(&nothing, "management"), "");
 
     let image = v1::ImageSpec { source: "http://images/a.raw".into(), ..Default::default() };

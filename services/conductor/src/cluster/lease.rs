@@ -70,7 +70,7 @@ pub(crate) async fn keep_lease(
         incarnation: context.own.incarnation,
     });
     if timeout(FAREWELL_LIMIT, farewell).await.is_err() {
-        tracing::warn!("stopped without a farewell; others take over when the lease runs out");
+        tracing::warn!("stopped without unregistering; others take over when the lease runs out");
     }
 }
 

@@ -140,7 +140,7 @@ pub(crate) async fn learn(members: Arc<Members>) {
         if !voters.is_empty()
             && let Err(error) = members.update(&voters)
         {
-            tracing::warn!(%error, "a member's address is none");
+            tracing::warn!(%error, "a member's address is invalid");
         }
         tokio::time::sleep(LEARN_EVERY).await;
     }

@@ -58,13 +58,14 @@ async fn see_to(
     let found = match &kind {
         HealthCheckKind::Url(url) => pages.ask(url).await,
         HealthCheckKind::Command(name) => programs.run(context, name, rollout, node).await,
-        HealthCheckKind::CallBack {} => Err("nobody has said so by `rollout report`".to_owned()),
+        HealthCheckKind::CallBack {} => Err("no `rollout report` has arrived".to_owned()),
     };
     if found.is_err() && Timestamp::from(SystemTime::now()) < until {
         return (rollout, node);
     }
-    let failure =
-        found.err().map(|trouble| format!("is `active` and was not well in time: {trouble}"));
+    let failure = found
+        .err()
+        .map(|trouble| format!("is `active` and did not become healthy in time: {trouble}"));
     let Identity { id, incarnation } = &*context.own;
     let (conductor, incarnation) = (id.clone(), *incarnation);
     let body = CommandBody::ReportHealth { rollout, node, conductor, incarnation, failure };

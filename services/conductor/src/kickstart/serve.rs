@@ -136,7 +136,7 @@ impl Face {
         match timeout(LIMIT, self.context.propose(body)).await {
             Ok(taken) => taken.map_err(|rejection| (StatusCode::CONFLICT, rejection.to_string())),
             Err(_) => {
-                let reason = "the cluster does not answer; ask again".to_owned();
+                let reason = "the cluster does not answer; retry".to_owned();
                 Err((StatusCode::SERVICE_UNAVAILABLE, reason))
             }
         }

@@ -211,7 +211,7 @@ impl Agent for PythonAgent {
         let (replica, node, commands) = (self.replica.clone(), self.node, self.commands.clone());
         let (task, http_url) = (wanted.task, self.http_url.clone());
         let work = tokio::spawn(async move {
-            let message = "ironic-python-agent has not said yet where it takes commands".to_owned();
+            let message = "ironic-python-agent has not reported its callback URL yet".to_owned();
             let commands = commands.ok_or(Refusal { reason: "AGENT_SILENT", message })?;
             work::perform(&replica, http_url.as_deref(), node, &commands, task).await
         });
@@ -235,7 +235,7 @@ impl RunningTask for Commanded {
     }
 
     fn progress(&mut self) -> Progress {
-        let message = "ironic-python-agent is at work, and does not tell how far it is".to_owned();
+        let message = "ironic-python-agent is working, and does not report progress".to_owned();
         Progress { step: self.step.clone(), message, ..Progress::default() }
     }
 

@@ -126,7 +126,7 @@ pub(super) async fn perform(
         other => {
             let what = bessemer_session::step_of(other.as_ref());
             let message = format!(
-                "ironic-python-agent is told of no {what}; boot our own deploy ramdisk for it"
+                "ironic-python-agent does not support {what}; use Bessemer's deploy ramdisk"
             );
             return Err(Refusal { reason: "NOT_SUPPORTED", message });
         }

@@ -99,7 +99,7 @@ async fn fetch(url: &str) -> Result<String, Trouble> {
             return Err(refused(format!("is longer than {KS_TEMPLATE_BYTES_MAX} bytes")));
         }
     }
-    String::from_utf8(text).map_err(|_| refused("is no text in UTF-8".to_owned()))
+    String::from_utf8(text).map_err(|_| refused("is not text in UTF-8".to_owned()))
 }
 
 /// Has pykickstart's program read the kickstart.

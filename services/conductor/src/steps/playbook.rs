@@ -43,7 +43,7 @@ pub(super) async fn run(context: &Context, job: &Job) -> Result<StepResult, Fail
     job.persist(async || {
         let session = boot_agent::connected(context, job, context.limits.silence()).await?;
         let Some(address) = session.address else {
-            let message = "the agent's session does not tell the machine's address";
+            let message = "the agent's session does not report the machine's address";
             return Err(Trouble::Final(Failure::new("NO_ADDRESS", message)));
         };
         let address = address.to_string();

@@ -52,7 +52,7 @@ async fn wait_until_safe(context: &Context, job: &Job, bmc: &Bmc<'_>) -> Result<
         return Ok(());
     }
     if !node_of(context, job)?.expects_agent() {
-        let message = "the update was interrupted, and the machine may be writing its firmware: look at it, then update again";
+        let message = "the update was interrupted, and the machine may be writing its firmware: check it, then update again";
         return Err(Failure::new("FIRMWARE_UPDATE_INTERRUPTED", message));
     }
     context.sessions.connected(job.node).await;

@@ -180,9 +180,7 @@ fn how_it_ended(status: io::Result<ExitStatus>, error: &io::Error, last_words: &
     let how = match (signal, status) {
         (Some(Signal::XCPU), _) => "it took more processor time than an image may".to_owned(),
         (Some(Signal::XFSZ), _) => "it wrote more than max_image_bytes allows".to_owned(),
-        (Some(Signal::ABORT), _) => {
-            "it ended itself, as it does when it has no more memory".to_owned()
-        }
+        (Some(Signal::ABORT), _) => "it aborted, probably because it ran out of memory".to_owned(),
         (_, Ok(status)) if !status.success() => format!("it ended with {status}"),
         _ => format!("it cannot be understood: {error}"),
     };

@@ -280,9 +280,7 @@ impl Download {
             StatusCode::UNAUTHORIZED => Err(Attempt::Final(PrepareError::SourceRefused {
                 source_url: self.url.to_string(),
                 message: format!(
-                    "the server says {status}; it is told who asks by [[http.credentials]] of the \
-                     cache's configuration or, if it is a registry, by image_pull_secret; without \
-                     TLS only if http.insecure_registries names it"
+                    "the server returned {status}; set credentials in [[http.credentials]] of the cache's configuration or, for a registry, in image_pull_secret. They are sent without TLS only if http.insecure_registries names it"
                 ),
             })),
             status => Err(Attempt::Final(PrepareError::SourceRefused {

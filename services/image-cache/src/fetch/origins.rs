@@ -33,15 +33,14 @@ const TOKEN_ANSWER_BYTES_MAX: u64 = 1 << 20;
 pub struct HttpConfig {
     /// The proxy for all sources, as Ironic's `image_http_proxy`.
     pub proxy: Option<String>,
-    /// Hosts, domains (with those below them), addresses and networks that are reached without it,
-    /// as Ironic's `image_no_proxy`.
+    /// Hosts, domains (with subdomains), addresses and networks that bypass the proxy, as Ironic's `image_no_proxy`.
     pub no_proxy: Vec<String>,
-    /// PEM file of authorities that are trusted beside the system's.
+    /// CA certificates (PEM) to trust in addition to the system's.
     pub ca_file: Option<PathBuf>,
-    /// Who the cache is to servers that want to know.
+    /// Credentials for servers that require authentication.
     pub credentials: Vec<CredentialsConfig>,
-    /// Registries (`host` or `host:port`) that `oci://` sources reach by HTTP instead of HTTPS. These and other servers that
-    /// are named here are told the cache's credentials without TLS too.
+    /// Registries (`host` or `host:port`) that `oci://` sources reach by HTTP instead of HTTPS. Any server listed here
+    /// receives the cache's credentials even without TLS.
     pub insecure_registries: Vec<String>,
 }
 
@@ -52,9 +51,9 @@ pub struct HttpConfig {
 pub struct CredentialsConfig {
     /// `host`, or `host:port` for a port that is not the scheme's own.
     pub host: String,
-    /// The name.
+    /// The user name.
     pub username: String,
-    /// A file with the password; white space at its end does not count.
+    /// File with the password; trailing white space is ignored.
     pub password_file: PathBuf,
 }
 

@@ -11,21 +11,21 @@ use url::Url;
 /// How long a signed URL is good. Each request has one of its own.
 const VALID_FOR: Duration = Duration::from_secs(900);
 
-/// Where `s3://` sources are, and who the cache is there.
+/// Access to an object store; `s3://` sources are refused if unset.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct S3Config {
-    /// The store: `https://s3.eu-central-1.amazonaws.com`, `http://minio.example.org:9000`.
+    /// URL of the object store, such as `https://s3.eu-central-1.amazonaws.com` or `http://minio.example.org:9000`.
     pub endpoint: String,
-    /// Its region; many stores of one's own take any.
+    /// The region; many self-hosted stores accept any.
     #[serde(default = "default_region")]
     pub region: String,
-    /// Whether the bucket is the first part of the host's name, as AWS has it, rather than of the path.
+    /// Whether to use virtual-hosted URLs, as on AWS, instead of path-style URLs.
     #[serde(default)]
     pub bucket_in_host: bool,
-    /// The key; without one, only what everybody may read can be read.
+    /// The access key id. Without one, only public objects can be read.
     pub access_key_id: Option<String>,
-    /// A file with the key's secret; white space around it does not count.
+    /// File with the secret access key; surrounding white space is ignored.
     pub secret_access_key_file: Option<PathBuf>,
     /// A file with the session token of temporary credentials.
     pub session_token_file: Option<PathBuf>,
@@ -81,7 +81,7 @@ fn credentials(config: &S3Config) -> Result<Option<Credentials>, String> {
             .map_err(|error| format!("s3.{field}: {error}"))?;
         String::from_utf8(secret)
             .map(Some)
-            .map_err(|_| format!("s3.{field} `{}` is no text", path.display()))
+            .map_err(|_| format!("s3.{field} `{}` is not text", path.display()))
     };
     if config.access_key_id.is_some() && config.access_key_id_file.is_some() {
         return Err("s3.access_key_id and s3.access_key_id_file are both set; keep one".to_owned());

@@ -63,7 +63,7 @@ impl Reference {
         let is_host = Url::parse(&format!("https://{host}"))
             .is_ok_and(|url| url.path() == "/" && url.username().is_empty());
         if host.is_empty() || !is_host {
-            return Err(format!("`{host}` is no host"));
+            return Err(format!("`{host}` is not a host"));
         }
         if !repository.split('/').all(is_repository_part) {
             return Err(format!(
@@ -72,7 +72,7 @@ impl Reference {
         }
         let tag = tag.unwrap_or(TAG_DEFAULT);
         if !is_tag(tag) {
-            return Err(format!("`{tag}` is no tag"));
+            return Err(format!("`{tag}` is not a tag"));
         }
         // With a digest the tag is for people.
         let version = digest.map_or_else(|| Version::Tag(tag.to_owned()), Version::Digest);

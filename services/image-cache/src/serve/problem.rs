@@ -30,7 +30,7 @@ impl Problem {
     }
 
     pub(super) fn healing(id: ManifestDigest) -> Self {
-        let message = format!("image {id} is damaged and being healed; ask again");
+        let message = format!("image {id} is damaged and being repaired; retry");
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "IMAGE_HEALING", message)
     }
 }

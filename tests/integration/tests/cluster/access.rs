@@ -272,7 +272,7 @@ async fn people_come_with_tokens_for_as_long_as_their_lines_are_there() {
     let path = cluster.home().join("token-of-somebody");
     let mut plain = std::process::Command::new(binary("bessemer"));
     plain.args(["--api", "http://127.0.0.1:1", "node", "list", "--token-file"]).arg(path);
-    refused(plain.output().unwrap(), "not sent in the clear");
+    refused(plain.output().unwrap(), "a token requires TLS");
 
     fs::write(&tokens, format!("{reader_line}\n")).unwrap();
     wait_for("a token that is taken back", PATIENCE, async || {

@@ -56,7 +56,7 @@ async fn a_cache_that_cannot_heal_says_why() {
     cluster.caches[0].proxy.limit_bytes_per_second(0);
     let failed = cluster.until_state(NAME, "deploy failed").await.unwrap();
     let error = failed.status.unwrap().last_error;
-    assert!(error.contains("the source cannot be had again"), "{error}");
+    assert!(error.contains("the source cannot be fetched again"), "{error}");
     assert!(error.contains("disk.qcow2"), "names the source: {error}");
     assert_no_table(&cluster.disk(&node));
 }

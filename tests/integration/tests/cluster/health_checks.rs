@@ -91,5 +91,5 @@ async fn whoever_knows_reports_and_silence_is_a_failure() {
 
     let silent = format!("{apply} left --rebuild --health-limit 1s --wait --timeout 5m");
     let (is_done, said) = bessemer(&cluster, &silent);
-    assert!(!is_done && said.contains("nobody has said so by `rollout report`"), "{said}");
+    assert!(!is_done && said.contains("no `rollout report` has arrived"), "{said}");
 }

@@ -257,7 +257,7 @@ async fn a_machine_that_dies_repeats_only_what_may_be_repeated() {
     cluster.agent_of(&node).unwrap().kill().unwrap();
     let failed = cluster.until_state(NAME, "deploy failed").await.unwrap();
     let error = failed.status.unwrap().last_error;
-    assert!(error.contains("step `once` was cut off half way"), "{error}");
+    assert!(error.contains("step `once` was interrupted"), "{error}");
     until_gone(&beginnings(&cluster)[0]).await;
     assert_eq!(beginnings(&cluster).len(), 1);
 

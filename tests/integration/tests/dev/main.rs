@@ -187,7 +187,7 @@ async fn one_command_is_for_many_nodes() {
     for (line, complaint) in [
         ("node manage machine-[1-2] --version 4", "--version is of one node, and 2 are meant"),
         ("node manage machine-[2-1]", "goes backwards"),
-        ("node manage --select colour=red", "`colour` is none of"),
+        ("node manage --select colour=red", "`colour` is not one of"),
         ("node manage --select state=active", "no node matches --select"),
     ] {
         let output = dev.bessemer(line).await;
@@ -343,7 +343,7 @@ async fn by_tls_it_serves_who_has_its_certificates() {
     assert_eq!(String::from_utf8_lossy(&seen.stdout).trim(), "machine-1", "{seen:?}");
     let refused = list(&first.api, "").await;
     let said = String::from_utf8_lossy(&refused.stderr);
-    assert!(said.contains("show a client certificate or a token"), "{said}");
+    assert!(said.contains("present a client certificate or a token"), "{said}");
     let plain = bessemer(&first.api.replace("https", "http"), "node list").await;
     assert!(!plain.status.success());
     let authority = std::fs::read(pki.join("ca.pem")).unwrap();

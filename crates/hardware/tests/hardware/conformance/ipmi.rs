@@ -172,7 +172,7 @@ fn a_wrong_driver_info_names_key_and_value() {
         ),
         (
             json!({"ipmi_address": "a", "ipmi_priv_level": "ROOT"}),
-            "driver_info.ipmi_priv_level `ROOT` is none of ADMINISTRATOR, OPERATOR, USER and CALLBACK",
+            "driver_info.ipmi_priv_level `ROOT` is not one of ADMINISTRATOR, OPERATOR, USER and CALLBACK",
         ),
         (
             json!({"ipmi_address": "a", "ipmi_password": 7}),

@@ -47,8 +47,7 @@ pub(in crate::dashboard) async fn act(
     Path((node, action)): Path<(String, String)>,
     Form(fields): Form<Fields>,
 ) -> Result<Response, Problem> {
-    let action = Action::named(&action)
-        .ok_or_else(|| Problem::not_found("there is nothing of that name to do"))?;
+    let action = Action::named(&action).ok_or_else(|| Problem::not_found("unknown action"))?;
     match send(&dashboard.api, &who, node.clone(), action, fields).await {
         Ok(()) => Ok(Redirect::to(&format!("/nodes/{node}")).into_response()),
         Err(problem) => {

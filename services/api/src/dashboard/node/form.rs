@@ -18,8 +18,7 @@ pub(in crate::dashboard) async fn form(
     State(dashboard): Shared,
     Path((reference, action)): Path<(String, String)>,
 ) -> Result<Html<String>, Problem> {
-    let action = Action::named(&action)
-        .ok_or_else(|| Problem::not_found("there is nothing of that name to do"))?;
+    let action = Action::named(&action).ok_or_else(|| Problem::not_found("unknown action"))?;
     let id = dashboard.api.ledger.look(|state| found(state, &reference))?;
     let known = known(&dashboard, id)?;
     let fields = fields(&dashboard, action, true).await;

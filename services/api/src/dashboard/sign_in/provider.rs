@@ -96,7 +96,7 @@ pub(in crate::dashboard) async fn come_back(
     };
     if let Some(error) = brought.error {
         let details = brought.error_description.unwrap_or_default();
-        let problem = format!("{} let nobody in: {error} {details}", provider.host());
+        let problem = format!("{} refused the sign-in: {error} {details}", provider.host());
         return refused(&dashboard, StatusCode::UNAUTHORIZED, problem.trim_end());
     }
     let token = match provider.redeem(&brought.code, verifier, &return_address(&headers)).await {

@@ -45,7 +45,7 @@ fn wrong(what: &str) -> Malformed {
 fn of_documents(documents: &JsonMap) -> Result<v1::ConfigDrive, Malformed> {
     let known = ["meta_data", "network_data", "user_data", "vendor_data"];
     if let Some(key) = documents.keys().find(|key| !known.contains(&key.as_str())) {
-        return Err(wrong(&format!("holds `{key}`; there are: {}", known.join(", "))));
+        return Err(wrong(&format!("holds `{key}`; available: {}", known.join(", "))));
     }
     let object = |key: &str| match documents.get(key) {
         None | Some(Value::Null) => Ok(None),

@@ -113,7 +113,7 @@ async fn find(rest: &Shared, name: &str) -> Result<(String, Vec<String>), Fault>
     found.and_then(|driver| drivers.remove_entry(&driver)).ok_or_else(|| {
         let known: Vec<_> = drivers.keys().map(|driver| hardware_type(driver)).collect();
         let known = known.join(", ");
-        Fault::not_found(format!("no online conductor has driver `{name}`; there are: {known}"))
+        Fault::not_found(format!("no online conductor has driver `{name}`; available: {known}"))
     })
 }
 

@@ -12,7 +12,7 @@ const FAKE: &[Property] = &[
 
 const IPMI: &[Property] = &[
     ("ipmi_address", "Host name or address of the BMC. Required."),
-    ("ipmi_port", "Its UDP port; 623 unless told. Optional."),
+    ("ipmi_port", "Its UDP port; 623 by default. Optional."),
     ("ipmi_username", "Name of the login. Optional."),
     ("ipmi_password", "Its password. Optional."),
     ("ipmi_cipher_suite", "By default 17, or 3 if the BMC lacks that. Optional."),

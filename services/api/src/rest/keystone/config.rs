@@ -9,46 +9,46 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct KeystoneConfig {
-    /// Where Keystone's API is, such as `https://keystone.example.org:5000`, with or without `/v3`.
+    /// Keystone's URL, such as `https://keystone.example.org:5000`, with or without `/v3`.
     pub auth_url: String,
-    /// Where callers without a token are sent, if that is not `auth_url`.
+    /// Keystone's URL for callers without a token, if it differs from `auth_url`.
     #[serde(default)]
     pub www_authenticate_uri: Option<String>,
-    /// The authorities that Keystone's certificate is from, PEM; unset, the system's.
+    /// CA certificates (PEM) for Keystone. If unset, the system's.
     #[serde(default)]
     pub ca_file: Option<PathBuf>,
-    /// The user that this service is, which may look at tokens: one with the role `service` or `admin`.
+    /// The service user, which needs the role `service` or `admin` to validate tokens.
     #[serde(default)]
     pub username: Option<String>,
-    /// Its domain.
+    /// The service user's domain.
     #[serde(default = "default_domain")]
     pub user_domain_name: String,
-    /// Holds its password. Read whenever the service signs in.
+    /// File with the service user's password, read at each sign-in.
     #[serde(default)]
     pub password_file: Option<PathBuf>,
-    /// The project that it signs in to.
+    /// The service user's project.
     #[serde(default = "service_project")]
     pub project_name: String,
     /// That project's domain, and that of `system_projects`.
     #[serde(default = "default_domain")]
     pub project_domain_name: String,
-    /// An application credential, in the place of user and password.
+    /// Id of an application credential, instead of a user and password.
     #[serde(default)]
     pub application_credential_id: Option<String>,
-    /// Holds its secret.
+    /// File with the application credential's secret.
     #[serde(default)]
     pub application_credential_secret_file: Option<PathBuf>,
-    /// Roles of services that call for somebody: with a token of one in `X-Service-Token`, that of the caller may have ended.
+    /// Roles of services that act for a user. With such a token in `X-Service-Token`, the user's token may be expired.
     #[serde(default = "default_service_token_roles")]
     pub service_token_roles: Vec<String>,
-    /// How long Keystone's word on a token is taken without asking again: so long may one that was revoked still be good.
+    /// How long a validated token is cached. A revoked token can stay valid for this long.
     #[serde(default = "default_cache_seconds")]
     pub token_cache_seconds: u32,
-    /// Projects, by name or id, whose people see all nodes, as those of the system do; others see what their project owns
-    /// or leases.
+    /// Projects, by name or id, whose users see all nodes, like system-scoped users. Others see the nodes that their
+    /// project owns or leases.
     #[serde(default = "default_system_projects")]
     pub system_projects: Vec<String>,
-    /// What Keystone's roles are here: `admin`, `operator` or `reader`. Who has several has the highest.
+    /// Maps Keystone roles to `admin`, `operator` or `reader`. The highest applies.
     #[serde(default = "default_roles")]
     pub roles: BTreeMap<String, String>,
 }

@@ -87,7 +87,7 @@ impl Keystone {
                     "a token cannot be checked"
                 );
                 let message =
-                    "the token cannot be checked now: Keystone does not tell of it; come again";
+                    "the token cannot be checked now: Keystone did not validate it; retry later";
                 return Err(Fault::new(StatusCode::SERVICE_UNAVAILABLE, "NO_KEYSTONE", message));
             }
         };

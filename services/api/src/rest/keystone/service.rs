@@ -53,9 +53,9 @@ pub(super) enum Unanswered {
         "Keystone answers {0} when it is asked about a token: this service's user needs the role `service` or `admin`"
     )]
     NotTold(StatusCode),
-    #[error("the secret that this service signs in with is gone")]
+    #[error("this service's Keystone secret cannot be read")]
     NoSecret(#[from] ConfigError),
-    #[error("Keystone tells of a token in words that are not known")]
+    #[error("cannot parse Keystone's description of the token")]
     Garbled(#[from] serde_json::Error),
 }
 
@@ -166,7 +166,7 @@ impl Credentials {
                 Ok(Self::Application { id: id.clone(), file: readable(file)? })
             }
             _ => Err("needs either username and password_file, or application_credential_id and \
-                      application_credential_secret_file: this service must be somebody to ask about tokens"
+                      application_credential_secret_file: this service must authenticate to validate tokens"
                 .to_owned()),
         }
     }

@@ -61,7 +61,7 @@ pub(in crate::rest) async fn set(
     let boot_device_persistent = flag("persistent", given("persistent"))? == Some(true);
     let wanted = text("boot_device", given("boot_device"))?;
     let Some(device) = BootOnce::ALL.iter().find(|device| name(**device) == wanted) else {
-        let message = format!("boot_device `{wanted}` is none of: pxe, disk, bios");
+        let message = format!("boot_device `{wanted}` is not one of: pxe, disk, bios");
         return Err(Fault::bad_request(message));
     };
     let boot_device = device.as_str().to_owned();

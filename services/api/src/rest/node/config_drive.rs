@@ -29,7 +29,7 @@ pub(super) async fn take(given: Value, allowed: &[Url]) -> Result<Option<v1::Con
 
 /// A member reaches much that its callers do not. No URL is repeated: its query may be a secret.
 fn checked(url: &str, allowed: &[Url]) -> Result<Url, Fault> {
-    let url = Url::parse(url).map_err(|error| wrong(&format!("is no URL: {error}")))?;
+    let url = Url::parse(url).map_err(|error| wrong(&format!("is not a URL: {error}")))?;
     // Some servers take these for a way out of a directory.
     let path = url.path().to_ascii_lowercase();
     let is_plain = !["%2f", "%5c", ";"].iter().any(|part| path.contains(part));

@@ -45,7 +45,7 @@ const PARAMETERS: &[(&str, u16, Make)] = &[
         let known = ["power failure", "clean failure", "rescue abort failure", "service failure"];
         if !known.contains(&text.as_str()) {
             return Err(Fault::bad_request(format!(
-                "fault `{text}` is none of: {}",
+                "fault `{text}` is not one of: {}",
                 known.join(", ")
             )));
         }

@@ -69,7 +69,8 @@ pub(in crate::rest) async fn list(
         None => 0,
         Some(marker) => {
             let place = entries.iter().position(|entry| entry.id().to_string() == *marker);
-            let wrong = || Fault::bad_request(format!("marker `{marker}` is no entry of it"));
+            let wrong =
+                || Fault::bad_request(format!("marker `{marker}` is not one of its entries"));
             place.ok_or_else(wrong)? + 1
         }
     };

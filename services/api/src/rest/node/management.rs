@@ -168,7 +168,7 @@ pub(in crate::rest) async fn detach(
     if let Some(unknown) = kinds.iter().find(|kind| !DEVICE_TYPES.contains(&kind.as_str())) {
         let known = DEVICE_TYPES.join(", ");
         return Err(Fault::bad_request(format!(
-            "device_types holds `{unknown}`; there are: {known}"
+            "device_types holds `{unknown}`; available: {known}"
         )));
     }
     if kinds.is_empty() || kinds.iter().any(|kind| kind == DEVICE_TYPES[0]) {

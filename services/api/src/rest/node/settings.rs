@@ -74,7 +74,7 @@ pub(super) fn setting(field: &str, version: Microversion) -> Result<Setting, Fau
     let Some((_, setting)) = all().find(|(name, _)| *name == field) else {
         let known: Vec<_> = all().map(|(name, _)| name).collect();
         return Err(Fault::bad_request(format!(
-            "`{field}` is nothing that can be set of a node; there are: {}",
+            "`{field}` is not a writable field of a node; available: {}",
             known.join(", ")
         )));
     };

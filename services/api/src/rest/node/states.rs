@@ -60,7 +60,7 @@ pub(in crate::rest) async fn power(
         "soft rebooting" => v1::PowerTarget::SoftReboot,
         other => {
             return Err(Fault::bad_request(format!(
-                "target `{other}` is none of: power on, power off, rebooting, soft power off, soft rebooting"
+                "target `{other}` is not one of: power on, power off, rebooting, soft power off, soft rebooting"
             )));
         }
     };
@@ -72,7 +72,7 @@ pub(in crate::rest) async fn power(
         Some(seconds) => {
             let whole = seconds.as_u64().and_then(|it| u32::try_from(it).ok()).filter(|it| *it > 0);
             let wrong =
-                || Fault::bad_request(format!("timeout `{seconds}` is no number of seconds"));
+                || Fault::bad_request(format!("timeout `{seconds}` is not a number of seconds"));
             whole.ok_or_else(wrong)?
         }
     };
@@ -187,7 +187,7 @@ fn verb_of(target: &str, version: u16) -> Result<Verb, Fault> {
         None => {
             let known: Vec<_> = TARGETS.iter().map(|(name, ..)| *name).collect();
             let known = known.join(", ");
-            Err(Fault::bad_request(format!("target `{target}` is none of: {known}")))
+            Err(Fault::bad_request(format!("target `{target}` is not one of: {known}")))
         }
     }
 }
