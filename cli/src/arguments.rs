@@ -118,7 +118,7 @@ pub(crate) fn list<T: DeserializeOwned>(text: &str, what: &str) -> Result<Vec<T>
 pub(crate) fn read_object(text: &str) -> Result<Struct, String> {
     let object = given_or_in_file(text, '{')?;
     let object = yaml::parse(&object);
-    object.map(|it| to_struct(&it)).map_err(|error| format!("is no JSON object: {error}"))
+    object.map(|it| to_struct(&it)).map_err(|error| format!("is not a JSON object: {error}"))
 }
 
 /// The text itself if it begins as what is wanted, else the content of the file of that name.

@@ -55,7 +55,7 @@ struct Contexts {
 /// `bessemer context`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ContextCommand {
-    /// Save this call's cluster and credentials under a name: `bessemer --api URL --ca-file FILE context save prod`.
+    /// Save this call's cluster and credentials under a name: `bessemer context save prod --api URL --ca-file FILE`.
     Save { name: String },
     /// Set the default context. The flags --context and --api and their environment variables override it.
     Use { name: String },

@@ -59,7 +59,7 @@ pub(super) fn texts<'de, D: Deserializer<'de>>(
 impl Manifest {
     fn read(place: String, body: Value) -> Result<Self, Failure> {
         let head: Head = Head::deserialize(&body).map_err(|error| {
-            Failure::refused(format!("{place} is no manifest: {}", without_value(&error)))
+            Failure::refused(format!("{place} is not a manifest: {}", without_value(&error)))
         })?;
         let Value::Object(body) = body else {
             return Err(Failure::refused(format!(
@@ -124,7 +124,7 @@ fn documents(file: &str, text: &str, into: &mut Vec<Manifest>) -> Result<(), Fai
         .hint(format!("bessemer node import {file}")));
     }
     let bodies = yaml::documents(text).map_err(|(number, reason)| {
-        Failure::refused(format!("{file}, document {number} is no YAML that can be used: {reason}"))
+        Failure::refused(format!("{file}, document {number} is not valid YAML: {reason}"))
     })?;
     for (body, number) in bodies.into_iter().zip(1..) {
         let place = format!("{file}, document {number}");
@@ -175,7 +175,7 @@ mod tests {
     #[test]
     fn what_is_no_manifest_is_told_with_its_place() {
         for (text, said) in
-            [("a: [", "is no YAML"), ("kind: Node", "`metadata`"), ("7", "not a manifest")]
+            [("a: [", "is not valid YAML"), ("kind: Node", "`metadata`"), ("7", "not a manifest")]
         {
             let error = documents("m.yaml", text, &mut Vec::new()).unwrap_err().to_string();
             assert!(error.contains("m.yaml, document 1") && error.contains(said), "{error}");

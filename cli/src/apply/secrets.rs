@@ -68,8 +68,7 @@ fn values(manifest: &Manifest) -> Result<Values, Failure> {
         part("stringData")?.into_iter().map(|(key, text)| (key, text.into_bytes())).collect();
     for (key, value) in part("data")? {
         let bytes = STANDARD.decode(value.split_whitespace().collect::<String>());
-        let bytes =
-            bytes.map_err(|_| manifest.refused(&format!("data.{key} is no base64 text")))?;
+        let bytes = bytes.map_err(|_| manifest.refused(&format!("data.{key} is not base64")))?;
         values.entry(key).or_insert(bytes);
     }
     Ok(values)

@@ -189,7 +189,7 @@ fn entries(
         }
         _ => table::nodes(bytes, extra, warnings)?.ok_or_else(|| {
             let why = document.err().map(|reason| format!("; as JSON or YAML: {reason}")).unwrap_or_default();
-            format!("it is no inventory, and no table with a header such as `name,bmc_address,username,password,mac`{why}")
+            format!("it is neither an inventory nor a table with a header such as `name,bmc_address,username,password,mac`{why}")
         })?,
     };
     if found.is_empty() { Err("it has no machines".to_owned()) } else { Ok(found) }

@@ -83,7 +83,7 @@ impl FromStr for Role {
     fn from_str(text: &str) -> Result<Self, InvalidIdentity> {
         Self::ALL.into_iter().find(|role| role.as_str() == text).ok_or_else(|| InvalidIdentity {
             given: text.to_owned(),
-            reason: "is no role; there are admin, operator, reader, member, conductor, image-cache and agent",
+            reason: "is not a role; use one of admin, operator, reader, member, conductor, image-cache and agent",
         })
     }
 }

@@ -27,7 +27,7 @@ pub fn to_proto(record: &EventRecord, stored: Bytes, hash: EventHash) -> v1::Eve
 /// The event for somebody who may not have its secrets: masked, if it holds any, in a record that can be read like every other.
 ///
 /// # Errors
-/// [`Failure::Stored`] when the record is no JSON object.
+/// [`Failure::Stored`] when the record is not a JSON object.
 pub fn masked(event: v1::Event) -> Result<v1::Event, Failure> {
     let record = masked_record(&event.record)?;
     let is_whole = serde_json::from_slice::<JsonMap>(&event.record).is_ok_and(|it| it == record);
@@ -59,10 +59,10 @@ pub fn from_proto(event: &v1::Event) -> Result<SealedEvent, Failure> {
 /// A stored record for a person to read: one JSON object, with its secrets masked as those of a node are.
 ///
 /// # Errors
-/// [`Failure::Stored`] when it is no JSON object.
+/// [`Failure::Stored`] when it is not a JSON object.
 pub fn masked_record(stored: &[u8]) -> Result<JsonMap, Failure> {
     let record: JsonMap = serde_json::from_slice(stored).map_err(|error| Failure::Stored {
-        what: format!("a record is no JSON object: {error}"),
+        what: format!("a record is not a JSON object: {error}"),
     })?;
     let mut record = mask::masked(&record);
     redact::object(&mut record);

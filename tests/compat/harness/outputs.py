@@ -1,12 +1,12 @@
 """Reads everything that a member reports about its stored data."""
 
-import json
 from pathlib import Path
 from typing import Any
 
 from . import web
 from .cluster import REST, Cluster
 from .compare import regressions
+from .corrections import read_corrected
 
 RESOURCES = (
     "node",
@@ -33,16 +33,11 @@ def collect(cluster: Cluster) -> dict[str, Any]:
     return outputs
 
 
-def read_expected(file: Path) -> Any:
-    """Reads a frozen output. Release 0695960 showed the default conductor group as an empty name in `waiting_on`."""
-    return json.loads(file.read_text().replace("a conductor of group `` ", "a conductor of the default group "))
-
-
 def compare(cluster: Cluster, expected: Path) -> list[str]:
     return [
         problem
         for name, current in collect(cluster).items()
-        for problem in regressions(read_expected(expected / f"{name}.json"), current, name)
+        for problem in regressions(read_corrected(expected / f"{name}.json"), current, name)
     ]
 
 

@@ -148,7 +148,7 @@ impl Provider {
     /// Why for nobody, for the caller to read.
     pub(crate) async fn identity(&self, token: &str) -> Result<Identity, String> {
         let header = decode_header(token).map_err(|_| {
-            "the token is no JSON Web Token with a signature that could be checked".to_owned()
+            "the token is not a JSON Web Token with a verifiable signature".to_owned()
         })?;
         if !ALGORITHMS.contains(&header.alg) {
             return Err(format!(

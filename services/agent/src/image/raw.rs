@@ -81,7 +81,7 @@ fn expected_digest(source: &RawSource) -> Result<Digest, TaskError> {
         TaskError::invalid("hash_algo", &source.hash_algo, format!("is unknown: {error}"))
     })?;
     Digest::parse_as(algorithm, &source.hash_value).map_err(|error| {
-        TaskError::invalid("hash_value", &source.hash_value, format!("is no digest: {error}"))
+        TaskError::invalid("hash_value", &source.hash_value, format!("is not a digest: {error}"))
     })
 }
 

@@ -188,6 +188,6 @@ mod tests {
             assert!(error.contains("/args/files/1") && error.contains(why), "{error}");
         }
         let error = Request::read(r#"{"args": {"files": {}}}"#).unwrap_err().to_string();
-        assert!(error.contains("/args/files") && error.contains("no list"), "{error}");
+        assert!(error.contains("/args/files") && error.contains("not a list"), "{error}");
     }
 }

@@ -146,7 +146,7 @@ async fn describe(file: &Path) -> Result<Vec<OfferedStep>, String> {
         return Err(format!("`describe` prints more than {DESCRIPTION_BYTES_MAX} bytes"));
     }
     let description: Description = serde_json::from_slice(&printed)
-        .map_err(|error| format!("`describe` prints what is no description: {error}"))?;
+        .map_err(|error| format!("`describe` prints an invalid description: {error}"))?;
     Ok(description.steps)
 }
 
@@ -179,7 +179,7 @@ mod tests {
         let faults = plugins.faults();
         assert_eq!(faults.len(), 3, "{faults:?}");
         assert!(faults[0].ends_with("20-twice: step `burn_in` is another plug-in's already"));
-        assert!(faults[1].contains("30-words: `describe` prints what is no description"));
+        assert!(faults[1].contains("30-words: `describe` prints an invalid description"));
         assert!(faults[2].ends_with("`describe` ended with exit status: 3: no such card"));
     }
 

@@ -190,7 +190,7 @@ fn conductor_id(id: &str) -> Result<ConductorId, Failure> {
 
 fn member_id(id: u64) -> Result<MemberId, Failure> {
     if id == 0 {
-        return Err(Invalid::new("id", "0", "is no member's id; they count from 1").into());
+        return Err(Invalid::new("id", "0", "is not a member id; ids start at 1").into());
     }
     Ok(MemberId(id))
 }

@@ -100,7 +100,7 @@ fn directory(url: &str) -> Result<Url, StartError> {
         |it: &Url| matches!(it.scheme(), "http" | "https") && it.as_str().ends_with('/');
     Url::parse(url).ok().filter(is_directory).ok_or_else(|| StartError::Config {
         field: "rest_configdrive_urls",
-        reason: format!("holds `{url}`, which is no http:// or https:// URL that ends in `/`"),
+        reason: format!("holds `{url}`, which is not an http:// or https:// URL that ends in `/`"),
     })
 }
 

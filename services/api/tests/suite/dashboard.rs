@@ -355,7 +355,8 @@ async fn events_are_found_by_what_is_known_of_them_page_by_page() {
 #[tokio::test]
 async fn a_node_is_enrolled_and_edited_without_its_password_being_shown() {
     let dir = tempfile::tempdir().unwrap();
-    let running = Running::with_conductor(dir.path()).await;
+    let running = Running::start(dir.path()).await;
+    running.register_with(&["redfish"]).await;
     let mut fields = vec![
         ("name", "m1"),
         ("driver", "redfish"),
@@ -369,17 +370,10 @@ async fn a_node_is_enrolled_and_edited_without_its_password_being_shown() {
     let page = refused.text().await.unwrap();
     assert!(page.contains("10.0.7.1") && !page.contains("hunter2"), "{page}");
     fields.pop();
-    // The node is created, but the conductor has no `redfish` to verify it with.
-    assert_eq!(running.submit("/enroll", &running.dashboard, &fields).await.status(), 409);
-    assert_eq!(
-        running
-            .submit("/enroll", &running.dashboard, &[("name", "m2"), ("driver", "fake")])
-            .await
-            .status(),
-        303
-    );
-    assert_eq!(running.get("m2").await.status.unwrap().provision_state, "verifying");
-    assert!(!running.page("/nodes/m1/edit").await.1.contains("hunter2"));
+    assert_eq!(running.submit("/enroll", &running.dashboard, &fields).await.status(), 303);
+    assert_eq!(running.get("m1").await.status.unwrap().provision_state, "verifying");
+    let (_, form) = running.page("/nodes/m1/edit").await;
+    assert!(form.contains("10.0.7.1") && !form.contains("hunter2"), "{form}");
 
     let edit =
         [("name", "m1"), ("address", "10.0.7.1"), ("username", "root"), ("resource_class", "gold")];

@@ -1,6 +1,5 @@
 //! A member alone in its cluster, and what tests ask of it.
 
-use std::collections::BTreeSet;
 use std::future::Future;
 use std::path::Path;
 use std::time::Duration;
@@ -108,10 +107,14 @@ impl Running {
     }
 
     pub(crate) async fn register(&self) {
+        self.register_with(&["fake"]).await;
+    }
+
+    pub(crate) async fn register_with(&self, hardware_types: &[&str]) {
         let registration = Registration {
             incarnation: self.incarnation,
             conductor_group: String::new(),
-            hardware_types: BTreeSet::from(["fake".to_owned()]),
+            hardware_types: hardware_types.iter().map(|&it| it.to_owned()).collect(),
             address: CONDUCTOR_ADDRESS.to_owned(),
         };
         let conductor = ConductorId::try_new(CONDUCTOR).unwrap();

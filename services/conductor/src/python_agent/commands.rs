@@ -51,7 +51,11 @@ impl Commands {
     pub(super) fn new(heartbeat: &RelayHeartbeatRequest) -> Result<Self, Invalid> {
         let url = Url::parse(&heartbeat.callback_url).ok().filter(|url| url.has_host());
         let url = url.ok_or_else(|| {
-            Invalid::new("callback_url", &heartbeat.callback_url, "is no http:// or https:// URL")
+            Invalid::new(
+                "callback_url",
+                &heartbeat.callback_url,
+                "is not an http:// or https:// URL",
+            )
         })?;
         // Whom it trusts is told by whoever holds the token; nobody else's certificate will do.
         let mut http = Client::builder()
@@ -59,7 +63,7 @@ impl Commands {
             .redirect(reqwest::redirect::Policy::none())
             .no_proxy();
         if let Some(certificate) = &heartbeat.agent_verify_ca {
-            let wrong = |_| Invalid::new("agent_verify_ca", "", "is no certificate in PEM");
+            let wrong = |_| Invalid::new("agent_verify_ca", "", "is not a certificate in PEM");
             http = http.tls_backend_preconfigured(trusting(certificate.as_bytes()).map_err(wrong)?);
         }
         let http = http.build().map_err(|error| {

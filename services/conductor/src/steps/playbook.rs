@@ -66,7 +66,7 @@ fn playbook(ansible: &AnsibleConfig, node: &Node) -> Result<PathBuf, Failure> {
     let path = ansible.playbooks_dir.join(name);
     if !is_name || !path.is_file() {
         let message = format!(
-            "driver_info.ansible_deploy_playbook `{name}` is no file in {}",
+            "driver_info.ansible_deploy_playbook `{name}` is not a file in {}",
             ansible.playbooks_dir.display()
         );
         return Err(Failure::new("NO_PLAYBOOK", message));

@@ -168,7 +168,7 @@ fn result(job: &Job, result: Option<&TaskResult>) -> Result<StepResult, Failure>
         .filter(|json| json.len() <= STEP_ARGS_BYTES_MAX)
         .and_then(|json| serde_json::from_str(json).ok());
     let wrong = || {
-        let message = format!("the agent's result of {} is no JSON object that fits", job.step);
+        let message = format!("the agent's result of {} is not a valid JSON object", job.step);
         Failure::new("AGENT_PROTOCOL", message)
     };
     object.map(StepResult::Plugin).ok_or_else(wrong)

@@ -67,7 +67,7 @@ impl Reference {
         }
         if !repository.split('/').all(is_repository_part) {
             return Err(format!(
-                "`{repository}` is no repository: lower-case letters, digits, and `.`, `_`, `-` between them"
+                "`{repository}` is not a repository name: lower-case letters, digits, and `.`, `_`, `-` between them"
             ));
         }
         let tag = tag.unwrap_or(TAG_DEFAULT);

@@ -228,7 +228,7 @@ async fn the_failing_task_is_named() {
     wait_for("refusal of the playbook", LIMIT, async || {
         let error = error().await;
         let is_it =
-            error.contains("driver_info.ansible_deploy_playbook `../other.yaml` is no file in");
+            error.contains("driver_info.ansible_deploy_playbook `../other.yaml` is not a file in");
         if is_it { Ok(()) } else { Err(error) }
     })
     .await

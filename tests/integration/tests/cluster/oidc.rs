@@ -99,7 +99,7 @@ async fn what_the_provider_did_not_sign_for_us_and_for_now_is_refused() {
         (with("groups", json!(["strangers"])), "`ann` is in no group that has a role here"),
         (with("preferred_username", json!(null)), "no name in `preferred_username`"),
         (provider.forged(&good), "with a secret instead of the provider's key"),
-        (format!("{unsigned}."), "no JSON Web Token with a signature"),
+        (format!("{unsigned}."), "not a JSON Web Token with a verifiable signature"),
         (header(json!({"alg": "ES256", "kid": "other"})), "signed with key `other`, which"),
     ] {
         let (status, _, text) = answer(&cluster, &token).await;

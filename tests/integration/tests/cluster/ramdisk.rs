@@ -70,7 +70,11 @@ async fn what_a_ramdisk_cannot_use_is_refused_by_name() {
     };
     let cases = [
         (DeploymentSpec { boot_iso: String::new(), ..from_iso() }, "boot_iso", "is required"),
-        (DeploymentSpec { image, ..from_iso() }, "image", "not used by deploy_interface `ramdisk`"),
+        (
+            DeploymentSpec { image, ..from_iso() },
+            "image",
+            "nothing that deploy_interface `ramdisk` uses",
+        ),
         (
             DeploymentSpec { kernel: "ftp://k".into(), ..kernel() },
             "kernel",

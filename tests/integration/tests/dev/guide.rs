@@ -264,6 +264,8 @@ async fn the_operator_guide_can_be_followed() {
 #[tokio::test]
 async fn commands_in_sentences_exist() {
     let mut documents = pages_in("docs");
+    // Generated from the help itself.
+    documents.retain(|name| name != "docs/reference/cli.md");
     documents.push("README.md".to_owned());
     let mut complaints = String::new();
     for name in &documents {

@@ -68,7 +68,7 @@ impl Service {
         let tokens = Url::parse(&format!("{url}{version}/auth/tokens?nocatalog"));
         let tokens = tokens.ok().filter(|url| matches!(url.scheme(), "http" | "https"));
         let tokens = tokens.ok_or_else(|| {
-            format!("has auth_url `{}`, which is no http:// or https:// URL", config.auth_url)
+            format!("has auth_url `{}`, which is not an http:// or https:// URL", config.auth_url)
         })?;
         let mut http = Client::builder()
             .timeout(ANSWER_LIMIT)
