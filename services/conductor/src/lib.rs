@@ -280,12 +280,7 @@ impl Parts {
             }
             None => None,
         };
-        config
-            .nats
-            .as_ref()
-            .map(publish::login::options)
-            .transpose()
-            .map_err(StartError::Setting)?;
+        config.nats.as_ref().map(publish::login::check).transpose().map_err(StartError::Setting)?;
         let address = |field| move |source| StartError::Address { field, source };
         let key = config.signed_urls.as_ref().map(permit_key).transpose()?;
         Ok(Self {

@@ -12,15 +12,27 @@ use crate::config::NatsConfig;
 ///
 /// # Errors
 /// The field that is wrong, and why.
-pub(crate) fn options(config: &NatsConfig) -> Result<ConnectOptions, String> {
+pub(super) fn options(config: &NatsConfig) -> Result<ConnectOptions, String> {
+    let options = select(config)?;
+    let Some(path) = &config.credentials_file else { return Ok(options) };
+    options.credentials(&(secret("credentials_file", path)? + "\n")).map_err(|error| {
+        format!("nats.credentials_file {} cannot be read: {error}", path.display())
+    })
+}
+
+/// Checks the settings at the start. A credentials file with invalid contents stops only the publishing, until it is replaced.
+///
+/// # Errors
+/// The field that is wrong, and why.
+pub(crate) fn check(config: &NatsConfig) -> Result<(), String> {
+    select(config).map(drop)
+}
+
+/// The options for the one configured login, without the contents of a credentials file.
+fn select(config: &NatsConfig) -> Result<ConnectOptions, String> {
     let mut logins = Vec::new();
-    if let Some(path) = &config.credentials_file {
-        let options = ConnectOptions::with_credentials(
-            &secret("credentials_file", path).map(|text| text + "\n")?,
-        );
-        logins.push(options.map_err(|error| {
-            format!("nats.credentials_file {} cannot be read: {error}", path.display())
-        })?);
+    if config.credentials_file.is_some() {
+        logins.push(ConnectOptions::new());
     }
     match (&config.username, &config.password_file) {
         (Some(user), Some(path)) => logins.push(ConnectOptions::with_user_and_password(
