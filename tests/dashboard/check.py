@@ -96,7 +96,7 @@ def work(browser, fleet):
 
     page.goto("/")
     page.wait_for_selector("#map[data-shown]")
-    page.get_by_role("link", name="Node", exact=True).click()
+    page.locator("#list th[data-key=name] a").click()
     expect(page.locator("#list tbody tr").first).to_contain_text("zz-new")
     page.get_by_label("Select zz-new").check()
     page.get_by_role("link", name="Next").click()
