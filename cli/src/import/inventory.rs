@@ -45,7 +45,7 @@ pub(crate) struct Import {
     dry_run: bool,
 }
 
-/// What applies where the file is silent.
+/// Values for the fields that the file omits.
 #[derive(Debug, Default)]
 struct Defaults {
     driver: String,

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 /// Rows in which the header is looked for.
 const TITLE_ROWS_MAX: usize = 30;
 
-/// What a header may begin with to name the BMC.
+/// Header prefixes that refer to the BMC.
 const BMC: [&str; 9] = ["bmc", "ipmi", "idrac", "drac", "ilo", "redfish", "xcc", "imm", "oob"];
 
 /// The same for words that may also mean the host's own management network.

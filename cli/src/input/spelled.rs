@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 
 use super::{holds_text, typed};
 
-/// What kind of value is at each place.
+/// The expected type of each value in a document.
 pub(super) enum Shape {
     Number,
     Boolean,

@@ -121,7 +121,7 @@ pub(crate) struct Show {
     at_revision: Option<u64>,
 }
 
-/// How long `node show` waits for sensors.
+/// Timeout for reading sensors in `node show`.
 const HEALTH_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
 
 impl Show {

@@ -27,7 +27,7 @@ pub(crate) struct Fleet {
 struct Machine {
     /// Without scheme, path and default port.
     host: String,
-    /// Which of the BMC's machines; empty for its only one.
+    /// The system at the BMC; empty if it has only one.
     system: String,
 }
 
@@ -112,7 +112,7 @@ impl Fleet {
     /// Reserves the name, BMC and MAC addresses of a new node.
     ///
     /// # Errors
-    /// What another node has already.
+    /// Reserves the identifiers of a new node. The error names one that another node already uses.
     pub(crate) fn reserve(&mut self, new: &CreateNodeRequest) -> Result<(), String> {
         let addresses = new.port_addresses.iter().map(|address| format!("MAC address {address}"));
         let keys: Vec<_> = addresses.chain([format!("name {}", new.name)]).collect();
