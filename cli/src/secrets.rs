@@ -28,7 +28,8 @@ pub(crate) enum SecretsCommand {
 impl SecretsCommand {
     /// A new key.
     pub(crate) fn key() -> Result<(), Failure> {
-        let key = draw_key().ok_or_else(|| Failure::failed("the system gives no randomness"))?;
+        let key = draw_key()
+            .ok_or_else(|| Failure::failed("the system's random number generator failed"))?;
         print(&format!("{key}\n"))
     }
 

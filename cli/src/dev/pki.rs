@@ -55,8 +55,8 @@ impl Pki {
         let (secret_file, token_file) = (directory.join("token"), directory.join("tokens"));
         let secret_keys_file = directory.join("secret-keys");
         if !secret_keys_file.exists() {
-            let key =
-                draw_key().ok_or_else(|| Failure::failed("the system gives no randomness"))?;
+            let key = draw_key()
+                .ok_or_else(|| Failure::failed("the system's random number generator failed"))?;
             write(&secret_keys_file, &(key + "\n"), Kind::Secret, true)?;
         }
         let mut pki = Self {

@@ -42,7 +42,8 @@ impl Secrets {
         let authority = Authority::make(VALID_FOR)?;
         let keys = NewToken::issue(&identity(Role::Admin, "admin")?, None, random())
             .zip(bessemer_secrets::draw_key());
-        let (token, key) = keys.ok_or_else(|| Failure::failed("the system gives no randomness"))?;
+        let (token, key) =
+            keys.ok_or_else(|| Failure::failed("the system's random number generator failed"))?;
         Ok(Self {
             version: VERSION,
             hosts: vec![host],

@@ -181,7 +181,7 @@ fn may(who: &Who, what: &str, need: Option<Need>) -> Result<(), Refusal> {
         Who::Nobody => {
             return Err(Refusal::Unauthenticated {
                 what: what.to_owned(),
-                why: "the caller showed neither".to_owned(),
+                why: "the caller presented neither".to_owned(),
             });
         }
     };

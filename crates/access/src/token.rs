@@ -135,7 +135,7 @@ fn entry(line: &str) -> Result<([u8; 32], Entry), String> {
     let (name, role) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
     let role: Role = role.parse().map_err(|error| format!("{error}"))?;
     if !role.is_of_a_person() {
-        return Err(format!("`{role}` is the role of a service, which comes with a certificate"));
+        return Err(format!("`{role}` is a service role, which requires a certificate"));
     }
     let (mut project, mut expires_unix_seconds, mut hash) = (None, None, None);
     for word in words {
@@ -148,7 +148,7 @@ fn entry(line: &str) -> Result<([u8; 32], Entry), String> {
         } else if let Some(value) = word.strip_prefix("sha256:") {
             let mut digest = [0; 32];
             hex::decode_to_slice(value, &mut digest)
-                .map_err(|_| "what follows `sha256:` is not 64 hexadecimal digits".to_owned())?;
+                .map_err(|_| "the value after `sha256:` is not 64 hexadecimal digits".to_owned())?;
             hash = Some(digest);
         } else {
             // Not repeated: it may be a token, put here by mistake.

@@ -210,7 +210,7 @@ pub fn check_link(link: &JsonMap) -> Result<(), Invalid> {
             _ => false,
         });
         if !is_known {
-            let reason = "is no value that is known there";
+            let reason = "is not a valid value for this key";
             return Err(Invalid::new(&format!("{field}.{key}"), &value.to_string(), reason));
         }
     }
@@ -222,7 +222,7 @@ pub fn check_link(link: &JsonMap) -> Result<(), Invalid> {
         return Ok(());
     }
     let given: Vec<_> = link.keys().map(String::as_str).collect();
-    let reason = "does not say where the port is plugged in: port_id with switch_id, with hostname, or with both vtep switches, or \
+    let reason = "does not identify a switch port; give port_id with switch_id, with hostname, or with both vtep switches, or \
                   network_type `unmanaged`";
     Err(Invalid::new(field, &given.join(", "), reason))
 }

@@ -101,15 +101,16 @@ pub enum Rejection {
         verb: String,
     },
     /// The same command id was used for something else.
-    #[error("command id {command_id} was already used for a different request; draw a new one")]
+    #[error(
+        "command id {command_id} was already used for a different request; generate a new command id"
+    )]
     CommandIdReused {
         /// The id.
         command_id: CommandId,
     },
     /// A repeat came so late that the first outcome, if there was one, is forgotten.
     #[error(
-        "command {command_id} was repeated too late to tell whether it has happened; look whether it has, and if not, \
-         ask again with a new command id"
+        "command {command_id} was repeated too late: its outcome is no longer known; check whether it took effect, and if not, retry with a new command id"
     )]
     OutcomeForgotten {
         /// The id.
@@ -162,7 +163,7 @@ pub enum Rejection {
         owner: String,
     },
     /// The conductor that held the node before has not let go of it.
-    #[error("conductor {conductor} must wait until {holder} has let go of the node")]
+    #[error("conductor {conductor} must wait until {holder} has released the node")]
     StillClaimed {
         /// Who asked.
         conductor: ConductorId,
@@ -203,7 +204,7 @@ pub enum Rejection {
     },
     /// Whether the node is well is not waited for: not yet, no more, or never.
     #[error(
-        "node {node} is `{stage}` in rollout {rollout}: whether it is well can be reported while it is `checking`"
+        "node {node} is `{stage}` in rollout {rollout}: its health can be reported only while it is `checking`"
     )]
     NotChecking {
         /// Name or id of the node.
@@ -214,7 +215,9 @@ pub enum Rejection {
         stage: String,
     },
     /// Another agent holds the node's token.
-    #[error("node {node} already has an agent since its last boot, and the token given is not its")]
+    #[error(
+        "node {node} already has an agent since its last boot, and the given token is not that agent's"
+    )]
     AgentAlreadyBound {
         /// Name or id of the node.
         node: String,

@@ -123,8 +123,7 @@ impl Formation {
                 Verdict::Lost => {
                     let id = self.route.member_id;
                     return self.seat.refuse(format!(
-                        "member {id} is a voter of the cluster, but its data directory is empty: what it had promised \
-                         is forgotten. Remove it (`bessemer cluster remove {id}`) and add it again, with an empty directory"
+                        "member {id} is a voter of the cluster, but its data directory is empty: it has lost its vote and its log. Remove it (`bessemer cluster remove {id}`) and add it again, with an empty directory"
                     ));
                 }
                 Verdict::Wait(what) => self.seat.waits_for(what),

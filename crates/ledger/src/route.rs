@@ -115,7 +115,7 @@ impl Route {
 pub(crate) fn judge(status: &Status) -> Failure {
     match status.code() {
         Code::InvalidArgument => Failure::Stopped(format!(
-            "the leader cannot read what this member sends: {}",
+            "the leader cannot decode this member's request: {}",
             status.message()
         )),
         _ => Failure::Again,

@@ -73,7 +73,7 @@ impl KeyRing {
         let keys = parse(&text).map_err(invalid)?.into();
         if std::fs::metadata(path).is_ok_and(|file| file.permissions().mode() & OTHERS != 0) {
             let file = path.display();
-            tracing::warn!(%file, "every user of this host may use the keys; `chmod o= FILE` ends that");
+            tracing::warn!(%file, "every user of this host may use the keys; restrict the file with `chmod o= FILE`");
         }
         let held = Mutex::new(Held { text, looked_at: Instant::now(), keys });
         Ok(Self(Arc::new(File { path: path.to_owned(), held })))
@@ -115,13 +115,13 @@ impl Held {
                 match parse(&text) {
                     Ok(keys) => self.keys = keys.into(),
                     Err(reason) => tracing::error!(
-                        %file, reason, "the keys cannot be used; those before are kept"
+                        %file, reason, "the keys cannot be used; keeping the previous ones"
                     ),
                 }
                 self.text = text;
             }
             Err(error) => {
-                tracing::error!(%file, %error, "the keys cannot be read; those before are kept");
+                tracing::error!(%file, %error, "the keys cannot be read; keeping the previous ones");
             }
         }
     }

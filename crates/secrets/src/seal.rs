@@ -36,9 +36,7 @@ pub enum NotOpened {
         key: String,
     },
     /// It was changed, or sealed for another place.
-    #[error(
-        "{place} is not what was sealed for it: it was changed, or copied from another node or key"
-    )]
+    #[error("{place} cannot be unsealed: it was changed, or copied from another node or key")]
     Wrong {
         /// Which secret.
         place: String,
@@ -154,7 +152,7 @@ impl KeyRing {
                 }
             };
             *value = self.seal_one(&place, &plain).ok_or_else(|| {
-                let reason = "cannot be sealed: the system gives no randomness";
+                let reason = "cannot be sealed: the system's random number generator failed";
                 Invalid::new(&field_of(&path), mask::MASK, reason)
             })?;
             return Ok(());

@@ -126,7 +126,7 @@ fn number_from_proto(field: &str, number: f64) -> Result<serde_json::Number, Inv
         return Ok((number as i64).into());
     }
     serde_json::Number::from_f64(number)
-        .ok_or_else(|| Invalid::new(field, &number.to_string(), "is not a number that JSON knows"))
+        .ok_or_else(|| Invalid::new(field, &number.to_string(), "is not a finite number"))
 }
 
 #[cfg(test)]

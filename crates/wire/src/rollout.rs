@@ -55,7 +55,7 @@ pub fn health_check_in_words(check: &v1::HealthCheck) -> String {
     let passed = match &check.kind {
         Some(Kind::Url(url)) => format!("{url} answers"),
         Some(Kind::Command(name)) => format!("health command `{name}` succeeds"),
-        Some(Kind::CallBack(CallBack {})) => "somebody reports that it is well".to_owned(),
+        Some(Kind::CallBack(CallBack {})) => "it is reported healthy".to_owned(),
         None => "it passes a check that this version does not know".to_owned(),
     };
     format!("{passed}, within {} s of `active`", check.limit_seconds)

@@ -129,7 +129,7 @@ fn name_from_proto(step: &v1::RequestedStep) -> Result<String, Invalid> {
         return Ok(step.step.clone());
     }
     let reason = format!(
-        "has no step `{}` that can be asked for; beside those of `{INTERFACE}` there are: {}",
+        "has no step `{}` that can be requested; available besides those of `{INTERFACE}`: {}",
         step.step,
         [FirmwareStep::NAMES, FirmwareStep::LATER_NAMES].concat().join(", ")
     );

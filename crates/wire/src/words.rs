@@ -50,17 +50,17 @@ pub fn describe(kind: &str, data: &Value) -> String {
         "node.maintenance_set" => format!("maintenance: {}", text("reason")),
         "node.maintenance_cleared" => "maintenance ended".to_owned(),
         "node.power_requested" => match data.get("boot_device").and_then(Value::as_str) {
-            Some(device) => format!("power {} into {device} asked for", text("target")),
-            None => format!("power {} asked for", text("target")),
+            Some(device) => format!("power {} into {device} requested", text("target")),
+            None => format!("power {} requested", text("target")),
         },
         "node.power_begun" => "sending the power request".to_owned(),
         "node.power_changed" => format!("power is {}{}", text("state"), cause(data)),
         "node.power_failed" => format!("power was not changed: {}", text("message")),
-        "node.management_requested" => format!("{} asked for", managed(data)),
+        "node.management_requested" => format!("{} requested", managed(data)),
         "node.management_changed" => managed(data),
         "node.management_failed" => text("message"),
         "node.deployment_requested" => requested(data),
-        "node.rescue_requested" => "rescue asked for".to_owned(),
+        "node.rescue_requested" => "rescue requested".to_owned(),
         "node.deployment_cleared" => "deployment removed".to_owned(),
         "node.plan_started" => {
             let kind = data.pointer("/plan/kind").and_then(Value::as_str).unwrap_or("?");
@@ -82,7 +82,7 @@ pub fn describe(kind: &str, data: &Value) -> String {
         "node.agent_reset" => "rebooting; the previous agent is no longer trusted".to_owned(),
         "node.installer_reported" => match text("status").as_str() {
             "fetched" => "installer has its kickstart".to_owned(),
-            status => format!("installer says `{status}`: {}", text("message")),
+            status => format!("installer reports `{status}`: {}", text("message")),
         },
         "node.identity_recorded" => "the BMC reported the machine's identity".to_owned(),
         "node.model_recorded" => "the BMC reported the machine's model".to_owned(),
@@ -147,8 +147,8 @@ fn requested(data: &Value) -> String {
         |field: &str| data.pointer(&format!("/deployment/spec/{field}")).and_then(Value::as_str);
     let sources = ["image/source", "boot_iso", "installation/source/url"];
     match sources.into_iter().find_map(spec) {
-        Some(source) => format!("deployment of {source} asked for"),
-        None => format!("deployment by {} asked for", spec("deploy_interface").unwrap_or("?")),
+        Some(source) => format!("deployment of {source} requested"),
+        None => format!("deployment by {} requested", spec("deploy_interface").unwrap_or("?")),
     }
 }
 
@@ -267,12 +267,12 @@ mod tests {
             (
                 "node.deployment_requested",
                 json!({"deployment": {"spec": {"boot_iso": "http://a/b.iso", "image": null}}}),
-                "deployment of http://a/b.iso asked for",
+                "deployment of http://a/b.iso requested",
             ),
             (
                 "node.deployment_requested",
                 json!({"deployment": {"spec": {"deploy_interface": "custom-agent"}}}),
-                "deployment by custom-agent asked for",
+                "deployment by custom-agent requested",
             ),
             (
                 "node.step_started",
@@ -319,7 +319,7 @@ mod tests {
         let blinking = json!({"change": {"type": "indicator", "data": "blinking"}});
         assert_eq!(
             describe("node.management_requested", &blinking),
-            "indicator blinking asked for"
+            "indicator blinking requested"
         );
         let detached = json!({"change": {"type": "virtual_media", "data": null}});
         assert_eq!(describe("node.management_changed", &detached), "no virtual CD");

@@ -43,15 +43,16 @@ pub(crate) async fn admit(
     command.arg(&hash).stdin(Stdio::null()).stdout(output).kill_on_drop(true);
     let mut process = command.spawn().map_err(|error| match error.kind() {
         ErrorKind::NotFound => {
-            failed("is not in this ramdisk: it cannot let anybody log in".to_owned())
+            failed("is not in this ramdisk: rescue logins are not possible".to_owned())
         }
         _ => failed(format!("cannot be run: {error}")),
     })?;
     let ended = stop.run_until_cancelled(timeout(LIMIT, process.wait())).await;
     match ended.ok_or(TaskError::Cancelled)? {
-        Ok(Ok(status)) if status.success() => message(&printed)
-            .map_err(|error| failed(format!("printed what cannot be read: {error}"))),
-        Ok(Ok(status)) => Err(failed(format!("ended with {status}; its words are in the log"))),
+        Ok(Ok(status)) if status.success() => {
+            message(&printed).map_err(|error| failed(format!("printed unreadable output: {error}")))
+        }
+        Ok(Ok(status)) => Err(failed(format!("ended with {status}; its output is in the log"))),
         Ok(Err(error)) => Err(failed(format!("cannot be waited for: {error}"))),
         Err(_) => Err(failed(format!("was killed after {} s", LIMIT.as_secs()))),
     }

@@ -179,8 +179,9 @@ pub(crate) fn monitor(context: &Arc<Context>, refused: &Refused) -> Monitor {
         }),
         ready: Box::new(move || {
             let held = told.has_lease();
-            held.then_some(())
-                .ok_or_else(|| "holds no lease: the cluster's leader does not hear it".to_owned())
+            held.then_some(()).ok_or_else(|| {
+                "holds no lease: its heartbeats do not reach the cluster's leader".to_owned()
+            })
         }),
     }
 }

@@ -46,7 +46,7 @@ pub(crate) async fn set(
     }
     let is_late = || Timestamp::from(SystemTime::now()) >= until;
     let mut pause = RETRY_PAUSE;
-    let mut trouble = "no conductor could see to it in time".to_owned();
+    let mut trouble = "no conductor handled it in time".to_owned();
     let mut is_due = is_left_running || !is_late() || was_begun(context, node, epoch, target).await;
     while is_due {
         let error = match change_power(context, node, epoch, target, boot_device).await {
@@ -92,13 +92,13 @@ pub(crate) async fn inject_nmi(
         context.propose(begin).await.map_err(|rejection| given_up(&rejection.to_string()))?;
     }
     if is_late() {
-        return Err(given_up("no conductor could see to it in time"));
+        return Err(given_up("no conductor handled it in time"));
     }
     let sent = change_power(context, node, epoch, PowerTarget::Nmi, None).await;
     sent.map_err(|error| {
         // Only its answer may have been lost.
         let doubt =
-            if error.is_retryable() { "; the machine may have got it all the same" } else { "" };
+            if error.is_retryable() { "; the machine may still have received it" } else { "" };
         given_up(&format!("{}{doubt}", chain(&error)))
     })
 }

@@ -90,7 +90,7 @@ impl Watch {
         let seen = power_of(context, &node).await;
         context.metrics.power_look(seen.is_ok());
         if let Err(error) = &seen {
-            tracing::info!(node.id = %id, error, "power not seen");
+            tracing::info!(node.id = %id, error, "cannot read the power state");
         }
         let is_news = self.rounds().note(&node, &seen);
         if !is_news {
@@ -107,7 +107,7 @@ impl Watch {
         };
         // The next round sees what is so by then.
         if let Err(rejection) = context.propose(body).await {
-            tracing::info!(node.id = %id, %rejection, "what was seen of its power is old");
+            tracing::info!(node.id = %id, %rejection, "the power reading is stale");
         }
     }
 }

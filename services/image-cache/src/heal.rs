@@ -97,7 +97,9 @@ enum HealError {
     Source(#[from] PrepareError),
     #[error("the pack cannot be repaired: {0}")]
     Pack(#[from] io::Error),
-    #[error("chunk {index} of the source, encoded again, is not what it was: it or zstd changed")]
+    #[error(
+        "chunk {index} of the source, encoded again, differs from the original: the source or zstd changed"
+    )]
     Different { index: u64 },
     #[error("its source takes a pull secret, which only the next request for it brings")]
     PullSecret,

@@ -92,7 +92,7 @@ impl Replicas {
             answer.unwrap_or_else(|_| Err(Status::unavailable("no answer"))).unwrap_or_else(
                 |status| {
                     let (peer, error) = (&peer.url, status.message());
-                    tracing::warn!(peer, error, "peer not asked for an image");
+                    tracing::warn!(peer, error, "cannot query a peer for an image");
                     None
                 },
             )
@@ -200,7 +200,7 @@ impl Peer {
                 .urls
                 .into_iter()
                 .next()
-                .ok_or_else(|| Status::aborted("it serves it nowhere"));
+                .ok_or_else(|| Status::aborted("it reports no URL for the image"));
         }
         Err(Status::aborted("it ended its answer without an image"))
     }

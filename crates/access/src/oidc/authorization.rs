@@ -47,7 +47,7 @@ impl Provider {
         let issuer = self.issuer.url();
         let discovered = self.discovered().await?;
         let page = discovered.authorization_endpoint.as_ref().and_then(|url| Url::parse(url).ok());
-        let mut url = page.ok_or_else(|| format!("{issuer} has no page where people sign in"))?;
+        let mut url = page.ok_or_else(|| format!("{issuer} has no authorization_endpoint"))?;
         let (state, verifier) = (secret()?, secret()?);
         let challenge = BASE64.encode(Sha256::digest(&verifier));
         url.query_pairs_mut().extend_pairs([
@@ -75,7 +75,7 @@ impl Provider {
         let issuer = self.issuer.url();
         let discovered = self.discovered().await?;
         let url = discovered.token_endpoint.as_ref();
-        let url = url.ok_or_else(|| format!("{issuer} gives no tokens for codes"))?;
+        let url = url.ok_or_else(|| format!("{issuer} has no token_endpoint"))?;
         let form = [
             ("grant_type", "authorization_code"),
             ("code", code),
@@ -122,6 +122,6 @@ fn secret() -> Result<String, String> {
     let mut bytes = [0; 32];
     SystemRandom::new()
         .fill(&mut bytes)
-        .map_err(|_| "this computer has no random numbers now".to_owned())?;
+        .map_err(|_| "the system's random number generator failed".to_owned())?;
     Ok(BASE64.encode(bytes))
 }

@@ -32,10 +32,11 @@ impl Claims {
         for (group, role) in &config.roles {
             let role: Role = role
                 .parse()
-                .map_err(|error| invalid(group, format!("has no role that there is: {error}")))?;
+                .map_err(|error| invalid(group, format!("has an unknown role: {error}")))?;
             if !role.is_of_a_person() {
-                let reason =
-                    format!("has the role {role} of a service, which comes with a certificate");
+                let reason = format!(
+                    "has the service role {role}, which requires a certificate; use a user role"
+                );
                 return Err(invalid(group, reason));
             }
             roles.insert(group.clone(), role);

@@ -49,7 +49,7 @@ impl Issuer {
         let is_near = url.scheme() == "http" && is_loopback(&url);
         if !is_secure && !is_near {
             return Err(wrong(
-                "does not begin with https://: others could give out keys in its name",
+                "does not begin with https://: without TLS its signing keys could be forged",
             ));
         }
         let mut http = Client::builder().timeout(ANSWER_LIMIT).https_only(is_secure).no_proxy();
@@ -72,7 +72,7 @@ impl Issuer {
             let authorities = Certificate::from_pem_bundle(&pem).map_err(|error| failed(&error))?;
             http = http.tls_certs_only(authorities);
         }
-        let http = http.build().map_err(|error| wrong(&format!("cannot be asked: {error}")))?;
+        let http = http.build().map_err(|error| wrong(&format!("cannot be reached: {error}")))?;
         Ok(Self { http, url: issuer.to_owned() })
     }
 
@@ -84,7 +84,7 @@ impl Issuer {
         let url = format!("{}/.well-known/openid-configuration", self.url.trim_end_matches('/'));
         let discovered: Discovered = read(self.http.get(&url)).await?;
         if discovered.issuer != self.url {
-            return Err(format!("{url} is that of another issuer, `{}`", discovered.issuer));
+            return Err(format!("{url} belongs to another issuer, `{}`", discovered.issuer));
         }
         Ok(discovered)
     }
@@ -120,7 +120,7 @@ async fn body<T: DeserializeOwned>(answer: Response) -> Result<T, String> {
     let (url, status) = (answer.url().clone(), answer.status());
     let body = answer.bytes().await.map_err(|error| told(&error))?;
     serde_json::from_slice(&body)
-        .map_err(|error| format!("{url} has an answer of another kind ({status}): {error}"))
+        .map_err(|error| format!("{url} returned an unexpected response ({status}): {error}"))
 }
 
 /// An error with what it came from, which it does not tell itself.

@@ -77,7 +77,7 @@ impl Keys {
             Some(id) => {
                 format!("the token is signed with key `{id}`, which {issuer} does not have")
             }
-            None => format!("the token does not say with which of {issuer}'s keys it is signed"),
+            None => format!("the token has no `kid` to select one of {issuer}'s keys"),
         })
     }
 

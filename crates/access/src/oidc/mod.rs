@@ -170,10 +170,13 @@ impl Provider {
     fn why(&self, error: &Error) -> String {
         match error.kind() {
             ErrorKind::ExpiredSignature => "the token has expired".to_owned(),
-            ErrorKind::ImmatureSignature => "the token does not hold yet".to_owned(),
+            ErrorKind::ImmatureSignature => "the token is not valid yet".to_owned(),
             ErrorKind::InvalidIssuer => format!("the token is not from {}", self.issuer.url()),
             ErrorKind::InvalidAudience => {
-                format!("the token is for others: its `aud` does not hold `{}`", self.audience)
+                format!(
+                    "the token is for another audience: its `aud` does not contain `{}`",
+                    self.audience
+                )
             }
             ErrorKind::InvalidSignature => {
                 "the token's signature was not made with the provider's key".to_owned()

@@ -15,7 +15,8 @@ pub(super) fn decide(state: &State, edit: &Edit<ChassisSpec>) -> Decision {
         Edit::Update { spec, .. } => Event::ChassisUpdated { spec: spec.clone() },
         Edit::Delete { id } => {
             if let Some(node) = state.nodes().find(|node| node.spec.chassis == Some(*id)) {
-                let reason = format!("has node {}; take that out of it first", node.label());
+                let reason =
+                    format!("has node {}; remove the node from the chassis first", node.label());
                 return Err(Invalid::new("chassis", &id.to_string(), reason).into());
             }
             Event::ChassisDeleted {}

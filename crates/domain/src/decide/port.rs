@@ -51,7 +51,7 @@ fn check_group(state: &State, id: PortId, spec: &PortSpec) -> Result<(), Rejecti
     let Some(group) = spec.portgroup else { return Ok(()) };
     let found = state.portgroups.get(group).filter(|found| found.spec.node == spec.node);
     let Some(found) = found else {
-        let reason = "is no port group of the port's node";
+        let reason = "is not a port group of the port's node";
         return Err(Invalid::new("spec.portgroup_id", &group.to_string(), reason).into());
     };
     let other = members(state, spec.node, group).find(|port| port.id != id);

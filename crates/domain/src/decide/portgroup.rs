@@ -48,6 +48,6 @@ fn moved_ports(state: &State, id: PortgroupId, to: &PortgroupSpec) -> Decision {
 fn check_empty(state: &State, id: PortgroupId) -> Result<(), Rejection> {
     let node = state.portgroups.existing(id)?.spec.node;
     let Some(port) = members(state, node, id).next() else { return Ok(()) };
-    let reason = format!("has port {}; take that out of it first", port.spec.address);
+    let reason = format!("has port {}; remove the port from the group first", port.spec.address);
     Err(Invalid::new("portgroup", &id.to_string(), reason).into())
 }

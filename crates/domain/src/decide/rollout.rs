@@ -36,7 +36,7 @@ pub(super) fn create(
     let plan = plan(state, spec, nodes, image_bytes)?;
     if plan.nodes.is_empty() {
         let first = plan.skipped.first().map_or("none was named", |skipped| &skipped.reason);
-        let reason = format!("hold none that can take part: {first}");
+        let reason = format!("include no eligible node: {first}");
         return Err(Invalid::new("nodes", &nodes.len().to_string(), reason).into());
     }
     let (spec, plan) = (Box::new(spec.clone()), Box::new(plan));

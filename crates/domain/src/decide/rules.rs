@@ -50,7 +50,12 @@ fn check_together(state: &State, id: NodeId, spec: &NodeSpec) -> Result<(), Reje
         return Err(Invalid::new("spec.traits", &count.to_string(), reason).into());
     }
     if let Some(chassis) = spec.chassis.filter(|chassis| state.chassis.get(*chassis).is_none()) {
-        return Err(Invalid::new("spec.chassis_id", &chassis.to_string(), "is no chassis").into());
+        return Err(Invalid::new(
+            "spec.chassis_id",
+            &chassis.to_string(),
+            "is not an existing chassis",
+        )
+        .into());
     }
     check_parents(state, id, spec.parent_node)
 }
@@ -64,13 +69,15 @@ fn check_parents(state: &State, id: NodeId, parent: Option<NodeId>) -> Result<()
     for _ in 0..DEPTH_MAX {
         let Some(parent) = above else { return Ok(()) };
         if parent == id {
-            return refuse(parent, "would make the node a part of itself");
+            return refuse(parent, "would make the node its own ancestor");
         }
-        let Some(node) = state.node(parent) else { return refuse(parent, "is no node") };
+        let Some(node) = state.node(parent) else {
+            return refuse(parent, "is not an existing node");
+        };
         above = node.spec.parent_node;
     }
     match above {
         None => Ok(()),
-        Some(parent) => refuse(parent, "is above too many others"),
+        Some(parent) => refuse(parent, "makes the chain of parent nodes too long"),
     }
 }

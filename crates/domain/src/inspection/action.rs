@@ -64,7 +64,7 @@ impl FromStr for ActionOperation {
         let known = Self::ALL.iter().find(|(name, _)| *name == text);
         known.map(|(_, operation)| *operation).ok_or_else(|| {
             let names = Self::ALL.map(|(name, _)| name).join(", ");
-            Invalid::new("op", text, format!("is none of: {names}"))
+            Invalid::new("op", text, format!("is not one of: {names}"))
         })
     }
 }
@@ -74,7 +74,7 @@ impl Action {
     pub(super) fn check(&self) -> Result<(), Invalid> {
         let has_field = matches!(self.op, ActionOperation::Set | ActionOperation::Unset);
         if !has_field && !self.field.is_empty() {
-            let reason = format!("is nothing that op `{}` looks at", self.op.as_str());
+            let reason = format!("is not used by op `{}`", self.op.as_str());
             return Err(Invalid::new("field", &self.field, reason));
         }
         let has_value = self.op != ActionOperation::Unset;
@@ -128,7 +128,7 @@ impl Action {
         }
         let Some((_, change)) = TEXTS.iter().find(|(name, _)| *name == self.field) else {
             let reason =
-                "is none of: properties.KEY, extra.KEY, resource_class, description, shard";
+                "is not one of: properties.KEY, extra.KEY, resource_class, description, shard";
             return Err(Invalid::new("field", &self.field, reason));
         };
         match value {

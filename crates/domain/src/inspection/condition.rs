@@ -116,7 +116,11 @@ impl FromStr for Operator {
         let known = Self::ALL.iter().find(|(name, _)| *name == text);
         known.map(|(_, operator)| *operator).ok_or_else(|| {
             let names = Self::ALL.map(|(name, _)| name).join(", ");
-            Invalid::new("op", text, format!("is none of: {names}, nor one of them behind `!`"))
+            Invalid::new(
+                "op",
+                text,
+                format!("is not one of: {names}; a leading `!` negates an operator"),
+            )
         })
     }
 }
@@ -124,7 +128,7 @@ impl FromStr for Operator {
 impl Condition {
     pub(super) fn check(&self) -> Result<(), Invalid> {
         if !is_path(&self.field) {
-            let reason = "is no path such as inventory.memory_bytes or node.properties.rack";
+            let reason = "is not a path such as inventory.memory_bytes or node.properties.rack";
             return Err(Invalid::new("field", &self.field, reason));
         }
         let refuse = |reason: String| Err(Invalid::new("value", &self.value.to_string(), reason));
@@ -133,15 +137,15 @@ impl Condition {
                 refuse(format!("is required with op `{}`", op.as_str()))
             }
             (op, value) if !op.takes_value() && !value.is_null() => {
-                refuse(format!("is nothing that op `{}` looks at", op.as_str()))
+                refuse(format!("is not used by op `{}`", op.as_str()))
             }
-            (Operator::OneOf, value) if !value.is_array() => refuse("is no list".to_owned()),
+            (Operator::OneOf, value) if !value.is_array() => refuse("is not a list".to_owned()),
             (Operator::Contains | Operator::Matches, value) => match pattern(self.op, value) {
                 Ok(_) => Ok(()),
                 Err(reason) => refuse(reason),
             },
             (Operator::InNet, value) if network(value).is_none() => {
-                refuse("is no network such as 10.0.7.0/24".to_owned())
+                refuse("is not a network such as 10.0.7.0/24".to_owned())
             }
             _ => Ok(()),
         }
@@ -209,10 +213,10 @@ fn order(one: &Value, other: &Value) -> Option<Ordering> {
 }
 
 pub(super) fn pattern(op: Operator, value: &Value) -> Result<Regex, String> {
-    let given = value.as_str().ok_or("is no text")?;
+    let given = value.as_str().ok_or("is not a string")?;
     let whole = if op == Operator::Matches { format!("^(?:{given})$") } else { given.to_owned() };
     let pattern = RegexBuilder::new(&whole).size_limit(PATTERN_BYTES_MAX).build();
-    pattern.map_err(|error| format!("is no regular expression: {error}"))
+    pattern.map_err(|error| format!("is not a valid regular expression: {error}"))
 }
 
 /// An address and how many of its bits count.

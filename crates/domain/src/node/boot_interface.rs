@@ -71,7 +71,7 @@ impl BootInterface {
             return Ok(());
         }
         let reason = format!(
-            "cannot be had with hardware type `{driver}`, only: {}",
+            "is not supported by hardware type `{driver}`; available: {}",
             choice::names(supported, Self::as_str)
         );
         Err(Invalid::new("boot_interface", self.as_str(), reason))

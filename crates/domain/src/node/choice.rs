@@ -15,7 +15,7 @@ pub(super) fn named<T: Copy>(
     all.iter()
         .copied()
         .find(|it| name(*it) == text)
-        .ok_or_else(|| Invalid::new(field, text, format!("is none of: {}", names(all, name))))
+        .ok_or_else(|| Invalid::new(field, text, format!("is not one of: {}", names(all, name))))
 }
 
 /// Their names, for a person.

@@ -108,7 +108,7 @@ impl BootcOptions {
         match self.authorized_keys.lines().find(|line| !is_key(line)) {
             None => Ok(()),
             Some(line) => {
-                let reason = "is no line of authorized_keys: the key's type and the key";
+                let reason = "is not a valid authorized_keys line: the key's type and the key";
                 Err(Invalid::new(field, line, reason))
             }
         }

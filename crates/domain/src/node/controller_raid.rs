@@ -129,7 +129,7 @@ impl VolumeRequest {
         volume.controller.take_if(|controller| controller == ANY_CONTROLLER);
         if !LEVELS.contains(&volume.raid_level.as_str()) {
             return Err(format!(
-                "raid_level `{}` is none of {}",
+                "raid_level `{}` is not one of {}",
                 volume.raid_level,
                 LEVELS.join(", ")
             ));

@@ -167,7 +167,11 @@ impl FromStr for ImageDownloadSource {
             "local" => Ok(Self::Local),
             "http" => Ok(Self::Http),
             "swift" => Ok(Self::Swift),
-            _ => Err(Invalid::new("image_download_source", text, "is none of: local, http, swift")),
+            _ => Err(Invalid::new(
+                "image_download_source",
+                text,
+                "is not one of: local, http, swift",
+            )),
         }
     }
 }
@@ -266,7 +270,7 @@ impl FromStr for HashAlgorithm {
         [Self::Md5, Self::Sha256, Self::Sha512]
             .into_iter()
             .find(|algorithm| algorithm.as_str().eq_ignore_ascii_case(text))
-            .ok_or_else(|| Invalid::new("os_hash_algo", text, "is none of: md5, sha256, sha512"))
+            .ok_or_else(|| Invalid::new("os_hash_algo", text, "is not one of: md5, sha256, sha512"))
     }
 }
 

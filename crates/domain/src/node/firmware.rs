@@ -185,7 +185,7 @@ fn bios_settings(step: &RequestedStep) -> Result<JsonMap, Invalid> {
             Err(Invalid::new(&format!("args.settings[{place}].{field}"), value, reason))
         };
         if name.is_empty() || name.len() > NAME_CHARACTERS_MAX {
-            return refuse("name", &name, "is no name of a BIOS setting");
+            return refuse("name", &name, "is not a valid BIOS setting name");
         }
         if name.to_ascii_lowercase().contains("password") {
             return refuse("name", &name, "is a secret, and steps are kept in history for ever");
@@ -211,13 +211,17 @@ fn images(step: &RequestedStep) -> Result<Vec<FirmwareImage>, Invalid> {
             Err(Invalid::new(&format!("args.settings[{place}].{field}"), value, reason))
         };
         if image.component.is_empty() || image.component.len() > NAME_CHARACTERS_MAX {
-            return refuse("component", &image.component, "is no name of a component");
+            return refuse("component", &image.component, "is not a valid component name");
         }
         let after_scheme = ["http://", "https://"].iter().find_map(|it| image.url.strip_prefix(it));
         match after_scheme {
             None => return refuse("url", &image.url, "does not begin with http:// or https://"),
             Some(rest) if rest.split('/').next().is_some_and(|host| host.contains('@')) => {
-                return refuse("url", "******", "has a password in it, and history is for ever");
+                return refuse(
+                    "url",
+                    "******",
+                    "contains a password, which would be kept in history",
+                );
             }
             Some(_) => {}
         }
@@ -269,11 +273,11 @@ mod tests {
             (("bios.apply_configuration", json!({"settings": []})), "args.settings", "are none"),
             (("bios.factory_reset", json!({"a": 1})), "args", "unknown field `a`"),
             (("management.set_secure_boot", json!({"enabled": "x"})), "args", "a boolean"),
-            (bios(json!({"name": "", "value": 1})), "args.settings[0].name", "is no name"),
+            (bios(json!({"name": "", "value": 1})), "args.settings[0].name", "is not a valid"),
             (bios(json!({"name": "A", "value": []})), "args.settings[0].value", "is neither"),
             (bios(json!({"name": "SysPassword", "value": "x"})), "args.settings[0].name", "secret"),
             (image("ftp://a/b"), "args.settings[0].url", "does not begin with"),
-            (image("http://me:hunter2@a/b"), "args.settings[0].url", "has a password"),
+            (image("http://me:hunter2@a/b"), "args.settings[0].url", "contains a password"),
         ];
         for ((step, args), field, reason) in cases {
             let refused = read(step, args).unwrap_err();

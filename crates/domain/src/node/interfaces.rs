@@ -114,7 +114,7 @@ impl NodeSpec {
     pub(crate) fn check_interfaces(&self) -> Result<(), Invalid> {
         let refuse = |kind: &str, name: &str, known: &[&str]| {
             let reason = format!(
-                "is not available with hardware type `{}`; there are: {}",
+                "is not available with hardware type `{}`; available: {}",
                 self.driver,
                 known.join(", ")
             );

@@ -160,7 +160,7 @@ impl RaidConfig {
         let text = given.to_string();
         let wrong = |reason: String| Invalid::new("target_raid_config", &text, reason);
         let config: Self = serde_json::from_value(given)
-            .map_err(|error| wrong(format!("is no RAID configuration: {error}")))?;
+            .map_err(|error| wrong(format!("is not a valid RAID configuration: {error}")))?;
         config.check().map_err(wrong)?;
         Ok(Some(config))
     }
@@ -192,7 +192,7 @@ impl RaidConfig {
             }
         }
         let config: Self = serde_json::from_value(document.into())
-            .map_err(|error| format!("is no software RAID configuration: {error}"))?;
+            .map_err(|error| format!("is not a valid software RAID configuration: {error}"))?;
         config.check().map(|()| config)
     }
 
@@ -206,7 +206,7 @@ impl RaidConfig {
 
     fn check(&self) -> Result<(), String> {
         if !(1..=ARRAYS_MAX).contains(&self.logical_disks.len()) {
-            return Err(format!("has none or more than {ARRAYS_MAX} logical_disks"));
+            return Err(format!("needs 1 to {ARRAYS_MAX} logical_disks"));
         }
         let mut named = BTreeMap::new();
         for (place, disk) in self.logical_disks.iter().enumerate() {
@@ -235,7 +235,7 @@ impl RaidConfig {
                 && sharing().count() == 1
             {
                 return Err(format!(
-                    "has a size_gb in logical_disks[{place}]; raid_level 0 takes all that its disks have, so say MAX"
+                    "has a size_gb in logical_disks[{place}]; raid_level 0 uses its disks entirely, so set it to MAX"
                 ));
             }
             let overlaps =
@@ -281,7 +281,7 @@ mod tests {
             disk
         };
         let cases = [
-            (json!({"logical_disks": []}), "none or more than 16"),
+            (json!({"logical_disks": []}), "needs 1 to 16"),
             (json!({"disks": []}), "unknown field `disks`"),
             (json!({"logical_disks": [disk(json!({"raid_level": "7"}))]}), "unknown variant `7`"),
             (
@@ -289,7 +289,10 @@ mod tests {
                 "disk_type",
             ),
             (json!({"logical_disks": [disk(json!({"size_gb": 0}))]}), "size_gb of 0"),
-            (json!({"logical_disks": [disk(json!({"size_gb": 9, "raid_level": "0"}))]}), "say MAX"),
+            (
+                json!({"logical_disks": [disk(json!({"size_gb": 9, "raid_level": "0"}))]}),
+                "set it to MAX",
+            ),
             (json!({"logical_disks": [disk(json!({})), disk(json!({}))]}), "MAX on the same disks"),
             (
                 json!({"logical_disks": [disk(json!({"physical_disks": [{"name": "a"}]}))]}),

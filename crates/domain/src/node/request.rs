@@ -249,7 +249,7 @@ impl DeploymentSpec {
     /// Refuses a field that was given and would not be looked at.
     fn refuse(&self, field: &str, given: Option<&str>) -> Result<(), Invalid> {
         let Some(value) = given else { return Ok(()) };
-        let reason = format!("is nothing that deploy_interface `{}` uses", self.deploy_interface);
+        let reason = format!("is not used by deploy_interface `{}`", self.deploy_interface);
         Err(Invalid::new(field, value, reason))
     }
 }

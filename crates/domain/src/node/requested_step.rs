@@ -129,7 +129,7 @@ impl RequestedStep {
     fn check_universal(&self, step: UniversalStep) -> Result<(), Invalid> {
         for (name, value) in &self.args {
             if step != UniversalStep::Wait || name != "seconds" {
-                let reason = format!("is no argument of step `{}`", self.step);
+                let reason = format!("is not an argument of step `{}`", self.step);
                 return Err(Invalid::new(&format!("args.{name}"), &value.to_string(), reason));
             }
             let fits = |seconds: &u64| (1..=STEP_LIMIT_SECONDS_MAX).contains(seconds);
@@ -300,9 +300,11 @@ pub(crate) fn check_agent_steps(steps: &[RequestedStep]) -> Result<(), Invalid> 
 /// [`Invalid`] with the field's path from the request.
 pub fn check_clean_steps(field: &str, steps: &[RequestedStep]) -> Result<(), Invalid> {
     check_list(field, steps, |step| match Step::clean_step(&step.step) {
-        Ok(_) => {
-            Err(Invalid::new("step", &step.step, "is no plug-in's; name it among clean_steps"))
-        }
+        Ok(_) => Err(Invalid::new(
+            "step",
+            &step.step,
+            "is not a plug-in step; name it among clean_steps",
+        )),
         Err(_) => step.check_placed(&PRIORITIES),
     })
 }

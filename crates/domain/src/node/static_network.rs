@@ -87,7 +87,7 @@ impl StaticNetwork {
         let text = Value::Object(document.clone());
         let wrong = |reason: String| Invalid::new("network_data", &text.to_string(), reason);
         let given: Given = serde_json::from_value(text.clone())
-            .map_err(|error| wrong(format!("is no network_data.json: {error}")))?;
+            .map_err(|error| wrong(format!("is not a valid network_data.json: {error}")))?;
         // The ramdisk does this much by itself, however it is booted.
         let is_default =
             |network: &GivenNetwork| network.automatic().is_some() && network.routes.is_empty();
@@ -113,7 +113,7 @@ impl StaticNetwork {
                 addresses.push(format!("address {link} {address}/{prefix}"));
             } else {
                 return Err(format!(
-                    "has a network of type `{kind}`; there are ipv4, ipv6, ipv4_dhcp, ipv6_dhcp and ipv6_slaac"
+                    "has a network of type `{kind}`; available: ipv4, ipv6, ipv4_dhcp, ipv6_dhcp and ipv6_slaac"
                 ));
             }
             if let Some(gateway) = network.gateway {
@@ -157,7 +157,8 @@ impl StaticNetwork {
 
 /// `192.0.2.5/24`, or an address with a netmask, which may also be the length of a prefix.
 fn subnet(address: &str, netmask: Option<&str>) -> Result<(IpAddr, u8), String> {
-    let wrong = || format!("has address `{address}` with netmask {netmask:?}, which is no subnet");
+    let wrong =
+        || format!("has address `{address}` with netmask {netmask:?}, which is not a valid subnet");
     let (address, prefix) = match address.split_once('/') {
         Some((address, prefix)) => (address, Some(prefix)),
         None => (address, netmask),
@@ -247,14 +248,20 @@ mod tests {
             (json!({"type": "token_ring", "link": "port1", "ip_address": ""}), "token_ring"),
             (json!({"type": "ipv4", "link": "bond0", "ip_address": "10.0.0.1/8"}), "no bond_links"),
             (json!({"type": "ipv4", "link": "x", "ip_address": "10.0.0.1/8"}), "no link `x`"),
-            (json!({"type": "ipv4", "link": "port1", "ip_address": "10.0.0.1"}), "no subnet"),
-            (json!({"type": "ipv4", "link": "port1", "ip_address": "10.0.0.1/33"}), "no subnet"),
+            (
+                json!({"type": "ipv4", "link": "port1", "ip_address": "10.0.0.1"}),
+                "not a valid subnet",
+            ),
+            (
+                json!({"type": "ipv4", "link": "port1", "ip_address": "10.0.0.1/33"}),
+                "not a valid subnet",
+            ),
             (
                 json!({"type": "ipv4", "link": "port1", "ip_address": "10.0.0.1",
                        "netmask": "255.0.255.0"}),
-                "no subnet",
+                "not a valid subnet",
             ),
-            (json!({"type": "ipv4", "link": "port1"}), "no subnet"),
+            (json!({"type": "ipv4", "link": "port1"}), "not a valid subnet"),
         ];
         for (network, reason) in cases {
             let refused = read(&document(network.clone())).unwrap_err();

@@ -144,7 +144,8 @@ impl HealthCheck {
 fn check_command(name: &str) -> Result<(), Invalid> {
     let is_plain = |it: char| it.is_ascii_alphanumeric() || ['.', '_', '-'].contains(&it);
     if name.is_empty() || name.starts_with('.') || !name.chars().all(is_plain) {
-        let reason = "is no plain file name: letters, digits, `_`, `-` and `.`, but no `.` first";
+        let reason =
+            "is not a plain file name: letters, digits, `_`, `-` and `.`, but no `.` first";
         return Err(Invalid::new("command", name, reason));
     }
     Ok(())

@@ -99,7 +99,7 @@ fn unusable_actions_are_refused_when_the_rule_is_created() {
         (json!({"op": "set-attribute", "args": ["/driver_info/a", {"api_key": "x"}]}), "secret"),
         (json!({"op": "set-attribute", "args": {"path": "/extra/a"}}), "`value`"),
         (json!({"op": "log", "args": {"msg": "a", "colour": "red"}}), "`colour`"),
-        (json!({"op": "api-call", "args": {"url": "http://a"}}), "none of"),
+        (json!({"op": "api-call", "args": {"url": "http://a"}}), "not one of"),
     ];
     for (action, expected) in cases {
         let refused = rule(&json!([]), &json!([action])).check().unwrap_err().to_string();

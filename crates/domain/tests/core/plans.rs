@@ -357,14 +357,17 @@ fn what_the_hardware_cannot_is_refused_with_what_it_can() {
     let invalid = BootInterface::Http.check_supported_by("ipmi").unwrap_err().to_string();
     assert_eq!(
         invalid,
-        "boot_interface `http` cannot be had with hardware type `ipmi`, only: ipxe"
+        "boot_interface `http` is not supported by hardware type `ipmi`; available: ipxe"
     );
     let unknown = "pxe".parse::<BootInterface>().unwrap_err().to_string();
-    assert_eq!(unknown, "boot_interface `pxe` is none of: fake, redfish-virtual-media, ipxe, http");
+    assert_eq!(
+        unknown,
+        "boot_interface `pxe` is not one of: fake, redfish-virtual-media, ipxe, http"
+    );
     let unknown = "iscsi".parse::<DeployInterface>().unwrap_err().to_string();
     assert_eq!(
         unknown,
-        "deploy_interface `iscsi` is none of: direct, custom-agent, ramdisk, ansible, bootc, anaconda, noop, autodetect, fake"
+        "deploy_interface `iscsi` is not one of: direct, custom-agent, ramdisk, ansible, bootc, anaconda, noop, autodetect, fake"
     );
 }
 

@@ -232,7 +232,7 @@ impl Machine {
             return self.switch_off().await;
         }
         self.record("orders.log", &format!("{}: soft off", self.caller))?;
-        let source = std::io::Error::other("what runs on it does not listen to its button");
+        let source = std::io::Error::other("the running system ignores the power button");
         Err(HardwareError::Io { action: "shut down by", path: button, source })
     }
 

@@ -151,7 +151,7 @@ impl Machine {
         .await?;
         reached.ok_or_else(|| {
             let limit = POWER_LIMIT.as_secs();
-            let answer = format!("accepted, but {limit} s later the power is as it was");
+            let answer = format!("accepted, but {limit} s later the power state is unchanged");
             self.tool.failed(&order, answer, true)
         })
     }

@@ -17,7 +17,7 @@ use crate::HardwareError;
 /// The suite that every IPMI 2.0 BMC has.
 const FALLBACK_CIPHER_SUITE: u64 = 3;
 
-const CIPHER_ADVICE: &str = "; another driver_info.ipmi_cipher_suite may do";
+const CIPHER_ADVICE: &str = "; another driver_info.ipmi_cipher_suite may work";
 
 /// Seconds until `ipmitool` sends a request again, and how often it does.
 const RESEND: (&str, &str) = ("2", "4");

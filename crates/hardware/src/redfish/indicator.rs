@@ -35,7 +35,7 @@ pub(super) async fn set(
     };
     until(SHOWN_LIMIT, look).await?.ok_or_else(|| {
         let limit = SHOWN_LIMIT.as_secs();
-        request.failed(format!("accepted, but {limit} s later the indicator is as it was"), true)
+        request.failed(format!("accepted, but {limit} s later the indicator is unchanged"), true)
     })
 }
 

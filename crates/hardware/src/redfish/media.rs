@@ -272,7 +272,10 @@ impl Machine {
             sticks = taking(&others, Medium::Cd);
         }
         let missing = || {
-            system.request.failed("there is no second virtual drive, for a USB stick, in which a config drive could be", false)
+            system.request.failed(
+                "the BMC has no second virtual drive (USB stick) for the config drive",
+                false,
+            )
         };
         self.insert(sticks, profile, image, entitled).await?.map(drop).ok_or_else(missing)
     }

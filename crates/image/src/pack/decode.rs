@@ -19,13 +19,13 @@ pub struct ChunkRefused {
 pub enum Refusal {
     #[error("the image has {chunk_count} chunks")]
     NoSuchChunk { chunk_count: u64 },
-    #[error("its frame has {found_bytes} bytes, the manifest says {expected_bytes}")]
+    #[error("its frame has {found_bytes} bytes, the manifest specifies {expected_bytes}")]
     FrameLength { found_bytes: usize, expected_bytes: usize },
     #[error("its frame does not match the manifest's frame check")]
     FrameCheck,
     #[error("its frame is not valid zstd: {message}")]
     NotZstd { message: String },
-    #[error("it has {found_bytes} raw bytes, the manifest says {expected_bytes}")]
+    #[error("it has {found_bytes} raw bytes, the manifest specifies {expected_bytes}")]
     RawLength { found_bytes: usize, expected_bytes: usize },
     #[error("its raw bytes do not match the manifest's digest")]
     RawDigest,

@@ -107,19 +107,19 @@ impl FromStr for ManifestDigest {
 #[derive(Debug, Eq, PartialEq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say what each field is")]
 pub enum InvalidManifest {
-    #[error("manifest has digest {found}, {expected} was asked for")]
+    #[error("manifest has digest {found}, expected {expected}")]
     WrongDigest { found: ManifestDigest, expected: ManifestDigest },
     #[error("manifest is {found_bytes} bytes long, its header alone takes {HEADER_BYTES}")]
     NoHeader { found_bytes: usize },
     #[error("manifest begins with {found:02x?}, not with {MAGIC:02x?}")]
     WrongMagic { found: [u8; 8] },
-    #[error("manifest has format version {found}, this reader knows {VERSION}")]
+    #[error("manifest has format version {found}, this reader supports {VERSION}")]
     UnknownVersion { found: u32 },
     #[error("manifest has chunks of {found_bytes} bytes, version {VERSION} has {CHUNK_BYTES}")]
     WrongChunkSize { found_bytes: u32 },
     #[error("manifest describes {raw_bytes} raw bytes, the limit is {MAX_RAW_BYTES}")]
     TooLarge { raw_bytes: u64 },
-    #[error("manifest says {found} chunks where {raw_bytes} raw bytes make {expected}")]
+    #[error("manifest lists {found} chunks where {raw_bytes} raw bytes make {expected}")]
     WrongChunkCount { found: u64, expected: u64, raw_bytes: u64 },
     #[error(
         "manifest is {found_bytes} bytes long where its {chunk_count} chunks need {expected_bytes}"

@@ -105,7 +105,7 @@ pub(super) fn read<E: From<DamagedBackup>>(
     }
     let tip = Tip { revision: header.revision, hash: header.hash };
     if chain.tip() != tip {
-        let reason = format!("its hash is not {}, as the header says", header.hash);
+        let reason = format!("its hash does not match the header's, {}", header.hash);
         let (revision, line) = (header.revision, lines.line);
         return Err(damaged(Damage::Event { revision, line, reason }).into());
     }

@@ -54,7 +54,7 @@ impl StoredPayload {
     /// The payload, from its bytes as they were read.
     pub(super) fn decode(&self, bytes: Vec<u8>) -> io::Result<EntryPayload> {
         if crc32fast::hash(&bytes) != self.check {
-            return Err(invalid("its bytes are not those that were written"));
+            return Err(invalid("its checksum does not match"));
         }
         payload_from_parts(self.kind, bytes.into())
     }

@@ -240,7 +240,7 @@ impl History {
             block => block.map_err(|error| self.unreadable(&error))?,
         };
         block.as_ref().and_then(block::unpack).ok_or_else(|| {
-            let reason = "its bytes are not what was written".to_owned();
+            let reason = "the block is damaged".to_owned();
             let Place { file, offset_bytes, .. } = place;
             self.tree.corrupt(format!("byte {offset_bytes} of events/{:016x}", file.0), reason)
         })

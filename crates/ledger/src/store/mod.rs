@@ -201,7 +201,7 @@ impl Store {
         if stored.hash == event.hash && stored.record == event.bytes {
             return Ok(());
         }
-        let reason = "what the log gives differs from what is stored".to_owned();
+        let reason = "the event replayed from the log differs from the stored one".to_owned();
         Err(self.tree().corrupt(format!("event {revision}"), reason))
     }
 

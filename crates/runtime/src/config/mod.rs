@@ -74,7 +74,7 @@ pub fn secret(path: &Path) -> Result<Vec<u8>, ConfigError> {
         .map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
     if std::fs::metadata(path).is_ok_and(|file| file.permissions().mode() & OTHERS != 0) {
         let file = path.display();
-        tracing::warn!(%file, "every user of this host may read the secret; `chmod o= FILE` ends that");
+        tracing::warn!(%file, "every user of this host may read the secret; restrict it with `chmod o= FILE`");
     }
     // A key may be random bytes, which must stay as they are. Only a password in ASCII is taken for UTF-16.
     let is_utf8 = std::str::from_utf8(&bytes).is_ok() && bytes.starts_with("\u{feff}".as_bytes());

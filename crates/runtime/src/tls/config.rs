@@ -78,7 +78,7 @@ impl Config {
             }
             if self.insecure {
                 problems.push(
-                    "tls.insecure is true, yet there are certificates: remove the one or the others"
+                    "tls.insecure is true, but certificates are configured: remove one of the two settings"
                         .to_owned(),
                 );
             }

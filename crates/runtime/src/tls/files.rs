@@ -142,7 +142,7 @@ impl Files {
     fn look(&self, held: &mut Held) {
         let refused = |problems: Vec<String>| {
             let problems = problems.join("; ");
-            tracing::error!(problems, "new certificates cannot be used; the ones before are kept");
+            tracing::error!(problems, "new certificates cannot be used; keeping the previous ones");
         };
         let read = match self.paths.read() {
             Ok(read) if read == held.read => return,

@@ -57,7 +57,7 @@ impl Places {
             if let Some(place) = self.take(permit, address.ip()) {
                 return Ok((connection, address, place));
             }
-            tracing::info!(peer.address = %address, "connection refused: too many are open from there");
+            tracing::info!(peer.address = %address, "connection refused: too many are open from this address");
         }
     }
 
@@ -65,7 +65,7 @@ impl Places {
         if let Ok(permit) = Arc::clone(&self.free).try_acquire_owned() {
             return permit;
         }
-        tracing::warn!("as many connections are open as this listener takes; others wait");
+        tracing::warn!("the listener's connection limit is reached; new connections wait");
         Arc::clone(&self.free).acquire_owned().await.expect("the semaphore is never closed")
     }
 

@@ -128,7 +128,7 @@ fn erased_by_itself(drive: Drive, disk: &OpenDisk) -> Option<(&'static str, u64)
             let now = Content::of(disk, sample)?;
             // What is gone may read as zeros, as ones, or as anything else.
             if !now.is_uniform && now == before {
-                return Err(format!("byte {} is as it was", sample.offset_bytes).into());
+                return Err(format!("byte {} is unchanged", sample.offset_bytes).into());
             }
             verified_bytes += sample.size_bytes;
         }

@@ -182,7 +182,7 @@ impl Injection {
             if is_refused || attempt == ATTEMPTS {
                 return Err(TaskError::SourceUnavailable { url, message });
             }
-            tracing::info!(url, message, attempt, "file not got; trying again");
+            tracing::info!(url, message, attempt, "file download failed; trying again");
             attempt += 1;
             self.unless_stopped(tokio::time::sleep(backoff.next()))?;
         }

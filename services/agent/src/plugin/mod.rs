@@ -74,7 +74,7 @@ impl Plugins {
     fn add(&mut self, file: &Path, steps: Vec<OfferedStep>) {
         for step in steps {
             if self.find(&step.name).is_some() {
-                let fault = format!("step `{}` is another plug-in's already", step.name);
+                let fault = format!("step `{}` is already offered by another plug-in", step.name);
                 self.note_fault(file, &fault);
             } else {
                 tracing::info!(plugin = %file.display(), step = step.name, "step offered");
@@ -178,7 +178,9 @@ mod tests {
         assert_eq!(names, ["burn_in", "inject_files"]);
         let faults = plugins.faults();
         assert_eq!(faults.len(), 3, "{faults:?}");
-        assert!(faults[0].ends_with("20-twice: step `burn_in` is another plug-in's already"));
+        assert!(
+            faults[0].ends_with("20-twice: step `burn_in` is already offered by another plug-in")
+        );
         assert!(faults[1].contains("30-words: `describe` prints an invalid description"));
         assert!(faults[2].ends_with("`describe` ended with exit status: 3: no such card"));
     }

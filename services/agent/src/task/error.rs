@@ -23,7 +23,7 @@ pub(crate) enum TaskError {
     #[error("image of {image_bytes} bytes is larger than {place} of {place_bytes} bytes")]
     ImageLargerThanDisk { image_bytes: u64, place: String, place_bytes: u64 },
     #[error(
-        "the partitions asked for, with room for the tables and a config drive, need {needed_bytes} bytes; disk {disk} \
+        "the requested partitions, with room for the tables and a config drive, need {needed_bytes} bytes; disk {disk} \
          has {disk_bytes}"
     )]
     PartitionsLargerThanDisk { needed_bytes: u64, disk: String, disk_bytes: u64 },
@@ -66,7 +66,7 @@ pub(crate) enum TaskError {
     SourceUnavailable { url: String, message: String },
     #[error("{url} cannot be used: {message}")]
     SourceCorrupt { url: String, message: String },
-    #[error("image {url} has {algorithm} {found}, {expected} was asked for")]
+    #[error("image {url} has {algorithm} {found}, expected {expected}")]
     ChecksumMismatch { url: String, algorithm: String, found: String, expected: String },
     #[error("no room for a config drive of {drive_bytes} bytes on {disk}: {reason}")]
     NoRoomForConfigDrive { drive_bytes: u64, disk: String, reason: String },

@@ -91,7 +91,11 @@ impl bessemer_session::RunningTask for RunningTask {
             let is_new = !told.urls.is_empty() && *urls != told.urls;
             if is_new {
                 let shown = permit::masked(&told.urls.join(" "));
-                tracing::info!(task.id = self.task_id, urls = shown, "told where the image is");
+                tracing::info!(
+                    task.id = self.task_id,
+                    urls = shown,
+                    "received the image's location"
+                );
                 urls.clone_from(&told.urls);
             }
             is_new

@@ -37,7 +37,7 @@ pub(crate) async fn run(api: Arc<Api>, retention: Duration) {
         let ledger = api.ledger.clone();
         let dropped = tokio::task::spawn_blocking(move || ledger.drop_events(before)).await;
         if let Ok(Err(error)) = dropped {
-            tracing::error!(%error, "events that are older than wanted cannot be dropped");
+            tracing::error!(%error, "cannot drop events older than event_retention_days");
         }
     }
 }

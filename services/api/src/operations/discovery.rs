@@ -55,7 +55,7 @@ impl Api {
         let caller = Caller::once(ACTOR.to_owned());
         match self.submit(caller, body).await {
             Ok(_) => {
-                tracing::info!(node.id = %node, ?addresses, "enrolled a machine that called");
+                tracing::info!(node.id = %node, ?addresses, "enrolled a discovered machine");
                 Ok(true)
             }
             // Another member was asked at the same time.

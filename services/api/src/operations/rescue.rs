@@ -19,7 +19,7 @@ pub(crate) async fn hash(password: String) -> Result<String, Failure> {
     // The value is left out of errors: it is the password.
     let refuse = |reason: &str| Err(Invalid::new("rescue_password", "", reason).into());
     if password.trim().is_empty() {
-        return refuse("is required: what user `rescue` logs in with");
+        return refuse("is required: the password of user `rescue`");
     }
     if password.len() > PASSWORD_BYTES_MAX {
         return refuse("is longer than 255 bytes");

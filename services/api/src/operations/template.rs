@@ -156,7 +156,7 @@ pub(crate) fn steps_of_runbook(
     if !runbook.suits(&node.spec.traits) {
         let wanted: Vec<_> = runbook.traits.iter().map(Trait::as_str).collect();
         let wanted = if wanted.is_empty() { runbook.name.to_string() } else { wanted.join(" or ") };
-        return refuse(format!("is not for node {}, which has not trait {wanted}", node.label()));
+        return refuse(format!("is not for node {}, which lacks trait {wanted}", node.label()));
     }
     Ok(runbook.steps.clone())
 }

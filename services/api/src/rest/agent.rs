@@ -77,7 +77,7 @@ pub(super) async fn continue_inspection(
     query.finish()?;
     let Some(sent @ Value::Object(_)) = body.object()?.remove("inventory") else {
         return Err(Fault::bad_request(
-            "inventory is required: what the collector `default` sends",
+            "inventory is required: enable the agent's collector `default`",
         ));
     };
     let inventory = inventory::read(&sent)?;

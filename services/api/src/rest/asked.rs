@@ -134,7 +134,9 @@ fn if_match(header: Option<&str>) -> Result<Option<u64>, Fault> {
             let version = tag.strip_prefix('"').and_then(|tag| tag.strip_suffix('"'));
             let version = version.and_then(|version| version.parse().ok()).filter(|it| *it != 0);
             version.map(Some).ok_or_else(|| {
-                Fault::bad_request(format!("If-Match `{tag}` is not one ETag that this API gave"))
+                Fault::bad_request(format!(
+                    "If-Match `{tag}` is not a single ETag returned by this API"
+                ))
             })
         }
     }

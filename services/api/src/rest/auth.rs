@@ -87,11 +87,12 @@ impl Auth {
         };
         if file.is_some() && strategy != AuthStrategy::HttpBasic {
             let reason =
-                "is only for rest_auth_strategy `http_basic`; take out the one or the other";
+                "is only for rest_auth_strategy `http_basic`; remove one of the two settings";
             return Err(wrong("rest_htpasswd_file", reason));
         }
         if keystone.is_some() && strategy != AuthStrategy::Keystone {
-            let reason = "is only for rest_auth_strategy `keystone`; take out the one or the other";
+            let reason =
+                "is only for rest_auth_strategy `keystone`; remove one of the two settings";
             return Err(wrong("rest_keystone", reason));
         }
         match strategy {

@@ -56,7 +56,7 @@ impl Microversion {
         match (major, minor.and_then(|minor| minor.parse().ok()).map(Self)) {
             ("1", Some(version)) if (Self::MIN..=Self::MAX).contains(&version) => Ok(version),
             _ => Err(Fault::not_acceptable(format!(
-                "version {asked} of the API is not supported; there are {} to {}",
+                "version {asked} of the API is not supported; use {} to {}",
                 Self::MIN,
                 Self::MAX
             ))),

@@ -47,7 +47,7 @@ async fn a_cleaning_does_a_runbooks_steps_on_nodes_that_it_is_for() {
         ..Default::default()
     };
     let refused = refusal(api.client.clean_node(clean(&[]))).await;
-    assert!(refused.message.contains("is not for node n, which has not trait CUSTOM_BURN_IN"));
+    assert!(refused.message.contains("is not for node n, which lacks trait CUSTOM_BURN_IN"));
     let both = refusal(api.client.clean_node(clean(&["erase_devices"]))).await;
     assert_eq!(
         (both.reason.as_str(), both.metadata["field"].as_str()),

@@ -71,7 +71,7 @@ async fn see_to(
     let body = CommandBody::ReportHealth { rollout, node, conductor, incarnation, failure };
     // The next look finds whoever is still due.
     if let Err(rejection) = context.propose(body).await {
-        tracing::info!(node.id = %node, %rejection, "what was found out about its health is old");
+        tracing::info!(node.id = %node, %rejection, "the health check's result is stale");
     }
     (rollout, node)
 }

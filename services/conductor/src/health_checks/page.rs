@@ -36,7 +36,7 @@ impl Pages {
     pub(super) async fn ask(&self, url: &str) -> Result<(), String> {
         let _place = self.places.acquire().await;
         let client =
-            self.client.as_ref().map_err(|error| format!("{url} cannot be asked: {error}"))?;
+            self.client.as_ref().map_err(|error| format!("{url} cannot be requested: {error}"))?;
         match client.get(url).send().await {
             Ok(answer) if answer.status().is_success() => Ok(()),
             Ok(answer) => Err(format!("{url} answers {}", answer.status())),

@@ -33,7 +33,7 @@ pub(super) enum CommandError {
     #[error("the agent does not answer")]
     Silent(#[from] reqwest::Error),
     /// In its words.
-    #[error("the agent says: {0}")]
+    #[error("the agent reports: {0}")]
     Refused(String),
 }
 

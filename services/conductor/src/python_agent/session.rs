@@ -207,7 +207,7 @@ impl Agent for PythonAgent {
 
     fn begin(&mut self, wanted: Wanted) -> Commanded {
         let step = step_of(wanted.task.as_ref());
-        tracing::info!(node.id = %self.node, task.id = wanted.task_id, step, "told to ironic-python-agent");
+        tracing::info!(node.id = %self.node, task.id = wanted.task_id, step, "sent to ironic-python-agent");
         let (replica, node, commands) = (self.replica.clone(), self.node, self.commands.clone());
         let (task, http_url) = (wanted.task, self.http_url.clone());
         let work = tokio::spawn(async move {

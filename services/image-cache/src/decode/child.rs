@@ -83,7 +83,7 @@ pub(super) struct Voice {
 
 impl Voice {
     fn say(&self, said: &Said) -> Result<(), String> {
-        job::send(&self.socket, said).map_err(|error| format!("the cache does not hear: {error}"))
+        job::send(&self.socket, said).map_err(|error| format!("cannot send to the cache: {error}"))
     }
 
     /// Tells how far the work is, now and then.

@@ -147,7 +147,7 @@ impl Decoding<'_> {
             }
             io::ErrorKind::UnexpectedEof => PrepareError::Truncated {
                 source_url,
-                message: format!("the {kind} stream ends before its end"),
+                message: format!("the {kind} stream ends prematurely"),
             },
             io::ErrorKind::Unsupported => {
                 PrepareError::Archive { source_url, message: error.to_string() }

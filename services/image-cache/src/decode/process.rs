@@ -122,7 +122,7 @@ async fn tell(
         }
     };
     if let Err(error) = tell.await {
-        tracing::debug!(%error, "the decoder does not listen");
+        tracing::debug!(%error, "cannot send to the decoder");
     }
     // The socket stays open: the decoder would take its end for the cache's.
     std::future::pending().await

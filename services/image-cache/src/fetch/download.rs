@@ -227,7 +227,7 @@ impl Download {
             if pause > RETRY_AFTER_MAX {
                 let (status, seconds) = (response.status(), pause.as_secs());
                 let message = format!(
-                    "the server says {status}, and to retry after {seconds} s; wait, or log in for a higher rate limit"
+                    "the server returned {status} and asks to retry after {seconds} s; wait, or log in for a higher rate limit"
                 );
                 return Err(Attempt::Final(PrepareError::SourceRefused {
                     source_url: self.url.to_string(),
@@ -272,10 +272,10 @@ impl Download {
                 Ok(())
             }
             StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS => {
-                Err(Attempt::Again(unreachable(&self.url, format!("the server says {status}"))))
+                Err(Attempt::Again(unreachable(&self.url, format!("the server returned {status}"))))
             }
             status if status.is_server_error() => {
-                Err(Attempt::Again(unreachable(&self.url, format!("the server says {status}"))))
+                Err(Attempt::Again(unreachable(&self.url, format!("the server returned {status}"))))
             }
             StatusCode::UNAUTHORIZED => Err(Attempt::Final(PrepareError::SourceRefused {
                 source_url: self.url.to_string(),
@@ -285,7 +285,7 @@ impl Download {
             })),
             status => Err(Attempt::Final(PrepareError::SourceRefused {
                 source_url: self.url.to_string(),
-                message: format!("the server says {status}"),
+                message: format!("the server returned {status}"),
             })),
         }
     }

@@ -16,7 +16,7 @@ pub(crate) enum FetchError {
 impl FetchError {
     /// An unexpected status from `server`.
     pub(crate) fn of_status(server: &str, status: StatusCode) -> Self {
-        let message = format!("{server} says {status}");
+        let message = format!("{server} returned {status}");
         let is_busy =
             [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&status);
         if is_busy || status.is_server_error() {

@@ -43,7 +43,7 @@ fn check_root<'a>(
     roots
         .iter()
         .find_map(|root| Some((root.as_path(), path.strip_prefix(root).ok()?)))
-        .ok_or_else(|| refused(path, "it lies under none of the cache's file_roots".to_owned()))
+        .ok_or_else(|| refused(path, "it is outside the cache's file_roots".to_owned()))
 }
 
 /// Opens a regular file under one of `roots`. The kernel refuses links that lead out of the root,

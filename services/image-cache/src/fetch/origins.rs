@@ -191,7 +191,7 @@ impl Origins {
     ) -> reqwest::Result<Option<(String, Duration)>> {
         let url = challenge.token_url();
         if !is_private(&url) && !self.is_named_insecure(asked) {
-            tracing::info!(%url, "no token is asked for without TLS");
+            tracing::info!(%url, "requesting a token requires TLS");
             return Ok(None);
         }
         let request = self.with_credentials(self.client.get(url.clone()), asked);

@@ -92,10 +92,10 @@ async fn what_the_provider_did_not_sign_for_us_and_for_now_is_refused() {
     let unsigned = header(json!({"alg": "none"}));
     let (unsigned, _) = unsigned.rsplit_once('.').unwrap();
     for (token, reason) in [
-        (with("aud", json!("others")), "its `aud` does not hold `metal`"),
+        (with("aud", json!("others")), "its `aud` does not contain `metal`"),
         (with("iss", json!("https://id.example.org")), "the token is not from https://127"),
         (with("exp", json!(now() - 60)), "the token has expired"),
-        (with("nbf", json!(now() + 120)), "the token does not hold yet"),
+        (with("nbf", json!(now() + 120)), "the token is not valid yet"),
         (with("groups", json!(["strangers"])), "`ann` is in no group that has a role here"),
         (with("preferred_username", json!(null)), "no name in `preferred_username`"),
         (provider.forged(&good), "with a secret instead of the provider's key"),

@@ -73,7 +73,7 @@ async fn what_a_ramdisk_cannot_use_is_refused_by_name() {
         (
             DeploymentSpec { image, ..from_iso() },
             "image",
-            "nothing that deploy_interface `ramdisk` uses",
+            "is not used by deploy_interface `ramdisk`",
         ),
         (
             DeploymentSpec { kernel: "ftp://k".into(), ..kernel() },
@@ -84,7 +84,7 @@ async fn what_a_ramdisk_cannot_use_is_refused_by_name() {
         (
             DeploymentSpec { deploy_interface: "iscsi".into(), ..from_iso() },
             "deploy_interface",
-            "is none of: direct, custom-agent, ramdisk, ansible",
+            "is not one of: direct, custom-agent, ramdisk, ansible",
         ),
     ];
     for (spec, field, reason) in cases {

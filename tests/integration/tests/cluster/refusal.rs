@@ -53,7 +53,7 @@ async fn the_api_refuses_before_anything_is_appended() {
                 image.os_hash_value = "ab".repeat(20);
             }),
             "deployment.image.os_hash_algo",
-            "`sha1` is none of: md5, sha256, sha512",
+            "`sha1` is not one of: md5, sha256, sha512",
         ),
         (
             image(&|image| image.source = "ftp://images.example/a".to_owned()),
@@ -119,7 +119,7 @@ async fn a_replayed_command_id_has_the_first_outcome() {
     assert_eq!(first.to_string(), again.to_string());
     let other = SetNodeMaintenanceRequest { reason: "disk".to_owned(), ..request };
     let error = cluster.client.set_node_maintenance(other).await.unwrap_err();
-    assert_refused(&error.into(), "COMMAND_ID_REUSED", &["draw a new one"]);
+    assert_refused(&error.into(), "COMMAND_ID_REUSED", &["generate a new command id"]);
 }
 
 const SMALL_DISK_BYTES: u64 = 16 << 20;

@@ -269,7 +269,7 @@ async fn certificates_change_without_a_restart() {
     .unwrap();
 
     fs::write(files.certificate_file.as_ref().unwrap(), "not a certificate").unwrap();
-    let log = "new certificates cannot be used; the ones before are kept";
+    let log = "new certificates cannot be used; keeping the previous ones";
     wait_for("a line in the log", PATIENCE, async || {
         let now = shown().await?;
         assert_eq!(now, second, "the one before is kept");

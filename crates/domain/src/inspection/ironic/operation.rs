@@ -24,7 +24,7 @@ impl<'a> Operation<'a> {
             signatures.iter().find(|(names, ..)| names.contains(&name)).ok_or_else(|| {
                 let known: Vec<_> =
                     signatures.iter().flat_map(|(names, ..)| names.iter().copied()).collect();
-                format!("has an `op` that is none of: {}", known.join(", "))
+                format!("has an `op` that is not one of: {}", known.join(", "))
             })?;
         let args: JsonMap = match &given["args"] {
             Value::Object(args) => args.clone(),
@@ -48,7 +48,7 @@ impl<'a> Operation<'a> {
         }
         if let Some(unknown) = args.keys().find(|name| !parameters.contains(&name.as_str())) {
             return Err(format!(
-                "has the argument `{unknown}`; there are: {}",
+                "has the argument `{unknown}`; available: {}",
                 parameters.join(", ")
             ));
         }
@@ -62,7 +62,7 @@ impl<'a> Operation<'a> {
         };
         let multiple = given["multiple"].as_str().unwrap_or("any");
         if !["any", "all", "first", "last"].contains(&multiple) {
-            return Err("has a `multiple` that is none of: any, all, first, last".to_owned());
+            return Err("has a `multiple` that is not one of: any, all, first, last".to_owned());
         }
         Ok(Self { name, is_negated: op.starts_with('!'), args, items, multiple })
     }

@@ -54,7 +54,7 @@ impl GivenLink {
     fn mac_address(&self) -> Result<Option<MacAddress>, String> {
         let parse = |text: &String| {
             text.parse()
-                .map_err(|_| self.wrong(&format!("with MAC address `{text}`, which is none")))
+                .map_err(|_| self.wrong(&format!("with MAC address `{text}`, which is invalid")))
         };
         self.vlan_mac_address
             .as_ref()
@@ -84,7 +84,7 @@ impl GivenLink {
             .enumerate()
             .find(|(number, name)| text == **name || text == number.to_string());
         found.map(|(_, name)| *name).ok_or_else(|| {
-            self.wrong(&format!("with {key} `{text}`; there are: {}", names.join(", ")))
+            self.wrong(&format!("with {key} `{text}`; available: {}", names.join(", ")))
         })
     }
 }
@@ -115,7 +115,7 @@ impl<'a> Links<'a> {
             .find(|link| link.id == id)
             .ok_or_else(|| format!("has no link `{id}`, which a network or link names"))?;
         if let Some(name) = self.names.get(id) {
-            return name.clone().ok_or_else(|| link.wrong("that rests on itself"));
+            return name.clone().ok_or_else(|| link.wrong("that depends on itself"));
         }
         if self.names.values().filter(|name| name.is_none()).count() > 3 {
             return Err(link.wrong("below more than three others"));
@@ -137,7 +137,7 @@ impl<'a> Links<'a> {
                 address.ok_or_else(|| link.wrong("without ethernet_mac_address"))?
             }
             kind => {
-                return Err(link.wrong(&format!("of type `{kind}`; there are phy, bond and vlan")));
+                return Err(link.wrong(&format!("of type `{kind}`; available: phy, bond and vlan")));
             }
         };
         self.lines.extend(link.mtu.map(|mtu| format!("mtu {name} {mtu}")));

@@ -121,7 +121,7 @@ async fn ipmi_errors_name_bmc_request_and_answer() {
         error.starts_with(&format!("BMC {address}: ipmitool chassis power status: ")),
         "{error}"
     );
-    assert!(error.ends_with("another driver_info.ipmi_cipher_suite may do"), "{error}");
+    assert!(error.ends_with("another driver_info.ipmi_cipher_suite may work"), "{error}");
 
     let stranger = peer.machine(json!({"ipmi_password": "hunter2"}));
     let error = stranger.is_on().await.unwrap_err();

@@ -106,12 +106,12 @@ impl Keystone {
             && !self.standing(service_token, false).await?.is_some_and(|it| it.is_service)
         {
             return Ok(Err(
-                "X-Service-Token holds no token of a service: one that Keystone knows, with a role of \
+                "X-Service-Token is not a valid service token: Keystone must accept it, and it needs a role in \
                  rest_keystone.service_token_roles",
             ));
         }
         let standing = self.standing(token, service_token.is_some()).await?;
-        Ok(standing.ok_or("Keystone does not know the token, or it has ended"))
+        Ok(standing.ok_or("Keystone does not know the token, or it has expired"))
     }
 
     async fn standing(
@@ -143,7 +143,7 @@ impl Keystone {
     /// 401, and where tokens are to be had.
     pub(super) fn unauthorized(&self) -> Response {
         let message = format!(
-            "X-Auth-Token must hold a token that {} has given and knows; X-Service-Token, where it is sent, one of a service",
+            "X-Auth-Token must hold a valid token issued by {}; X-Service-Token, if sent, must hold a service token",
             self.uri
         );
         let reason = ErrorCode::Unauthenticated.reason();

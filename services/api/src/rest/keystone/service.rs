@@ -50,7 +50,7 @@ pub(super) enum Unanswered {
     )]
     NotSignedIn(StatusCode),
     #[error(
-        "Keystone answers {0} when it is asked about a token: this service's user needs the role `service` or `admin`"
+        "Keystone answers {0} to a token validation request: this service's user needs the role `service` or `admin`"
     )]
     NotTold(StatusCode),
     #[error("this service's Keystone secret cannot be read")]

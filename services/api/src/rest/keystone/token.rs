@@ -72,9 +72,8 @@ impl Mapping {
     pub(super) fn try_new(config: &KeystoneConfig) -> Result<Self, String> {
         let role = |(theirs, ours): (&String, &String)| {
             let role = ours.parse::<Role>().ok().filter(|role| role.is_of_a_person());
-            let wrong = || {
-                format!("has `{ours}` for role `{theirs}`; there are admin, operator and reader")
-            };
+            let wrong =
+                || format!("maps role `{theirs}` to `{ours}`; use admin, operator or reader");
             Ok((theirs.clone(), role.ok_or_else(wrong)?))
         };
         Ok(Self {

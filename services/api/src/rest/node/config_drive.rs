@@ -37,8 +37,7 @@ fn checked(url: &str, allowed: &[Url]) -> Result<Url, Fault> {
         return Ok(url);
     }
     Err(wrong(
-        "is a URL below none of rest_configdrive_urls in the member's configuration; add its directory there, or send what is \
-         there, as base64 or as an object of meta_data, network_data, user_data and vendor_data",
+        "is a URL outside rest_configdrive_urls in the member's configuration; add its directory there, or send the content as base64 or as an object of meta_data, network_data, user_data and vendor_data",
     ))
 }
 
@@ -50,7 +49,10 @@ async fn fetch(url: Url) -> Result<Vec<u8>, Fault> {
         Client::builder().timeout(FETCH_LIMIT).redirect(Policy::none()).build().map_err(failed)?;
     let mut response = http.get(url).send().await.map_err(failed)?;
     if response.status() != StatusCode::OK {
-        return Err(wrong(&format!("cannot be fetched: its server says {}", response.status())));
+        return Err(wrong(&format!(
+            "cannot be fetched: its server returned {}",
+            response.status()
+        )));
     }
     let mut fetched = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(failed)? {

@@ -38,7 +38,8 @@ impl Association {
                 Ok(Some(Self::Begin(id)))
             }
             (false, false) => {
-                let message = format!("{FIELD} `{wanted}` cannot have the node: {held} has it");
+                let message =
+                    format!("{FIELD} `{wanted}` cannot be set: the node belongs to {held}");
                 let reason = ErrorCode::AlreadyExists.reason();
                 Err(Fault::new(StatusCode::CONFLICT, reason, message))
             }

@@ -142,7 +142,7 @@ fn refuse_reserved(name: &str) -> Result<(), Fault> {
     const RESERVED: &[&str] = &["detail", "maintenance", "management", "states", "validate"];
     if RESERVED.contains(&name) {
         return Err(Fault::bad_request(format!(
-            "name `{name}` is a word of the API's; choose another"
+            "name `{name}` is reserved by the API; choose another"
         )));
     }
     Ok(())
