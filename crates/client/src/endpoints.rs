@@ -14,7 +14,7 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// An endpoint that cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("endpoint `{endpoint}` {reason}")]
+#[error("endpoint{} {reason}", if endpoint.is_empty() { String::new() } else { format!(" `{endpoint}`") })]
 pub struct InvalidEndpoint {
     /// As it was given.
     pub endpoint: String,

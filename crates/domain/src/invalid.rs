@@ -7,7 +7,7 @@ const SHOWN_CHARACTERS_MAX: usize = 120;
 
 /// A field whose value cannot be accepted, and why.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-#[error("{field} `{value}` {reason}")]
+#[error("{field}{} {reason}", quoted(value))]
 pub struct Invalid {
     /// Path of the field as the caller wrote it, such as `deployment.image.checksum`.
     pub field: String,
@@ -15,6 +15,11 @@ pub struct Invalid {
     pub value: String,
     /// What is wrong and what would be right; reads on from the value.
     pub reason: String,
+}
+
+/// The value as it follows the field's name in a message. An empty value is left out.
+fn quoted(value: &str) -> String {
+    if value.is_empty() { String::new() } else { format!(" `{value}`") }
 }
 
 impl Invalid {

@@ -89,7 +89,7 @@ fn default_name_claim() -> String {
 
 /// An `[oidc]` table that cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("oidc.{field} `{value}` {reason}")]
+#[error("oidc.{field}{} {reason}", if value.is_empty() { String::new() } else { format!(" `{value}`") })]
 pub struct InvalidOidc {
     /// Which field.
     pub field: &'static str,

@@ -84,7 +84,7 @@ pub(crate) fn plan(
         match inventory.and_then(|inventory| inventory.too_small_for(image_bytes?)) {
             Some(reason) => Err(reason),
             None => provision::check_turn(state, node, spec.verb, &spec.deployment)
-                .map_err(|rejection| rejection.to_string()),
+                .map_err(|rejection| stored_text(&rejection)),
         }
     };
     let mut seen = BTreeSet::new();
@@ -202,7 +202,7 @@ fn begin(state: &State, rollout: &Rollout, id: NodeId) -> Vec<(Subject, Event)> 
     match asked {
         Ok(asked) => events.extend(asked.into_iter().map(|event| (Subject::Node(id), event))),
         Err(rejection) => {
-            let failure = Some(rejection.to_string());
+            let failure = Some(stored_text(&rejection));
             let ended = Event::RolloutNodeEnded { node: id, failure };
             events.push((Subject::Rollout(rollout.id), ended));
         }
@@ -210,9 +210,30 @@ fn begin(state: &State, rollout: &Rollout, id: NodeId) -> Vec<(Subject, Event)> 
     events
 }
 
+/// The text of a rejection inside an event. It is a stored format, so it keeps the empty value that [`Invalid`]'s message omits.
+fn stored_text(rejection: &Rejection) -> String {
+    if let Rejection::Invalid(Invalid { field, value, reason }) = rejection {
+        format!("{field} `{value}` {reason}")
+    } else {
+        rejection.to_string()
+    }
+}
+
 fn known_rollout(state: &State, id: RolloutId) -> Result<&Rollout, Rejection> {
     state.rollout(id).ok_or_else(|| Rejection::NotFound {
         kind: "rollout".to_owned(),
         reference: id.to_string(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_text_keeps_an_empty_value_that_messages_omit() {
+        let rejection = Rejection::from(Invalid::new("deploy_steps", "", "is required"));
+        assert_eq!(stored_text(&rejection), "deploy_steps `` is required");
+        assert_eq!(rejection.to_string(), "deploy_steps is required");
+    }
 }

@@ -14,7 +14,7 @@ use crate::filesystem::FileSystemError;
 pub(crate) enum TaskError {
     #[error("cancelled")]
     Cancelled,
-    #[error("task has {field} `{value}`, which {reason}")]
+    #[error("task has {field}{}, which {reason}", if value.is_empty() { String::new() } else { format!(" `{value}`") })]
     Invalid { field: &'static str, value: String, reason: String },
     #[error("no disk matches root device hints {hints}; found: {found}")]
     NoRootDevice { hints: String, found: String },

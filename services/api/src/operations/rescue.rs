@@ -58,7 +58,10 @@ mod tests {
     async fn what_nobody_can_type_is_refused_without_being_repeated() {
         for password in ["", "  ", "a\nb", &"x".repeat(256)] {
             let error = hash(password.to_owned()).await.unwrap_err().to_string();
-            assert!(error.starts_with("rescue_password `` "), "{error}");
+            assert!(
+                error.starts_with("rescue_password ") && !error.starts_with("rescue_password `"),
+                "{error}"
+            );
         }
     }
 }

@@ -95,7 +95,7 @@ async fn whoever_knows_reports_whether_a_node_is_well() {
     };
     for unclear in [say(false, ""), say(true, "smoke")] {
         let refused = refusal(api.client.report_health(unclear)).await;
-        assert!(refused.message.starts_with("reason `"), "{refused:?}");
+        assert!(refused.message.starts_with("reason "), "{refused:?}");
     }
     let early = say(true, "");
     let refused = refusal(api.client.report_health(early.clone())).await;
@@ -142,7 +142,7 @@ async fn what_is_wrong_with_a_rollout_is_named() {
     for (request, field) in cases {
         let refusal = Box::pin(refusal(api.client.create_rollout(request))).await;
         assert_eq!(refusal.reason, "INVALID_FIELD", "{refusal:?}");
-        assert!(refusal.message.starts_with(&format!("{field} `")), "{field}: {refusal:?}");
+        assert!(refusal.message.starts_with(&format!("{field} ")), "{field}: {refusal:?}");
     }
     let unknown =
         Box::pin(refusal(api.client.create_rollout(request("", &["m1", "nobody"])))).await;
