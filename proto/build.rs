@@ -37,8 +37,10 @@ fn main() -> Result<()> {
         // Ordered, so that a retry has the same bytes and therefore the same fingerprint.
         .btree_map(".bessemer.v1.DeploymentSpec")
         .btree_map(".bessemer.v1.NodeSpec")
+        .btree_map(".bessemer.v1.StageImageRequest")
         .bytes(".bessemer.raft.v1")
         .bytes(".bessemer.v1.ReplicateResponse")
+        .bytes(".bessemer.v1.ShareUpdate")
         .bytes(".bessemer.v1.Event")
         .bytes(".bessemer.v1.BackupResponse")
         .compile_fds_with_config(descriptors, config)?;

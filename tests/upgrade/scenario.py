@@ -45,8 +45,13 @@ class Scenario:
             self._stage("all old")
             old_level = self._cluster.feature_level()
             old_tip = checks.chain_tip(self._old_cli)
-            self._upgrade_members(old_level, expected_level)
+            self._upgrade_members(old_level)
             self._upgrade_other_programs()
+            # The leader raises the feature level by itself once every member and conductor supports it.
+            if expected_level is not None:
+                wait_until(
+                    f"feature level {expected_level}", lambda: self._cluster.feature_level() == expected_level, 20
+                )
         finally:
             self._load.cancel()
         self._load.finish()
@@ -54,7 +59,7 @@ class Scenario:
         self._verify(old_level, old_tip)
         self._cluster.stop_members_and_cache()
 
-    def _upgrade_members(self, old_level: int, expected_level: int | None) -> None:
+    def _upgrade_members(self, old_level: int) -> None:
         cluster = self._cluster
         # The new build then has to load a snapshot of the old build on this member, and only a log on the others.
         self._old_cli.run("cluster", "snapshot", members=[1])
@@ -67,11 +72,10 @@ class Scenario:
         if (level := cluster.feature_level()) != old_level:
             raise Failure(f"the feature level changed from {old_level} to {level} while member 3 was still old")
 
-        # The leader raises the feature level by itself once every member supports it.
         cluster.upgrade_member(3, self._new)
-        if expected_level is not None:
-            wait_until(f"feature level {expected_level}", lambda: cluster.feature_level() == expected_level, 20)
         self._stage("all members new")
+        if (level := cluster.feature_level()) != old_level:
+            raise Failure(f"the feature level changed from {old_level} to {level} while the conductors were still old")
 
     def _upgrade_other_programs(self) -> None:
         for name in CONDUCTOR_PORTS:

@@ -261,6 +261,7 @@ fn conductor(
         signed_urls: None,
         concurrency: Concurrency { deploys: DEPLOYS_AT_ONCE, ..Concurrency::default() },
         agent: AGENT_LIMITS,
+        fast_track: Default::default(),
         power_sync: PowerSyncConfig::default(),
         sensors: Default::default(),
         metrics_listen: None,

@@ -97,6 +97,11 @@ fn image(node: &Node) -> String {
     source.rsplit('/').next().unwrap_or_default().to_owned()
 }
 
+fn staged_image(node: &Node) -> String {
+    let staged = status(node).staged_image.as_ref();
+    staged.map(|image| format!("{} on {}", image.source, image.device)).unwrap_or_default()
+}
+
 fn details(node: &Node, now: SystemTime) -> Vec<(&'static str, String)> {
     let (spec, status) = (spec(node), status(node));
     let metadata = node.metadata.clone().unwrap_or_default();
@@ -107,6 +112,8 @@ fn details(node: &Node, now: SystemTime) -> Vec<(&'static str, String)> {
         ("ID", metadata.id),
         ("State", state_with_age(node, now)),
         ("Power", power(node)),
+        ("Idle agent", status.idle_until.map(|until| format!("until {until}")).unwrap_or_default()),
+        ("Staged image", staged_image(node)),
         ("Health", status.health.clone()),
         ("Model", format!("{} {}", status.vendor, status.product).trim().to_owned()),
         ("Architecture", status.architecture.clone()),

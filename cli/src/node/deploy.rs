@@ -141,7 +141,7 @@ pub(crate) struct DeploymentArguments {
 
 /// `KEY=VALUE` with the value as it is: hints are text.
 #[derive(Debug, Clone)]
-struct RootDeviceHint(String, String);
+pub(super) struct RootDeviceHint(pub(super) String, pub(super) String);
 
 impl std::str::FromStr for RootDeviceHint {
     type Err = String;

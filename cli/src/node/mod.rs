@@ -18,6 +18,7 @@ mod range;
 mod rescue;
 pub(crate) mod selection;
 mod spec;
+mod stage;
 pub(crate) mod steps;
 mod validate;
 pub(crate) mod verdict;
@@ -57,6 +58,8 @@ pub(crate) enum NodeCommand {
     Clean(provision::Clean),
     /// Clean nodes and make them available: manageable → available.
     Provide(fan_out::Verb),
+    /// Write an image ahead of its deployment, without partition tables: available → cleaning → available.
+    Stage(stage::Stage),
     /// Deploy an image: available → active.
     Deploy(deploy::Deploy),
     /// Redeploy a node; without --image, repeat its last deployment.
@@ -110,24 +113,25 @@ impl NodeCommand {
             Self::Show(show) => show.run(session).await,
             Self::Set(set) => set.run(session).await,
             Self::Delete(delete) => delete.run(session).await,
-            Self::Manage(verb) => verb.manage(session).await,
-            Self::Inspect(verb) => verb.inspect(session).await,
+            Self::Manage(verb) => Box::pin(verb.manage(session)).await,
+            Self::Inspect(verb) => Box::pin(verb.inspect(session)).await,
             Self::Adopt(adopt) => Box::pin(adopt.run(session)).await,
             Self::Clean(clean) => Box::pin(clean.run(session)).await,
-            Self::Provide(verb) => verb.provide(session).await,
+            Self::Provide(verb) => Box::pin(verb.provide(session)).await,
+            Self::Stage(stage) => Box::pin(stage.run(session)).await,
             Self::Deploy(deploy) => Box::pin(deploy.run(session)).await,
             Self::Rebuild(rebuild) => Box::pin(rebuild.run(session)).await,
-            Self::Undeploy(verb) => verb.undeploy(session).await,
-            Self::Abort(verb) => verb.abort(session).await,
-            Self::Rescue(rescue) => rescue.run(session).await,
-            Self::Unrescue(verb) => verb.unrescue(session).await,
-            Self::Service(service) => service.run(session).await,
-            Self::Unhold(verb) => verb.unhold(session).await,
-            Self::Power(power) => power.run(session).await,
-            Self::Indicator(indicator) => indicator.run(session).await,
-            Self::Media(media) => media.run(session).await,
-            Self::BootMode(mode) => mode.run(session).await,
-            Self::SecureBoot(state) => state.run(session).await,
+            Self::Undeploy(verb) => Box::pin(verb.undeploy(session)).await,
+            Self::Abort(verb) => Box::pin(verb.abort(session)).await,
+            Self::Rescue(rescue) => Box::pin(rescue.run(session)).await,
+            Self::Unrescue(verb) => Box::pin(verb.unrescue(session)).await,
+            Self::Service(service) => Box::pin(service.run(session)).await,
+            Self::Unhold(verb) => Box::pin(verb.unhold(session)).await,
+            Self::Power(power) => Box::pin(power.run(session)).await,
+            Self::Indicator(indicator) => Box::pin(indicator.run(session)).await,
+            Self::Media(media) => Box::pin(media.run(session)).await,
+            Self::BootMode(mode) => Box::pin(mode.run(session)).await,
+            Self::SecureBoot(state) => Box::pin(state.run(session)).await,
             Self::Console(console) => console.run(session).await,
             Self::Maintenance(maintenance) => maintenance.run(session).await,
             Self::Validate(validate) => validate.run(session).await,

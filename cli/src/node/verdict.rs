@@ -13,6 +13,8 @@ pub(crate) enum Goal {
     Power(PowerState),
     /// Indicator, virtual media and boot settings as they were requested.
     Managed,
+    /// Back in `available` after staging, without an error.
+    Staged,
 }
 
 /// A power change that fails leaves one of these, one that succeeds clears them.
@@ -49,13 +51,16 @@ impl Goal {
         let unknown = NodeStatus::default();
         let status = node.status.as_ref().unwrap_or(&unknown);
         match self {
-            Self::State(_) | Self::Rest if !status.target_provision_state.is_empty() => {
+            Self::State(_) | Self::Rest | Self::Staged
+                if !status.target_provision_state.is_empty() =>
+            {
                 Verdict::Pending
             }
             Self::Power(_) if status.target_power_state() != PowerState::Unspecified => {
                 Verdict::Pending
             }
             Self::State(goal) if status.provision_state != *goal => failed(node, status, goal),
+            Self::Staged if !status.last_error.is_empty() => failed(node, status, "available"),
             Self::Power(state) if power_failed(status, *state) => {
                 let power = power_word(status.power_state());
                 Verdict::Failed {
@@ -70,7 +75,7 @@ impl Goal {
                 }
                 Some(_) | None => Verdict::Reached,
             },
-            Self::State(_) | Self::Rest | Self::Power(_) => Verdict::Reached,
+            Self::State(_) | Self::Rest | Self::Power(_) | Self::Staged => Verdict::Reached,
         }
     }
 }

@@ -41,6 +41,7 @@ pub(super) async fn settle(
     let took = quantity::duration(began.elapsed());
     let sentence = match goal {
         Goal::Managed => format!("is as asked after {took}"),
+        Goal::Staged => format!("has the image staged after {took}"),
         Goal::State(_) | Goal::Rest | Goal::Power(_) => {
             format!("is `{}` after {took}", super::state(&node))
         }

@@ -83,6 +83,7 @@ impl Host<'_> {
             format!("secret_keys_file = {}", quoted(self.etc.join("secret-keys"))),
             self.urls("api_urls", super::API_PORT, true),
             self.urls("image_caches", 6390, true),
+            "\n# Keeps the agent running between inspection, cleaning and deployment.\n[fast_track]\nenabled = true".to_owned(),
             format!("\n[signed_urls]\nkey_file = {}", quoted(self.etc.join("url-key"))),
             format!(
                 "\n# For BMCs and firmware, which do not know the site's authority.\n[http]\nlisten = \"{}\"\ninsecure = true",

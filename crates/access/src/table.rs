@@ -155,6 +155,8 @@ mod tests {
             of(Role::Conductor),
             BTreeSet::from([
                 "bessemer.v1.ClusterService/ListMembers",
+                "bessemer.v1.ConductorService/FindNode",
+                "bessemer.v1.ConductorService/FollowShare",
                 "bessemer.v1.ConductorService/Heartbeat",
                 "bessemer.v1.ConductorService/Propose",
                 "bessemer.v1.ConductorService/Replicate",

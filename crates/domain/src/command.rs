@@ -411,6 +411,24 @@ pub enum CommandBody {
         /// Epoch of its claim.
         epoch: u64,
     },
+    /// Writes an image to an `available` machine ahead of its deployment.
+    StageImage {
+        /// The node.
+        node: NodeId,
+        /// Only if it still has this version.
+        expected_version: Option<u64>,
+        /// The image, its disk and its partitions.
+        spec: Box<DeploymentSpec>,
+    },
+    /// A conductor reports that an idle agent has reached its limit.
+    ExpireIdleAgent {
+        /// The node.
+        node: NodeId,
+        /// Epoch of its claim.
+        epoch: u64,
+        /// The limit, which tells two idle periods apart.
+        until: Timestamp,
+    },
     /// A deployed system called a conductor after its first boot.
     ReportBoot {
         /// The node.
@@ -518,6 +536,8 @@ impl CommandBody {
             Self::ReportPower { .. } => "report_power",
             Self::ReportManagement { .. } => "report_management",
             Self::SyncPower { .. } => "sync_power",
+            Self::StageImage { .. } => "stage_image",
+            Self::ExpireIdleAgent { .. } => "expire_idle_agent",
             Self::ReportBoot { .. } => "report_boot",
             Self::SyncHealth { .. } => "sync_health",
             Self::ResetAgent { .. } => "reset_agent",

@@ -48,6 +48,13 @@ pub enum Effect {
         /// What is asked.
         request: ManagementRequest,
     },
+    /// Hold the idle agent's session, and have the machine powered off at its limit.
+    Idle {
+        /// Epoch of the claim.
+        epoch: u64,
+        /// The limit.
+        until: Timestamp,
+    },
 }
 
 /// What `conductor` must be doing for `node` now; none when the node is at rest, or another's.
@@ -97,8 +104,15 @@ fn wanted(node: &Node) -> Option<Effect> {
             boot_device: request.boot_device,
         });
     }
-    let (plan, index, planned) = node.current_step()?;
+    let Some((plan, index, planned)) = node.current_step() else {
+        return node.machine.idle.as_ref().map(|idle| Effect::Idle { epoch, until: idle.until });
+    };
     Some(Effect::RunStep { epoch, plan: plan.id, index, step: planned.step.clone() })
+}
+
+/// Whether the node has work, even if maintenance holds it up.
+pub(crate) fn has_work(node: &Node) -> bool {
+    wanted(node).is_some()
 }
 
 /// The conductor that has to let go of the node, because another one is to go on with its work, or nobody.
@@ -122,7 +136,7 @@ pub struct WaitingOn {
 /// What a node waits for; none when it is at rest.
 #[must_use]
 pub fn waiting_on(state: &State, node: &Node) -> Option<WaitingOn> {
-    let work = wanted(node)?;
+    let work = wanted(node).filter(|work| !matches!(work, Effect::Idle { .. }))?;
     let since = node.provision.since;
     if let Some(maintenance) = node.maintenance.as_ref().filter(|_| is_held_up(node, &work)) {
         let what = format!("the end of maintenance ({})", maintenance.reason);
@@ -155,7 +169,7 @@ pub fn waiting_on(state: &State, node: &Node) -> Option<WaitingOn> {
             since: request.since,
             until: Some(request.until),
         },
-        Effect::RunStep { .. } | Effect::Claim | Effect::Release { .. } => {
+        Effect::RunStep { .. } | Effect::Claim | Effect::Release { .. } | Effect::Idle { .. } => {
             waiting_on_step(node, owner)?
         }
     })

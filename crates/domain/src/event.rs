@@ -21,9 +21,10 @@ use crate::ids::{
 };
 use crate::inspection::InspectionRuleSpec;
 use crate::node::{
-    BootChangeCause, BootMode, BootOnce, Deployment, Fault, Firmware, InstallerStatus, Inventory,
-    MachineHealth, MachineModel, ManagementChange, NodeSpec, Plan, PowerCause, PowerState,
-    PowerTarget, ProvisionState, RequestedStep, StepResult, SystemIdentity, Trigger,
+    BootChangeCause, BootMode, BootOnce, Deployment, EarlyBoot, Fault, Firmware, InstallerStatus,
+    Inventory, MachineHealth, MachineModel, ManagementChange, NodeSpec, Plan, PowerCause,
+    PowerState, PowerTarget, ProvisionState, RequestedStep, StagedImage, StepResult,
+    SystemIdentity, Trigger,
 };
 use crate::port::PortSpec;
 use crate::portgroup::PortgroupSpec;
@@ -197,6 +198,24 @@ pub enum Event {
     ModelRecorded {
         /// Vendor, product and architecture.
         model: MachineModel,
+    },
+    /// The agent is being booted while the image is prepared.
+    #[serde(rename = "node.early_boot_advanced")]
+    EarlyBootAdvanced {
+        /// `started` or `powered_on`.
+        phase: EarlyBoot,
+    },
+    /// An image is to be written ahead of a deployment.
+    #[serde(rename = "node.staging_requested")]
+    StagingRequested {
+        /// The image and its disk, in the form of a deployment.
+        deployment: Box<Deployment>,
+    },
+    /// Staging has ended.
+    #[serde(rename = "node.staging_ended")]
+    StagingEnded {
+        /// The image that is on the disk; null if staging failed or was aborted.
+        image: Option<Box<StagedImage>>,
     },
     /// The deployed system reported in.
     #[serde(rename = "node.instance_booted")]
@@ -515,6 +534,7 @@ pub enum Event {
 impl Event {
     /// The stored name of the kind of event.
     #[must_use]
+    #[expect(clippy::too_many_lines, reason = "one arm for each event")]
     pub const fn name(&self) -> &'static str {
         match self {
             Self::ClusterInitialised { .. } => "cluster.initialised",
@@ -539,6 +559,9 @@ impl Event {
             Self::ManagementFailed { .. } => "node.management_failed",
             Self::IdentityRecorded { .. } => "node.identity_recorded",
             Self::ModelRecorded { .. } => "node.model_recorded",
+            Self::EarlyBootAdvanced { .. } => "node.early_boot_advanced",
+            Self::StagingRequested { .. } => "node.staging_requested",
+            Self::StagingEnded { .. } => "node.staging_ended",
             Self::InstanceBooted { .. } => "node.instance_booted",
             Self::HealthChanged { .. } => "node.health_changed",
             Self::BootTokenIssued { .. } => "node.boot_token_issued",

@@ -10,7 +10,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::CommandBody;
 use crate::command::ProvisionVerb;
-use crate::node::{DeployInterface, FieldChange, ManagementChange, NodeSpec, RequestedStep, Step};
+use crate::node::{
+    DeployInterface, FieldChange, ManagementChange, NodeSpec, RequestedStep, Step, StepReport,
+    StepResult,
+};
 use crate::port::PortChange;
 
 /// A set of commands, and of rules for them. Each one contains those below it.
@@ -50,6 +53,9 @@ impl FeatureLevel {
 
     /// From here on nodes, templates and inspection rules can have all the fields that Ironic's have.
     pub const MATCHES_IRONIC: Self = Self(5);
+
+    /// From here on agents can be kept between plans or booted early, and images can be staged.
+    pub const SAVES_BOOTS: Self = Self(5);
 
     /// Whether it is that of clusters from before there were levels.
     pub(crate) const fn is_first(&self) -> bool {
@@ -188,6 +194,14 @@ impl CommandBody {
             | Self::RecordLookupConflict { .. }
             | Self::SyncHealth { .. } => {
                 return FeatureLevel::RECORDS_MACHINES;
+            }
+            Self::StageImage { .. } | Self::ExpireIdleAgent { .. } => {
+                return FeatureLevel::SAVES_BOOTS;
+            }
+            Self::ReportStep { report: StepReport::Completed(result), .. }
+                if matches!(**result, StepResult::AgentKept { .. }) =>
+            {
+                return FeatureLevel::SAVES_BOOTS;
             }
             Self::ConfigureCleaning { .. } => return FeatureLevel::CONFIGURES_CLEANING,
             Self::ExtendPlan { .. } | Self::ReportBoot { .. } => {

@@ -40,6 +40,7 @@ pub mod resource;
 pub mod ring;
 pub mod rollout;
 pub mod secret;
+pub mod share;
 mod state;
 mod stored;
 pub mod task;

@@ -130,3 +130,11 @@ fn describe(identity: &SystemIdentity) -> String {
     let serials = identity.serials.iter().map(|serial| format!("serial number {serial}"));
     uuid.chain(serials).collect::<Vec<_>>().join(", ")
 }
+
+/// The node that has a port with one of the addresses, trying them in order. Text that is no MAC address is skipped.
+#[must_use]
+pub fn by_address<'a>(state: &'a State, addresses: &[String]) -> Option<&'a Node> {
+    let addresses = addresses.iter().filter_map(|address| address.parse().ok()).filter(identifies);
+    let mut ports = addresses.filter_map(|address| state.ports().find(&LinkKey::Address(address)));
+    ports.find_map(|port| state.node(port.spec.node))
+}

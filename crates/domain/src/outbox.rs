@@ -28,6 +28,8 @@ pub enum Notice {
     Moved(Box<State>),
     /// The copy of the state was made anew, a notice was missed, or the stream lost something: any subject may be behind.
     Everything,
+    /// These subjects changed while their events were not followed.
+    Behind(Vec<Subject>),
 }
 
 impl Backlog {
@@ -57,6 +59,9 @@ impl Backlog {
                 .subjects()
                 .filter(|subject| is_own(subject) && before.publisher(subject) != Some(conductor))
                 .for_each(|it| self.retry(it)),
+            Notice::Behind(subjects) => {
+                subjects.into_iter().filter(is_own).for_each(|it| self.retry(it))
+            }
             Notice::Everything => state.subjects().filter(is_own).for_each(|it| self.retry(it)),
         }
     }

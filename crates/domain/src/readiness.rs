@@ -57,6 +57,7 @@ pub fn boots_own_iso(node: &Node, ramdisks: Ramdisks) -> bool {
 /// # Errors
 /// The first [`Problem`].
 pub fn check_agent(state: &State, node: &Node, ramdisks: Option<Ramdisks>) -> Result<(), Problem> {
+    node.spec.fast_track()?;
     if let Some(remedy) = ramdisks.and_then(|ramdisks| missing_ramdisk(node, ramdisks)) {
         let message = format!("there is no deploy ramdisk for this node: {remedy}");
         return Err(Problem { reason: "NO_DEPLOY_RAMDISK", message });
@@ -213,7 +214,7 @@ pub fn check_plan(
     }
     check_steps(node, plan)?;
     let installs = plan.steps.iter().any(|planned| planned.step == Step::RunInstaller);
-    if plan.kind == PlanKind::Deploy && (installs || plan.uses_agent()) {
+    if [PlanKind::Deploy, PlanKind::Stage].contains(&plan.kind) && (installs || plan.uses_agent()) {
         check_deployment(node, node.deployment.as_ref().map(|deployment| &deployment.spec))?;
     } else if plan.kind == PlanKind::Deploy && plan.touches_machine() {
         BootRequest::of(&node.spec)?;
@@ -248,6 +249,7 @@ pub fn is_pretended(state: &State, node: &Node, kind: PlanKind) -> bool {
         | PlanKind::Adopt
         | PlanKind::Unrescue
         | PlanKind::Service
+        | PlanKind::Stage
         | PlanKind::AbortService => return false,
     };
     node.spec.driver == "fake" && (is_chosen || !lookup::can_be_found(state, node))

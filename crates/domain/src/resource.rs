@@ -156,33 +156,48 @@ impl<S: Spec> Resources<S> {
 
     /// Folds an event after which one is as `spec` says, or is no more.
     pub(crate) fn fold(&mut self, id: S::Id, spec: Option<&S>, record: &EventRecord) {
-        let before = self.known.remove(&id);
-        if let Some(before) = &before {
-            for key in before.spec.keys() {
-                self.by_key.remove(&key);
-            }
-            if let Some(node) = before.spec.node() {
-                self.by_node.remove(&(node, id));
-            }
-        }
+        let before = self.remove(id);
         let Some(spec) = spec else {
             self.deleted.insert(id, record.sequence);
             return;
         };
-        for key in spec.keys() {
-            self.by_key.insert(key, id);
-        }
-        if let Some(node) = spec.node() {
-            self.by_node.insert((node, id));
-        }
-        let made = Resource {
+        self.insert(Resource {
             id,
             version: record.sequence,
             spec: spec.clone(),
             created_at: before.map_or(record.at, |before| before.created_at),
             updated_at: record.at,
-        };
-        self.known.insert(id, made);
+        });
+    }
+
+    /// Makes one resource as it is in `source`, where it may be absent.
+    pub(crate) fn copy(&mut self, source: &Self, id: S::Id) {
+        self.remove(id);
+        crate::share::copy_entry(&mut self.deleted, &source.deleted, id);
+        if let Some(resource) = source.get(id) {
+            self.insert(resource.clone());
+        }
+    }
+
+    fn remove(&mut self, id: S::Id) -> Option<Resource<S>> {
+        let removed = self.known.remove(&id)?;
+        for key in removed.spec.keys() {
+            self.by_key.remove(&key);
+        }
+        if let Some(node) = removed.spec.node() {
+            self.by_node.remove(&(node, id));
+        }
+        Some(removed)
+    }
+
+    fn insert(&mut self, resource: Resource<S>) {
+        for key in resource.spec.keys() {
+            self.by_key.insert(key, resource.id);
+        }
+        if let Some(node) = resource.spec.node() {
+            self.by_node.insert((node, resource.id));
+        }
+        self.known.insert(resource.id, resource);
     }
 
     /// Whether an edit changes anything, by the rules that all kinds have.

@@ -3,6 +3,7 @@
 //! The ring is a contract between processes of every version: its hash, its points and its tie rule never change.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use crate::Subject;
 use crate::conductor::Conductor;
@@ -15,33 +16,48 @@ const POINTS_PER_CONDUCTOR: u32 = 128;
 #[derive(Debug, Clone, Default)]
 pub struct Rings {
     /// By conductor group, then by hardware type.
-    by_domain: BTreeMap<String, BTreeMap<String, Ring>>,
-    everyone: Ring,
+    by_domain: BTreeMap<String, BTreeMap<String, Arc<Ring>>>,
+    everyone: Arc<Ring>,
 }
 
 /// One circle: points in order, each with the conductor it belongs to.
 #[derive(Debug, Clone, Default)]
 struct Ring {
-    points: BTreeMap<u64, ConductorId>,
+    /// Sorted by name.
+    conductors: Vec<ConductorId>,
+    /// A place on the circle and an index into `conductors`. Of two at the same place, the name that sorts first comes first.
+    points: Vec<(u64, usize)>,
 }
 
 impl Rings {
     /// The rings of the conductors that are online.
     pub fn new<'a>(conductors: impl Iterator<Item = &'a Conductor>) -> Self {
-        let mut rings = Self::default();
-        for conductor in conductors.filter(|conductor| conductor.online) {
-            let group = &conductor.registration.conductor_group;
-            // Publishing goes on while nodes are handed over.
-            rings.everyone.add(&conductor.id);
-            if !conductor.takes_nodes() {
-                continue;
-            }
-            let of_group = rings.by_domain.entry(group.clone()).or_default();
+        let mut online: Vec<_> = conductors.filter(|conductor| conductor.online).collect();
+        online.sort_by_key(|conductor| &conductor.id);
+        let mut members: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for conductor in online.iter().filter(|conductor| conductor.takes_nodes()) {
             for hardware_type in &conductor.registration.hardware_types {
-                of_group.entry(hardware_type.clone()).or_default().add(&conductor.id);
+                members
+                    .entry((&conductor.registration.conductor_group, hardware_type))
+                    .or_default()
+                    .push(&conductor.id);
             }
         }
-        rings
+        // Every process rebuilds the rings at each conductor's event, and most of them have the same conductors.
+        let mut built = BTreeMap::new();
+        let mut ring_of = |names: Vec<&'a ConductorId>| {
+            Arc::clone(built.entry(names).or_insert_with_key(|names| Arc::new(Ring::new(names))))
+        };
+        // Publishing goes on while nodes are handed over.
+        let everyone = ring_of(online.iter().map(|conductor| &conductor.id).collect());
+        let mut by_domain: BTreeMap<String, BTreeMap<_, _>> = BTreeMap::new();
+        for ((group, hardware_type), names) in members {
+            by_domain
+                .entry(group.clone())
+                .or_default()
+                .insert(hardware_type.clone(), ring_of(names));
+        }
+        Self { by_domain, everyone }
     }
 
     /// The conductor that owns a node of that group and hardware type; none when no online one can drive it.
@@ -72,20 +88,23 @@ impl Rings {
 }
 
 impl Ring {
-    fn add(&mut self, conductor: &ConductorId) {
-        for point in 0..POINTS_PER_CONDUCTOR {
-            let place = point_of(conductor, point);
-            // Of two at the same place, the one whose name sorts first has it.
-            if self.points.get(&place).is_none_or(|holder| conductor < holder) {
-                self.points.insert(place, conductor.clone());
-            }
-        }
+    /// `conductors` are sorted.
+    fn new(conductors: &[&ConductorId]) -> Self {
+        let of_each = conductors.iter().enumerate().flat_map(|(index, conductor)| {
+            (0..POINTS_PER_CONDUCTOR).map(move |point| (point_of(conductor, point), index))
+        });
+        let mut points: Vec<_> = of_each.collect();
+        points.sort_unstable();
+        Self { conductors: conductors.iter().copied().cloned().collect(), points }
     }
 
     /// The conductor at the first point at or after `place`, going round.
     fn at(&self, place: u64) -> Option<&ConductorId> {
-        let after = self.points.range(place..).next();
-        after.or_else(|| self.points.first_key_value()).map(|(_, conductor)| conductor)
+        let after = self.points.partition_point(|(point, _)| *point < place);
+        self.points
+            .get(after)
+            .or_else(|| self.points.first())
+            .map(|(_, index)| &self.conductors[*index])
     }
 }
 

@@ -124,7 +124,7 @@ impl Turns {
     /// Verifying and tearing down take seconds and no image, and a person waits for a rescue or a service: they need no turn.
     const fn line(&mut self, kind: PlanKind) -> Option<&mut Line> {
         match kind {
-            PlanKind::Deploy => Some(&mut self.deploys),
+            PlanKind::Deploy | PlanKind::Stage => Some(&mut self.deploys),
             PlanKind::Clean | PlanKind::ManualClean | PlanKind::Inspect => Some(&mut self.cleans),
             PlanKind::Verify
             | PlanKind::Undeploy

@@ -76,6 +76,12 @@ impl Workload {
         self.running.keys().copied().chain(self.turns.nodes())
     }
 
+    /// The number of nodes with work in progress, without those whose agent is idle.
+    #[must_use]
+    pub fn busy(&self) -> usize {
+        self.running.values().filter(|(_, effect)| !matches!(effect, Effect::Idle { .. })).count()
+    }
+
     /// Notes whether the lease is held now; to be called before nodes are reconsidered, whatever the reason. Whether all
     /// of them must be: a lease that was lost and is back again between two beats has left its mark on some.
     pub fn note_lease(&mut self, is_held: bool) -> bool {
@@ -128,7 +134,7 @@ fn wish<'a>(node: Option<&'a Node>, wanted: Option<&Effect>) -> Option<Wish<'a>>
     let node = node?;
     match wanted? {
         Effect::RunStep { .. } | Effect::SetPower { .. } | Effect::SetManagement { .. } => {}
-        Effect::Claim | Effect::Release { .. } => return None,
+        Effect::Claim | Effect::Release { .. } | Effect::Idle { .. } => return None,
     }
     let (plan, index, planned) = node.current_step()?;
     // Others need not wait for the person that it waits for.

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_domain::{Command, Outcome, Revision, State, Subject, Timestamp, Tip};
+use bessemer_domain::{Command, FeatureLevel, Outcome, Revision, State, Subject, Timestamp, Tip};
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -33,7 +33,7 @@ use crate::removal::Removal;
 use crate::route::{Leader, Route};
 use crate::standing::{Seat, Standing, history_of};
 use crate::store::{Store, StoredEvent};
-use crate::upgrade::Upgrade;
+use crate::upgrade::{LevelLimit, Upgrade};
 use crate::view::View;
 use crate::{
     Change, ChangeError, Changed, Config, MemberStatus, OpenError, ProposeError, ReadError,
@@ -95,10 +95,21 @@ impl Ledger {
     /// When the configuration contradicts itself or the directory is another member's, the directory cannot be used or is in use, or something stored is
     /// damaged.
     pub async fn open(config: Config) -> Result<(Self, RaftServiceServer), OpenError> {
+        Self::open_with_level_limit(config, |_| FeatureLevel::SUPPORTED).await
+    }
+
+    /// As [`Self::open`]. While this member leads, it raises the feature level no higher than `limit` returns.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    pub async fn open_with_level_limit(
+        config: Config,
+        limit: impl Fn(&State) -> FeatureLevel + Send + Sync + 'static,
+    ) -> Result<(Self, RaftServiceServer), OpenError> {
         config.check()?;
         let thread = |source: std::io::Error| OpenError::Raft { reason: source.to_string() };
         let home = Arc::new(Home::start().map_err(thread)?);
-        home.spawn(Self::open_at(config, Arc::clone(&home)))
+        home.spawn(Self::open_at(config, Arc::clone(&home), Box::new(limit)))
             .await
             .map_err(|lost| thread(lost.into()))?
     }
@@ -106,6 +117,7 @@ impl Ledger {
     async fn open_at(
         config: Config,
         home: Arc<Home>,
+        limit: LevelLimit,
     ) -> Result<(Self, RaftServiceServer), OpenError> {
         let (tasks, stopping) = (TaskTracker::new(), CancellationToken::new());
         let (store, log) = open_storage(&config, tasks.token()).await?;
@@ -142,8 +154,8 @@ impl Ledger {
             proposer: proposer.clone(),
             seat: seat.clone(),
         };
-        let removal = Removal { route: route.clone(), seat: seat.clone() };
         let upgrade = Upgrade {
+            limit,
             route: route.clone(),
             view: views.view.clone(),
             leadership: led.clone(),
@@ -154,7 +166,7 @@ impl Ledger {
         tasks.spawn(confirmer.run(stopping.clone()));
         tasks.spawn(leadership.run(stopping.clone()));
         tasks.spawn(formation.run(stopping.clone()));
-        tasks.spawn(removal.run(stopping.clone()));
+        tasks.spawn(Removal { route: route.clone(), seat: seat.clone() }.run(stopping.clone()));
         tasks.spawn(note_history(seat.clone(), views.view.clone(), stopping.clone()));
         let service = PeerService {
             route: route.clone(),

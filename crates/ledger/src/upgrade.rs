@@ -24,8 +24,12 @@ const ASK_AGAIN: Duration = Duration::from_secs(1);
 /// How long one may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The highest level that the readers of the ledger support.
+pub(crate) type LevelLimit = Box<dyn Fn(&State) -> FeatureLevel + Send + Sync>;
+
 /// Raises the feature level when this member leads.
 pub(crate) struct Upgrade {
+    pub(crate) limit: LevelLimit,
     pub(crate) route: Route,
     pub(crate) view: View,
     pub(crate) leadership: watch::Receiver<bool>,
@@ -54,7 +58,8 @@ impl Upgrade {
             if self.leadership.wait_for(|leads| *leads).await.is_err() {
                 return;
             }
-            match supported_by_all(&self.route).await {
+            let supported = supported_by_all(&self.route).await;
+            match supported.map(|supported| supported.min((self.limit)(&self.view.state()))) {
                 Ok(supported) if supported > level => self.propose(supported).await,
                 Ok(_) => {}
                 Err(status) => {

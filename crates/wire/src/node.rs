@@ -126,6 +126,12 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
             .architecture()
             .map_or("", |architecture| architecture.as_str())
             .to_owned(),
+        idle_until: node.machine.idle.as_ref().map(|idle| time::to_proto(idle.until)),
+        staged_image: node.machine.staged.as_deref().map(|staged| v1::StagedImage {
+            source: staged.source.clone(),
+            image_id: staged.image_id.clone(),
+            device: staged.device.clone(),
+        }),
     }
 }
 

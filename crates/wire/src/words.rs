@@ -86,6 +86,18 @@ pub fn describe(kind: &str, data: &Value) -> String {
         },
         "node.identity_recorded" => "the BMC reported the machine's identity".to_owned(),
         "node.model_recorded" => "the BMC reported the machine's model".to_owned(),
+        "node.early_boot_advanced" if text("phase") == "started" => {
+            "booting the agent while the image is prepared".to_owned()
+        }
+        "node.early_boot_advanced" => "powered on while the image is prepared".to_owned(),
+        "node.staging_requested" => {
+            let source = data.pointer("/deployment/spec/image/source").and_then(Value::as_str);
+            format!("staging of {} requested", source.unwrap_or("?"))
+        }
+        "node.staging_ended" => match data["image"]["device"].as_str() {
+            Some(device) => format!("image staged on {device}"),
+            None => "image not staged".to_owned(),
+        },
         "node.instance_booted" => "the deployed system reported in".to_owned(),
         "node.health_changed" => format!("health is {}", text("health")),
         "node.boot_token_issued" => "a boot token was issued for its virtual media".to_owned(),
@@ -212,6 +224,7 @@ fn result(result: &Value) -> String {
             quantity::bytes(number("image_bytes")),
             quantity::bytes(number("wire_bytes"))
         ),
+        Some("agent_kept") => format!(", the agent stays up for {} s", number("idle_seconds")),
         Some("pinned") => {
             format!(", {}", data.get("reference").and_then(Value::as_str).unwrap_or("?"))
         }

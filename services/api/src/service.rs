@@ -2,18 +2,21 @@
 //! dashboard, Ironic's REST API and metrics, where they are asked for.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bessemer_access::oidc::{InvalidOidc, Provider};
 use bessemer_access::{Guard, GuardLayer, InvalidTokenFile, Tokens};
+use bessemer_domain::State;
 use bessemer_domain::lease::Leases;
 use bessemer_ledger::{Ledger, OpenError, RaftServiceServer};
+use bessemer_proto::v1::ConductorCondition;
 use bessemer_runtime::monitor;
 use bessemer_runtime::server::{self, Protocol};
 use bessemer_runtime::tls::{InvalidTls, InvalidUrl, Listener, Transport};
 use bessemer_secrets::{InvalidKeyRing, KeyRing};
 use tokio::net::TcpListener;
+use tokio::sync::mpsc;
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 use tower::Layer;
@@ -22,7 +25,9 @@ use crate::background::{cleaning, expiry, health, metrics, retention};
 use crate::operations::api::Api;
 use crate::operations::command_metrics::CommandMetrics;
 use crate::operations::commit::Commits;
+use crate::operations::conductor::level_of_conductors;
 use crate::operations::heard::Heard;
+use crate::operations::share;
 use crate::upstream::image_caches::ImageCaches;
 use crate::{Config, dashboard, grpc, rest};
 
@@ -206,7 +211,13 @@ pub async fn start_on(
     let dashboard_address = dashboard.as_ref().map(|(_, address)| *address);
     let rest_address = rest.as_ref().map(|((_, address), _)| *address);
     let metrics_address = metrics.as_ref().map(|(_, address)| *address);
-    let (ledger, raft) = Ledger::open(config.ledger(transport.clone())).await?;
+    let conditions = Arc::new(Mutex::new(Heard::default()));
+    let (ledger, raft) = open_ledger(&config, &transport, Arc::clone(&conditions)).await?;
+    let (subscriptions, requests) = mpsc::channel(1);
+    let stopping = shutdown.child_token();
+    // On the ledger's thread, where the conductors' streams are served.
+    ledger
+        .serve(stopping.clone().run_until_cancelled_owned(share::route(ledger.clone(), requests)));
     tracing::info!(
         %address, dashboard = ?dashboard_address, rest = ?rest_address, metrics = ?metrics_address,
         member.id = config.member_id, "listening"
@@ -232,10 +243,11 @@ pub async fn start_on(
         image_caches,
         leases: Mutex::new(Leases::default()),
         progress: Mutex::new(Heard::default()),
-        conditions: Mutex::new(Heard::default()),
+        conditions,
+        subscriptions,
         encoded_state: Arc::default(),
         transport: transport.clone(),
-        stopping: shutdown.child_token(),
+        stopping,
     });
     let mut http = JoinSet::new();
     if let Some((listener, _)) = dashboard {
@@ -250,6 +262,18 @@ pub async fn start_on(
     }
     let task = tokio::spawn(run(api, raft, transport.grpc(listener), http));
     Ok(Handle { address, dashboard_address, rest_address, metrics_address, task })
+}
+
+/// Opens a ledger that keeps its feature level while an older conductor is online.
+async fn open_ledger(
+    config: &Config,
+    transport: &Transport,
+    conditions: Arc<Mutex<Heard<String, ConductorCondition>>>,
+) -> Result<(Ledger, RaftServiceServer), OpenError> {
+    let limit = move |state: &State| {
+        level_of_conductors(state, &conditions.lock().unwrap_or_else(PoisonError::into_inner))
+    };
+    Ledger::open_with_level_limit(config.ledger(transport.clone()), limit).await
 }
 
 /// With TLS callers are held to what they may do; without it nobody could prove who they are.

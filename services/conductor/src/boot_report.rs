@@ -29,11 +29,11 @@ async fn report(
     ConnectInfo(peer): ConnectInfo<Peer>,
     Path((node, deployment)): Path<(NodeId, CommandId)>,
 ) -> StatusCode {
+    let Ok(found) = context.directory.node(node).await else {
+        return StatusCode::SERVICE_UNAVAILABLE;
+    };
     // A late or repeated call is answered as the first, or cloud-init would retry and then fail.
-    if !context
-        .replica
-        .look(|state| state.node(node).is_some_and(|it| it.expects_boot_report(deployment)))
-    {
+    if !found.is_some_and(|it| it.expects_boot_report(deployment)) {
         return StatusCode::OK;
     }
     let body = CommandBody::ReportBoot {

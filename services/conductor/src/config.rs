@@ -59,6 +59,9 @@ pub struct Config {
     /// Agent timeouts.
     #[serde(default)]
     pub agent: AgentLimits,
+    /// Keeping the agent running between operations.
+    #[serde(default)]
+    pub fast_track: FastTrackConfig,
     /// Periodic reading of power states.
     #[serde(default)]
     pub power_sync: PowerSyncConfig,
@@ -324,7 +327,7 @@ impl From<Concurrency> for AtOnce {
     }
 }
 
-/// Patience with agents, in seconds.
+/// Timeouts for agents, in seconds.
 #[derive(Debug, Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct AgentLimits {
@@ -349,6 +352,22 @@ impl AgentLimits {
 
     pub(crate) const fn silence(&self) -> Duration {
         Duration::from_secs(self.silence_seconds)
+    }
+}
+
+/// Keeping the agent running after inspection, cleaning and staging, so that the next operation needs no boot.
+#[derive(Debug, Clone, Copy, Deserialize, Serialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct FastTrackConfig {
+    /// The default for nodes without `driver_info.fast_track`.
+    pub enabled: bool,
+    /// A machine whose agent has been idle for this long is powered off.
+    pub idle_seconds: u32,
+}
+
+impl Default for FastTrackConfig {
+    fn default() -> Self {
+        Self { enabled: false, idle_seconds: 3600 }
     }
 }
 

@@ -12,10 +12,11 @@ use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use bessemer_domain::ids::{CommandId, NodeId};
+use bessemer_domain::node::Node;
 use http::{HeaderMap, StatusCode};
 
+use crate::cluster::Directory;
 use crate::ranges;
-use crate::replica::Replica;
 use crate::steps::config_drive_iso;
 
 /// The path of the config drive of a node's deployment. Older iDRACs accept only `.img` for a USB stick.
@@ -23,18 +24,22 @@ pub(crate) fn path(node: NodeId, deployment: CommandId) -> String {
     format!("/v1/config-drives/{node}/{deployment}.img")
 }
 
-pub(crate) fn router(replica: Replica, url: String) -> Router {
+pub(crate) fn router(directory: Directory, url: String) -> Router {
     Router::new()
         .route("/v1/config-drives/{node}/{name}", get(serve))
-        .with_state(Arc::new((replica, url)))
+        .with_state(Arc::new((directory, url)))
 }
 
 async fn serve(
-    State(shared): State<Arc<(Replica, String)>>,
+    State(shared): State<Arc<(Directory, String)>>,
     Path((node, name)): Path<(NodeId, String)>,
     headers: HeaderMap,
 ) -> Response {
-    let Some(iso) = find(&shared.0, &shared.1, node, &name) else {
+    let node = match shared.0.node(node).await {
+        Ok(node) => node,
+        Err(unavailable) => return unavailable.into_response(),
+    };
+    let Some(iso) = node.and_then(|node| find(&node, &shared.1, &name)) else {
         return StatusCode::NOT_FOUND.into_response();
     };
     match iso {
@@ -46,11 +51,9 @@ async fn serve(
     }
 }
 
-fn find(replica: &Replica, url: &str, node: NodeId, name: &str) -> Option<Result<Vec<u8>, String>> {
+fn find(node: &Node, url: &str, name: &str) -> Option<Result<Vec<u8>, String>> {
     let deployment: CommandId =
         name.strip_suffix(".img").or_else(|| name.strip_suffix(".iso"))?.parse().ok()?;
-    let state = replica.state();
-    let node = state.node(node)?;
     if node.deployment.as_ref()?.id != deployment {
         return None;
     }

@@ -211,10 +211,10 @@ async fn listen_by_https(config: &HttpsConfig) -> Result<(Listener, String), Sta
 }
 
 async fn serve_files(files: Files, context: Arc<Context>) {
-    let replica = context.replica.clone();
-    let router = config_drives::router(replica.clone(), files.url.clone())
+    let directory = context.directory.clone();
+    let router = config_drives::router(directory.clone(), files.url.clone())
         .merge(crate::boot_report::router(Arc::clone(&context)))
-        .merge(network_boot::router(replica, files.url, files.ramdisk))
+        .merge(network_boot::router(directory, files.url, files.ramdisk))
         .merge(boot_media::router(Arc::clone(&context)))
         .merge(kickstart::router(context));
     let listeners =
@@ -260,6 +260,7 @@ mod tests {
     use tokio::sync::watch;
 
     use super::*;
+    use crate::cluster::{Directory, Members};
     use crate::replica::Replica;
 
     async fn faces(ramdisk_dir: &std::path::Path, advertised_url: Option<&str>) -> Faces {
@@ -295,7 +296,12 @@ mod tests {
         let iso = faces.deploy_iso(None).unwrap();
         let Files { listener, url, ramdisk: served, .. } = faces.files.unwrap();
         let replica = Replica::new(watch::channel(State::default()).1);
-        let router = network_boot::router(replica, url, served);
+        let members = Members::new(&[], &Transport::plain()).unwrap();
+        let router = network_boot::router(
+            Directory::new(replica, Arc::new(true.into()), members),
+            url,
+            served,
+        );
         tokio::spawn(async move { axum::serve(listener, router).await });
         let (address, path) = iso.strip_prefix("http://").unwrap().split_once('/').unwrap();
         let mut stream = TcpStream::connect(address).await.unwrap();

@@ -1,6 +1,6 @@
 //! The conductor: claims nodes, runs the steps that their state asks for, and publishes their events.
 //!
-//! It holds nothing that must not be lost. It follows the replicated state, does what [`bessemer_domain::effects`] says
+//! It holds nothing that must not be lost. It follows its share of the state, does what [`bessemer_domain::effects`] says
 //! must be happening for the nodes that the ring gives it, and reports with commands. Another conductor that takes over
 //! computes the same effects from the same state.
 
@@ -44,8 +44,8 @@ use bessemer_domain::conductor::Registration;
 use bessemer_domain::ids::{ClusterId, ConductorId, Incarnation, NodeId};
 use bessemer_domain::lease::OwnLease;
 use bessemer_domain::node::Architecture;
-use bessemer_domain::outbox::Notice;
 use bessemer_domain::readiness::Ramdisks;
+use bessemer_domain::share::Follower;
 use bessemer_domain::turn::AtOnce;
 use bessemer_domain::{Rejection, Subject};
 use bessemer_hardware::HardwareError;
@@ -56,13 +56,13 @@ use bessemer_runtime::tls::{InvalidTls, InvalidUrl, Transport};
 use bessemer_secrets::{InvalidKeyRing, KeyRing};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 pub use config::{
-    AgentLimits, AnacondaConfig, AnsibleConfig, Concurrency, Config, FakeConfig,
+    AgentLimits, AnacondaConfig, AnsibleConfig, Concurrency, Config, FakeConfig, FastTrackConfig,
     HealthChecksConfig, HttpConfig, HttpsConfig, InspectionConfig, IpmiConfig, NatsConfig,
     PowerSyncConfig, RedfishConfig, SensorsConfig, SignedUrlsConfig,
 };
@@ -71,7 +71,7 @@ pub use kickstart::{is_renderer, render_kickstart};
 
 use bmc::Bmc;
 use boot_media::BootMedia;
-use cluster::{Followers, Members, Proposals};
+use cluster::{Directory, Followers, Members, Proposals};
 use consoles::Consoles;
 use epoch::Epoch;
 use faces::Faces;
@@ -82,9 +82,6 @@ use network_boot::DeployRamdisk;
 use progress::ProgressBoard;
 use replica::Replica;
 use sessions::Sessions;
-
-/// Changes that the work loop has not looked at yet. It only compares states, so it is never far behind.
-const CHANGES_WAITING: usize = 1024;
 
 /// Who this conductor is: its name, and which life of it.
 #[derive(Debug)]
@@ -97,6 +94,7 @@ pub(crate) struct Identity {
 pub(crate) struct Context {
     pub(crate) own: Arc<Identity>,
     pub(crate) replica: Replica,
+    pub(crate) directory: Directory,
     pub(crate) members: Arc<Members>,
     pub(crate) proposals: Proposals,
     pub(crate) sessions: Sessions,
@@ -104,6 +102,7 @@ pub(crate) struct Context {
     pub(crate) progress: ProgressBoard,
     pub(crate) at_once: AtOnce,
     pub(crate) limits: AgentLimits,
+    pub(crate) fast_track: FastTrackConfig,
     pub(crate) ansible: Option<AnsibleConfig>,
     pub(crate) anaconda: AnacondaConfig,
     pub(crate) inspection: InspectionConfig,
@@ -353,18 +352,20 @@ pub async fn start(
     let (state_in, state) = watch::channel(bessemer_domain::State::default());
     let (lease_in, lease) = watch::channel(OwnLease::default());
     let replica = Replica::new(state);
-    let progress = ProgressBoard::default();
+    let is_whole = Arc::default();
     let metrics = Metrics::new(&own.id);
     let context = Arc::new(Context {
         sessions: Sessions::new(replica.clone(), Arc::clone(&own), lease.clone()),
+        directory: Directory::new(replica.clone(), Arc::clone(&is_whole), Arc::clone(&members)),
         own,
         replica,
         members: Arc::clone(&members),
         proposals,
         images,
-        progress,
+        progress: ProgressBoard::default(),
         at_once: config.concurrency.into(),
         limits: config.agent.clone(),
+        fast_track: config.fast_track,
         ansible: config.ansible.clone(),
         anaconda: config.anaconda.clone(),
         inspection: config.inspection.clone(),
@@ -380,15 +381,8 @@ pub async fn start(
         hardware,
     });
 
-    let (changes_in, changes) = mpsc::channel(CHANGES_WAITING);
-    let (notices_in, notices) = mpsc::channel(CHANGES_WAITING);
-    let followers = Followers {
-        state: state_in,
-        changes: changes_in,
-        notices: notices_in,
-        has_missed: false,
-        metrics,
-    };
+    let follower = Follower { conductor: context.own.id.clone(), publishes: config.nats.is_some() };
+    let (followers, changes, notices) = Followers::new(follower, is_whole, state_in, metrics);
     let mut tasks = JoinSet::new();
     let stop = stop.child_token();
     let mut spawn = |task: BoxFuture<'static, ()>| {
@@ -403,7 +397,9 @@ pub async fn start(
     spawn(power_sync::run(Arc::clone(&context), config.power_sync).boxed());
     spawn(sensors::run(Arc::clone(&context)).boxed());
     spawn(health_checks::run(Arc::clone(&context), config.health_checks).boxed());
-    spawn(publisher(Arc::clone(&context), config.nats, notices).boxed());
+    if let Some(nats) = config.nats {
+        spawn(publish::run(Arc::clone(&context), nats, notices).boxed());
+    }
     let consoles = Consoles::new(Arc::clone(&context));
     faces.serve(&context, consoles.clone()).into_iter().for_each(&mut spawn);
     tasks.spawn(consoles.end_with(stop.clone()));
@@ -423,45 +419,4 @@ async fn hold_lease(
     let mut sender = JoinSet::new();
     sender.spawn(send_proposals);
     lease.await;
-}
-
-/// Publishes, or takes the notices and drops them when there is nowhere to publish to.
-async fn publisher(
-    context: Arc<Context>,
-    nats: Option<NatsConfig>,
-    mut notices: mpsc::Receiver<Notice>,
-) {
-    match nats {
-        Some(nats) => publish::run(context, nats, notices).await,
-        None => while notices.recv().await.is_some() {},
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn what_could_not_start_does_not_pass_the_check() {
-        let wrong = [
-            (json!({"listen": "0.0.0.0:6386"}), "advertised_address is missing"),
-            (json!({"advertised_address": "https://c1:6386"}), "advertised_address: `https://c1"),
-            (json!({"http": {"listen": "[::]:6387"}}), "http.advertised_url is missing"),
-            (
-                json!({"http": {"listen": "127.0.0.1:6387", "ramdisk_dir": "/nonexistent"}}),
-                "http.ramdisk_dir: /nonexistent/vmlinuz",
-            ),
-        ];
-        for (fields, reason) in wrong {
-            let mut config = json!({
-                "id": "c1", "api_urls": [], "image_caches": [], "tls": {"insecure": true},
-            });
-            config.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
-            let config: Config = serde_json::from_value(config).unwrap();
-            let refusal = check(&config).await.unwrap_err().to_string();
-            assert!(refusal.contains(reason), "{refusal}");
-        }
-    }
 }

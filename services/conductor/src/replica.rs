@@ -1,4 +1,4 @@
-//! This conductor's copy of the replicated state, and whoever waits for it.
+//! This conductor's share of the replicated state.
 
 use bessemer_domain::{Revision, State};
 use tokio::sync::watch;

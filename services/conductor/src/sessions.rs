@@ -82,6 +82,8 @@ pub(crate) struct Session {
     pub(crate) honours_disk_policy: bool,
     pub(crate) can_wait_for_disks: bool,
     pub(crate) installs_cached_containers: bool,
+    pub(crate) can_stage: bool,
+    token_digest: String,
     outbox: mpsc::Sender<Result<ConductorMessage, Status>>,
     updates: watch::Receiver<Option<TaskUpdate>>,
     end: CancellationToken,
@@ -115,11 +117,11 @@ impl Sessions {
         self.lock().get(&node).cloned()
     }
 
-    /// The node's session, as soon as there is one.
+    /// The session of the node's agent, as soon as there is one. An agent that is no longer bound may still be connected.
     pub(crate) async fn connected(&self, node: NodeId) -> Session {
         let mut arrived = self.arrived.subscribe();
         loop {
-            if let Some(session) = self.get(node) {
+            if let Some(session) = self.get(node).filter(|session| self.is_bound(node, session)) {
                 return session;
             }
             if arrived.changed().await.is_err() {
@@ -127,6 +129,15 @@ impl Sessions {
                 std::future::pending::<()>().await;
             }
         }
+    }
+
+    fn is_bound(&self, node: NodeId, session: &Session) -> bool {
+        self.replica.look(|state| {
+            state
+                .node(node)
+                .and_then(|node| node.agent.as_ref())
+                .is_some_and(|agent| agent.token_digest == session.token_digest)
+        })
     }
 
     /// Tells the agent to stop a task; one that is not connected will find out when it is.
@@ -172,9 +183,8 @@ impl Sessions {
     }
 
     /// The epoch under which the agent may serve, once this conductor holds the node's claim and the token is right.
-    async fn admit(&self, hello: &AgentHello) -> Result<(NodeId, Epoch), Status> {
+    async fn admit(&self, hello: &AgentHello, digest: &str) -> Result<(NodeId, Epoch), Status> {
         let node_id: NodeId = hello.node_id.parse().map_err(Failure::Invalid)?;
-        let digest = hex::encode(Sha256::digest(hello.token.as_bytes()));
         let admitted = self.replica.until(|state| {
             let node = state.node(node_id)?;
             let bound = node.agent.as_ref()?;
@@ -214,7 +224,8 @@ impl Sessions {
             let missing = Invalid::new("message.hello", "", "must come first, and soon");
             return Err(Failure::Invalid(missing).into());
         };
-        let (node, epoch) = self.admit(&hello).await?;
+        let token_digest = hex::encode(Sha256::digest(hello.token.as_bytes()));
+        let (node, epoch) = self.admit(&hello, &token_digest).await?;
         let (outbox, inbox) = mpsc::channel(OUTBOX_MESSAGES);
         let (updates_in, updates) = watch::channel(None);
         let welcome = Welcome {
@@ -235,6 +246,8 @@ impl Sessions {
             plugin_faults: hello.plugin_faults.into(),
             boot_mode: hello.boot_mode.parse().ok(),
             installs_cached_containers: hello.installs_cached_containers,
+            can_stage: hello.can_stage,
+            token_digest,
             honours_disk_policy: hello.honours_disk_policy,
             can_wait_for_disks: hello.can_wait_for_disks,
             outbox,

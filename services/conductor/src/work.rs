@@ -133,7 +133,7 @@ impl Work {
 
     fn tell_places(&self) {
         let waiting = self.workload.places(1).map(|first| first.waiting).sum();
-        self.context.metrics.work(self.stops.len(), waiting);
+        self.context.metrics.work(self.workload.busy(), waiting);
         let state = self.context.replica.state();
         let told = self.workload.places(PLACES_TOLD).filter_map(|place| {
             let (.., planned) = state.node(place.node)?.current_step()?;
@@ -193,6 +193,10 @@ async fn perform(context: &Context, node: NodeId, effect: Effect) {
             tell(context, node, CommandBody::ReportPower { node, epoch, requested_at, result })
                 .await;
         }
+        Effect::Idle { epoch, until } => {
+            tokio::time::sleep(until.since(SystemTime::now().into())).await;
+            tell(context, node, CommandBody::ExpireIdleAgent { node, epoch, until }).await;
+        }
         Effect::SetManagement { epoch, request } => {
             let failure = management::carry_out(context, node, Epoch(epoch), &request).await.err();
             let request = Box::new(request);
@@ -206,7 +210,7 @@ async fn perform(context: &Context, node: NodeId, effect: Effect) {
 async fn tell(context: &Context, node: NodeId, body: CommandBody) {
     let command = body.name();
     if let Err(rejection) = context.propose(body).await {
-        tracing::info!(node.id = %node, command, %rejection, "command not taken");
+        tracing::info!(node.id = %node, command, %rejection, "command rejected");
         tokio::time::sleep(AGAIN_AFTER).await;
     }
 }

@@ -1,9 +1,9 @@
 //! Which agent may speak for a node.
 
 use super::Decision;
-use crate::Rejection;
 use crate::event::{Event, Subject};
 use crate::node::Node;
+use crate::{Rejection, State, Timestamp};
 
 /// The first agent after a boot gets the node's token. A later one must show the token it replaces: whoever else is on
 /// the provisioning network gets nothing.
@@ -30,4 +30,15 @@ pub(super) fn reset(node: &Node) -> Vec<(Subject, Event)> {
         Some(_) => vec![(Subject::Node(node.id), Event::AgentReset {})],
         None => Vec::new(),
     }
+}
+
+/// Powers the machine off, unless a plan or a power request came first.
+pub(super) fn expire_idle(state: &State, node: &Node, until: Timestamp) -> Vec<(Subject, Event)> {
+    let is_due = node.machine.idle.as_ref().is_some_and(|idle| idle.until == until)
+        && node.current_step().is_none()
+        && node.power.request.is_none();
+    is_due
+        .then(|| (Subject::Node(node.id), super::provision::power_off(state)))
+        .into_iter()
+        .collect()
 }

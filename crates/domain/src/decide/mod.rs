@@ -15,6 +15,7 @@ mod power;
 mod provision;
 pub(crate) mod rollout;
 mod rules;
+mod stage;
 mod step;
 mod template;
 mod volume;
@@ -57,6 +58,12 @@ pub(crate) fn decide(state: &State, command: &Command) -> Decision {
         }
         Body::Provision { node, expected_version, verb } => {
             provision::decide(state, command, versioned(state, *node, *expected_version)?, verb)
+        }
+        Body::StageImage { node, expected_version, spec } => {
+            stage::request(state, command, versioned(state, *node, *expected_version)?, spec)
+        }
+        Body::ExpireIdleAgent { node, epoch, until } => {
+            Ok(agent::expire_idle(state, claimed(state, *node, *epoch)?, *until))
         }
         Body::SetPower { node, expected_version, target, limit_seconds, boot_device } => {
             let node = versioned(state, *node, *expected_version)?;

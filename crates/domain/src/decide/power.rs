@@ -46,6 +46,17 @@ pub(super) fn request(
     }
     let next = node.spec.boot_device.filter(|next| check_boots(node, target, *next).is_ok());
     let (until, boot_device) = (state.now() + limit, boot_device.or(next));
+    // A ramdisk has nothing to shut down, and may ignore the power button.
+    let target = match target {
+        PowerTarget::SoftOff if node.has_idle_agent() => PowerTarget::Off,
+        PowerTarget::SoftReboot if node.has_idle_agent() => PowerTarget::Reboot,
+        PowerTarget::On
+        | PowerTarget::Off
+        | PowerTarget::Reboot
+        | PowerTarget::SoftOff
+        | PowerTarget::SoftReboot
+        | PowerTarget::Nmi => target,
+    };
     let mut events = vec![Event::PowerRequested { target, until, boot_device }];
     if next.is_some() && !node.spec.boot_device_persistent {
         let spec = Arc::new(NodeSpec { boot_device: None, ..NodeSpec::clone(&node.spec) });
@@ -120,8 +131,8 @@ pub(super) fn sync(
             }
             if node.maintenance.is_some() {
                 events.push(Event::MaintenanceCleared { until: None });
-            } else if let Some(recorded) =
-                recorded.filter(|_| force && !node.spec.disable_power_off)
+            } else if let Some(recorded) = recorded
+                .filter(|_| force && !node.spec.disable_power_off && node.machine.idle.is_none())
             {
                 let until = state.now() + POWER_CHANGE_LIMIT;
                 let target = recorded.target();

@@ -204,9 +204,13 @@ fn abort(
         });
     }
     let mut events = aborted(node, verb);
-    events.push(change(node, verb, to));
+    if node.current_step().is_some_and(|(plan, ..)| plan.kind == PlanKind::Stage) {
+        events.extend(super::stage::reverted(node));
+    } else {
+        events.push(change(node, verb, to));
+    }
     // What runs on the machine must not go on without its plan.
-    if node.current_step().is_some_and(|(plan, ..)| plan.holds_machine()) {
+    if node.current_step().is_some_and(|(plan, ..)| node.is_held_by(plan)) {
         events.push(power_off(state));
     }
     Ok(events)
@@ -381,6 +385,16 @@ fn requested(
     node: &Node,
     spec: &DeploymentSpec,
 ) -> Result<Event, Rejection> {
+    Ok(Event::DeploymentRequested { deployment: deployment_for(state, id, node, spec)? })
+}
+
+/// The request as it applies to the node, checked against its disks.
+pub(super) fn deployment_for(
+    state: &State,
+    id: PlanId,
+    node: &Node,
+    spec: &DeploymentSpec,
+) -> Result<Box<Deployment>, Rejection> {
     let hints_at_none = spec.root_device.is_empty();
     let spec = spec.on(&node.spec)?;
     node.check_deployment_at(state.feature_level, &spec)
@@ -398,7 +412,7 @@ fn requested(
         installer: None,
         addresses: None,
     };
-    Ok(Event::DeploymentRequested { deployment: Box::new(deployment) })
+    Ok(Box::new(deployment))
 }
 
 /// Ends the plan in progress, if there is one.

@@ -163,6 +163,11 @@ impl Place<'_> {
             | PlanKind::Unrescue
             | PlanKind::Service
             | PlanKind::AbortService => self.done(state),
+            PlanKind::Stage => {
+                let mut events = vec![super::stage::succeeded(self.node)];
+                events.extend(self.done(state));
+                events
+            }
             PlanKind::ManualClean => moved(state, Trigger::Manage).into_iter().collect(),
             PlanKind::Undeploy => {
                 let mut events = vec![Event::DeploymentCleared {}];
@@ -194,9 +199,13 @@ impl Place<'_> {
             reason: reason.to_owned(),
             message: message.to_owned(),
         }];
-        events.extend(self.moved(Trigger::Fail));
+        if self.plan.kind == PlanKind::Stage {
+            events.extend(super::stage::reverted(self.node));
+        } else {
+            events.extend(self.moved(Trigger::Fail));
+        }
         // A machine that was touched is not left running half a deployment.
-        if self.plan.holds_machine() {
+        if self.node.is_held_by(self.plan) {
             events.push(power_off(state));
         }
         events
@@ -237,6 +246,7 @@ fn inventory_of(result: &StepResult) -> Option<&Inventory> {
         | StepResult::Pinned(_)
         | StepResult::Installed(_)
         | StepResult::Kickstart(_)
+        | StepResult::AgentKept { .. }
         | StepResult::Firmware { .. } => None,
     }
 }

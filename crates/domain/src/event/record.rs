@@ -135,6 +135,19 @@ impl EventRecord {
         out.write_all(b"}")
     }
 
+    /// The subject of stored bytes, without decoding the rest.
+    ///
+    /// # Errors
+    /// As [`Self::decode`].
+    pub fn subject_of(bytes: &[u8]) -> Result<Subject, serde_json::Error> {
+        // `{"revision":1,"subject":"node/…"`, as `write` has it.
+        let text = bytes.split(|byte| *byte == b'"').nth(5).filter(|text| !text.contains(&b'\\'));
+        match text.and_then(|text| std::str::from_utf8(text).ok()?.parse().ok()) {
+            Some(subject) => Ok(subject),
+            None => Self::decode(bytes).map(|record| record.subject),
+        }
+    }
+
     /// Reads stored bytes.
     ///
     /// # Errors

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{BootMode, Node, RaidVolume, SystemIdentity};
+use super::{BootMode, EarlyBoot, IdleAgent, Node, RaidVolume, SystemIdentity};
 
 /// The recorded facts about a node's machine.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -30,6 +30,27 @@ pub struct Machine {
     /// The volumes of its RAID controllers after the last step that changed them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<RaidVolume>,
+    /// The agent that fast track has kept, until a plan takes it over.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub idle: Option<IdleAgent>,
+    /// Set from the start of a plan on an `available` machine until its agent has called back.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub early_boot: Option<EarlyBoot>,
+    /// The image that was written ahead of a deployment, until a plan writes to the disks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub staged: Option<Box<StagedImage>>,
+}
+
+/// An image on a machine's disk, without its partition tables. Only a record: a deployment verifies the disk itself.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct StagedImage {
+    /// The URL of the image.
+    pub source: String,
+    /// The id of the prepared image.
+    pub image_id: String,
+    /// The disk.
+    pub device: String,
 }
 
 /// A kind of machine. An unknown value is empty.
@@ -149,6 +170,8 @@ pub enum MachineFact {
     Model(MachineModel),
     /// Its overall health.
     Health(MachineHealth),
+    /// The progress of booting the agent while the image is prepared.
+    EarlyBoot(EarlyBoot),
 }
 
 impl MachineFact {
@@ -162,6 +185,7 @@ impl MachineFact {
             Self::SecureBoot(enabled, _) => machine.secure_boot != Some(*enabled),
             Self::Model(model) => machine.model.as_ref() != Some(model),
             Self::Health(health) => machine.health != Some(*health),
+            Self::EarlyBoot(phase) => machine.early_boot.is_some_and(|recorded| recorded < *phase),
         }
     }
 }

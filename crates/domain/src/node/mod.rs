@@ -28,6 +28,7 @@ mod raid;
 mod request;
 mod requested_step;
 mod spec;
+mod standby;
 mod static_network;
 mod step;
 mod traits;
@@ -68,7 +69,7 @@ pub use inventory::{
 pub use kernel_arguments::KernelArguments;
 pub use keys::{KEYS, Key, KeyProblem, Support, key_problems};
 pub use machine::{
-    Architecture, BootChangeCause, Machine, MachineFact, MachineHealth, MachineModel,
+    Architecture, BootChangeCause, Machine, MachineFact, MachineHealth, MachineModel, StagedImage,
 };
 pub(crate) use management::MANAGEMENT_LIMIT;
 pub use management::{IndicatorState, Management, ManagementChange, ManagementRequest};
@@ -89,6 +90,7 @@ pub use requested_step::{
 pub(crate) use requested_step::{check_agent_steps, check_template_steps};
 pub(crate) use spec::set_key;
 pub use spec::{FieldChange, JsonMap, NodeSpec};
+pub use standby::{EarlyBoot, IdleAgent};
 pub use static_network::StaticNetwork;
 pub use step::Step;
 pub use traits::{TRAITS_MAX, Trait};

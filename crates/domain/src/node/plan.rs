@@ -45,6 +45,8 @@ pub enum PlanKind {
     Service,
     /// Boot its own system again after a service that did not succeed.
     AbortService,
+    /// Write an image, except for its partition tables, ahead of a deployment.
+    Stage,
 }
 
 impl fmt::Display for PlanKind {
@@ -61,6 +63,7 @@ impl fmt::Display for PlanKind {
             Self::Unrescue => "unrescue",
             Self::Service => "service",
             Self::AbortService => "abort service",
+            Self::Stage => "stage",
         })
     }
 }
@@ -190,6 +193,14 @@ impl Plan {
             added.chain(spec.boot_timeout_seconds.map(Step::WaitForBoot)).map(PlannedStep::new),
         );
         Self::sorted(id, PlanKind::Deploy, steps)
+    }
+
+    /// Writes an image, except for its partition tables.
+    #[must_use]
+    pub fn stage(id: PlanId) -> Self {
+        let steps =
+            [Step::PrepareImage, Step::PrepareCleaning, Step::WriteImage, Step::TearDownCleaning];
+        Self { id, kind: PlanKind::Stage, steps: steps.map(PlannedStep::new).into() }
     }
 
     /// Stops what the last user ran, unless that `is_left_running`.
@@ -347,6 +358,7 @@ impl Plan {
             | PlanKind::Clean
             | PlanKind::ManualClean
             | PlanKind::Inspect
+            | PlanKind::Stage
             | PlanKind::Rescue => true,
             PlanKind::Service => self.uses_agent(),
             PlanKind::Verify
@@ -435,6 +447,11 @@ pub enum StepResult {
         firmware: Firmware,
         /// Whether it is on.
         power: PowerState,
+    },
+    /// The machine was left on, with its agent running (fast track).
+    AgentKept {
+        /// The time after which it is powered off.
+        idle_seconds: u32,
     },
 }
 

@@ -39,7 +39,7 @@ macro_rules! named {
             fn from_str(text: &str) -> Result<Self, Invalid> {
                 Self::ALL.iter().copied().find(|item| item.as_str() == text).ok_or_else(|| {
                     let known: Vec<_> = Self::ALL.iter().map(|item| item.as_str()).collect();
-                    Invalid::new($field, text, format!("is none of: {}", known.join(", ")))
+                    Invalid::new($field, text, format!("is not one of: {}", known.join(", ")))
                 })
             }
         }
@@ -177,6 +177,10 @@ pub enum Trigger {
     Clean,
     /// The cleaning that was asked for is done; the node is not offered.
     Manage,
+    /// An image is staged. Not a verb: the list of a state's verbs is part of stored rejections.
+    Stage,
+    /// Staging failed or was aborted, which leaves the node as usable as before.
+    Revert,
 }
 
 impl fmt::Display for Trigger {
@@ -190,6 +194,8 @@ impl fmt::Display for Trigger {
             Self::Hold => "hold",
             Self::Clean => "clean",
             Self::Manage => "manage",
+            Self::Stage => "stage",
+            Self::Revert => "revert",
         })
     }
 }
@@ -212,7 +218,7 @@ const fn row(from: ProvisionState, trigger: Trigger, to: ProvisionState) -> Tran
 /// Every legal move. Beyond Ironic's table: `abort` also stops `deploying`, `cleaning`, `inspecting`, `rescuing`, `unrescuing`
 /// and `servicing`, and leads out of `verifying` and `adopting`; `undeploy` leads out of every hold of a deployment; every hold
 /// can fail, for it has a deadline; `unhold` leads straight to the conductor's turn; `abort` of a failed service leads back to
-/// `active` by `servicing`, in which the machine is booted into its own system.
+/// `active` by `servicing`, in which the machine is booted into its own system; staging passes through the states of cleaning.
 pub const TRANSITIONS: &[Transition] = {
     use ProvisionState::{
         Active, AdoptFailed, Adopting, Available, CleanFailed, CleanHold, CleanWait, Cleaning,
@@ -250,6 +256,9 @@ pub const TRANSITIONS: &[Transition] = {
         row(AdoptFailed, Trigger::Verb(Manage), Manageable),
         row(Available, Trigger::Verb(Manage), Manageable),
         row(Available, Trigger::Verb(Deploy), Deploying),
+        row(Available, Trigger::Stage, Cleaning),
+        row(Cleaning, Trigger::Revert, Available),
+        row(CleanWait, Trigger::Revert, Available),
         row(Cleaning, Done, Available),
         row(Cleaning, Trigger::Manage, Manageable),
         row(Cleaning, Fail, CleanFailed),
@@ -422,7 +431,7 @@ mod tests {
                     TRANSITIONS
                         .iter()
                         .filter(|row| row.from == *state)
-                        .all(|row| matches!(row.trigger, Trigger::Verb(_))),
+                        .all(|row| matches!(row.trigger, Trigger::Verb(_) | Trigger::Stage)),
                     "{state}"
                 );
             }
@@ -440,6 +449,6 @@ mod tests {
             assert_eq!(state.as_str().parse(), Ok(*state));
         }
         let error = "deployed".parse::<ProvisionState>().unwrap_err();
-        assert!(error.to_string().starts_with("provision_state `deployed` is none of: enroll,"));
+        assert!(error.to_string().starts_with("provision_state `deployed` is not one of: enroll,"));
     }
 }

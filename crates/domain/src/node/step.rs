@@ -310,7 +310,7 @@ impl Step {
             [Self::EraseDevices, Self::EraseDevicesMetadata, Self::CreateRaid, Self::DeleteRaid];
         let names = known.iter().map(Self::name).collect::<Vec<_>>().join(", ");
         let found = known.into_iter().find(|it| name == it.name() || name == it.to_string());
-        found.ok_or_else(|| Invalid::new("clean_steps", name, format!("is none of: {names}")))
+        found.ok_or_else(|| Invalid::new("clean_steps", name, format!("is not one of: {names}")))
     }
 
     /// What an operator is told the node waits for.

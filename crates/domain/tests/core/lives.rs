@@ -40,7 +40,8 @@ use crate::world::{
 /// A life and the directory that holds it.
 type Life = (&'static str, fn() -> World);
 
-pub(crate) const LIVES: [Life; 23] = [
+pub(crate) const LIVES: [Life; 24] = [
+    ("standby", crate::standby::life),
     ("first", life),
     ("rescue", rescued_life),
     ("allocation", allocated_life),

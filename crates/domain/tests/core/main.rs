@@ -31,6 +31,8 @@ mod readiness;
 mod repeats;
 mod rescue_and_service;
 mod rollouts;
+mod shares;
+mod standby;
 mod templates;
 mod volumes;
 mod world;

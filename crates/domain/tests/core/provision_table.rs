@@ -18,6 +18,8 @@ fn table() -> String {
         Trigger::Hold,
         Trigger::Clean,
         Trigger::Manage,
+        Trigger::Stage,
+        Trigger::Revert,
     ];
     let triggers: Vec<_> = verbs.chain(outcomes).collect();
     let mut table = String::new();
@@ -36,7 +38,8 @@ fn page() -> String {
         "# Provision states\n\n\
          Every state of a node and every move between them, written from the table that decides them. The names are \
          Ironic's. A move is made by a verb of a user, such as `deploy`, or by how the work goes: `done`, `fail`, `wait` (the \
-         agent's turn), `resume` (the conductor's turn again), `hold` (a person's turn, which `unhold` ends).\n\n\
+         agent's turn), `resume` (the conductor's turn again), `hold` (a person's turn, which `unhold` ends). `stage` starts \
+         [staging an image](fast-deployments.md#staging), and `revert` ends one that failed or was aborted.\n\n\
          ```mermaid\nstateDiagram-v2\n",
     );
     for row in TRANSITIONS {

@@ -195,7 +195,7 @@ impl World {
     /// Does what the state asks of `c1`, once. False when it asks for nothing.
     pub(crate) fn work(&mut self) -> bool {
         match self.effect_of("c1", 1) {
-            None => return false,
+            None | Some(Effect::Idle { .. }) => return false,
             Some(Effect::Claim) => self.expect(CommandBody::ClaimNode {
                 node: self.subject,
                 conductor: ConductorId::try_new("c1").unwrap(),

@@ -310,6 +310,10 @@ impl Machine {
     /// Replaces the file whole, so that another conductor never reads half a word.
     fn write(&self, name: &str, value: &str) -> Result<(), HardwareError> {
         let path = self.directory.join(name);
+        // Replacing a file makes the file system write it out.
+        if fs::read(&path).is_ok_and(|held| held == value.as_bytes()) {
+            return Ok(());
+        }
         let next = self.directory.join(format!(".{name}.next"));
         fs::write(&next, value).and_then(|()| fs::rename(&next, &path)).map_err(io("write", &path))
     }

@@ -93,7 +93,7 @@ impl Fetch {
                     let error = ended.unwrap_or_else(|abnormal| TaskError::Internal {
                         message: format!("fetching ended: {abnormal}"),
                     });
-                    tracing::warn!(%error, left = self.fetching.len(), "server given up");
+                    tracing::warn!(%error, left = self.fetching.len(), "server abandoned");
                     let is_its_own = matches!(
                         error,
                         TaskError::SourceCorrupt { .. } | TaskError::SourceUnavailable { .. }
@@ -167,7 +167,7 @@ impl Server {
         let url = format!("{}/pack", self.url);
         let mut body = self.shared.client.get(&url, Some(start..end), None).await?;
         if body.starts_at != start {
-            let message = format!("it sent byte {} where {start} was asked for", body.starts_at);
+            let message = format!("it sent byte {} where {start} was requested", body.starts_at);
             return Err(Trouble::Refused { message });
         }
         for chunk in plan::chunks(&manifest, missing.clone()) {

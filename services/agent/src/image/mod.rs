@@ -53,11 +53,14 @@ pub(crate) async fn write(
 ) -> Result<WriteReport, TaskError> {
     let began = Instant::now();
     let root = machine.root_device(&task.root_device)?;
-    let target = Arc::new(target_of(&task, OpenDisk::open(&root.path)?)?);
+    let target = Arc::new(target_of(&task, OpenDisk::open(&root.path)?)?.staging(task.stage));
     let client = HttpClient::new(machine.transport(), meter)?;
     let report = match task.source {
         Some(Source::Pack(pack)) => {
             write_pack(&target, &pack, resume, urls, &client, meter, stop).await?
+        }
+        Some(Source::Raw(_)) if task.stage => {
+            return Err(TaskError::invalid("stage", "true", "needs an image from the cache"));
         }
         Some(Source::Raw(source)) => {
             let report = raw::write(&target, &source, client, meter, stop).await?;
@@ -68,7 +71,7 @@ pub(crate) async fn write(
         }
         None => return Err(TaskError::invalid("source", "", "is missing")),
     };
-    if let Some(variables) = machine.efi_variables() {
+    if let Some(variables) = machine.efi_variables().filter(|_| !task.stage) {
         let target = Arc::clone(&target);
         blocking(move || target.enter_loader(&variables)).await?;
     }
@@ -134,7 +137,7 @@ async fn write_pack(
         let mut outcome = unless_stopped(stop, Box::pin(writer.write(resume))).await;
         // Not to be stopped: the thread that writes the tables would go on while they are wiped.
         if outcome.is_ok() {
-            outcome = writer.write_held().await;
+            outcome = writer.write_held(!target.is_staging()).await;
         }
         let report = WriteReport {
             image_bytes,

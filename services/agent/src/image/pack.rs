@@ -287,8 +287,9 @@ impl PackWriter {
     }
 
     /// Writes what was held back, once all else is on the disk: the first chunk last, each when all before it is durable.
-    /// Dropped half way, it goes on.
-    pub(super) async fn write_held(&mut self) -> Result<(), TaskError> {
+    /// Dropped half way, it goes on. Without `with_tables` it only flushes.
+    pub(super) async fn write_held(&mut self, with_tables: bool) -> Result<(), TaskError> {
+        self.held.retain(|_, _| with_tables);
         let (held, disk) = (std::mem::take(&mut self.held), Arc::clone(&self.disk));
         let meter = Arc::clone(&self.meter);
         blocking(move || {

@@ -148,7 +148,7 @@ impl Download {
                         return Ok((download, image_bytes));
                     }
                     None => Trouble::Refused {
-                        message: "it does not say how long the image is".to_owned(),
+                        message: "it does not report the image's size".to_owned(),
                     },
                 },
                 Err(trouble) => trouble,

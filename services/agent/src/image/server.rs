@@ -1,7 +1,7 @@
 //! One HTTP server that has an image: a request to it, and its answer as it arrives.
 
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use bessemer_image::permit::masked;
@@ -10,6 +10,7 @@ use bessemer_runtime::tls::Transport;
 use bytes::{Buf, Bytes};
 use reqwest::header::{ACCEPT_ENCODING, CONTENT_RANGE, HeaderValue, IF_RANGE, RANGE, RETRY_AFTER};
 use reqwest::{ClientBuilder, Response, StatusCode};
+use rustls::ClientConfig;
 use rustls::client::danger::ServerCertVerifier;
 use serde::Deserialize;
 
@@ -97,7 +98,10 @@ impl HttpClient {
         let (starts_at, total_bytes) = match response.status() {
             StatusCode::OK => (0, response.content_length()),
             StatusCode::PARTIAL_CONTENT => content_range(&response).ok_or_else(|| {
-                let message = format!("{} sent a part without saying which", masked(url));
+                let message = format!(
+                    "{} sent a partial response without a valid Content-Range",
+                    masked(url)
+                );
                 Trouble::Refused { message }
             })?,
             _ => return Err(trouble_of(url, response).await),
@@ -111,17 +115,30 @@ impl HttpClient {
 /// authorities.
 pub(crate) fn http_client(transport: &Transport) -> ClientBuilder {
     let http = reqwest::Client::builder().connect_timeout(CONNECT_LIMIT).tcp_nodelay(true);
-    match transport.http_client_beside(public_authorities()) {
+    match transport.http_client_beside(PUBLIC_AUTHORITIES.clone()).or_else(public_only) {
         Some(tls) => http.tls_backend_preconfigured(tls),
         None => http,
     }
 }
 
-/// Those that the system believes; none where it has none, as a ramdisk without any.
-fn public_authorities() -> Option<Arc<dyn ServerCertVerifier>> {
+/// The system's authorities, if it has any. Loaded once: parsing them takes longer than writing a small image.
+static PUBLIC_AUTHORITIES: LazyLock<Option<Arc<dyn ServerCertVerifier>>> = LazyLock::new(|| {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let verifier = rustls_platform_verifier::Verifier::new(provider);
     verifier.ok().map(|verifier| Arc::new(verifier) as _)
+});
+
+/// For a cluster without TLS. reqwest's own default would load the authorities again.
+fn public_only() -> Option<ClientConfig> {
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let builder =
+        ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().ok()?;
+    Some(
+        builder
+            .dangerous()
+            .with_custom_certificate_verifier(PUBLIC_AUTHORITIES.clone()?)
+            .with_no_client_auth(),
+    )
 }
 
 /// An answer, as it arrives.

@@ -31,6 +31,7 @@ pub(super) struct Target {
     /// Whether the operator wants a whole-disk image written although it cannot boot.
     skips_boot_check: bool,
     needs_table: bool,
+    is_staging: bool,
 }
 
 #[derive(Debug)]
@@ -50,6 +51,7 @@ impl Target {
             division: None,
             skips_boot_check: false,
             needs_table: false,
+            is_staging: false,
         }
     }
 
@@ -60,6 +62,15 @@ impl Target {
             needs_table: task.needs_partition_table,
             ..self
         }
+    }
+
+    /// The same target, which gets no partition tables if `is_staging`.
+    pub(super) fn staging(self, is_staging: bool) -> Self {
+        Self { is_staging, ..self }
+    }
+
+    pub(super) const fn is_staging(&self) -> bool {
+        self.is_staging
     }
 
     /// The boot capabilities of the whole-disk image that was written; `None` for a partition image.
@@ -91,6 +102,7 @@ impl Target {
             division: Some(division),
             skips_boot_check: false,
             needs_table: false,
+            is_staging: false,
         })
     }
 
@@ -176,6 +188,7 @@ impl Target {
     /// there is one partition that is root.
     pub(super) fn settle(&self) -> Result<Option<Uuid>, TaskError> {
         let root_uuid = match &self.division {
+            _ if self.is_staging => None,
             Some(division) => self.divide(division)?,
             None => {
                 self.settle_whole()?;

@@ -86,6 +86,7 @@ fn hello(machine: &Machine, found: LookupResponse) -> AgentHello {
         honours_disk_policy: true,
         installs_cached_containers: true,
         can_wait_for_disks: true,
+        can_stage: true,
         boot_mode: machine.boot_mode().to_owned(),
     }
 }

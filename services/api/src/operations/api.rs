@@ -29,6 +29,7 @@ use crate::operations::heard::Heard;
 use crate::operations::ledger_error;
 use crate::operations::progress;
 use crate::operations::reader::visible_to;
+use crate::operations::share::Subscription;
 use crate::upstream::image_caches::ImageCaches;
 
 /// A member of the API. Each module of `operations` adds the operations of one resource.
@@ -45,7 +46,9 @@ pub(crate) struct Api {
     /// Where the step stands that a node is at.
     pub(crate) progress: Mutex<Heard<NodeId, v1::Progress>>,
     /// How conductors are, by their ids.
-    pub(crate) conditions: Mutex<Heard<String, v1::ConductorCondition>>,
+    pub(crate) conditions: Arc<Mutex<Heard<String, v1::ConductorCondition>>>,
+    /// Requests of conductors to follow their shares.
+    pub(crate) subscriptions: tokio::sync::mpsc::Sender<Subscription>,
     /// What conductors are being sent to begin with. Locked while it is made.
     pub(crate) encoded_state: Arc<tokio::sync::Mutex<Weak<EncodedState>>>,
     pub(crate) transport: Transport,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bessemer_access::{Identity, Refusal, Who};
 use bessemer_domain::ids::{ConductorId, Incarnation, NodeId};
-use bessemer_domain::{Command, CommandBody, Invalid, Revision, State};
+use bessemer_domain::{Command, CommandBody, FeatureLevel, Invalid, Revision, State};
 use bessemer_ledger::StoredEvent;
 use bessemer_proto::v1;
 use bessemer_proto::v1::replicate_response::Update;
@@ -19,6 +19,7 @@ use tokio_stream::wrappers::IntervalStream;
 use crate::operations::api::{Answers, Api, Freshness};
 use crate::operations::caller::Requester;
 use crate::operations::event::reached;
+use crate::operations::heard::Heard;
 use crate::operations::ledger_error;
 
 /// A slice of the state: well below the limit of a message.
@@ -75,7 +76,9 @@ impl Api {
         let is_new = after == Revision(0) || after < self.ledger.dropped().revision;
         let encoded = if is_new { Some(self.encoded(state).await?) } else { None };
         let after = encoded.as_ref().map_or(after, |encoded| encoded.revision);
-        let events = select(self.events_after(after), self.signs_of_life());
+        let nothing =
+            v1::ReplicateResponse { update: Some(Update::Events(v1::EventBatch::default())) };
+        let events = select(self.events_after(after), self.keepalives(nothing));
         let slices = encoded.into_iter().flat_map(EncodedState::messages);
         let responses = iter(slices.map(Ok)).chain(events);
         Ok(self.until_stopped(responses))
@@ -110,6 +113,7 @@ impl Api {
             | CommandBody::ReportPower { .. }
             | CommandBody::ReportManagement { .. }
             | CommandBody::ResetAgent { .. }
+            | CommandBody::ExpireIdleAgent { .. }
             | CommandBody::RecordMachine { .. }
             | CommandBody::ExtendPlan { .. }
             | CommandBody::ReportBoot { .. }
@@ -122,7 +126,7 @@ impl Api {
         if caller.name == conductor.as_str() {
             return Ok(());
         }
-        Err(self.denied(caller, &format!("what is said for conductor `{conductor}`")))
+        Err(self.denied(caller, &format!("a request for conductor `{conductor}`")))
     }
 
     fn denied(&self, caller: &Identity, what: &str) -> Failure {
@@ -201,17 +205,14 @@ impl Api {
         before && confirmed.await.is_ok() && *leadership.borrow()
     }
 
-    /// Empty batches, for as long as this member follows a leader: a conductor that hears nothing leaves it.
-    fn signs_of_life(
+    /// Repeats a message for as long as this member follows a leader: a conductor that hears nothing leaves it.
+    pub(super) fn keepalives<T: Clone + Send>(
         &self,
-    ) -> impl futures::Stream<Item = Result<v1::ReplicateResponse, Failure>> + Send + use<> {
+        message: T,
+    ) -> impl futures::Stream<Item = Result<T, Failure>> + Send + use<T> {
         let ledger = self.ledger.clone();
         IntervalStream::new(interval(SIGN_OF_LIFE)).filter_map(move |_| {
-            let sign = ledger.status().leader.map(|_| {
-                let update = Update::Events(v1::EventBatch { events: Vec::new() });
-                Ok(v1::ReplicateResponse { update: Some(update) })
-            });
-            std::future::ready(sign)
+            std::future::ready(ledger.status().leader.map(|_| Ok(message.clone())))
         })
     }
 
@@ -228,7 +229,7 @@ impl Api {
 }
 
 /// An event without the fields that repeat its record, which conductors decode anyway.
-fn as_stored(StoredEvent { revision, record, hash }: StoredEvent) -> v1::Event {
+pub(super) fn as_stored(StoredEvent { revision, record, hash }: StoredEvent) -> v1::Event {
     v1::Event { revision: revision.0, record, hash: hash.0.to_vec().into(), ..v1::Event::default() }
 }
 
@@ -256,15 +257,79 @@ impl EncodedState {
     /// Its slices and their end. Others can share it until the last slice is taken.
     fn messages(self: Arc<Self>) -> impl Iterator<Item = v1::ReplicateResponse> {
         let end = Update::StateEnd(v1::StateEnd { revision: self.revision.0 });
-        let slices = (0..self.bytes.len()).step_by(STATE_SLICE_BYTES).map(move |start| {
-            let next = self.bytes.len().min(start + STATE_SLICE_BYTES);
-            Update::StateSlice(self.bytes.slice(start..next))
+        // Keeps `self` shared for as long as slices are taken.
+        let slices = slices(self.bytes.clone()).map(Update::StateSlice).inspect(move |_| {
+            let _shared = &self;
         });
         slices.chain([end]).map(|update| v1::ReplicateResponse { update: Some(update) })
     }
 }
 
-fn unencoded(error: &dyn std::fmt::Display) -> Failure {
+/// An encoded state in slices that fit into a message.
+pub(super) fn slices(bytes: Bytes) -> impl Iterator<Item = Bytes> {
+    let starts = (0..bytes.len()).step_by(STATE_SLICE_BYTES);
+    starts.map(move |start| bytes.slice(start..bytes.len().min(start + STATE_SLICE_BYTES)))
+}
+
+/// The highest feature level whose events every online conductor can read. One that has not been heard yet allows no raise.
+pub(crate) fn level_of_conductors(
+    state: &State,
+    conditions: &Heard<String, v1::ConductorCondition>,
+) -> FeatureLevel {
+    /// The level of the release whose conductors report none.
+    const UNREPORTED: u32 = 4;
+    let levels = state.conductors().filter(|conductor| conductor.online).map(|conductor| {
+        let heard = conditions.of(&conductor.id.to_string(), Instant::now());
+        heard.map_or_else(
+            || state.feature_level(),
+            |condition| FeatureLevel(condition.feature_level.max(UNREPORTED)),
+        )
+    });
+    levels.min().unwrap_or(FeatureLevel::SUPPORTED)
+}
+
+pub(super) fn unencoded(error: &dyn std::fmt::Display) -> Failure {
     tracing::error!(%error, "the state cannot be encoded");
     Failure::Stored { what: "the state cannot be encoded".to_owned() }
+}
+
+#[cfg(test)]
+mod tests {
+    use bessemer_domain::conductor::Registration;
+    use bessemer_domain::ids::CommandId;
+    use uuid::Uuid;
+
+    use super::*;
+
+    #[test]
+    fn feature_level_waits_for_the_oldest_online_conductor() {
+        let (mut state, mut heard) = (State::default(), Heard::default());
+        assert_eq!(level_of_conductors(&state, &heard), FeatureLevel::SUPPORTED);
+        let registration = Box::new(Registration {
+            incarnation: Incarnation::new(Uuid::nil()),
+            conductor_group: String::new(),
+            hardware_types: ["fake".to_owned()].into(),
+            address: String::new(),
+        });
+        let body = CommandBody::RegisterConductor {
+            conductor: ConductorId::try_new("c").unwrap(),
+            registration,
+        };
+        state
+            .apply(&Command::new(
+                CommandId::new(Uuid::nil()),
+                "test",
+                crate::operations::api::now(),
+                body,
+            ))
+            .0
+            .unwrap();
+        assert_eq!(level_of_conductors(&state, &heard), state.feature_level());
+        for (feature_level, expected) in [(0, 4), (5, 5)] {
+            let condition =
+                v1::ConductorCondition { feature_level, ..v1::ConductorCondition::default() };
+            heard.note([("c".to_owned(), condition)], Instant::now());
+            assert_eq!(level_of_conductors(&state, &heard), FeatureLevel(expected));
+        }
+    }
 }

@@ -32,6 +32,7 @@ pub(crate) mod reference;
 pub(crate) mod rescue;
 pub(crate) mod resource;
 pub(crate) mod rollout;
+pub(crate) mod share;
 pub(crate) mod template;
 pub(crate) mod validation;
 pub(crate) mod volume;

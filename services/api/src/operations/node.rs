@@ -3,6 +3,7 @@
 mod firmware;
 mod list;
 mod past;
+mod stage;
 
 use bessemer_domain::command::ProvisionVerb;
 use bessemer_domain::ids::{NodeId, PortId};

@@ -39,7 +39,10 @@ pub(crate) fn check_change(
         | CommandBody::SetPower { .. }
         | CommandBody::SetManagement { .. }
         | CommandBody::CallBack { .. } => Ok(()),
-        CommandBody::SetMaintenance { .. } if is_owner => Ok(()),
+        CommandBody::SetMaintenance { .. } | CommandBody::StageImage { .. } if is_owner => Ok(()),
+        CommandBody::StageImage { .. } => {
+            Err(denied("stage an image on", "that requires its owner"))
+        }
         CommandBody::UpdateNode { changes, .. } if is_owner => {
             if changes.iter().any(|change| matches!(change, FieldChange::Owner(_))) {
                 return Err(denied("change the owner of", "that requires access to all nodes"));

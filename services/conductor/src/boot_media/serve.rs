@@ -11,6 +11,7 @@ use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use bessemer_domain::ids::{CommandId, NodeId};
+use bessemer_domain::node::Node;
 use bessemer_image::permit::masked;
 use bessemer_proto::v1::Image;
 use bessemer_runtime::chain;
@@ -60,7 +61,11 @@ async fn serve(
     Path((node, deployment, name)): Path<(NodeId, CommandId, String)>,
     headers: HeaderMap,
 ) -> Response {
-    let Some((boot, part)) = server.find(node, deployment, &name) else {
+    let found = match server.context.directory.node(node).await {
+        Ok(found) => found,
+        Err(unavailable) => return unavailable.into_response(),
+    };
+    let Some((boot, part)) = found.and_then(|node| Server::find(&node, deployment, &name)) else {
         return StatusCode::NOT_FOUND.into_response();
     };
     match server.context.boot_media.open(&server.context.images, &boot, part).await {
@@ -102,9 +107,7 @@ fn body(
 }
 
 impl Server {
-    fn find(&self, node: NodeId, deployment: CommandId, name: &str) -> Option<(Boot, Part)> {
-        let state = self.context.replica.state();
-        let node = state.node(node)?;
+    fn find(node: &Node, deployment: CommandId, name: &str) -> Option<(Boot, Part)> {
         let deployment = node.deployment.as_deref().filter(|held| held.id == deployment)?;
         let served = Part::served(&deployment.spec, node.spec.boot_interface());
         Some((

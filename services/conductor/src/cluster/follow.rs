@@ -1,17 +1,22 @@
-//! Following the cluster: the replicated state once, then every event, folded into a copy.
+//! Follows the cluster: this conductor's share of the state, then its changes. Older members send the whole state and every event.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bessemer_domain::effects::{Touched, touched};
 use bessemer_domain::outbox::Notice;
-use bessemer_domain::{SealedEvent, State, Tip};
+use bessemer_domain::share::{Change, Follower};
+use bessemer_domain::{EventHash, Revision, SealedEvent, State, Subject, Tip};
 use bessemer_proto::v1::conductor_service_client::ConductorServiceClient;
 use bessemer_proto::v1::replicate_response::Update;
-use bessemer_proto::v1::{Event, ReplicateRequest};
+use bessemer_proto::v1::{
+    Event, FollowShareRequest, ReplicateRequest, ReplicateResponse, ShareTip, ShareUpdate,
+};
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
-use tonic::Status;
+use tonic::transport::Channel;
+use tonic::{Code, Status, Streaming};
 
 use super::{ANSWER_BYTES_MAX, Members, RETRY_PAUSE};
 use crate::metrics::Metrics;
@@ -20,8 +25,15 @@ use crate::metrics::Metrics;
 /// longer is cut off from the others, or hangs.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 
+/// Changes that the work loop has not looked at yet. It only compares states, so it is never far behind.
+const CHANGES_WAITING: usize = 1024;
+
 /// Who is told of what changed.
 pub(crate) struct Followers {
+    /// The share to request.
+    pub(crate) follower: Follower,
+    /// Whether the copy is the whole state.
+    pub(crate) is_whole: Arc<AtomicBool>,
     /// The copy itself.
     pub(crate) state: watch::Sender<State>,
     /// Which nodes to look at again.
@@ -34,7 +46,7 @@ pub(crate) struct Followers {
     pub(crate) metrics: Metrics,
 }
 
-/// Follows for ever. A stream that breaks is continued with another member from the revision reached.
+/// Follows for ever. After a stream breaks, another member sends the share again.
 pub(crate) async fn follow(members: Arc<Members>, mut followers: Followers) {
     loop {
         if let Err(status) = follow_one(&members, &mut followers).await {
@@ -44,39 +56,109 @@ pub(crate) async fn follow(members: Arc<Members>, mut followers: Followers) {
     }
 }
 
+/// The stream that a member offers.
+enum Updates {
+    Share(Streaming<ShareUpdate>),
+    Whole(Streaming<ReplicateResponse>),
+}
+
 async fn follow_one(members: &Members, followers: &mut Followers) -> Result<(), Status> {
-    let request = ReplicateRequest { after_revision: followers.tip().revision.0 };
-    let mut updates = members
-        .ask("follow the cluster", |channel| {
-            let mut client =
-                ConductorServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
-            async move { client.replicate(request).await }
-        })
-        .await
-        .into_inner();
+    // A share cannot be continued with every event.
+    let after_revision = if followers.is_whole() { followers.tip().revision.0 } else { 0 };
+    let follower = followers.follower.clone();
+    let updates =
+        members.ask("follow the cluster", |channel| open(channel, &follower, after_revision)).await;
     let member = members.current();
+    let ended = match updates {
+        Updates::Share(updates) => follow_share(updates, followers).await,
+        Updates::Whole(updates) => follow_whole(updates, followers).await,
+    };
+    if ended.as_ref().is_err_and(|status| status.code() == Code::DeadlineExceeded) {
+        members.move_on(&member);
+    }
+    ended
+}
+
+async fn open(
+    channel: Channel,
+    follower: &Follower,
+    after_revision: u64,
+) -> Result<Updates, Status> {
+    let mut client =
+        ConductorServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
+    let request = FollowShareRequest {
+        conductor_id: follower.conductor.to_string(),
+        publishes: follower.publishes,
+    };
+    match client.follow_share(request).await {
+        // An older member with TLS denies a method that it does not know.
+        Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => {
+            Ok(Updates::Whole(
+                client.replicate(ReplicateRequest { after_revision }).await?.into_inner(),
+            ))
+        }
+        response => Ok(Updates::Share(response?.into_inner())),
+    }
+}
+
+async fn next<T>(updates: &mut Streaming<T>) -> Result<Option<T>, Status> {
+    timeout(SILENCE_MAX, updates.message())
+        .await
+        .map_err(|_| Status::deadline_exceeded("the member is silent"))?
+}
+
+async fn follow_share(
+    mut updates: Streaming<ShareUpdate>,
+    followers: &mut Followers,
+) -> Result<(), Status> {
+    let (mut slices, mut events, mut is_first) = (Vec::new(), Vec::new(), true);
+    while let Some(update) = next(&mut updates).await? {
+        slices.extend_from_slice(&update.gained);
+        events.extend(update.events);
+        let Some(tip) = update.tip else { continue };
+        let gained =
+            if slices.is_empty() { None } else { Some(decode(std::mem::take(&mut slices)).await?) };
+        match gained {
+            Some(share) if is_first => followers.replace(share, false).await,
+            gained => {
+                followers
+                    .advance(&std::mem::take(&mut events), &update.forgotten, gained.as_ref(), &tip)
+                    .await?
+            }
+        }
+        is_first = false;
+    }
+    Ok(())
+}
+
+async fn follow_whole(
+    mut updates: Streaming<ReplicateResponse>,
+    followers: &mut Followers,
+) -> Result<(), Status> {
     let mut slices = Vec::new();
-    loop {
-        let Ok(message) = timeout(SILENCE_MAX, updates.message()).await else {
-            members.move_on(&member);
-            return Err(Status::deadline_exceeded("the member is silent"));
-        };
-        let Some(message) = message? else { return Ok(()) };
+    while let Some(message) = next(&mut updates).await? {
         match message.update {
             Some(Update::StateSlice(slice)) => slices.extend_from_slice(&slice),
             Some(Update::StateEnd(_)) => {
-                let state: State = serde_json::from_slice(&slices)
-                    .map_err(|error| Status::from_error(Box::new(error)))?;
-                slices = Vec::new();
-                followers.state.send_replace(state);
-                followers.tell(vec![Touched::Every], Notice::Everything).await;
+                followers.replace(decode(std::mem::take(&mut slices)).await?, true).await
             }
             Some(Update::Events(batch)) => {
-                followers.fold(following(followers.tip(), batch.events)?).await;
+                followers.fold(following(followers.tip(), batch.events)?).await
             }
             None => {}
         }
     }
+    Ok(())
+}
+
+/// Decodes on a blocking thread: a large state would hold up heartbeats.
+async fn decode(state: Vec<u8>) -> Result<State, Status> {
+    let decoded = tokio::task::spawn_blocking(move || serde_json::from_slice(&state)).await;
+    decoded.map_err(data_loss)?.map_err(data_loss)
+}
+
+fn data_loss(error: impl std::fmt::Display) -> Status {
+    Status::data_loss(error.to_string())
 }
 
 /// The events that follow `tip`, all of them or none. Those up to it, a member that was asked anew may send again.
@@ -99,9 +181,88 @@ fn following(mut tip: Tip, events: Vec<Event>) -> Result<Vec<SealedEvent>, Statu
 }
 
 impl Followers {
+    /// Also returns the receiving ends of the work loop and of the publisher.
+    pub(crate) fn new(
+        follower: Follower,
+        is_whole: Arc<AtomicBool>,
+        state: watch::Sender<State>,
+        metrics: Metrics,
+    ) -> (Self, mpsc::Receiver<Vec<Touched>>, mpsc::Receiver<Notice>) {
+        let (changes, for_work) = mpsc::channel(CHANGES_WAITING);
+        let (notices, for_publisher) = mpsc::channel(CHANGES_WAITING);
+        (
+            Self { follower, is_whole, state, changes, notices, has_missed: false, metrics },
+            for_work,
+            for_publisher,
+        )
+    }
+
     /// The newest event of the copy; revision 0 while there is no copy.
     fn tip(&self) -> Tip {
         self.state.borrow().tip()
+    }
+
+    fn is_whole(&self) -> bool {
+        self.is_whole.load(Ordering::Relaxed)
+    }
+
+    /// Replaces the copy. The publisher checks only the subjects that differ from the old one.
+    async fn replace(&mut self, state: State, is_whole: bool) {
+        self.is_whole.store(false, Ordering::Relaxed);
+        let before = self.state.send_replace(state.clone());
+        self.is_whole.store(is_whole, Ordering::Relaxed);
+        let is_behind = |subject: &Subject| {
+            state.version_of(subject) != before.version_of(subject)
+                || state.publisher(subject) != before.publisher(subject)
+        };
+        self.tell(
+            vec![Touched::Every],
+            Notice::Behind(state.subjects().filter(is_behind).collect()),
+        )
+        .await;
+    }
+
+    /// Applies a change of the share.
+    async fn advance(
+        &mut self,
+        events: &[Event],
+        forgotten: &[String],
+        gained: Option<&State>,
+        tip: &ShareTip,
+    ) -> Result<(), Status> {
+        let events: Vec<_> =
+            events.iter().map(bessemer_wire::event::from_proto).collect::<Result<_, _>>()?;
+        let forgotten: Vec<Subject> = forgotten
+            .iter()
+            .map(|subject| subject.parse())
+            .collect::<Result<_, _>>()
+            .map_err(data_loss)?;
+        let hash = EventHash(tip.hash[..].try_into().map_err(data_loss)?);
+        let mut changed: Vec<_> = events
+            .iter()
+            .map(|event| &event.record.subject)
+            .chain(&forgotten)
+            .map(touched)
+            .collect();
+        changed
+            .extend(gained.into_iter().flat_map(State::nodes).map(|node| Touched::Node(node.id)));
+        let before_move = changed.contains(&Touched::Every).then(|| self.state.borrow().clone());
+        let change = Change {
+            forgotten: &forgotten,
+            events: events.iter().map(|event| &event.record),
+            gained,
+            tip: Tip { revision: Revision(tip.revision), hash },
+        };
+        let mut applied = Ok(());
+        self.state.send_modify(|state| {
+            applied = state.advance(change, |state, record| self.metrics.note(state, record))
+        });
+        if applied.is_err() {
+            self.has_missed = true;
+        } else if !changed.is_empty() {
+            self.tell_events(changed, events, before_move).await;
+        }
+        applied.map_err(data_loss)
     }
 
     /// Folds events into the copy where it stands: nothing is copied for that unless somebody holds an older state.
@@ -114,6 +275,15 @@ impl Followers {
                 self.metrics.note(state, &event.record);
             }
         });
+        self.tell_events(changed, events, before_move).await;
+    }
+
+    async fn tell_events(
+        &mut self,
+        changed: Vec<Touched>,
+        events: Vec<SealedEvent>,
+        before_move: Option<State>,
+    ) {
         self.tell(changed, Notice::Committed(events)).await;
         if let Some(before) = before_move {
             self.tell(Vec::new(), Notice::Moved(Box::new(before))).await;
@@ -123,6 +293,9 @@ impl Followers {
     async fn tell(&mut self, changes: Vec<Touched>, notice: Notice) {
         // The other end lives as long as the conductor.
         self.changes.send(changes).await.ok();
+        if !self.follower.publishes {
+            return;
+        }
         // A publisher that waits for NATS must not hold up the copy, which every step waits for.
         let notice = if self.has_missed { Notice::Everything } else { notice };
         self.has_missed = self.notices.try_send(notice).is_err();
@@ -140,6 +313,8 @@ mod tests {
         let (changes, _changes) = mpsc::channel(9);
         let (notices, mut heard) = mpsc::channel(1);
         let mut followers = Followers {
+            follower: Follower { conductor: ConductorId::try_new("c").unwrap(), publishes: true },
+            is_whole: Arc::default(),
             state: watch::Sender::default(),
             changes,
             notices,

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
+use bessemer_domain::FeatureLevel;
 use bessemer_domain::command::CommandBody;
 use bessemer_domain::conductor::Registration;
 use bessemer_domain::lease::{OwnLease, Standing};
@@ -108,6 +109,7 @@ fn condition(context: &Context) -> ConductorCondition {
         unpublished_since: behind_for.map(|behind_for| (now - behind_for).into()),
         certificate_expires_at: context.transport.certificate_expires_at().map(Into::into),
         said_at: Some(now.into()),
+        feature_level: FeatureLevel::SUPPORTED.0,
         ramdisks: Some(bessemer_wire::machine::ramdisks_to_proto(context.ramdisks)),
     }
 }

@@ -101,7 +101,7 @@ impl Members {
                 None => connect(&self.transport, url, votes),
             })
             .collect::<Result<Arc<[_]>, _>>()?;
-        tracing::info!(?voters, "the members of the cluster are others now");
+        tracing::info!(?voters, "cluster membership changed");
         *self.known.write().unwrap_or_else(PoisonError::into_inner) = known;
         Ok(())
     }
@@ -127,7 +127,7 @@ pub(crate) fn noticing_silence(endpoint: Endpoint, answer_limit: Duration) -> En
 pub(crate) async fn learn(members: Arc<Members>) {
     loop {
         let answer = members
-            .ask("learn who the members are", |channel| {
+            .ask("list the members", |channel| {
                 let mut client = ClusterServiceClient::new(channel);
                 async move { client.list_members(ListMembersRequest {}).await }
             })

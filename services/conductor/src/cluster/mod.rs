@@ -1,5 +1,6 @@
 //! The conductor's side of its conversation with the API: commands up, events down, and the lease.
 
+mod directory;
 mod follow;
 mod lease;
 mod members;
@@ -15,6 +16,7 @@ use tonic::transport::Channel;
 
 use crate::publish::Message;
 
+pub(crate) use directory::{Directory, Unavailable};
 pub(crate) use follow::{Followers, follow};
 pub(crate) use lease::keep_lease;
 pub(crate) use members::{Members, learn, noticing_silence};

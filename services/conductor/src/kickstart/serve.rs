@@ -66,7 +66,7 @@ async fn heartbeat(
 impl Face {
     /// The node's kickstart, for the first who asks since the machine was booted.
     async fn kickstart(&self, node: &str) -> Result<String, Refusal> {
-        let node = self.installing(node)?;
+        let node = self.installing(node).await?;
         let token = self.token(&node)?;
         let template = node.deployment.as_deref().and_then(|it| it.ks_template.clone());
         let base = self.context.http_url.clone().unwrap_or_default();
@@ -82,7 +82,7 @@ impl Face {
 
     /// Notes what an installer says.
     async fn heartbeat(&self, node: &str, body: &[u8]) -> Result<(), Refusal> {
-        let node = self.installing(node)?;
+        let node = self.installing(node).await?;
         let said: Heartbeat = serde_json::from_slice(body)
             .map_err(|error| (StatusCode::BAD_REQUEST, error.to_string()))?;
         if !is_bound(&node, &said.agent_token) {
@@ -97,16 +97,19 @@ impl Face {
     }
 
     /// The node, if an installer is expected on it.
-    fn installing(&self, id: &str) -> Result<Node, Refusal> {
-        let state = self.context.replica.state();
-        let node = id.parse().ok().and_then(|id| state.node(id));
+    async fn installing(&self, id: &str) -> Result<Node, Refusal> {
+        let node = match id.parse() {
+            Ok(id) => self.context.directory.node(id).await,
+            Err(_) => Ok(None),
+        };
+        let node = node.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
         let node = node.ok_or_else(|| (StatusCode::NOT_FOUND, format!("there is no node {id}")))?;
         if !node.expects_installer() {
             let state = node.provision.state;
             let reason = format!("node {} is `{state}` and expects no installer", node.label());
             return Err((StatusCode::CONFLICT, reason));
         }
-        Ok(node.clone())
+        Ok(node)
     }
 
     /// A new token, or the one that was given to an installer that has not begun yet.

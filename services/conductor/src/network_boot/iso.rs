@@ -16,15 +16,15 @@ use axum::body::{Body, Bytes};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::StaticNetwork;
+use bessemer_domain::node::{Node, StaticNetwork};
 use futures::stream::try_unfold;
 use http::{HeaderMap, StatusCode};
 use tokio::task::spawn_blocking;
 use uuid::Uuid;
 
 use super::DeployRamdisk;
+use crate::cluster::{Directory, Unavailable};
 use crate::ranges;
-use crate::replica::Replica;
 
 /// The ISO among the files of the deploy ramdisk.
 pub(super) const NAME: &str = "bessemer-ramdisk.iso";
@@ -63,33 +63,37 @@ type Place = (SystemTime, u64, Option<u64>);
 /// Serves the deploy ISOs.
 #[derive(Debug)]
 pub(super) struct Isos {
-    replica: Replica,
+    directory: Directory,
     ramdisk: DeployRamdisk,
     places: Mutex<HashMap<PathBuf, Place>>,
 }
 
 impl Isos {
-    pub(super) fn new(replica: Replica, ramdisk: DeployRamdisk) -> Self {
-        Self { replica, ramdisk, places: Mutex::default() }
+    pub(super) fn new(directory: Directory, ramdisk: DeployRamdisk) -> Self {
+        Self { directory, ramdisk, places: Mutex::default() }
     }
 
-    fn file_of(&self, name: &str) -> Option<NodeFile> {
-        let name = name.strip_suffix(".iso")?;
-        let (prefix, network, token) = if name == SITE {
-            (String::new(), None, None)
-        } else {
-            let (id, secret): (NodeId, Option<Uuid>) = match name.split_once('_') {
-                Some((id, secret)) => (id.parse().ok()?, Some(secret.parse().ok()?)),
-                None => (name.parse().ok()?, None),
-            };
-            let state = self.replica.state();
-            let node = state.node(id)?;
-            let token = secret.map(|secret| ("token", format!("{id}.{}", secret.simple())));
-            (
+    async fn find(&self, name: &str) -> Result<Option<NodeFile>, Unavailable> {
+        let Some(name) = name.strip_suffix(".iso") else { return Ok(None) };
+        if name == SITE {
+            return Ok(self.file_of(None, None));
+        }
+        let (id, secret) =
+            name.split_once('_').map_or((name, None), |(id, secret)| (id, Some(secret)));
+        let (Ok(id), Ok(secret)) = (id.parse(), secret.map(str::parse).transpose()) else {
+            return Ok(None);
+        };
+        Ok(self.directory.node(id).await?.and_then(|node| self.file_of(Some(&node), secret)))
+    }
+
+    fn file_of(&self, node: Option<&Node>, secret: Option<Uuid>) -> Option<NodeFile> {
+        let (prefix, network, token) = match node {
+            None => (String::new(), None, None),
+            Some(node) => (
                 self.ramdisk.prefix_for(node, None).ok()?,
                 StaticNetwork::read(&node.spec.network_data).ok()?,
-                token,
-            )
+                secret.map(|secret| ("token", format!("{}.{}", node.id, secret.simple()))),
+            ),
         };
         let site = self.ramdisk.site_settings(&prefix);
         let mut text = network.as_ref().map(ToString::to_string).unwrap_or_default();
@@ -140,8 +144,10 @@ pub(super) async fn serve(
     Path(name): Path<String>,
     headers: HeaderMap,
 ) -> Response {
-    let Some(NodeFile { path: file, content: network, has_network }) = isos.file_of(&name) else {
-        return StatusCode::NOT_FOUND.into_response();
+    let NodeFile { path: file, content: network, has_network } = match isos.find(&name).await {
+        Ok(Some(file)) => file,
+        Ok(None) => return StatusCode::NOT_FOUND.into_response(),
+        Err(unavailable) => return unavailable.into_response(),
     };
     let path = file.display().to_string();
     let opened = spawn_blocking(move || isos.open(file, has_network)).await;

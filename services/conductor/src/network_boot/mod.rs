@@ -1,7 +1,7 @@
 //! What machines boot over the network: a script for iPXE by the node's state, and the files of the deploy ramdisk; and through their
 //! BMCs, the deploy ISO with their own network in it.
 //!
-//! Made from the replicated state for each request, so any conductor answers for any node, and nothing is written when a
+//! Made from the node's state for each request, so any conductor answers for any node, and nothing is written when a
 //! node's state changes. In the clear and to anybody, as firmware knows nothing else: a script holds no secret.
 
 mod iso;
@@ -17,15 +17,14 @@ use axum::Router;
 use axum::extract::{Query, State};
 use axum::response::IntoResponse;
 use axum::routing::get;
+use bessemer_domain::Invalid;
 use bessemer_domain::node::{Architecture, BootInterface, JsonMap, KernelAndRamdisk, Node, Step};
-use bessemer_domain::port::{LinkKey, MacAddress};
-use bessemer_domain::{Invalid, lookup};
 use http::header;
 use tower_http::services::ServeDir;
 
 use crate::boot_media::Part;
+use crate::cluster::Directory;
 use crate::kickstart;
-use crate::replica::Replica;
 use script::Script;
 
 /// Where the scripts are.
@@ -35,20 +34,20 @@ const SCRIPT: &str = "/v1/boot.ipxe";
 const FILES: &str = "/v1/ramdisk";
 
 struct Face {
-    replica: Replica,
+    directory: Directory,
     /// Where installers reach this conductor.
     url: String,
     ramdisk: Option<DeployRamdisk>,
 }
 
-pub(crate) fn router(replica: Replica, url: String, ramdisk: Option<DeployRamdisk>) -> Router {
+pub(crate) fn router(directory: Directory, url: String, ramdisk: Option<DeployRamdisk>) -> Router {
     let files = ramdisk.as_ref().map(|it| {
-        let isos = Arc::new(iso::Isos::new(replica.clone(), it.clone()));
+        let isos = Arc::new(iso::Isos::new(directory.clone(), it.clone()));
         let isos = Router::new().route("/v1/deploy-isos/{name}", get(iso::serve)).with_state(isos);
         (isos, ServeDir::new(&it.directory))
     });
     let scripts = Router::new().route(SCRIPT, get(serve)).with_state(Arc::new(Face {
-        replica,
+        directory,
         url,
         ramdisk,
     }));
@@ -62,7 +61,7 @@ async fn serve(
     State(face): State<Arc<Face>>,
     Query(pairs): Query<Vec<(String, String)>>,
 ) -> impl IntoResponse {
-    let addresses = pairs.iter().filter(|(key, _)| key == "mac").map(|(_, value)| value.as_str());
+    let addresses = pairs.iter().filter(|(key, _)| key == "mac").map(|(_, value)| value.clone());
     let architecture =
         pairs.iter().find(|(key, _)| key == "arch").and_then(|(_, name)| Architecture::named(name));
     let script = face.script(addresses.collect(), architecture).await;
@@ -71,18 +70,17 @@ async fn serve(
 
 impl Face {
     /// What the machine with the addresses is to boot. Those that are not addresses are interfaces that it does not have.
-    async fn script(&self, addresses: Vec<&str>, architecture: Option<Architecture>) -> Script {
+    async fn script(&self, addresses: Vec<String>, architecture: Option<Architecture>) -> Script {
         if addresses.is_empty() {
             return Script::Introduce;
         }
-        let state = self.replica.state();
-        let node = addresses
-            .into_iter()
-            .filter_map(|address| address.parse::<MacAddress>().ok())
-            .filter(lookup::identifies)
-            .filter_map(|address| state.ports().find(&LinkKey::Address(address)))
-            .find_map(|port| state.node(port.spec.node));
-        let Some(node) = node else { return Script::Disk { of: None } };
+        let node = &match self.directory.node_by_address(addresses).await {
+            Ok(Some(node)) => node,
+            Ok(None) => return Script::Disk { of: None },
+            Err(error) => {
+                return Script::Wait { of: "(unknown)".to_owned(), reason: error.to_string() };
+            }
+        };
         if node.expects_installer() {
             return installer_script(node, &self.url);
         }

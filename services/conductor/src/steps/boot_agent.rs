@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use super::boot_settings::{self, Booting};
 use super::hardware::{bmc, once};
-use super::{Failure, Job, boot_check, disks, machine, node_of, plugin};
+use super::{Failure, Job, boot_check, disks, machine, node_of, plugin, standby};
 use crate::Context;
 use crate::network_boot::iso_path;
 use crate::sessions::Session;
@@ -23,12 +23,17 @@ use crate::sessions::Session;
 const RESET_DELAY: Duration = Duration::from_secs(10);
 
 /// How long an agent that a predecessor may have booted has to come back: it looks up again within seconds.
-const RETURN_LIMIT: Duration = Duration::from_secs(15);
+pub(super) const RETURN_LIMIT: Duration = Duration::from_secs(15);
 
-/// Boots the agent, unless one returns by itself after a take-over. One that lacks a step of the plan ends it here, before
+/// Boots the agent, unless one is on standby or returns after a takeover. One that lacks a step of the plan ends it here, before
 /// anything is written.
 pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<StepResult, Failure> {
-    let session = if resume {
+    let session = if node_of(context, job)?.has_standby_agent() {
+        match standby::reuse(context, job).await? {
+            Some(session) => session,
+            None => booted(context, job).await?,
+        }
+    } else if resume {
         connected(context, job, RETURN_LIMIT).await?
     } else {
         // One that is there already was booted for something else, and others may have had the machine since.

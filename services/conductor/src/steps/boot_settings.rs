@@ -58,6 +58,24 @@ pub(super) async fn apply(context: &Context, job: &Job, booting: Booting) -> Res
     Ok(())
 }
 
+/// Whether an agent that was booted in `mode` runs with the settings that [`apply`] would choose for it.
+pub(super) async fn hold(
+    context: &Context,
+    job: &Job,
+    mode: Option<BootMode>,
+) -> Result<bool, Failure> {
+    let node = node_of(context, job)?;
+    if !node.plan.as_ref().is_some_and(|plan| plan.kind == PlanKind::Deploy) {
+        return Ok(true);
+    }
+    if BootRequest::of(&node.spec)?.secure_boot == Some(false)
+        && node.machine.secure_boot == Some(true)
+    {
+        return Ok(false);
+    }
+    Ok(deployment_mode(context, job, &node, mode).await?.is_none_or(|wanted| Some(wanted) == mode))
+}
+
 /// The mode is chosen for a deployment's first boot. Later boots repeat it: some BMCs forget it with a one-time override.
 async fn deployment_mode(
     context: &Context,
@@ -100,7 +118,9 @@ pub(super) async fn set_mode(
             .await
         }
         // A BMC that knows no modes may well have a machine in this one. The agent reports how it booted.
-        Err(failure) if current.is_none() && job.step == Step::Deploy => {
+        Err(failure)
+            if current.is_none() && matches!(job.step, Step::Deploy | Step::PrepareImage) =>
+        {
             tracing::warn!(node.id = %job.node, error = failure.message, "boot mode not set");
             Ok(())
         }

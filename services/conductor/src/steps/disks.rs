@@ -20,6 +20,9 @@ const SIMULATED_APPEAR_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Adds the node's disk policy to a task that writes to disks. Every task passes through here.
 pub(super) fn with_policy(mut task: Task, node: &Node, session: &Session) -> Result<Task, Failure> {
+    if matches!(task, Task::WriteImage(_)) {
+        super::image::check_can_stage(node, session)?;
+    }
     let Some(place) = disk_policy_of(&mut task) else { return Ok(task) };
     let policy = DiskPolicy::of(&node.spec)?;
     if policy.protects_disks() && !session.honours_disk_policy {

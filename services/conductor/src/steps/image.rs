@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use bessemer_domain::node::{
     BootRequest, Deployment, DeploymentSpec, ImageChecksum, ImageDownloadSource, ImageSpec, Node,
-    StepResult,
+    PlanKind, StepResult,
 };
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
@@ -21,9 +21,10 @@ use serde_json::Value;
 use tokio::sync::watch;
 
 use super::pull_secret::pull_secret;
-use super::{Failure, Job, Trouble, agent_task, boot_check, boot_settings, node_of};
+use super::{Failure, Job, Trouble, agent_task, boot_check, boot_settings, node_of, standby};
 use crate::Context;
 use crate::images::PrepareError;
+use crate::sessions::Session;
 
 /// How long an agent may write nothing and receive nothing before the caches are asked again where the image is. A slow
 /// disk may take seconds for a flush.
@@ -72,8 +73,8 @@ pub(super) async fn prepare(context: &Context, job: &Job) -> Result<StepResult, 
         };
         context.progress.note(job.node, progress);
     };
-    let image =
-        job.persist(async || context.images.prepare(job.trace(), &request, note).await).await?;
+    let prepare = job.persist(async || context.images.prepare(job.trace(), &request, note).await);
+    let image = standby::boot_during(context, job, prepare).await?;
     let node = node_of(context, job)?;
     if let Some(disk) = boot_check::disk_of(&node, image.boot)? {
         boot_check::before_boot(&node, &disk)?;
@@ -103,6 +104,7 @@ pub(super) async fn write(
         partitions: deployment.spec.partitions.as_ref().map(partitions_to_proto),
         disk_policy: None,
         skip_boot_check,
+        stage: stages(&node_of(context, job)?),
     };
     let (newest, task) = watch::channel(Task::WriteImage(task));
     let written = tokio::select! {
@@ -121,6 +123,19 @@ pub(super) async fn write(
         }
         other => Err(agent_task::unexpected(job, other.as_ref())),
     }
+}
+
+fn stages(node: &Node) -> bool {
+    node.plan.as_ref().is_some_and(|plan| plan.kind == PlanKind::Stage)
+}
+
+/// An agent that does not know staging would write the partition tables too.
+pub(super) fn check_can_stage(node: &Node, session: &Session) -> Result<(), Failure> {
+    if stages(node) && !session.can_stage {
+        let message = "this agent cannot stage images; boot a current Bessemer deploy ramdisk";
+        return Err(Failure::new("AGENT_TOO_OLD", message));
+    }
+    Ok(())
 }
 
 /// Tells an agent that gets nowhere where the image is now: the cache that it was sent to may be gone for good. Ends when no cache

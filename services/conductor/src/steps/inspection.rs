@@ -18,7 +18,7 @@ pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<St
     let inventory = match boot_agent::run(context, job, resume).await? {
         StepResult::Agent(inventory) if inventory != Inventory::default() => inventory,
         _ => {
-            let message = "the agent did not say what the machine is made of; ironic-python-agent does so with \
+            let message = "the agent sent no inventory; ironic-python-agent sends one with \
                            `ipa-inspection-collectors=default` on its command line";
             return Err(Failure::new("NO_INVENTORY", message));
         }

@@ -24,6 +24,7 @@ mod raid;
 mod ramdisk;
 mod rescue;
 mod restart;
+mod standby;
 mod universal;
 mod update;
 mod volumes;
@@ -189,7 +190,7 @@ async fn finish(context: &Context, job: &Job, last: StepReport) {
         told = report(context, job, StepReport::Failed { reason, message }).await;
     }
     if let Err(rejection) = told {
-        tracing::info!(node.id = %job.node, %rejection, "step's end not taken");
+        tracing::info!(node.id = %job.node, %rejection, "step result rejected");
         tokio::time::sleep(RETRY_PAUSE).await;
     }
 }
@@ -264,16 +265,19 @@ async fn perform(context: &Context, job: &Job, resume: bool) -> Result<StepResul
         Step::CreateVolumes => volumes::create(context, job).await,
         Step::InspectOutOfBand => inspection::out_of_band(context, job).await,
         Step::PrepareInstanceBoot => hardware::prepare_instance_boot(context, job).await,
-        Step::TearDownAgent | Step::TearDownCleaning | Step::TearDownService => {
+        Step::TearDownCleaning => {
+            agent_task::sync(context, job, resume).await?;
+            standby::keep_or_power_off(context, job).await
+        }
+        Step::TearDownInspection => standby::keep_or_power_off(context, job).await,
+        Step::TearDownAgent | Step::TearDownService => {
             agent_task::sync(context, job, resume).await?;
             hardware::power_off(context, job).await
         }
         Step::WaitForBoot(seconds) => first_boot::wait(context, job, *seconds).await,
         Step::BootRamdisk => ramdisk::boot(context, job).await,
         Step::TearDown => ramdisk::tear_down(context, job).await,
-        Step::TearDownInspection | Step::TearDownRescue | Step::PowerOff(_) => {
-            hardware::power_off(context, job).await
-        }
+        Step::TearDownRescue | Step::PowerOff(_) => hardware::power_off(context, job).await,
         Step::BootInstance => hardware::boot_instance(context, job).await,
         Step::Firmware(step) => firmware::run(context, job, step, resume).await,
         Step::Plugin(step) => plugin::run(context, job, step).await,

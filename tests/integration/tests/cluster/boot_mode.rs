@@ -13,7 +13,7 @@ const MODE: &str = "/Boot/BootSourceOverrideMode";
 const SECURE_BOOT: &str = "/redfish/v1/Systems/1/SecureBoot";
 
 /// An image with boot code and one active partition in an MBR.
-fn legacy_image(site: &Site) -> PathBuf {
+pub(crate) fn legacy_image(site: &Site) -> PathBuf {
     let path = site.cluster.home().join("legacy.raw");
     fs::write(&path, with_partition_table(vec![7; 1 << 20])).unwrap();
     path
@@ -50,9 +50,13 @@ async fn image_that_cannot_boot_fails_before_the_machine_is_touched() {
     let site = available("--property capabilities=boot_mode:uefi").await;
     let text = site.cluster.home().join("notes.txt");
     fs::write(&text, "this is no disk\n".repeat(512)).unwrap();
+    let legacy = legacy_image(&site);
+    // A slow preparation would boot the machine meanwhile.
+    for image in [&text, &legacy] {
+        site.succeeds(&format!("image prefetch file://{}", image.display())).await;
+    }
     let orders = site.bmc(0).orders();
     site.fails(&deploy(&text), &["no partition table", "skip_boot_check=true"]).await;
-    let legacy = legacy_image(&site);
     site.fails(&deploy(&legacy), &["uefi", "MBR", "skip_boot_check=true"]).await;
     assert_eq!(site.bmc(0).orders(), orders);
 

@@ -38,6 +38,7 @@ const GUIDE_PAGES: &[&str] = &[
     "inspection.md",
     "images.md",
     "deploying.md",
+    "fast-deployments.md",
     "deploy-interfaces.md",
     "cleaning.md",
     "raid-and-firmware.md",

@@ -78,7 +78,7 @@ impl Moved {
             Ok(lists) => lists,
             Err(Trouble::Task(error)) => return Err(error),
             Err(trouble) => {
-                tracing::info!(?trouble, "no lists of blocks; what has moved is fetched");
+                tracing::info!(?trouble, "no block lists; moved data is downloaded");
                 return Ok(None);
             }
         };
@@ -147,7 +147,10 @@ impl Moved {
                 Ok(bytes) => new.push(bytes),
                 Err(Trouble::Task(error)) => return Err(error),
                 Err(trouble) => {
-                    tracing::info!(?trouble, "no new blocks; chunks with such are fetched whole");
+                    tracing::info!(
+                        ?trouble,
+                        "cannot fetch new blocks; their chunks are downloaded whole"
+                    );
                     self.sources = None;
                 }
             }
@@ -160,7 +163,7 @@ impl Moved {
 async fn get(sources: &Sources, path: &str, start: u64, length: usize) -> Result<Vec<u8>, Trouble> {
     let mut body = sources.get(path, Some(start..start + length as u64), None).await?;
     if body.starts_at != start {
-        return Err(Trouble::passing("the server knows no ranges"));
+        return Err(Trouble::passing("the server does not support range requests"));
     }
     let mut bytes = Vec::with_capacity(length);
     body.read(length, &mut bytes).await?;

@@ -1,245 +1,22 @@
-//! Folding events into the state. Holds no rules: what an event says, is so.
+//! Folding a node's own events.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use crate::allocation::Allocation;
-use crate::conductor::{Conductor, Registration};
-use crate::event::{Event, EventRecord, Subject};
-use crate::ids::{AllocationId, ConductorId, NodeId, NodeName};
+use crate::Timestamp;
+use crate::event::Event;
 use crate::node::{
-    AgentBinding, BootChangeCause, Claim, Fault, InstallerReport, Machine, Maintenance, Management,
-    ManagementChange, ManagementRequest, Node, NodeSpec, Plan, PlanKind, Power, PowerRequest,
-    PowerState, PowerTarget, Provision, ProvisionState, Step, StepResult, StepStatus, Trigger,
-    Verb,
+    AgentBinding, BootChangeCause, Claim, Fault, InstallerReport, Maintenance, ManagementChange,
+    ManagementRequest, Node, Plan, PlanKind, PowerRequest, PowerState, PowerTarget, Provision,
+    ProvisionState, Step, StepResult, StepStatus, Trigger, Verb,
 };
-use crate::state::Restored;
-use crate::{State, Timestamp};
-
-/// What a resource is after an event; none when it is no more.
-macro_rules! described {
-    ($record:ident, $created:ident, $updated:ident) => {
-        if let Event::$created { spec } | Event::$updated { spec } = &$record.event {
-            Some(&**spec)
-        } else {
-            None
-        }
-    };
-}
-
-impl State {
-    /// What some subjects were like after these records, which hold each one's from its first, in order. Knows nothing of
-    /// any other subject and has no tip: it is there to be looked at.
-    pub fn of_subjects<'a>(records: impl IntoIterator<Item = &'a EventRecord>) -> Self {
-        let mut state = Self::default();
-        for record in records {
-            state.now = state.now.max(record.at);
-            state.fold(record);
-        }
-        state
-    }
-
-    pub(crate) fn fold(&mut self, record: &EventRecord) {
-        match &record.subject {
-            Subject::Cluster => self.fold_cluster(record),
-            Subject::Node(id) => self.fold_node(*id, record),
-            Subject::Conductor(id) => self.fold_conductor(id, record),
-            Subject::Allocation(id) => self.fold_allocation(*id, record),
-            Subject::Port(id) => {
-                self.ports.fold(*id, described!(record, PortCreated, PortUpdated), record);
-            }
-            Subject::Portgroup(id) => {
-                let spec = described!(record, PortgroupCreated, PortgroupUpdated);
-                self.portgroups.fold(*id, spec, record);
-            }
-            Subject::VolumeTarget(id) => {
-                let spec = described!(record, VolumeTargetCreated, VolumeTargetUpdated);
-                self.volume_targets.fold(*id, spec, record);
-            }
-            Subject::VolumeConnector(id) => {
-                let spec = described!(record, VolumeConnectorCreated, VolumeConnectorUpdated);
-                self.volume_connectors.fold(*id, spec, record);
-            }
-            Subject::Chassis(id) => {
-                let spec = described!(record, ChassisCreated, ChassisUpdated);
-                self.chassis.fold(*id, spec, record);
-            }
-            Subject::Template(id) => {
-                self.templates.fold(
-                    *id,
-                    described!(record, TemplateCreated, TemplateUpdated),
-                    record,
-                );
-            }
-            Subject::InspectionRule(id) => {
-                let spec = described!(record, InspectionRuleCreated, InspectionRuleUpdated);
-                self.inspection_rules.fold(*id, spec, record);
-            }
-            Subject::Rollout(id) => self.fold_rollout(*id, record),
-        }
-    }
-
-    fn fold_cluster(&mut self, record: &EventRecord) {
-        if let Event::ClusterInitialised { cluster_id, feature_level } = &record.event {
-            self.cluster_id = Some(*cluster_id);
-            self.feature_level = *feature_level;
-        }
-        if let Event::FeatureLevelRaised { to } = &record.event {
-            self.feature_level = *to;
-        }
-        if let Event::CleaningConfigured { policy } = &record.event {
-            self.cleaning = *policy;
-        }
-        if let Event::ClusterRestored { restoration, from_revision } = &record.event {
-            self.restored = Some(Restored { id: *restoration, from_revision: *from_revision });
-        }
-        self.cluster_version = record.sequence;
-    }
-
-    fn fold_node(&mut self, id: NodeId, record: &EventRecord) {
-        let Self { nodes, indexes, .. } = self;
-        if let Event::NodeCreated { name, spec } = &record.event {
-            indexes.rename(id, None, name.as_ref());
-            indexes.adopt(id, None, spec.parent_node);
-            indexes.identify(id, None, spec.system_uuid());
-            indexes.recount(None, Some(ProvisionState::Enroll));
-            nodes.insert(id, Arc::new(created(id, name.clone(), Arc::clone(spec), record.at)));
-        }
-        if matches!(record.event, Event::NodeDeleted {}) {
-            if let Some(node) = nodes.remove(&id) {
-                indexes.rename(id, node.name.as_ref(), None);
-                indexes.adopt(id, node.spec.parent_node, None);
-                indexes.identify(id, node.system_uuid(), None);
-                indexes.recount(Some(node.provision.state), None);
-            }
-            indexes.offer(id, None);
-            self.deleted_nodes.insert(id, record.sequence);
-            return;
-        }
-        let node = nodes.get_mut(&id).expect("a node's first event creates it");
-        let node = Arc::make_mut(node);
-        if let Event::NodeUpdated { name, spec } = &record.event {
-            indexes.rename(id, node.name.as_ref(), name.as_ref());
-            indexes.adopt(id, node.spec.parent_node, spec.parent_node);
-        }
-        if let Event::ProvisionStateChanged { to, .. } = &record.event {
-            indexes.recount(Some(node.provision.state), Some(*to));
-        }
-        let may_change_uuid =
-            matches!(record.event, Event::NodeUpdated { .. } | Event::IdentityRecorded { .. });
-        let old_uuid = may_change_uuid.then(|| node.system_uuid());
-        node.fold(&record.event, record.at);
-        if let Some(old_uuid) = old_uuid {
-            indexes.identify(id, old_uuid, node.system_uuid());
-        }
-        if matches!(record.event, Event::FirmwareRecorded { .. }) {
-            node.firmware = Some(record.revision);
-        }
-        node.version = record.sequence;
-        node.updated_at = record.at;
-        indexes.offer(id, node.place_in_line());
-    }
-
-    fn fold_allocation(&mut self, id: AllocationId, record: &EventRecord) {
-        if let Event::AllocationCreated { spec, outcome } = &record.event {
-            if let Some(name) = &spec.name {
-                self.indexes.allocation_by_name.insert(name.clone(), id);
-            }
-            let made = Allocation {
-                id,
-                version: record.sequence,
-                spec: (**spec).clone(),
-                outcome: outcome.clone(),
-                created_at: record.at,
-                updated_at: record.at,
-            };
-            self.deleted_allocations.remove(&id);
-            self.allocations.insert(id, made);
-        }
-        if let Event::AllocationUpdated { spec } = &record.event
-            && let Some(allocation) = self.allocations.get_mut(&id)
-        {
-            let by_name = &mut self.indexes.allocation_by_name;
-            if let Some(before) = &allocation.spec.name {
-                by_name.remove(before);
-            }
-            by_name.extend(spec.name.clone().map(|name| (name, id)));
-            allocation.spec = (**spec).clone();
-            allocation.version = record.sequence;
-            allocation.updated_at = record.at;
-        }
-        if matches!(record.event, Event::AllocationDeleted {}) {
-            let gone = self.allocations.remove(&id);
-            if let Some(name) = gone.and_then(|gone| gone.spec.name) {
-                self.indexes.allocation_by_name.remove(&name);
-            }
-            self.deleted_allocations.insert(id, record.sequence);
-        }
-    }
-
-    fn fold_conductor(&mut self, id: &ConductorId, record: &EventRecord) {
-        if let Event::ConductorRegistered { registration } = &record.event {
-            let draining = self.conductor(id).is_some_and(|known| known.draining);
-            let conductor = Conductor { draining, ..registered(id, registration, record) };
-            self.conductors.insert(id.clone(), conductor);
-        } else if let Some(conductor) = self.conductors.get_mut(id) {
-            if matches!(
-                record.event,
-                Event::ConductorDrainStarted {} | Event::ConductorDrainEnded {}
-            ) {
-                conductor.draining = record.event == Event::ConductorDrainStarted {};
-            } else {
-                conductor.online = false;
-                conductor.since = record.at;
-            }
-            conductor.version = record.sequence;
-        }
-        self.rebuild_rings();
-    }
-}
-
-fn registered(id: &ConductorId, registration: &Registration, record: &EventRecord) -> Conductor {
-    Conductor {
-        id: id.clone(),
-        version: record.sequence,
-        registration: registration.clone(),
-        online: true,
-        since: record.at,
-        draining: false,
-    }
-}
-
-fn created(id: NodeId, name: Option<NodeName>, spec: Arc<NodeSpec>, at: Timestamp) -> Node {
-    Node {
-        id,
-        name,
-        version: 0,
-        created_at: at,
-        updated_at: at,
-        spec,
-        provision: Provision { state: ProvisionState::Enroll, since: at, target: None },
-        power: Power::default(),
-        maintenance: None,
-        last_error: None,
-        claim: None,
-        deployment: None,
-        plan: None,
-        agent: None,
-        inventory: None,
-        firmware: None,
-        allocation: None,
-        fault: None,
-        raid: Vec::new(),
-        rescue_password_hash: None,
-        management: Management::default(),
-        machine: Machine::default(),
-    }
-}
 
 impl Node {
     #[expect(clippy::too_many_lines, reason = "names every kind of event")]
-    fn fold(&mut self, event: &Event, at: Timestamp) {
+    pub(super) fn fold(&mut self, event: &Event, at: Timestamp) {
         match event {
             Event::NodeUpdated { name, spec } => {
+                self.check_idle_agent_for_spec(spec);
                 self.name.clone_from(name);
                 self.spec = Arc::clone(spec);
                 self.machine.lookup_conflict = None;
@@ -258,6 +35,10 @@ impl Node {
             | Event::PowerChanged { .. }
             | Event::PowerFailed { .. } => self.fold_power(event, at),
             Event::ManagementRequested { change, until } => {
+                if matches!(change, ManagementChange::BootMode(_) | ManagementChange::SecureBoot(_))
+                {
+                    self.distrust_idle_agent();
+                }
                 let change = change.clone();
                 self.management.ask(ManagementRequest { change, since: at, until: *until });
             }
@@ -281,7 +62,15 @@ impl Node {
                     *enabled && *cause == BootChangeCause::Deployment;
             }
             Event::ManagementFailed { change, message } => self.management.failed(change, message),
-            Event::DeploymentRequested { deployment } => {
+            Event::EarlyBootAdvanced { phase } => {
+                self.end_idle();
+                self.machine.early_boot = Some(*phase);
+            }
+            Event::StagingEnded { image } => {
+                self.deployment = None;
+                self.machine.staged = image.clone().or_else(|| self.machine.staged.take());
+            }
+            Event::DeploymentRequested { deployment } | Event::StagingRequested { deployment } => {
                 self.deployment = Some(deployment.clone());
             }
             Event::RescueRequested { password_hash } => {
@@ -292,11 +81,7 @@ impl Node {
             Event::PlanExtended { steps } => {
                 self.plan.iter_mut().for_each(|plan| plan.extend(steps))
             }
-            Event::PlanAborted { message } => {
-                self.last_error = Some(message.clone());
-                self.agent = None;
-                self.rescue_password_hash = None;
-            }
+            Event::PlanAborted { message } => self.end_plan_early(message),
             Event::StepStarted { index, attempt, until, .. } => {
                 self.fold_step_started(*index, *attempt, *until, at);
             }
@@ -438,6 +223,10 @@ impl Node {
     }
 
     fn fold_plan(&mut self, plan: &Plan, at: Timestamp) {
+        self.check_idle_agent_for_plan(plan);
+        if ![PlanKind::Inspect, PlanKind::Stage].contains(&plan.kind) {
+            self.machine.staged = None;
+        }
         self.plan = Some(plan.clone());
         self.machine.lookup_conflict = None;
         self.last_error = None;
@@ -458,6 +247,9 @@ impl Node {
                 until: *until,
                 is_begun: false,
             });
+            if *target != PowerTarget::On {
+                self.end_idle();
+            }
             if boot_device.is_some() {
                 self.management.free_drive(at);
             }
@@ -486,6 +278,9 @@ impl Node {
     /// Whatever went wrong with the power before is over.
     fn note_power(&mut self, state: PowerState) {
         self.power.state = Some(state);
+        if state == PowerState::Off {
+            self.end_idle();
+        }
         if matches!(self.fault, Some(Fault::Power | Fault::RescueAbort)) {
             self.end_fault();
         }
@@ -498,7 +293,12 @@ impl Node {
             StepStatus::Pending | StepStatus::Done { .. } | StepStatus::Failed { .. } => at,
         };
         planned.status = StepStatus::Running { attempt, started_at, until };
-        if planned.step.boots_agent() && attempt == 1 {
+        let (boots_agent, writes_image) =
+            (planned.step.boots_agent(), planned.step == Step::WriteImage);
+        if writes_image {
+            self.machine.staged = None;
+        }
+        if boots_agent && attempt == 1 && !self.has_standby_agent() {
             self.agent = None;
         }
     }
@@ -507,6 +307,16 @@ impl Node {
         let Some(planned) = step_of(self.plan.as_mut(), index) else { return };
         let (attempt, started_at) = begun(&planned.status, at);
         planned.status = StepStatus::Done { attempt, started_at, finished_at: at };
+        if planned.step != Step::PrepareImage {
+            self.machine.early_boot = None;
+        }
+        if planned.step.boots_agent() {
+            self.machine.idle = None;
+        }
+        if let StepResult::AgentKept { idle_seconds } = result {
+            self.note_power(PowerState::On);
+            return self.keep_agent(at + Duration::from_secs((*idle_seconds).into()));
+        }
         match planned.step {
             Step::TearDown
             | Step::TearDownAgent
@@ -591,6 +401,7 @@ impl Node {
             }
             StepResult::Done
             | StepResult::Agent(_)
+            | StepResult::AgentKept { .. }
             | StepResult::Inspected(_)
             | StepResult::Erased(_)
             | StepResult::ErasedDevices(_)
@@ -599,10 +410,17 @@ impl Node {
         }
     }
 
-    fn fold_step_failed(&mut self, index: usize, message: &str, at: Timestamp) {
+    fn end_plan_early(&mut self, message: &str) {
         self.last_error = Some(message.to_owned());
-        self.agent = None;
+        if !self.has_idle_agent() {
+            self.agent = None;
+        }
+        self.machine.early_boot = None;
         self.rescue_password_hash = None;
+    }
+
+    fn fold_step_failed(&mut self, index: usize, message: &str, at: Timestamp) {
+        self.end_plan_early(message);
         self.fault = self.plan.as_ref().and_then(|plan| fault_of(plan.kind));
         let Some(planned) = step_of(self.plan.as_mut(), index) else { return };
         let (attempt, started_at) = begun(&planned.status, at);
@@ -622,6 +440,7 @@ const fn fault_of(kind: PlanKind) -> Option<Fault> {
         | PlanKind::Inspect
         | PlanKind::Adopt
         | PlanKind::Rescue
+        | PlanKind::Stage
         | PlanKind::Unrescue => None,
     }
 }

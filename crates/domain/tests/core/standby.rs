@@ -1,0 +1,301 @@
+//! Fast track, early boot and staging.
+
+use bessemer_domain::CommandBody;
+use bessemer_domain::command::ProvisionVerb;
+use bessemer_domain::effects::{Effect, waiting_on};
+use bessemer_domain::node::{
+    BootMode, DeployInterface, DeploymentSpec, EarlyBoot, FieldChange, MachineFact,
+    ManagementChange, PowerState, PowerTarget, ProvisionState, Step, StepReport, StepResult,
+};
+use bessemer_domain::{Outcome, Timestamp};
+
+use crate::management;
+use crate::world::{World, deployment, ramdisk, raw_over_http};
+
+fn bind(world: &mut World, token_digest: &str) -> Outcome {
+    world.send(CommandBody::BindAgent {
+        node: world.subject,
+        token_digest: token_digest.to_owned(),
+        held_digest: None,
+    })
+}
+
+fn keep_after(world: &mut World, tear_down: Step) {
+    world.begin(tear_down);
+    if world.node().agent.is_none() {
+        bind(world, "kept").unwrap();
+    }
+    world.report(StepReport::Completed(Box::new(StepResult::AgentKept { idle_seconds: 600 })));
+}
+
+/// A `manageable` node whose inspection has kept the agent.
+fn inspected() -> World {
+    let mut world = World::new().upgraded();
+    world.verb(ProvisionVerb::Manage).unwrap();
+    world.settle();
+    world.verb(ProvisionVerb::Inspect).unwrap();
+    keep_after(&mut world, Step::TearDownInspection);
+    assert!(world.node().has_idle_agent());
+    world
+}
+
+fn provided() -> World {
+    let mut world = inspected();
+    world.verb(ProvisionVerb::Provide).unwrap();
+    keep_after(&mut world, Step::TearDownCleaning);
+    world
+}
+
+fn deploy(world: &mut World, spec: DeploymentSpec) {
+    world.verb(ProvisionVerb::Deploy(Box::new(spec))).unwrap();
+}
+
+fn stage(world: &mut World, spec: DeploymentSpec) -> Outcome {
+    world.send(CommandBody::StageImage {
+        node: world.subject,
+        expected_version: None,
+        spec: Box::new(spec),
+    })
+}
+
+fn boot_early(world: &mut World, phase: EarlyBoot) {
+    let (node, epoch) = (world.subject, world.node().epoch());
+    world.expect(CommandBody::RecordMachine {
+        node,
+        epoch,
+        facts: vec![MachineFact::EarlyBoot(phase)],
+    });
+}
+
+fn fail(world: &mut World) {
+    world.report(StepReport::Failed {
+        reason: "IMAGE_CHECKSUM_MISMATCH".to_owned(),
+        message: "wrong".to_owned(),
+    });
+}
+
+fn expire(world: &mut World, until: Timestamp) {
+    world.expect(CommandBody::ExpireIdleAgent {
+        node: world.subject,
+        epoch: world.node().epoch(),
+        until,
+    });
+}
+
+fn idle_until(world: &World) -> Timestamp {
+    world.node().machine.idle.as_ref().unwrap().until
+}
+
+fn is_powering_off(world: &World) -> bool {
+    world.node().power.request.as_ref().is_some_and(|request| request.target == PowerTarget::Off)
+}
+
+/// The frozen scenario.
+pub(crate) fn life() -> World {
+    let mut world = provided();
+    let until = idle_until(&world);
+    expire(&mut world, until);
+    world.settle();
+    stage(&mut world, deployment()).unwrap();
+    world.begin(Step::PrepareImage);
+    boot_early(&mut world, EarlyBoot::Started);
+    fail(&mut world);
+    world.settle();
+    stage(&mut world, deployment()).unwrap();
+    world.begin(Step::PrepareImage);
+    boot_early(&mut world, EarlyBoot::Started);
+    boot_early(&mut world, EarlyBoot::PoweredOn);
+    keep_after(&mut world, Step::TearDownCleaning);
+    world
+}
+
+#[test]
+fn one_agent_serves_inspection_cleaning_and_deployment_and_no_instance() {
+    let mut world = provided();
+    assert_eq!(world.node().power.state, Some(PowerState::On));
+    assert_eq!(waiting_on(&world.state, world.node()), None);
+    assert!(bind(&mut world, "stranger").is_err());
+
+    deploy(&mut world, deployment());
+    world.begin(Step::Deploy);
+    assert!(world.node().has_idle_agent());
+    assert!(bind(&mut world, "stranger").is_err());
+    world.settle();
+    assert_eq!(world.node().provision.state, ProvisionState::Active);
+    assert_eq!((&world.node().agent, &world.node().machine.idle), (&None, &None));
+
+    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.begin(Step::PrepareCleaning);
+    assert!(!world.node().has_standby_agent());
+}
+
+#[test]
+fn instances_that_need_no_agent_end_the_idle_one() {
+    let noop =
+        DeploymentSpec { image: None, deploy_interface: DeployInterface::Noop, ..deployment() };
+    let mut adopted = inspected();
+    adopted.verb(ProvisionVerb::Adopt(Box::new(deployment()))).unwrap();
+    let deployed = [noop, ramdisk()].map(|spec| {
+        let mut world = provided();
+        deploy(&mut world, spec);
+        world
+    });
+    for mut world in deployed.into_iter().chain([adopted]) {
+        world.settle();
+        assert_eq!(world.node().agent, None);
+        assert_eq!(
+            world.effect_of("c1", 1),
+            None,
+            "an instance is never powered off at the idle limit"
+        );
+    }
+}
+
+#[test]
+fn idle_limit_powers_off_unless_a_plan_came_first() {
+    let mut world = provided();
+    let until = idle_until(&world);
+    assert!(
+        matches!(world.effect_of("c1", 1), Some(Effect::Idle { until: limit, .. }) if limit == until)
+    );
+    expire(&mut world, Timestamp::default());
+    assert!(!is_powering_off(&world));
+    expire(&mut world, until);
+    assert!(is_powering_off(&world) && world.node().agent.is_none());
+
+    let mut world = provided();
+    deploy(&mut world, deployment());
+    let until = idle_until(&world);
+    expire(&mut world, until);
+    assert!(!is_powering_off(&world) && world.node().has_idle_agent());
+}
+
+#[test]
+fn soft_power_off_does_not_wait_for_an_idle_ramdisk() {
+    let mut world = provided();
+    let (node, target) = (world.subject, PowerTarget::SoftOff);
+    world.expect(CommandBody::SetPower {
+        node,
+        expected_version: None,
+        target,
+        limit_seconds: None,
+        boot_device: None,
+    });
+    assert!(is_powering_off(&world) && world.node().machine.idle.is_none());
+}
+
+#[test]
+fn successor_claims_a_node_with_an_idle_agent() {
+    let mut world = provided();
+    world.register("c1", 2);
+    assert_eq!(world.effect_of("c1", 2), Some(Effect::Claim));
+    assert!(world.node().has_idle_agent());
+}
+
+#[test]
+fn another_bmc_or_boot_mode_ends_trust_but_not_the_limit() {
+    let changes: [fn(&mut World); 2] = [
+        |world| {
+            drop(
+                world
+                    .update(FieldChange::DriverInfoKey(
+                        "directory".to_owned(),
+                        Some("/other".into()),
+                    ))
+                    .unwrap(),
+            )
+        },
+        |world| drop(management::ask(world, ManagementChange::BootMode(BootMode::Bios)).unwrap()),
+    ];
+    for change in changes {
+        let mut world = provided();
+        world.set_property("cpus", 4.into());
+        assert!(world.node().has_idle_agent());
+        change(&mut world);
+        world.settle();
+        assert!(!world.node().has_idle_agent());
+        assert!(matches!(world.effect_of("c1", 1), Some(Effect::Idle { .. })));
+    }
+}
+
+#[test]
+fn refused_image_leaves_the_idle_agent_for_the_next_attempt() {
+    let mut world = provided();
+    deploy(&mut world, deployment());
+    world.begin(Step::PrepareImage);
+    fail(&mut world);
+    assert!(world.node().has_idle_agent() && !is_powering_off(&world));
+}
+
+#[test]
+fn only_an_available_machine_may_boot_early() {
+    let mut world = World::available().upgraded();
+    deploy(&mut world, deployment());
+    world.begin(Step::PrepareImage);
+    boot_early(&mut world, EarlyBoot::Started);
+    boot_early(&mut world, EarlyBoot::PoweredOn);
+    bind(&mut world, "early").unwrap();
+    world.begin(Step::Deploy);
+    assert!(world.node().has_standby_agent() && world.node().agent.is_some());
+    world.settle();
+
+    world.verb(ProvisionVerb::Rebuild(None)).unwrap();
+    world.begin(Step::PrepareImage);
+    boot_early(&mut world, EarlyBoot::Started);
+    assert_eq!(world.node().machine.early_boot, None);
+    fail(&mut world);
+    assert!(!is_powering_off(&world));
+    deploy(&mut world, deployment());
+    assert_eq!(world.node().machine.early_boot, None, "the instance still runs");
+}
+
+#[test]
+fn early_boot_is_powered_off_after_a_failure_or_an_abort() {
+    for end in [fail, |world: &mut World| drop(world.verb(ProvisionVerb::Abort).unwrap())] {
+        let mut world = World::available().upgraded();
+        deploy(&mut world, deployment());
+        world.begin(Step::PrepareImage);
+        boot_early(&mut world, EarlyBoot::Started);
+        end(&mut world);
+        assert!(is_powering_off(&world));
+    }
+}
+
+#[test]
+fn staged_image_is_recorded_until_the_next_deployment() {
+    let mut world = World::available().upgraded();
+    stage(&mut world, deployment()).unwrap();
+    assert!(!world.node().is_offered());
+    world.settle();
+    let node = world.node();
+    assert!(node.is_offered() && node.deployment.is_none());
+    assert_eq!(node.machine.staged.as_ref().unwrap().source, "http://images/debian.qcow2");
+    deploy(&mut world, deployment());
+    assert_eq!(world.node().machine.staged, None);
+}
+
+#[test]
+fn staging_that_fails_or_is_aborted_returns_to_available() {
+    for end in [fail, |world: &mut World| drop(world.verb(ProvisionVerb::Abort).unwrap())] {
+        let mut world = World::available().upgraded();
+        stage(&mut world, deployment()).unwrap();
+        world.begin(Step::WriteImage);
+        end(&mut world);
+        let node = world.node();
+        assert!(node.is_offered() && node.last_error.is_some() && is_powering_off(&world));
+        assert_eq!((&node.deployment, &node.machine.staged, node.fault), (&None, &None, None));
+    }
+}
+
+#[test]
+fn staging_is_refused_where_it_would_harm_or_not_help() {
+    let refusal = |world: &mut World, spec| stage(world, spec).unwrap_err().to_string();
+    assert!(
+        refusal(&mut World::active(deployment()).upgraded(), deployment())
+            .contains("does not allow `stage`")
+    );
+    let mut world = World::available().upgraded();
+    assert!(refusal(&mut world, raw_over_http()).contains("image_download_source"));
+    world.update(FieldChange::DeployInterface(Some(DeployInterface::Ansible))).unwrap();
+    assert!(refusal(&mut world, deployment()).contains("deploy_interface"));
+}

@@ -1,0 +1,94 @@
+//! Finds any node of the cluster, for the requests of machines and BMCs, which may reach any conductor.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use axum::response::{IntoResponse, Response};
+use bessemer_domain::ids::NodeId;
+use bessemer_domain::node::Node;
+use bessemer_domain::{State, lookup};
+use bessemer_proto::v1::FindNodeRequest;
+use bessemer_proto::v1::conductor_service_client::ConductorServiceClient;
+use http::StatusCode;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+use super::{ANSWER_BYTES_MAX, Members};
+use crate::replica::Replica;
+
+/// Enough to try every member, and less than firmware waits for a response.
+const TIMEOUT: Duration = Duration::from_secs(8);
+
+/// Concurrent lookups. The requests that cause them are not authenticated.
+const LOOKUPS_MAX: usize = 64;
+
+/// No member answered, so it is unknown whether the node exists.
+#[derive(Debug, thiserror::Error)]
+#[error("no member of the cluster responds; retry")]
+pub(crate) struct Unavailable;
+
+impl IntoResponse for Unavailable {
+    fn into_response(self) -> Response {
+        (StatusCode::SERVICE_UNAVAILABLE, self.to_string()).into_response()
+    }
+}
+
+/// Looks in the conductor's own share first, and then asks a member.
+#[derive(Debug, Clone)]
+pub(crate) struct Directory {
+    replica: Replica,
+    /// Set while the replica is the whole state, from an older member that cannot be asked.
+    is_whole: Arc<AtomicBool>,
+    members: Arc<Members>,
+    lookups: Arc<Semaphore>,
+}
+
+impl Directory {
+    pub(crate) fn new(replica: Replica, is_whole: Arc<AtomicBool>, members: Arc<Members>) -> Self {
+        Self { replica, is_whole, members, lookups: Arc::new(Semaphore::new(LOOKUPS_MAX)) }
+    }
+
+    pub(crate) async fn node(&self, id: NodeId) -> Result<Option<Node>, Unavailable> {
+        let request = FindNodeRequest { node_id: id.to_string(), mac_addresses: Vec::new() };
+        self.find(|state| state.node(id).cloned(), request).await
+    }
+
+    pub(crate) async fn node_by_address(
+        &self,
+        addresses: Vec<String>,
+    ) -> Result<Option<Node>, Unavailable> {
+        let request = FindNodeRequest { node_id: String::new(), mac_addresses: addresses.clone() };
+        self.find(|state| lookup::by_address(state, &addresses).cloned(), request).await
+    }
+
+    async fn find(
+        &self,
+        locally: impl FnOnce(&State) -> Option<Node>,
+        request: FindNodeRequest,
+    ) -> Result<Option<Node>, Unavailable> {
+        let is_whole = self.is_whole.load(Ordering::Relaxed);
+        let found = self.replica.look(locally);
+        if found.is_some() || is_whole {
+            return Ok(found);
+        }
+        let ask = async {
+            let _permit = self.lookups.acquire().await;
+            let find = |channel| {
+                let request = request.clone();
+                let mut client = ConductorServiceClient::new(channel)
+                    .max_decoding_message_size(ANSWER_BYTES_MAX);
+                async move { client.find_node(request).await }
+            };
+            self.members.ask("find a node", find).await.into_inner().node
+        };
+        let node = timeout(TIMEOUT, ask).await.map_err(|_| Unavailable)?;
+        if node.is_empty() {
+            return Ok(None);
+        }
+        serde_json::from_slice(&node).map_err(|error| {
+            tracing::error!(%error, "cannot read a node from a member; upgrade this conductor");
+            Unavailable
+        })
+    }
+}

@@ -1,0 +1,109 @@
+//! Saves boots: keeps the agent after a plan (fast track), boots it while the image is prepared, and reuses such an agent.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use bessemer_domain::FeatureLevel;
+use bessemer_domain::node::{EarlyBoot, MachineFact, Node, Plan, Step, StepResult};
+use tokio::time::timeout;
+
+use super::boot_agent::{self, RETURN_LIMIT};
+use super::hardware::{self, bmc};
+use super::{Failure, Job, boot_settings, machine, node_of};
+use crate::Context;
+use crate::sessions::Session;
+
+/// A cached image or a wrong URL is known within this time, and then needs no early boot.
+const HEAD_START: Duration = Duration::from_secs(2);
+
+/// The time that an early boot has left once the image is prepared. The next step repeats one that takes longer.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(120);
+
+fn has_fast_track(context: &Context, node: &Node) -> Result<bool, Failure> {
+    Ok(node.spec.fast_track()?.unwrap_or(context.fast_track.enabled))
+}
+
+/// Ends an inspection, a cleaning or a staging.
+pub(super) async fn keep_or_power_off(context: &Context, job: &Job) -> Result<StepResult, Failure> {
+    let node = node_of(context, job)?;
+    let keeps = has_fast_track(context, &node)?
+        && node.spec.retired.is_none()
+        && node.plan.as_ref().is_some_and(Plan::can_keep_agent)
+        && context.replica.state().feature_level() >= FeatureLevel::SAVES_BOOTS;
+    if keeps && timeout(RETURN_LIMIT, context.sessions.connected(job.node)).await.is_ok() {
+        return Ok(StepResult::AgentKept { idle_seconds: context.fast_track.idle_seconds });
+    }
+    hardware::power_off(context, job).await
+}
+
+/// Runs `prepare`, and boots the agent meanwhile if the machine runs neither an instance nor an agent.
+pub(super) async fn boot_during<T>(
+    context: &Context,
+    job: &Job,
+    prepare: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    let node = node_of(context, job)?;
+    if node.machine.early_boot.is_none() || node.has_standby_agent() {
+        return prepare.await;
+    }
+    let mut prepare = pin!(prepare);
+    if let Ok(prepared) = timeout(HEAD_START, &mut prepare).await {
+        return prepared;
+    }
+    let mut boot = Box::pin(boot_early(context, job));
+    tokio::select! {
+        prepared = &mut prepare => {
+            if prepared.is_ok() {
+                timeout(FINISH_TIMEOUT, boot).await.ok();
+            }
+            prepared
+        }
+        () = &mut boot => prepare.await,
+    }
+}
+
+/// A failure is left to the step that needs the agent, which tries again and reports it.
+async fn boot_early(context: &Context, job: &Job) {
+    let record = |phase| machine::record(context, job, vec![MachineFact::EarlyBoot(phase)]);
+    let boot = async {
+        // First, so that the machine is powered off if the image is refused.
+        record(EarlyBoot::Started).await?;
+        boot_agent::boot(context, job).await?;
+        record(EarlyBoot::PoweredOn).await
+    };
+    if let Err(failure) = boot.await {
+        tracing::warn!(node.id = %job.node, error = failure.message, "cannot boot while the image is prepared");
+    }
+}
+
+/// The session of the node's standby agent. `None` if the machine has to be booted after all.
+pub(super) async fn reuse(context: &Context, job: &Job) -> Result<Option<Session>, Failure> {
+    let node = node_of(context, job)?;
+    let recorded = node.machine.boot_mode;
+    if recorded.is_some() && !boot_settings::hold(context, job, recorded).await? {
+        return Ok(None);
+    }
+    let patience = if node.has_idle_agent() {
+        if !has_fast_track(context, &node)? {
+            return Ok(None);
+        }
+        // The agent looks its node up again: that checks its identity, and its greeting has the current inventory.
+        context.sessions.end(job.node);
+        RETURN_LIMIT
+    } else {
+        let bmc = bmc(context, job)?;
+        let is_on = job.persist(async || bmc.is_on().await).await?;
+        // Some BMCs report a machine as off for seconds after they have powered it on.
+        if is_on { context.limits.boot() } else { RETURN_LIMIT }
+    };
+    let Ok(session) = timeout(patience, context.sessions.connected(job.node)).await else {
+        tracing::warn!(node.id = %job.node, "the standby agent did not call back; booting a new one");
+        return Ok(None);
+    };
+    // ironic-python-agent sends an inventory only when it starts.
+    if job.step == Step::PrepareInspection && !session.can_wait_for_disks {
+        return Ok(None);
+    }
+    let booted_in = session.boot_mode.filter(|_| !machine::is_simulated(&node)).or(recorded);
+    Ok(boot_settings::hold(context, job, booted_in).await?.then_some(session))
+}

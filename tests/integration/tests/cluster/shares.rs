@@ -1,0 +1,40 @@
+//! A conductor holds only its own nodes, and still answers for every machine.
+
+use bessemer_testkit::{Cluster, Options, free_port};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn conductor_answers_the_boot_script_of_a_node_outside_its_share() {
+    let address = format!("127.0.0.1:{}", free_port());
+    let conductor_config = format!("[http]\nlisten = \"{address}\"\n");
+    let options =
+        Options { members: 3, conductors: 1, nats: false, conductor_config, ..Options::default() };
+    let mut cluster = Cluster::start(&options).await.unwrap();
+    // A drained conductor owns no nodes.
+    for command in [
+        "node create --name far --driver ipmi --port 52:54:00:00:09:01",
+        "conductor drain c0 --force",
+    ] {
+        let output = cluster.bessemer(&[1], &command.split(' ').collect::<Vec<_>>()).unwrap();
+        assert!(output.status.success(), "{output:?}");
+    }
+    let script = async |mac: &str| {
+        let url = format!("http://{address}/v1/boot.ipxe?mac=&mac={mac}");
+        reqwest::get(url).await.unwrap().text().await.unwrap()
+    };
+    assert!(script("52-54-00-00-09-01").await.contains("node far boots from its disk"));
+    assert!(script("52-54-00-00-09-02").await.contains("no node has an address"));
+
+    cluster.members[1].kill();
+    cluster.members[2].kill();
+    assert!(
+        script("52-54-00-00-09-01").await.contains("node far boots from its disk"),
+        "without a quorum"
+    );
+
+    cluster.members[0].kill();
+    let waiting = script("52-54-00-00-09-01").await;
+    assert!(
+        waiting.contains("no member of the cluster responds") && !waiting.contains("sanboot"),
+        "{waiting}"
+    );
+}
