@@ -54,10 +54,14 @@ impl Size {
         Ok(disk)
     }
 
+    pub(crate) const fn filled_bytes(self) -> u64 {
+        (self.size_mib << 20) / 100 * self.filled_percent
+    }
+
     /// Gathers the files of a disk, in a directory below `directory`.
-    pub(crate) fn stage(self, directory: &Path) -> anyhow::Result<PathBuf> {
+    fn stage(self, directory: &Path) -> anyhow::Result<PathBuf> {
         eprintln!("making a disk of {} MiB", self.size_mib);
-        let filled_bytes = (self.size_mib << 20) / 100 * self.filled_percent;
+        let filled_bytes = self.filled_bytes();
         let stage = directory.join("stage");
         fs::create_dir_all(&stage)?;
         let mut left = filled_bytes;

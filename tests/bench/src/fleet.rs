@@ -12,7 +12,9 @@ use std::time::Duration;
 
 use anyhow::Context;
 use bessemer_client::Client;
-use bessemer_proto::v1::{CreateNodeRequest, DeployNodeRequest, GetStatusRequest, NodeSpec};
+use bessemer_proto::v1::{
+    CreateNodeRequest, DeployNodeRequest, DeploymentSpec, GetStatusRequest, NodeSpec,
+};
 use bessemer_testkit::{
     Process, binary, deployment_of, digest_of_file, prost_struct, verb, wait_for,
 };
@@ -103,35 +105,13 @@ async fn live(nodes: usize) -> anyhow::Result<Life> {
     let client = &Client::new(&[url])?.with_actor("bench");
 
     let begin = Instant::now();
-    for_all(nodes, |number| enrol(client, number)).await?;
+    for_all(nodes, |number| enrol(client, number, true)).await?;
     let enrolled = Instant::now();
-    for_all(nodes, |number| async move {
-        client.manage_node(verb(&name(number))).await?;
-        Ok(())
-    })
-    .await?;
-    all_in(client, nodes, "manageable").await?;
-    for_all(nodes, |number| async move {
-        client.provide_node(verb(&name(number))).await?;
-        Ok(())
-    })
-    .await?;
-    all_in(client, nodes, "available").await?;
+    manage(client, nodes).await?;
+    provide(client, nodes).await?;
     let available = Instant::now();
     let deployment = deployment_of(&image, &digest_of_file(&image)?);
-    for_all(nodes, |number| {
-        let request = DeployNodeRequest {
-            node: name(number),
-            deployment: Some(deployment.clone()),
-            ..DeployNodeRequest::default()
-        };
-        async {
-            client.deploy_node(request).await?;
-            Ok(())
-        }
-    })
-    .await?;
-    all_in(client, nodes, "active").await?;
+    deploy(client, nodes, &deployment).await?;
     let deployed = Instant::now();
     Ok(Life {
         enrolled_seconds: (enrolled - begin).as_secs_f64(),
@@ -140,6 +120,35 @@ async fn live(nodes: usize) -> anyhow::Result<Life> {
         events: client.get_status(GetStatusRequest {}).await?.revision,
         peak_rss_bytes: dev.peak_rss_bytes()?,
     })
+}
+
+pub(crate) async fn manage(client: &Client, nodes: usize) -> anyhow::Result<()> {
+    for_all(nodes, async |number| Ok(client.manage_node(verb(&name(number))).await.map(drop)?))
+        .await?;
+    all_in(client, nodes, "manageable").await
+}
+
+pub(crate) async fn provide(client: &Client, nodes: usize) -> anyhow::Result<()> {
+    for_all(nodes, async |number| Ok(client.provide_node(verb(&name(number))).await.map(drop)?))
+        .await?;
+    all_in(client, nodes, "available").await
+}
+
+pub(crate) async fn deploy(
+    client: &Client,
+    nodes: usize,
+    deployment: &DeploymentSpec,
+) -> anyhow::Result<()> {
+    for_all(nodes, async |number| {
+        let request = DeployNodeRequest {
+            node: name(number),
+            deployment: Some(deployment.clone()),
+            ..DeployNodeRequest::default()
+        };
+        Ok(client.deploy_node(request).await.map(drop)?)
+    })
+    .await?;
+    all_in(client, nodes, "active").await
 }
 
 pub(crate) fn name(number: usize) -> String {
@@ -169,7 +178,7 @@ pub(crate) async fn for_all<F: Future<Output = anyhow::Result<()>>>(
     stream::iter((0..nodes).map(call)).buffer_unordered(CLIENTS).try_collect().await
 }
 
-async fn enrol(client: &Client, number: usize) -> anyhow::Result<()> {
+pub(crate) async fn enrol(client: &Client, number: usize, is_cleaned: bool) -> anyhow::Result<()> {
     let [.., a, b, c] = number.to_be_bytes();
     let driver_info = prost_struct([("disk_bytes", IMAGE_BYTES.to_string().as_str())]);
     let request = CreateNodeRequest {
@@ -177,6 +186,7 @@ async fn enrol(client: &Client, number: usize) -> anyhow::Result<()> {
         spec: Some(NodeSpec {
             driver: "fake".to_owned(),
             driver_info: Some(driver_info),
+            automated_clean: (!is_cleaned).then_some(false),
             ..NodeSpec::default()
         }),
         port_addresses: vec![format!("52:54:00:{a:02x}:{b:02x}:{c:02x}")],

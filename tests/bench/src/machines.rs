@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::fs::File;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use bessemer_runtime::telemetry;
 use bessemer_testkit::redfish::{Boot, RedfishSimulator, Switched};
@@ -43,7 +44,11 @@ pub(crate) async fn serve(arguments: Arguments) -> anyhow::Result<()> {
     simulator.serve_at(listen).await?;
     let last = mac_address(count.saturating_sub(1));
     eprintln!("{count} machines, {} to {last}; the first one's BMC is at {listen}", mac_address(0));
-    run(Machines { api_urls, home: data_dir, disk_bytes }, simulator.switched()).await?;
+    run(
+        Machines { api_urls, home: data_dir, disk_bytes, firmware: Duration::ZERO },
+        simulator.switched(),
+    )
+    .await?;
     Ok(())
 }
 
@@ -56,6 +61,8 @@ pub(crate) struct Machines {
     pub(crate) home: PathBuf,
     /// Size of each disk.
     pub(crate) disk_bytes: u64,
+    /// The time from power on to the start of the agent.
+    pub(crate) firmware: Duration,
 }
 
 /// Of a machine's only network interface.
@@ -97,6 +104,9 @@ async fn boot(
 ) {
     if let Some(before) = before {
         before.await.ok();
+    }
+    if power.run_until_cancelled(tokio::time::sleep(machines.firmware)).await.is_none() {
+        return;
     }
     let home = machines.home.join(machine.to_string());
     let disk = disk(&home, machines.disk_bytes).expect("there is room for sparse disks");

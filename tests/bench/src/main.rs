@@ -1,6 +1,7 @@
 //! Benches: each measures us and a peer on the same work in the same run, one after the other.
 
 mod agent;
+mod conductors;
 mod control_plane;
 mod disk;
 mod failover;
@@ -12,7 +13,9 @@ mod power;
 mod prepare;
 mod reimage;
 mod report;
+mod scale;
 mod swarm;
+mod time_to_active;
 
 use bessemer_testkit::enter_own_network;
 use clap::{Parser, Subcommand};
@@ -50,9 +53,12 @@ enum Bench {
     Swarm(swarm::Arguments),
     /// Committed writes per second, against etcd.
     Ledger(ledger::Arguments),
-    /// One member of the cluster that `ledger` measures.
-    #[command(hide = true)]
-    LedgerMember(ledger::MemberArguments),
+    /// Boots and time from a request to a running system, against the boots that Ironic needs.
+    TimeToActive(time_to_active::Arguments),
+    /// The cluster's processor time for the same work, by the number of conductors.
+    Conductors(conductors::Arguments),
+    /// A very large fleet: its life, snapshot, restart, failover and listing.
+    Scale(scale::Arguments),
     /// Measures nothing: serves simulated machines, behind BMCs that speak Redfish, to a cluster that runs elsewhere.
     Machines(machines::Arguments),
 }
@@ -84,7 +90,9 @@ async fn measure(bench: Bench) -> anyhow::Result<()> {
         Bench::Power(arguments) => power::run(arguments).await,
         Bench::Swarm(arguments) => swarm::run(arguments).await,
         Bench::Ledger(arguments) => ledger::run(arguments).await,
-        Bench::LedgerMember(arguments) => ledger::run_member(arguments).await,
+        Bench::TimeToActive(arguments) => time_to_active::run(arguments).await,
+        Bench::Conductors(arguments) => conductors::run(arguments).await,
+        Bench::Scale(arguments) => scale::run(arguments).await,
         Bench::Machines(arguments) => machines::serve(arguments).await,
     }
 }

@@ -1,5 +1,6 @@
 //! What is written: disks of several kinds, in the formats that a server may have them in.
 
+use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
 use std::os::unix::fs::FileExt as _;
@@ -44,13 +45,24 @@ impl Image {
         })
     }
 
-    /// Makes one, which takes minutes for gigabytes.
-    pub(super) fn compressed_qcow2(&self) -> anyhow::Result<Qcow2> {
-        const NAME: &str = "disk.qcow2";
-        let path = self.directory.join(NAME);
-        run!("qemu-img", "convert", "-f", "raw", "-O", "qcow2", "-c", &self.raw, &path)?;
+    /// Converts the disk, with more options for `qemu-img`. Compression takes minutes for gigabytes.
+    pub(super) fn qcow2(&self, name: &str, options: &[&str]) -> anyhow::Result<Qcow2> {
+        let path = self.directory.join(name);
+        let words = ["convert", "-f", "raw", "-O", "qcow2"].iter().chain(options).map(OsStr::new);
+        crate::disk::run(
+            "qemu-img",
+            &words.chain([self.raw.as_os_str(), path.as_os_str()]).collect::<Vec<_>>(),
+        )?;
         let (bytes, sha256) = (fs::metadata(&path)?.len(), digest_of_file(&path)?);
-        Ok(Qcow2 { url: self.url(NAME), bytes, sha256 })
+        Ok(Qcow2 { url: self.url(name), bytes, sha256 })
+    }
+
+    /// Makes `disk.raw.zst` and its block map, `disk.bmap`. Returns the size of the former.
+    pub(super) fn zstd_with_bmap(&self) -> anyhow::Result<u64> {
+        let compressed = self.directory.join("disk.raw.zst");
+        run!("zstd", "-q", "-3", "-T0", "-o", &compressed, &self.raw)?;
+        run!("bmaptool", "-q", "create", "-o", &self.directory.join("disk.bmap"), &self.raw)?;
+        Ok(fs::metadata(compressed)?.len())
     }
 
     pub(super) fn url(&self, file: &str) -> String {

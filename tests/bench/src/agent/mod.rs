@@ -11,7 +11,7 @@ mod peer;
 mod target;
 
 use std::fs::{self, File};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use bessemer_proto::v1::{
@@ -23,7 +23,7 @@ use futures::StreamExt as _;
 
 use crate::report::{Report, mebibytes, median};
 use crate::{disk, run};
-use image::Image;
+use image::{Image, Qcow2};
 use target::Disk;
 
 /// How long the largest image may take to be prepared and written.
@@ -68,14 +68,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let mut report = Report::new("agent", &COLUMNS);
     for kind in &arguments.images {
         // One for each: an image's files are large, and gone with the cluster.
-        let options = Options {
-            members: 1,
-            conductors: 1,
-            nats: false,
-            proxied: false,
-            ..Options::default()
-        };
-        let cluster = Cluster::start(&options).await?;
+        let cluster = cluster().await?;
         match kind {
             Kind::System => write_system(&cluster, &arguments, &mut report).await?,
             Kind::Full => write_full(&cluster, &arguments, &mut report).await?,
@@ -86,6 +79,17 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     Ok(())
 }
 
+async fn cluster() -> anyhow::Result<Cluster> {
+    Cluster::start(&Options {
+        members: 1,
+        conductors: 1,
+        nats: false,
+        proxied: false,
+        ..Options::default()
+    })
+    .await
+}
+
 async fn write_system(
     cluster: &Cluster,
     arguments: &Arguments,
@@ -93,19 +97,28 @@ async fn write_system(
 ) -> anyhow::Result<()> {
     arguments.disk.make(cluster.home())?;
     let image = Image::of(cluster.home())?;
-    let qcow2 = image.compressed_qcow2()?;
-    prefetch(cluster, &image).await?;
+    let qcow2 = image.qcow2("disk.qcow2", &["-c"])?;
+    let (zstd, plain_qcow2) = (image.zstd_with_bmap()?, image.qcow2("plain.qcow2", &[])?);
+    prefetch(cluster, spec(&image)).await?;
     let (mut pack, mut raw, mut by_dd, mut by_qemu) = (vec![], vec![], vec![], vec![]);
-    let mut by_ironic = Vec::new();
+    let (mut by_ironic, mut by_zstd, mut by_bmaptool) = (vec![], vec![], vec![]);
+    let (mut first, mut first_by_qemu) = (vec![], vec![]);
     for number in 0..arguments.runs {
         eprintln!("run {}", number + 1);
         by_dd.push(peer::by_dd(&image)?);
         pack.push(deploy(cluster, &image, &format!("pack-{number}"), "local").await?);
+        by_zstd.push(peer::by_zstd(&image, zstd)?);
+        by_bmaptool.push(peer::by_bmaptool(&image, zstd)?);
+        first.push(deploy_first(&image, &plain_qcow2).await?);
+        first_by_qemu.push(peer::by_qemu(&image, &plain_qcow2)?);
         by_ironic.push(peer::by_ironic_agent(&image)?);
         by_qemu.push(peer::by_qemu(&image, &qcow2)?);
         raw.push(deploy(cluster, &image, &format!("raw-{number}"), "http").await?);
     }
     compare(report, "pack-vs-raw", &pack, &by_dd);
+    compare(report, "pack-vs-zstd", &pack, &by_zstd);
+    compare(report, "pack-vs-bmaptool", &pack, &by_bmaptool);
+    compare(report, "first-vs-qcow2", &first, &first_by_qemu);
     compare(report, "pack-vs-ipa", &pack, &by_ironic);
     compare(report, "pack-vs-qcow2", &pack, &by_qemu);
     compare(report, "raw-vs-raw", &raw, &by_dd);
@@ -213,9 +226,9 @@ fn spec(image: &Image) -> ImageSpec {
 }
 
 /// Has the image prepared ahead of its deployments, as an operator does who has many to make.
-async fn prefetch(cluster: &Cluster, image: &Image) -> anyhow::Result<()> {
+pub(crate) async fn prefetch(cluster: &Cluster, image: ImageSpec) -> anyhow::Result<()> {
     let request = PrepareImageRequest {
-        image: Some(spec(image)),
+        image: Some(image),
         in_every_cache: true,
         ..PrepareImageRequest::default()
     };
@@ -243,6 +256,29 @@ async fn deploy(
     let written = written(cluster, name, deployment).await?;
     checked(image, &disk)?;
     Ok(written)
+}
+
+/// The first deployment of an image, by a new cluster. The time runs from the request to `active`.
+async fn deploy_first(image: &Image, qcow2: &Qcow2) -> anyhow::Result<Written> {
+    let cluster = cluster().await?;
+    let disk = Disk::make(&image.directory, image.raw_bytes)?;
+    disk.machine(&cluster, "first").await?;
+    let spec = ImageSpec {
+        source: qcow2.url.clone(),
+        checksum: qcow2.sha256.clone(),
+        ..ImageSpec::default()
+    };
+    let began = Instant::now();
+    let written = written(
+        &cluster,
+        "first",
+        DeploymentSpec { image: Some(spec), ..DeploymentSpec::default() },
+    )
+    .await?;
+    let seconds = began.elapsed().as_secs_f64();
+    drop(cluster);
+    checked(image, &disk)?;
+    Ok(Written { seconds, ..written })
 }
 
 /// Deploys, and answers what the agent said of its write.

@@ -26,6 +26,22 @@ pub(super) fn by_dd(image: &Image) -> anyhow::Result<Written> {
     by_shell(image, &script, image.raw_bytes)
 }
 
+/// `curl | zstd -d | dd`, which checks zstd's own checksum after it has written.
+pub(super) fn by_zstd(image: &Image, zstd_bytes: u64) -> anyhow::Result<Written> {
+    let script = format!(
+        "set -eo pipefail; curl -sSf {} | zstd -dq | \
+         dd of=\"$DISK\" bs=1M iflag=fullblock oflag=direct conv=notrunc,fsync status=none",
+        image.url("disk.raw.zst"),
+    );
+    by_shell(image, &script, zstd_bytes)
+}
+
+/// bmaptool, which verifies and writes the mapped blocks, and leaves the others as they are.
+pub(super) fn by_bmaptool(image: &Image, zstd_bytes: u64) -> anyhow::Result<Written> {
+    let (map, url) = (image.directory.join("disk.bmap"), image.url("disk.raw.zst"));
+    by_shell(image, &format!("bmaptool -q copy --bmap {map:?} {url} \"$DISK\""), zstd_bytes)
+}
+
 /// Download, digest, conversion to the disk.
 pub(super) fn by_qemu(image: &Image, qcow2: &Qcow2) -> anyhow::Result<Written> {
     let Qcow2 { url, bytes, sha256 } = qcow2;

@@ -53,6 +53,8 @@ pub(super) struct Measured {
     pub(super) growth_bytes: u64,
     /// Answers 409 and 503.
     pub(super) refused: usize,
+    /// Connections that the server dropped.
+    pub(super) dropped: usize,
 }
 
 /// Puts a server that is new through everything.
@@ -69,7 +71,13 @@ pub(super) async fn measure(
     let costs = costs(&server, nodes, clients).await?;
     let memory_bytes = server.memory_bytes()?;
     let growth_bytes = memory_bytes.saturating_sub(empty_bytes);
-    Ok(Measured { costs, memory_bytes, growth_bytes, refused: server.refused.get() })
+    Ok(Measured {
+        costs,
+        memory_bytes,
+        growth_bytes,
+        refused: server.refused.get(),
+        dropped: server.dropped.get(),
+    })
 }
 
 async fn costs(

@@ -26,6 +26,9 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
+    println!(
+        "Ironic runs as one process on SQLite; Bessemer runs with one member, which flushes but does not replicate."
+    );
     for &nodes in &arguments.nodes {
         for &clients in &arguments.clients {
             eprintln!("{nodes} nodes, {clients} clients");
@@ -34,6 +37,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
             let peer =
                 measure(Server::start_ironic().await?, nodes, clients).await.context("Ironic")?;
             println!("409 and 503: ours {}, Ironic {}", ours.refused, peer.refused);
+            println!("dropped connections: ours {}, Ironic {}", ours.dropped, peer.dropped);
             // At once: a later case that fails is not to cost an hour of results.
             let mut report = Report::new("control-plane", &["ours", "Ironic"]);
             compare(&mut report, &format!("{nodes}x{clients}"), &ours, &peer);

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use bessemer_testkit::{Process, binary, free_port, python, run as run_command, wait_for};
-use reqwest::{Method, Response};
+use prost::bytes::Bytes;
+use reqwest::Method;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -22,6 +23,9 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(300);
 /// After this long a client that was turned away comes again.
 const AGAIN_AFTER: Duration = Duration::from_millis(50);
 
+/// Dropped connections after which one request fails.
+const DROPS_MAX: u32 = 10;
+
 /// Runs until it is dropped.
 pub(super) struct Server {
     process: Process,
@@ -31,6 +35,8 @@ pub(super) struct Server {
     pub(super) deploy_interface: &'static str,
     /// Answers 409 and 503 so far: clients had to come again.
     pub(super) refused: Cell<usize>,
+    /// Connections that it closed without a complete response.
+    pub(super) dropped: Cell<usize>,
     _home: TempDir,
 }
 
@@ -69,8 +75,15 @@ impl Server {
         // Ironic under many clients leaves connections waiting for longer than the 30 s after which TCP would be told to give up.
         let http =
             reqwest::Client::builder().timeout(ANSWER_LIMIT).tcp_user_timeout(None).build()?;
-        let server =
-            Self { process, http, base, deploy_interface, refused: Cell::new(0), _home: home };
+        let server = Self {
+            process,
+            http,
+            base,
+            deploy_interface,
+            refused: Cell::new(0),
+            dropped: Cell::new(0),
+            _home: home,
+        };
         wait_for("conductor", START_LIMIT, async || {
             let found = server.get("/v1/drivers").await;
             let found = found.map_err(|_| server.process.last_words())?;
@@ -82,7 +95,7 @@ impl Server {
 
     /// What is at a path.
     pub(super) async fn get(&self, path: &str) -> anyhow::Result<Value> {
-        Ok(serde_json::from_slice(&self.send(Method::GET, path, None).await?.bytes().await?)?)
+        Ok(serde_json::from_slice(&self.send(Method::GET, path, None).await?)?)
     }
 
     /// Takes the whole answer, and tells no more than its length in bytes: it is not the client that is measured.
@@ -92,32 +105,40 @@ impl Server {
         path: &str,
         body: Option<&Value>,
     ) -> anyhow::Result<usize> {
-        let mut response = self.send(method, path, body).await?;
-        let mut length_bytes = 0;
-        while let Some(chunk) = response.chunk().await? {
-            length_bytes += chunk.len();
-        }
-        Ok(length_bytes)
+        Ok(self.send(method, path, body).await?.len())
     }
 
-    /// Asks until it is answered with something else than 409 and 503.
+    /// Repeats a request after 409, 503 or a dropped connection. Returns the body of the response.
     async fn send(
         &self,
         method: Method,
         path: &str,
         body: Option<&Value>,
-    ) -> anyhow::Result<Response> {
+    ) -> anyhow::Result<Bytes> {
+        let mut drops = 0;
         loop {
             let request = self.http.request(method.clone(), format!("{}{path}", self.base));
             let mut request = request.header("x-openstack-ironic-api-version", "1.109");
             if let Some(body) = body {
                 request = request.header("content-type", "application/json").body(body.to_string());
             }
-            let response = request.send().await?;
-            match response.status().as_u16() {
-                200..300 => return Ok(response),
-                409 | 503 => self.refused.update(|refused| refused + 1),
-                status => bail!("{method} {path}: {status} {}", response.text().await?),
+            let exchange = async {
+                let response = request.send().await?;
+                Ok::<_, reqwest::Error>((response.status().as_u16(), response.bytes().await?))
+            };
+            match exchange.await {
+                Ok((200..300, body)) => return Ok(body),
+                // The dropped request took effect: the node exists or is gone, or has left the state for that verb.
+                Ok((status, body)) if drops > 0 && is_repeat(&method, status) => return Ok(body),
+                Ok((409 | 503, _)) => self.refused.update(|refused| refused + 1),
+                Ok((status, body)) => {
+                    bail!("{method} {path}: {status} {}", String::from_utf8_lossy(&body))
+                }
+                Err(error) if error.is_connect() || drops == DROPS_MAX => return Err(error.into()),
+                Err(_) => {
+                    drops += 1;
+                    self.dropped.update(|dropped| dropped + 1);
+                }
             }
             tokio::time::sleep(AGAIN_AFTER).await;
         }
@@ -146,4 +167,9 @@ impl Server {
             children.filter_map(|pid| bessemer_testkit::peak_rss_bytes(*pid).ok()).sum();
         Ok(own + children)
     }
+}
+
+fn is_repeat(method: &Method, status: u16) -> bool {
+    [(Method::POST, 409), (Method::PUT, 400), (Method::DELETE, 404)]
+        .contains(&(method.clone(), status))
 }

@@ -1,9 +1,8 @@
 //! The peer: Debian's etcd-server with its defaults.
 
-use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, bail};
 use tokio::process::{Child, Command};
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
@@ -29,25 +28,6 @@ struct PutRequest {
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct PutResponse {}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct TxnRequest {
-    #[prost(message, repeated, tag = "2")]
-    success: Vec<RequestOp>,
-}
-
-/// One of several kinds, of which this is one.
-#[derive(Clone, PartialEq, prost::Message)]
-struct RequestOp {
-    #[prost(message, optional, tag = "2")]
-    put: Option<PutRequest>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct TxnResponse {
-    #[prost(bool, tag = "2")]
-    succeeded: bool,
-}
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct StatusRequest {}
@@ -126,16 +106,8 @@ async fn leads(address: &str) -> anyhow::Result<bool> {
     Ok(status.header.is_some_and(|header| header.member_id == status.leader))
 }
 
-/// One put is a call of its own, several are a transaction.
-pub(super) async fn write(channel: Channel, numbers: Range<u64>) -> anyhow::Result<()> {
-    if numbers.end - numbers.start == 1 {
-        let _: PutResponse = call(channel, "/etcdserverpb.KV/Put", put(numbers.start)).await?;
-        return Ok(());
-    }
-    let success = numbers.map(|number| RequestOp { put: Some(put(number)) }).collect();
-    let transaction = TxnRequest { success };
-    let answer: TxnResponse = call(channel, "/etcdserverpb.KV/Txn", transaction).await?;
-    ensure!(answer.succeeded, "a transaction without a condition did not succeed");
+pub(super) async fn write(channel: Channel, number: u64) -> anyhow::Result<()> {
+    let _: PutResponse = call(channel, "/etcdserverpb.KV/Put", put(number)).await?;
     Ok(())
 }
 

@@ -1,12 +1,9 @@
 //! Clients that write one thing after another, and what they saw.
 
-use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use tonic::transport::{Channel, Endpoint};
-
-use super::Case;
 
 /// Connections that the clients share, as an application would.
 const CONNECTIONS: usize = 8;
@@ -23,21 +20,18 @@ pub(super) struct Measured {
     elapsed: Duration,
     /// Of each call.
     latencies: Vec<Duration>,
-    writes_in_call: u64,
 }
 
 impl Measured {
     /// Takes in another round of the same case.
     pub(super) fn add(&mut self, round: Self) {
         self.elapsed += round.elapsed;
-        self.writes_in_call = round.writes_in_call;
         self.latencies.extend(round.latencies);
         self.latencies.sort_unstable();
     }
 
-    /// Writes, not calls.
     pub(super) fn per_second(&self) -> f64 {
-        (self.latencies.len() as u64 * self.writes_in_call) as f64 / self.elapsed.as_secs_f64()
+        self.latencies.len() as f64 / self.elapsed.as_secs_f64()
     }
 
     /// Writes per second, and the latencies of the middle call and of the slowest hundredth in milliseconds.
@@ -63,17 +57,16 @@ pub(super) async fn connect(address: &str) -> anyhow::Result<Vec<Channel>> {
 /// Runs the clients of a case, each of which calls `write` with numbers of its own again and again. A write that fails ends
 /// the run.
 pub(super) async fn run<F>(
-    case: Case,
+    clients: usize,
     channels: &[Channel],
     seconds: u64,
-    write: impl Fn(Channel, Range<u64>) -> F + Clone + Send + 'static,
+    write: impl Fn(Channel, u64) -> F + Clone + Send + 'static,
 ) -> anyhow::Result<Measured>
 where
     F: Future<Output = anyhow::Result<()>> + Send,
 {
     let begin = Instant::now() + WARM_UP;
     let end = begin + Duration::from_secs(seconds);
-    let Case { clients, writes_in_call } = case;
     let running: Vec<_> = (0..clients)
         .map(|client| {
             let channel = channels[client % channels.len()].clone();
@@ -85,8 +78,7 @@ where
                     if sent >= end {
                         return anyhow::Ok(latencies);
                     }
-                    let first = NEXT.fetch_add(writes_in_call, Ordering::Relaxed);
-                    write(channel.clone(), first..first + writes_in_call).await?;
+                    write(channel.clone(), NEXT.fetch_add(1, Ordering::Relaxed)).await?;
                     if sent >= begin {
                         latencies.push(sent.elapsed());
                     }
@@ -100,5 +92,5 @@ where
     }
     let elapsed = begin.elapsed();
     latencies.sort_unstable();
-    Ok(Measured { elapsed, latencies, writes_in_call })
+    Ok(Measured { elapsed, latencies })
 }

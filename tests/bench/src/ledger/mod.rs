@@ -1,8 +1,8 @@
 //! Committed writes per second against etcd, on the same disk in the same run.
 //!
 //! Both sides are real processes that sync every write, one or three members, driven by the same client code: one unary
-//! gRPC call a write, sent to the leader over the same number of connections. Ours is an `UpdateNode` of about 300 bytes
-//! on one of 10,000 nodes, decided, applied and recorded as an event; etcd's is a `Put` of a value of 256 bytes on one of
+//! gRPC call a write, sent to the leader over the same number of connections. Ours is the public `UpdateNode`
+//! on one of 10,000 nodes, which records an event and returns the node; etcd's is a `Put` of a value of 256 bytes on one of
 //! 10,000 keys. The two take turns, as a computer's speed changes from minute to minute; all rounds count.
 
 mod etcd;
@@ -19,21 +19,10 @@ use tokio::process::{Child, Command};
 use tonic::transport::Channel;
 
 use self::load::Measured;
-pub(crate) use self::ours::MemberArguments;
 use crate::report::Report;
 
 /// Nodes, and keys, that writes are spread over.
 const SUBJECTS: u64 = 10_000;
-
-/// Writes in a call in bulk.
-const BULK: u64 = 64;
-
-/// Clients, and what each of their calls carries.
-#[derive(Debug, Clone, Copy)]
-struct Case {
-    clients: usize,
-    writes_in_call: u64,
-}
 
 /// Members that run until this is dropped.
 struct Cluster {
@@ -52,9 +41,6 @@ pub(crate) struct Arguments {
     /// Numbers of clients, each with one write under way.
     #[arg(long, value_delimiter = ',', num_args = 0.., default_value = "1,16,128,1024")]
     clients: Vec<usize>,
-    /// The same for calls that carry [`BULK`] writes each.
-    #[arg(long, value_delimiter = ',', num_args = 0.., default_value = "1,16,128")]
-    bulk_clients: Vec<usize>,
     /// Seconds that each round is measured, after half a second of warming up.
     #[arg(long, default_value_t = 2)]
     seconds: u64,
@@ -63,42 +49,28 @@ pub(crate) struct Arguments {
     rounds: u64,
 }
 
-impl Arguments {
-    fn cases(&self) -> impl Iterator<Item = Case> {
-        let single = self.clients.iter().map(|clients| (clients, 1));
-        let bulk = self.bulk_clients.iter().map(|clients| (clients, BULK));
-        single.chain(bulk).map(|(&clients, writes_in_call)| Case { clients, writes_in_call })
-    }
-}
-
 /// Runs all cases and prints a table, then one `ratio` line for each.
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let columns = ["ours/s", "p50 ms", "p99 ms", "etcd/s", "p50 ms", "p99 ms"];
     let mut report = Report::new("ledger", &columns);
     for members in &arguments.members {
-        let own = ours::cluster(*members).await.context("bessemer")?;
+        let (_own, leader) = ours::cluster(*members).await.context("bessemer")?;
         let theirs = etcd::cluster(*members).await.context("etcd")?;
-        for case in arguments.cases() {
+        for &clients in &arguments.clients {
             let (mut ours, mut peer) = (Measured::default(), Measured::default());
             for _ in 0..arguments.rounds {
-                let round = load::run(case, &own.leader, arguments.seconds, ours::write);
+                let round = load::run(clients, &leader, arguments.seconds, ours::write);
                 ours.add(round.await.context("bessemer")?);
-                let round = load::run(case, &theirs.leader, arguments.seconds, etcd::write);
+                let round = load::run(clients, &theirs.leader, arguments.seconds, etcd::write);
                 peer.add(round.await.context("etcd")?);
             }
-            let bulk = if case.writes_in_call > 1 { "-bulk" } else { "" };
-            let case = format!("{members}x{}{bulk}", case.clients);
+            let case = format!("{members}x{clients}");
             let row = ours.cells().into_iter().chain(peer.cells()).collect();
             report.more_is_better(&case, ours.per_second(), peer.per_second(), row);
         }
     }
     report.print();
     Ok(())
-}
-
-/// Runs one member of our cluster until killed.
-pub(crate) async fn run_member(arguments: MemberArguments) -> anyhow::Result<()> {
-    ours::run_member(arguments).await
 }
 
 /// Starts a process that ends with its handle, its output in a file.

@@ -18,7 +18,7 @@ use bessemer_testkit::{
 };
 use tokio::time::Instant;
 
-use crate::fleet::{IMAGE_BYTES, all_in, for_all, make_image, name};
+use crate::fleet::{IMAGE_BYTES, for_all, make_image, name};
 use crate::machines::{self, Machines};
 use crate::report::Report;
 
@@ -85,12 +85,7 @@ async fn cluster(config: String, machines: usize) -> anyhow::Result<Cluster> {
 /// Enrols the machines and has their power control verified.
 async fn manage(client: &Client, bmcs: &[RedfishBmc]) -> anyhow::Result<()> {
     for_all(bmcs.len(), |number| enrol(client, number, &bmcs[number])).await?;
-    for_all(bmcs.len(), |number| async move {
-        client.manage_node(verb(&name(number))).await?;
-        Ok(())
-    })
-    .await?;
-    all_in(client, bmcs.len(), "manageable").await
+    crate::fleet::manage(client, bmcs.len()).await
 }
 
 async fn enrol(client: &Client, number: usize, bmc: &RedfishBmc) -> anyhow::Result<()> {
@@ -133,6 +128,7 @@ async fn deploy(report: &mut Report, count: usize, faults: u8) -> anyhow::Result
         api_urls: cluster.api_urls().to_vec(),
         home: cluster.home().join("machines"),
         disk_bytes: IMAGE_BYTES,
+        firmware: Duration::ZERO,
     };
     let machines = machines::run(machines, simulator.switched());
     let image = cluster.home().join("image.raw");

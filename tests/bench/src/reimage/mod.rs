@@ -1,6 +1,8 @@
 //! From one version of a system's image to the next: how much of it a machine that has the one is sent for the other.
 //!
-//! The peer is a machine with an empty disk. What is counted are bytes, so the figures do not depend on the computer.
+//! The peer is a machine with an empty disk. Bytes are counted, and the files are generated, so the figures do not depend on the host.
+
+mod files;
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -32,9 +34,12 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let options = Options { members: 1, conductors: 1, nats: false, ..Options::default() };
     let cluster = Cluster::start(&options).await?;
     let home = cluster.home();
-    let stage = arguments.disk.stage(home)?;
+    let stage = home.join("stage");
+    let paths = files::generate(&stage, arguments.disk.filled_bytes())?;
     let version = arguments.disk.build(&stage, &home.join("version.raw"))?;
-    let changed = change_package(&stage, arguments.package_mib << 20)?;
+    let (changed, changed_bytes) =
+        files::change_package(&stage, &paths, arguments.package_mib << 20)?;
+    println!("{} of {} files changed: {changed_bytes} bytes", changed.len(), paths.len());
     let built = arguments.disk.build(&stage, &home.join("built.raw"))?;
     let upgraded = upgrade(&version, &stage, &changed, &home.join("upgraded.raw"))?;
     let mut report = Report::new("reimage", &["sent", "sent to an empty disk", "share"]);
@@ -46,43 +51,6 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
         report.less_is_better(case, share, BOUND, row);
     }
     report.print();
-    Ok(())
-}
-
-/// Changes files until so many bytes of them are others, as a new version of a package does: a little everywhere in a
-/// file, and its length. Answers their paths below `stage`.
-fn change_package(stage: &Path, bytes: u64) -> anyhow::Result<Vec<PathBuf>> {
-    let mut changed = Vec::new();
-    let mut left = bytes;
-    // The libraries.
-    change_files(&stage.join("1"), &mut left, &mut changed)?;
-    let relative = |path: PathBuf| Ok(path.strip_prefix(stage)?.to_owned());
-    changed.into_iter().map(relative).collect()
-}
-
-fn change_files(
-    directory: &Path,
-    left: &mut u64,
-    changed: &mut Vec<PathBuf>,
-) -> anyhow::Result<()> {
-    let mut entries: Vec<_> = fs::read_dir(directory)?.collect::<Result<_, _>>()?;
-    entries.sort_by_key(fs::DirEntry::file_name);
-    for entry in entries {
-        if *left == 0 {
-            return Ok(());
-        }
-        let (path, kind) = (entry.path(), entry.file_type()?);
-        if kind.is_dir() {
-            change_files(&path, left, changed)?;
-        } else if kind.is_file() {
-            let mut content = fs::read(&path)?;
-            content.iter_mut().step_by(64).for_each(|byte| *byte = byte.wrapping_add(1));
-            content.extend_from_slice(&[7; 1000]);
-            *left = left.saturating_sub(content.len() as u64);
-            fs::write(&path, content)?;
-            changed.push(path);
-        }
-    }
     Ok(())
 }
 
