@@ -91,8 +91,8 @@ impl Identity {
             let mut options = std::fs::OpenOptions::new();
             options.write(true).create(true).truncate(true).mode(0o600);
             let mut file = options.open(&new_path)?;
+            // Not synced: the state need not survive a reboot.
             file.write_all(&serde_json::to_vec(&self.kept)?)?;
-            file.sync_all()?;
             std::fs::rename(&new_path, &self.path)
         };
         replace().map_err(|source| StateError { action: "write", path: self.path.clone(), source })

@@ -237,13 +237,13 @@ impl Machine {
     /// All that a conductor wants to know.
     pub(crate) fn inventory(&self) -> Inventory {
         let disks = self.own_disks().map(|found| found.disk).collect();
-        let mut inventory = inventory::of(disks, &self.neighbours);
         // A simulated machine has the interfaces that it was given, not its host's.
-        if !self.given_mac_addresses.is_empty() {
-            inventory.interfaces =
-                self.given_mac_addresses.iter().zip(0..).map(simulated).collect();
-        }
-        inventory
+        let interfaces = if self.given_mac_addresses.is_empty() {
+            inventory::network_interfaces()
+        } else {
+            self.given_mac_addresses.iter().zip(0..).map(simulated).collect()
+        };
+        inventory::of(disks, interfaces, &self.neighbours)
     }
 }
 

@@ -15,6 +15,7 @@ use std::time::Duration;
 pub use agent::{AgentBoot, AgentRunner, InProcessAgents, RunAgent};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde_json::{Map, Value};
 
 use crate::{
@@ -310,12 +311,16 @@ impl Machine {
     /// Replaces the file whole, so that another conductor never reads half a word.
     fn write(&self, name: &str, value: &str) -> Result<(), HardwareError> {
         let path = self.directory.join(name);
-        // Replacing a file makes the file system write it out.
         if fs::read(&path).is_ok_and(|held| held == value.as_bytes()) {
             return Ok(());
         }
         let next = self.directory.join(format!(".{name}.next"));
-        fs::write(&next, value).and_then(|()| fs::rename(&next, &path)).map_err(io("write", &path))
+        // A rename over the old file would make ext4 write the new one to disk at once.
+        let replace = |()| match renameat_with(CWD, &next, CWD, &path, RenameFlags::EXCHANGE) {
+            Ok(()) => fs::remove_file(&next),
+            Err(_) => fs::rename(&next, &path),
+        };
+        fs::write(&next, value).and_then(replace).map_err(io("write", &path))
     }
 }
 

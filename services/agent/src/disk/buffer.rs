@@ -23,6 +23,12 @@ impl AlignedBuffer {
         let start = (DIRECT_ALIGNMENT_BYTES - misalignment) % DIRECT_ALIGNMENT_BYTES;
         Self { memory, start, length }
     }
+
+    pub(crate) fn copy_of(bytes: &[u8]) -> Self {
+        let mut buffer = Self::new(bytes.len());
+        buffer.copy_from_slice(bytes);
+        buffer
+    }
 }
 
 impl Deref for AlignedBuffer {

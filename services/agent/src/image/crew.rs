@@ -14,7 +14,7 @@ use crate::task::{Meter, TaskError};
 
 /// Threads: enough writes of 1 MiB in flight for a fast disk, and at 1.3 MiB each (buffer, decoder)
 /// little memory. Twice as many write no faster.
-const THREADS: usize = 4;
+const THREADS: u64 = 4;
 
 /// What there is to do.
 #[derive(Debug, Clone, Copy)]
@@ -40,7 +40,7 @@ pub(super) enum Outcome {
     /// The chunk is right, and to be written last.
     Held {
         index: ChunkIndex,
-        raw: Vec<u8>,
+        raw: AlignedBuffer,
     },
     /// Nothing was written: the frame is not the chunk's.
     Refused {
@@ -77,7 +77,7 @@ impl Crew {
         let (reports_in, reports) = mpsc::channel(SLOTS);
         let queue = Arc::new(Mutex::new(queue));
         let mut threads = JoinSet::new();
-        for _ in 0..THREADS {
+        for _ in 0..THREADS.min(manifest.chunk_count()) {
             let (disk, manifest, meter) =
                 (Arc::clone(disk), Arc::clone(manifest), Arc::clone(meter));
             let (queue, reports) = (Arc::clone(&queue), reports_in.clone());
@@ -197,7 +197,7 @@ impl Worker {
         drop(slot);
         match decoded {
             Ok(raw) if plan::holds_table(&self.manifest, index) => {
-                Ok(Outcome::Held { index, raw: raw.to_vec() })
+                Ok(Outcome::Held { index, raw: AlignedBuffer::copy_of(raw) })
             }
             Ok(raw) => {
                 self.disk.write_at(raw, index.raw_offset_bytes())?;

@@ -21,7 +21,7 @@ use super::source::{MISSING_PACK_PATIENCE, Sources};
 use super::work::PIECE_CHUNKS;
 use tokio::sync::watch;
 
-use crate::disk::OpenDisk;
+use crate::disk::{AlignedBuffer, OpenDisk};
 use crate::task::{Meter, TaskError, blocking};
 
 /// How often a chunk (or the manifest) may arrive damaged from each source. Once is an accident on
@@ -113,14 +113,14 @@ pub(super) async fn fetch_manifest(
 pub(super) async fn fetch_first_chunk(
     sources: &mut Sources,
     manifest: &Manifest,
-) -> Result<Vec<u8>, TaskError> {
-    let Some(chunk) = manifest.chunk(ChunkIndex(0)) else { return Ok(Vec::new()) };
+) -> Result<AlignedBuffer, TaskError> {
+    let Some(chunk) = manifest.chunk(ChunkIndex(0)) else { return Ok(AlignedBuffer::new(0)) };
     let mut decoder = ChunkDecoder::new()
         .map_err(|error| TaskError::Internal { message: format!("no decoder: {error}") })?;
     let start = chunk.frame_offset_bytes;
     let range = start..start + chunk.frame_bytes as u64;
     let check = |frame: Vec<u8>, url: &str, times| {
-        let mut raw = vec![0; chunk.raw_bytes];
+        let mut raw = AlignedBuffer::new(chunk.raw_bytes);
         match decoder.decode(manifest, chunk.index, &frame, &mut raw) {
             Ok(_) => Ok(raw),
             Err(refused) => {
@@ -150,7 +150,7 @@ pub(super) struct PackWriter {
     refusals: BTreeMap<ChunkIndex, u32>,
     wrong_in_a_row: u32,
     /// The chunks with partition tables, as far as they have arrived. The first one has.
-    held: BTreeMap<ChunkIndex, Vec<u8>>,
+    held: BTreeMap<ChunkIndex, AlignedBuffer>,
     pub(super) refused_chunks: u64,
     pub(super) resumed_bytes: u64,
 }
@@ -160,7 +160,7 @@ impl PackWriter {
     pub(super) fn new(
         disk: Arc<OpenDisk>,
         manifest: Manifest,
-        start: Vec<u8>,
+        start: AlignedBuffer,
         client: HttpClient,
         urls: watch::Receiver<Vec<String>>,
         meter: Arc<Meter>,

@@ -158,8 +158,10 @@ impl Target {
         let disk = &self.disk;
         let chunk = CHUNK_BYTES as u64;
         let image_end = if self.division.is_some() { 0 } else { image_bytes };
-        for end in [chunk, image_end, disk.size_bytes()] {
-            let end = end.min(disk.size_bytes());
+        let mut ends =
+            [chunk, image_end, disk.size_bytes()].map(|end| end.min(disk.size_bytes())).to_vec();
+        ends.dedup();
+        for end in ends {
             let start = end.saturating_sub(chunk);
             disk.zero(start, end - start)?;
             disk.flush()?;

@@ -15,7 +15,7 @@ mod topology;
 
 use std::path::Path;
 
-use bessemer_proto::v1::{Disk, Inventory};
+use bessemer_proto::v1::{Disk, Inventory, NetworkInterface};
 
 pub(crate) use attachment::Attachment;
 pub(crate) use disks::{
@@ -27,9 +27,12 @@ pub(crate) use partitions::partitions;
 pub(crate) use system::{serial_numbers, system_uuid};
 
 /// The inventory of this machine, with `disks` as its disks.
-pub(crate) fn of(disks: Vec<Disk>, neighbours: &Neighbours) -> Inventory {
+pub(crate) fn of(
+    disks: Vec<Disk>,
+    interfaces: Vec<NetworkInterface>,
+    neighbours: &Neighbours,
+) -> Inventory {
     let cpu_info = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
-    let interfaces = network_interfaces();
     Inventory {
         details: Some(details::read(&cpu_info, &interfaces, neighbours)),
         cpu_architecture: std::env::consts::ARCH.to_owned(),
