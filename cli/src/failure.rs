@@ -3,6 +3,8 @@
 use std::fmt;
 use std::process::ExitCode;
 
+use bessemer_runtime::text::mark_empty;
+
 use crate::output::escaped;
 
 /// Why the program ends. The numbers are the exit codes that `--help` documents.
@@ -31,7 +33,7 @@ pub(crate) struct Failure {
 impl Failure {
     /// A failure with a message that names what was attempted, on what.
     pub(crate) fn new(exit: Exit, message: impl Into<String>) -> Self {
-        Self { exit, message: message.into(), hints: Vec::new() }
+        Self { exit, message: mark_empty(&message.into()), hints: Vec::new() }
     }
 
     /// Work that was accepted and failed.

@@ -27,7 +27,7 @@ pub(super) async fn settle(
             Some(target) if !target.is_empty() => {
                 format!("is `{}`, on its way to `{target}`", super::state(&node))
             }
-            _ if *goal == Goal::Managed => "waits for its BMC to do so".to_owned(),
+            _ if *goal == Goal::Managed => "is waiting for its BMC to apply the change".to_owned(),
             _ => format!("is `{}`", super::state(&node)),
         };
         return super::answer(session.format, &node, &sentence);
@@ -40,7 +40,7 @@ pub(super) async fn settle(
     let node = follow(session, node, goal, wait.timeout, POLL_INTERVAL, show).await?;
     let took = quantity::duration(began.elapsed());
     let sentence = match goal {
-        Goal::Managed => format!("is as asked after {took}"),
+        Goal::Managed => format!("has the requested setting after {took}"),
         Goal::Staged => format!("has the image staged after {took}"),
         Goal::State(_) | Goal::Rest | Goal::Power(_) => {
             format!("is `{}` after {took}", super::state(&node))

@@ -154,7 +154,7 @@ pub fn waiting_on(state: &State, node: &Node) -> Option<WaitingOn> {
     if claimant != Some(owner) {
         let what = claimant.map_or_else(
             || format!("conductor {owner} to claim it"),
-            |holder| format!("conductor {holder} to let go of it for {owner}"),
+            |holder| format!("conductor {holder} to hand it over to {owner}"),
         );
         return Some(WaitingOn { what, since, until: None });
     }

@@ -19,7 +19,7 @@ pub use shutdown::on_signal;
 /// An error with its causes, in one line.
 pub fn chain(error: &(dyn Error + 'static)) -> String {
     let causes = successors(Some(error), |&error| error.source());
-    causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+    text::mark_empty(&causes.map(ToString::to_string).collect::<Vec<_>>().join(": "))
 }
 
 /// Makes ring the process's TLS provider. Call first thing in `main`: clients panic without one, even for plain http.

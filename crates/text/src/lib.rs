@@ -1,7 +1,12 @@
 //! Turns a file that a person saved into text: UTF-8 with or without a byte-order mark, or UTF-16 with one, with any line ends.
+//! Also formats messages for people.
+
+mod message;
 
 use std::io;
 use std::path::Path;
+
+pub use message::mark_empty;
 
 /// The text of a file's bytes, with `\n` as the line end.
 ///

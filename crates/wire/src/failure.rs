@@ -287,7 +287,11 @@ impl From<Failure> for Status {
         if let Failure::RateLimited { retry_after, .. } = &failure {
             details.set_retry_info(Some(*retry_after));
         }
-        Self::with_error_details(code.grpc(), failure.to_string(), details)
+        Self::with_error_details(
+            code.grpc(),
+            bessemer_text::mark_empty(&failure.to_string()),
+            details,
+        )
     }
 }
 

@@ -226,7 +226,11 @@ impl PrepareError {
             metadata.insert("value".to_owned(), self.value());
         }
         let details = ErrorDetails::with_error_info(self.reason(), ERROR_DOMAIN, metadata);
-        Status::with_error_details(self.code(), self.to_string(), details)
+        Status::with_error_details(
+            self.code(),
+            bessemer_runtime::text::mark_empty(&self.to_string()),
+            details,
+        )
     }
 
     /// An image that the catalogue does not hold.

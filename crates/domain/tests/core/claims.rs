@@ -36,7 +36,7 @@ fn a_conductor_that_is_online_lets_go_before_the_next_one_claims() {
     assert_eq!(world.effect_of(&name, number), None);
     assert!(matches!(world.send(claim.clone()), Err(Rejection::StillClaimed { .. })));
     let waiting = waiting_on(&world.state, world.node()).unwrap();
-    assert_eq!(waiting.what, format!("conductor c1 to let go of it for {name}"));
+    assert_eq!(waiting.what, format!("conductor c1 to hand it over to {name}"));
 
     assert_eq!(world.effect_of("c1", 1), Some(Effect::Release { epoch }));
     world.expect(CommandBody::ReleaseNode { node: node_id(), epoch });

@@ -175,7 +175,7 @@ impl RangedImage {
         if expected != Some(&blake3::hash(&bytes)) {
             let offset_bytes = block * BLOCK_BYTES as u64;
             let message =
-                format!("what it sends at byte {offset_bytes} is not what it sent before");
+                format!("its content at byte {offset_bytes} has changed since it was verified");
             return Err(Trouble::Refused { message });
         }
         Ok(bytes)

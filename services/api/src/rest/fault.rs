@@ -7,6 +7,7 @@ use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bessemer_domain::{Invalid, Rejection};
+use bessemer_runtime::text::mark_empty;
 use bessemer_wire::{ErrorCode, Failure};
 use serde_json::json;
 
@@ -238,7 +239,7 @@ impl IntoResponse for Fault {
             let code = if self.status.is_server_error() { "Server" } else { "Client" };
             json!({
                 "faultcode": code,
-                "faultstring": self.message,
+                "faultstring": mark_empty(&self.message),
                 "debuginfo": null,
                 "reason": self.reason,
             })

@@ -124,7 +124,7 @@ async fn validate(ksvalidator: &Path, text: &str) -> Result<(), Failure> {
     if status.success() {
         return Ok(());
     }
-    let message = format!("{program} finds fault with the kickstart{}", last_words.as_reason());
+    let message = format!("{program} rejected the kickstart{}", last_words.as_reason());
     Err(Failure::new("KICKSTART_INVALID", message))
 }
 

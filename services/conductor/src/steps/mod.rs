@@ -78,7 +78,10 @@ pub(crate) struct Failure {
 
 impl Failure {
     fn new(reason: &str, message: impl Into<String>) -> Self {
-        Self { reason: reason.to_owned(), message: message.into() }
+        Self {
+            reason: reason.to_owned(),
+            message: bessemer_runtime::text::mark_empty(&message.into()),
+        }
     }
 }
 
