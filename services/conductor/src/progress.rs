@@ -41,21 +41,25 @@ impl ProgressBoard {
         self.lock().waiting = waiting;
     }
 
-    /// All there is, for the heartbeat.
-    pub(crate) fn all(&self) -> Vec<NodeProgress> {
-        let boards = self.lock();
-        boards
-            .running
-            .iter()
-            .chain(&boards.waiting)
-            .map(|(node, progress)| NodeProgress {
-                node_id: node.to_string(),
-                progress: Some(progress.clone()),
-            })
-            .collect()
+    /// The progress of running steps.
+    pub(crate) fn running(&self) -> Vec<NodeProgress> {
+        entries(&self.lock().running)
+    }
+
+    /// The positions of waiting nodes.
+    pub(crate) fn waiting(&self) -> Vec<NodeProgress> {
+        entries(&self.lock().waiting)
     }
 
     fn lock(&self) -> MutexGuard<'_, Boards> {
         self.boards.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn entries(board: &HashMap<NodeId, Progress>) -> Vec<NodeProgress> {
+    let entry = |(node, progress): (&NodeId, &Progress)| NodeProgress {
+        node_id: node.to_string(),
+        progress: Some(progress.clone()),
+    };
+    board.iter().map(entry).collect()
 }

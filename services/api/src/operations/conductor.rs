@@ -1,6 +1,6 @@
 //! What conductors ask: commands, heartbeats, a replica.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use bessemer_access::{Identity, Refusal, Who};
@@ -13,7 +13,7 @@ use bessemer_wire::Failure;
 use futures::StreamExt;
 use futures::stream::{iter, select};
 use prost::bytes::Bytes;
-use tokio::time::{Instant, interval};
+use tokio::time::{Instant, interval, sleep_until};
 use tokio_stream::wrappers::IntervalStream;
 
 use crate::operations::api::{Answers, Api, Freshness};
@@ -27,6 +27,12 @@ const STATE_SLICE_BYTES: usize = 1024 * 1024;
 
 /// How often a conductor that follows is told that nothing happened; it gives up after three times that.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(1);
+
+/// With many conductors, the heartbeats of this period share one confirmation of leadership by the other members.
+const CONFIRMATION_PERIOD_MILLISECONDS: u128 = 100;
+
+/// So few conductors would seldom share a confirmation, and do not wait for one.
+const CONDUCTORS_UNBATCHED_MAX: usize = 3;
 
 impl Api {
     pub(crate) async fn propose(
@@ -60,9 +66,15 @@ impl Api {
         }
         let incarnation = request.incarnation.parse()?;
         let registered = self.heard(&conductor, incarnation, request.progress, request.condition);
-        let grants = registered && self.leads().await;
-        let lease_milliseconds = if grants { self.config.conductor_lease_milliseconds } else { 0 };
-        Ok(v1::HeartbeatResponse { registered, lease_milliseconds })
+        if !(registered && self.leads().await) {
+            return Ok(v1::HeartbeatResponse { registered, ..v1::HeartbeatResponse::default() });
+        }
+        let voters = self.ledger.status().members.into_iter().filter(|member| member.voter);
+        Ok(v1::HeartbeatResponse {
+            registered,
+            lease_milliseconds: self.config.conductor_lease_milliseconds,
+            voter_addresses: voters.map(|member| member.address).collect(),
+        })
     }
 
     pub(crate) async fn replicate(
@@ -83,6 +95,14 @@ impl Api {
         let responses = iter(slices.map(Ok)).chain(events);
         Ok(self.until_stopped(responses))
     }
+}
+
+/// The end of the current confirmation period.
+fn next_confirmation() -> Instant {
+    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+    let elapsed = START.elapsed().as_millis() + 1;
+    let end = elapsed.next_multiple_of(CONFIRMATION_PERIOD_MILLISECONDS);
+    *START + Duration::from_millis(u64::try_from(end).unwrap_or_default())
 }
 
 /// The conductor that calls, where callers are asked who they are.
@@ -201,8 +221,13 @@ impl Api {
     /// Whether this member leads, confirmed by a majority.
     async fn leads(&self) -> bool {
         let leadership = self.ledger.leadership();
-        let (before, confirmed) = (*leadership.borrow(), self.state(Freshness::Latest));
-        before && confirmed.await.is_ok() && *leadership.borrow()
+        if !*leadership.borrow() {
+            return false;
+        }
+        if self.ledger.look(|state| state.conductors().nth(CONDUCTORS_UNBATCHED_MAX).is_some()) {
+            sleep_until(next_confirmation()).await;
+        }
+        self.ledger.catch_up().await.is_ok() && *leadership.borrow()
     }
 
     /// Repeats a message for as long as this member follows a leader: a conductor that hears nothing leaves it.

@@ -1,7 +1,7 @@
 //! The lease: registered, heard of, and sure of it, or at rest.
 //!
-//! Every member hears every heartbeat, so a new leader knows at once who is alive. A conductor that the leader does not
-//! hear must expect to be replaced, and stops by itself before that happens.
+//! The leader gets every heartbeat. The other members get them while no leader is known or a step reports progress, and
+//! otherwise only some. A conductor that the leader does not hear must expect to be replaced, and stops by itself before that happens.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -16,12 +16,15 @@ use futures::future::join_all;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_util::sync::CancellationToken;
-use tonic::Response;
+use tonic::transport::Channel;
 
 use crate::Context;
 
 /// How often it is heard, and how fresh progress is for whoever watches it.
 const HEARTBEAT: Duration = Duration::from_millis(300);
+
+/// One heartbeat in this many goes to every member, with the positions of waiting nodes.
+const FULL_HEARTBEAT_EVERY: u8 = 3;
 
 /// How long a member may take to answer.
 const ANSWER_LIMIT: Duration = Duration::from_millis(900);
@@ -40,11 +43,15 @@ pub(crate) async fn keep_lease(
     beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut own = OwnLease::default();
     let (mut registered_once, mut rests) = (false, false);
+    let (mut leader, mut count) = (None, 0);
     while stop.run_until_cancelled(beat.tick()).await.is_some() {
         let sent = Instant::now();
-        if let Some(granted) = heartbeat(&context).await {
+        let grant = heartbeat(&context, leader.filter(|_| count > 0)).await;
+        count = (count + 1) % FULL_HEARTBEAT_EVERY;
+        leader = grant.map(|(leader, granted)| {
             own.granted(sent, granted);
-        }
+            leader
+        });
         let standing =
             Standing::of(&context.replica.state(), &context.own.id, context.own.incarnation);
         let is_registered = standing == Standing::Registered;
@@ -75,30 +82,39 @@ pub(crate) async fn keep_lease(
     }
 }
 
-/// Tells every member that this conductor lives, and where its steps stand. The lease that the leader granted, if it
-/// answered; it grants none to a conductor that it does not know to be online.
-async fn heartbeat(context: &Context) -> Option<Duration> {
+/// Sends a heartbeat: a full one to all voters, unless `leader` is given. Returns the member that granted a lease, and the lease.
+/// The leader grants none to a conductor that it does not know to be online.
+async fn heartbeat(context: &Context, leader: Option<Channel>) -> Option<(Channel, Duration)> {
+    let mut progress = context.progress.running();
+    if leader.is_none() {
+        progress.extend(context.progress.waiting());
+    }
+    let recipients = match leader {
+        Some(leader) if progress.is_empty() => vec![leader],
+        _ => context.members.voters(),
+    };
     let request = HeartbeatRequest {
         conductor_id: context.own.id.to_string(),
         incarnation: context.own.incarnation.to_string(),
-        progress: context.progress.all(),
+        progress,
         condition: Some(condition(context)),
     };
-    let members = context.members.voters();
-    let answers = join_all(members.iter().map(|channel| {
+    let responses = join_all(recipients.into_iter().map(|channel| {
         let mut client = ConductorServiceClient::new(channel.clone());
         let request = request.clone();
-        async move { timeout(ANSWER_LIMIT, client.heartbeat(request)).await.ok()?.ok() }
+        async move {
+            let response = timeout(ANSWER_LIMIT, client.heartbeat(request)).await.ok()?.ok()?;
+            Some((channel, response.into_inner()))
+        }
     }))
     .await;
-    answers
+    let (leader, grant) = responses
         .into_iter()
         .flatten()
-        .map(Response::into_inner)
-        .filter(|answer| answer.registered)
-        .map(|answer| Duration::from_millis(answer.lease_milliseconds.into()))
-        .filter(|lease| !lease.is_zero())
-        .min()
+        .filter(|(_, response)| response.registered && response.lease_milliseconds > 0)
+        .min_by_key(|(_, response)| response.lease_milliseconds)?;
+    context.members.report(&grant.voter_addresses);
+    Some((leader, Duration::from_millis(grant.lease_milliseconds.into())))
 }
 
 fn condition(context: &Context) -> ConductorCondition {

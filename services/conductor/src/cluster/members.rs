@@ -3,7 +3,7 @@
 //! Members come and go without a restart of anything. A conductor that only spoke to those of its configuration would not be
 //! heard by a leader that came later, and lose its nodes.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -42,6 +42,8 @@ pub(crate) struct Members {
     configured: Vec<String>,
     known: RwLock<Arc<[Member]>>,
     current: AtomicUsize,
+    /// Whether the leader has named the voters since [`learn`] last checked.
+    is_reported: AtomicBool,
 }
 
 impl Members {
@@ -58,6 +60,7 @@ impl Members {
             known: RwLock::new(known),
             // At random: conductors start together, and each is sent the whole state.
             current: AtomicUsize::new(usize::from(Uuid::new_v4().as_bytes()[0])),
+            is_reported: AtomicBool::new(false),
         }))
     }
 
@@ -84,6 +87,21 @@ impl Members {
         if known[place % known.len()].url == failed.url {
             let next = (place + 1) % known.len();
             self.current.compare_exchange(place, next, Ordering::Relaxed, Ordering::Relaxed).ok();
+        }
+    }
+
+    /// Takes the voters from the leader's response to a heartbeat. Older members name none.
+    pub(super) fn report(&self, addresses: &[String]) {
+        if !addresses.is_empty() {
+            self.is_reported.store(true, Ordering::Relaxed);
+            self.set_voters(addresses);
+        }
+    }
+
+    fn set_voters(&self, addresses: &[String]) {
+        let url = |address| format!("{}://{address}", self.transport.scheme());
+        if let Err(error) = self.update(&addresses.iter().map(url).collect::<Vec<_>>()) {
+            tracing::warn!(%error, "a member's address is invalid");
         }
     }
 
@@ -123,24 +141,22 @@ pub(crate) fn noticing_silence(endpoint: Endpoint, answer_limit: Duration) -> En
         .keep_alive_while_idle(true)
 }
 
-/// Asks for ever who the members are.
+/// Polls the membership whenever heartbeats do not report it: during an election, and with older members.
 pub(crate) async fn learn(members: Arc<Members>) {
     loop {
-        let answer = members
-            .ask("list the members", |channel| {
-                let mut client = ClusterServiceClient::new(channel);
-                async move { client.list_members(ListMembersRequest {}).await }
-            })
-            .await;
-        let voters = answer.into_inner().members.into_iter().filter(|member| member.voter);
-        let voters: Vec<_> = voters
-            .map(|member| format!("{}://{}", members.transport.scheme(), member.address))
-            .collect();
-        // A member that knows none yet is new itself.
-        if !voters.is_empty()
-            && let Err(error) = members.update(&voters)
-        {
-            tracing::warn!(%error, "a member's address is invalid");
+        if !members.is_reported.swap(false, Ordering::Relaxed) {
+            let answer = members
+                .ask("list the members", |channel| {
+                    let mut client = ClusterServiceClient::new(channel);
+                    async move { client.list_members(ListMembersRequest {}).await }
+                })
+                .await;
+            let voters = answer.into_inner().members.into_iter().filter(|member| member.voter);
+            let addresses: Vec<_> = voters.map(|member| member.address).collect();
+            // A member that knows none yet is new itself.
+            if !addresses.is_empty() {
+                members.set_voters(&addresses);
+            }
         }
         tokio::time::sleep(LEARN_EVERY).await;
     }
@@ -171,6 +187,16 @@ mod tests {
         members.update(&urls(&[5])).unwrap();
         assert_eq!(members.voters().len(), 1);
         assert_eq!(known(&members).len(), 4);
+    }
+
+    #[tokio::test]
+    async fn heartbeat_response_updates_the_voters_unless_it_names_none() {
+        let members = Members::new(&urls(&[1]), &Transport::plain()).unwrap();
+        members.report(&[]);
+        assert!(!members.is_reported.load(Ordering::Relaxed));
+        members.report(&["127.0.0.1:1".to_owned(), "127.0.0.1:2".to_owned()]);
+        assert!(members.is_reported.load(Ordering::Relaxed));
+        assert_eq!(known(&members), urls(&[1, 2]).into_iter().zip([true; 2]).collect::<Vec<_>>());
     }
 
     /// Connections to it are accepted, by the kernel, and never answered.

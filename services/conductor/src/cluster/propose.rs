@@ -70,6 +70,13 @@ impl Proposals {
 async fn send(members: Arc<Members>, mut proposals: mpsc::Receiver<Proposal>) {
     let mut gathered = Vec::new();
     while proposals.recv_many(&mut gathered, COMMANDS_MAX).await > 0 {
+        // One change of the state often wakes many steps. Their commands share a request.
+        tokio::task::yield_now().await;
+        while gathered.len() < COMMANDS_MAX
+            && let Ok(proposal) = proposals.try_recv()
+        {
+            gathered.push(proposal);
+        }
         for request in requests(gathered.drain(..)) {
             let (commands, waiting): (Vec<_>, Vec<_>) = request.into_iter().unzip();
             let outcomes = outcomes(&members, &commands).await;
