@@ -59,6 +59,10 @@ id = "{name}"
 api_urls = {json.dumps([url(port) for port in GRPC_PORTS.values()])}
 listen = "{HOST}:{CONDUCTOR_PORTS[name]}"
 image_caches = ["{url(CACHE_GRPC_PORT)}"]
+[agent]
+# A conductor that stops while it powers off a simulated machine can leave it on without an agent. The next conductor
+# reboots the machine after this time, which must be shorter than the clients' timeout.
+silence_seconds = 20
 [fake]
 machines_dir = {_quote(machines_dir(home))}
 agent_program = {_quote(agent_link(home))}
