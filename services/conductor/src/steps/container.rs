@@ -38,7 +38,7 @@ pub(super) async fn install(
     let (node, deployment) = (node_of(context, job)?, deployment_of(context, job)?);
     let Deployment { id, spec, container, .. } = deployment;
     let container = container.ok_or_else(|| {
-        Failure::new("CONTAINER_NOT_PINNED", "the plan has not looked up which container is meant")
+        Failure::new("CONTAINER_NOT_PINNED", "the container reference was not resolved to a digest")
     })?;
     let pull_secret = pull_secret(context, &node, image_of(&spec)?)?;
     let mut task = BootcInstallTask {
