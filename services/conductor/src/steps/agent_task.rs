@@ -1,5 +1,7 @@
 //! Steps that the agent does: dispatch, attach, follow, and outlive lost sessions.
 
+use std::time::Duration;
+
 use bessemer_domain::node::{ErasedDevice, StepResult};
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
@@ -8,9 +10,12 @@ use bessemer_proto::v1::{
     EraseDevicesMetadataTask, EraseDevicesTask, StartTask, SyncTask, TaskFailed, TaskUpdate,
 };
 use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
 
 use super::{Failure, Job, boot_agent, disks, node_of};
 use crate::Context;
+
+const POWER_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Has the agent do a task to its end, whatever becomes of sessions meanwhile. An agent that is gone for good is
 /// replaced by booting the machine anew; the new one resumes what is on the disk.
@@ -114,11 +119,23 @@ pub(super) async fn erase(
 /// Has the disks flushed before the power goes. Once the machine is off there is nothing left to flush: a predecessor
 /// got that far.
 pub(super) async fn sync(context: &Context, job: &Job, resume: bool) -> Result<(), Failure> {
-    let bmc = super::hardware::bmc(context, job)?;
-    if resume && !job.persist(async || bmc.is_on().await).await? {
+    if resume && was_powered_off(context, job).await? {
         return Ok(());
     }
     perform(context, job, resume, Task::Sync(SyncTask {})).await.map(drop)
+}
+
+/// Whether a predecessor has powered the machine off. BMCs take seconds to do that, so the power is polled until the agent returns.
+async fn was_powered_off(context: &Context, job: &Job) -> Result<bool, Failure> {
+    let bmc = super::hardware::bmc(context, job)?;
+    let deadline = Instant::now() + boot_agent::RETURN_LIMIT;
+    while job.persist(async || bmc.is_on().await).await? {
+        let agent_returns = timeout(POWER_POLL_INTERVAL, context.sessions.connected(job.node));
+        if Instant::now() >= deadline || agent_returns.await.is_ok() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// An agent that answers with something else than what was asked.

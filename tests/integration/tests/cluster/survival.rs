@@ -174,3 +174,46 @@ async fn the_agent_is_killed() {
     let write = active.deployment.unwrap().write.unwrap();
     assert!(write.resumed_bytes > 0, "{write:?}");
 }
+
+/// The BMC still reports power when the next conductor first asks. That must not cost another boot of the agent.
+#[tokio::test(flavor = "multi_thread")]
+async fn takeover_during_a_slow_power_off_does_not_boot_the_agent_again() {
+    let (mut cluster, node) = half_written().await;
+    let machine = cluster.disk(&node).parent().unwrap().to_owned();
+    let agent_boots =
+        || std::fs::read_to_string(machine.join("orders.log")).unwrap().matches("Ramdisk").count();
+    let boots_before = agent_boots();
+    // The simulated BMC changes no power state while this is locked.
+    let bmc_lock = std::fs::File::open(machine.join("bmc.lock")).unwrap();
+    bmc_lock.lock().unwrap();
+    limit_caches(&cluster, 0);
+    until_tear_down_attempt(&cluster, 1).await;
+
+    let claim = cluster.node(NAME).await.unwrap().status.unwrap().claim.unwrap();
+    let owner: usize = claim.conductor_id.trim_start_matches('c').parse().unwrap();
+    cluster.conductors[owner].kill();
+    cluster.agent_of(&node).unwrap().kill().unwrap();
+    until_tear_down_attempt(&cluster, 2).await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    std::fs::write(machine.join("power"), "off").unwrap();
+    drop(bmc_lock);
+
+    assert_completes(&cluster, &node).await;
+    assert_eq!(agent_boots(), boots_before);
+}
+
+async fn until_tear_down_attempt(cluster: &Cluster, attempt: usize) {
+    wait_for("tear_down_agent to start", Duration::from_secs(90), async || {
+        let events = cluster.events(NAME).await.map_err(|error| error.to_string())?;
+        let starts = events.iter().filter(|event| {
+            event.r#type == "node.step_started"
+                && String::from_utf8_lossy(&event.record).contains("deploy.tear_down_agent")
+        });
+        match starts.count() {
+            count if count >= attempt => Ok(()),
+            count => Err(format!("{count} attempts")),
+        }
+    })
+    .await
+    .unwrap();
+}
