@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Freezes the stored formats and public interfaces of a release in tests/compat/frozen/RELEASE.
 
-Refuses to overwrite any file. Needs tar, zstd, protoc and libfaketime. See docs/compatibility.md.
+Refuses to overwrite any file. A part that is added to a finished release gets its own checksum file.
+Needs tar, zstd, protoc and libfaketime. See docs/compatibility.md.
 """
 
 import argparse
@@ -11,7 +12,7 @@ import shutil
 import sys
 import tempfile
 import tomllib
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -19,7 +20,7 @@ from harness import checksums
 from harness.cluster import Cluster
 from harness.releases import FROZEN, INPUTS, REPOSITORY, write_json
 from interfaces import cli, config, proto, routes, sdk, variables
-from samples import access, deployments, signed_url, stored_data
+from samples import access, deployments, replay, signed_url, site, stored_data
 
 
 @dataclass(frozen=True)
@@ -50,6 +51,8 @@ def freeze_cli(job: Job) -> None:
 
 
 def freeze_routes(job: Job) -> None:
+    if unlisted := routes.unlisted_paths(job.source, routes.listed_paths()):
+        sys.exit(f"add these paths to inputs/routes.toml: {', '.join(unlisted)}")
     routes.start_services(job.cluster)
     write_json(job.output / "routes.json", routes.describe())
 
@@ -70,9 +73,14 @@ def freeze_sdk(job: Job) -> None:
     write_json(job.output / "sdk.json", sdk.describe(job.source / "sdk/python/bessemer"))
 
 
+def by_frozen_name(directory: Path, release: str) -> dict[str, Path]:
+    """Returns the files of `directory` by the repository paths that they have once frozen."""
+    prefix = (FROZEN / release).relative_to(REPOSITORY)
+    return {str(prefix / path.relative_to(directory)): path for path in checksums.files_under(directory)}
+
+
 def freeze_checksums(job: Job) -> None:
-    prefix = (FROZEN / job.release.name).relative_to(REPOSITORY)
-    files = {str(prefix / path.relative_to(job.release)): path for path in checksums.files_under(job.release)}
+    files = by_frozen_name(job.release, job.release.name)
     for path in checksums.files_under(job.source / checksums.DOMAIN_FIXTURES):
         files[str(path.relative_to(job.source))] = path
     (job.output / checksums.NAME).write_text(checksums.render(files))
@@ -82,6 +90,9 @@ def freeze_checksums(job: Job) -> None:
 PARTS: dict[str, tuple[Callable[[Job], None], tuple[str, ...]]] = {
     "data": (lambda job: stored_data.generate(job.cluster, job.output), ("data.tar.zst", "expected")),
     "deployments": (lambda job: deployments.generate(job.cluster, job.output), ("deployments",)),
+    "ambiguous-yaml": (lambda job: deployments.generate_ambiguous(job.cluster, job.output), ("ambiguous-yaml",)),
+    "replay": (lambda job: replay.generate(job.cluster, job.output), ("replay",)),
+    "site": (lambda job: site.generate(job.cluster, job.output), ("site",)),
     "access": (lambda job: access.generate(job.cluster, job.output), ("access.tar.zst",)),
     "signed-url": (lambda job: signed_url.generate(job.cluster, job.output), ("signed-url.tar.zst",)),
     "config": (freeze_config, ("config",)),
@@ -97,29 +108,42 @@ PARTS: dict[str, tuple[Callable[[Job], None], tuple[str, ...]]] = {
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("bin", type=Path, help="directory with the five programs of the release")
-    parser.add_argument("release", help="name of the release, such as 1.2.0")
+    target = parser.add_mutually_exclusive_group(required=True)
+    target.add_argument("release", nargs="?", help="name of the release, such as 1.2.0")
+    target.add_argument("--trial", action="store_true", help="check this tool and its inputs, and keep nothing")
     parser.add_argument("--source", type=Path, default=REPOSITORY, help="the release's source tree (default: this one)")
-    parser.add_argument("--into", type=Path, default=FROZEN, help="parent of the release's directory, for a trial run")
+    parser.add_argument("--into", type=Path, default=FROZEN, help="parent of the release's directory")
     parser.add_argument("--only", nargs="+", choices=PARTS, default=PARTS, help="parts to generate (default: all)")
     arguments = parser.parse_args()
-    if not re.fullmatch(r"\w[\w.+-]*", arguments.release):
+    programs, source = arguments.bin.resolve(), arguments.source.resolve()
+    if arguments.trial:
+        with tempfile.TemporaryDirectory() as parent:
+            freeze(programs, source, Path(parent, "trial"), arguments.only)
+    elif re.fullmatch(r"\w[\w.+-]*", arguments.release):
+        freeze(programs, source, arguments.into.resolve() / arguments.release, arguments.only)
+    else:
         parser.error("the release name must be usable as a directory name")
 
-    release: Path = arguments.into.resolve() / arguments.release
-    parts = {name: part for name, part in PARTS.items() if name in arguments.only}
-    existing = [name for _, names in parts.values() for name in names if (release / name).exists()]
-    if existing:
+
+def freeze(programs: Path, source: Path, release: Path, only: Collection[str]) -> None:
+    parts = {name: part for name, part in PARTS.items() if name in only}
+    targets = [name for part, (_, names) in parts.items() for name in (*names, f"{checksums.NAME}.{part}")]
+    if existing := [name for name in targets if (release / name).exists()]:
         sys.exit(f"refusing to overwrite frozen files in {release}: {', '.join(existing)}")
-    if (release / checksums.NAME).exists():
-        sys.exit(f"refusing to add to {release}: its {checksums.NAME} is already written")
+    is_finished = (release / checksums.NAME).exists()
 
     for part, (generate, names) in parts.items():
         print(f"freezing {part}", flush=True)
         # A part that fails leaves nothing behind.
-        with Cluster(arguments.bin.resolve()) as cluster, tempfile.TemporaryDirectory() as output:
-            generate(Job(cluster, arguments.source.resolve(), release, Path(output)))
+        with Cluster(programs) as cluster, tempfile.TemporaryDirectory() as scratch:
+            output = Path(scratch)
+            generate(Job(cluster, source, release, output))
+            if is_finished:
+                sums = f"{checksums.NAME}.{part}"
+                (output / sums).write_text(checksums.render(by_frozen_name(output, release.name)))
+                names = (*names, sums)
             for name in names:
-                install(Path(output, name), release / name)
+                install(output / name, release / name)
 
 
 def install(source: Path, target: Path) -> None:

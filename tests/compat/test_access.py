@@ -2,6 +2,7 @@
 
 import tomllib
 
+from harness import clock
 from harness.cluster import API, Cluster, address
 from harness.compare import regressions
 from harness.releases import ReleaseCase, per_release
@@ -22,6 +23,7 @@ class Access(ReleaseCase):
         self.cluster = self.enterContext(Cluster())
         self.cluster.unpack(self.frozen / "access.tar.zst")
         self.cluster.unpack(self.frozen / "data.tar.zst")
+        self.cluster.env |= clock.soon_after(self.cluster.dir / "ca.pem")
 
     def start_with_tls(self):
         self.cluster.start("api", tls=TLS, token_file="tokens", image_caches=[])

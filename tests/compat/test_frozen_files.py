@@ -1,11 +1,14 @@
 """Frozen files never change, and freeze.py never overwrites one."""
 
+import contextlib
+import io
 import subprocess
 import sys
 import tempfile
 import unittest
 from pathlib import Path
 
+import freeze
 from harness import checksums
 from harness.compare import regressions
 from harness.releases import BIN, COMPAT, FROZEN, RELEASES, REPOSITORY, ReleaseCase, per_release
@@ -15,14 +18,16 @@ load_tests = per_release(globals())
 
 class Checksums(ReleaseCase):
     def setUp(self):
-        self.sums = checksums.parse((self.frozen / checksums.NAME).read_text())
+        self.text = "".join(file.read_text() for file in checksums.lists_of(self.frozen))
+        self.sums = checksums.parse(self.text)
 
     def test_verify_checksums(self):
+        self.assertEqual(len(self.sums), len(self.text.splitlines()), "a file is listed twice")
         self.assert_compatible(checksums.verify(self.sums, REPOSITORY))
 
     def test_checksums_cover_release_and_domain_fixtures(self):
         unlisted = [it for it in checksums.files_under(self.frozen) if str(it.relative_to(REPOSITORY)) not in self.sums]
-        self.assertEqual(unlisted, [self.frozen / checksums.NAME])
+        self.assertEqual(unlisted, checksums.lists_of(self.frozen))
         self.assertTrue(any(name.startswith(checksums.DOMAIN_FIXTURES) for name in self.sums))
 
 
@@ -58,3 +63,19 @@ class Tooling(unittest.TestCase):
         self.assertEqual(result.returncode, 1)
         self.assertIn("refusing to overwrite", result.stderr)
         self.assertEqual({path.name: path.read_text() for path in release.iterdir()}, {"sdk.json": "frozen"})
+
+    def test_freeze_adds_part_with_own_checksums(self):
+        release = self.dir / FROZEN.relative_to(REPOSITORY) / "1.0"
+        release.mkdir(parents=True)
+        (release / checksums.NAME).write_text("frozen")
+        with contextlib.redirect_stdout(io.StringIO()):
+            freeze.freeze(BIN, REPOSITORY, release, ["sdk"])
+        original, added = checksums.lists_of(release)
+        self.assertEqual(original.read_text(), "frozen")
+        sums = checksums.parse(added.read_text())
+        self.assertEqual(list(sums), ["tests/compat/frozen/1.0/sdk.json"])
+        self.assertEqual(checksums.verify(sums, self.dir), [])
+
+        (release / "sdk.json").unlink()
+        with self.assertRaisesRegex(SystemExit, "refusing to overwrite .*SHA256SUMS.sdk"):
+            freeze.freeze(BIN, REPOSITORY, release, ["sdk"])

@@ -1,7 +1,9 @@
 """The member, the conductor and the image cache still serve every released HTTP route and method."""
 
+import unittest
+
 from harness.cluster import Cluster
-from harness.releases import ReleaseCase, per_release, read_json
+from harness.releases import REPOSITORY, ReleaseCase, per_release, read_json
 from interfaces import routes
 
 load_tests = per_release(globals())
@@ -25,3 +27,12 @@ class Routes(ReleaseCase):
             "image-cache PATCH /v1/images/{id}/raw": False,
         }
         self.assertEqual([problem.partition(": ")[0] for problem in routes.regressions(planted)], list(planted))
+
+
+class Inputs(unittest.TestCase):
+    def test_detects_unlisted_paths(self):
+        for listener, path in (("api", "/v1/shards"), ("conductor", "/v1/kickstart/{node}"), ("image-cache", "/raw")):
+            listed = routes.listed_paths()
+            self.assertNotIn(f"{listener} {path}", routes.unlisted_paths(REPOSITORY, listed))
+            listed[listener] = [known for known in listed[listener] if not known.endswith(path)]
+            self.assertIn(f"{listener} {path}", routes.unlisted_paths(REPOSITORY, listed))

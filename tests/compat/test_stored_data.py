@@ -1,22 +1,46 @@
 """The current build opens the data directory, backup, export, image cache and sealed secrets of each release."""
 
 import hashlib
+import json
 
 from harness import outputs
-from harness.cluster import API, Cluster, address
+from harness.cluster import API, IMAGES, Cluster, address, url
 from harness.compare import regressions
-from harness.releases import ReleaseCase, per_release, read_json
+from harness.releases import ReleaseCase, per_release, read_json, since
 
 load_tests = per_release(globals())
 
 
-class StoredData(ReleaseCase):
-    def setUp(self):
-        self.cluster = self.enterContext(Cluster())
-        self.cluster.unpack(self.frozen / "data.tar.zst")
-        self.expected = self.frozen / "expected"
-        self.facts = read_json(self.expected / "facts.json")
+class StoredDataCase(ReleaseCase):
+    # The directory of the sample in the release, and the ports with which it was written.
+    sample, api_port, images_port = ".", API, IMAGES
+    cluster_class = Cluster
 
+    def setUp(self):
+        self.cluster = self.enterContext(self.cluster_class())
+        self.cluster.unpack(self.frozen / self.sample / "data.tar.zst")
+        # The cache deletes uploads that are older than a day.
+        for upload in self.cluster.dir.glob("cache/uploads/*"):
+            upload.touch()
+        self.expected = self.frozen / self.sample / "expected"
+        self.facts = read_json(self.expected / "facts.json")
+        self.digests = self.facts.get("sha256") or {"tiny": self.facts["image_sha256"]}
+
+    def start_restored(self):
+        target = ("--data-dir", "restored", "--member-id", 1, "--address", address(self.api_port))
+        self.cluster.cli("cluster", "restore", "cluster.backup", *target)
+        self.cluster.start("api", data_dir="restored")
+
+    def assert_deploys(self, name, image):
+        """Checks the bytes on the disk, and returns how many were sent."""
+        self.cluster.cli("node", "deploy", name, "--image", image, "--wait", "--timeout", 120)
+        node = self.cluster.json("node", "show", name)
+        with open(self.cluster.dir / "machines" / node["metadata"]["id"] / "disk.img", "rb") as disk:
+            self.assertEqual(hashlib.sha256(disk.read(self.facts["image_bytes"])).hexdigest(), self.digests[image])
+        return int(node["status"]["deployment"]["write"]["wire_bytes"])
+
+
+class StoredData(StoredDataCase):
     def assert_outputs_unchanged(self):
         self.assert_compatible(outputs.compare(self.cluster, self.expected))
         past = self.facts["node_at"]
@@ -38,9 +62,7 @@ class StoredData(ReleaseCase):
         self.assert_secrets_unseal()
 
     def test_restore_backup_and_unseal_secrets(self):
-        target = ("--data-dir", "restored", "--member-id", 1, "--address", address(API))
-        self.cluster.cli("cluster", "restore", "cluster.backup", *target)
-        self.cluster.start("api", data_dir="restored")
+        self.start_restored()
         self.assert_outputs_unchanged()
         self.cluster.start("conductor")
         self.assert_secrets_unseal()
@@ -59,16 +81,13 @@ class StoredData(ReleaseCase):
         cluster.start("api")
         cluster.start("image-cache")
         images = cluster.json("image", "list")
-        self.assert_compatible(regressions(read_json(self.expected / "image-list.json"), images, "image-list"))
+        listed = (self.expected / "image-list.json").read_text().replace(url(self.images_port), url(IMAGES))
+        self.assert_compatible(regressions(json.loads(listed), images, "image-list"))
         cluster.cli("image", "verify", "tiny")
 
         # The origin of the image is not running, so the bytes can only come from the frozen pack.
         cluster.start("conductor")
-        cluster.cli("node", "deploy", "available-1", "--image", "tiny", "--wait", "--timeout", 120)
-        node = cluster.json("node", "show", "available-1")["metadata"]["id"]
-        with open(cluster.dir / "machines" / node / "disk.img", "rb") as disk:
-            written = hashlib.sha256(disk.read(self.facts["image_bytes"])).hexdigest()
-        self.assertEqual(written, self.facts["image_sha256"])
+        self.assert_deploys("available-1", "tiny")
 
         # The directory now mixes the formats of both versions.
         cluster.stop("conductor")
@@ -77,3 +96,73 @@ class StoredData(ReleaseCase):
         cluster.start("api")
         self.assertEqual(cluster.state("available-1"), "active")
         cluster.cli("event", "verify", "--against", self.facts["tip"])
+
+
+class StagedAndUploaded(StoredDataCase):
+    """Nodes with the number 1 are in the snapshot, and those with 2 only in the log."""
+
+    releases = since("a985217")
+
+    def free_node(self, number):
+        self.cluster.cli("node", "provide", f"inspected-{number}", "--wait", "--timeout", 120)
+        return f"inspected-{number}"
+
+    def assert_images_deploy(self, number):
+        self.cluster.start("conductor")
+        whole = self.assert_deploys(f"available-{number}", "tiny")
+        self.assertLess(self.assert_deploys(f"staged-{number}", "tiny"), whole / 2)
+        self.assert_deploys(self.free_node(number), "uploaded")
+        self.cluster.cli("event", "verify", "--against", self.facts["tip"])
+
+    def test_deploy_staged_and_uploaded_images(self):
+        self.cluster.start("api")
+        self.cluster.start("image-cache")
+        self.assert_images_deploy(1)
+
+    def test_restore_backup_and_prepare_upload_again(self):
+        self.start_restored()
+        self.cluster.start("image-cache")
+        self.cluster.cli("image", "evict", "uploaded", "--force")
+        upload = (self.facts["upload"], "--checksum", self.digests["uploaded"])
+        self.cluster.cli("image", "prepare", *upload, "--name", "uploaded")
+        self.assert_images_deploy(2)
+
+
+class Level5Cluster(Cluster):
+    """Has the member address, REST links and cleaning priority that the sample was written with."""
+
+    def start(self, service, **settings):
+        member = Level5.api_port
+        self.client_env["BESSEMER_API"] = url(member)
+        stored = {
+            "api": {
+                "listen": address(member),
+                "members": [{"id": 1, "address": address(member)}],
+                "rest_public_endpoint": url(29401),
+                "deploy": {"erase_devices_metadata_priority": 90},
+            },
+            "conductor": {"api_urls": [url(member)]},
+        }
+        super().start(service, **stored.get(service, {}), **settings)
+
+
+class Level5(StoredData, StagedAndUploaded):
+    """A second sample of a985217, with the commands and fields that feature level 5 added."""
+
+    releases = ("a985217",)
+    sample, api_port, images_port = "level-5", 29400, 29403
+    cluster_class = Level5Cluster
+
+    def free_node(self, number):
+        # The agent that fast track kept on this machine no longer runs.
+        self.cluster.cli("node", "power", "off", f"idle-{number}", "--wait", "--timeout", 60)
+        return f"idle-{number}"
+
+    def test_replay_log_without_events_and_index(self):
+        self.cluster.start("api", data_dir="log-only")
+        self.cluster.cli("event", "verify", "--against", self.facts["log_only_tip"])
+
+    def test_apply_plans_no_change(self):
+        self.cluster.start("api")
+        plan = self.cluster.json("apply", "--dry-run", "-f", "fleet.yaml")
+        self.assert_compatible(regressions(read_json(self.expected / "apply-plan.json"), plan, "plan"))

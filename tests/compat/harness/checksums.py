@@ -10,6 +10,11 @@ NAME = "SHA256SUMS"
 DOMAIN_FIXTURES = "crates/domain/tests/core/frozen"
 
 
+def lists_of(release: Path) -> list[Path]:
+    """Returns a release's SHA256SUMS, and the SHA256SUMS.PART of each part that was added later."""
+    return [release / NAME, *sorted(release.glob(f"{NAME}.*"))]
+
+
 def digest(path: Path) -> str:
     return hashlib.sha256(path.read_bytes()).hexdigest()
 

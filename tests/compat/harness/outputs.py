@@ -22,14 +22,23 @@ RESOURCES = (
     "rollout",
 )
 
+REST_LISTINGS = {
+    "rest-nodes": "/v1/nodes/detail",
+    "rest-ports": "/v1/ports/detail",
+    "rest-inspection-rules": "/v1/inspection_rules?detail=true",
+    "rest-runbooks": "/v1/runbooks?detail=true",
+}
+
+NOT_FROZEN_BY_0695960 = ("rest-inspection-rules", "rest-runbooks")
+
 
 def collect(cluster: Cluster) -> dict[str, Any]:
     """Maps the name of each file of expected outputs to its current content. No conductor may be running."""
     outputs = {f"{kind.replace(' ', '-')}-list": cluster.json(*kind.split(), "list") for kind in RESOURCES}
     ids = [node["metadata"]["id"] for node in outputs["node-list"]]
     outputs["node-history"] = {node: cluster.json("node", "history", node) for node in ids}
-    for kind in ("nodes", "ports"):
-        outputs[f"rest-{kind}"] = web.request(REST, "GET", f"/v1/{kind}/detail").json()
+    for name, path in REST_LISTINGS.items():
+        outputs[name] = web.request(REST, "GET", path).json()
     return outputs
 
 
@@ -37,6 +46,7 @@ def compare(cluster: Cluster, expected: Path) -> list[str]:
     return [
         problem
         for name, current in collect(cluster).items()
+        if not ("0695960" in expected.parts and name in NOT_FROZEN_BY_0695960)
         for problem in regressions(read_corrected(expected / f"{name}.json"), current, name)
     ]
 

@@ -14,7 +14,11 @@ INPUTS = COMPAT / "inputs"
 BIN = Path(os.environ.get("BESSEMER_BIN") or REPOSITORY / "target/debug").resolve()
 
 # Listed explicitly, so that deleting a directory fails the tests instead of skipping them.
-RELEASES = ("0695960",)
+RELEASES = ("0695960", "a985217")
+
+
+def since(release: str) -> tuple[str, ...]:
+    return RELEASES[RELEASES.index(release) :]
 
 
 def read_json(path: Path) -> Any:
@@ -27,8 +31,9 @@ def write_json(path: Path, value: object) -> None:
 
 
 class ReleaseCase(unittest.TestCase):
-    """A test case that `per_release` instantiates for each release."""
+    """A test case that `per_release` instantiates for each of its `releases`."""
 
+    releases: ClassVar[tuple[str, ...]] = RELEASES
     frozen: ClassVar[Path]
 
     def assert_compatible(self, problems: list[str]) -> None:
@@ -48,7 +53,7 @@ def per_release(namespace: dict[str, Any]) -> Callable[..., unittest.TestSuite]:
             if not issubclass(case, ReleaseCase):
                 suite.addTests(loader.loadTestsFromTestCase(case))
                 continue
-            for release in RELEASES:
+            for release in case.releases:
                 attributes = {"frozen": FROZEN / release, "__module__": case.__module__}
                 suite.addTests(loader.loadTestsFromTestCase(type(f"{case.__name__}_{release}", (case,), attributes)))
         return suite

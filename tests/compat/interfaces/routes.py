@@ -7,6 +7,7 @@ accepts tells them apart: it gets 405 if and only if the path matches a route.
 import re
 import tomllib
 from collections.abc import Callable, Iterator
+from pathlib import Path
 
 from harness import cluster, web
 from harness.releases import INPUTS
@@ -21,6 +22,13 @@ PORTS = {
     "conductor-metrics": cluster.CONDUCTOR_METRICS,
     "image-cache": cluster.IMAGES,
     "image-cache-metrics": cluster.CACHE_METRICS,
+}
+
+# For each listener: the directory of its sources, and the pattern of a route's path in them.
+DECLARATIONS = {
+    "api": ("services/api/src/rest", r'\b[A-Z]+ "(/[^"]*)" \w+ =>'),
+    "conductor": ("services/conductor/src", r'\.route\(\s*"(/[^"]*)"'),
+    "image-cache": ("services/image-cache/src/serve", r'\.route\(\s*"(/[^"]*)"'),
 }
 
 # Replaces each path parameter. No object has this id.
@@ -44,10 +52,28 @@ def send_http(listener: str, method: str, path: str) -> int:
     return web.request(PORTS[listener], method, re.sub(r"\{\w+\}", ABSENT, path), body).status
 
 
+def listed_paths() -> dict[str, list[str]]:
+    return tomllib.loads((INPUTS / "routes.toml").read_text())
+
+
+def unlisted_paths(source: Path, listed: dict[str, list[str]]) -> list[str]:
+    """Lists the paths that the source tree declares as literals, and that `listed` lacks."""
+    unlisted = []
+    for listener, (directory, pattern) in DECLARATIONS.items():
+        texts = (file.read_text(encoding="utf-8") for file in (source / directory).rglob("*.rs"))
+        declared = {path for text in texts for path in re.findall(pattern, text)}
+        if not declared:
+            raise RuntimeError(f"found no routes in {directory}; update DECLARATIONS")
+        # A nested router declares only the end of its paths.
+        missing = [path for path in declared if not any(known.endswith(path) for known in listed[listener])]
+        unlisted += [f"{listener} {path}" for path in sorted(missing)]
+    return unlisted
+
+
 def describe(send: Send = send_http) -> Listing:
     """Finds the methods of each path in inputs/routes.toml."""
     listing = {}
-    for listener, paths in tomllib.loads((INPUTS / "routes.toml").read_text()).items():
+    for listener, paths in listed_paths().items():
         for path in paths:
             if send(listener, UNROUTED_METHOD, path) != 405:
                 raise RuntimeError(f"{listener} has no route {path}")

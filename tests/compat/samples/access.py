@@ -5,13 +5,12 @@ from pathlib import Path
 
 from harness.cluster import API, Cluster, address
 
-from .common import shifted_clock
-
-CENTURY = "36500d"
+# The tests run at the time of the freeze, so nothing has to stay valid for longer.
+VALIDITY = "365d"
 
 TOKENS = {
     "ada": ("--role", "admin"),
-    "otto": ("--role", "operator", "--valid-for", CENTURY),
+    "otto": ("--role", "operator", "--valid-for", VALIDITY),
     "rita": ("--role", "reader"),
     "paula": ("--role", "operator", "--project", "team-a"),
     "edgar": ("--role", "admin", "--valid-for", "1s"),
@@ -20,10 +19,8 @@ TOKENS = {
 
 def generate(cluster: Cluster, output: Path) -> None:
     before = set(cluster.dir.iterdir())
-    # Backdated, so that the expired token is expired and the certificates are valid even if a clock is wrong.
-    cluster.client_env = shifted_clock("-10y")
-    pki = ("--dir", ".", "--valid-for", CENTURY)
-    cluster.cli("pki", "init", "--dir", ".", "--valid-for", "40000d")
+    pki = ("--dir", ".", "--valid-for", VALIDITY)
+    cluster.cli("pki", "init", "--dir", ".", "--valid-for", "3650d")
     cluster.cli("pki", "issue", "member", 1, "--host", "127.0.0.1", *pki)
     cluster.cli("pki", "issue", "operator", "carl", *pki)
     (cluster.dir / "ca-key.pem").unlink()

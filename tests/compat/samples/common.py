@@ -2,8 +2,8 @@
 
 import hashlib
 import random
-import time
 from contextlib import AbstractContextManager
+from pathlib import Path
 
 from harness import web
 from harness.cluster import ORIGIN, Cluster, url
@@ -13,9 +13,9 @@ MIB = 1 << 20
 
 
 def _disk_image() -> bytes:
-    """Returns 4 MiB with an MBR, and with incompressible, zero and compressible chunks."""
+    """Returns 4 MiB with an EFI system partition, and incompressible, zero and compressible chunks."""
     image = bytearray(4 * MIB)
-    image[446:462] = b"\x80\0\0\0\x83\0\0\0" + (2048).to_bytes(4, "little") + (6144).to_bytes(4, "little")
+    image[446:462] = b"\x80\0\0\0\xef\0\0\0" + (2048).to_bytes(4, "little") + (6144).to_bytes(4, "little")
     image[510:512] = b"\x55\xaa"
     image[MIB : MIB + 4096] = random.Random(1).randbytes(4096)
     image[3 * MIB :] = b"frozen sample..\n" * (MIB // 16)
@@ -32,17 +32,19 @@ def origin() -> AbstractContextManager[list[str]]:
     return web.serve(ORIGIN, {"/tiny.raw": IMAGE, "/SHA256SUMS": f"{IMAGE_SHA256}  tiny.raw\n".encode()})
 
 
-def shifted_clock(offset: str) -> dict[str, str]:
-    """Returns the environment in which libfaketime shifts a program's wall clock, for example by `+100y`."""
-    library = "/usr/$LIB/faketime/libfaketimeMT.so.1"
-    return {"LD_PRELOAD": library, "FAKETIME": offset, "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
-
-
 def await_state(cluster: Cluster, node: str, *states: str) -> None:
     wait_until(lambda: cluster.state(node) in states, f"node {node} to be {' or '.join(states)}")
 
 
 def stop_conductor(cluster: Cluster) -> None:
-    """Stops the conductor and waits until its lease has expired, after which no more events are added."""
+    """Stops the conductor and waits until it is offline, after which no events are added."""
     cluster.stop("conductor")
-    time.sleep(5)
+    wait_until(lambda: not cluster.has_conductor(), "the conductor to be offline")
+
+
+def pack_log(cluster: Cluster, archive: Path, *others: str) -> None:
+    """Stops the member and packs its directory, whose commands must all be replayed on start."""
+    cluster.stop("api")
+    if list(cluster.dir.glob("member/snapshot-*")):
+        raise RuntimeError("the member took a snapshot, so opening its directory would not replay the commands")
+    cluster.pack(archive, "member", *others)

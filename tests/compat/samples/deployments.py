@@ -1,4 +1,4 @@
-"""Generates deployments/: manifests, the data directory in which they were applied, and the member's outputs.
+"""Generates deployments/ and ambiguous-yaml/: manifests, and the data directory after `apply`.
 
 Every deployment must succeed, because `bessemer apply` always plans to repeat one that has failed.
 """
@@ -11,18 +11,34 @@ from harness.cluster import API, BOOT, REST, Cluster, url
 from harness.processes import wait_until
 from harness.releases import INPUTS, write_json
 
-from .common import IMAGE_SHA256, MIB, origin, stop_conductor
+from .common import IMAGE_SHA256, MIB, origin, pack_log, stop_conductor
 
 # Offers the plug-in step that the manifests name.
 PLUGIN = """#!/bin/sh
-[ "$1" != describe ] || echo '{"steps": [{"name": "write_disk", "args": {"label": {"type": "string"}}}]}'
+args='{"label": {"type": "string"}, "options": {"type": "object"}}'
+[ "$1" != describe ] || printf '{"steps": [{"name": "write_disk", "args": %s}]}' "$args"
 """
 
 
 def generate(cluster: Cluster, output: Path) -> None:
     target = output / "deployments"
+    _deploy(cluster, INPUTS / "manifests", target)
+    for name, value in outputs.collect(cluster).items():
+        write_json(target / "expected" / f"{name}.json", value)
+    write_json(target / "expected/facts.json", {"tip": outputs.chain_tip(cluster)})
+    pack_log(cluster, target / "data.tar.zst", "secret-keys")
+
+
+def generate_ambiguous(cluster: Cluster, output: Path) -> None:
+    target = output / "ambiguous-yaml"
+    _deploy(cluster, INPUTS / "ambiguous-yaml", target)
+    pack_log(cluster, target / "data.tar.zst", "secret-keys")
+
+
+def _deploy(cluster: Cluster, manifests: Path, target: Path) -> None:
+    """Renders the manifests into `target` and applies them. The member keeps running."""
     target.mkdir()
-    for manifest in (INPUTS / "manifests").iterdir():
+    for manifest in manifests.iterdir():
         text = manifest.read_text(encoding="utf-8").replace("$IMAGE_SHA256", IMAGE_SHA256)
         # Log entries of 8 KiB or more are compressed.
         (target / manifest.name).write_text(text.replace("$PADDING", "x" * 9000), encoding="utf-8")
@@ -43,14 +59,6 @@ def generate(cluster: Cluster, output: Path) -> None:
             _apply(cluster, target / name)
         stop_conductor(cluster)
 
-    for name, value in outputs.collect(cluster).items():
-        write_json(target / "expected" / f"{name}.json", value)
-    write_json(target / "expected/facts.json", {"tip": outputs.chain_tip(cluster)})
-    cluster.stop("api")
-    if list(cluster.dir.glob("member/snapshot-*")):
-        raise RuntimeError("the member took a snapshot, so opening its directory would not replay the commands")
-    cluster.pack(target / "data.tar.zst", "member", "secret-keys")
-
 
 def _apply(cluster: Cluster, manifest: Path) -> None:
     """Applies a manifest while acting as the machines behind IPMI, which have no simulation."""
@@ -65,11 +73,22 @@ def _apply(cluster: Cluster, manifest: Path) -> None:
             if is_on and node["provision_state"] == "wait call-back" and node["uuid"] not in booted:
                 booted.add(node["uuid"])
                 _boot(cluster, node["uuid"], power)
+        _report_boot(cluster)
         return apply.poll() is not None
 
     wait_until(is_done, f"{manifest.name} to be applied", 600)
     if apply.returncode != 0:
         raise RuntimeError(f"cannot apply {manifest.name}:\n{cluster.log('apply')}")
+    if pending := [item for item in cluster.json("apply", "--dry-run", "-f", manifest) if item["steps"]]:
+        raise RuntimeError(f"{manifest.name} still plans changes after it was applied: {pending}")
+
+
+def _report_boot(cluster: Cluster) -> None:
+    """Acts as cloud-init on the node whose deployment waits for the first boot."""
+    node = web.request(REST, "GET", "/v1/nodes/boot-report").json()
+    if (node.get("deploy_step") or {}).get("step") == "wait_for_boot":
+        deployment = cluster.json("node", "show", node["uuid"])["status"]["deployment"]["id"]
+        web.request(BOOT, "POST", f"/v1/booted/{node['uuid']}/{deployment}")
 
 
 def _boot(cluster: Cluster, node: str, power: Path) -> None:

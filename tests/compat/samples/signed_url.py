@@ -5,12 +5,12 @@ import secrets
 import time
 from pathlib import Path
 
-from harness import web
+from harness import clock, web
 from harness.cluster import RECORDER, Cluster, url
 from harness.processes import wait_until
 from harness.releases import write_json
 
-from .common import IMAGE_SHA256, IMAGE_URL, MIB, origin, shifted_clock
+from .common import IMAGE_SHA256, IMAGE_URL, MIB, origin
 
 
 def generate(cluster: Cluster, output: Path) -> None:
@@ -20,7 +20,7 @@ def generate(cluster: Cluster, output: Path) -> None:
         cluster.start("api")
         cluster.start("image-cache", url_key_files=[key], advertised_url=url(RECORDER))
         # The conductor's clock determines when the URL expires.
-        cluster.start("conductor", shifted_clock("+100y"), signed_urls={"key_file": key})
+        cluster.start("conductor", clock.shifted("+100y"), signed_urls={"key_file": key})
         disk = f"disk_bytes={32 * MIB}"
         options = ("--driver", "fake", "--driver-info", disk, "--automated-clean", "false")
         cluster.cli("node", "create", "--name", "signed", "--port", "52:54:00:00:02:01", *options)
@@ -30,7 +30,7 @@ def generate(cluster: Cluster, output: Path) -> None:
         wait_until(lambda: requested, "the agent to request the image")
     match = re.match(r"/v1/permits/\w+\.(\d+)\.\w+/images/\w+", requested[0])
     if not match or int(match[1]) < time.time() + 50 * 365 * 86400:
-        raise RuntimeError(f"{requested[0]} is not a signed URL that lasts; is libfaketime installed?")
+        raise RuntimeError(f"{requested[0]} is not a signed URL that lasts")
     cluster.stop("image-cache")
     write_json(cluster.dir / "signed-url.json", {"path": match[0], "image_sha256": IMAGE_SHA256})
     cluster.pack(output / "signed-url.tar.zst", "cache", key, "signed-url.json")

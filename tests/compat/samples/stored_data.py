@@ -1,9 +1,9 @@
 """Generates data.tar.zst and expected/: a data directory with every kind of resource, partly in a snapshot and partly
 in the log only, with its backup, event export, image cache, key ring and simulated machines."""
 
+import hashlib
 import itertools
 import json
-import time
 from pathlib import Path
 
 from harness import outputs
@@ -16,6 +16,7 @@ PASSWORDS = {"ipmi-old-key": "sample-password-one", "ipmi-new-key": "sample-pass
 AVAILABLE = ("manage", "provide")
 ACTIVE = (*AVAILABLE, "deploy --image tiny")
 WRONG_IMAGE = ("--image", IMAGE_URL, "--checksum", "0" * 64)
+UPLOAD = IMAGE.replace(b"frozen", b"upload")
 
 
 class Fleet:
@@ -40,6 +41,8 @@ class Fleet:
         cli = self.cli
         cli("image", "prepare", IMAGE_URL, "--checksum", IMAGE_SHA256, "--name", "tiny")
         cli("image", "pin", "tiny")
+        (self.cluster.dir / "upload.raw").write_bytes(UPLOAD)
+        cli("image", "prepare", self.cluster.dir / "upload.raw", "--name", "uploaded")
         pause = json.dumps([{"step": "wait", "priority": 95, "args": {"seconds": 1}}])
         cli("deploy-template", "create", "CUSTOM_PAUSE", "--steps", pause)
         cli("runbook", "create", "CUSTOM_REBOOT", "--steps", '[{"step": "reboot"}]')
@@ -56,6 +59,7 @@ class Fleet:
         """Adds nodes in settled, failed and held states, an allocation and two rollouts."""
         cli, node = self.cli, self.node
         node(f"available-{number}", *AVAILABLE)
+        node(f"staged-{number}", *AVAILABLE, "stage --image tiny")
         node(f"inspected-{number}", "manage", "inspect")
         node(f"active-{number}", *AVAILABLE, "deploy --image tiny --instance-trait CUSTOM_PAUSE --meta-data hostname=a")
         node(f"rescue-{number}", *ACTIVE, f"rescue --password-file {self.cluster.write('password', 'sample-rescue')}")
@@ -87,8 +91,11 @@ def generate(cluster: Cluster, output: Path) -> None:
         cluster.cli("node", "set", "active-1", "--protected", "true")
 
         cluster.cli("cluster", "snapshot")
+        # A restart makes sure that both services use the new key.
+        cluster.stop("conductor", "api")
         cluster.write("secret-keys", cluster.cli("secrets", "key") + old_key)
-        time.sleep(2.5)  # The key ring is reloaded at most once a second.
+        for service in ("api", "conductor"):
+            cluster.start(service)
         fleet.ipmi_node("ipmi-new-key")
         fleet.add_nodes(2)
         stop_conductor(cluster)
@@ -102,7 +109,8 @@ def generate(cluster: Cluster, output: Path) -> None:
     expected["facts"] = {
         "tip": outputs.chain_tip(cluster),
         "image_bytes": len(IMAGE),
-        "image_sha256": IMAGE_SHA256,
+        "sha256": {"tiny": IMAGE_SHA256, "uploaded": hashlib.sha256(UPLOAD).hexdigest()},
+        "upload": next(image["spec"]["source"] for image in images if image["name"] == "uploaded"),
         "passwords": PASSWORDS,
         "node_at": past,
     }

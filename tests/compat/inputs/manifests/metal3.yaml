@@ -15,7 +15,7 @@ stringData:
   metaData: |
     local-hostname: metal3
     index: 7
-  networkData: '{"links": [{"id": "eth0", "type": "phy"}], "networks": [], "services": []}'
+  networkData: '{"links": [{"id": "eth0", "type": "phy", "ethernet_mac_address": "52:54:00:00:01:f1"}], "networks": [{"id": "n", "type": "ipv4_dhcp", "link": "eth0"}], "services": []}'
 ---
 apiVersion: v1
 kind: Secret
@@ -53,3 +53,37 @@ spec:
     spec:
       hostSelector: {matchLabels: {rack: b}}
       image: {url: 'http://127.0.0.1:27905/live.iso', diskFormat: live-iso}
+---
+apiVersion: v1
+kind: Namespace
+metadata: {name: metal3}
+---
+apiVersion: v1
+kind: Secret
+metadata: {name: adopted, namespace: metal3}
+stringData: {username: adopted, password: 1234}
+data: {userData: AP8QgCBiaW5hcnk=}
+---
+apiVersion: metal3.io/v1alpha1
+kind: BareMetalHost
+metadata: {name: metal3-adopted, namespace: metal3, labels: {row: 7}}
+spec:
+  externallyProvisioned: yes
+  bootMACAddress: '52:54:00:00:01:f1'
+  bootMode: legacy
+  disablePowerOff: true
+  inspectionMode: disabled
+  taints: []
+  bmc: {address: 'ipmi://127.0.0.1:27949', credentialsName: adopted}
+  rootDeviceHints: {wwnWithExtension: '0x5000c500a1b2c3d4e5', wwnVendorExtension: '0xe5'}
+  preprovisioningNetworkDataName: first-boot
+  image: {url: 'oci://127.0.0.1:27905/disk:latest'}
+  userData: {name: adopted}
+---
+apiVersion: metal3.io/v1alpha1
+kind: BareMetalHost
+metadata:
+  name: metal3-detached
+  annotations: {baremetalhost.metal3.io/detached: ''}
+spec:
+  bmc: {address: 'ipmi://127.0.0.1:27949', credentialsName: bmc}

@@ -130,7 +130,7 @@ ports: ['52:54:00:00:01:09']
 deployment:
   deploy_interface: bootc
   image: {source: 'oci://127.0.0.1:27905/os:latest'}
-  bootc: {authorized_keys: ssh-ed25519 AAAA, tpm2_luks: true}
+  bootc: {authorized_keys: ssh-ed25519 AAAA, tpm2_luks: true, filesystem: xfs}
   deploy_steps: [{step: execute_bootc_install, priority: 0}, {step: write_configdrive, priority: 0}]
   config_drive: {meta_data: {hostname: bootc}, user_data: I2Nsb3VkLWNvbmZpZwo=}
 ---
@@ -193,3 +193,42 @@ spec:
   resource_class: baremetal
   extra: {labels: {rack: b}}
 ports: ['52:54:00:00:01:0e']
+---
+apiVersion: bessemer/v1
+kind: Node
+metadata: {name: direct-files}
+spec:
+  driver: fake
+  driver_info: {disk_bytes: 33554432}
+  automated_clean: false
+  instance_name: files
+ports: ['52:54:00:00:01:0f']
+deployment:
+  image: {source: 'http://127.0.0.1:27905/tiny.raw', checksum: '$IMAGE_SHA256'}
+  config_drive:
+    meta_data: {hostname: files}
+    files: [{paths: [openstack/content/0000, openstack/content/0001], content: AP8QgCBiaW5hcnk=}]
+---
+apiVersion: bessemer/v1
+kind: Node
+metadata: {name: boot-report}
+spec:
+  driver: fake
+  driver_info: {disk_bytes: 33554432}
+  automated_clean: false
+ports: ['52:54:00:00:01:10']
+deployment:
+  image: {source: 'http://127.0.0.1:27905/tiny.raw', checksum: '$IMAGE_SHA256'}
+  boot_timeout_seconds: 600
+  config_drive: {meta_data: {hostname: report}}
+---
+apiVersion: bessemer/v1
+kind: Node
+metadata: {name: fake}
+spec:
+  driver: fake
+  driver_info: {disk_bytes: 33554432}
+  automated_clean: false
+ports: ['52:54:00:00:01:11']
+deployment:
+  deploy_interface: fake

@@ -1,0 +1,17 @@
+"""Environments in which libfaketime shifts a program's wall clock."""
+
+import time
+from pathlib import Path
+
+
+def shifted(offset: str) -> dict[str, str]:
+    """`offset` is in seconds unless it has a unit, as in `+100y`."""
+    library = next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None)
+    if library is None:
+        raise FileNotFoundError("libfaketimeMT.so.1 not found: install the package libfaketime")
+    return {"LD_PRELOAD": str(library), "FAKETIME": offset, "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
+
+
+def soon_after(file: Path) -> dict[str, str]:
+    """Sets the clock to an hour after a frozen file was written, so that it never expires."""
+    return shifted(f"{file.stat().st_mtime + 3600 - time.time():+.0f}")

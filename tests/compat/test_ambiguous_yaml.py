@@ -1,0 +1,47 @@
+"""`bessemer apply` rebuilds a machine only if its manifest changed, whichever release read it."""
+
+from harness.cluster import Cluster
+from harness.releases import ReleaseCase, per_release
+
+load_tests = per_release(globals())
+
+# The nodes and claims whose deployments contain `release: 22.10`.
+WITH_RELEASE = {"trailing-zero", "host-numbers", "claim-numbers"}
+
+
+class AmbiguousYaml(ReleaseCase):
+    releases = ("a985217",)
+
+    @classmethod
+    def setUpClass(cls):
+        cls.cluster = cls.enterClassContext(Cluster())
+        cls.cluster.unpack(cls.frozen / "ambiguous-yaml/data.tar.zst")
+        cls.cluster.start("api")
+
+    def plan(self, old="", new=""):
+        """Returns the steps of each node and claim after `old` is replaced in the manifests."""
+        plan = {}
+        for name in ("native.yaml", "metal3.yaml"):
+            text = (self.frozen / "ambiguous-yaml" / name).read_text(encoding="utf-8")
+            items = self.cluster.json("apply", "--dry-run", "-f", self.cluster.write(name, text.replace(old, new)))
+            self.assertTrue(items)
+            plan |= {item["name"]: item["steps"] for item in items}
+        return plan
+
+    def rebuilt(self, old, new):
+        return {name for name, steps in self.plan(old, new).items() if "OVER WHAT RUNS" in " ".join(steps)}
+
+    def test_apply_plans_no_change(self):
+        self.assert_compatible([f"{name}: {steps}" for name, steps in self.plan().items() if steps])
+
+    def test_apply_plans_rebuild_for_changed_text(self):
+        deployed = {name for name in self.plan() if not name.startswith("pool-")}
+        self.assertEqual(self.rebuilt("edition: first", "edition: second"), deployed)
+
+    def test_apply_plans_rebuild_for_changed_number(self):
+        self.assertEqual(self.rebuilt("release: 22.10", "release: 22.20"), WITH_RELEASE)
+
+    def test_apply_plans_rebuild_for_dropped_zero_if_it_was_deployed(self):
+        # 0695960 deployed 22.10 as 22.1, so its machines already have the new value.
+        expected = set() if self.frozen.name == "0695960" else WITH_RELEASE
+        self.assertEqual(self.rebuilt("release: 22.10", "release: 22.1"), expected)
