@@ -10,7 +10,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-BESSEMER = pathlib.Path(__file__).parents[2] / "target/debug/bessemer"
+BESSEMER = pathlib.Path(os.environ["BESSEMER_BIN"], "bessemer")
 LIMIT_SECONDS = 180
 CLASSES = ["compute", "storage", "gpu"]
 
@@ -41,7 +41,7 @@ class Fleet:
 
     def close(self):
         self.process.terminate()
-        self.process.wait(30)
+        self.process.wait(LIMIT_SECONDS)
         self.directory.cleanup()
 
     def bessemer(self, *arguments, check=True):
