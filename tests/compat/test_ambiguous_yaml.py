@@ -10,8 +10,6 @@ WITH_RELEASE = {"trailing-zero", "host-numbers", "claim-numbers"}
 
 
 class AmbiguousYaml(ReleaseCase):
-    releases = ("a985217",)
-
     @classmethod
     def setUpClass(cls):
         cls.cluster = cls.enterClassContext(Cluster())

@@ -10,8 +10,6 @@ load_tests = per_release(globals())
 
 
 class Replay(ReleaseCase):
-    releases = ("a985217",)
-
     def setUp(self):
         self.cluster = self.enterContext(Cluster())
         self.cluster.unpack(self.frozen / "replay/data.tar.zst")
