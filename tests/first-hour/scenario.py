@@ -12,9 +12,13 @@ import time
 from ipaddress import IPv4Address
 from pathlib import Path
 
-import lab
-from lab import Failure, Lab, Server, check, run
+from testbed.checks import TIMEOUT, Failure, check
+from testbed.processes import run
+from testbed.vm import sushy
+from testbed.vm.lab import Lab
+from testbed.web import is_listening
 
+DHCP_FIRST, DHCP_LAST = IPv4Address("10.0.7.100"), IPv4Address("10.0.7.250")
 NODE = "first"
 # Covers three boots on an emulated processor that is shared with other work.
 DEPLOY_SECONDS = 1500
@@ -31,14 +35,13 @@ class User:
     def __init__(self, work: Path, package: Path) -> None:
         self.home = work / "home"
         self.site = work / "site"
-        self.logs = work / "logs"
         run("dpkg-deb", "--extract", package, work / "package")
         self.program = work / "package/usr/bin/bessemer"
         self.environment = {"HOME": str(self.home), "PATH": "/usr/sbin:/usr/bin:/sbin:/bin"}
         self.home.mkdir()
         os.chdir(self.home)
 
-    def bessemer(self, arguments: str, *, seconds: int = 180, show: bool = True) -> str:
+    def bessemer(self, arguments: str, *, seconds: int = TIMEOUT, show: bool = True) -> str:
         """Runs a command that must succeed, and returns its standard output. Standard error passes through."""
         if show:
             print(f"$ bessemer {arguments}")
@@ -57,7 +60,7 @@ class User:
         return result.stdout
 
     def init(self) -> None:
-        self.bessemer(f"init --address {lab.HOST_ADDRESS} --dir {shlex.quote(str(self.site))}")
+        self.bessemer(f"init --address {sushy.HOST_ADDRESS} --dir {shlex.quote(str(self.site))}")
 
     def files(self) -> dict[Path, tuple[int, int, int, str]]:
         """The mode, owner, modification time and digest of every file that Bessemer may write."""
@@ -86,27 +89,26 @@ def repeat_init(user: User) -> None:
     check(not changed, f"a repeated init changed {', '.join(changed)}")
 
 
-def serve(user: User) -> Server:
+def serve(user: User, lab: Lab) -> None:
     print(f"$ bessemer serve --dir {user.site} &")
-    server = Server(user.logs / "serve.log", user.program, "serve", "--dir", user.site, env=user.environment)
-    server.wait_until(lambda: "ready" in server.lines())
-    return server
+    lab.serve("serve", [user.program, "serve", "--dir", user.site], user.environment)
+    lab.wait_until(lambda: "ready" in lab.log("serve").splitlines(), "serve to be ready")
 
 
-def enroll(user: User, site: Lab) -> None:
+def enroll(user: User, machine: sushy.SushyMachine) -> None:
     # Enrollment must leave these partitions alone.
-    run("sgdisk", "--new", "1:0:0", site.disk)
-    disk = digest(site.disk)
-    Path("password").write_text(lab.BMC_PASSWORD + "\n")
+    run("sgdisk", "--new", "1:0:0", machine.disk)
+    disk = digest(machine.disk)
+    Path("password").write_text(sushy.BMC_PASSWORD + "\n")
     user.bessemer(
-        f"node enroll {lab.BMC_ADDRESS} --username {lab.BMC_USERNAME} --password-file password --name {NODE} --yes"
+        f"node enroll {sushy.BMC_ADDRESS} --username {sushy.BMC_USERNAME} --password-file password --name {NODE} --yes"
     )
     user.check_state("manageable")
     node = user.bessemer(f"node show {NODE} -o json", show=False)
-    check(site.bmc_fingerprint() in node.replace(":", "").lower(), "the BMC's certificate is not pinned")
+    check(machine.bmc_fingerprint() in node.replace(":", "").lower(), "the BMC's certificate is not pinned")
     ports = user.bessemer("port list -o json", show=False)
-    check(lab.MAC_ADDRESS in ports, f"there is no port {lab.MAC_ADDRESS}")
-    check(digest(site.disk) == disk, "enrollment changed the machine's disk")
+    check(sushy.MAC_ADDRESS in ports, f"there is no port {sushy.MAC_ADDRESS}")
+    check(digest(machine.disk) == disk, "enrollment changed the machine's disk")
 
 
 def deploy(user: User, image: Path) -> set[str]:
@@ -119,7 +121,7 @@ def deploy(user: User, image: Path) -> set[str]:
         seconds=DEPLOY_SECONDS,
     )
     printed = re.findall(r"\b\d+\.\d+\.\d+\.\d+\b", output)
-    addresses = {address for address in printed if lab.DHCP_FIRST <= IPv4Address(address) <= lab.DHCP_LAST}
+    addresses = {address for address in printed if DHCP_FIRST <= IPv4Address(address) <= DHCP_LAST}
     check(bool(addresses), "deploy printed no address of the machine")
     return addresses
 
@@ -137,31 +139,28 @@ def log_in(address: str) -> None:
     check(marker == "from user data", f"the file from the user data contains {marker!r}")
 
 
-def check_password_is_sealed(user: User) -> None:
-    files = [path for path in user.site.rglob("*") if path.is_file()] + [user.logs / "serve.log"]
-    exposed = [str(path) for path in files if lab.BMC_PASSWORD.encode() in path.read_bytes()]
+def check_password_is_sealed(user: User, lab: Lab) -> None:
+    files = [path for path in user.site.rglob("*") if path.is_file()] + [lab.dir / "serve.log"]
+    exposed = [str(path) for path in files if sushy.BMC_PASSWORD.encode() in path.read_bytes()]
     check(not exposed, f"the BMC's password is in plaintext in {', '.join(exposed)}")
 
 
-def main(work: Path, package: Path, image: Path, sushy_emulator: Path) -> None:
-    user = User(work, package)
-    user.logs.mkdir()
-    site = Lab(work / "lab", user.logs, sushy_emulator)
+def main(user: User, lab: Lab, image: Path, sushy_emulator: Path) -> None:
+    machine = sushy.SushyMachine(lab, sushy_emulator)
+    lab.dhcp(f"dhcp-range={DHCP_FIRST},{DHCP_LAST},12h")
 
     user.init()
     repeat_init(user)
-    server = serve(user)
-    enroll(user, site)
+    serve(user, lab)
+    enroll(user, machine)
     for address in deploy(user, image):
         log_in(address)
     user.check_state("active")
     user.bessemer("doctor")
 
-    server.process.terminate()
-    status = server.process.wait(timeout=60)
-    check(status == 0, f"serve exited with {status} after SIGTERM")
-    check(not lab.is_listening(lab.HOST_ADDRESS, 6385), "the API still listens after serve has exited")
-    check_password_is_sealed(user)
+    lab.stop("serve")
+    check(not is_listening(6385, sushy.HOST_ADDRESS), "the API still listens after serve has exited")
+    check_password_is_sealed(user, lab)
     # This time the cluster has data.
     repeat_init(user)
 
@@ -169,7 +168,9 @@ def main(work: Path, package: Path, image: Path, sushy_emulator: Path) -> None:
 if __name__ == "__main__":
     if os.getppid() != 1 or len(sys.argv) != 5:
         sys.exit("start this scenario with tests/first-hour/run")
+    work, package, image, sushy_emulator = map(Path, sys.argv[1:])
     try:
-        main(*map(Path, sys.argv[1:]))
+        with Lab(work / "lab") as lab:
+            main(User(work, package), lab, image, sushy_emulator)
     except (Failure, subprocess.TimeoutExpired) as error:
         sys.exit(f"first-hour: {error}")

@@ -1,13 +1,11 @@
 """Manages simulated machines with Ansible's `openstack.cloud` modules, as Bifrost does, and verifies their disks.
 
-    ansible_session.py PROGRAMS HOME
-
 Each module runs as an ad hoc Ansible task, so that the disks can be checked between tasks. Runs every check even if one
 fails.
 """
 
-# The OpenStack packages are not installed where mypy runs, and the older helpers have no annotations.
-# mypy: disable-error-code="import-not-found, no-untyped-call"
+# The OpenStack packages are not installed where mypy runs.
+# mypy: disable-error-code="import-not-found"
 
 import base64
 import functools
@@ -26,10 +24,11 @@ from pathlib import Path
 from typing import Any
 
 import openstack
-from cluster import Cluster, run_checks
 from disks import assert_config_drive, assert_deployed, named_partitions
-from glance_images import MIB, SECTOR_BYTES, Image, file_system, run, whole_disk
-from keystone_session import LIMIT_SECONDS, wait_for
+from glance_images import MIB, SECTOR_BYTES, Image, file_system, whole_disk
+from testbed.checks import TIMEOUT, run_checks, wait_until
+from testbed.cluster import Cluster
+from testbed.processes import run
 
 DISK_GB = 16
 
@@ -57,7 +56,7 @@ class Bifrost:
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
-        self.files = cluster.home / "httpboot"
+        self.files = cluster.dir / "httpboot"
         self.files.mkdir()
         server = ThreadingHTTPServer(("127.0.0.1", 0), functools.partial(QuietHandler, directory=str(self.files)))
         threading.Thread(target=server.serve_forever, daemon=True).start()
@@ -69,15 +68,15 @@ class Bifrost:
         environment = {
             **{name: value for name, value in os.environ.items() if not name.startswith(("OS_", "ANSIBLE_"))},
             "LC_ALL": "C.UTF-8",
-            "ANSIBLE_HOME": str(self.cluster.home / "ansible"),
-            "ANSIBLE_REMOTE_TMP": str(self.cluster.home / "ansible/remote"),
+            "ANSIBLE_HOME": str(self.cluster.dir / "ansible"),
+            "ANSIBLE_REMOTE_TMP": str(self.cluster.dir / "ansible/remote"),
             "ANSIBLE_LOAD_CALLBACK_PLUGINS": "true",
             "ANSIBLE_STDOUT_CALLBACK": "ansible.posix.json",
         }
         command = [str(Path(sys.executable).with_name("ansible")), "localhost"]
         command += ["--module-name", f"openstack.cloud.{module}", "--args", json.dumps(arguments)]
         process = subprocess.run(
-            command, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=LIMIT_SECONDS
+            command, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=TIMEOUT
         )
         assert process.returncode == 0, f"{module} failed:\n{process.stdout}{process.stderr}"
         return dict(json.loads(process.stdout)["plays"][0]["tasks"][0]["hosts"]["localhost"])
@@ -94,7 +93,7 @@ class Bifrost:
             assert not node["provision_state"].endswith("failed"), node["last_error"]
             return bool(node["provision_state"] == state)
 
-        wait_for(f"state {state} of {host.name}", is_reached)
+        wait_until(is_reached, f"state {state} of {host.name}")
 
     def enrol(self, host: Host) -> dict[str, Any]:
         return self.module(
@@ -134,7 +133,7 @@ class Bifrost:
         }
         files = {f"{version}/{name}": text for version in ("2015-10-15", "latest") for name, text in documents.items()}
         files["content/0000"] = "auto eth0\niface eth0 inet dhcp\n"
-        tree, iso = self.cluster.home / f"{host.uuid}.tree", self.cluster.home / f"{host.uuid}.iso"
+        tree, iso = self.cluster.dir / f"{host.uuid}.tree", self.cluster.dir / f"{host.uuid}.iso"
         for name, text in files.items():
             path = tree / "openstack" / name
             path.parent.mkdir(parents=True, exist_ok=True)
@@ -150,7 +149,7 @@ class Bifrost:
         url, iso = self.config_drive(host, f"#cloud-config\n# {image.file.name}\n")
         instance_info["image_source"] = f"{self.files_url}/{image.file.name}"
         instance_info["image_checksum"] = hashlib.new(algorithm, image.file.read_bytes()).hexdigest()
-        arguments = {"uuid": host.uuid, "config_drive": url, "instance_info": instance_info, "timeout": LIMIT_SECONDS}
+        arguments = {"uuid": host.uuid, "config_drive": url, "instance_info": instance_info, "timeout": TIMEOUT}
         assert self.module("baremetal_node_action", state="present", wait=wait, **arguments)["changed"]
         if not wait:
             self.wait_for_state(host, "active")
@@ -206,7 +205,7 @@ def create_update_and_delete_port(bifrost: Bifrost) -> None:
 
 def inspect_returns_node_to_available(bifrost: Bifrost) -> None:
     host = bifrost.available_host("inspected")
-    node = bifrost.module("baremetal_inspect", uuid=host.uuid, name=host.name, timeout=LIMIT_SECONDS)["node"]
+    node = bifrost.module("baremetal_inspect", uuid=host.uuid, name=host.name, timeout=TIMEOUT)["node"]
     assert node["provision_state"] == "available", node
     # Bifrost's own test requires these sections.
     inventory = connect(bifrost.cluster).baremetal.get_node_inventory(host.uuid)["inventory"]
@@ -242,9 +241,9 @@ def connect(cluster: Cluster) -> Any:
 
 
 def main() -> None:
-    cluster = Cluster(Path(sys.argv[1]), Path(sys.argv[2]))
-    bifrost = Bifrost(cluster)
-    with cluster.running(connect(cluster), api=f'rest_configdrive_urls = ["{bifrost.files_url}/"]'):
+    with Cluster() as cluster:
+        bifrost = Bifrost(cluster)
+        cluster.start_all(api={"rest_configdrive_urls": [f"{bifrost.files_url}/"]})
         run_checks(CHECKS, bifrost)
 
 

@@ -1,12 +1,12 @@
 """Builds small disk images and uploads them to Glance with openstacksdk."""
 
 import json
-import os
 import random
-import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+
+from testbed.processes import run
 
 MIB = 1 << 20
 SECTOR_BYTES = 512
@@ -19,12 +19,6 @@ class Image:
     file: Path
     disk_format: str
     root: bytes
-
-
-def run(*command: str | Path, stdin: str = "") -> str:
-    # Debian omits sfdisk and mke2fs from an ordinary user's PATH.
-    environment = {**os.environ, "PATH": f"{os.environ['PATH']}:/usr/sbin:/sbin"}
-    return subprocess.run(command, input=stdin, env=environment, check=True, stdout=subprocess.PIPE, text=True).stdout
 
 
 def whole_disk(home: Path, name: str, disk_format: str = "qcow2") -> Image:

@@ -13,17 +13,16 @@ Keystone's catalog. The command receives these additional environment variables:
 # The OpenStack packages are not installed where mypy runs, and the older helpers have no annotations.
 # mypy: disable-error-code="import-not-found, no-untyped-call"
 
-import contextlib
 import os
 import secrets
 import subprocess
 import sys
-import tempfile
-from collections.abc import Iterator
 from pathlib import Path
 
-from keystone_session import free_port, of_project
-from peer import die_with_parent, wait_until_ready
+from keystone_session import of_project
+from testbed.checks import check
+from testbed.processes import Processes, run
+from testbed.web import is_listening, reserve_port
 
 CONFIG = """
 [DEFAULT]
@@ -80,37 +79,19 @@ def register(url: str, password: str) -> str:
     return str(project.id)
 
 
-@contextlib.contextmanager
-def serve(name: str, url: str, arguments: list[str], environment: dict[str, str], log: Path) -> Iterator[None]:
-    """Runs a Python server for the duration of the context."""
-    with log.open("a") as output:
-        server = subprocess.Popen(
-            [sys.executable, *arguments], env=environment, stdout=output, stderr=output, preexec_fn=die_with_parent
-        )
-    try:
-        wait_until_ready(name, url, log, server)
-        yield
-    finally:
-        server.terminate()
-        server.wait(30)
-
-
-def main() -> int:
-    glance_port, swift_port = free_port(), free_port()
-    glance_url, swift_url = f"http://127.0.0.1:{glance_port}", f"http://127.0.0.1:{swift_port}"
-    password = secrets.token_hex(16)
-    project_id = register(glance_url, password)
-    with tempfile.TemporaryDirectory(prefix="glance-") as directory:
-        home = Path(directory)
+def main() -> None:
+    with Processes() as servers:
+        glance_port, swift_port = reserve_port(servers), reserve_port(servers)
+        glance_url, swift_url = f"http://127.0.0.1:{glance_port}", f"http://127.0.0.1:{swift_port}"
+        password = secrets.token_hex(16)
+        project_id = register(glance_url, password)
+        home = servers.dir
         config, glance_log, swift_log = home / "glance-api.conf", home / "glance.log", home / "swift.log"
         auth_url = os.environ["OS_AUTH_URL"]
         config.write_text(
             CONFIG.format(home=home, url=glance_url, prefix=sys.prefix, auth_url=auth_url, password=password)
         )
-        manage = Path(sys.executable).with_name("glance-manage")
-        sync = subprocess.run([manage, "--config-file", config, "db", "sync"], capture_output=True, text=True)
-        if sync.returncode != 0:
-            sys.exit(f"glance-manage db sync failed:\n{sync.stdout}{sync.stderr}")
+        run(Path(sys.executable).with_name("glance-manage"), "--config-file", config, "db", "sync")
         environment = {
             **os.environ,
             "OS_GLANCE_CONFIG_DIR": str(home),
@@ -123,12 +104,11 @@ def main() -> int:
             "SWIFT_TEMP_URL_KEY": secrets.token_hex(16),
         }
         swift = [str(Path(__file__).with_name("swift_tempurl.py")), str(swift_port), environment["GLANCE_STORE"]]
-        with (
-            serve("Glance", glance_url, ["-c", SERVER, str(glance_port)], environment, glance_log),
-            serve("Swift", swift_url, swift, environment, swift_log),
-        ):
-            return subprocess.run(sys.argv[1:], check=False, env=environment).returncode
+        servers.serve("glance", [sys.executable, "-c", SERVER, str(glance_port)], environment)
+        servers.serve("swift", [sys.executable, *swift], environment)
+        servers.wait_until(lambda: is_listening(glance_port) and is_listening(swift_port), "Glance and Swift")
+        check(subprocess.run(sys.argv[1:], env=environment).returncode == 0, "the command failed")
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()

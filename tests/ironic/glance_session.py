@@ -1,7 +1,5 @@
 """Deploys Glance images to simulated machines with openstacksdk, and verifies their disks.
 
-    glance_session.py PROGRAMS HOME
-
 Runs under keystone.py and glance_server.py, which describe their servers in environment variables. Runs every check
 even if one fails.
 """
@@ -12,31 +10,17 @@ even if one fails.
 import os
 import re
 import secrets
-import sys
 import time
 import uuid
-from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any
 
 import openstack
-from cluster import Cluster, run_checks
 from disks import assert_deployed, named_partitions
 from glance_images import MIB, SECTOR_BYTES, Image, file_system, upload, upload_kernel_and_ramdisk, whole_disk
-from keystone_session import LIMIT_SECONDS, of_project
-
-IMAGE_CACHE = """
-[glance]
-auth_url = "{env[OS_AUTH_URL]}"
-username = "ironic"
-password_file = "{home}/password"
-project_name = "service"
-[glance.swift]
-endpoint_url = "{env[SWIFT_URL]}"
-account = "{env[SWIFT_ACCOUNT]}"
-container = "{env[SWIFT_CONTAINER]}"
-temp_url_key_file = "{home}/temp-url-key"
-"""
+from keystone_session import of_project
+from testbed.checks import TIMEOUT, run_checks
+from testbed.cluster import Cluster, Settings
 
 # The fields that Nova's Ironic driver sets for a flavor without swap or ephemeral storage. Numbers are strings.
 NOVA_INSTANCE_INFO = {
@@ -55,7 +39,7 @@ class Site:
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
-        self.home = home = cluster.home
+        self.home = home = cluster.dir
         rest_url = cluster.rest_url
         self.admin = of_project("admin", os.environ["OS_PASSWORD"], "admin")
         self.bessemer = openstack.connect(
@@ -69,15 +53,19 @@ class Site:
         for role in ("service", "admin"):
             identity.assign_project_role_to_user(identity.find_project("service"), self.user, identity.find_role(role))
         self.kernel_and_ramdisk = upload_kernel_and_ramdisk(self.admin, home)
-        for name, secret in [("password", self.password), ("temp-url-key", os.environ["SWIFT_TEMP_URL_KEY"])]:
-            (home / name).touch(mode=0o600)
-            (home / name).write_text(f"{secret}\n")
+        password_file = str(home / cluster.write("password", f"{self.password}\n"))
+        self.login = {"auth_url": os.environ["OS_AUTH_URL"], "username": "ironic", "password_file": password_file}
 
-    def running(self, api: str) -> AbstractContextManager[None]:
-        """Runs the cluster with access to Glance. `api` is appended to the API member's configuration."""
-        image_cache = IMAGE_CACHE.format(home=self.home, env=os.environ)
-        logs = [Path(os.environ[variable]) for variable in ("GLANCE_LOG", "SWIFT_LOG")]
-        return self.cluster.running(self.bessemer, api, image_cache, logs)
+    def start(self, api: Settings) -> None:
+        """Starts the cluster with access to Glance."""
+        key = self.cluster.write("temp-url-key", os.environ["SWIFT_TEMP_URL_KEY"] + "\n")
+        swift = {
+            "endpoint_url": os.environ["SWIFT_URL"],
+            "account": os.environ["SWIFT_ACCOUNT"],
+            "container": os.environ["SWIFT_CONTAINER"],
+            "temp_url_key_file": str(self.home / key),
+        }
+        self.cluster.start_all(api, cache={"glance": {**self.login, "project_name": "service", "swift": swift}})
 
     @property
     def baremetal(self) -> Any:
@@ -95,7 +83,7 @@ class Site:
         self.baremetal.create_port(node_id=node.id, address=f"52:54:00:{secrets.token_bytes(3).hex(':')}")
         self.baremetal.update_node(node, is_automated_clean_enabled=False)
         for target in ("manage", "provide"):
-            self.baremetal.set_node_provision_state(node, target, wait=True, timeout=LIMIT_SECONDS)
+            self.baremetal.set_node_provision_state(node, target, wait=True, timeout=TIMEOUT)
         return self.baremetal.update_node(node.id, instance_info=instance_info)
 
     def deploy(self, image: Image, instance_info: dict[str, str], config_drive: Any = None) -> dict[str, int]:
@@ -103,7 +91,7 @@ class Site:
         node = self.node(instance_info)
         self.baremetal.validate_node(node, required=("boot", "deploy", "power"))
         self.baremetal.set_node_provision_state(
-            node, "active", config_drive=config_drive, wait=True, timeout=LIMIT_SECONDS
+            node, "active", config_drive=config_drive, wait=True, timeout=TIMEOUT
         )
         stored = self.baremetal.get_node(node.id).instance_info
         assert stored["image_source"] == instance_info["image_source"], stored
@@ -204,7 +192,7 @@ def deploy_fails_if_data_differs_from_glance_hash(site: Site) -> None:
         node = site.node({"image_source": image_id, "image_download_source": source})
         site.baremetal.set_node_provision_state(node, "active")
         site.baremetal.wait_for_nodes_provision_state(
-            [node], "deploy failed", timeout=LIMIT_SECONDS, abort_on_failed_state=False
+            [node], "deploy failed", timeout=TIMEOUT, abort_on_failed_state=False
         )
         error = site.baremetal.get_node(node.id).last_error
         assert re.search(r"checksum|digest|sha-?512", error, re.IGNORECASE), f"{source}: {error}"
@@ -263,8 +251,9 @@ CHECKS = [
 
 
 def main() -> None:
-    site = Site(Cluster(Path(sys.argv[1]), Path(sys.argv[2])))
-    with site.running('rest_auth_strategy = "noauth"'):
+    with Cluster() as cluster:
+        site = Site(cluster)
+        site.start({"rest_auth_strategy": "noauth"})
         run_checks(CHECKS, site)
 
 

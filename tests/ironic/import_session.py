@@ -1,25 +1,18 @@
 """Checks `bessemer import ironic` and `bessemer import ironic-config` against a real Ironic.
 
-    import_session.py PROGRAMS HOME
-
 The checks share one Ironic and one cluster, and each starts from the state that the previous one leaves.
 """
 
-# The OpenStack packages are not installed where mypy runs.
-# mypy: disable-error-code="import-not-found"
-
-import contextlib
 import json
 import re
 import subprocess
-import sys
 from dataclasses import dataclass
 from pathlib import Path
 
-import openstack
-from cluster import Cluster, run_checks
 from import_site import LISTINGS, MACHINES, USER, Api, Ironic, Item, fill
 from recording_bmc import SYSTEM, Bmc, Request
+from testbed.checks import run_checks
+from testbed.cluster import Cluster
 
 ACTOR = "importer"
 FAILED_NODE = "fake-failed"
@@ -72,20 +65,14 @@ class Site:
         self.importable = set(self.ids) - {FAILED_NODE}
 
     def command(self, *arguments: str | Path) -> subprocess.CompletedProcess[str]:
-        environment = {
-            "HOME": str(self.cluster.home),
-            "BESSEMER_API": f"http://127.0.0.1:{self.cluster.ports['api']}",
-            "BESSEMER_ACTOR": ACTOR,
-        }
-        command = [self.cluster.programs / "bessemer", *arguments]
-        return subprocess.run(command, env=environment, capture_output=True, text=True, timeout=300)
+        return self.cluster.run("bessemer", *arguments, env=self.cluster.client_env | {"BESSEMER_ACTOR": ACTOR})
 
     def run_import(self, *options: str, without: str = "", login: str = "") -> Report:
         """Imports with the passwords of all BMCs but that of `without`. `login` replaces Ironic's password."""
         # One entry for each way of naming a node and of giving a password.
         passwords: dict[str, object] = {name: bmc.password for name, bmc in self.bmcs.items() if name != without}
         passwords[self.ids["redfish-active"]] = {"redfish_password": passwords.pop("redfish-active")}
-        passwords_file, login_file = self.cluster.home / "passwords.json", self.cluster.home / "ironic-password"
+        passwords_file, login_file = self.cluster.dir / "passwords.json", self.cluster.dir / "ironic-password"
         passwords_file.write_text(json.dumps(passwords))
         login_file.write_text(f"{login or self.ironic.password}\n")
         source: list[str | Path] = ["--url", self.ironic.api.url, "--username", USER, "--password-file", login_file]
@@ -245,21 +232,13 @@ CHECKS = [
 
 
 def main() -> None:
-    programs, home = (Path(argument) for argument in sys.argv[1:])
-    with contextlib.ExitStack() as stack:
-        bmcs = {name: stack.enter_context(Bmc(power_state).running()) for name, power_state in MACHINES.items()}
-        ironic = stack.enter_context(Ironic(home / "ironic").running())
+    with Cluster() as cluster:
+        bmcs = {name: cluster.enter_context(Bmc(power_state).running()) for name, power_state in MACHINES.items()}
+        ironic = Ironic(cluster)
         fill(ironic.api, bmcs)
         for bmc in bmcs.values():
             bmc.requests.clear()
-        cluster = Cluster(programs, home)
-        client = openstack.connect(
-            auth_type="none",
-            baremetal_endpoint_override=cluster.rest_url,
-            load_yaml_config=False,
-            load_envvars=False,
-        )
-        stack.enter_context(cluster.running(client, logs=[ironic.log]))
+        cluster.start_all()
         run_checks(CHECKS, Site(ironic, cluster, bmcs))
 
 

@@ -1,21 +1,19 @@
 """Runs a real Ironic on loopback (SQLite, no message queue, HTTP basic authentication), and fills it."""
 
-# The OpenStack packages are not installed where mypy runs, and the older helpers have no annotations.
-# mypy: disable-error-code="import-not-found, import-untyped, no-untyped-call"
+# The OpenStack packages are not installed where mypy runs.
+# mypy: disable-error-code="import-not-found, import-untyped"
 
-import contextlib
 import secrets
-import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import bcrypt
 import requests
-from keystone_session import free_port, wait_for
-from peer import die_with_parent, wait_until_ready
 from recording_bmc import SYSTEM, USERNAME, Bmc
+from testbed.checks import wait_until
+from testbed.processes import Processes, run
+from testbed.web import is_listening, reserve_port
 
 Item = dict[str, Any]
 
@@ -131,18 +129,17 @@ class Api:
             node = self.node(name)
             return not node["reservation"] and not node["provision_state"].endswith("ing")
 
-        wait_for(f"the end of the work on {name}", is_idle)
+        wait_until(is_idle, f"the end of the work on {name}")
 
 
 class Ironic:
-    """One process with Ironic's API and conductor, and its files in `home`."""
+    """Starts one process with Ironic's API and conductor."""
 
-    def __init__(self, home: Path, page_size: int = 4) -> None:
-        self.home = home
+    def __init__(self, processes: Processes, page_size: int = 4) -> None:
+        self.home = home = processes.dir / "ironic"
         self.config = home / "ironic.conf"
-        self.log = home / "ironic.log"
         self.password = secrets.token_hex(8)
-        port = free_port()
+        port = reserve_port(processes)
         self.api = Api(f"http://127.0.0.1:{port}", (USER, self.password))
         for name in ("state", "lock", "http"):
             (home / name).mkdir(parents=True)
@@ -151,23 +148,10 @@ class Ironic:
         digest = bcrypt.hashpw(self.password.encode(), bcrypt.gensalt(4)).decode()
         (home / "htpasswd").write_text(f"{USER}:{digest}\n")
 
-    @contextlib.contextmanager
-    def running(self) -> Iterator["Ironic"]:
         programs = Path(sys.executable).parent
-        option = ["--config-file", str(self.config)]
-        with self.log.open("w") as log:
-            create: list[str | Path] = [programs / "ironic-dbsync", *option, "create_schema"]
-            subprocess.run(create, check=True, stdout=log, stderr=log)
-            server = subprocess.Popen(
-                [programs / "ironic", *option], stdout=log, stderr=log, preexec_fn=die_with_parent
-            )
-        try:
-            wait_until_ready("Ironic", self.api.url, self.log, server)
-            wait_for("Ironic's conductor", lambda: self.api.call("GET", "drivers")["drivers"])
-            yield self
-        finally:
-            server.terminate()
-            server.wait(90)
+        run(programs / "ironic-dbsync", "--config-file", self.config, "create_schema")
+        processes.serve("ironic", [programs / "ironic", "--config-file", self.config])
+        processes.wait_until(lambda: is_listening(port) and self.api.call("GET", "drivers")["drivers"], "Ironic")
 
 
 def fill(api: Api, bmcs: dict[str, Bmc]) -> None:
@@ -277,7 +261,7 @@ def move_nodes(api: Api) -> None:
 
 def allocate(api: Api, allocation: Item) -> None:
     uuid = api.call("POST", "allocations", allocation)["uuid"]
-    wait_for("the allocation", lambda: api.items("allocations")[uuid]["state"] != "allocating")
+    wait_until(lambda: api.items("allocations")[uuid]["state"] != "allocating", "the allocation")
     allocation = api.items("allocations")[uuid]
     assert allocation["state"] == "active", allocation
     api.wait_until_idle(allocation["node_uuid"])

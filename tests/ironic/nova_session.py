@@ -1,7 +1,5 @@
 """Manages instances on simulated machines with Nova's Ironic driver, and verifies the machines' disks and power.
 
-    nova_session.py PROGRAMS HOME
-
 Runs under keystone.py and glance_server.py. Runs every check even if one fails.
 """
 
@@ -13,7 +11,6 @@ import json
 import os
 import random
 import secrets
-import sys
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -22,20 +19,14 @@ from nova_compute import FIXED_IP, PUBLIC_KEY, VENDOR_DATA, Compute
 
 # nova_compute initialises Nova, so it comes first.
 # isort: split
-from cluster import Cluster, run_checks
 from disks import assert_config_drive, assert_deployed, named_partitions, read
 from glance_images import MIB, SECTOR_BYTES, Image, file_system, whole_disk
 from glance_session import Site
-from keystone_session import LIMIT_SECONDS, of_project, wait_for
+from keystone_session import of_project
 from nova import exception
 from nova.compute import power_state
-
-API = """
-[rest_keystone]
-auth_url = "{auth_url}"
-username = "ironic"
-password_file = "{home}/password"
-"""
+from testbed.checks import TIMEOUT, run_checks, wait_until
+from testbed.cluster import Cluster
 
 PROPERTIES = {"cpu_arch": "x86_64", "local_gb": 4, "capabilities": "boot_mode:uefi"}
 TRAIT = "CUSTOM_FAST"
@@ -70,7 +61,7 @@ class Cloud(Site):
         self.baremetal.create_port(node_id=node.id, address=f"52:54:00:{secrets.token_bytes(3).hex(':')}")
         self.baremetal.set_node_traits(node, [TRAIT])
         for target in ("manage", "provide"):
-            self.baremetal.set_node_provision_state(node, target, wait=True, timeout=LIMIT_SECONDS)
+            self.baremetal.set_node_provision_state(node, target, wait=True, timeout=TIMEOUT)
         return str(node.id)
 
     def spawn(self, image: Image, **flavor: Any) -> Any:
@@ -103,7 +94,7 @@ class Cloud(Site):
 
     def assert_released(self, instance: Any) -> None:
         """Waits for cleaning, then checks that nothing of the instance remains and that Nova offers the node again."""
-        self.baremetal.wait_for_nodes_provision_state([instance.node], "available", timeout=LIMIT_SECONDS)
+        self.baremetal.wait_for_nodes_provision_state([instance.node], "available", timeout=TIMEOUT)
         node = self.baremetal.get_node(instance.node)
         assert (node.instance_id, node.instance_info) == (None, {}), node
         assert not self.driver.instance_exists(instance)
@@ -179,7 +170,7 @@ def reboot_and_switch_power(cloud: Cloud) -> None:
         cloud.driver.power_on(context, instance, vifs)
         cloud.assert_power(instance, True)
     cloud.driver.trigger_crash_dump(instance)
-    wait_for("the NMI", lambda: "NMI" in cloud.file(instance, "console.log").read_text())
+    wait_until(lambda: "NMI" in cloud.file(instance, "console.log").read_text(), "the NMI")
 
 
 def rebuild_with_new_image_and_config_drive(cloud: Cloud) -> None:
@@ -268,8 +259,9 @@ CHECKS = [
 
 
 def main() -> None:
-    cloud = Cloud(Cluster(Path(sys.argv[1]), Path(sys.argv[2])))
-    with cloud.running(API.format(auth_url=os.environ["OS_AUTH_URL"], home=cloud.home)):
+    with Cluster() as cluster:
+        cloud = Cloud(cluster)
+        cloud.start({"rest_keystone": cloud.login})
         run_checks(CHECKS, cloud)
 
 

@@ -19,25 +19,20 @@ import pathlib
 import queue
 import re
 import signal
-import socket
-import subprocess
 import sys
 import tempfile
-import time
 import unittest
 from collections.abc import Callable, Iterator
 from typing import Any, Literal
 
 import tempest_identity
-from peer import die_with_parent as untyped_die_with_parent
-
-die_with_parent: Callable[[], None] = untyped_die_with_parent
+from testbed.cluster import Cluster
+from testbed.processes import die_with_parent
 
 PACKAGE = "ironic_tempest_plugin.tests.api"
 KNOWN_FAILURES = pathlib.Path(__file__).with_name("tempest-known-failures")
 EXPECTED_SKIPS = re.compile(r"^rbac_defaults\.|\.(TestNodesVif|TestGraphicalConsole|TestNodeGraphicalConsole)\.")
 POLL_SECONDS = 0.05
-START_SECONDS = 60
 LOGGED_REQUESTS = 40
 
 CONFIG = """
@@ -173,26 +168,12 @@ def instrument(requests: collections.deque[str]) -> None:
 @contextlib.contextmanager
 def bessemer(home: pathlib.Path, log: pathlib.Path) -> Iterator[str]:
     """Runs `bessemer dev` and yields the URL of its REST API."""
-    # The bound socket reserves the port against the other workers. It never listens, so the server can bind it too.
-    with socket.socket() as reservation, log.open("w") as output:
-        reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        reservation.bind(("127.0.0.1", 0))
-        address = f"127.0.0.1:{reservation.getsockname()[1]}"
-        command = [f"{os.environ['BESSEMER_BIN']}/bessemer", "dev", "--data", str(home / "data"), "--rest", address]
-        command += ["--listen", "127.0.0.1:0", "--dashboard", "127.0.0.1:0"]
-        server = subprocess.Popen(command, stdout=output, stderr=output, preexec_fn=die_with_parent)
-        try:
-            deadline = time.monotonic() + START_SECONDS
-            while "is up" not in log.read_text():
-                if server.poll() is not None or time.monotonic() > deadline:
-                    sys.exit(f"bessemer dev did not start:\n{log.read_text()[-3000:]}")
-                time.sleep(POLL_SECONDS)
-            yield f"http://{address}"
-            if server.poll() is not None:
-                sys.exit(f"bessemer dev exited during the tests:\n{log.read_text()[-3000:]}")
-        finally:
-            server.kill()
-            server.wait()
+    with Cluster(directory=home) as cluster:
+        (home / "dev.log").symlink_to(log.resolve())
+        log.write_text("")
+        cluster.start_dev()
+        yield cluster.rest_url
+        cluster.check_servers()
 
 
 def work(
@@ -204,14 +185,14 @@ def work(
 ) -> None:
     """Runs the classes whose indices it takes from `pending`, until it takes `None`."""
     die_with_parent()
-    # Not an exception: the running test would catch it as its own failure.
-    signal.signal(signal.SIGTERM, signal.SIG_DFL)
     os.setpgid(0, 0)
     home.mkdir()
-    log = (options.log or home) / f"{home.name}.server.log"
+    log = (options.log or home.parent) / f"{home.name}.server.log"
     requests: collections.deque[str] = collections.deque(maxlen=LOGGED_REQUESTS)
     instrument(requests)
     with contextlib.nullcontext(options.url) if options.url else bessemer(home, log) as url:
+        # Not an exception: the running test would catch it as its own failure.
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
         config = importlib.import_module("oslo_config.cfg").CONF
         config.set_override("uri_v3", tempest_identity.serve(url), group="identity")
         config.set_override("lock_path", str(home), group="oslo_concurrency")

@@ -12,10 +12,19 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from bmc import Bmc
-from lab import HOST, MAC, Failed, Lab, Machine, card, cd, check, download, program, run, usb_stick
-from switch import Switch
+from testbed import web
+from testbed.checks import Failure, check
+from testbed.cluster import BIN, Cluster
+from testbed.processes import run
+from testbed.vm.bmc import Bmc
+from testbed.vm.lab import Lab
+from testbed.vm.qemu import BOOT_SECONDS, Machine, card, cd, tap, usb_stick
+from testbed.vm.switch import Switch
 
+# The machine's first card, and the test's address on its network.
+MAC = "52:54:00:77:00:01"
+HOST = "10.77.0.1"
+BUILD_SECONDS = 1800
 HERE = Path(__file__).resolve().parent
 BUILDER = HERE.parents[1] / "deploy/ramdisk"
 ISO = "bessemer-ramdisk.iso"
@@ -38,13 +47,13 @@ class Builds:
         self.directory, self.cache, self.arm64_agent = directory, cache, arm64_agent
 
     def command(self, output: Path, *options: str | Path, builder: Path = BUILDER / "build") -> list[str | Path]:
-        common: list[str | Path] = ["--agent", program("bessemer-agent"), "--cache", self.cache, "--compression", "1"]
+        common: list[str | Path] = ["--agent", BIN / "bessemer-agent", "--cache", self.cache, "--compression", "1"]
         return [builder, *common, "--output", output, *options]
 
     def get(self, variant: str) -> Path:
         output = self.directory / variant
         if not (output / "SHA256SUMS").exists():
-            run(*self.command(output, "--step-plugin", HERE / "report", *VARIANTS[variant]))
+            run(*self.command(output, "--step-plugin", HERE / "report", *VARIANTS[variant]), seconds=BUILD_SECONDS)
         return output
 
 
@@ -52,11 +61,38 @@ def files_in(ramdisk: Path) -> set[str]:
     return set(run("sh", "-c", 'zstdcat "$0" | cpio --quiet --list', ramdisk / "initramfs.zst").splitlines())
 
 
+def download(url: str, path: Path) -> Path:
+    response = web.request("GET", url)
+    check(response.status == 200, f"GET {url}: status {response.status}")
+    path.write_bytes(response.body)
+    return path
+
+
+def start_cluster(lab: Lab, host: str, ramdisk: Path, images: Path | None = None) -> Cluster:
+    """Starts a cluster on `host`, with certificates that have just been issued."""
+    cluster = lab.enter_context(Cluster(directory=lab.dir / "cluster", host=host, tls=True))
+    cluster.cli_seconds += BOOT_SECONDS
+    http = {"listen": cluster.address("conductor/http"), "ramdisk_dir": str(ramdisk), "insecure": True}
+    cluster.start_all(cache={"file_roots": [str(images or lab.dir)]}, conductor={"http": http})
+    return cluster
+
+
+def verb(cluster: Cluster, name: str, *arguments: str) -> None:
+    cluster.cli("node", name, "vm", *arguments, "--wait", "--timeout", f"{BOOT_SECONDS}s")
+
+
+def enroll(cluster: Cluster, bmc_url: str, *options: str) -> None:
+    """Makes node `vm` manageable."""
+    info = [f"--driver-info=redfish_{it}" for it in (f"address={bmc_url}", "username=test", "password=test")]
+    cluster.cli("node", "create", "--name=vm", "--driver=redfish", f"--port={MAC}", *info, *options)
+    verb(cluster, "manage")
+
+
 def attach_bmc(lab: Lab, machine: Machine, mode: str = "UEFI") -> Bmc:
     """A BMC that boots the machine from the inserted ISO or from its disk."""
 
     def power_on(target: str, url: str) -> None:
-        machine.power_on(*(cd(download(url, lab.home / "cd.iso")) if target == "Cd" else []))
+        machine.power_on(*(cd(download(url, lab.dir / "cd.iso")) if target == "Cd" else []))
 
     bmc = Bmc(power_on, machine.power_off, mode)
     lab.callback(bmc.close)
@@ -73,7 +109,8 @@ def builder(builds: Builds, home: Path) -> None:
     other.parent.mkdir(parents=True)
     other.write_text("another architecture")
     site = builds.get("site")
-    run(*builds.command(output, "--step-plugin", HERE / "report", *VARIANTS["site"], builder=command))
+    rebuild = builds.command(output, "--step-plugin", HERE / "report", *VARIANTS["site"], builder=command)
+    run(*rebuild, seconds=BUILD_SECONDS)
     check((output / "SHA256SUMS").read_text() == (site / "SHA256SUMS").read_text(), "two builds differ")
     check(other.read_text() == "another architecture", "the build changed arm64/")
     check((output / "architecture").read_text() == "amd64\n", "the file `architecture` is wrong")
@@ -108,15 +145,15 @@ def secure_boot(builds: Builds, home: Path) -> None:
     run("mmd", "-i", unsigned, "::/EFI", "::/EFI/BOOT")
     run("mcopy", "-i", unsigned, ramdisk / "bessemer-ramdisk.efi", "::/EFI/BOOT/BOOTX64.EFI")
     with Lab(home) as lab:
-        machine = Machine(lab, "secure-boot", lab.tap("lan", MAC, f"{HOST}/24"))
+        machine = Machine(lab, "secure-boot", tap(lab, "lan", MAC, f"{HOST}/24"))
         machine.power_on(*usb_stick(unsigned))
         machine.expect("Access Denied")
         machine.power_off()
 
         lab.dhcp("dhcp-range=10.77.0.100,10.77.0.100")
-        lab.cluster(HOST, ramdisk)
-        lab.enroll(attach_bmc(lab, machine).url)
-        lab.verb("inspect")
+        cluster = start_cluster(lab, HOST, ramdisk)
+        enroll(cluster, attach_bmc(lab, machine).url)
+        verb(cluster, "inspect")
         machine.expect("firmware  UEFI, Secure Boot on", 0)
 
 
@@ -124,7 +161,7 @@ def http_boot(builds: Builds, home: Path) -> None:
     """With Secure Boot on, a machine runs a clean step after UEFI HTTP boot, and gets the settings in its ISO."""
     ramdisk = builds.get("generic")
     with Lab(home) as lab:
-        machine = Machine(lab, "secure-boot", lab.tap("lan", MAC, f"{HOST}/24"))
+        machine = Machine(lab, "secure-boot", tap(lab, "lan", MAC, f"{HOST}/24"))
         urls = []
 
         # OVMF has no BMC that could set the URL, so DHCP passes it on.
@@ -137,10 +174,11 @@ def http_boot(builds: Builds, home: Path) -> None:
 
         bmc = Bmc(power_on, machine.power_off, "UEFI")
         lab.callback(bmc.close)
-        lab.cluster(HOST, ramdisk)
-        lab.enroll(bmc.url)
-        lab.set_by_rest("boot_interface", "redfish-https")
-        lab.verb("clean", REPORT)
+        cluster = start_cluster(lab, HOST, ramdisk)
+        enroll(cluster, bmc.url)
+        # Only Ironic's API accepts this value.
+        cluster.rest("PATCH", "/v1/nodes/vm", [{"op": "replace", "path": "/boot_interface", "value": "redfish-https"}])
+        verb(cluster, "clean", REPORT)
         machine.expect('BdsDxe: starting .*"UEFI HTTPv4', 0)
         machine.expect("firmware  UEFI, Secure Boot on", 0)
         machine.expect("REPORT boot token " + Path(urls[0]).stem.replace("_", r"\."), 0)
@@ -175,9 +213,9 @@ def network(builds: Builds, home: Path) -> None:
         cards = [
             *card("a", f"socket,fd={fds[0]}", MAC),
             *card("b", f"socket,fd={fds[1]}", second),
-            *lab.tap("c", third, f"{HOST}/24", "fd00:3::1/64"),
+            *tap(lab, "c", third, f"{HOST}/24", "fd00:3::1/64"),
             # Not in network_data, so it tries both DHCP and DHCPv6.
-            *lab.tap("d", fourth, "fd00:4::1/64"),
+            *tap(lab, "d", fourth, "fd00:4::1/64"),
         ]
         machine = Machine(lab, "bios", cards + FLAT_BATTERY, fds)
         lab.dhcp(
@@ -191,9 +229,9 @@ def network(builds: Builds, home: Path) -> None:
             # No default routes: the cluster is reachable only on the VLAN.
             "ra-param=*,10,0",
         )
-        lab.cluster("fd00:101::1", ramdisk)
-        lab.enroll(attach_bmc(lab, machine, "Legacy").url, f"--network-data={json.dumps(network_data)}")
-        lab.verb("clean", REPORT)
+        cluster = start_cluster(lab, "fd00:101::1", ramdisk)
+        enroll(cluster, attach_bmc(lab, machine, "Legacy").url, f"--network-data={json.dumps(network_data)}")
+        verb(cluster, "clean", REPORT)
         machine.expect("The clock was behind, at 2000-01-01", 0)
         for state in (
             "vlan1 +inet6 fd00:101::100/128",
@@ -217,10 +255,11 @@ def kernel_arguments(builds: Builds, home: Path) -> None:
     """The backports kernel, booted with the iPXE script's arguments and a clock that says 2000, cleans a machine."""
     ramdisk = builds.get("backports")
     with Lab(home) as lab:
-        machine = Machine(lab, "bios", lab.tap("lan", MAC, f"{HOST}/24") + FLAT_BATTERY)
+        machine = Machine(lab, "bios", tap(lab, "lan", MAC, f"{HOST}/24") + FLAT_BATTERY)
 
         def power_on(target: str, url: str) -> None:
-            script = download(f"{lab.http_url}/v1/boot.ipxe?mac={MAC}", home / "boot.ipxe").read_text()
+            script_url = f"http://{cluster.address('conductor/http')}/v1/boot.ipxe?mac={MAC}"
+            script = download(script_url, home / "boot.ipxe").read_text()
             (arguments,) = re.findall(r"initrd=initrd (.*) \|\|", script)
             files = ["-kernel", f"{ramdisk}/vmlinuz", "-initrd", f"{ramdisk}/initramfs.zst"]
             machine.power_on(*files, "-append", arguments)
@@ -228,11 +267,11 @@ def kernel_arguments(builds: Builds, home: Path) -> None:
         bmc = Bmc(power_on, machine.power_off, "Legacy")
         lab.callback(bmc.close)
         lab.dhcp("dhcp-range=10.77.0.100,10.77.0.100")
-        lab.cluster(HOST, ramdisk)
-        lab.enroll(bmc.url, "--boot-interface=ipxe")
-        with open(home / "disk.raw", "rb") as disk:
+        cluster = start_cluster(lab, HOST, ramdisk)
+        enroll(cluster, bmc.url, "--boot-interface=ipxe")
+        with open(machine.disk, "rb") as disk:
             run("sgdisk", "--new=1:0:0", disk.name)
-            lab.verb("provide")
+            verb(cluster, "provide")
             check(b"EFI PART" not in disk.read(4096), "the partition table is still there")
         machine.expect(r"Linux 6\.(?!1\.)", 0)
         machine.expect("The clock was behind, at 2000-01-01", 0)
@@ -247,7 +286,7 @@ def settings(builds: Builds, home: Path) -> None:
     (home / ISO).write_bytes(iso)
     epoch = re.findall(r"source-date-epoch (\d+)", (generic / "inputs").read_text())[0]
     with Lab(home) as lab:
-        machine = Machine(lab, "secure-boot", lab.tap("lan", MAC, f"{HOST}/24"))
+        machine = Machine(lab, "secure-boot", tap(lab, "lan", MAC, f"{HOST}/24"))
         lab.dhcp("dhcp-range=10.77.0.100,10.77.0.100")
         machine.power_on(*usb_stick(generic / ISO), *FLAT_BATTERY)
         machine.expect("this ramdisk has no API address")
@@ -262,14 +301,14 @@ def settings(builds: Builds, home: Path) -> None:
 def arm64(builds: Builds, home: Path) -> None:
     """The ramdisk in ramdisk_dir/arm64 boots with Secure Boot, and deploys a system that then boots."""
     if builds.arm64_agent is None:
-        raise Failed("this scenario needs --arm64-agent")
+        raise Failure("this scenario needs --arm64-agent")
     top, image = builds.get("site"), builds.directory / "arm64.raw"
     if not image.exists():
-        run(*builds.command(top / "arm64", "--arch", "arm64", "--agent", builds.arm64_agent))
-        run(HERE / "build-arm64-image", builds.cache, image)
+        run(*builds.command(top / "arm64", "--arch", "arm64", "--agent", builds.arm64_agent), seconds=BUILD_SECONDS)
+        run(HERE / "build-arm64-image", builds.cache, image, seconds=BUILD_SECONDS)
     check((top / "arm64/architecture").read_text() == "arm64\n", "the file `architecture` is wrong")
     with Lab(home) as lab:
-        lan = lab.tap("lan", MAC, f"{HOST}/24")
+        lan = tap(lab, "lan", MAC, f"{HOST}/24")
         lab.dhcp("dhcp-range=10.77.0.100,10.77.0.100")
         machine = Machine(lab, "arm64-secure-boot", lan)
         machine.power_on(*cd(top / "arm64" / ISO))
@@ -278,11 +317,11 @@ def arm64(builds: Builds, home: Path) -> None:
 
         # The system to deploy is unsigned.
         machine = Machine(lab, "arm64", lan)
-        lab.cluster(HOST, top, builds.directory)
-        lab.enroll(attach_bmc(lab, machine).url, "--property=cpu_arch=aarch64", "--automated-clean=false")
-        lab.verb("provide")
+        cluster = start_cluster(lab, HOST, top, builds.directory)
+        enroll(cluster, attach_bmc(lab, machine).url, "--property=cpu_arch=aarch64", "--automated-clean=false")
+        verb(cluster, "provide")
         checksum = hashlib.sha256(image.read_bytes()).hexdigest()
-        lab.verb("deploy", f"--image=file://{image}", f"--checksum={checksum}", "--meta-data=hostname=arm.example")
+        verb(cluster, "deploy", f"--image=file://{image}", f"--checksum={checksum}", "--meta-data=hostname=arm.example")
         machine.expect("DEPLOYED-SYSTEM host arm.example")
 
 
@@ -321,10 +360,8 @@ def main() -> int:
             start, result = time.monotonic(), "ok"
             try:
                 SCENARIOS[name](builds, home)
-            except Failed as failure:
+            except (Failure, subprocess.TimeoutExpired) as failure:
                 failed, result = True, "FAILED"
-                for log in sorted(home.glob("*.log")):
-                    print(f"--- {log.name}", *log.read_text(errors="replace").splitlines()[-30:], sep="\n")
                 print(failure)
             print(f"{name}: {result}, {time.monotonic() - start:.0f} s", flush=True)
     return int(failed)

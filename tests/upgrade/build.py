@@ -7,7 +7,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from common import Failure
+from testbed.checks import Failure
 
 ROOT = Path(__file__).resolve().parents[2]
 BUILDS = ROOT / "target" / "upgrade"

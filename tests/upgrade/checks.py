@@ -1,38 +1,39 @@
 """Checks of the stored state after the upgrade."""
 
 from collections.abc import Sequence
+from pathlib import Path
 
-from clients import Cli, rest
-from common import Failure
-from layout import MEMBERS
+from cluster import RollingCluster
+from testbed.checks import check
 from writers import Writer
 
 
-def verify_writes(writers: Sequence[Writer]) -> None:
+def verify_writes(cluster: RollingCluster, writers: Sequence[Writer]) -> None:
     """Fails unless every member returns every acknowledged write."""
     lost = []
     expected = {node: extra for writer in writers for node, extra in writer.acknowledged.items()}
-    for member in MEMBERS:
+    for member in cluster.members:
         for node, extra in expected.items():
-            stored = rest("GET", f"/v1/nodes/{node}", members=[member])["extra"]
-            lost += [f"{node}/{key} on member {member}" for key, value in extra.items() if stored.get(key) != value]
-    if lost:
-        raise Failure(f"{len(lost)} acknowledged writes are missing, including {', '.join(lost[:5])}")
+            stored = cluster.rest("GET", f"/v1/nodes/{node}", members=[member])["extra"]
+            lost += [f"{node}/{key} on {member}" for key, value in extra.items() if stored.get(key) != value]
+    check(not lost, f"{len(lost)} acknowledged writes are missing, including {', '.join(lost[:5])}")
 
 
-def chain_tip(cli: Cli, *options: str, members: Sequence[int] = MEMBERS) -> str:
+def chain_tip(cluster: RollingCluster, programs: Path, *options: str, members: Sequence[str] = ()) -> str:
     """Verifies the event chain and returns its tip as HASH@REVISION."""
-    chain = cli.json("event", "verify", *options, members=members)
+    chain = cluster.json("event", "verify", *options, members=members, programs=programs)
     return f"{chain['hash']}@{chain['first_revision'] + chain['events'] - 1}"
 
 
-def verify_history(clis: Sequence[Cli], earlier_tip: str) -> str:
-    """Returns the chain's tip, which must extend `earlier_tip` and be the same for every member and every CLI.
+def verify_history(cluster: RollingCluster, earlier_tip: str) -> str:
+    """Returns the tip, which must extend `earlier_tip` and be the same for all members and CLIs.
 
     Nothing may write to the cluster meanwhile.
     """
-    tips = {member: {chain_tip(cli, "--against", earlier_tip, members=[member]) for cli in clis} for member in MEMBERS}
-    distinct: set[str] = set().union(*tips.values())
-    if len(distinct) != 1:
-        raise Failure(f"the members have different chain tips: {tips}")
-    return distinct.pop()
+    tips = [
+        chain_tip(cluster, programs, "--against", earlier_tip, members=[member])
+        for member in cluster.members
+        for programs in (cluster.old, cluster.new)
+    ]
+    check(len(set(tips)) == 1, f"the members have different chain tips: {tips}")
+    return tips[0]

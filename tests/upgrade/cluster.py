@@ -1,82 +1,81 @@
-"""The operator's actions on the test cluster, as described in docs/cluster-operations.md."""
+"""The operator's actions during an upgrade, as described in docs/cluster-operations.md."""
 
-from collections.abc import Callable
 from pathlib import Path
 
-import layout
-from clients import Cli, rest
-from common import Failure, wait_until
-from processes import Processes
-
-IMAGE_CACHE = "image-cache"
+from testbed.cluster import CACHE, Cluster
 
 
-class Cluster:
-    """Three members, two conductors and an image cache. `programs` is always the directory of one build."""
+class RollingCluster(Cluster):
+    """Three members, two conductors and an image cache, which start with the `old` programs."""
 
-    def __init__(self, home: Path, processes: Processes, cli: Cli) -> None:
-        self._home = home
-        self._processes = processes
-        self.cli = cli
+    def __init__(self, old: Path, new: Path, directory: Path) -> None:
+        super().__init__(old, directory, members=3, conductors=2)
+        self.old, self.new = old, new
+        # Shorter than the timeout of a stage, so that the error names the command that hangs.
+        self.cli_seconds = 90
+        self.images = self.dir / "images"
+        # Simulated machines start the agent through this link, which stands in for the ramdisk.
+        self._agent = self.dir / "bessemer-agent"
 
-    def start(self, programs: Path) -> None:
-        layout.images_dir(self._home).mkdir()
-        self.install_agent(programs)
-        for member in layout.MEMBERS:
-            self._start_member(member, programs)
-        for member in layout.MEMBERS:
+    def start_old(self) -> None:
+        self.images.mkdir()
+        self._agent.symlink_to(self.old / "bessemer-agent")
+        conductor = {
+            # A conductor that stops during a power-off can leave a simulated machine on without an
+            # agent. The next conductor reboots it after this time, well within `cli_seconds`.
+            "agent": {"silence_seconds": 20},
+            "fake": {"machines_dir": str(self.dir / "machines"), "agent_program": str(self._agent)},
+        }
+        self.start_all(cache={"file_roots": [str(self.images)]}, conductor=conductor)
+        for member in self.members:
             self._wait_for_member(member)
-        self._start_cache(programs)
-        for name in layout.CONDUCTOR_PORTS:
-            self._start_conductor(name, programs)
+        self._wait_for_cache()
 
-    def upgrade_member(self, member: int, programs: Path) -> None:
-        if self.leader() == member:
-            self.transfer_leader(next(other for other in layout.MEMBERS if other != member))
-        self._processes.stop(f"member-{member}")
-        self._start_member(member, programs)
+    def upgrade_member(self, member: str) -> None:
+        if self.is_leader(member):
+            self.transfer_leader(next(other for other in self.members if other != member))
+        self.stop(member)
+        self.start_again(member, self.new)
         self._wait_for_member(member)
 
-    def upgrade_conductor(self, name: str, programs: Path) -> None:
-        self.cli.run("conductor", "drain", name, "--wait")
-        self._stop_conductor(name)
-        self._start_conductor(name, programs)
-        self.cli.run("conductor", "resume", name)
+    def upgrade_cache(self) -> None:
+        self.stop(CACHE)
+        self.start_again(CACHE, self.new)
+        self._wait_for_cache()
 
-    def upgrade_cache(self, programs: Path) -> None:
-        self._processes.stop(IMAGE_CACHE)
-        self._start_cache(programs)
+    def upgrade_conductor(self, name: str) -> None:
+        self.cli("conductor", "drain", name, "--wait")
+        self.stop_conductor(name)
+        self.start_again(name, self.new)
+        self.cli("conductor", "resume", name)
 
-    def install_agent(self, programs: Path) -> None:
-        """Atomically selects the agent that machines boot from now on."""
-        link = layout.agent_link(self._home)
-        staging = link.with_suffix(".new")
-        staging.symlink_to(programs / "bessemer-agent")
-        staging.replace(link)
+    def upgrade_agent(self) -> None:
+        staging = self._agent.with_suffix(".new")
+        staging.symlink_to(self.new / "bessemer-agent")
+        staging.replace(self._agent)
 
-    def stop_conductors(self) -> None:
-        for name in layout.CONDUCTOR_PORTS:
-            self._stop_conductor(name)
+    def stop_conductor(self, name: str) -> None:
+        self.stop(name)
+        self.wait_until(lambda: not self.is_online(name), f"{name} to go offline")
 
-    def stop_members_and_cache(self) -> None:
-        self._processes.stop(IMAGE_CACHE)
-        for member in layout.MEMBERS:
-            self._processes.stop(f"member-{member}")
+    def is_leader(self, member: str) -> bool:
+        return int(self.json("cluster", "status")["status"].get("leader_id", 0)) == self.member_id(member)
 
-    def leader(self) -> int:
-        """The id of the leader, or 0 during an election."""
-        return int(self.cli.json("cluster", "status")["status"].get("leader_id", 0))
+    def transfer_leader(self, member: str) -> None:
+        self.cli("cluster", "transfer-leader", self.member_id(member))
+        self.wait_until(lambda: self.is_leader(member), f"{member} to lead")
 
-    def transfer_leader(self, member: int) -> None:
-        self.cli.run("cluster", "transfer-leader", str(member))
-        self._wait(f"member {member} to lead", lambda: self.leader() == member)
+    def rotated_members(self, offset: int) -> list[str]:
+        """All members, starting at another one for each offset, so that each receives requests."""
+        first = offset % len(self.members)
+        return self.members[first:] + self.members[:first]
 
     def feature_level(self) -> int:
-        """The current level, which only the events report."""
+        """The current level, which the first releases report only in events."""
         types = "cluster.initialised,cluster.feature_level_raised"
         level, revision = 0, 0
         while True:
-            page = rest("GET", f"/v1/events?after_revision={revision}&type={types}")
+            page = self.rest("GET", f"/v1/events?after_revision={revision}&type={types}")
             for record in page["events"]:
                 data = record["event"]["data"]
                 level = data.get("to", data.get("feature_level", 0))
@@ -84,46 +83,14 @@ class Cluster:
                 return level
             revision = page["revision"]
 
-    def _start_member(self, member: int, programs: Path) -> None:
-        self._processes.start(f"member-{member}", programs / "bessemer-api", layout.member_config(self._home, member))
+    def _wait_for_cache(self) -> None:
+        self.wait_until(lambda: self.json("image", "list") is not None, "the members to reach the image cache")
 
-    def _start_conductor(self, name: str, programs: Path) -> None:
-        self._processes.start(name, programs / "bessemer-conductor", layout.conductor_config(self._home, name))
-        self._wait(f"{name} to come online", lambda: self._is_online(name))
-
-    def _start_cache(self, programs: Path) -> None:
-        self._processes.start(IMAGE_CACHE, programs / "bessemer-image-cache", layout.cache_config(self._home))
-        self._wait("the image cache", lambda: self.cli.json("image", "list") is not None)
-
-    def _wait_for_member(self, member: int) -> None:
+    def _wait_for_member(self, member: str) -> None:
         """Waits until the member responds, and the leader reports it as up and without lag."""
 
-        def is_healthy() -> bool:
-            peers = self.cli.json("cluster", "status", members=[member])["members"]
-            return any(int(peer["id"]) == member and peer.get("up") and int(peer.get("lag", 1)) == 0 for peer in peers)
+        def healthy() -> list[int]:
+            peers = self.json("cluster", "status", members=[member])["members"]
+            return [int(peer["id"]) for peer in peers if peer.get("up") and int(peer.get("lag", 1)) == 0]
 
-        self._wait(f"member {member} to catch up", is_healthy)
-
-    def _stop_conductor(self, name: str) -> None:
-        self._processes.stop(name)
-        self._wait(f"{name} to go offline", lambda: not self._is_online(name))
-
-    def _is_online(self, name: str) -> bool:
-        return any(each["id"] == name and each.get("online") for each in self.cli.json("conductor", "list"))
-
-    def _wait(self, what: str, condition: Callable[[], bool]) -> None:
-        """Like `wait_until`, but tolerates failing requests, and fails at once if a service exits."""
-        errors: list[Failure] = []
-
-        def poll() -> bool:
-            self._processes.check()
-            try:
-                return condition()
-            except Failure as error:
-                errors.append(error)
-                return False
-
-        try:
-            wait_until(what, poll)
-        except Failure as error:
-            raise Failure(f"{error}\nlast failed request: {errors[-1]}" if errors else str(error)) from None
+        self.wait_until(lambda: self.member_id(member) in healthy(), f"{member} to catch up")

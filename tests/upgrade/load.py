@@ -5,7 +5,7 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 
-from common import Failure
+from testbed.checks import Failure
 
 # The loops stop at these limits even if the main thread hangs.
 MAX_ITERATIONS = 10_000

@@ -5,12 +5,12 @@ import random
 import struct
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
-import layout
-from clients import Cli, rotated_members
-from common import Failure
+from cluster import RollingCluster
 from load import Client
+from testbed.checks import Failure
 
 SECTOR = 512
 IMAGE_BYTES = 2 << 20
@@ -24,15 +24,15 @@ class Image:
     content: bytes
 
 
-def prepare_image(name: str, home: Path, cli: Cli) -> Image:
+def prepare_image(name: str, cluster: RollingCluster) -> Image:
     """Adds a raw image to the image cache: an MBR with one Linux partition, filled with data derived from `name`."""
     content = bytearray(PARTITION_OFFSET) + random.Random(name).randbytes(IMAGE_BYTES - PARTITION_OFFSET)
     first_sector, sectors = PARTITION_OFFSET // SECTOR, (IMAGE_BYTES - PARTITION_OFFSET) // SECTOR
     content[446:462] = struct.pack("<B3xB3xII", 0x80, 0x83, first_sector, sectors)
     content[510:512] = b"\x55\xaa"
-    path = layout.images_dir(home) / f"{name}.raw"
+    path = cluster.images / f"{name}.raw"
     path.write_bytes(content)
-    cli.run("image", "prepare", path.as_uri(), "--checksum", hashlib.sha256(content).hexdigest(), "--name", name)
+    cluster.cli("image", "prepare", path.as_uri(), "--checksum", hashlib.sha256(content).hexdigest(), "--name", name)
     return Image(name, bytes(content))
 
 
@@ -42,28 +42,30 @@ class Deployer(Client):
     The images alternate, so data left on the disk by the previous deployment cannot pass the comparison.
     """
 
-    def __init__(self, name: str, mac_address: str, images: Sequence[Image], home: Path, cli: Cli) -> None:
+    def __init__(self, name: str, mac: str, images: Sequence[Image], cluster: RollingCluster, programs: Path) -> None:
         super().__init__(name)
         self._images = images
-        self._cli = cli
+        self._cluster = cluster
+        self._cli = partial(cluster.cli, programs=programs)
+        self._show = partial(cluster.json, "node", "show", name, programs=programs)
         self._deployed: Image | None = None
-        options = ["--driver=fake", f"--port={mac_address}", f"--driver-info=disk_bytes={DISK_BYTES}"]
-        cli.run("node", "create", "--name", name, *options)
-        cli.run("node", "manage", name, "--wait")
-        cli.run("node", "provide", name, "--wait")
-        self._disk = layout.machines_dir(home) / cli.json("node", "show", name)["metadata"]["id"] / "disk.img"
+        options = ["--driver=fake", f"--port={mac}", f"--driver-info=disk_bytes={DISK_BYTES}"]
+        self._cli("node", "create", "--name", name, *options)
+        self._cli("node", "manage", name, "--wait")
+        self._cli("node", "provide", name, "--wait")
+        self._disk = cluster.machine(self._show()["metadata"]["id"]) / "disk.img"
 
     def step(self, iteration: int) -> None:
-        members = rotated_members(iteration)
+        members = self._cluster.rotated_members(iteration)
         if self._deployed:
-            self._cli.run("node", "undeploy", self.name, "--wait", members=members)
+            self._cli("node", "undeploy", self.name, "--wait", members=members)
         self._deployed = self._images[iteration % len(self._images)]
-        self._cli.run("node", "deploy", self.name, "--image", self._deployed.name, "--wait", members=members)
+        self._cli("node", "deploy", self.name, "--image", self._deployed.name, "--wait", members=members)
         self.verify()
 
     def verify(self) -> None:
         """Fails unless the node is active and its disk starts with the image that was deployed last."""
-        state = self._cli.json("node", "show", self.name)["status"]["provision_state"]
+        state = self._show()["status"]["provision_state"]
         if state != "active" or not self._deployed:
             raise Failure(f"{self.name} is {state}, expected active")
         with self._disk.open("rb") as disk:

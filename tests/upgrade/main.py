@@ -1,22 +1,21 @@
 """Tests a rolling upgrade under load from an older commit to the working tree.
 
-Runs three members, two conductors and an image cache on loopback, on ports between 27950 and 27999. The programs of
-the older commit are cached in target/upgrade. After a failure, the logs and data directories are kept.
+Runs three members, two conductors and an image cache on loopback. The programs of the older commit
+are cached in target/upgrade. After a failure, the logs and data directories are kept.
 """
 
 import argparse
 import shutil
-import signal
 import sys
 import tempfile
 import time
 from pathlib import Path
 
 import build
-import layout
-from common import Failure
-from processes import Processes
+from cluster import RollingCluster
 from scenario import Scenario
+from testbed.checks import Failure
+from testbed.processes import kill_descendants
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -41,15 +40,12 @@ def parse_arguments() -> argparse.Namespace:
 def run_upgrade(old: Path, new: Path, expected_level: int | None) -> None:
     for programs in (old, new):
         build.require_programs(programs)
-    layout.require_free_ports()
     started = time.monotonic()
     home = Path(tempfile.mkdtemp(prefix="bessemer-upgrade-"))
-    processes = Processes(home)
     try:
-        try:
-            Scenario(home, processes, old, new).run(expected_level)
-        finally:
-            leaked = processes.kill_remaining()
+        with RollingCluster(old, new, home) as cluster:
+            Scenario(cluster).run(expected_level)
+            leaked = kill_descendants()
         if leaked:
             raise Failure("\n".join(["processes were still running after the cluster stopped:", *leaked]))
     except BaseException:
@@ -62,9 +58,6 @@ def run_upgrade(old: Path, new: Path, expected_level: int | None) -> None:
 
 def main() -> int:
     arguments = parse_arguments()
-    # Raise KeyboardInterrupt for these signals too, so that the cluster is cleaned up.
-    for number in (signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, signal.default_int_handler)
     try:
         level = arguments.feature_level
         if level is None and not arguments.new_bin:

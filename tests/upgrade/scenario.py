@@ -1,16 +1,13 @@
 """The rolling upgrade, in the order of docs/cluster-operations.md: members, conductors, image cache, agent."""
 
 import time
-from pathlib import Path
 
 import checks
-from clients import Cli
-from cluster import Cluster
-from common import Failure, wait_until
-from layout import CONDUCTOR_PORTS
+from cluster import RollingCluster
 from load import Load
 from machines import Deployer, prepare_image
-from processes import Processes
+from testbed.checks import Failure, check, wait_until
+from testbed.cluster import CACHE
 from writers import CliWriter, RestWriter
 
 MIN_STAGE_SECONDS = 2
@@ -21,19 +18,20 @@ MIN_STAGE_OPERATIONS = 2
 class Scenario:
     """Starts a cluster of the `old` build and upgrades it to the `new` build."""
 
-    def __init__(self, home: Path, processes: Processes, old: Path, new: Path) -> None:
+    def __init__(self, cluster: RollingCluster) -> None:
         self._started = time.monotonic()
-        self._processes = processes
-        self._new = new
-        self._old_cli, self._new_cli = Cli(old, home), Cli(new, home)
-        self._cluster = Cluster(home, processes, self._old_cli)
-        self._cluster.start(old)
+        self._cluster = cluster
+        cluster.start_old()
 
-        images = [prepare_image(name, home, self._old_cli) for name in ("image-a", "image-b")]
-        self._writers = [CliWriter("old-cli", self._old_cli), CliWriter("new-cli", self._new_cli), RestWriter("rest")]
+        images = [prepare_image(name, cluster) for name in ("image-a", "image-b")]
+        self._writers = [
+            CliWriter("old-cli", cluster, cluster.old),
+            CliWriter("new-cli", cluster, cluster.new),
+            RestWriter("rest", cluster),
+        ]
         self._deployers = [
-            Deployer("old-cli-machine", "52:54:00:00:00:01", images, home, self._old_cli),
-            Deployer("new-cli-machine", "52:54:00:00:00:02", images, home, self._new_cli),
+            Deployer("old-cli-machine", "52:54:00:00:00:01", images, cluster, cluster.old),
+            Deployer("new-cli-machine", "52:54:00:00:00:02", images, cluster, cluster.new),
         ]
         self._load = Load([*self._writers, *self._deployers])
 
@@ -41,52 +39,50 @@ class Scenario:
         """Upgrades under load, verifies the result and stops the cluster."""
         try:
             self._load.start()
-            self._cluster.transfer_leader(3)
+            self._cluster.transfer_leader("api-3")
             self._stage("all old")
             old_level = self._cluster.feature_level()
-            old_tip = checks.chain_tip(self._old_cli)
+            old_tip = checks.chain_tip(self._cluster, self._cluster.old)
             self._upgrade_members(old_level)
             self._upgrade_other_programs()
             # The leader raises the feature level by itself once every member and conductor supports it.
             if expected_level is not None:
-                wait_until(
-                    f"feature level {expected_level}", lambda: self._cluster.feature_level() == expected_level, 20
-                )
+                wait_until(lambda: self._cluster.feature_level() == expected_level, f"level {expected_level}", 20)
         finally:
             self._load.cancel()
         self._load.finish()
         self._check()
         self._verify(old_level, old_tip)
-        self._cluster.stop_members_and_cache()
+        self._cluster.stop(CACHE, *self._cluster.members)
 
     def _upgrade_members(self, old_level: int) -> None:
         cluster = self._cluster
         # The new build then has to load a snapshot of the old build on this member, and only a log on the others.
-        self._old_cli.run("cluster", "snapshot", members=[1])
-        cluster.upgrade_member(1, self._new)
-        self._stage("member 1 new, old leader", leader=3)
-        self._stage("member 1 new, new leader", leader=1)
-        cluster.upgrade_member(2, self._new)
-        self._stage("members 1 and 2 new, new leader", leader=2)
-        self._stage("members 1 and 2 new, old leader", leader=3)
+        cluster.cli("cluster", "snapshot", members=["api-1"])
+        cluster.upgrade_member("api-1")
+        self._stage("member 1 new, old leader", leader="api-3")
+        self._stage("member 1 new, new leader", leader="api-1")
+        cluster.upgrade_member("api-2")
+        self._stage("members 1 and 2 new, new leader", leader="api-2")
+        self._stage("members 1 and 2 new, old leader", leader="api-3")
         if (level := cluster.feature_level()) != old_level:
             raise Failure(f"the feature level changed from {old_level} to {level} while member 3 was still old")
 
-        cluster.upgrade_member(3, self._new)
+        cluster.upgrade_member("api-3")
         self._stage("all members new")
         if (level := cluster.feature_level()) != old_level:
             raise Failure(f"the feature level changed from {old_level} to {level} while the conductors were still old")
 
     def _upgrade_other_programs(self) -> None:
-        for name in CONDUCTOR_PORTS:
-            self._cluster.upgrade_conductor(name, self._new)
+        for name in self._cluster.conductors:
+            self._cluster.upgrade_conductor(name)
             self._stage(f"{name} new")
-        self._cluster.upgrade_cache(self._new)
+        self._cluster.upgrade_cache()
         self._stage("image cache new")
-        self._cluster.install_agent(self._new)
+        self._cluster.upgrade_agent()
         self._stage("agent new")
 
-    def _stage(self, name: str, leader: int | None = None) -> None:
+    def _stage(self, name: str, leader: str | None = None) -> None:
         """Keeps the current mix of versions until every client has made progress in it."""
         print(f"{time.monotonic() - self._started:5.0f} s  {name}", flush=True)
         if leader:
@@ -98,21 +94,21 @@ class Scenario:
             self._check()
             return time.monotonic() >= earliest_end and all(client.completed >= goal for client, goal in goals.items())
 
-        # Longer than a client's own timeout, whose error names the operation that hangs.
-        wait_until(f"every client to make progress in stage '{name}'", is_done, 120)
+        wait_until(is_done, f"every client to make progress in stage '{name}'")
 
     def _check(self) -> None:
-        self._processes.check()
-        if errors := self._load.errors():
-            raise Failure("\n".join(errors))
+        self._cluster.check_servers()
+        errors = self._load.errors()
+        check(not errors, "\n".join(errors))
 
     def _verify(self, old_level: int, old_tip: str) -> None:
         for deployer in self._deployers:
             deployer.verify()
         # Conductors write events too, so the tip is stable only once they have stopped.
-        self._cluster.stop_conductors()
-        checks.verify_writes(self._writers)
-        tip = checks.verify_history([self._old_cli, self._new_cli], old_tip)
+        for name in self._cluster.conductors:
+            self._cluster.stop_conductor(name)
+        checks.verify_writes(self._cluster, self._writers)
+        tip = checks.verify_history(self._cluster, old_tip)
 
         writes = ", ".join(f"{writer.completed} {writer.name}" for writer in self._writers)
         slowest = max(writer.slowest_seconds for writer in self._writers)

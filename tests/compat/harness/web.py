@@ -1,35 +1,22 @@
 """A minimal HTTP client and file server, on loopback only."""
 
 import contextlib
-import http.client
 import http.server
-import json
 import threading
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from typing import Any
 
-HOST = "127.0.0.1"
+from . import processes  # noqa: F401 (extends the module search path)
 
-# The latest microversion of the first release. A client written against that release keeps sending it.
-REST_VERSION = "1.115"
+# isort: split
+from testbed import web
 
-
-@dataclass(frozen=True)
-class Response:
-    status: int
-    body: bytes
-
-    def json(self) -> Any:
-        return json.loads(self.body)
+HOST = web.LOOPBACK
+REST_VERSION = web.REST_VERSION
 
 
-def request(port: int, method: str, path: str, body: object = None) -> Response:
-    headers = {"X-OpenStack-Ironic-API-Version": REST_VERSION, "Content-Type": "application/json"}
-    with contextlib.closing(http.client.HTTPConnection(HOST, port, timeout=60)) as connection:
-        connection.request(method, path, None if body is None else json.dumps(body).encode(), headers)
-        response = connection.getresponse()
-        return Response(response.status, response.read())
+def request(port: int, method: str, path: str, body: object = None) -> web.Response:
+    return web.request(method, f"http://{HOST}:{port}{path}", body)
 
 
 @contextlib.contextmanager

@@ -28,7 +28,7 @@
       <rom enabled='no'/>
     </interface>
     <serial type='file'>
-      <source path='$logs/console.log' append='on'/>
+      <source path='$directory/console.log' append='on'/>
       <target type='isa-serial' port='0'/>
     </serial>
     <rng model='virtio'><backend model='random'>/dev/urandom</backend></rng>

@@ -1,0 +1,213 @@
+"""A cluster of real processes, with simulated machines.
+
+    with Cluster(members=3) as cluster:
+        cluster.start_all(conductor={"power_sync": {"interval_seconds": 0}})
+        cluster.cli("node", "create", "--name=one", "--driver=fake")
+        assert cluster.rest("GET", "/v1/nodes/one")["name"] == "one"
+"""
+
+import json
+import os
+import ssl
+import subprocess
+import time
+import uuid
+from collections.abc import Mapping, Sequence
+from http.client import IncompleteRead
+from pathlib import Path
+from typing import Any
+
+from . import web
+from .checks import TIMEOUT, check
+from .processes import Processes, adopt_orphans, kill_descendants, output
+from .toml import toml_document
+
+REPOSITORY = Path(__file__).resolve().parents[2]
+TARGET = REPOSITORY / os.environ.get("CARGO_TARGET_DIR", "target")
+BIN = Path(os.environ.get("BESSEMER_BIN") or TARGET / "debug").resolve()
+CACHE = "image-cache"
+REST_RETRY_SECONDS = 30
+
+Settings = Mapping[str, object]
+DEFAULTS: Settings = {}
+
+
+class Cluster(Processes):
+    """The services `api`, `conductor` and `image-cache`; or `api-1`, `api-2`, ... for several.
+
+    Closing it kills every descendant of this process, so only one may be open at a time.
+    """
+
+    def __init__(
+        self,
+        programs: Path = BIN,
+        directory: Path | None = None,
+        *,
+        members: int = 1,
+        conductors: int = 1,
+        host: str = web.LOOPBACK,
+        ports: Mapping[str, int] = {},
+        tls: bool = False,
+    ) -> None:
+        check((programs / "bessemer").is_file(), f"{programs}/bessemer not found: build it or set BESSEMER_BIN")
+        super().__init__(directory)
+        # The agents of simulated machines outlive their conductor by design.
+        adopt_orphans()
+        self.callback(kill_descendants)
+        self.programs, self.host = programs, host
+        self.members, self.conductors = _names("api", members), _names("conductor", conductors)
+        self.cli_seconds = TIMEOUT
+        self.client_env: dict[str, str] = {}
+        self._ports = dict(ports)
+        self._configs: dict[str, Settings] = {}
+        self._tls = self._create_pki() if tls else None
+        self.client_env["BESSEMER_API"] = ",".join(map(self.url, self.members))
+        self.rest_url = self.url(f"{self.members[0]}/http")
+
+    def port(self, listener: str) -> int:
+        """`listener` is SERVICE for gRPC, or SERVICE/http. Reserves a port on first use."""
+        if listener not in self._ports:
+            self._ports[listener] = web.reserve_port(self, self.host)
+        return self._ports[listener]
+
+    def address(self, listener: str) -> str:
+        return f"{f'[{self.host}]' if ':' in self.host else self.host}:{self.port(listener)}"
+
+    def url(self, listener: str) -> str:
+        return f"{'https' if self._tls else 'http'}://{self.address(listener)}"
+
+    def machine(self, node_id: str) -> Path:
+        """Returns the directory of a node's simulated machine."""
+        return self.dir / "machines" / node_id
+
+    def config(self, service: str) -> dict[str, object]:
+        """Returns the configuration that a test's settings are merged into, by top-level key."""
+        listen, http, data = self.address(service), self.address(f"{service}/http"), str(self.dir / service)
+        if service == CACHE:
+            return {"data_dir": data, "grpc_listen": listen, "http_listen": http}
+        shared: dict[str, object] = {"listen": listen, "image_caches": [self.url(CACHE)]}
+        if service in self.conductors:
+            fake = {"machines_dir": str(self.dir / "machines"), "agent_program": str(self.programs / "bessemer-agent")}
+            return shared | {"id": service, "api_urls": list(map(self.url, self.members)), "fake": fake}
+        peers = [{"id": self.member_id(member), "address": self.address(member)} for member in self.members]
+        return shared | {"member_id": self.member_id(service), "members": peers, "data_dir": data, "rest_listen": http}
+
+    def member_id(self, member: str) -> int:
+        return self.members.index(member) + 1
+
+    def start(self, service: str, env: Mapping[str, str] = {}, **settings: object) -> None:
+        """Starts one service and waits until it is ready."""
+        self._configure(service, settings)
+        self._launch(service, self.programs, env)
+        self._wait_for(service)
+
+    def start_all(self, api: Settings = DEFAULTS, cache: Settings = DEFAULTS, conductor: Settings = DEFAULTS) -> None:
+        for services, settings in (self.members, api), ([CACHE], cache), (self.conductors, conductor):
+            for service in services:
+                self._configure(service, settings)
+                self._launch(service, self.programs)
+            for service in services:
+                self._wait_for(service)
+
+    def start_again(self, service: str, programs: Path) -> None:
+        """Starts a stopped service from `programs`, with the configuration that it had."""
+        self._launch(service, programs)
+        self._wait_for(service)
+
+    def start_dev(self) -> None:
+        """Starts `bessemer dev` in place of the separate services."""
+        options = [f"--listen={self.address('api')}", f"--rest={self.address('api/http')}"]
+        options += [f"--dashboard={self.address('dashboard')}", f"--data={self.dir}/dev"]
+        self.serve("dev", [self.programs / "bessemer", "dev", *options])
+        self.wait_until(lambda: "is up" in self.log("dev"), "bessemer dev to start")
+
+    def is_online(self, conductor: str) -> bool:
+        online = [each["id"] for each in self.json("conductor", "list") if each.get("online")]
+        return self._configs[conductor]["id"] in online
+
+    def run(self, program: str | Path, *words: object, env: Mapping[str, str] = {}) -> subprocess.CompletedProcess[str]:
+        return subprocess.run(
+            [self.programs / program, *map(str, words)],
+            cwd=self.dir,
+            env={**self.env, **env},
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            encoding="utf-8",
+            timeout=self.cli_seconds,
+        )
+
+    def cli(self, *words: object, status: int = 0, members: Sequence[str] = (), programs: Path | None = None) -> str:
+        """Runs `bessemer` once, checks its exit status and returns its output."""
+        env = self.client_env | ({"BESSEMER_API": ",".join(map(self.url, members))} if members else {})
+        return output(self.run((programs or self.programs) / "bessemer", *words, env=env), status)
+
+    def json(self, *words: object, members: Sequence[str] = (), programs: Path | None = None) -> Any:
+        return json.loads(self.cli(*words, "-o", "json", members=members, programs=programs))
+
+    def state(self, node: str) -> str:
+        return str(self.json("node", "show", node)["status"]["provision_state"])
+
+    def rest(self, method: str, path: str, body: object = None, members: Sequence[str] = ()) -> Any:
+        """Sends a REST request that must succeed.
+
+        After a connection error or a 503, retries on the next member with the same request id.
+        """
+        headers = {"X-Request-Id": str(uuid.uuid4())}
+        deadline = time.monotonic() + REST_RETRY_SECONDS
+        while True:
+            for member in members or self.members:
+                try:
+                    response = web.request(method, self.url(f"{member}/http") + path, body, headers, self._tls)
+                except (ConnectionError, TimeoutError, IncompleteRead) as error:
+                    problem = f"{method} {path} on {member}: {error!r}"
+                    continue
+                if response.status < 300:
+                    return response.json() if response.body else None
+                problem = f"{method} {path} on {member}: status {response.status}: {response.body[:600]!r}"
+                check(response.status == 503, problem)
+            check(time.monotonic() < deadline, problem)
+            time.sleep(0.1)
+
+    def _configure(self, service: str, settings: Settings) -> None:
+        config = self.config(service)
+        if self._tls:
+            identity = ("member", self.member_id(service)) if service in self.members else (_kind(service), service)
+            config["tls"] = self._certificate(*identity, "--host", self.host)
+        self._configs[service] = {**config, **settings}
+
+    def _launch(self, service: str, programs: Path, env: Mapping[str, str] = {}) -> None:
+        check(not web.is_listening(self.port(service), self.host), f"{self.address(service)} is in use")
+        config = self.write(f"{service}.toml", toml_document(self._configs[service]))
+        # Raft requests time out after 75 ms, so members that wait for a processor lose their
+        # quorum. Without the privilege, `nice` warns and runs the member at normal priority.
+        priority = ["nice", "-n", "-15"] if service in self.members and len(self.members) > 1 else []
+        self.serve(service, [*priority, programs / f"bessemer-{_kind(service)}", "--config", config], env)
+
+    def _wait_for(self, service: str) -> None:
+        # A member need not have a leader yet, because clients retry.
+        port = self.port(service if service in self.conductors else f"{service}/http")
+        self.wait_until(lambda: web.is_listening(port, self.host), f"{service} to listen")
+        if service in self.conductors:
+            self.wait_until(lambda: self.is_online(service), f"{service} to come online")
+
+    def _create_pki(self) -> ssl.SSLContext:
+        self.cli("pki", "init", "--dir=pki")
+        files = self._certificate("admin", "test")
+        self.client_env |= {f"BESSEMER_{key.upper()}": path for key, path in files.items()}
+        context = ssl.create_default_context(cafile=files["ca_file"])
+        context.load_cert_chain(files["certificate_file"], files["key_file"])
+        return context
+
+    def _certificate(self, role: str, name: object, *options: str) -> dict[str, str]:
+        stem = f"{self.dir}/pki/{role}-{name}"
+        if not Path(f"{stem}.pem").exists():
+            self.cli("pki", "issue", role, name, "--dir=pki", *options)
+        return {"certificate_file": f"{stem}.pem", "key_file": f"{stem}-key.pem", "ca_file": f"{self.dir}/pki/ca.pem"}
+
+
+def _names(kind: str, count: int) -> list[str]:
+    return [kind] if count == 1 else [f"{kind}-{number + 1}" for number in range(count)]
+
+
+def _kind(service: str) -> str:
+    return service.rstrip("-0123456789")

@@ -1,0 +1,1 @@
+"""Virtual machines with Redfish BMCs, on networks of their own. Needs root."""
