@@ -1,4 +1,4 @@
-"""The rolling upgrade, in the order of docs/cluster-operations.md: members, conductors, image cache, agent."""
+"""The rolling upgrade in its documented order: members, image cache, conductors, agent."""
 
 import time
 
@@ -6,7 +6,7 @@ import checks
 from cluster import RollingCluster
 from load import Load
 from machines import Deployer, prepare_image
-from testbed.checks import Failure, check, wait_until
+from testbed.checks import check, wait_until
 from testbed.cluster import CACHE
 from writers import CliWriter, RestWriter
 
@@ -44,10 +44,10 @@ class Scenario:
             old_level = self._cluster.feature_level()
             old_tip = checks.chain_tip(self._cluster, self._cluster.old)
             self._upgrade_members(old_level)
-            self._upgrade_other_programs()
+            self._upgrade_other_programs(old_level)
             # The leader raises the feature level by itself once every member and conductor supports it.
             if expected_level is not None:
-                wait_until(lambda: self._cluster.feature_level() == expected_level, f"level {expected_level}", 20)
+                wait_until(lambda: self._cluster.feature_level() == expected_level, f"level {expected_level}")
         finally:
             self._load.cancel()
         self._load.finish()
@@ -65,22 +65,25 @@ class Scenario:
         cluster.upgrade_member("api-2")
         self._stage("members 1 and 2 new, new leader", leader="api-2")
         self._stage("members 1 and 2 new, old leader", leader="api-3")
-        if (level := cluster.feature_level()) != old_level:
-            raise Failure(f"the feature level changed from {old_level} to {level} while member 3 was still old")
+        self._check_level(old_level, "api-3")
 
         cluster.upgrade_member("api-3")
         self._stage("all members new")
-        if (level := cluster.feature_level()) != old_level:
-            raise Failure(f"the feature level changed from {old_level} to {level} while the conductors were still old")
 
-    def _upgrade_other_programs(self) -> None:
+    def _upgrade_other_programs(self, old_level: int) -> None:
+        # New conductors send requests that an old cache does not support.
+        self._cluster.upgrade_cache()
+        self._stage("image cache new")
+        self._check_level(old_level, "every conductor")
         for name in self._cluster.conductors:
             self._cluster.upgrade_conductor(name)
             self._stage(f"{name} new")
-        self._cluster.upgrade_cache()
-        self._stage("image cache new")
         self._cluster.upgrade_agent()
         self._stage("agent new")
+
+    def _check_level(self, old_level: int, still_old: str) -> None:
+        level = self._cluster.feature_level()
+        check(level == old_level, f"the feature level went from {old_level} to {level} while {still_old} was old")
 
     def _stage(self, name: str, leader: str | None = None) -> None:
         """Keeps the current mix of versions until every client has made progress in it."""
