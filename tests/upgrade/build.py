@@ -1,5 +1,6 @@
 """Builds the programs of an older commit and of the working tree."""
 
+import fcntl
 import json
 import os
 import re
@@ -8,30 +9,44 @@ import subprocess
 from pathlib import Path
 
 from testbed.checks import Failure
+from testbed.cluster import REPOSITORY, TARGET
+from testbed.processes import run
 
-ROOT = Path(__file__).resolve().parents[2]
-BUILDS = ROOT / "target" / "upgrade"
+BUILDS = TARGET / "upgrade"
 PROGRAMS = ("bessemer", "bessemer-agent", "bessemer-api", "bessemer-conductor", "bessemer-image-cache")
 
-# Older commits optimise the dev profile, which makes a cold build several times slower. The per-package settings
-# have no environment variables.
+# The first release optimises everything in the dev profile. Later ones optimise a few packages, and
+# keep these settings so that their dependencies match those of the working tree.
 UNOPTIMISED_ENV = {"CARGO_PROFILE_DEV_OPT_LEVEL": "0", "CARGO_PROFILE_DEV_DEBUG": "false", "CARGO_INCREMENTAL": "0"}
 UNOPTIMISED_CONFIG = ('profile.dev.package."*".opt-level=0', "profile.dev.package.bessemer-image.opt-level=0")
 
 
-def build_commit(revision: str) -> Path:
-    """Returns the directory with the programs of `revision`, building them unless an earlier run did."""
-    commit = _git("rev-parse", "--verify", "--end-of-options", f"{revision}^{{commit}}").decode().strip()
+def resolve_commit(revision: str) -> str:
+    try:
+        return run("git", "-C", REPOSITORY, "rev-parse", "--verify", "--end-of-options", f"{revision}^0").strip()
+    except Failure as failure:
+        remedy = "use a git clone with its history (`git fetch --unshallow`), or pass --old-bin"
+        raise Failure(f"commit {revision} is not in {REPOSITORY}; {remedy}\n{failure}") from None
+
+
+def build_commit(commit: str) -> Path:
+    """Returns the directory with a commit's programs, building them unless an earlier run did."""
     directory = BUILDS / commit
     source, target, programs = directory / "source", directory / "target", directory / "bin"
     if programs.is_dir():
         return programs
 
-    print(f"building {revision} in {directory}", flush=True)
+    print(f"building the older commit in {directory}", flush=True)
     source.mkdir(parents=True, exist_ok=True)
     # The archive has the commit's timestamps, so an interrupted build resumes where it stopped.
-    subprocess.run(["tar", "-x", "-C", source], input=_git("archive", commit), check=True)
-    options = [f"--target-dir={target}", *(f"--config={setting}" for setting in UNOPTIMISED_CONFIG)]
+    run("git", "-C", REPOSITORY, "archive", "--output", directory / "source.tar", commit)
+    run("tar", "-xf", directory / "source.tar", "-C", source)
+    if not target.exists() and (TARGET / "debug/deps").is_dir():
+        _copy_dependencies(TARGET / "debug", target)
+    # --workspace selects the same features of the dependencies as the working tree's tests.
+    options = [f"--target-dir={target}", "--workspace", *(f"--bin={name}" for name in PROGRAMS)]
+    if '[profile.dev.package."*"]' in (source / "Cargo.toml").read_text():
+        options += [f"--config={setting}" for setting in UNOPTIMISED_CONFIG]
     _cargo_build(source, options, UNOPTIMISED_ENV, programs)
     shutil.rmtree(target)
     return programs
@@ -41,13 +56,13 @@ def build_working_tree() -> Path:
     """Builds the working tree in its usual target directory and returns the directory with its programs."""
     print("building the working tree", flush=True)
     programs = BUILDS / "working-tree"
-    _cargo_build(ROOT, [], {}, programs)
+    _cargo_build(REPOSITORY, [], {}, programs)
     return programs
 
 
 def working_tree_feature_level() -> int:
-    """Returns the highest feature level that the working tree supports. No public API reports it."""
-    path = ROOT / "crates/domain/src/feature.rs"
+    """Returns the highest feature level that the working tree supports."""
+    path = REPOSITORY / "crates/domain/src/feature.rs"
     match = re.search(r"const SUPPORTED: Self = Self\((\d+)\)", path.read_text())
     if not match:
         raise Failure(f"cannot find FeatureLevel::SUPPORTED in {path}; pass --feature-level")
@@ -80,8 +95,20 @@ def _cargo_build(source: Path, options: list[str], env: dict[str, str], destinat
     staging.rename(destination)
 
 
-def _git(*arguments: str) -> bytes:
-    result = subprocess.run(["git", *arguments], cwd=ROOT, capture_output=True)
-    if result.returncode != 0:
-        raise Failure(f"git {' '.join(arguments)}: {result.stderr.decode().strip()}")
-    return result.stdout
+def _copy_dependencies(debug: Path, target: Path) -> None:
+    """Creates `target` with the third-party crates in `debug`. Cargo rebuilds those that differ.
+
+    The workspace's own crates are left out. Cargo judges them by modification time, so it could
+    take the working tree's for the older commit's.
+    """
+    staging = target.with_suffix(".partial")
+    shutil.rmtree(staging, ignore_errors=True)
+    with open(debug / ".cargo-lock", "a") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        for name, pattern in (".fingerprint", "*"), ("build", "*"), ("deps", "lib*"):
+            destination = staging / "debug" / name
+            destination.mkdir(parents=True)
+            for path in (debug / name).glob(pattern):
+                if not path.name.startswith(("bessemer", "libbessemer")):
+                    run("cp", "--archive", "--reflink=auto", path, destination)
+    staging.rename(target)

@@ -1,10 +1,12 @@
 """Tests a rolling upgrade under load from an older commit to the working tree.
 
 Runs three members, two conductors and an image cache on loopback. The programs of the older commit
-are cached in target/upgrade. After a failure, the logs and data directories are kept.
+are cached in target/upgrade. After a failure, the logs and data directories are kept. If
+BESSEMER_BIN is set, it holds the programs of the working tree, which is then not built.
 """
 
 import argparse
+import os
 import shutil
 import sys
 import tempfile
@@ -13,14 +15,16 @@ from pathlib import Path
 
 import build
 from cluster import RollingCluster
+from compat.harness.releases import RELEASES
 from scenario import Scenario
 from testbed.checks import Failure
+from testbed.cluster import BIN
 from testbed.processes import kill_descendants
 
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="scripts/upgrade-test", description=__doc__)
-    parser.add_argument("commit", nargs="?", metavar="COMMIT", help="the commit to upgrade from")
+    parser.add_argument("commit", nargs="?", default=RELEASES[-1], metavar="COMMIT", help="default: the newest release")
     parser.add_argument("--old-bin", type=Path, metavar="DIR", help="use these programs instead of building COMMIT")
     parser.add_argument(
         "--new-bin", type=Path, metavar="DIR", help="use these programs instead of building the working tree"
@@ -31,10 +35,7 @@ def parse_arguments() -> argparse.Namespace:
         metavar="N",
         help="the level that the cluster must reach (default: the working tree's; not checked with --new-bin)",
     )
-    arguments = parser.parse_args()
-    if not arguments.commit and not arguments.old_bin:
-        parser.error("COMMIT or --old-bin is required")
-    return arguments
+    return parser.parse_args()
 
 
 def run_upgrade(old: Path, new: Path, expected_level: int | None) -> None:
@@ -62,8 +63,10 @@ def main() -> int:
         level = arguments.feature_level
         if level is None and not arguments.new_bin:
             level = build.working_tree_feature_level()
-        old = arguments.old_bin or build.build_commit(arguments.commit)
-        new = arguments.new_bin or build.build_working_tree()
+        commit = "" if arguments.old_bin else build.resolve_commit(arguments.commit)
+        # The working tree comes first, so that the older commit can reuse its dependencies.
+        new = arguments.new_bin or (BIN if os.environ.get("BESSEMER_BIN") else build.build_working_tree())
+        old = arguments.old_bin or build.build_commit(commit)
         run_upgrade(old.resolve(), new.resolve(), level)
     except Failure as failure:
         print(f"FAILED: {failure}", file=sys.stderr)
