@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Freezes the stored formats and public interfaces of a release in tests/compat/frozen/RELEASE.
 
-Refuses to overwrite any file. A part that is added to a finished release gets its own checksum file.
+Refuses to overwrite any file. A part added to a finished release gets its own checksum file.
 Needs tar, zstd, protoc and libfaketime. See docs/compatibility.md.
 """
 

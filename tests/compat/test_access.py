@@ -25,8 +25,13 @@ class Access(ReleaseCase):
         self.cluster.unpack(self.frozen / "data.tar.zst")
         self.cluster.env |= clock.soon_after(self.cluster.dir / "ca.pem")
 
+    def start(self, **settings):
+        self.cluster.start("api", **settings)
+        # libfaketime leaves files in /dev/shm if its process is killed.
+        self.addCleanup(self.cluster.stop, "api")
+
     def start_with_tls(self):
-        self.cluster.start("api", tls=TLS, token_file="tokens", image_caches=[])
+        self.start(tls=TLS, token_file="tokens", image_caches=[])
 
     def use_token(self, name):
         self.cluster.client_env = TARGET | {"BESSEMER_TOKEN_FILE": f"{name}.token"}
@@ -75,7 +80,7 @@ class Access(ReleaseCase):
         self.cluster.cli("cluster", "snapshot", status=REFUSED)
 
     def test_context_supplies_actor(self):
-        self.cluster.start("api")
+        self.start()
         self.cluster.client_env = CONTEXTS | {"BESSEMER_CONTEXT": "plain"}
         self.assert_acts_as("clara")
 

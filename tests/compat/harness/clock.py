@@ -9,7 +9,13 @@ def shifted(offset: str) -> dict[str, str]:
     library = next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None)
     if library is None:
         raise FileNotFoundError("libfaketimeMT.so.1 not found: install the package libfaketime")
-    return {"LD_PRELOAD": str(library), "FAKETIME": offset, "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
+    return {
+        "LD_PRELOAD": str(library),
+        "FAKETIME": offset,
+        "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+        # With this workaround for glibc enabled, an idle service spins and requests time out.
+        "FAKETIME_FORCE_MONOTONIC_FIX": "0",
+    }
 
 
 def soon_after(file: Path) -> dict[str, str]:

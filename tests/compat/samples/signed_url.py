@@ -31,6 +31,6 @@ def generate(cluster: Cluster, output: Path) -> None:
     match = re.match(r"/v1/permits/\w+\.(\d+)\.\w+/images/\w+", requested[0])
     if not match or int(match[1]) < time.time() + 50 * 365 * 86400:
         raise RuntimeError(f"{requested[0]} is not a signed URL that lasts")
-    cluster.stop("image-cache")
+    cluster.stop("conductor", "image-cache")
     write_json(cluster.dir / "signed-url.json", {"path": match[0], "image_sha256": IMAGE_SHA256})
     cluster.pack(output / "signed-url.tar.zst", "cache", key, "signed-url.json")
