@@ -30,9 +30,17 @@ PLANTED = {
 
 
 class CommandLines(ReleaseCase):
+    # Results by command line. Most probes are the same for every release.
+    probes = {}
+
     def setUp(self):
-        self.run_program = self.enterContext(Cluster()).run
+        self.cluster = self.enterContext(Cluster())
         self.listing = read_json(self.frozen / "cli.json")
+
+    def run_program(self, *words):
+        if words not in self.probes:
+            self.probes[words] = self.cluster.run(*words)
+        return self.probes[words]
 
     def subset(self, command):
         return copy.deepcopy({name: self.listing[name] for name in ("bessemer", command)})
