@@ -11,9 +11,6 @@ use uuid::Uuid;
 
 use crate::input::{self, yaml};
 
-/// Longest duration: ten years.
-const DURATION_DAYS_MAX: u64 = 3650;
-
 /// `KEY=VALUE`. The value is JSON when it reads as such, as in Ironic's client, and text otherwise or
 /// where the key is a name or secret. `KEY=@FILE` takes the text of
 /// a file, without the white space at its end: others on the machine see arguments, which are no place for a password.
@@ -129,7 +126,8 @@ fn given_or_in_file(text: &str, first: char) -> Result<String, String> {
     input::value(text).map_err(|error| format!("cannot be read: {error}"))
 }
 
-/// `90`, `90s`, `10m`, `2h` or `30d`.
+/// `90`, `90s`, `10m`, `2h` or `30d`. There is no upper limit, so callers must use checked
+/// arithmetic when they add it to a time.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (number, unit) = text.split_at(digits);
@@ -142,12 +140,7 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     };
     let number: u64 =
         number.parse().map_err(|_| "is not of the form 90, 90s, 10m, 2h or 30d".to_owned())?;
-    let seconds = number
-        .checked_mul(seconds_each)
-        .filter(|seconds| *seconds <= DURATION_DAYS_MAX * 24 * 3600);
-    seconds
-        .map(Duration::from_secs)
-        .ok_or_else(|| format!("is longer than the limit of {DURATION_DAYS_MAX}d"))
+    Ok(Duration::from_secs(number.saturating_mul(seconds_each)))
 }
 
 /// What every request that changes something takes.
@@ -237,6 +230,12 @@ mod tests {
         for wrong in ["", "s", "1w", "-1", "1.5s", "99999999999999999999"] {
             duration(wrong).unwrap_err();
         }
+    }
+
+    #[test]
+    fn long_durations_are_accepted() {
+        assert_eq!(duration("40000d"), Ok(Duration::from_secs(3_456_000_000)));
+        assert_eq!(duration("18446744073709551615d"), Ok(Duration::from_secs(u64::MAX)));
     }
 
     #[test]
