@@ -44,7 +44,33 @@ fn main() -> Result<()> {
         .bytes(".bessemer.v1.Event")
         .bytes(".bessemer.v1.BackupResponse")
         .compile_fds_with_config(descriptors, config)?;
+    for package in ["bessemer.v1.rs", "bessemer.raft.v1.rs"] {
+        let file = out.join(package);
+        fs::write(&file, with_default_methods(&fs::read_to_string(&file)?)?)?;
+    }
     Ok(())
+}
+
+/// Gives every method of a server trait a body that responds with `UNIMPLEMENTED`, so that a new
+/// RPC does not break existing implementations. tonic's `generate_default_stubs` would also remove
+/// the associated stream types, which those implementations define.
+fn with_default_methods(code: &str) -> Result<String> {
+    // Only trait methods are `async` without `pub`.
+    const METHOD: &str = "\n        async fn ";
+    let mut parts = code.split(METHOD);
+    let mut result = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let (signature, rest) = part.split_once(';').ok_or("a trait method has no end")?;
+        let (name, _) = signature.split_once('(').ok_or("a trait method has no parameters")?;
+        write!(
+            result,
+            r#"{METHOD}{signature} {{
+            drop(request);
+            Err(tonic::Status::unimplemented("{name} is not implemented"))
+        }}{rest}"#
+        )?;
+    }
+    Ok(result)
 }
 
 /// An option of `options.proto`, if it is set.

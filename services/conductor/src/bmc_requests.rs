@@ -33,6 +33,7 @@ impl BmcRequests {
 }
 
 #[tonic::async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl ConductorBmcService for BmcRequests {
     async fn get_health(
         &self,

@@ -239,6 +239,7 @@ async fn carry(
 }
 
 #[tonic::async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl ConductorConsoleService for Consoles {
     type OpenConsoleStream = ReceiverStream<Result<ConsoleResponse, Status>>;
 

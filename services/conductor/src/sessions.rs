@@ -290,6 +290,7 @@ impl Sessions {
 type SessionStream = Pin<Box<dyn Stream<Item = Result<ConductorMessage, Status>> + Send>>;
 
 #[tonic::async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl AgentSessionService for Sessions {
     type SessionStream = SessionStream;
 

@@ -157,6 +157,7 @@ impl PeerService {
 }
 
 #[tonic::async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl pb::raft_service_server::RaftService for PeerService {
     type StreamAppendStream = Replies<pb::AppendResponse>;
     type InstallSnapshotStream = Replies<pb::SnapshotReply>;

@@ -39,6 +39,7 @@ impl PythonAgents {
 }
 
 #[tonic::async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl PythonAgentRelayService for PythonAgents {
     async fn relay_heartbeat(
         &self,

@@ -15,6 +15,7 @@ use crate::registry::{self, PullSecret, Reference};
 pub(crate) struct Containers(pub(crate) Arc<Shared>);
 
 #[tonic::async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl ContainerService for Containers {
     async fn pin_container(
         &self,

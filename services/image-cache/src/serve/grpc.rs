@@ -36,6 +36,7 @@ type PrepareStream = Pin<Box<dyn Stream<Item = Result<v1::PrepareImageResponse, 
 type VerifyStream = Pin<Box<dyn Stream<Item = Result<v1::VerifyImageResponse, Status>> + Send>>;
 
 #[tonic::async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl ImageService for Images {
     type PrepareImageStream = PrepareStream;
     type VerifyImageStream = VerifyStream;
@@ -145,6 +146,7 @@ impl ImageService for Images {
 }
 
 #[tonic::async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl ImageReplicaService for Images {
     async fn find_prepared_image(
         &self,

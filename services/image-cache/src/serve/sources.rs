@@ -15,6 +15,7 @@ use crate::resolve;
 pub(crate) struct Sources(pub(crate) Arc<Shared>);
 
 #[tonic::async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl ImageSourceService for Sources {
     async fn describe_source(
         &self,

@@ -15,6 +15,7 @@ use crate::fetch::{UPLOADS, open_source};
 pub(crate) struct Uploads(pub(crate) Arc<Shared>);
 
 #[tonic::async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl ImageUploadService for Uploads {
     async fn find_local_image(
         &self,
