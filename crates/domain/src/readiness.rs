@@ -58,6 +58,7 @@ pub fn boots_own_iso(node: &Node, ramdisks: Ramdisks) -> bool {
 /// The first [`Problem`].
 pub fn check_agent(state: &State, node: &Node, ramdisks: Option<Ramdisks>) -> Result<(), Problem> {
     node.spec.fast_track()?;
+    node.spec.has_external_boot_server()?;
     if let Some(remedy) = ramdisks.and_then(|ramdisks| missing_ramdisk(node, ramdisks)) {
         let message = format!("there is no deploy ramdisk for this node: {remedy}");
         return Err(Problem { reason: "NO_DEPLOY_RAMDISK", message });
@@ -194,7 +195,7 @@ pub fn check_boot_files(
 fn boots_served_ramdisk(node: &Node, ramdisks: Ramdisks) -> bool {
     match node.spec.boot_interface() {
         BootInterface::RedfishVirtualMedia => boots_own_iso(node, ramdisks),
-        BootInterface::Ipxe => !has_text(node, "deploy_ramdisk"),
+        BootInterface::Ipxe => !has_text(node, "deploy_ramdisk") && !boots_externally(node),
         BootInterface::Fake | BootInterface::Http => false,
     }
 }
@@ -293,6 +294,10 @@ pub fn check_raid(node: &Node, creates: bool) -> Result<(), Problem> {
     checked.map_err(|reason| unsupported(format!("target_raid_config {reason}")))
 }
 
+fn boots_externally(node: &Node) -> bool {
+    node.spec.has_external_boot_server() == Ok(true)
+}
+
 fn names_iso(node: &Node) -> bool {
     ["deploy_iso", "redfish_deploy_iso"].iter().any(|key| has_text(node, key))
 }
@@ -314,9 +319,10 @@ fn missing_ramdisk(node: &Node, ramdisks: Ramdisks) -> Option<&'static str> {
         }
         BootInterface::Ipxe => {
             let names_own = has_text(node, "deploy_kernel") && has_text(node, "deploy_ramdisk");
-            (!ramdisks.network && !names_own).then_some(
+            (!ramdisks.network && !names_own && !boots_externally(node)).then_some(
                 "set `ramdisk_dir` in [http] of the conductor's configuration, or set driver_info.deploy_kernel and \
-                 driver_info.deploy_ramdisk",
+                 driver_info.deploy_ramdisk. If your own boot server supplies the agent, set \
+                 driver_info.external_boot_server=true",
             )
         }
     }

@@ -5,7 +5,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use super::choice;
+use super::boot::{parse_bool, text_of};
+use super::{NodeSpec, choice};
 use crate::Invalid;
 
 /// How a machine gets at what it boots instead of its disk. Names are Ironic's, and stored.
@@ -21,6 +22,24 @@ pub enum BootInterface {
     Ipxe,
     /// By DHCP to the URL of an EFI program, which the firmware fetches itself (UEFI 2.10, 24.7).
     Http,
+}
+
+impl NodeSpec {
+    /// Whether the site's own boot server, and not a conductor, supplies the agent.
+    pub(crate) fn has_external_boot_server(&self) -> Result<bool, Invalid> {
+        let Some(text) = self.driver_info.get("external_boot_server").and_then(text_of) else {
+            return Ok(false);
+        };
+        let invalid = |reason| Invalid::new("driver_info.external_boot_server", &text, reason);
+        match parse_bool(&text) {
+            None => Err(invalid("must be true or false")),
+            Some(true) if self.boot_interface().is_virtual_media() => Err(invalid(
+                "needs the boot interface `ipxe` or `http`; for virtual media, remove it and set \
+                 driver_info.deploy_iso",
+            )),
+            Some(is_external) => Ok(is_external),
+        }
+    }
 }
 
 impl BootInterface {

@@ -58,6 +58,38 @@ fn network_boot_needs_a_ramdisk_and_a_port_that_identifies() {
     assert_eq!(agent_problem(&world, NONE), None);
 }
 
+fn set_external_boot_server(world: &mut World, value: serde_json::Value) {
+    let key = "external_boot_server".to_owned();
+    world.update(FieldChange::DriverInfoKey(key, Some(value))).unwrap();
+}
+
+#[test]
+fn external_boot_server_replaces_the_ramdisk_of_the_conductor() {
+    let mut world = World::with_ipmi();
+    add_port(&mut world, 1, "3c:ec:ef:00:00:0a");
+    world.set_property("cpu_arch", json!("aarch64"));
+    for (value, expected) in [
+        (json!(true), None),
+        (json!("True"), None),
+        (json!(false), Some("NO_DEPLOY_RAMDISK")),
+        (json!("10.0.0.9"), Some("INVALID_NODE")),
+    ] {
+        set_external_boot_server(&mut world, value);
+        assert_eq!(agent_problem(&world, NONE), expected);
+        assert_eq!(agent_problem(&world, Ramdisks { lacks_arm64: true, ..ALL }), expected);
+    }
+}
+
+#[test]
+fn external_boot_server_is_refused_with_virtual_media() {
+    let mut world = World::new();
+    world.register_for("c1", 1, &["fake", "redfish"]);
+    world.update(FieldChange::Driver("redfish".to_owned())).unwrap();
+    set_external_boot_server(&mut world, json!(true));
+    let problem = check_agent(&world.state, world.node(), Some(ALL)).unwrap_err();
+    assert!(problem.message.contains("driver_info.external_boot_server"), "{problem:?}");
+}
+
 #[test]
 fn boot_token_replaces_a_port_once_the_cluster_records_tokens() {
     let mut world = World::new();
