@@ -1,5 +1,7 @@
-//! Deployments are named after the command that asked for them. That of a manifest has a digest of what was asked in its first half, so
-//! that whoever applies the manifest again can tell whether that is what runs, however the cluster words it by now.
+//! Deployment ids that contain a digest of the request, so that a later `apply` can tell whether a
+//! machine runs what its manifest describes.
+//!
+//! The id is a UUID of version 8 (RFC 9562): 8 bytes of digest, 5 random bytes, and [`MARKER`].
 
 use bessemer_proto::v1::DeploymentSpec;
 use prost::Message;
@@ -11,14 +13,24 @@ const DIGESTS: Uuid = Uuid::from_u128(0x52a1_c0de_91b7_4f0e_8a53_77d2_1be4_09c6)
 /// Bytes of a UUID that hold the digest. The version is among them, the variant is not.
 const DIGEST_BYTES: usize = 8;
 
-/// A new id for a command that asks for the deployment: half of it digest, half drawn (UUID version 8, RFC 9562).
+/// The end of ids since version 0.2.0. Older versions wrote random bytes there, and ignore them.
+const MARKER: [u8; 3] = [0xb5, 0x00, 0x02];
+
+/// A new id for a command that requests the deployment.
 pub(super) fn draw(spec: &DeploymentSpec) -> Uuid {
-    with_digest(spec, *Uuid::new_v4().as_bytes())
+    let mut bytes = *Uuid::new_v4().as_bytes();
+    bytes[16 - MARKER.len()..].copy_from_slice(&MARKER);
+    with_digest(spec, bytes)
 }
 
-/// Whether the deployment with that id is the one that is wanted.
+/// Whether the deployment with that id was requested with `spec`.
 pub(super) fn is_of(id: &str, spec: &DeploymentSpec) -> bool {
     Uuid::parse_str(id).is_ok_and(|id| with_digest(spec, *id.as_bytes()) == id)
+}
+
+/// Whether a version before 0.2.0 generated the id.
+pub(super) fn is_legacy(id: &str) -> bool {
+    Uuid::parse_str(id).is_ok_and(|id| !id.as_bytes().ends_with(&MARKER))
 }
 
 fn with_digest(spec: &DeploymentSpec, mut bytes: [u8; 16]) -> Uuid {

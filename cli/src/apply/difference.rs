@@ -7,7 +7,7 @@ use bessemer_domain::node::capabilities;
 use bessemer_proto::v1::{DeploymentSpec, Node, NodeSpec, PowerState};
 use serde_json::{Map, Value};
 
-use super::{Machine, Usage, deployment_id};
+use super::{Machine, Usage};
 use crate::arguments::to_proto;
 use crate::output::json;
 use crate::secrets::masked;
@@ -171,7 +171,7 @@ fn way(machine: &Machine, node: &Node, state: &str) -> Result<Vec<Step>, String>
             let rebuild = machine
                 .deployment
                 .as_ref()
-                .filter(|wanted| state != "active" || !deployment_id::is_of(&held.id, wanted));
+                .filter(|_| state != "active" || !machine.describes(&held.id));
             let mut steps: Vec<_> =
                 rebuild.map(|spec| Step::Rebuild(what(spec))).into_iter().collect();
             let is_rebuilt = !steps.is_empty();
@@ -197,8 +197,7 @@ fn way(machine: &Machine, node: &Node, state: &str) -> Result<Vec<Step>, String>
 /// Why the deployment that is wanted failed, if that is what the node had last.
 pub(super) fn failure<'a>(machine: &Machine, node: &'a Node) -> Option<&'a str> {
     let status = node.status.as_ref().filter(|it| it.provision_state == "deploy failed")?;
-    let (wanted, held) = (machine.deployment.as_ref()?, status.deployment.as_ref()?);
-    deployment_id::is_of(&held.id, wanted).then_some(status.last_error.as_str())
+    machine.describes(&status.deployment.as_ref()?.id).then_some(status.last_error.as_str())
 }
 
 /// The paths of what the manifest names and is otherwise, as a field mask has them.
@@ -293,6 +292,7 @@ mod tests {
     use bessemer_proto::v1::{Deployment, NodeStatus};
     use prost_types::Struct;
 
+    use super::super::deployment_id;
     use super::*;
     use crate::arguments::to_proto;
     use crate::output::from_json;
@@ -303,6 +303,7 @@ mod tests {
             spec: NodeSpec { driver: "fake".to_owned(), ..NodeSpec::default() },
             named: Vec::new(),
             usage: Usage::Free,
+            legacy_deployment: None,
             ports: vec!["52:54:00:00:00:01".to_owned()],
             deployment: Some(DeploymentSpec {
                 boot_iso: "http://a/b".into(),

@@ -22,6 +22,10 @@ pub(super) struct Manifest {
     pub(super) labels: BTreeMap<String, String>,
     /// All of it.
     pub(super) body: Map<String, Value>,
+    /// The document as the first release parsed it; null if it could not.
+    legacy_body: Value,
+    /// Whether `body` is that legacy reading.
+    pub(super) is_legacy: bool,
 }
 
 #[derive(Deserialize)]
@@ -57,7 +61,7 @@ pub(super) fn texts<'de, D: Deserializer<'de>>(
 }
 
 impl Manifest {
-    fn read(place: String, body: Value) -> Result<Self, Failure> {
+    fn read(place: String, body: Value, legacy_body: Value) -> Result<Self, Failure> {
         let head: Head = Head::deserialize(&body).map_err(|error| {
             Failure::refused(format!("{place} is not a manifest: {}", without_value(&error)))
         })?;
@@ -67,7 +71,14 @@ impl Manifest {
             )));
         };
         let Head { kind, metadata: Metadata { name, namespace, labels } } = head;
-        Ok(Self { place, kind, name, namespace: namespace.unwrap_or_default(), labels, body })
+        let namespace = namespace.unwrap_or_default();
+        Ok(Self { place, kind, name, namespace, labels, body, legacy_body, is_legacy: false })
+    }
+
+    /// The manifest as the first release read it, if it could.
+    pub(super) fn to_legacy(&self) -> Option<Self> {
+        let legacy = Self::read(self.place.clone(), self.legacy_body.clone(), Value::Null).ok()?;
+        Some(Self { is_legacy: true, ..legacy })
     }
 
     /// A part of it, of which nothing may be unknown: what is not understood would silently not be done.
@@ -126,7 +137,9 @@ fn documents(file: &str, text: &str, into: &mut Vec<Manifest>) -> Result<(), Fai
     let bodies = yaml::documents(text).map_err(|(number, reason)| {
         Failure::refused(format!("{file}, document {number} is not valid YAML: {reason}"))
     })?;
+    let mut legacy_bodies = yaml::legacy_documents(text).into_iter();
     for (body, number) in bodies.into_iter().zip(1..) {
+        let legacy = legacy_bodies.next().unwrap_or_default();
         let place = format!("{file}, document {number}");
         match body.get("items").and_then(Value::as_array) {
             _ if body.is_null() => {}
@@ -141,11 +154,12 @@ fn documents(file: &str, text: &str, into: &mut Vec<Manifest>) -> Result<(), Fai
             }
             // What `kubectl get -o yaml` prints of several.
             Some(items) if body["kind"].as_str().is_some_and(|kind| kind.ends_with("List")) => {
-                for item in items.iter().filter(|item| !is_unrelated(item)) {
-                    into.push(Manifest::read(place.clone(), item.clone())?);
+                for (index, item) in items.iter().enumerate().filter(|(_, it)| !is_unrelated(it)) {
+                    let legacy = legacy["items"][index].clone();
+                    into.push(Manifest::read(place.clone(), item.clone(), legacy)?);
                 }
             }
-            Some(_) | None => into.push(Manifest::read(place, body)?),
+            Some(_) | None => into.push(Manifest::read(place, body, legacy)?),
         }
     }
     Ok(())

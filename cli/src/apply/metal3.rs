@@ -246,6 +246,7 @@ pub(super) fn host(manifest: &Manifest, secrets: &Secrets) -> Result<Machine, Fa
         named: Vec::new(),
         ports: spec.boot_mac_address.iter().map(MacAddress::to_string).collect(),
         deployment: deployment.transpose()?,
+        legacy_deployment: None,
         is_on: spec.online,
         usage,
     })
@@ -309,6 +310,7 @@ fn claim(manifest: &Manifest, spec: MachineSpec, secrets: &Secrets) -> Result<Cl
         name: manifest.name.clone(),
         labels: spec.host_selector.match_labels,
         deployment: deployment(manifest, spec.image, drive)?,
+        legacy_deployment: None,
     })
 }
 
@@ -422,6 +424,12 @@ fn deployment(
 }
 
 fn document(manifest: &Manifest, key: &str, bytes: &[u8]) -> Result<Struct, Failure> {
+    if manifest.is_legacy
+        && let [Value::Object(object)] =
+            &yaml::legacy_documents(&String::from_utf8_lossy(bytes))[..]
+    {
+        return Ok(to_struct(object));
+    }
     let object = text::decode(bytes)
         .map_err(|error| error.to_string())
         .and_then(|text| yaml::parse::<Option<Map<String, Value>>>(&text));
@@ -449,6 +457,7 @@ fn config_drive(
     }
     // It is kept as it is, because a change would rebuild the machines that have it.
     match texts[0].map(|bytes| (bytes, crate::config_drive::user_data::checked(bytes.clone()))) {
+        _ if manifest.is_legacy => {}
         Some((_, Err(reason))) => eprintln!(
             "{}",
             escaped(&format!("warning: the userData of {} {reason}", manifest.name))

@@ -4,6 +4,7 @@
 mod confirm;
 mod deployment_id;
 mod difference;
+mod legacy;
 mod manifest;
 mod metal3;
 mod native;
@@ -60,9 +61,26 @@ struct Machine {
     ports: Vec<String>,
     /// What is to run on it, if the manifest says.
     deployment: Option<DeploymentSpec>,
+    /// The deployment as the first release read it; see [`legacy`].
+    legacy_deployment: Option<DeploymentSpec>,
     /// Whether it is to be on once something runs on it, if the manifest says.
     is_on: Option<bool>,
     usage: Usage,
+}
+
+impl Machine {
+    /// Whether the deployment with this id came from the same manifest.
+    fn describes(&self, id: &str) -> bool {
+        self.deployment.as_ref().is_some_and(|spec| deployment_id::is_of(id, spec))
+            || self.describes_only_as_legacy(id)
+    }
+
+    /// Whether it did, but an older version read the manifest differently.
+    fn describes_only_as_legacy(&self, id: &str) -> bool {
+        deployment_id::is_legacy(id)
+            && self.legacy_deployment != self.deployment
+            && self.legacy_deployment.as_ref().is_some_and(|spec| deployment_id::is_of(id, spec))
+    }
 }
 
 /// Whether a manifest says that its machine is in use.
@@ -84,6 +102,8 @@ struct Claim {
     /// Labels that the machine has to have.
     labels: BTreeMap<String, String>,
     deployment: DeploymentSpec,
+    /// The deployment as the first release read it; see [`legacy`].
+    legacy_deployment: Option<DeploymentSpec>,
 }
 
 /// What the manifests want, in all.
@@ -132,6 +152,7 @@ impl Wanted {
                 }
             }
         }
+        legacy::add_deployments(&mut wanted, manifests);
         Ok(wanted)
     }
 }

@@ -52,6 +52,7 @@ pub(super) fn machine(manifest: &Manifest) -> Result<Machine, Failure> {
         spec: message::<NodeSpec>(manifest, "spec", document.spec)?,
         ports: document.ports.iter().map(MacAddress::to_string).collect(),
         deployment: deployment.transpose()?.map(|it: DeploymentSpec| it),
+        legacy_deployment: None,
         usage: Usage::Free,
         is_on: document.power.map(|power| power == Power::On),
     })

@@ -31,6 +31,14 @@ impl Secrets {
         Ok(secrets)
     }
 
+    /// The first release's rule: the last Secret of a name applies in every namespace.
+    pub(super) fn without_namespaces(manifests: &[Manifest]) -> Self {
+        let entry = |manifest: &Manifest| {
+            Some((manifest.name.clone(), [(String::new(), values(manifest).ok()?)].into()))
+        };
+        Self(manifests.iter().filter(|it| it.kind == "Secret").filter_map(entry).collect())
+    }
+
     /// The Secret that `field` of a manifest names. An empty `namespace` means the manifest's own.
     pub(super) fn find(
         &self,

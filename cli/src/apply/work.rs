@@ -22,7 +22,7 @@ use crate::node::fan_out::{Outcomes, Show, poll_interval, together};
 use crate::node::query;
 use crate::node::verdict::Goal;
 use crate::node::wait::follow;
-use crate::output::json;
+use crate::output::{escaped, json};
 use crate::session::Session;
 
 /// Ports asked for at once: more than any machine has.
@@ -46,7 +46,20 @@ fn found<T>(answer: Result<T, Error>) -> Result<Option<T>, Failure> {
 impl Applied<'_> {
     /// What is left to be done for a machine.
     pub(super) async fn steps(&self, machine: &Machine) -> Result<Vec<Step>, Failure> {
-        Ok(self.look(machine).await?.1)
+        let (node, steps) = self.look(machine).await?;
+        let Node { metadata, status, .. } = node.unwrap_or_default();
+        let running =
+            status.filter(|it| it.provision_state == "active").and_then(|it| it.deployment);
+        if running.is_some_and(|running| machine.describes_only_as_legacy(&running.id)) {
+            let note = format!(
+                "note: {} is not rebuilt: it runs this manifest as an older version read it (unquoted \
+                 numbers, merge keys or Secrets of one name). To deploy it as it is read now, \
+                 undeploy the node and apply again",
+                metadata.unwrap_or_default().name
+            );
+            eprintln!("{}", escaped(&note));
+        }
+        Ok(steps)
     }
 
     async fn look(&self, machine: &Machine) -> Result<(Option<Node>, Vec<Step>), Failure> {
@@ -247,6 +260,7 @@ impl Applied<'_> {
         Ok(Machine {
             name: node,
             deployment: Some(claim.deployment.clone()),
+            legacy_deployment: claim.legacy_deployment.clone(),
             usage,
             ..Machine::default()
         })

@@ -66,6 +66,16 @@ pub(crate) fn documents(text: &str) -> Result<Vec<Value>, (usize, String)> {
     passes.zip(1..).map(parse).collect()
 }
 
+/// All documents as the first release parsed them: with the parser's own types, and without merge
+/// keys. A document that it could not parse is null; a text beyond the limits has no documents.
+pub(crate) fn legacy_documents(text: &str) -> Vec<Value> {
+    if check(text).is_err() {
+        return Vec::new();
+    }
+    let documents = serde_norway::Deserializer::from_str(text);
+    documents.map(|document| de::Deserialize::deserialize(document).unwrap_or_default()).collect()
+}
+
 /// Replaces each pair of escapes such as `\\ud83d\\ude00` by its character.
 fn with_joined_surrogates(json: &str) -> String {
     let (mut joined, mut rest) = (String::new(), json);
