@@ -52,6 +52,7 @@ use crate::command::CommandLine;
 use crate::failure::Failure;
 
 /// As members of the API have it: `dev` runs them here.
+#[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 

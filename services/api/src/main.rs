@@ -7,6 +7,7 @@ use bessemer_runtime::config::Settings;
 use clap::Parser;
 
 /// Applying a command allocates and frees a dozen times. This one hands out what was freed last, which the processor still has.
+#[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 

@@ -21,6 +21,7 @@ use bessemer_testkit::enter_own_network;
 use clap::{Parser, Subcommand};
 
 /// As the API has it: some benches run a member of its cluster.
+#[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
