@@ -58,6 +58,7 @@ pub fn boots_own_iso(node: &Node, ramdisks: Ramdisks) -> bool {
 /// The first [`Problem`].
 pub fn check_agent(state: &State, node: &Node, ramdisks: Option<Ramdisks>) -> Result<(), Problem> {
     node.spec.fast_track()?;
+    node.spec.disk_wait()?;
     node.spec.has_external_boot_server()?;
     if let Some(remedy) = ramdisks.and_then(|ramdisks| missing_ramdisk(node, ramdisks)) {
         let message = format!("there is no deploy ramdisk for this node: {remedy}");

@@ -1,6 +1,7 @@
 //! The disks that an agent may touch, and how many it must find, from a node's `properties`.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde_json::Value;
 
@@ -9,6 +10,26 @@ use super::{DiskHints, Node, NodeSpec};
 use crate::Invalid;
 
 const SKIP: &str = "properties.skip_block_devices";
+
+/// Half of the timeout of the steps that boot the agent and wait for disks.
+const DISK_WAIT_SECONDS_MAX: u64 = 900;
+
+impl NodeSpec {
+    /// The timeout for missing disks to appear, if `properties.disk_wait_seconds` sets it.
+    ///
+    /// # Errors
+    /// [`Invalid`] if the value is not a number within the limit.
+    pub fn disk_wait(&self) -> Result<Option<Duration>, Invalid> {
+        let parse = |text: String| match text.parse() {
+            Ok(seconds @ 1..=DISK_WAIT_SECONDS_MAX) => Ok(Duration::from_secs(seconds)),
+            Ok(_) | Err(_) => {
+                let reason = format!("must be a whole number from 1 to {DISK_WAIT_SECONDS_MAX}");
+                Err(Invalid::new("properties.disk_wait_seconds", &text, reason))
+            }
+        };
+        self.properties.get("disk_wait_seconds").and_then(text_of).map(parse).transpose()
+    }
+}
 
 /// The disks that an agent may touch.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

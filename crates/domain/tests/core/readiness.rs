@@ -127,3 +127,14 @@ fn installer_needs_hints_where_a_disk_is_protected() {
     world.set_property("root_device", json!({"serial": "SYSTEM"}));
     check_deployment(world.node(), Some(&anaconda())).unwrap();
 }
+
+#[test]
+fn disk_wait_is_validated() {
+    let mut world = World::new();
+    world.set_property("disk_wait_seconds", json!(900));
+    assert_eq!(world.node().spec.disk_wait().unwrap().unwrap().as_secs(), 900);
+    for wrong in [json!(0), json!(901), json!(1.5), json!("1m")] {
+        world.set_property("disk_wait_seconds", wrong);
+        assert_eq!(agent_problem(&world, ALL), Some("INVALID_NODE"));
+    }
+}

@@ -12,7 +12,8 @@ use super::{Failure, Job, agent_task, node_of};
 use crate::Context;
 use crate::sessions::Session;
 
-/// The timeout for disks to appear after the agent has started. Controllers that spin up disks one by one take half of it.
+/// The default timeout for disks to appear after the agent has started. Controllers that spin up
+/// disks one by one take half of it.
 const APPEAR_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The same for a simulated machine, whose disks are files.
@@ -92,8 +93,9 @@ async fn find_disks(
         let found = u32::try_from(session.inventory.disks.len()).ok().filter(|_| is_countable);
         return Ok((found, session.inventory));
     }
-    let limit =
+    let default =
         if super::machine::is_simulated(node) { SIMULATED_APPEAR_TIMEOUT } else { APPEAR_TIMEOUT };
+    let limit = node.spec.disk_wait()?.unwrap_or(default);
     let waits_for_neighbours = job.step == Step::PrepareInspection;
     let task = Task::WaitForDisks(WaitForDisksTask {
         count,

@@ -107,6 +107,7 @@ async fn deployment_that_misses_a_disk_does_not_forget_it() {
     site.enroll(0, "n", &format!("--port {}", mac_address(0))).await;
     site.succeeds("node provide n --wait").await;
     fs::remove_file(second).unwrap();
+    site.succeeds("node set n --property disk_wait_seconds=1").await;
     site.succeeds(&format!(
         "node deploy n --image file://{} --wait",
         placed(&site.cluster).display()

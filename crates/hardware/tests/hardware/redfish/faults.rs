@@ -1,10 +1,13 @@
 //! What goes wrong with BMCs: each fault leads to success in another attempt, or to an error that names the BMC, the
 //! request and the answer.
 
+use std::time::Duration;
+
 use bessemer_hardware::redfish::Redfish;
 use bessemer_hardware::{Bmc, BootDevice, unclaimed};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
+use tokio::time;
 
 use super::server::{CD, ISO, SYSTEM, Server, persist, refusal};
 
@@ -79,11 +82,28 @@ async fn a_machine_that_hangs_on_its_way_off_is_switched_off() {
     assert_eq!(server.shows(SYSTEM, "/PowerState"), "Off");
 }
 
+/// Adds a second to the runtime's clock every 20 ms. A clock that stays paused would jump to the
+/// timeout of each request, because the simulator runs on another thread.
+async fn speed_up_clock() {
+    loop {
+        time::sleep(Duration::from_millis(20)).await;
+        time::pause();
+        time::advance(Duration::from_secs(1)).await;
+        time::resume();
+    }
+}
+
 #[tokio::test]
 async fn a_power_supply_that_is_stuck_is_an_error_although_the_bmc_took_the_order() {
     let server = Server::start();
     server.service().is_stuck = true;
-    let error = server.machine().power_on(&unclaimed).await.unwrap_err();
+    // The clock also runs fast while a request is under way.
+    let timeouts = json!({"redfish_connect_timeout": 3600, "redfish_request_timeout": 3600});
+    let machine = server.machine_with(&Redfish::new(None), timeouts);
+    let started = time::Instant::now();
+    tokio::spawn(speed_up_clock());
+    let error = machine.power_on(&unclaimed).await.unwrap_err();
+    assert!(started.elapsed() >= Duration::from_secs(60));
     assert!(error.is_retryable());
     let bmc = &server.address;
     let expected = format!("BMC {bmc}: {RESET}: accepted, but 60 s later PowerState is not On");
