@@ -12,8 +12,8 @@ use bessemer_testkit::verb;
 use serde_json::json;
 use uuid::Uuid;
 
-use super::deploy::{deployed, deployment, has_no_partition_table, manageable};
-use super::{BOOT_LIMIT, object};
+use super::deploy::{deployed, has_no_partition_table, manageable};
+use super::object;
 use crate::domain::{Domain, Link};
 use crate::site::Site;
 
@@ -54,15 +54,7 @@ async fn on_shared_disks(site: &Site, machine: &mut Domain) -> anyhow::Result<()
     site.cluster.client.provide_node(verb(node)).await?;
     site.cluster.until_state(node, "available").await?;
     machine.console.forget();
-    site.cluster.deploy(node, deployment(site, machine, "shared.example")).await?;
-    site.cluster.until_state(node, "active").await?;
-    machine.console.line(&["DEPLOYED-SYSTEM"], BOOT_LIMIT).await?;
-    // The test system has no mdadm, so it cannot read its config drive inside the array. Both mirrors must hold it.
-    for disk in &machine.disks {
-        let found = Command::new("grep").args(["-zqF", "shared.example"]).arg(disk).status()?;
-        anyhow::ensure!(found.success(), "{} has no config drive", disk.display());
-    }
-    Ok(())
+    deployed(site, machine, "shared.example").await
 }
 
 async fn mirrored(site: &Site, machine: &mut Domain) -> anyhow::Result<()> {
