@@ -10,6 +10,9 @@ use protox::prost_reflect::{DescriptorPool, DynamicMessage, MethodDescriptor, Va
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
+/// Messages that are newer than version 0.1.0. The older ones can be written as struct literals.
+const NON_EXHAUSTIVE: [&str; 3] = ["GetVersionsRequest", "ProcessVersion", "Versions"];
+
 fn main() -> Result<()> {
     let root = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR")?);
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
@@ -33,6 +36,9 @@ fn main() -> Result<()> {
     let mut config = tonic_prost_build::Config::new();
     // With its full name, a message's descriptor can be found.
     config.enable_type_names();
+    for message in NON_EXHAUSTIVE {
+        config.message_attribute(format!(".bessemer.v1.{message}"), "#[non_exhaustive]");
+    }
     tonic_prost_build::configure()
         // Ordered, so that a retry has the same bytes and therefore the same fingerprint.
         .btree_map(".bessemer.v1.DeploymentSpec")

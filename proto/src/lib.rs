@@ -25,6 +25,9 @@ pub mod raft {
 /// The key of the metadata by which a request that is sent again says how long ago it was first sent.
 pub const REPEAT_METADATA: &str = "x-bessemer-repeat-after-milliseconds";
 
+/// The key of the metadata in which the response to a health check has the server's version.
+pub const VERSION_METADATA: &str = "x-bessemer-version";
+
 /// The encoded descriptors of all files, for server reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
 

@@ -2,6 +2,7 @@
 
 mod backup;
 mod members;
+pub(crate) mod versions;
 
 pub(crate) use members::promote;
 
@@ -11,6 +12,7 @@ use std::time::{Duration, SystemTime};
 use bessemer_proto::v1::{
     AddMemberRequest, ClusterStatus, Conductor, GetStatusRequest, ListConductorsRequest,
     ListMembersRequest, Member, RemoveMemberRequest, TakeSnapshotRequest, TransferLeaderRequest,
+    Versions,
 };
 use clap::Subcommand;
 use serde_json::json;
@@ -25,7 +27,7 @@ use crate::session::Session;
 /// What can be asked of the cluster.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterCommand {
-    /// Show members, leader, conductors and node counts by state.
+    /// Show members, leader, conductors, versions, feature level and node counts by state.
     Status,
     /// Add a member as a learner, which replicates the log but does not vote.
     Add {
@@ -120,10 +122,11 @@ async fn snapshot(session: &Session) -> Result<(), Failure> {
 
 async fn status(session: &Session) -> Result<(), Failure> {
     let client = &session.client;
-    let (status, members, conductors) = tokio::try_join!(
+    let (status, members, conductors, versions) = tokio::try_join!(
         client.get_status(GetStatusRequest {}),
         client.list_members(ListMembersRequest {}),
         client.list_conductors(ListConductorsRequest {}),
+        versions::fetch(client),
     )?;
     let (members, conductors) = (members.members, conductors.conductors);
     match session.format {
@@ -131,10 +134,11 @@ async fn status(session: &Session) -> Result<(), Failure> {
             "status": message_json(&status),
             "members": members.iter().map(message_json).collect::<Vec<_>>(),
             "conductors": conductors.iter().map(message_json).collect::<Vec<_>>(),
+            "versions": versions.as_ref().map(message_json),
         })),
         Format::Name => session.format.list(&members, &MEMBERS),
         Format::Table | Format::Wide => {
-            print(&report(&status, &members, &conductors, SystemTime::now()))
+            print(&report(&status, &members, &conductors, versions.as_ref(), SystemTime::now()))
         }
     }
 }
@@ -143,6 +147,7 @@ fn report(
     status: &ClusterStatus,
     members: &[Member],
     conductors: &[Conductor],
+    versions: Option<&Versions>,
     now: SystemTime,
 ) -> String {
     let leader = match status.leader_id {
@@ -174,6 +179,7 @@ fn report(
             ),
         ),
         ("Version", status.version.clone()),
+        ("Feature level", versions::feature_level(versions)),
         ("Nodes", nodes),
     ];
     if !status.waits_for.is_empty() {
@@ -182,7 +188,9 @@ fn report(
     let summary = fields(&summary);
     let members = MEMBERS.table(members, false, now).render();
     let conductors = CONDUCTORS.table(conductors, false, now).render();
-    format!("{summary}\n{members}\n{conductors}")
+    let mut sections = vec![summary, members, conductors];
+    sections.extend(versions.map(versions::table));
+    sections.join("\n")
 }
 
 #[cfg(test)]
@@ -227,16 +235,26 @@ mod tests {
             node_count: 3,
             ..Conductor::default()
         };
+        let versions = crate::output::from_json(json!({
+            "feature_level": 4,
+            "supported_feature_level": 5,
+            "processes": [
+                {"kind": "member", "name": "1", "version": "0.1.0"},
+                {"kind": "conductor", "name": "c1", "error": "refused"},
+            ],
+        }));
+        let members = [member(1, false), member(2, true)];
         let text =
-            report(&status, &[member(1, false), member(2, true)], &[conductor], SystemTime::now());
+            report(&status, &members, &[conductor], Some(&versions.unwrap()), SystemTime::now());
         let expected = "\
-Cluster   c0ffee
-Leader    member 2, term 3
-Revision  57
-Hash      abcd
-Log       12 to 40, applied 40, snapshot 0 (member 1)
-Version   0.1.0
-Nodes     3: 2 active, 1 deploying
+Cluster        c0ffee
+Leader         member 2, term 3
+Revision       57
+Hash           abcd
+Log            12 to 40, applied 40, snapshot 0 (member 1)
+Version        0.1.0
+Feature level  4; rises to 5 when all members and conductors are upgraded
+Nodes          3: 2 active, 1 deploying
 
 MEMBER  ADDRESS        ROLE    UP   LOG  LAG
 1       10.0.0.1:6385  voter   -    -    -
@@ -244,6 +262,10 @@ MEMBER  ADDRESS        ROLE    UP   LOG  LAG
 
 CONDUCTOR  STATE   FOR  NODES  GROUP  HARDWARE TYPES  ADDRESS
 c1         online  -    3      -      fake            http://10.0.0.9:6386
+
+PROCESS    NAME  VERSION
+member     1     0.1.0
+conductor  c1    unknown: refused
 ";
         assert_eq!(text, expected);
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
-use bessemer_proto::v1::{ClusterStatus, Conductor, Member, Node};
+use bessemer_proto::v1::{ClusterStatus, Conductor, Member, Node, ProcessVersion};
 use prost_types::Timestamp;
 use serde::Serialize;
 
@@ -72,6 +72,7 @@ pub(super) struct Said {
 pub(super) struct Seen {
     pub(super) members: Vec<SeenMember>,
     pub(super) conductors: Vec<Conductor>,
+    pub(super) processes: Vec<ProcessVersion>,
     pub(super) nodes: Vec<Node>,
     /// How many images there are, or why that is not known.
     pub(super) images: Result<usize, String>,
@@ -186,6 +187,14 @@ fn members(seen: &Seen) -> Vec<Finding> {
     let versions: BTreeSet<_> = said().map(|said| &said.status.version).collect();
     if versions.len() > 1 {
         subject.warn(format!("members run versions {}", listed(&versions)), "finish the upgrade");
+    }
+    for ProcessVersion { kind, name, version, .. } in &seen.processes {
+        if !version.is_empty() && !versions.is_empty() && !versions.contains(version) {
+            let members = listed(&versions);
+            let message =
+                format!("{kind} {name} runs version {version}, and members run {members}");
+            subject.warn(message, "finish the upgrade");
+        }
     }
     subject.or_well(|| {
         let term = said().map(|said| said.status.term).max().unwrap_or_default();
@@ -383,6 +392,7 @@ mod tests {
             members: vec![member(1, 2), member(2, 2), member(3, 2)],
             conductors: vec![conductor("c1"), conductor("c2")],
             nodes: vec![node("n1", "active")],
+            processes: Vec::new(),
             images: Ok(4),
             now: SystemTime::UNIX_EPOCH + Duration::from_secs(1000),
         }
@@ -468,6 +478,14 @@ mod tests {
             (
                 |seen| seen.members[1].said.as_mut().unwrap().status.version = "2".into(),
                 vec![(Warning, "members run versions 1, 2")],
+            ),
+            (
+                |seen| {
+                    let old =
+                        serde_json::json!({"kind": "conductor", "name": "c1", "version": "0"});
+                    seen.processes.push(crate::output::from_json(old).unwrap());
+                },
+                vec![(Warning, "conductor c1 runs version 0, and members run 1")],
             ),
         ]);
     }

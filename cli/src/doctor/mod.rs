@@ -12,6 +12,7 @@ use console::style;
 use futures::future::join_all;
 
 use self::examine::{Finding, Said, Seen, SeenMember, Severity, examine};
+use crate::cluster::versions;
 use crate::failure::Failure;
 use crate::node;
 use crate::output::{escaped, print_unescaped};
@@ -58,6 +59,7 @@ async fn look(session: &Session) -> Result<Seen, Failure> {
     Ok(Seen {
         members: members.await,
         conductors: client.list_conductors(ListConductorsRequest {}).await?.conductors,
+        processes: versions::fetch(client).await?.unwrap_or_default().processes,
         nodes: node::query::all_with_problems(session).await?,
         images: images.map(|list| list.images.len()).map_err(|error| error.to_string()),
         now: SystemTime::now(),

@@ -2,12 +2,13 @@
 
 use std::task::{Context, Poll};
 
+use bessemer_proto::VERSION_METADATA;
 use bessemer_runtime::tls::Peer;
 use bessemer_wire::Failure;
 use futures::future::BoxFuture;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
-use http::{HeaderMap, Request, Response};
+use http::{HeaderMap, HeaderValue, Request, Response};
 use tonic::Status;
 use tonic::body::Body;
 use tower::{Layer, Service};
@@ -16,6 +17,9 @@ use crate::{Guard, Refusal, Who, table};
 
 /// Name of the metadata by which callers name themselves where nobody asks who they are.
 const ACTOR_METADATA: &str = "x-bessemer-actor";
+
+/// Its response has the server's version, except for callers that have not authenticated.
+const HEALTH_CHECK: &str = "/grpc.health.v1.Health/Check";
 
 /// Puts the guard in front of a gRPC server. What it lets through carries who calls, as [`Who`], in its extensions.
 #[derive(Debug, Clone)]
@@ -59,8 +63,14 @@ where
             let (mut parts, body) = request.into_parts();
             match admitted(&guard, &parts).await {
                 Ok(who) => {
+                    let reports_version = who != Who::Nobody && parts.uri.path() == HEALTH_CHECK;
                     parts.extensions.insert(who);
-                    inner.call(Request::from_parts(parts, body)).await
+                    let mut response = inner.call(Request::from_parts(parts, body)).await?;
+                    if reports_version {
+                        let version = HeaderValue::from_static(env!("CARGO_PKG_VERSION"));
+                        response.headers_mut().insert(VERSION_METADATA, version);
+                    }
+                    Ok(response)
                 }
                 Err(refusal) => Ok(Status::from(Failure::from(refusal)).into_http()),
             }
@@ -94,6 +104,18 @@ fn bearer(authorization: &str) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn health_check_hides_the_version_from_anonymous_callers() {
+        let version = async |guard| {
+            let server = tower::service_fn(async |_| Ok::<_, ()>(Response::new(Body::empty())));
+            let request = Request::post(HEALTH_CHECK).body(()).unwrap();
+            let response = GuardLayer(guard).layer(server).call(request).await.unwrap();
+            response.headers().get(VERSION_METADATA).cloned()
+        };
+        assert_eq!(version(Guard::open()).await.unwrap(), env!("CARGO_PKG_VERSION"));
+        assert_eq!(version(Guard::holding(None, None)).await, None);
+    }
 
     #[tokio::test]
     async fn a_refusal_names_no_call_that_was_made_up() {

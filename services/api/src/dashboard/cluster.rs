@@ -40,7 +40,7 @@ async fn sections(dashboard: &Dashboard) -> Vec<Section> {
     let (state, status) = (api.ledger.state(), api.ledger.status());
     let all = api.ledger.members().await;
     let conductors = api.conductors();
-    let caches = api.image_caches.held().await;
+    let (caches, versions) = tokio::join!(api.image_caches.held(), api.versions());
     let id = state.cluster_id().map(|id| id.to_string()).unwrap_or_default();
     vec![
         Section::new(
@@ -53,6 +53,7 @@ async fn sections(dashboard: &Dashboard) -> Vec<Section> {
         Section::new("members", members(&all)),
         Section::new("conductors", self::conductors(&conductors)),
         Section::new("caches", self::caches(&caches)),
+        Section::new("versions", self::versions(&versions)),
         Section::new("charts", dashboard.samples.ledger_charts()),
     ]
 }
@@ -159,6 +160,26 @@ fn caches(caches: &[Held]) -> Markup {
                         }
                     } } }
                 } }
+            }
+        }
+    }
+}
+
+fn versions(versions: &v1::Versions) -> Markup {
+    html! {
+        section.panel {
+            h2 { "Versions" }
+            div.scroll tabindex="0" { table {
+                thead { tr { th { "Process" } th { "Name" } th { "Version" } } }
+                tbody { @for process in &versions.processes { tr {
+                    td { (process.kind) }
+                    td { code { (process.name) } }
+                    td { (process.version) span.note { (process.error) } }
+                } } }
+            } }
+            p.note {
+                "The cluster uses feature level " (versions.feature_level)
+                ". This member supports level " (versions.supported_feature_level) "."
             }
         }
     }

@@ -35,5 +35,6 @@ pub(crate) mod rollout;
 pub(crate) mod share;
 pub(crate) mod template;
 pub(crate) mod validation;
+mod versions;
 pub(crate) mod volume;
 pub(crate) mod wait;

@@ -53,4 +53,5 @@ mod trace;
 mod turns;
 mod vendors;
 mod verbs;
+mod versions;
 mod windows;

@@ -1,0 +1,30 @@
+//! Reads the version of another process from its health check, which every release serves.
+
+use std::time::Duration;
+
+use bessemer_proto::VERSION_METADATA;
+use bessemer_runtime::chain;
+use bessemer_runtime::tls::Transport;
+use tonic::Status;
+use tonic_health::pb::HealthCheckRequest;
+use tonic_health::pb::health_client::HealthClient;
+
+use super::RelayError;
+
+/// Short enough that a hung process does not make the client fail over to another member.
+const TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// The only version that does not send [`VERSION_METADATA`].
+const UNREPORTED: &str = "0.1.0";
+
+pub(crate) async fn read(transport: &Transport, url: &str) -> Result<String, RelayError> {
+    let check = async {
+        let channel = bessemer_session::connect(transport, url).await;
+        let channel = channel.map_err(|error| Status::unavailable(chain(&error)))?;
+        HealthClient::new(channel).check(HealthCheckRequest::default()).await
+    };
+    let timed_out = |_| Status::deadline_exceeded(format!("no response within {TIMEOUT:?}"));
+    let response = tokio::time::timeout(TIMEOUT, check).await.map_err(timed_out)??;
+    let version = response.metadata().get(VERSION_METADATA).and_then(|it| it.to_str().ok());
+    Ok(version.unwrap_or(UNREPORTED).to_owned())
+}
