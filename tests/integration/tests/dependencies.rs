@@ -171,6 +171,32 @@ fn api_front_ends_depend_only_on_operations() {
     assert!(broken.is_empty(), "{broken:#?}");
 }
 
+/// Each package of a build, as `NAME VERSION FEATURES`.
+fn resolved_features(arguments: &[&str]) -> BTreeSet<String> {
+    let output = Command::new(env!("CARGO"))
+        .args(["tree", "--locked", "--prefix=none", "--format={p} {f}"])
+        .args(arguments)
+        .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let tree = String::from_utf8(output.stdout).unwrap();
+    tree.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
+}
+
+#[test]
+fn tests_reuse_the_build_of_the_programs() {
+    // The second selection omits build tools, whose features could hide a difference.
+    for (edges, with_tests) in
+        [("normal,build", "normal,build,dev"), ("normal,no-proc-macro", "normal,dev,no-proc-macro")]
+    {
+        let programs = resolved_features(&["--edges", edges]);
+        let tests = resolved_features(&["--workspace", "--edges", with_tests]);
+        let rebuilt: Vec<_> = programs.difference(&tests).collect();
+        assert!(rebuilt.is_empty(), "the tests enable more features of {rebuilt:#?}");
+    }
+}
+
 #[test]
 fn there_is_one_tls_provider() {
     let metadata = metadata(&[]);
