@@ -197,6 +197,21 @@ fn tests_reuse_the_build_of_the_programs() {
     }
 }
 
+/// Members that were built differently must derive the same events from one log.
+#[test]
+fn core_has_the_same_regex_and_json_features_in_every_build() {
+    let edges = "--edges=normal,no-proc-macro";
+    let alone = resolved_features(&["--package=bessemer-domain", edges]);
+    let workspace = resolved_features(&["--workspace", edges]);
+    for name in ["regex v", "regex-syntax v", "serde_json v"] {
+        // `std` includes `alloc`.
+        let features = |build: &BTreeSet<String>| {
+            build.iter().find(|line| line.starts_with(name)).unwrap().replace("alloc,", "")
+        };
+        assert_eq!(features(&alone), features(&workspace));
+    }
+}
+
 #[test]
 fn there_is_one_tls_provider() {
     let metadata = metadata(&[]);
