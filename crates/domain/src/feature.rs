@@ -8,13 +8,13 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::CommandBody;
 use crate::command::ProvisionVerb;
 use crate::node::{
     DeployInterface, FieldChange, ManagementChange, NodeSpec, RequestedStep, Step, StepReport,
     StepResult,
 };
 use crate::port::PortChange;
+use crate::{CommandBody, Invalid};
 
 /// A set of commands, and of rules for them. Each one contains those below it.
 #[derive(
@@ -25,9 +25,12 @@ use crate::port::PortChange;
 pub struct FeatureLevel(pub u32);
 
 impl FeatureLevel {
-    /// What this version of the software knows. Raised with each release that adds commands, fields of commands, rules,
-    /// or ways to write them to the log.
+    /// The highest level that this version supports. Levels 1 to 5 are released and closed: a new
+    /// command, field, rule or log encoding needs a higher one, even if it only accepts more.
     pub const SUPPORTED: Self = Self(5);
+
+    /// The first release decided every command that it knew at any level, and so must a replay.
+    const FIRST_RELEASE: Self = Self(4);
 
     /// From here on a repeat is refused when its first outcome may be forgotten.
     pub(crate) const REFUSES_LATE_REPEATS: Self = Self(2);
@@ -78,14 +81,16 @@ impl ManagementChange {
     }
 }
 
-/// Older members would give this hardware type other boot interfaces.
-const MANUAL_MANAGEMENT: &str = "manual-management";
+/// The level at which all members give a hardware type the same boot interfaces.
+fn level_of_driver(driver: &str) -> FeatureLevel {
+    if driver == "manual-management" { FeatureLevel::MATCHES_IRONIC } else { FeatureLevel(0) }
+}
 
 impl NodeSpec {
     /// The level that creating such a node needs. It lists every field, so that a new one cannot be forgotten.
     fn feature_level(&self) -> FeatureLevel {
         let Self {
-            driver,
+            driver: _,
             driver_info: _,
             instance_info: _,
             properties: _,
@@ -114,8 +119,7 @@ impl NodeSpec {
             boot_device_persistent,
             console_enabled,
         } = self;
-        let matches_ironic = driver == MANUAL_MANAGEMENT
-            || !interfaces.is_empty()
+        let matches_ironic = !interfaces.is_empty()
             || !instance_name.is_empty()
             || *disable_power_off
             || *boot_device_persistent
@@ -136,7 +140,7 @@ impl FieldChange {
         let mut spec = NodeSpec::default();
         self.apply(&mut None, &mut spec);
         self.feature_level() >= FeatureLevel::MATCHES_IRONIC
-            && level < FeatureLevel::MATCHES_IRONIC
+            && level < self.feature_level()
             && spec == NodeSpec::default()
     }
 
@@ -149,12 +153,12 @@ impl FieldChange {
             | Self::DisablePowerOff(_)
             | Self::BootDevicePersistent(_)
             | Self::ConsoleEnabled(_) => FeatureLevel::MATCHES_IRONIC,
-            Self::Driver(to) => needs(to == MANUAL_MANAGEMENT),
             Self::DeployInterface(to) => needs(*to == Some(DeployInterface::Fake)),
             Self::TargetRaidConfig(to) => {
                 needs(to.as_ref().is_some_and(|config| config.requested.is_some()))
             }
             Self::Name(..)
+            | Self::Driver(..)
             | Self::DriverInfo(..)
             | Self::DriverInfoKey(..)
             | Self::InstanceInfo(..)
@@ -185,10 +189,44 @@ impl FieldChange {
 }
 
 impl CommandBody {
-    /// The level that a cluster must have before it may be asked this.
+    /// The level that a cluster must have before a member proposes this command.
     #[must_use]
-    #[expect(clippy::too_many_lines, reason = "one arm for each command")]
     pub fn feature_level(&self) -> FeatureLevel {
+        // The first release accepts any hardware type that a conductor has registered. Its logs can
+        // therefore hold such commands, and only their proposal may wait for a level.
+        let mut level = self.decision_level();
+        if let Self::CreateNode { spec, .. } = self {
+            level = level.max(level_of_driver(&spec.driver));
+        } else if let Self::UpdateNode { changes, .. } = self {
+            for change in changes {
+                if let FieldChange::Driver(driver) = change {
+                    level = level.max(level_of_driver(driver));
+                }
+            }
+        }
+        level
+    }
+
+    /// Rejects a command above the cluster's level. An older member may have logged and rejected
+    /// it, and a newer one must not accept it on replay.
+    ///
+    /// The error is an [`Invalid`] because snapshots store rejections, and older members read them.
+    pub(crate) fn check_level(&self, level: FeatureLevel) -> Result<(), Invalid> {
+        let needed = self.decision_level();
+        if needed <= level.max(FeatureLevel::FIRST_RELEASE) {
+            return Ok(());
+        }
+        let reason = format!(
+            "needs feature level {needed}, and the cluster is at level {level}; upgrade all \
+             members and conductors"
+        );
+        Err(Invalid::new("command", self.name(), reason))
+    }
+
+    /// The level below which `decide` rejects this command. Replay depends on it: never change it
+    /// for a command that a release can have logged.
+    #[expect(clippy::too_many_lines, reason = "one arm for each command")]
+    fn decision_level(&self) -> FeatureLevel {
         let of_first_level = match self {
             Self::RecordMachine { .. }
             | Self::RecordLookupConflict { .. }

@@ -33,6 +33,7 @@ pub(crate) type Decision = Result<Vec<(Subject, Event)>, Rejection>;
 /// Decides a command against a state. Does not change it.
 #[expect(clippy::too_many_lines, reason = "an arm for each kind of command")]
 pub(crate) fn decide(state: &State, command: &Command) -> Decision {
+    command.body.check_level(state.feature_level)?;
     match &command.body {
         Body::InitialiseCluster { cluster_id, feature_level } => {
             initialise(state, *cluster_id, *feature_level)
