@@ -38,3 +38,8 @@ apt_install() {
         fi
     ) 9>/tmp/bessemer-apt.lock
 }
+
+# last_release: prints the commit or tag of the newest release that tests/compat has frozen.
+last_release() {
+    sed -n 's/^RELEASES = .*"\([^"]*\)",\?)$/\1/p' tests/compat/harness/releases.py
+}

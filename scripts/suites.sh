@@ -1,0 +1,80 @@
+# shellcheck shell=bash
+# The table of test suites, for scripts/test. Source this file from the root of the repository.
+
+suites=()
+declare -A suite_group suite_needs suite_summary suite_command
+
+# suite NAME GROUP NEEDS SUMMARY COMMAND
+#   GROUP  default: scripts/test runs it; ci: CI also runs it; slow: CI runs two of these;
+#          release: only on request
+#   NEEDS  the build that it needs: nothing, programs or tests
+# shellcheck disable=SC2034 # scripts/test reads the table.
+suite() {
+    suites+=("$1")
+    suite_group[$1]=$2
+    suite_needs[$1]=$3
+    suite_summary[$1]=$4
+    suite_command[$1]=$5
+}
+
+suite rust default tests "unit and integration tests, and 50 seeds of the simulation" scripts/rust-tests
+suite compat default programs "data and interfaces of the releases" "python3 -m unittest discover -s tests/compat"
+suite reference default programs "the reference pages are current" "scripts/generate-reference --check"
+
+suite rustfmt ci nothing "formatting" "cargo fmt --all --check"
+suite lint ci nothing "ruff, mypy, shellcheck and cargo-deny" scripts/lint
+suite clippy ci nothing "Rust lints" "cargo clippy --workspace --all-targets --test vm --locked --quiet -- -D warnings"
+suite freeze ci programs "a trial freeze of the working tree" "tests/compat/freeze.py \"\$BESSEMER_BIN\" --trial"
+suite tempest ci programs "Ironic's own API tests" tests/ironic/run-tempest
+suite deploy ci programs "virtual machine: enroll, inspect, clean, deploy" "tests/e2e-vm/run deploy"
+
+suite firmware slow programs "virtual machine: the deploy ISO by BIOS and UEFI" "tests/e2e-vm/run firmware"
+suite bios slow programs "virtual machine: an MBR image" "tests/e2e-vm/run bios"
+suite takeover slow programs "virtual machine: a conductor dies during the write" "tests/e2e-vm/run takeover"
+suite ipxe slow programs "virtual machine: network boot" "tests/e2e-vm/run ipxe"
+suite no-dhcp slow programs "virtual machine: a network without DHCP" "tests/e2e-vm/run no-dhcp"
+suite raid slow programs "virtual machine: software RAID and erasure" "tests/e2e-vm/run raid"
+suite ephemeral slow programs "virtual machine: a system in memory" "tests/e2e-vm/run ephemeral"
+suite bootc slow programs "virtual machine: a bootable container" "tests/e2e-vm/run bootc"
+suite browser slow programs "the dashboard in Chromium" tests/dashboard/run
+suite package slow programs "from the Debian package to SSH on a virtual machine" tests/first-hour/run
+suite upgrade slow programs "a rolling upgrade from the last release, under load" scripts/upgrade-test
+
+suite ramdisk release programs "the deploy ramdisk: Secure Boot, bonds, DHCPv6, arm64" tests/ramdisk/run
+suite compose release nothing "the cluster in containers, with faults; needs Docker" tests/compose/run
+suite ironic release programs "the same client session against a real Ironic" tests/ironic/run
+suite keystone release programs "roles and projects of a real Keystone" tests/ironic/run-keystone
+suite glance release programs "images from a real Glance" tests/ironic/run-glance
+suite nova release programs "Nova's Ironic driver" tests/ironic/run-nova
+suite ansible release programs "the Ansible collection openstack.cloud" tests/ironic/run-ansible
+suite import release programs "import of a site from a real Ironic" tests/ironic/run-import
+suite simulation release nothing "1,000 seeds of the simulation" scripts/simulate
+suite chaos release programs "ten minutes of faults on real processes" scripts/chaos
+suite fuzz release nothing "the parsers of untrusted bytes, a minute each" scripts/fuzz
+
+list_suites() {
+    local name
+    printf '%-11s %-8s %s\n' SUITE GROUP TESTS
+    for name in "${suites[@]}"; do
+        printf '%-11s %-8s %s\n' "$name" "${suite_group[$name]}" "${suite_summary[$name]}"
+    done
+}
+
+# suites_named NAME: prints the suite with that name, the suites of that group, or all.
+suites_named() {
+    local name
+    for name in "${suites[@]}"; do
+        if [[ $1 == all || $1 == "$name" || $1 == "${suite_group[$name]}" ]]; then
+            echo "$name"
+        fi
+    done
+}
+
+# pick_two HASH NAME...: prints two different names, chosen by a commit's hash.
+pick_two() {
+    local names=("${@:2}")
+    local count=${#names[@]}
+    local first=$((16#${1:0:6} % count))
+    local second=$(((first + 1 + 16#${1:6:6} % (count - 1)) % count))
+    printf '%s\n' "${names[first]}" "${names[second]}"
+}
