@@ -21,7 +21,7 @@ fn file(life: &str, name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/core/frozen").join(life).join(name)
 }
 
-fn read(life: &str, name: &str) -> String {
+pub(crate) fn read(life: &str, name: &str) -> String {
     std::fs::read_to_string(file(life, name)).unwrap()
 }
 

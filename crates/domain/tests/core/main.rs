@@ -10,6 +10,7 @@ mod extended_deployments;
 mod fields;
 mod firmware;
 mod frozen;
+mod frozen_rejections;
 mod generated;
 mod inspection;
 mod installer;
