@@ -2,7 +2,7 @@
 """Freezes the stored formats and public interfaces of a release in tests/compat/frozen/RELEASE.
 
 Refuses to overwrite any file. A part added to a finished release gets its own checksum file.
-Needs tar, zstd, protoc and libfaketime. See docs/compatibility.md.
+Needs cargo, tar, zstd, protoc and libfaketime. See docs/compatibility.md.
 """
 
 import argparse
@@ -19,7 +19,7 @@ from pathlib import Path
 from harness import checksums
 from harness.cluster import Cluster
 from harness.releases import FROZEN, INPUTS, REPOSITORY, write_json
-from interfaces import cli, config, proto, routes, sdk, variables
+from interfaces import cli, config, proto, routes, rust, sdk, variables
 from samples import access, deployments, replay, signed_url, site, stored_data
 
 
@@ -73,6 +73,10 @@ def freeze_sdk(job: Job) -> None:
     write_json(job.output / "sdk.json", sdk.describe(job.source / "sdk/python/bessemer"))
 
 
+def freeze_rust(job: Job) -> None:
+    (job.output / "api.rs").write_text(rust.describe(job.source))
+
+
 def by_frozen_name(directory: Path, release: str) -> dict[str, Path]:
     """Returns the files of `directory` by the repository paths that they have once frozen."""
     prefix = (FROZEN / release).relative_to(REPOSITORY)
@@ -101,6 +105,7 @@ PARTS: dict[str, tuple[Callable[[Job], None], tuple[str, ...]]] = {
     "variables": (freeze_variables, ("variables.json",)),
     "proto": (freeze_proto, ("proto.json",)),
     "sdk": (freeze_sdk, ("sdk.json",)),
+    "rust": (freeze_rust, ("api.rs",)),
     "checksums": (freeze_checksums, (checksums.NAME,)),
 }
 

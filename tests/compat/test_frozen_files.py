@@ -38,6 +38,11 @@ class Tooling(unittest.TestCase):
     def test_releases_match_frozen_directories(self):
         self.assertCountEqual([path.name for path in FROZEN.iterdir()], RELEASES)
 
+    def test_frozen_rust_files_are_compiled(self):
+        test = (REPOSITORY / "crates/client/tests/compat/main.rs").read_text()
+        for release in RELEASES[1:]:
+            self.assertIn(f"/frozen/{release}/api.rs", test)
+
     def test_verify_detects_changed_and_missing_files(self):
         files = {name: self.dir / name for name in ("changed", "kept", "missing")}
         for path in files.values():
