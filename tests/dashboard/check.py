@@ -141,9 +141,9 @@ def keyboard(browser):
     canvas = page.locator("#cells canvas").first
     canvas.focus()
     first = page.locator("#pointed").inner_text()
-    canvas.press("ArrowRight")
+    page.keyboard.press("ArrowRight")
     expect(page.locator("#pointed")).not_to_have_text(first, use_inner_text=True)
-    canvas.press("Enter")
+    page.keyboard.press("Enter")
     page.wait_for_url(re.compile("/nodes/"))
     page.get_by_role("button", name="Dark or light").click()
     assert page.evaluate("document.documentElement.dataset.theme") in ("dark", "light")

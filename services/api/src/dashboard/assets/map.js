@@ -20,13 +20,15 @@ class NodeMap {
     for (const [name, group] of this.groups) {
       if (!wanted.has(name)) { group.root.remove(); this.groups.delete(name); }
     }
-    for (const { name, nodes } of groups) {
+    for (const [index, { name, nodes }] of groups.entries()) {
       let group = this.groups.get(name);
       if (!group) { group = this.added(name); this.groups.set(name, group); }
       group.nodes = nodes;
       group.title.textContent = name ? `${name}  ${nodes.length}` : "";
       group.title.hidden = !name;
-      this.place.append(group.root);
+      // Moving an element drops its keyboard focus.
+      const current = this.place.children[index] ?? null;
+      if (current !== group.root) this.place.insertBefore(group.root, current);
     }
     this.draw();
   }
