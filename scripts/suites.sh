@@ -41,8 +41,8 @@ suite package slow programs "from the Debian package to SSH on a virtual machine
 suite upgrade slow programs "a rolling upgrade from the last release, under load" scripts/upgrade-test
 
 suite semver release nothing "the public API of the libraries, by cargo-semver-checks" scripts/semver-checks
-suite ramdisk release programs "the deploy ramdisk: Secure Boot, bonds, DHCPv6, arm64" tests/ramdisk/run
-suite compose release nothing "the cluster in containers, with faults; needs Docker" tests/compose/run
+suite ramdisk release programs "the deploy ramdisk: Secure Boot, bonds, DHCPv6, newer kernels" tests/ramdisk/run
+suite compose release nothing "the cluster in containers, with faults; needs Docker" "deploy/compose/build --debug && tests/compose/run"
 suite ironic release programs "the same client session against a real Ironic" tests/ironic/run
 suite keystone release programs "roles and projects of a real Keystone" tests/ironic/run-keystone
 suite glance release programs "images from a real Glance" tests/ironic/run-glance
