@@ -74,12 +74,27 @@ class Scenario:
         # New conductors send requests that an old cache does not support.
         self._cluster.upgrade_cache()
         self._stage("image cache new")
+        self._check_versions(old_level)
         self._check_level(old_level, "every conductor")
         for name in self._cluster.conductors:
             self._cluster.upgrade_conductor(name)
             self._stage(f"{name} new")
         self._cluster.upgrade_agent()
         self._stage("agent new")
+
+    def _check_versions(self, old_level: int) -> None:
+        """Compares `cluster status` with `--version`, while only the conductors are old."""
+        cluster = self._cluster
+        old = cluster.cli("--version", programs=cluster.old).split()[-1]
+        new = cluster.cli("--version", programs=cluster.new).split()[-1]
+        expected = [new] * (len(cluster.members) + 1) + [old] * len(cluster.conductors)
+
+        def is_reported() -> bool:
+            status = cluster.json("cluster", "status", programs=cluster.new)["versions"]
+            versions = [process.get("version") for process in status["processes"]]
+            return versions == expected and int(status["feature_level"]) == old_level
+
+        cluster.wait_until(is_reported, f"`cluster status` to report level {old_level} and the versions {expected}")
 
     def _check_level(self, old_level: int, still_old: str) -> None:
         level = self._cluster.feature_level()
