@@ -84,6 +84,7 @@ pub(super) fn examine(seen: &Seen) -> Vec<Finding> {
     let subjects = [
         members(seen),
         conductors(seen),
+        versions(seen),
         images(seen),
         nodes(seen),
         super::settings::findings(&seen.nodes),
@@ -188,14 +189,6 @@ fn members(seen: &Seen) -> Vec<Finding> {
     if versions.len() > 1 {
         subject.warn(format!("members run versions {}", listed(&versions)), "finish the upgrade");
     }
-    for ProcessVersion { kind, name, version, .. } in &seen.processes {
-        if !version.is_empty() && !versions.is_empty() && !versions.contains(version) {
-            let members = listed(&versions);
-            let message =
-                format!("{kind} {name} runs version {version}, and members run {members}");
-            subject.warn(message, "finish the upgrade");
-        }
-    }
     subject.or_well(|| {
         let term = said().map(|said| said.status.term).max().unwrap_or_default();
         format!(
@@ -204,6 +197,26 @@ fn members(seen: &Seen) -> Vec<Finding> {
             listed(&leaders)
         )
     })
+}
+
+/// Conductors and image caches whose version is unknown, or is not that of a member.
+fn versions(seen: &Seen) -> Vec<Finding> {
+    let mut subject = Subject("versions", Vec::new());
+    let responses = seen.members.iter().filter_map(|seen| seen.said.as_ref().ok());
+    let of_members: BTreeSet<_> = responses.map(|said| &said.status.version).collect();
+    let others = seen.processes.iter().filter(|process| process.kind != "member");
+    for ProcessVersion { kind, name, version, error, .. } in others {
+        if version.is_empty() {
+            let advice = "check that it runs, and that the members can reach it";
+            subject.warn(format!("the version of {kind} {name} is unknown: {error}"), advice);
+        } else if !of_members.is_empty() && !of_members.contains(version) {
+            let members = listed(&of_members);
+            let message =
+                format!("{kind} {name} runs version {version}, and members run {members}");
+            subject.warn(message, "finish the upgrade");
+        }
+    }
+    subject.1
 }
 
 fn one_member(subject: &mut Subject, member: &Member, said: &Result<Said, String>) {
@@ -486,6 +499,14 @@ mod tests {
                     seen.processes.push(crate::output::from_json(old).unwrap());
                 },
                 vec![(Warning, "conductor c1 runs version 0, and members run 1")],
+            ),
+            (
+                |seen| {
+                    let down =
+                        serde_json::json!({"kind": "image-cache", "name": "a", "error": "b"});
+                    seen.processes.push(crate::output::from_json(down).unwrap());
+                },
+                vec![(Warning, "the version of image-cache a is unknown: b")],
             ),
         ]);
     }

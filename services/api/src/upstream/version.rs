@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use bessemer_proto::VERSION_METADATA;
-use bessemer_runtime::chain;
 use bessemer_runtime::tls::Transport;
 use tonic::Status;
 use tonic_health::pb::HealthCheckRequest;
@@ -19,9 +18,8 @@ const UNREPORTED: &str = "0.1.0";
 
 pub(crate) async fn read(transport: &Transport, url: &str) -> Result<String, RelayError> {
     let check = async {
-        let channel = bessemer_session::connect(transport, url).await;
-        let channel = channel.map_err(|error| Status::unavailable(chain(&error)))?;
-        HealthClient::new(channel).check(HealthCheckRequest::default()).await
+        let endpoint = transport.endpoint(url).map_err(|it| Status::unavailable(it.to_string()))?;
+        HealthClient::new(transport.channel(&endpoint)).check(HealthCheckRequest::default()).await
     };
     let timed_out = |_| Status::deadline_exceeded(format!("no response within {TIMEOUT:?}"));
     let response = tokio::time::timeout(TIMEOUT, check).await.map_err(timed_out)??;
