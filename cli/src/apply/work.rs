@@ -52,7 +52,7 @@ impl Applied<'_> {
             status.filter(|it| it.provision_state == "active").and_then(|it| it.deployment);
         if running.is_some_and(|running| machine.describes_only_as_legacy(&running.id)) {
             let note = format!(
-                "note: {} is not rebuilt: it runs this manifest as an older version read it (unquoted \
+                "note: {} is not rebuilt: it matches this manifest as the first release read it (unquoted \
                  numbers, merge keys or Secrets of one name). To deploy it as it is read now, \
                  undeploy the node and apply again",
                 metadata.unwrap_or_default().name
