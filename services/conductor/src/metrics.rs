@@ -4,18 +4,14 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use bessemer_access::Refused;
 use bessemer_domain::ids::ConductorId;
 use bessemer_domain::node::StepStatus;
 use bessemer_domain::{Event, EventRecord, State, Subject};
-use bessemer_runtime::monitor::Monitor;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
-
-use crate::Context;
 
 type Labels<const N: usize> = [(&'static str, String); N];
 
@@ -64,6 +60,39 @@ impl Metrics {
             power_sync_lag: Gauge::default(),
             behind_since: Arc::default(),
         }
+    }
+
+    pub(crate) fn register(&self, registry: &mut Registry) {
+        registry.register("steps", "Steps that ended", self.steps.clone());
+        registry.register(
+            "step_seconds",
+            "From a step's beginning to its end",
+            self.step_seconds.clone(),
+        );
+        registry.register("work_running", "Pieces of work in progress", self.running.clone());
+        registry.register("work_waiting", "Nodes that wait for their turn", self.waiting.clone());
+        registry.register(
+            "unpublished_subjects",
+            "Subjects with events that are not published",
+            self.unpublished.clone(),
+        );
+        registry.register(
+            "publication_lag_seconds",
+            "How long there have been such",
+            self.publication_lag.clone(),
+        );
+        registry.register("power_looks", "Looks at the power of nodes", self.power_looks.clone());
+        registry.register(
+            "power_sync_lag_seconds",
+            "By how much the last round of looks missed its interval",
+            self.power_sync_lag.clone(),
+        );
+    }
+
+    /// Updates the gauges that depend on the current time.
+    pub(crate) fn refresh(&self) {
+        let (_, behind_for) = self.backlog();
+        self.publication_lag.set(behind_for.unwrap_or_default().as_secs_f64());
     }
 
     /// Counts the end of a step that this conductor reported, once it is history; `state` holds it.
@@ -124,64 +153,5 @@ fn took(state: &State, subject: &Subject, index: usize) -> Option<Duration> {
             Some(finished_at.since(*started_at))
         }
         StepStatus::Pending | StepStatus::Running { .. } => None,
-    }
-}
-
-/// The conductor's metrics, and whether it is ready: it holds its lease, without which it does nothing.
-pub(crate) fn monitor(context: &Arc<Context>, refused: &Refused) -> Monitor {
-    let mut registry = Registry::with_prefix("bessemer_conductor");
-    let metrics = context.metrics.clone();
-    let (nodes, claimed) = (Gauge::<i64>::default(), Gauge::<i64>::default());
-    let (lease, revision) = (Gauge::<i64>::default(), Gauge::<u64, AtomicU64>::default());
-    let r = &mut registry;
-    refused.register(r);
-    r.register("steps", "Steps that ended", metrics.steps.clone());
-    r.register("step_seconds", "From a step's beginning to its end", metrics.step_seconds.clone());
-    r.register("work_running", "Pieces of work in progress", metrics.running.clone());
-    r.register("work_waiting", "Nodes that wait for their turn", metrics.waiting.clone());
-    r.register(
-        "unpublished_subjects",
-        "Subjects with events that are not published",
-        metrics.unpublished.clone(),
-    );
-    r.register(
-        "publication_lag_seconds",
-        "How long there have been such",
-        metrics.publication_lag.clone(),
-    );
-    r.register("power_looks", "Looks at the power of nodes", metrics.power_looks.clone());
-    r.register(
-        "power_sync_lag_seconds",
-        "By how much the last round of looks missed its interval",
-        metrics.power_sync_lag.clone(),
-    );
-    r.register("nodes", "Nodes that the ring gives it", nodes.clone());
-    r.register("nodes_claimed", "Nodes that it holds", claimed.clone());
-    r.register("lease_held", "1 while it holds its lease", lease.clone());
-    r.register("revision", "Newest event that it knows", revision.clone());
-    let sensors = crate::sensors::SensorMetrics::register(r);
-    let (asked, told) = (Arc::clone(context), Arc::clone(context));
-    Monitor {
-        registry,
-        refresh: Box::new(move || {
-            let (state, id) = (asked.replica.state(), &asked.own.id);
-            let count = |held: &dyn Fn(&bessemer_domain::node::Node) -> bool| {
-                let held = state.nodes().filter(|node| held(node)).count();
-                i64::try_from(held).unwrap_or(i64::MAX)
-            };
-            nodes.set(count(&|node| state.owner(node) == Some(id)));
-            claimed.set(count(&|node| state.claimant(node) == Some(id)));
-            sensors.refresh(&asked);
-            lease.set(i64::from(asked.has_lease()));
-            revision.set(state.tip().revision.0);
-            let (_, behind_for) = metrics.backlog();
-            metrics.publication_lag.set(behind_for.unwrap_or_default().as_secs_f64());
-        }),
-        ready: Box::new(move || {
-            let held = told.has_lease();
-            held.then_some(()).ok_or_else(|| {
-                "holds no lease: its heartbeats do not reach the cluster's leader".to_owned()
-            })
-        }),
     }
 }

@@ -15,7 +15,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::{ANSWER_BYTES_MAX, Members};
-use crate::replica::Replica;
+use crate::cluster::replica::Replica;
 
 /// Enough to try every member, and less than firmware waits for a response.
 const TIMEOUT: Duration = Duration::from_secs(8);

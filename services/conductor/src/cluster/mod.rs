@@ -1,20 +1,20 @@
 //! The conductor's side of its conversation with the API: commands up, events down, and the lease.
 
 mod directory;
+pub(crate) mod epoch;
 mod follow;
 mod lease;
 mod members;
 mod propose;
+pub(crate) mod replica;
 
 use std::time::Duration;
 
 use bessemer_domain::Subject;
 use bessemer_proto::v1::event_service_client::EventServiceClient;
-use bessemer_proto::v1::{EventFilter, ListEventsRequest};
+use bessemer_proto::v1::{Event, EventFilter, ListEventsRequest};
 use tonic::Status;
 use tonic::transport::Channel;
-
-use crate::publish::Message;
 
 pub(crate) use directory::{Directory, Unavailable};
 pub(crate) use follow::{Followers, follow};
@@ -56,7 +56,7 @@ impl Members {
 
     /// A page of a subject's events after `sequence`, from the ledger, but for those that it keeps no more; none when that is
     /// all of them.
-    pub(crate) async fn events_of(&self, subject: &Subject, sequence: u64) -> Option<Vec<Message>> {
+    pub(crate) async fn events_of(&self, subject: &Subject, sequence: u64) -> Option<Vec<Event>> {
         let request = ListEventsRequest {
             after_revision: 0,
             page_size: EVENTS_PAGE,
@@ -73,6 +73,6 @@ impl Members {
             .await
             .into_inner();
         let are_dropped = answer.events.is_empty() && answer.dropped_revision > 0;
-        (!are_dropped).then(|| answer.events.into_iter().map(Message::from).collect())
+        (!are_dropped).then_some(answer.events)
     }
 }

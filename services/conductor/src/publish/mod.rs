@@ -23,7 +23,7 @@ use crate::Context;
 use crate::config::NatsConfig;
 use stream::{EventStream, PublishError};
 
-pub(crate) use stream::Message;
+use stream::Message;
 
 /// Subjects published at once. JetStream answers in well under a millisecond; 32 in flight keep it busy.
 const SUBJECTS_AT_ONCE: usize = 32;
@@ -151,7 +151,7 @@ async fn bring_up(
                 };
                 // The same may be true of those before the first.
                 cursor.event_sequence = first.sequence - 1;
-                events = fetched;
+                events = fetched.into_iter().map(Message::from).collect();
                 pass_expired(&mut events, &mut cursor, stream.keeps_since());
             }
             Next::Publish => {

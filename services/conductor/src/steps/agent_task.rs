@@ -2,18 +2,22 @@
 
 use std::time::Duration;
 
-use bessemer_domain::node::{ErasedDevice, StepResult};
+use bessemer_domain::node::{DiskPolicy, ErasedDevice, Node, PlanKind, StepResult};
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::task_update::Update;
 use bessemer_proto::v1::{
     EraseDevicesMetadataTask, EraseDevicesTask, StartTask, SyncTask, TaskFailed, TaskUpdate,
 };
+use bessemer_wire::machine::{disk_policy_of, disk_policy_to_proto};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use super::{Failure, Job, boot_agent, disks, node_of};
+use super::boot_agent;
+use super::context::{bmc, node_of};
+use super::job::{Failure, Job};
 use crate::Context;
+use crate::agent::sessions::Session;
 
 const POWER_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -44,7 +48,7 @@ pub(super) async fn perform_newest(
                 task_id: job.task_id(),
                 epoch: job.epoch.0,
                 resume,
-                task: Some(disks::with_policy(newest, &node_of(context, job)?, &session)?),
+                task: Some(with_policy(newest, &node_of(context, job)?, &session)?),
             };
             // Whoever answers next may find work half done.
             resume = true;
@@ -127,7 +131,7 @@ pub(super) async fn sync(context: &Context, job: &Job, resume: bool) -> Result<(
 
 /// Whether a predecessor has powered the machine off. BMCs take seconds to do that, so the power is polled until the agent returns.
 async fn was_powered_off(context: &Context, job: &Job) -> Result<bool, Failure> {
-    let bmc = super::hardware::bmc(context, job)?;
+    let bmc = bmc(context, job)?;
     let deadline = Instant::now() + boot_agent::RETURN_LIMIT;
     while job.persist(async || bmc.is_on().await).await? {
         let agent_returns = timeout(POWER_POLL_INTERVAL, context.sessions.connected(job.node));
@@ -141,4 +145,32 @@ async fn was_powered_off(context: &Context, job: &Job) -> Result<bool, Failure> 
 /// An agent that answers with something else than what was asked.
 pub(super) fn unexpected(job: &Job, result: Option<&TaskResult>) -> Failure {
     Failure::new("AGENT_PROTOCOL", format!("the agent answered {} with {result:?}", job.step))
+}
+
+/// Adds the node's disk policy to a task that writes to disks. Every task passes through here.
+pub(super) fn with_policy(mut task: Task, node: &Node, session: &Session) -> Result<Task, Failure> {
+    if matches!(task, Task::WriteImage(_)) {
+        check_can_stage(node, session)?;
+    }
+    let Some(place) = disk_policy_of(&mut task) else { return Ok(task) };
+    let policy = DiskPolicy::of(&node.spec)?;
+    if policy.protects_disks() && !session.honours_disk_policy {
+        let message = "the agent is too old to honour properties.skip_block_devices; rebuild the deploy ramdisk";
+        return Err(Failure::new("AGENT_TOO_OLD", message));
+    }
+    *place = Some(disk_policy_to_proto(policy));
+    Ok(task)
+}
+
+pub(super) fn stages(node: &Node) -> bool {
+    node.plan.as_ref().is_some_and(|plan| plan.kind == PlanKind::Stage)
+}
+
+/// An agent that does not know staging would write the partition tables too.
+fn check_can_stage(node: &Node, session: &Session) -> Result<(), Failure> {
+    if stages(node) && !session.can_stage {
+        let message = "this agent cannot stage images; boot a current Bessemer deploy ramdisk";
+        return Err(Failure::new("AGENT_TOO_OLD", message));
+    }
+    Ok(())
 }

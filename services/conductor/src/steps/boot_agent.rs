@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use bessemer_domain::command::CommandBody;
-use bessemer_domain::node::{
-    BootChangeCause, BootInterface, BootOnce, MachineFact, Node, Step, StepResult,
-};
+use bessemer_domain::node::{BootInterface, BootOnce, MachineFact, Node};
 use bessemer_domain::readiness::boots_own_iso;
 use bessemer_hardware::BootDevice;
 use sha2::{Digest, Sha256};
@@ -13,43 +11,19 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::boot_settings::{self, Booting};
-use super::hardware::{bmc, once};
-use super::{Failure, Job, boot_check, disks, machine, node_of, plugin, standby};
+use super::context::{bmc, node_of};
+use super::job::{Failure, Job};
+use super::machine;
 use crate::Context;
-use crate::network_boot::iso_path;
-use crate::sessions::Session;
+use crate::agent::sessions::Session;
+use crate::bmc::boot_source::once;
+use crate::http::network_boot::iso_path;
 
 /// How long a machine may keep running after its BMC has accepted a reset.
 const RESET_DELAY: Duration = Duration::from_secs(10);
 
 /// How long an agent that a predecessor may have booted has to come back: it looks up again within seconds.
 pub(super) const RETURN_LIMIT: Duration = Duration::from_secs(15);
-
-/// Boots the agent, unless one is on standby or returns after a takeover. One that lacks a step of the plan ends it here, before
-/// anything is written.
-pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<StepResult, Failure> {
-    let session = if node_of(context, job)?.has_standby_agent() {
-        match standby::reuse(context, job).await? {
-            Some(session) => session,
-            None => booted(context, job).await?,
-        }
-    } else if resume {
-        connected(context, job, RETURN_LIMIT).await?
-    } else {
-        // One that is there already was booted for something else, and others may have had the machine since.
-        booted(context, job).await?
-    };
-    let node = node_of(context, job)?;
-    plugin::check_offered_by(context, &session, &node)?;
-    if job.step == Step::Deploy {
-        boot_check::before_write(context, job, &session).await?;
-        plugin::add_agent_steps(context, job, &session, &node).await?;
-    } else if let Some(mode) = session.boot_mode.filter(|_| node.machine.boot_mode.is_none()) {
-        machine::record(context, job, vec![MachineFact::BootMode(mode, BootChangeCause::Observed)])
-            .await?;
-    }
-    Ok(StepResult::Agent(disks::inventory(context, job, session).await?))
-}
 
 /// The node's session. A machine whose agent does not show up within `patience` is booted into a new one.
 pub(super) async fn connected(

@@ -8,9 +8,12 @@ use bessemer_proto::v1;
 use bessemer_wire::machine::image_boot_from_proto;
 use serde_json::Value;
 
-use super::{Failure, Job, image, machine, node_of};
+use super::context::node_of;
+use super::image_request::{image_of, prepare_request};
+use super::job::{Failure, Job};
+use super::machine;
 use crate::Context;
-use crate::sessions::Session;
+use crate::agent::sessions::Session;
 
 impl From<Unbootable> for Failure {
     fn from(Unbootable { reason, message }: Unbootable) -> Self {
@@ -45,7 +48,7 @@ pub(super) async fn prepared_disk(
     let Some(deployment) = node.deployment.as_ref().filter(|it| it.image.is_some()) else {
         return disk_of(&node, None);
     };
-    let request = image::prepare_request(context, &node, image::image_of(&deployment.spec)?)?;
+    let request = prepare_request(context, &node, image_of(&deployment.spec)?)?;
     let image =
         job.persist(async || context.images.prepare(job.trace(), &request, |_| {}).await).await?;
     disk_of(&node, image.boot)

@@ -5,10 +5,11 @@ use bessemer_domain::node::{
 };
 use bessemer_hardware::{FirmwareChange, SystemInfo};
 
-use super::hardware::bmc;
-use super::{Failure, Job, boot_check, machine, node_of};
+use super::context::{bmc, node_of};
+use super::job::{Failure, Job};
+use super::{boot_check, machine};
 use crate::Context;
-use crate::bmc::boot_mode_from_hardware;
+use crate::bmc::gate::boot_mode_from_hardware;
 
 /// The system that a machine is about to boot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

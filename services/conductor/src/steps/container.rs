@@ -12,9 +12,10 @@ use bessemer_wire::container::{
     options_to_proto, pinned_from_proto, pinned_to_proto, report_from_proto,
 };
 
-use super::image::{deployment_of, image_of};
-use super::pull_secret::pull_secret;
-use super::{Failure, Job, agent_task, boot_agent, boot_check, node_of};
+use super::context::{deployment_of, node_of};
+use super::image_request::{image_of, pull_secret};
+use super::job::{Failure, Job};
+use super::{agent_task, boot_agent, boot_check};
 use crate::Context;
 
 /// Looks up which container the deployment's tag means. A conductor that takes over before that was recorded looks anew.

@@ -1,4 +1,4 @@
-//! The disks that an agent may touch, and the disks that cleaning must find.
+//! The disks that cleaning must find.
 
 use std::time::Duration;
 
@@ -6,11 +6,12 @@ use bessemer_domain::node::{DiskPolicy, Inventory, Node, PlanKind, Step};
 use bessemer_proto::v1::WaitForDisksTask;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
-use bessemer_wire::machine::{disk_policy_of, disk_policy_to_proto};
 
-use super::{Failure, Job, agent_task, node_of};
+use super::agent_task;
+use super::context::node_of;
+use super::job::{Failure, Job};
 use crate::Context;
-use crate::sessions::Session;
+use crate::agent::sessions::Session;
 
 /// The default timeout for disks to appear after the agent has started. Controllers that spin up
 /// disks one by one take half of it.
@@ -18,21 +19,6 @@ const APPEAR_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The same for a simulated machine, whose disks are files.
 const SIMULATED_APPEAR_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Adds the node's disk policy to a task that writes to disks. Every task passes through here.
-pub(super) fn with_policy(mut task: Task, node: &Node, session: &Session) -> Result<Task, Failure> {
-    if matches!(task, Task::WriteImage(_)) {
-        super::image::check_can_stage(node, session)?;
-    }
-    let Some(place) = disk_policy_of(&mut task) else { return Ok(task) };
-    let policy = DiskPolicy::of(&node.spec)?;
-    if policy.protects_disks() && !session.honours_disk_policy {
-        let message = "the agent is too old to honour properties.skip_block_devices; rebuild the deploy ramdisk";
-        return Err(Failure::new("AGENT_TOO_OLD", message));
-    }
-    *place = Some(disk_policy_to_proto(policy));
-    Ok(task)
-}
 
 /// The inventory to record. A plan that erases needs all disks: one that is missed keeps its data. Other plans do without a
 /// missing disk, but only an inspection may make the node forget it.

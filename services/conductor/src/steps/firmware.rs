@@ -11,10 +11,11 @@ use bessemer_wire::redact;
 use serde_json::Value;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::hardware::bmc;
-use super::{Failure, Job, Trouble, machine, universal, update, volumes};
+use super::context::bmc;
+use super::job::{Failure, Job, Trouble};
+use super::{machine, universal, update, volumes};
 use crate::Context;
-use crate::bmc::Bmc;
+use crate::bmc::gate::Bmc;
 
 /// How long an inspection waits for a BMC to tell of the firmware: some take a second for each of a hundred parts.
 const TELL_LIMIT: Duration = Duration::from_secs(180);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bessemer_domain::node::{Node, Step, StepResult};
 use tokio::time::sleep;
 
-use super::{Failure, Job};
+use super::job::{Failure, Job};
 use crate::Context;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(10);

@@ -3,28 +3,26 @@
 use std::time::{Duration, Instant};
 
 use bessemer_domain::node::{
-    BootRequest, Deployment, DeploymentSpec, ImageChecksum, ImageDownloadSource, ImageSpec, Node,
-    PlanKind, StepResult,
+    BootRequest, Deployment, DeploymentSpec, ImageChecksum, ImageDownloadSource, StepResult,
 };
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::write_image_task::Source;
 use bessemer_proto::v1::{
-    DescribeSourceRequest, PackSource, PrepareImageRequest, PrepareProgress, Progress, RawSource,
-    WriteImageTask,
+    DescribeSourceRequest, PackSource, PrepareProgress, Progress, RawSource, WriteImageTask,
 };
 use bessemer_wire::deployment::{
     image_spec_to_proto, partitions_to_proto, resolved_image_from_proto, write_report_from_proto,
 };
 
-use serde_json::Value;
 use tokio::sync::watch;
 
-use super::pull_secret::pull_secret;
-use super::{Failure, Job, Trouble, agent_task, boot_check, boot_settings, node_of, standby};
+use super::context::{deployment_of, node_of};
+use super::image_request::{image_of, prepare_request};
+use super::job::{Failure, Job, Trouble};
+use super::{agent_task, boot_check, boot_settings, standby};
 use crate::Context;
 use crate::images::PrepareError;
-use crate::sessions::Session;
 
 /// How long an agent may write nothing and receive nothing before the caches are asked again where the image is. A slow
 /// disk may take seconds for a flush.
@@ -42,21 +40,6 @@ impl From<PrepareError> for Trouble {
             }
         }
     }
-}
-
-/// What image caches are asked for a node to get an image.
-pub(super) fn prepare_request(
-    context: &Context,
-    node: &Node,
-    image: &ImageSpec,
-) -> Result<PrepareImageRequest, Failure> {
-    let architecture = node.spec.properties.get("cpu_arch").and_then(Value::as_str);
-    Ok(PrepareImageRequest {
-        image: Some(image_spec_to_proto(image)),
-        architecture: architecture.unwrap_or_default().to_owned(),
-        pull_secret: pull_secret(context, node, image)?,
-        ..PrepareImageRequest::default()
-    })
 }
 
 pub(super) async fn prepare(context: &Context, job: &Job) -> Result<StepResult, Failure> {
@@ -104,7 +87,7 @@ pub(super) async fn write(
         partitions: deployment.spec.partitions.as_ref().map(partitions_to_proto),
         disk_policy: None,
         skip_boot_check,
-        stage: stages(&node_of(context, job)?),
+        stage: agent_task::stages(&node_of(context, job)?),
     };
     let (newest, task) = watch::channel(Task::WriteImage(task));
     let written = tokio::select! {
@@ -123,19 +106,6 @@ pub(super) async fn write(
         }
         other => Err(agent_task::unexpected(job, other.as_ref())),
     }
-}
-
-fn stages(node: &Node) -> bool {
-    node.plan.as_ref().is_some_and(|plan| plan.kind == PlanKind::Stage)
-}
-
-/// An agent that does not know staging would write the partition tables too.
-pub(super) fn check_can_stage(node: &Node, session: &Session) -> Result<(), Failure> {
-    if stages(node) && !session.can_stage {
-        let message = "this agent cannot stage images; boot a current Bessemer deploy ramdisk";
-        return Err(Failure::new("AGENT_TOO_OLD", message));
-    }
-    Ok(())
 }
 
 /// Tells an agent that gets nowhere where the image is now: the cache that it was sent to may be gone for good. Ends when no cache
@@ -251,16 +221,5 @@ pub(super) async fn raw_source(
         hash_algo: given.os_hash_algo,
         hash_value: given.os_hash_value,
         disk_format: given.disk_format,
-    })
-}
-
-pub(super) fn image_of(spec: &DeploymentSpec) -> Result<&ImageSpec, Failure> {
-    let missing = || Failure::new("IMAGE_MISSING", "the deployment names no image");
-    spec.image.as_ref().ok_or_else(missing)
-}
-
-pub(super) fn deployment_of(context: &Context, job: &Job) -> Result<Deployment, Failure> {
-    node_of(context, job)?.deployment.map(|deployment| *deployment).ok_or_else(|| {
-        Failure::new("DEPLOYMENT_MISSING", format!("node {} holds no deployment", job.node))
     })
 }

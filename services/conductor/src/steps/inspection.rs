@@ -8,14 +8,15 @@ use bessemer_domain::node::{
 };
 use uuid::Uuid;
 
-use super::hardware::bmc;
-use super::{Failure, Job, boot_agent, firmware, machine, node_of};
+use super::context::{bmc, node_of};
+use super::job::{Failure, Job};
+use super::{firmware, machine, prepare_agent};
 use crate::Context;
 
 /// Boots the agent, and judges the machine by the rules as they are when it has called back.
 pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<StepResult, Failure> {
     let firmware = firmware::inspected(context, job).await;
-    let inventory = match boot_agent::run(context, job, resume).await? {
+    let inventory = match prepare_agent::run(context, job, resume).await? {
         StepResult::Agent(inventory) if inventory != Inventory::default() => inventory,
         _ => {
             let message = "the agent sent no inventory; ironic-python-agent sends one with \

@@ -17,10 +17,10 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::boot_agent::boot;
-use super::hardware::bmc;
-use super::image::deployment_of;
-use super::{Failure, Job, Trouble, node_of};
-use crate::{Context, kickstart};
+use super::context::{bmc, deployment_of, node_of};
+use super::job::{Failure, Job, Trouble};
+use crate::Context;
+use crate::http::kickstart;
 
 /// Stands for the token while the template is tried.
 const NO_TOKEN: &str = "0000";

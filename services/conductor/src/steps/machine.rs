@@ -6,9 +6,10 @@ use bessemer_domain::node::{BootChangeCause, MachineFact, MachineModel, Node, Sy
 use bessemer_hardware::{Summary, SystemInfo};
 use bessemer_runtime::chain;
 
-use super::{Failure, Job, RETRY_PAUSE, node_of};
+use super::context::node_of;
+use super::job::{Failure, Job, RETRY_PAUSE};
 use crate::Context;
-use crate::bmc::boot_mode_from_hardware;
+use crate::bmc::gate::boot_mode_from_hardware;
 
 /// Attempts to read the BMC's report. Work goes on without it, with the facts that were recorded before.
 const ATTEMPTS: u32 = 3;
@@ -58,7 +59,7 @@ pub(super) async fn record_summary(
     let facts = model
         .map(MachineFact::Model)
         .into_iter()
-        .chain(health.map(crate::sensors::recorded).map(MachineFact::Health));
+        .chain(health.map(crate::bmc::sensors::recorded).map(MachineFact::Health));
     record(context, job, facts.collect()).await
 }
 

@@ -17,8 +17,10 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 use tokio_util::sync::CancellationToken;
 
-use super::image::prepare_request;
-use super::{Failure, Job, Trouble, boot_agent, node_of};
+use super::boot_agent;
+use super::context::node_of;
+use super::image_request::prepare_request;
+use super::job::{Failure, Job, Trouble};
 use crate::Context;
 use crate::config::AnsibleConfig;
 

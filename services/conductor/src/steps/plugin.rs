@@ -15,10 +15,12 @@ use bessemer_proto::v1::{PluginTask, StartTask};
 use bessemer_secrets::opened_step;
 use serde_json::{Value, json};
 
-use super::agent_task::{follow, unexpected};
-use super::{Failure, Job, boot_agent, disks, node_of};
+use super::agent_task::{follow, unexpected, with_policy};
+use super::boot_agent;
+use super::context::node_of;
+use super::job::{Failure, Job};
 use crate::Context;
-use crate::sessions::Session;
+use crate::agent::sessions::Session;
 
 /// Whether the agent can do the plan's steps as they are asked for.
 pub(super) fn check_offered_by(
@@ -92,7 +94,7 @@ pub(super) async fn run(
             task_id: job.task_id(),
             epoch: job.epoch.0,
             resume: began_before_boot(&node),
-            task: Some(disks::with_policy(task, &node, &session)?),
+            task: Some(with_policy(task, &node, &session)?),
         };
         context.entitled(job.node, job.epoch).await;
         if let Some(updates) = session.start(start).await

@@ -8,7 +8,9 @@ use bessemer_domain::node::{
 use bessemer_domain::readiness::{self, Problem};
 use tokio::time::timeout;
 
-use super::{Failure, Job, image, machine, node_of, ramdisk};
+use super::context::node_of;
+use super::job::{Failure, Job};
+use super::{image, machine, ramdisk};
 use crate::Context;
 
 /// Long enough for a cache to fetch a kernel, a ramdisk or an ISO of several GiB.

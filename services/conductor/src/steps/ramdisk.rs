@@ -1,22 +1,15 @@
 //! Deploy interface `ramdisk`: the machine runs from an ISO, or from a kernel and a ramdisk, and its disks are left alone.
 
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::{
-    BootInterface, DeployInterface, Deployment, DeploymentSpec, Node, PowerState, ProvisionState,
-    StepResult,
-};
+use bessemer_domain::node::{DeployInterface, Deployment, DeploymentSpec, PowerState, StepResult};
 use bessemer_domain::readiness;
-use bessemer_hardware::{BootDevice, HardwareError, NetworkProtocol};
 
 use super::boot_settings::{self, Booting};
-use super::hardware::{bmc, power_off};
-use super::image::deployment_of;
-use super::{Failure, Job, machine, node_of};
-use crate::bmc::Bmc;
-use crate::boot_media::{Boot, Part};
-use crate::{Context, config_drives};
-
-const NETWORK: BootDevice = BootDevice::Network { protocol: NetworkProtocol::Pxe, lasting: true };
+use super::context::{bmc, deployment_of, node_of};
+use super::hardware::power_off;
+use super::job::{Failure, Job};
+use crate::Context;
+use crate::bmc::boot_source::{NETWORK, media};
+use crate::http::boot_media::{Boot, Part};
 
 /// Has the image caches fetch the files that this conductor will serve.
 pub(super) async fn prepare(context: &Context, job: &Job) -> Result<(), Failure> {
@@ -49,57 +42,6 @@ pub(super) async fn boot(context: &Context, job: &Job) -> Result<StepResult, Fai
     }
     job.persist(async || bmc.start(false).await).await?;
     Ok(StepResult::Power(PowerState::On))
-}
-
-/// The URLs of the ISO, unless the machine boots over the network, and of the config drive.
-fn media(
-    context: &Context,
-    node: &Node,
-    deployment: &Deployment,
-) -> (Option<String>, Option<String>) {
-    let base = context.http_url.as_deref().unwrap_or_default();
-    let iso = match node.spec.boot_interface() {
-        BootInterface::RedfishVirtualMedia => Some(Part::Iso.url(base, node.id, deployment)),
-        // A simulated machine only records what it boots.
-        BootInterface::Fake => [Part::Iso, Part::Kernel]
-            .iter()
-            .find_map(|part| part.source(&deployment.spec))
-            .map(str::to_owned),
-        BootInterface::Ipxe | BootInterface::Http => None,
-    };
-    (
-        iso,
-        deployment
-            .spec
-            .config_drive
-            .as_ref()
-            .map(|_| format!("{base}{}", config_drives::path(node.id, deployment.id))),
-    )
-}
-
-/// Sets the boot device again before a machine that runs from a ramdisk is started. Many BMCs keep it for only one boot, and the
-/// machine would then boot its disk.
-pub(crate) async fn renew_boot_source(
-    context: &Context,
-    bmc: &Bmc<'_>,
-    node: NodeId,
-) -> Result<(), HardwareError> {
-    let Some(node) = context.replica.state().node(node).cloned() else { return Ok(()) };
-    let runs_instance = [ProvisionState::Active, ProvisionState::Servicing]
-        .contains(&node.provision.state)
-        && !node.expects_agent();
-    let deployment = node
-        .deployment
-        .as_deref()
-        .filter(|it| runs_instance && it.spec.deploy_interface == DeployInterface::Ramdisk);
-    match deployment
-        .filter(|_| !machine::is_simulated(&node))
-        .map(|deployment| media(context, &node, deployment))
-    {
-        Some((Some(iso), config_drive)) => bmc.renew_boot_iso(&iso, config_drive.as_deref()).await,
-        Some((None, _)) => bmc.set_boot_device(NETWORK).await,
-        None => Ok(()),
-    }
 }
 
 /// Switches off what was deployed, and has the machine boot from its disk again if it ran from something else.

@@ -5,7 +5,9 @@ use bessemer_proto::v1::RescueTask;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 
-use super::{Failure, Job, agent_task, node_of};
+use super::agent_task;
+use super::context::node_of;
+use super::job::{Failure, Job};
 use crate::Context;
 
 /// Has the agent take the password's hash. What it says of the way in is kept in history. Asked again it does the same once

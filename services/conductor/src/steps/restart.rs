@@ -2,8 +2,9 @@
 
 use bessemer_hardware::StagedTask;
 
-use super::hardware::bmc;
-use super::{Failure, Job, boot_agent, node_of, universal};
+use super::context::{bmc, node_of};
+use super::job::{Failure, Job};
+use super::{boot_agent, universal};
 use crate::Context;
 
 /// Restarts the machine, and waits for the staged tasks and for the agent if one is to run. The power is not cut again while the

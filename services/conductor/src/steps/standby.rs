@@ -8,10 +8,12 @@ use bessemer_domain::node::{EarlyBoot, MachineFact, Node, Plan, Step, StepResult
 use tokio::time::timeout;
 
 use super::boot_agent::{self, RETURN_LIMIT};
-use super::hardware::{self, bmc};
-use super::{Failure, Job, boot_settings, machine, node_of};
+use super::context::{bmc, node_of};
+use super::hardware::{self};
+use super::job::{Failure, Job};
+use super::{boot_settings, machine};
 use crate::Context;
-use crate::sessions::Session;
+use crate::agent::sessions::Session;
 
 /// A cached image or a wrong URL is known within this time, and then needs no early boot.
 const HEAD_START: Duration = Duration::from_secs(2);

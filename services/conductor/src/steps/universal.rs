@@ -5,9 +5,11 @@ use std::time::{Duration, SystemTime};
 use bessemer_domain::Timestamp;
 use bessemer_domain::node::{Node, PowerState, RequestedStep, StepResult, StepStatus};
 
-use super::hardware::bmc;
-use super::{Failure, Job, boot_agent, hardware, node_of, renew_boot_source};
+use super::context::{bmc, node_of};
+use super::job::{Failure, Job};
+use super::{boot_agent, hardware};
 use crate::Context;
+use crate::bmc::boot_source::renew_boot_source;
 
 /// Switches the machine on: into the agent while one is to run, else into what its boot device says.
 pub(super) async fn power_on(context: &Context, job: &Job) -> Result<StepResult, Failure> {

@@ -10,10 +10,12 @@ use bessemer_runtime::chain;
 use futures::{StreamExt, TryStreamExt};
 use tokio::time::sleep;
 
-use super::hardware::bmc;
-use super::{Failure, Job, Trouble, node_of, restart};
-use crate::bmc::Bmc;
-use crate::{Context, boot_media};
+use super::context::{bmc, node_of};
+use super::job::{Failure, Job, Trouble};
+use super::restart;
+use crate::Context;
+use crate::bmc::gate::Bmc;
+use crate::http::boot_media;
 
 /// How long after a takeover a BMC may still be busy with the previous conductor's update.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(15 * 60);

@@ -5,8 +5,9 @@ use bessemer_domain::node::{
 };
 use bessemer_hardware::{StagedTask, Volume, WantedVolume};
 
-use super::hardware::bmc;
-use super::{Failure, Job, Trouble, boot_agent, node_of, restart};
+use super::context::{bmc, node_of};
+use super::job::{Failure, Job, Trouble};
+use super::{boot_agent, restart};
 use crate::Context;
 
 pub(super) async fn delete(context: &Context, job: &Job) -> Result<StepResult, Failure> {

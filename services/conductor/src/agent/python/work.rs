@@ -1,0 +1,261 @@
+//! Tasks as commands of ironic-python-agent. What it has no command for is refused by name.
+
+use std::io::Write;
+use std::time::Instant;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bessemer_domain::ids::NodeId;
+use bessemer_domain::node::{Deployment, JsonMap, Node, PlanKind};
+use bessemer_proto::v1::start_task::Task;
+use bessemer_proto::v1::task_succeeded::Result as Done;
+use bessemer_proto::v1::write_image_task::Source;
+use bessemer_proto::v1::{
+    ConfigDriveReport, EraseReport, PluginReport, SyncReport, TaskSucceeded, WriteImageTask,
+    WriteReport,
+};
+use bessemer_runtime::chain;
+use bessemer_wire::mask;
+use bessemer_wire::python_agent::node_json;
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use serde_json::{Value, json};
+
+use super::commands::{CommandError, Commands};
+use crate::cluster::replica::Replica;
+use crate::http::config_drives::config_drive_iso;
+
+/// Steps in which the agent writes to disks that `skip_block_devices` names.
+const STEPS_IGNORING_SKIPPED_DISKS: [&str; 4] =
+    ["burnin_disk", "apply_configuration", "create_configuration", "delete_configuration"];
+
+/// Why a task was not done.
+#[derive(Debug)]
+pub(super) struct Refusal {
+    /// Stable.
+    pub(super) reason: &'static str,
+    pub(super) message: String,
+}
+
+impl From<CommandError> for Refusal {
+    fn from(error: CommandError) -> Self {
+        let reason = match error {
+            CommandError::Silent(_) => "AGENT_SILENT",
+            CommandError::Refused(_) => "AGENT_REFUSED",
+        };
+        Self { reason, message: chain(&error) }
+    }
+}
+
+/// The node and its ports as the agent's hardware managers want them.
+pub(super) fn node_and_ports(replica: &Replica, node: NodeId) -> Value {
+    replica.look(|state| {
+        let ports = state.ports().of(node);
+        let ports: Vec<_> = ports
+            .map(|port| json!({ "uuid": port.id, "address": port.spec.address.to_string() }))
+            .collect();
+        json!({ "node": state.node(node).map(node_json), "ports": ports })
+    })
+}
+
+/// Has the agent do a task.
+pub(super) async fn perform(
+    replica: &Replica,
+    http_url: Option<&str>,
+    node: NodeId,
+    commands: &Commands,
+    task: Option<Task>,
+) -> Result<TaskSucceeded, Refusal> {
+    let done = match task {
+        Some(Task::WriteImage(task)) => {
+            let image = image_info(replica, node, &task)?;
+            let params = json!({ "image_info": image, "configdrive": config_drive(replica, http_url, node)? });
+            let began = Instant::now();
+            let response = commands.run("standby.prepare_image", params).await?;
+            Done::WriteImage(written(replica, node, &response, began))
+        }
+        // The agent has no command for it. It got the drive with the image, or its deploy steps did.
+        Some(Task::WriteConfigDrive(_)) => Done::ConfigDrive(ConfigDriveReport::default()),
+        Some(Task::Sync(_)) => {
+            commands.run("standby.sync", json!({})).await?;
+            Done::Sync(SyncReport {})
+        }
+        Some(Task::EraseDevicesMetadata(task)) => {
+            let mut skipped = task.disk_policy.iter().flat_map(|policy| &policy.skip);
+            if skipped.any(|skip| skip.hints.contains_key("name")) {
+                let message = "ironic-python-agent erases the partitions of a disk that properties.skip_block_devices gives \
+                               by name; give its serial or wwn, or use Bessemer's deploy ramdisk";
+                return Err(Refusal { reason: "NOT_SUPPORTED", message: message.to_owned() });
+            }
+            step(replica, node, commands, "erase_devices_metadata", Value::Null).await?;
+            Done::Erase(EraseReport::default())
+        }
+        Some(Task::EraseDevices(_)) => {
+            step(replica, node, commands, "erase_devices", Value::Null).await?;
+            Done::Erase(EraseReport::default())
+        }
+        Some(Task::Plugin(task)) => {
+            let skips_disks =
+                task.disk_policy.as_ref().is_some_and(|policy| !policy.skip.is_empty());
+            if skips_disks
+                && STEPS_IGNORING_SKIPPED_DISKS.iter().any(|step| task.step.ends_with(step))
+            {
+                let message = format!(
+                    "ironic-python-agent ignores properties.skip_block_devices in {}; use Bessemer's deploy ramdisk",
+                    task.step
+                );
+                return Err(Refusal { reason: "NOT_SUPPORTED", message });
+            }
+            let input: Value = serde_json::from_str(&task.input).unwrap_or_default();
+            let args = input["args"].clone();
+            let deploys = replica.look(|state| {
+                state
+                    .node(node)
+                    .and_then(|node| node.plan.as_ref())
+                    .is_some_and(|plan| plan.kind == PlanKind::Deploy)
+            });
+            let result = if deploys {
+                deploy_step(replica, http_url, node, commands, &task.step, args).await?["deploy_result"]
+                    .take()
+            } else {
+                step(replica, node, commands, &task.step, args).await?["clean_result"].take()
+            };
+            let result = json!({ "result": result }).to_string();
+            Done::Plugin(PluginReport { result })
+        }
+        other => {
+            let what = bessemer_session::step_of(other.as_ref());
+            let message = format!(
+                "ironic-python-agent does not support {what}; use Bessemer's deploy ramdisk"
+            );
+            return Err(Refusal { reason: "NOT_SUPPORTED", message });
+        }
+    };
+    Ok(TaskSucceeded { result: Some(done) })
+}
+
+/// A step of the agent's hardware managers.
+async fn step(
+    replica: &Replica,
+    node: NodeId,
+    commands: &Commands,
+    name: &str,
+    args: Value,
+) -> Result<Value, Refusal> {
+    let mut params = node_and_ports(replica, node);
+    params["step"] = json!({ "interface": "deploy", "step": name, "args": args, "priority": 1 });
+    Ok(commands.run("clean.execute_clean_step", params).await?)
+}
+
+/// An in-band deploy step. It gets the node's `instance_info`, from which such steps read their image.
+async fn deploy_step(
+    replica: &Replica,
+    http_url: Option<&str>,
+    node: NodeId,
+    commands: &Commands,
+    name: &str,
+    args: Value,
+) -> Result<Value, Refusal> {
+    let mut params = node_and_ports(replica, node);
+    params["node"]["instance_info"] =
+        replica.look(|state| state.node(node).map(instance_info).unwrap_or_default()).into();
+    params["node"]["instance_info"]["configdrive"] = config_drive(replica, http_url, node)?.into();
+    params["step"] = json!({ "interface": "deploy", "step": name, "args": args, "priority": 1 });
+    Ok(commands.run("deploy.execute_deploy_step", params).await?)
+}
+
+/// The node's `instance_info` without its secrets, and with the deployment's image.
+fn instance_info(node: &Node) -> JsonMap {
+    let mut info = node.spec.instance_info.clone();
+    info.retain(|key, _| !mask::is_secret(key));
+    if let Some(image) =
+        node.deployment.as_ref().and_then(|deployment| deployment.spec.image.as_ref())
+    {
+        info.insert("image_source".to_owned(), image.source.clone().into());
+    }
+    info
+}
+
+/// What the agent is told of an image. From our cache it streams the raw bytes; anything else it reads itself.
+fn image_info(replica: &Replica, node: NodeId, task: &WriteImageTask) -> Result<Value, Refusal> {
+    if task.partitions.is_some() {
+        let message = "ironic-python-agent gets images of whole disks only; boot our own deploy ramdisk for others";
+        return Err(Refusal { reason: "NOT_SUPPORTED", message: message.to_owned() });
+    }
+    let deployment = deployment(replica, node)?;
+    let mut image = json!({
+        "id": deployment.id,
+        "node_uuid": node,
+        "disk_format": "raw",
+        "stream_raw_images": true,
+        "image_type": "whole-disk",
+        "os_hash_algo": deployment.image.as_ref().map(|image| &image.raw_hash_algo),
+        "os_hash_value": deployment.image.as_ref().map(|image| &image.raw_hash_value),
+    });
+    match &task.source {
+        Some(Source::Pack(pack)) => {
+            image["urls"] = pack.urls.iter().map(|url| format!("{url}/raw")).collect();
+        }
+        Some(Source::Raw(raw)) => {
+            image["urls"] = json!([raw.url]);
+            image["os_hash_algo"] = raw.hash_algo.as_str().into();
+            image["os_hash_value"] = raw.hash_value.as_str().into();
+            // The agent streams a raw image unchecked. It finds out the format only of an image that it has downloaded.
+            image["stream_raw_images"] = (raw.disk_format == "raw").into();
+            image["disk_format"] =
+                Some(raw.disk_format.as_str()).filter(|format| !format.is_empty()).into();
+        }
+        None => {
+            let message = "the task has no source".to_owned();
+            return Err(Refusal { reason: "INVALID_TASK", message });
+        }
+    }
+    Ok(image)
+}
+
+/// What is known of the image on the disk.
+fn written(replica: &Replica, node: NodeId, said: &Value, began: Instant) -> WriteReport {
+    // `prepare_image: image (…) written to device /dev/sda root_uuid=…`
+    let words = said["result"].as_str().unwrap_or_default();
+    let device = words.split("written to device ").nth(1).and_then(|it| it.split(' ').next());
+    let size_bytes = replica
+        .look(|state| Some(state.node(node)?.deployment.as_ref()?.image.as_ref()?.raw_size_bytes));
+    WriteReport {
+        device: device.unwrap_or_default().to_owned(),
+        image_bytes: size_bytes.unwrap_or_default(),
+        // All of it goes over the wire, zeros too.
+        wire_bytes: size_bytes.unwrap_or_default(),
+        duration: began.elapsed().try_into().ok(),
+        ..WriteReport::default()
+    }
+}
+
+fn deployment(replica: &Replica, node: NodeId) -> Result<Deployment, Refusal> {
+    let held =
+        replica.look(|state| Some(Deployment::clone(state.node(node)?.deployment.as_ref()?)));
+    held.ok_or_else(|| Refusal {
+        reason: "DEPLOYMENT_MISSING",
+        message: "the node holds no deployment".to_owned(),
+    })
+}
+
+/// The deployment's config drive as Ironic sends it: an ISO, gzipped and in base64.
+fn config_drive(
+    replica: &Replica,
+    http_url: Option<&str>,
+    node: NodeId,
+) -> Result<Option<String>, Refusal> {
+    let failed = |message| Refusal { reason: "CONFIG_DRIVE", message };
+    let node = replica.look(|state| state.node(node).cloned());
+    let Some(iso) = node
+        .as_ref()
+        .and_then(|node| config_drive_iso(node, http_url))
+        .transpose()
+        .map_err(failed)?
+    else {
+        return Ok(None);
+    };
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
+    let zipped = encoder.write_all(&iso).and_then(|()| encoder.finish());
+    Ok(Some(STANDARD.encode(zipped.map_err(|error| failed(error.to_string()))?)))
+}

@@ -1,0 +1,305 @@
+//! Agents' sessions: who is connected, what each is doing, and the gRPC service they dial.
+//!
+//! A session carries at most one task. It ends when the agent is silent, when another agent takes its place, or when
+//! the node is no longer this conductor's, or may not be; the agent then looks up its node again, and its task goes on
+//! meanwhile.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use bessemer_domain::ids::NodeId;
+use bessemer_domain::lease::OwnLease;
+use bessemer_domain::node::{BootMode, Inventory, Node, OfferedStep};
+use bessemer_domain::{FeatureLevel, Invalid, State};
+use bessemer_proto::v1::agent_message::Message as FromAgent;
+use bessemer_proto::v1::agent_session_service_server::AgentSessionService;
+use bessemer_proto::v1::conductor_message::Message as ToAgent;
+use bessemer_proto::v1::{
+    AgentHello, AgentMessage, CancelTask, ConductorMessage, StartTask, TaskUpdate, Welcome,
+};
+use bessemer_runtime::tls::Peer;
+use bessemer_wire::Failure;
+use futures::{Stream, TryStreamExt};
+use sha2::{Digest, Sha256};
+use tokio::sync::{mpsc, watch};
+use tokio::time::timeout;
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
+use tonic::{Request, Response, Status, Streaming};
+
+use crate::cluster::epoch::Epoch;
+use crate::cluster::replica::Replica;
+
+/// How often agents say that they live.
+const HEARTBEAT: Duration = Duration::from_secs(2);
+
+/// Three heartbeats missed: the connection is dead even if TCP has not noticed.
+const SILENCE_MAX: Duration = Duration::from_secs(6);
+
+/// How long a new session waits for the claim that lets it begin. A conductor that takes over claims within a second.
+const CLAIM_WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// Messages to an agent that may wait for the network: a task and its cancellation.
+const OUTBOX_MESSAGES: usize = 8;
+
+/// An agent's messages, from the network or from the adapter for ironic-python-agent.
+pub(crate) trait Messages:
+    Stream<Item = Result<AgentMessage, Status>> + Send + Unpin + 'static
+{
+}
+
+impl<S: Stream<Item = Result<AgentMessage, Status>> + Send + Unpin + 'static> Messages for S {}
+
+/// The sessions of this conductor.
+#[derive(Debug, Clone)]
+pub(crate) struct Sessions {
+    replica: Replica,
+    own: Arc<crate::Identity>,
+    lease: watch::Receiver<OwnLease>,
+    by_node: Arc<Mutex<HashMap<NodeId, Session>>>,
+    /// Counts sessions, and tells waiters that one began.
+    arrived: Arc<watch::Sender<u64>>,
+    number: Arc<AtomicU64>,
+}
+
+/// One connected agent.
+#[derive(Debug, Clone)]
+pub(crate) struct Session {
+    number: u64,
+    /// Where the agent's connection comes from: the machine, as this conductor reaches it.
+    pub(crate) address: Option<IpAddr>,
+    pub(crate) inventory: Inventory,
+    /// What the agent's plug-ins can do.
+    pub(crate) steps: Arc<[OfferedStep]>,
+    /// Plug-ins that cannot be used, and why.
+    pub(crate) plugin_faults: Arc<[String]>,
+    /// The mode in which the machine booted the agent, if the agent can tell.
+    pub(crate) boot_mode: Option<BootMode>,
+    pub(crate) honours_disk_policy: bool,
+    pub(crate) can_wait_for_disks: bool,
+    pub(crate) installs_cached_containers: bool,
+    pub(crate) can_stage: bool,
+    token_digest: String,
+    outbox: mpsc::Sender<Result<ConductorMessage, Status>>,
+    updates: watch::Receiver<Option<TaskUpdate>>,
+    end: CancellationToken,
+}
+
+impl Session {
+    /// Starts a task, or attaches to it if the agent has it already. Answers with its updates; they end when the
+    /// session does.
+    pub(crate) async fn start(
+        &self,
+        task: StartTask,
+    ) -> Option<watch::Receiver<Option<TaskUpdate>>> {
+        let message = ConductorMessage { message: Some(ToAgent::StartTask(task)) };
+        self.outbox.send(Ok(message)).await.ok()?;
+        Some(self.updates.clone())
+    }
+}
+
+impl Sessions {
+    pub(crate) fn new(
+        replica: Replica,
+        own: Arc<crate::Identity>,
+        lease: watch::Receiver<OwnLease>,
+    ) -> Self {
+        let arrived = Arc::new(watch::Sender::new(0));
+        Self { replica, own, lease, by_node: Arc::default(), arrived, number: Arc::default() }
+    }
+
+    /// The node's session now, if it has one.
+    pub(crate) fn get(&self, node: NodeId) -> Option<Session> {
+        self.lock().get(&node).cloned()
+    }
+
+    /// The session of the node's agent, as soon as there is one. An agent that is no longer bound may still be connected.
+    pub(crate) async fn connected(&self, node: NodeId) -> Session {
+        let mut arrived = self.arrived.subscribe();
+        loop {
+            if let Some(session) = self.get(node).filter(|session| self.is_bound(node, session)) {
+                return session;
+            }
+            if arrived.changed().await.is_err() {
+                // The sender lives as long as `self`.
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
+    fn is_bound(&self, node: NodeId, session: &Session) -> bool {
+        self.replica.look(|state| {
+            state
+                .node(node)
+                .and_then(|node| node.agent.as_ref())
+                .is_some_and(|agent| agent.token_digest == session.token_digest)
+        })
+    }
+
+    /// Tells the agent to stop a task; one that is not connected will find out when it is.
+    pub(crate) fn cancel(&self, node: NodeId, task_id: String, epoch: Epoch) {
+        if let Some(session) = self.get(node) {
+            let cancel = CancelTask { task_id, epoch: epoch.0 };
+            let message = ConductorMessage { message: Some(ToAgent::CancelTask(cancel)) };
+            // A full outbox means that the agent is not reading; it will be found silent.
+            session.outbox.try_send(Ok(message)).ok();
+        }
+    }
+
+    /// Ends the node's session: it is no longer this conductor's, or its machine was switched off.
+    pub(crate) fn end(&self, node: NodeId) {
+        if let Some(session) = self.lock().remove(&node) {
+            session.end.cancel();
+        }
+    }
+
+    /// Ends all sessions: without the lease, the nodes may be other conductors' by now.
+    pub(crate) fn end_all(&self) {
+        self.lock().drain().for_each(|(_, session)| session.end.cancel());
+    }
+
+    fn begin(&self, node: NodeId, session: Session) {
+        // A machine has one agent: the one that came last.
+        if let Some(replaced) = self.lock().insert(node, session) {
+            replaced.end.cancel();
+        }
+        self.arrived.send_modify(|count| *count += 1);
+    }
+
+    /// Ends a session unless another one has taken its place.
+    fn finish(&self, node: NodeId, number: u64) {
+        let mut by_node = self.lock();
+        if by_node.get(&node).is_some_and(|session| session.number == number) {
+            by_node.remove(&node);
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<NodeId, Session>> {
+        self.by_node.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The epoch under which the agent may serve, once this conductor holds the node's claim and the token is right.
+    async fn admit(&self, hello: &AgentHello, digest: &str) -> Result<(NodeId, Epoch), Status> {
+        let node_id: NodeId = hello.node_id.parse().map_err(Failure::Invalid)?;
+        let admitted = self.replica.until(|state| {
+            let node = state.node(node_id)?;
+            let bound = node.agent.as_ref()?;
+            (bound.token_digest == digest).then_some(())?;
+            self.held_epoch(node)
+        });
+        match timeout(CLAIM_WAIT_MAX, admitted).await {
+            Ok(epoch) => Ok((node_id, epoch)),
+            Err(_) => Err(Failure::SessionNotAdmitted { node: hello.node_id.clone() }.into()),
+        }
+    }
+
+    fn held_epoch(&self, node: &Node) -> Option<Epoch> {
+        let claim = node.claim.as_ref()?;
+        let is_sure = self.lease.borrow().is_held(Instant::now());
+        (is_sure && claim.is_held_by(&self.own.id, self.own.incarnation))
+            .then_some(Epoch(claim.epoch))
+    }
+
+    /// An agent's inventory, without what members below feature level 5 could not record.
+    pub(crate) fn inventory(&self, reported: Option<bessemer_proto::v1::Inventory>) -> Inventory {
+        let mut inventory = bessemer_wire::inventory::from_proto(reported.unwrap_or_default());
+        inventory
+            .details
+            .take_if(|_| self.replica.look(State::feature_level) < FeatureLevel::MATCHES_IRONIC);
+        inventory
+    }
+
+    /// Admits an agent by its first message, and returns the messages for it.
+    pub(crate) async fn open(
+        &self,
+        address: Option<IpAddr>,
+        mut messages: impl Messages,
+    ) -> Result<ReceiverStream<Result<ConductorMessage, Status>>, Status> {
+        let first = timeout(SILENCE_MAX, messages.try_next()).await;
+        let Ok(Ok(Some(AgentMessage { message: Some(FromAgent::Hello(hello)) }))) = first else {
+            let missing = Invalid::new("message.hello", "", "must come first, and soon");
+            return Err(Failure::Invalid(missing).into());
+        };
+        let token_digest = hex::encode(Sha256::digest(hello.token.as_bytes()));
+        let (node, epoch) = self.admit(&hello, &token_digest).await?;
+        let (outbox, inbox) = mpsc::channel(OUTBOX_MESSAGES);
+        let (updates_in, updates) = watch::channel(None);
+        let welcome = Welcome {
+            heartbeat_milliseconds: u32::try_from(HEARTBEAT.as_millis()).unwrap_or(u32::MAX),
+            epoch: epoch.0,
+        };
+        // The channel is new and empty.
+        outbox.try_send(Ok(ConductorMessage { message: Some(ToAgent::Welcome(welcome)) })).ok();
+        let number = self.number.fetch_add(1, Ordering::Relaxed);
+        let end = CancellationToken::new();
+        let inventory = self.inventory(hello.inventory);
+        let steps = hello.steps.into_iter().map(bessemer_wire::step::offered_from_proto);
+        let session = Session {
+            number,
+            address,
+            inventory,
+            steps: steps.collect(),
+            plugin_faults: hello.plugin_faults.into(),
+            boot_mode: hello.boot_mode.parse().ok(),
+            installs_cached_containers: hello.installs_cached_containers,
+            can_stage: hello.can_stage,
+            token_digest,
+            honours_disk_policy: hello.honours_disk_policy,
+            can_wait_for_disks: hello.can_wait_for_disks,
+            outbox,
+            updates,
+            end: end.clone(),
+        };
+        self.begin(node, session);
+        tracing::info!(node.id = %node, claim.epoch = epoch.0, "agent session began");
+        tokio::spawn(self.clone().carry(node, number, messages, updates_in, end));
+        Ok(ReceiverStream::new(inbox))
+    }
+
+    /// Carries one session until it ends.
+    async fn carry(
+        self,
+        node: NodeId,
+        number: u64,
+        mut messages: impl Messages,
+        updates: watch::Sender<Option<TaskUpdate>>,
+        end: CancellationToken,
+    ) {
+        loop {
+            let message = tokio::select! {
+                message = timeout(SILENCE_MAX, messages.try_next()) => message,
+                () = end.cancelled() => break,
+            };
+            match message {
+                Ok(Ok(Some(AgentMessage { message: Some(FromAgent::TaskUpdate(update)) }))) => {
+                    updates.send_replace(Some(update));
+                }
+                Ok(Ok(Some(_))) => {}
+                Ok(Ok(None) | Err(_)) | Err(_) => break,
+            }
+        }
+        self.finish(node, number);
+        tracing::info!(node.id = %node, "agent session ended");
+    }
+}
+
+type SessionStream = Pin<Box<dyn Stream<Item = Result<ConductorMessage, Status>> + Send>>;
+
+#[tonic::async_trait]
+#[deny(clippy::missing_trait_methods)]
+impl AgentSessionService for Sessions {
+    type SessionStream = SessionStream;
+
+    async fn session(
+        &self,
+        request: Request<Streaming<AgentMessage>>,
+    ) -> Result<Response<Self::SessionStream>, Status> {
+        let address =
+            request.extensions().get::<Peer>().map(|peer| peer.address.ip().to_canonical());
+        Ok(Response::new(Box::pin(self.open(address, request.into_inner()).await?)))
+    }
+}

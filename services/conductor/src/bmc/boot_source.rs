@@ -1,0 +1,79 @@
+//! The device or media from which a machine boots.
+
+use bessemer_domain::ids::NodeId;
+use bessemer_domain::node::{
+    BootInterface, BootOnce, DeployInterface, Deployment, Node, ProvisionState,
+};
+use bessemer_hardware::{BootDevice, HardwareError, NetworkProtocol};
+
+use super::gate::Bmc;
+use crate::Context;
+use crate::http::boot_media::Part;
+use crate::http::config_drives;
+
+pub(crate) const NETWORK: BootDevice =
+    BootDevice::Network { protocol: NetworkProtocol::Pxe, lasting: true };
+
+/// The URLs of the ISO, unless the machine boots over the network, and of the config drive.
+pub(crate) fn media(
+    context: &Context,
+    node: &Node,
+    deployment: &Deployment,
+) -> (Option<String>, Option<String>) {
+    let base = context.http_url.as_deref().unwrap_or_default();
+    let iso = match node.spec.boot_interface() {
+        BootInterface::RedfishVirtualMedia => Some(Part::Iso.url(base, node.id, deployment)),
+        // A simulated machine only records what it boots.
+        BootInterface::Fake => [Part::Iso, Part::Kernel]
+            .iter()
+            .find_map(|part| part.source(&deployment.spec))
+            .map(str::to_owned),
+        BootInterface::Ipxe | BootInterface::Http => None,
+    };
+    (
+        iso,
+        deployment
+            .spec
+            .config_drive
+            .as_ref()
+            .map(|_| format!("{base}{}", config_drives::path(node.id, deployment.id))),
+    )
+}
+
+/// Sets the boot device again before a machine that runs from a ramdisk is started. Many BMCs keep it for only one boot, and the
+/// machine would then boot its disk.
+pub(crate) async fn renew_boot_source(
+    context: &Context,
+    bmc: &Bmc<'_>,
+    node: NodeId,
+) -> Result<(), HardwareError> {
+    let Some(node) = context.replica.state().node(node).cloned() else { return Ok(()) };
+    let runs_instance = [ProvisionState::Active, ProvisionState::Servicing]
+        .contains(&node.provision.state)
+        && !node.expects_agent();
+    let deployment = node
+        .deployment
+        .as_deref()
+        .filter(|it| runs_instance && it.spec.deploy_interface == DeployInterface::Ramdisk);
+    match deployment
+        .filter(|_| node.spec.driver != "fake")
+        .map(|deployment| media(context, &node, deployment))
+    {
+        Some((Some(iso), config_drive)) => bmc.renew_boot_iso(&iso, config_drive.as_deref()).await,
+        Some((None, _)) => bmc.set_boot_device(NETWORK).await,
+        None => Ok(()),
+    }
+}
+
+/// What is booted once, in the words of hardware.
+pub(crate) fn once(node: &Node, device: BootOnce) -> BootDevice {
+    match device {
+        BootOnce::Disk => BootDevice::Disk,
+        BootOnce::Setup => BootDevice::Setup,
+        BootOnce::Network => {
+            let is_http = node.spec.boot_interface() == BootInterface::Http;
+            let protocol = if is_http { NetworkProtocol::UefiHttp } else { NetworkProtocol::Pxe };
+            BootDevice::Network { protocol, lasting: false }
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! The hardware types of this conductor, by Ironic's names.
+
+use std::num::NonZeroU32;
+use std::time::Duration;
+
+use bessemer_domain::State;
+use bessemer_domain::ids::{ConductorId, NodeId};
+use bessemer_domain::node::{BootMode, BootRequest, Node, PowerState};
+use bessemer_hardware::fake::{AgentRunner, Fake};
+use bessemer_hardware::ipmi::Ipmi;
+use bessemer_hardware::redfish::{Redfish, Timeouts};
+use bessemer_hardware::{Bmc, HardwareError, manual};
+
+use bessemer_secrets::{self as secrets, KeyRing};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use crate::bmc::gate::boot_mode_to_hardware;
+use crate::cluster::epoch::Epoch;
+use crate::config::Config;
+
+/// A session that is unused for this long is of a node that has moved, was deleted or has another password.
+const SESSION_IDLE_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// How long a conductor that stops waits for BMCs to end its sessions.
+const LOGOUT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What reaches machines.
+pub(crate) struct HardwareTypes {
+    /// Open the secrets of nodes.
+    keys: Option<KeyRing>,
+    fake: Option<Fake>,
+    ipmi: Ipmi,
+    redfish: Redfish,
+}
+
+impl HardwareTypes {
+    /// As configured; `deploy_iso` is for machines that name none, and `runner` starts the agents of `fake` ones.
+    pub(crate) fn new(
+        config: &Config,
+        deploy_iso: Option<String>,
+        https_mirror: Option<(String, String)>,
+        runner: AgentRunner,
+        keys: Option<KeyRing>,
+    ) -> Self {
+        let ipmi = Ipmi { program: config.ipmi.ipmitool.clone() };
+        let seconds = |seconds: NonZeroU32| Duration::from_secs(seconds.get().into());
+        let timeouts = Timeouts {
+            connect: seconds(config.redfish.connect_timeout_seconds),
+            request: seconds(config.redfish.request_timeout_seconds),
+        };
+        let mut redfish = Redfish::new(deploy_iso).with_ipmi(ipmi.clone()).with_timeouts(timeouts);
+        if let Some((http, https)) = https_mirror {
+            redfish = redfish.with_https_mirror(http, https);
+        }
+        Self {
+            keys,
+            fake: config.fake.as_ref().map(|fake| Fake {
+                machines_dir: fake.machines_dir.clone(),
+                runner,
+                steps_dir: fake.steps_dir.clone(),
+                api_urls: config.api_urls.clone(),
+                ca_file: config.tls.ca_file.clone(),
+            }),
+            redfish,
+            ipmi,
+        }
+    }
+
+    /// Ends idle Redfish sessions, and all of them when the conductor stops.
+    pub(crate) fn end_sessions(&self, stop: CancellationToken) -> impl Future<Output = ()> + use<> {
+        let redfish = self.redfish.clone();
+        async move {
+            let idle = async {
+                loop {
+                    sleep(SESSION_IDLE_TIMEOUT / 5).await;
+                    redfish.log_out(SESSION_IDLE_TIMEOUT).await;
+                }
+            };
+            tokio::select! { () = idle => {}, () = stop.cancelled() => {} }
+            timeout(LOGOUT_TIMEOUT, redfish.log_out(Duration::ZERO)).await.ok();
+        }
+    }
+
+    /// What nodes may have as `driver` here.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &'static str> {
+        self.fake.iter().map(|_| "fake").chain(["idrac", "ipmi", "manual-management", "redfish"])
+    }
+
+    /// The machine behind a node, for the conductor `own` under the claim with `epoch`.
+    pub(crate) fn machine(
+        &self,
+        state: &State,
+        node: NodeId,
+        own: &ConductorId,
+        epoch: Epoch,
+    ) -> Result<Box<dyn Bmc>, HardwareError> {
+        let spec = state.node(node).map(|node| &node.spec);
+        let driver = spec.map_or("", |spec| spec.driver.as_str());
+        let opened = spec.map(|spec| secrets::opened(self.keys.as_ref(), node, &spec.driver_info));
+        let driver_info = opened
+            .transpose()
+            .map_err(|error| HardwareError::Secret { reason: error.to_string() })?;
+        match (driver, &self.fake, &driver_info) {
+            ("fake", Some(fake), Some(driver_info)) => {
+                let ports = state.ports().of(node).map(|port| port.spec.address.to_string());
+                let machine = fake.machine(&node.to_string(), driver_info, ports.collect())?;
+                Ok(Box::new(machine.on_behalf_of(own.as_str(), epoch.0)))
+            }
+            ("ipmi", _, Some(driver_info)) => {
+                let mode = state.node(node).and_then(known_boot_mode).map(boot_mode_to_hardware);
+                Ok(Box::new(self.ipmi.machine(driver_info)?.with_boot_mode(mode)))
+            }
+            ("redfish" | "idrac", _, Some(driver_info)) => {
+                let boots_by_http =
+                    spec.is_some_and(|spec| spec.boot_interface_name() == "redfish-https");
+                Ok(Box::new(self.redfish.machine(driver_info)?.with_http_boot(boots_by_http)))
+            }
+            ("manual-management", ..) => {
+                let is_on =
+                    state.node(node).is_some_and(|node| node.power.state == Some(PowerState::On));
+                Ok(Box::new(manual::Machine::new(is_on)))
+            }
+            _ => Err(HardwareError::UnknownDriver {
+                driver: driver.to_owned(),
+                known: self.names().collect::<Vec<_>>().join(", "),
+            }),
+        }
+    }
+}
+
+/// The machine's boot mode as it was recorded, else as the node names it.
+fn known_boot_mode(node: &Node) -> Option<BootMode> {
+    node.machine.boot_mode.or_else(|| BootRequest::of(&node.spec).ok()?.mode)
+}

@@ -1,0 +1,246 @@
+//! Orders to a machine's BMC, none of which leaves without the right to give it.
+
+use bessemer_domain::ids::NodeId;
+use bessemer_domain::node::{BootMode, JsonMap, NodeSpec};
+use bessemer_hardware::{
+    self as hardware, BootDevice, Firmware, FirmwareChange, FirmwareFile, HardwareError,
+    HealthReport, Indicator, SerialConsole, StagedTask, Subscriptions, Summary, SystemInfo, Update,
+    Upkeep, Volume, WantedVolume,
+};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+
+use crate::Context;
+use crate::cluster::epoch::Epoch;
+
+/// A machine's BMC under a claim. Every request that changes something waits for the lease; once the claim is another
+/// conductor's it is not sent, also when it is one of several that an order takes.
+pub(crate) struct Bmc<'a> {
+    context: &'a Context,
+    node: NodeId,
+    epoch: Epoch,
+    machine: Box<dyn bessemer_hardware::Bmc>,
+}
+
+impl<'a> Bmc<'a> {
+    pub(crate) fn new(
+        context: &'a Context,
+        node: NodeId,
+        epoch: Epoch,
+        machine: Box<dyn bessemer_hardware::Bmc>,
+    ) -> Self {
+        Self { context, node, epoch, machine }
+    }
+
+    fn has(&self, test: impl FnOnce(&NodeSpec) -> bool) -> bool {
+        self.context
+            .replica
+            .look(|state| state.node(self.node).is_some_and(|node| test(&node.spec)))
+    }
+
+    fn entitled(&self) -> BoxFuture<'_, ()> {
+        self.context.entitled(self.node, self.epoch).boxed()
+    }
+
+    /// Whether the operator has set the boot order. With virtual media, setting the boot device also attaches and ejects them.
+    fn leaves_boot_order(&self) -> bool {
+        self.has(|spec| {
+            spec.interface("management") == "noop" && !spec.boot_interface().is_virtual_media()
+        })
+    }
+
+    /// Whether the node has `disable_power_off`. Then [`Self::power_off`] does nothing.
+    pub(crate) fn stays_on(&self) -> bool {
+        self.has(|spec| spec.disable_power_off)
+    }
+
+    /// Boots the machine after [`Self::power_off`] or [`Self::shut_down`]: by a reset, if those left it running.
+    pub(crate) async fn start(&self, gracefully: bool) -> Result<(), HardwareError> {
+        if !self.stays_on() || !self.is_on().await? {
+            return self.power_on().await;
+        }
+        self.machine.reset(gracefully, &|| self.entitled()).await
+    }
+
+    pub(crate) async fn bios_registry(&self) -> Result<JsonMap, HardwareError> {
+        self.machine.bios_registry().await
+    }
+
+    /// Whether the machine is on. Changes nothing, so anybody may ask.
+    pub(crate) async fn is_on(&self) -> Result<bool, HardwareError> {
+        self.machine.is_on().await
+    }
+
+    pub(crate) async fn set_boot_device(&self, device: BootDevice) -> Result<(), HardwareError> {
+        if self.leaves_boot_order() {
+            return Ok(());
+        }
+        self.machine.set_boot_device(device, &|| self.entitled()).await
+    }
+
+    /// The machine's identity and boot settings. Changes nothing.
+    pub(crate) async fn system_info(&self) -> Result<SystemInfo, HardwareError> {
+        self.machine.system_info().await
+    }
+
+    pub(crate) async fn set_boot_mode(&self, mode: BootMode) -> Result<(), HardwareError> {
+        self.machine.set_boot_mode(boot_mode_to_hardware(mode), &|| self.entitled()).await
+    }
+
+    pub(crate) async fn set_boot_iso(
+        &self,
+        iso: &str,
+        config_drive: Option<&str>,
+        lasting: bool,
+    ) -> Result<(), HardwareError> {
+        self.machine.set_boot_iso(iso, config_drive, lasting, &|| self.entitled()).await
+    }
+
+    pub(crate) async fn set_virtual_media(&self, image: Option<&str>) -> Result<(), HardwareError> {
+        self.machine.set_virtual_media(image, &|| self.entitled()).await
+    }
+
+    pub(crate) async fn set_indicator(&self, indicator: Indicator) -> Result<(), HardwareError> {
+        self.machine.set_indicator(indicator, &|| self.entitled()).await
+    }
+
+    pub(crate) async fn power_on(&self) -> Result<(), HardwareError> {
+        self.machine.power_on(&|| self.entitled()).await
+    }
+
+    pub(crate) async fn power_off(&self) -> Result<(), HardwareError> {
+        if self.stays_on() {
+            return Ok(());
+        }
+        self.machine.power_off(&|| self.entitled()).await
+    }
+
+    pub(crate) async fn shut_down(&self) -> Result<(), HardwareError> {
+        if self.stays_on() {
+            return Ok(());
+        }
+        self.machine.shut_down(&|| self.entitled()).await
+    }
+
+    pub(crate) async fn inject_nmi(&self) -> Result<(), HardwareError> {
+        self.machine.inject_nmi(&|| self.entitled()).await
+    }
+
+    /// What there is to tell of the machine's firmware. Changes nothing, so anybody may ask.
+    pub(crate) async fn firmware(&self) -> Result<Firmware, HardwareError> {
+        self.machine.firmware().await
+    }
+
+    pub(crate) async fn change_firmware(
+        &self,
+        change: FirmwareChange<'_>,
+    ) -> Result<(), HardwareError> {
+        self.machine.change_firmware(change, &|| self.entitled()).await
+    }
+
+    /// See [`hardware::Bmc::boot_installed_system`].
+    pub(crate) async fn boot_installed_system(&self) -> Result<(), HardwareError> {
+        if self.leaves_boot_order() {
+            return Ok(());
+        }
+        self.machine.boot_installed_system(&|| self.entitled()).await
+    }
+
+    pub(crate) async fn renew_boot_iso(
+        &self,
+        iso: &str,
+        config_drive: Option<&str>,
+    ) -> Result<(), HardwareError> {
+        self.machine.renew_boot_iso(iso, config_drive, &|| self.entitled()).await
+    }
+
+    pub(crate) async fn summary(&self) -> Result<Summary, HardwareError> {
+        self.machine.summary().await
+    }
+
+    pub(crate) async fn inventory(&self) -> Result<hardware::Inventory, HardwareError> {
+        self.machine.inventory().await
+    }
+
+    pub(crate) async fn health(&self) -> Result<HealthReport, HardwareError> {
+        self.machine.health().await
+    }
+
+    pub(crate) async fn update_firmware(
+        &self,
+        component: &str,
+        url: &str,
+    ) -> Result<Update, HardwareError> {
+        self.machine.update_firmware(component, url, &|| self.entitled()).await
+    }
+
+    pub(crate) async fn upload_firmware(
+        &self,
+        component: &str,
+        file: FirmwareFile,
+    ) -> Result<Option<StagedTask>, HardwareError> {
+        self.machine.upload_firmware(component, file, &|| self.entitled()).await
+    }
+
+    pub(crate) async fn wait_for(&self, task: &StagedTask) -> Result<(), HardwareError> {
+        self.machine.wait_for(task).await
+    }
+
+    pub(crate) async fn volumes(&self) -> Result<Vec<Volume>, HardwareError> {
+        self.machine.volumes().await
+    }
+
+    pub(crate) async fn match_volumes(
+        &self,
+        wanted: &[WantedVolume],
+    ) -> Result<Vec<Option<Volume>>, HardwareError> {
+        self.machine.match_volumes(wanted).await
+    }
+
+    pub(crate) async fn create_volumes(
+        &self,
+        wanted: &[WantedVolume],
+    ) -> Result<Vec<StagedTask>, HardwareError> {
+        self.machine.create_volumes(wanted, &|| self.entitled()).await
+    }
+
+    pub(crate) async fn delete_volumes(
+        &self,
+        keep: &[String],
+    ) -> Result<Vec<StagedTask>, HardwareError> {
+        self.machine.delete_volumes(keep, &|| self.entitled()).await
+    }
+
+    pub(crate) async fn maintain(&self, upkeep: Upkeep) -> Result<(), HardwareError> {
+        self.machine.maintain(upkeep, &|| self.entitled()).await
+    }
+
+    pub(crate) async fn subscriptions(
+        &self,
+        operation: Subscriptions<'_>,
+    ) -> Result<serde_json::Value, HardwareError> {
+        self.machine.subscriptions(operation).await
+    }
+
+    /// Opens the machine's serial console. Changes nothing, so anybody may ask.
+    pub(crate) async fn serial_console(
+        &self,
+        take_over: bool,
+    ) -> Result<SerialConsole, HardwareError> {
+        self.machine.serial_console(take_over).await
+    }
+}
+
+pub(crate) const fn boot_mode_to_hardware(mode: BootMode) -> hardware::BootMode {
+    match mode {
+        BootMode::Bios => hardware::BootMode::Bios,
+        BootMode::Uefi => hardware::BootMode::Uefi,
+    }
+}
+
+pub(crate) const fn boot_mode_from_hardware(mode: hardware::BootMode) -> BootMode {
+    match mode {
+        hardware::BootMode::Bios => BootMode::Bios,
+        hardware::BootMode::Uefi => BootMode::Uefi,
+    }
+}

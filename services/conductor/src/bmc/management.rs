@@ -1,0 +1,61 @@
+//! Carrying out requests for a machine's indicator, virtual CD drive, boot mode and Secure Boot.
+
+use std::time::SystemTime;
+
+use bessemer_domain::Timestamp;
+use bessemer_domain::ids::NodeId;
+use bessemer_domain::node::{IndicatorState, ManagementChange, ManagementRequest};
+use bessemer_hardware::{FirmwareChange, HardwareError, Indicator};
+use bessemer_image::permit::masked;
+use bessemer_runtime::chain;
+
+use crate::Context;
+use crate::cluster::epoch::Epoch;
+use crate::steps::{RETRY_PAUSE, RETRY_PAUSE_MAX};
+
+/// Makes the change, again and again until it is done or given up; once at least, however late.
+///
+/// # Errors
+/// For a person: what was given up, and what the hardware said last.
+pub(crate) async fn carry_out(
+    context: &Context,
+    node: NodeId,
+    epoch: Epoch,
+    request: &ManagementRequest,
+) -> Result<(), String> {
+    let mut pause = RETRY_PAUSE;
+    while let Err(error) = order(context, node, epoch, &request.change).await {
+        let trouble = format!("could not {}: {}", request.change, masked(&chain(&error)));
+        if !error.is_retryable() || Timestamp::from(SystemTime::now()) >= request.until {
+            return Err(trouble);
+        }
+        tracing::warn!(node.id = %node, error = trouble, "trying again");
+        tokio::time::sleep(pause).await;
+        pause = (pause * 2).min(RETRY_PAUSE_MAX);
+    }
+    Ok(())
+}
+
+async fn order(
+    context: &Context,
+    node: NodeId,
+    epoch: Epoch,
+    change: &ManagementChange,
+) -> Result<(), HardwareError> {
+    let bmc = context.bmc(node, epoch)?;
+    match change {
+        ManagementChange::Indicator(state) => {
+            let indicator = match state {
+                IndicatorState::On => Indicator::Lit,
+                IndicatorState::Off => Indicator::Off,
+                IndicatorState::Blinking => Indicator::Blinking,
+            };
+            bmc.set_indicator(indicator).await
+        }
+        ManagementChange::VirtualMedia(image) => bmc.set_virtual_media(image.as_deref()).await,
+        ManagementChange::BootMode(mode) => bmc.set_boot_mode(*mode).await,
+        ManagementChange::SecureBoot(enabled) => {
+            bmc.change_firmware(FirmwareChange::SecureBoot(*enabled)).await
+        }
+    }
+}

@@ -1,0 +1,183 @@
+//! Carries out power requests and NMIs.
+
+use std::time::{Duration, SystemTime};
+
+use bessemer_domain::Timestamp;
+use bessemer_domain::command::CommandBody;
+use bessemer_domain::ids::NodeId;
+use bessemer_domain::node::{
+    BootOnce, DeployInterface, PowerState, PowerTarget, ProvisionState, StepStatus,
+};
+use bessemer_hardware::{BootDevice, HardwareError};
+use bessemer_runtime::chain;
+
+use crate::Context;
+use crate::bmc::boot_source::{once, renew_boot_source};
+use crate::cluster::epoch::Epoch;
+use crate::steps::{RETRY_PAUSE, RETRY_PAUSE_MAX};
+
+/// How long a BMC may report a machine as off after it was powered on.
+const BMC_LAG: Duration = Duration::from_secs(5);
+
+/// Changes the power, with retries until `until`. An expired request is not started, unless it powers off a machine that a
+/// plan has left running.
+pub(crate) async fn set(
+    context: &Context,
+    node: NodeId,
+    epoch: Epoch,
+    target: PowerTarget,
+    boot_device: Option<BootOnce>,
+    until: Timestamp,
+) -> Result<PowerState, String> {
+    let is_left_running = target == PowerTarget::Off
+        && context
+            .replica
+            .state()
+            .node(node)
+            .is_some_and(|node| node.provision.state != ProvisionState::Active);
+    let was_interrupted = context.replica.look(|state| {
+        let plan = state.node(node).and_then(|node| node.plan.as_ref());
+        plan.is_some_and(|plan| {
+            plan.steps.iter().any(|step| !matches!(step.status, StepStatus::Done { .. }))
+        })
+    });
+    if is_left_running && was_interrupted && is_on(context, node, epoch).await == Some(false) {
+        // It may have been switched on a moment ago, and its BMC not say so yet.
+        tokio::time::sleep(BMC_LAG).await;
+    }
+    let is_late = || Timestamp::from(SystemTime::now()) >= until;
+    let mut pause = RETRY_PAUSE;
+    let mut trouble = "no conductor handled it in time".to_owned();
+    let mut is_due = is_left_running || !is_late() || was_begun(context, node, epoch, target).await;
+    while is_due {
+        let error = match change_power(context, node, epoch, target, boot_device).await {
+            Ok(state) => return Ok(state),
+            Err(error) => error,
+        };
+        trouble = chain(&error);
+        if !error.is_retryable() {
+            break;
+        }
+        tracing::warn!(node.id = %node, error = trouble, "power not changed; trying again");
+        tokio::time::sleep(pause).await;
+        pause = (pause * 2).min(RETRY_PAUSE_MAX);
+        is_due = !is_late();
+    }
+    Err(format!("power {target} was given up: {trouble}"))
+}
+
+/// Sends an NMI, and never again: it may have come although its answer did not, and a second one would hit the crash dump. That
+/// it is sent is recorded before.
+pub(crate) async fn inject_nmi(
+    context: &Context,
+    node: NodeId,
+    epoch: Epoch,
+    requested_at: Timestamp,
+    until: Timestamp,
+) -> Result<PowerState, String> {
+    let (is_begun, level) = {
+        let state = context.replica.state();
+        let request = state.node(node).and_then(|node| node.power.request.as_ref());
+        (request.is_some_and(|request| request.is_begun), state.feature_level())
+    };
+    if is_begun {
+        return Err("the NMI may have been sent: its conductor stopped before it recorded the result; check whether the machine \
+                    writes a crash dump before you ask for another one"
+            .to_owned());
+    }
+    let given_up = |trouble: &str| format!("power nmi was given up: {trouble}");
+    let is_late = || Timestamp::from(SystemTime::now()) >= until;
+    let begin = CommandBody::BeginPower { node, epoch: epoch.0, requested_at };
+    // Members that are still to be upgraded do not know it.
+    if !is_late() && level >= begin.feature_level() {
+        context.propose(begin).await.map_err(|rejection| given_up(&rejection.to_string()))?;
+    }
+    if is_late() {
+        return Err(given_up("no conductor handled it in time"));
+    }
+    let sent = change_power(context, node, epoch, PowerTarget::Nmi, None).await;
+    sent.map_err(|error| {
+        // Only its answer may have been lost.
+        let doubt =
+            if error.is_retryable() { "; the machine may still have received it" } else { "" };
+        given_up(&format!("{}{doubt}", chain(&error)))
+    })
+}
+
+/// Whether a conductor began to change the power and ended before it could say so: the machine is not as recorded, but as it
+/// is first on the way to `target`.
+async fn was_begun(context: &Context, node: NodeId, epoch: Epoch, target: PowerTarget) -> bool {
+    let goes_on_first = match target {
+        PowerTarget::On => true,
+        PowerTarget::Off | PowerTarget::SoftOff | PowerTarget::Reboot | PowerTarget::SoftReboot => {
+            false
+        }
+        PowerTarget::Nmi => return false,
+    };
+    let recorded = context.replica.state().node(node).and_then(|node| node.power.state);
+    let was_on = recorded == Some(PowerState::On);
+    was_on != goes_on_first && is_on(context, node, epoch).await == Some(goes_on_first)
+}
+
+fn runs_from_ramdisk(context: &Context, node: NodeId) -> bool {
+    context.replica.look(|state| {
+        state
+            .node(node)
+            .and_then(|node| node.deployment.as_ref())
+            .is_some_and(|it| it.spec.deploy_interface == DeployInterface::Ramdisk)
+    })
+}
+
+/// As the BMC says now, if it does.
+async fn is_on(context: &Context, node: NodeId, epoch: Epoch) -> Option<bool> {
+    context.bmc(node, epoch).ok()?.is_on().await.ok()
+}
+
+async fn change_power(
+    context: &Context,
+    node: NodeId,
+    epoch: Epoch,
+    target: PowerTarget,
+    boot_device: Option<BootOnce>,
+) -> Result<PowerState, HardwareError> {
+    let bmc = context.bmc(node, epoch)?;
+    match target {
+        PowerTarget::On => {}
+        PowerTarget::Off | PowerTarget::Reboot => {
+            bmc.power_off().await?;
+            context.sessions.end(node);
+        }
+        PowerTarget::SoftOff | PowerTarget::SoftReboot => {
+            bmc.shut_down().await?;
+        }
+        PowerTarget::Nmi => bmc.inject_nmi().await?,
+    }
+    if let Some(device) = boot_device
+        && let Some(node) = context.replica.state().node(node)
+    {
+        let device = match once(node, device) {
+            BootDevice::Network { protocol, .. } => BootDevice::Network {
+                protocol,
+                lasting: node.spec.boot_device_persistent && node.spec.boot_device == Some(device),
+            },
+            other => other,
+        };
+        bmc.set_boot_device(device).await?;
+    } else if matches!(target, PowerTarget::Reboot | PowerTarget::SoftReboot)
+        || (target == PowerTarget::On && runs_from_ramdisk(context, node) && !bmc.is_on().await?)
+    {
+        renew_boot_source(context, &bmc, node).await?;
+    }
+    match target {
+        PowerTarget::On => bmc.power_on().await?,
+        PowerTarget::Reboot | PowerTarget::SoftReboot => {
+            bmc.start(target == PowerTarget::SoftReboot).await?
+        }
+        // The request comes from a plan that failed.
+        PowerTarget::Off | PowerTarget::SoftOff if bmc.stays_on() && bmc.is_on().await? => {
+            return Ok(PowerState::On);
+        }
+        PowerTarget::Off | PowerTarget::SoftOff | PowerTarget::Nmi => {}
+    }
+    Ok(target.state())
+}

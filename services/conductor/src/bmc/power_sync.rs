@@ -1,0 +1,125 @@
+//! Keeping the recorded power of this conductor's nodes true. Whom to look at and what is worth a report is
+//! [`bessemer_domain::power_sync`]'s; here are the pace and the questions.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bessemer_domain::command::CommandBody;
+use bessemer_domain::ids::NodeId;
+use bessemer_domain::node::{Node, PowerState};
+use bessemer_domain::power_sync::Rounds;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use crate::cluster::epoch::Epoch;
+use crate::config::PowerSyncConfig;
+use crate::{Context, Identity};
+
+/// How long a BMC has for one look, however many requests that takes.
+const LOOK_LIMIT: Duration = Duration::from_secs(30);
+
+/// By how much a round may be late before an operator is told.
+const LAG_MAX: Duration = Duration::from_secs(5);
+
+/// What the looks share.
+struct Watch {
+    context: Arc<Context>,
+    rounds: Mutex<Rounds>,
+    force: bool,
+}
+
+/// Looks at every node at rest once in each interval, for ever.
+pub(crate) async fn run(context: Arc<Context>, config: PowerSyncConfig) {
+    let PowerSyncConfig { interval_seconds, at_once, tries, recovery_seconds, force } = config;
+    if interval_seconds == 0 {
+        return std::future::pending().await;
+    }
+    let interval = Duration::from_secs(interval_seconds.into());
+    let passed_max = (recovery_seconds / interval_seconds).saturating_sub(1);
+    let rounds = Mutex::new(Rounds::new(tries.get(), passed_max));
+    let watch = Arc::new(Watch { context, rounds, force });
+    let mut looks = JoinSet::new();
+    let mut begin = Instant::now();
+    loop {
+        sleep_until(begin).await;
+        let nodes = watch.begin().await;
+        let (began, count) = (Instant::now(), nodes.len());
+        for (place, node) in nodes.into_iter().enumerate() {
+            // Evenly spread, so that neither this conductor nor the network has it all to do at once.
+            sleep_until(began + interval.mul_f64(place as f64 / count as f64)).await;
+            while looks.try_join_next().is_some() {}
+            while looks.len() >= at_once.get() {
+                looks.join_next().await;
+            }
+            let watch = Arc::clone(&watch);
+            looks.spawn(async move { watch.look(node).await });
+        }
+        begin = began + interval;
+        watch.note_lag(begin.elapsed(), count);
+    }
+}
+
+impl Watch {
+    fn rounds(&self) -> MutexGuard<'_, Rounds> {
+        self.rounds.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The nodes of the next round. Waits for the lease: without it they are another conductor's, or nobody's.
+    async fn begin(&self) -> Vec<NodeId> {
+        let mut lease = self.context.lease.clone();
+        // The sender lives as long as the conductor.
+        lease.wait_for(|lease| lease.is_held(std::time::Instant::now())).await.ok();
+        self.rounds().begin(&self.context.replica.state(), &self.context.own.id)
+    }
+
+    fn note_lag(&self, lag: Duration, nodes: usize) {
+        self.context.metrics.power_sync_lag(lag);
+        if lag > LAG_MAX {
+            tracing::warn!(
+                nodes,
+                lag_seconds = lag.as_secs(),
+                "reading the power state of all nodes takes longer than power_sync.interval_seconds; raise \
+                 power_sync.at_once, or start more conductors"
+            );
+        }
+    }
+
+    async fn look(&self, id: NodeId) {
+        let context = &self.context;
+        let Some(node) = context.replica.state().node(id).cloned() else { return };
+        let seen = power_of(context, &node).await;
+        context.metrics.power_look(seen.is_ok());
+        if let Err(error) = &seen {
+            tracing::info!(node.id = %id, error, "cannot read the power state");
+        }
+        let is_news = self.rounds().note(&node, &seen);
+        if !is_news {
+            return;
+        }
+        let Identity { id: conductor, incarnation } = &*context.own;
+        let body = CommandBody::SyncPower {
+            node: id,
+            version: node.version,
+            conductor: conductor.clone(),
+            incarnation: *incarnation,
+            seen,
+            force: self.force,
+        };
+        // The next round sees what is so by then.
+        if let Err(rejection) = context.propose(body).await {
+            tracing::info!(node.id = %id, %rejection, "the power reading is stale");
+        }
+    }
+}
+
+async fn power_of(context: &Context, node: &Node) -> Result<PowerState, String> {
+    let bmc = context.bmc(node.id, Epoch(node.epoch()));
+    let look = context.rejected_logins.guard(node, async { bmc?.is_on().await });
+    let error = match timeout(LOOK_LIMIT, look).await {
+        Ok(Ok(true)) => return Ok(PowerState::On),
+        Ok(Ok(false)) => return Ok(PowerState::Off),
+        Ok(Err(error)) => error,
+        Err(_) => format!("the BMC has not answered within {} s", LOOK_LIMIT.as_secs()),
+    };
+    Err(format!("its power cannot be read: {error}"))
+}

@@ -1,0 +1,94 @@
+//! Serves the members' requests for a BMC that need no claim: sensors, and event subscriptions.
+
+use std::sync::Arc;
+
+use bessemer_domain::node::{JsonMap, Node};
+use bessemer_hardware::Subscriptions;
+use bessemer_proto::v1::conductor_bmc_service_server::ConductorBmcService;
+use bessemer_proto::v1::{
+    CallVendorMethodRequest, CallVendorMethodResponse, GetNodeHealthRequest, NodeHealth,
+};
+use bessemer_runtime::chain;
+use serde_json::Value;
+use tonic::{Request, Response, Status};
+
+use crate::Context;
+use crate::bmc::sensors;
+use crate::cluster::epoch::Epoch;
+
+/// The arguments of `create_subscription`.
+const PROPERTIES: [&str; 5] = ["Destination", "Context", "Protocol", "EventTypes", "HttpHeaders"];
+
+pub(crate) struct BmcRequests(pub(crate) Arc<Context>);
+
+impl BmcRequests {
+    fn node(&self, id: &str) -> Result<Node, Status> {
+        let state = self.0.replica.state();
+        let node = id
+            .parse()
+            .ok()
+            .and_then(|id| state.node(id))
+            .filter(|node| state.owner(node) == Some(&self.0.own.id));
+        node.cloned().ok_or_else(|| Status::unavailable("the node is not this conductor's"))
+    }
+}
+
+#[tonic::async_trait]
+#[deny(clippy::missing_trait_methods)]
+impl ConductorBmcService for BmcRequests {
+    async fn get_health(
+        &self,
+        request: Request<GetNodeHealthRequest>,
+    ) -> Result<Response<NodeHealth>, Status> {
+        let request = request.into_inner();
+        Ok(Response::new(
+            sensors::latest(&self.0, &self.node(&request.node)?, request.refresh).await,
+        ))
+    }
+
+    async fn call_vendor_method(
+        &self,
+        request: Request<CallVendorMethodRequest>,
+    ) -> Result<Response<CallVendorMethodResponse>, Status> {
+        let request = request.into_inner();
+        let node = self.node(&request.node_id)?;
+        let mut arguments: JsonMap = serde_json::from_str(&request.arguments).unwrap_or_default();
+        // Metal3 sends empty values for what its user has left out.
+        arguments.retain(|_, value| {
+            !value.is_null()
+                && value != ""
+                && value.as_array().is_none_or(|items| !items.is_empty())
+        });
+        let operation = operation(&request.method, &arguments).map_err(Status::invalid_argument)?;
+        match async { self.0.bmc(node.id, Epoch(node.epoch()))?.subscriptions(operation).await }
+            .await
+        {
+            Ok(result) => {
+                Ok(Response::new(CallVendorMethodResponse { result: result.to_string() }))
+            }
+            Err(error) if error.is_retryable() => Err(Status::unavailable(chain(&error))),
+            Err(error) => Err(Status::invalid_argument(chain(&error))),
+        }
+    }
+}
+
+fn operation<'a>(method: &str, arguments: &'a JsonMap) -> Result<Subscriptions<'a>, String> {
+    let text = |key: &str| {
+        arguments
+            .get(key)
+            .and_then(Value::as_str)
+            .ok_or_else(|| format!("`{key}` is required, as text"))
+    };
+    match method {
+        "get_all_subscriptions" => Ok(Subscriptions::List),
+        "get_subscription" => text("id").map(Subscriptions::Get),
+        "delete_subscription" => text("id").map(Subscriptions::Delete),
+        "create_subscription" => {
+            match arguments.keys().find(|key| !PROPERTIES.contains(&key.as_str())) {
+                Some(key) => Err(format!("`{key}` is not one of {}", PROPERTIES.join(", "))),
+                None => text("Destination").map(|_| Subscriptions::Create(arguments)),
+            }
+        }
+        _ => Err("there is no such method".to_owned()),
+    }
+}

@@ -1,0 +1,232 @@
+//! The files that a `ramdisk` deployment boots, where the machine cannot fetch them itself: `file://` URLs, and the ISO that
+//! virtual media needs around a kernel and a ramdisk.
+//!
+//! The image caches hold the contents. A conductor stores nothing, so any conductor serves any node's files.
+
+mod iso;
+mod serve;
+
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::{Duration, Instant};
+
+use bessemer_domain::ids::{CommandId, NodeId};
+use bessemer_domain::node::{Architecture, BootInterface, Deployment, DeploymentSpec};
+use bessemer_image::format::VERBATIM;
+use bessemer_proto::v1::{Image, ImageSpec, PrepareImageRequest};
+use bessemer_runtime::trace::Trace;
+use iso::Layout;
+pub(crate) use serve::{client, router};
+
+use crate::http::network_boot::DeployRamdisk;
+use crate::images::{ImageCaches, PrepareError};
+
+/// The directory of the boot loaders, within `ramdisk_dir`.
+const LOADERS: &str = "loaders";
+
+/// A medium keeps its contents while it is read at least this often, even if its sources change.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(3600);
+
+/// A file that a machine boots.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Part {
+    Kernel,
+    Ramdisk,
+    Iso,
+}
+
+impl Part {
+    const ALL: [Self; 3] = [Self::Kernel, Self::Ramdisk, Self::Iso];
+
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Kernel => "kernel",
+            Self::Ramdisk => "ramdisk",
+            Self::Iso => "boot.iso",
+        }
+    }
+
+    /// The URL that the deployment gives for this file.
+    pub(crate) fn source(self, spec: &DeploymentSpec) -> Option<&str> {
+        match self {
+            Self::Kernel => Some(&spec.network_boot.as_ref()?.kernel),
+            Self::Ramdisk => Some(&spec.network_boot.as_ref()?.ramdisk),
+            Self::Iso => spec.boot_iso.as_deref(),
+        }
+    }
+
+    /// The files that a conductor serves for this deployment to a machine with this boot interface.
+    pub(crate) fn served(spec: &DeploymentSpec, boot: BootInterface) -> Vec<Self> {
+        if boot == BootInterface::RedfishVirtualMedia && spec.network_boot.is_some() {
+            return vec![Self::Iso];
+        }
+        Self::ALL.into_iter().filter(|part| part.source(spec).is_some_and(is_local)).collect()
+    }
+
+    /// The URL from which a machine gets this file: its source, or a path below `base`, the URL of a conductor.
+    pub(crate) fn url(self, base: &str, node: NodeId, deployment: &Deployment) -> String {
+        match self.source(&deployment.spec).filter(|source| !is_local(source)) {
+            Some(source) => source.to_owned(),
+            None => format!("{base}/v1/boot-media/{node}/{}/{}", deployment.id, self.name()),
+        }
+    }
+}
+
+fn is_local(source: &str) -> bool {
+    source.starts_with("file://")
+}
+
+/// A deployment, and the architecture of its machine.
+#[derive(Debug)]
+pub(crate) struct Boot {
+    pub(crate) deployment: Deployment,
+    pub(crate) architecture: Option<Architecture>,
+}
+
+/// A file as it is served: prepared files at their offsets, and between them the rest of an ISO.
+#[derive(Debug)]
+pub(crate) struct Medium {
+    size_bytes: u64,
+    layout: Option<Arc<Layout>>,
+    files: Vec<(u64, Image)>,
+}
+
+/// A medium, and when it was last read.
+type LastRead = (Instant, Arc<Medium>);
+
+/// The sizes of kernel and ramdisk, the kernel's arguments, and the architecture.
+type LayoutKey = ([u64; 2], String, Option<Architecture>);
+
+/// The media that were read recently.
+#[derive(Debug)]
+pub(crate) struct BootMedia {
+    ramdisk: Option<DeployRamdisk>,
+    media: Mutex<HashMap<(CommandId, Part), LastRead>>,
+    /// The nodes of a rollout share one.
+    layouts: tokio::sync::Mutex<HashMap<LayoutKey, Weak<Layout>>>,
+}
+
+impl BootMedia {
+    pub(crate) fn new(ramdisk: Option<DeployRamdisk>) -> Self {
+        Self { ramdisk, media: Mutex::default(), layouts: tokio::sync::Mutex::default() }
+    }
+
+    fn loaders(&self, architecture: Option<Architecture>) -> Option<PathBuf> {
+        let directory = self.ramdisk.as_ref()?.directory_of(architecture)?.join(LOADERS);
+        directory.join(iso::EFI_IMAGE).is_file().then_some(directory)
+    }
+
+    /// Whether an ISO can be built.
+    pub(crate) fn has_loaders(&self) -> bool {
+        self.loaders(None).is_some()
+    }
+
+    /// The medium as it was last read, or else from the present sources.
+    pub(crate) async fn open(
+        &self,
+        caches: &ImageCaches,
+        wanted: &Boot,
+        part: Part,
+    ) -> Result<Arc<Medium>, PrepareError> {
+        let deployment = &wanted.deployment;
+        let known = {
+            let mut media = self.media.lock().unwrap_or_else(PoisonError::into_inner);
+            media.retain(|_, (read_at, _)| read_at.elapsed() < IDLE_TIMEOUT);
+            media.get_mut(&(deployment.id, part)).map(|(read_at, medium)| {
+                *read_at = Instant::now();
+                Arc::clone(medium)
+            })
+        };
+        match known {
+            Some(medium) => Ok(medium),
+            None => self.reopen(caches, wanted, part).await,
+        }
+    }
+
+    /// The medium from the present sources.
+    async fn reopen(
+        &self,
+        caches: &ImageCaches,
+        wanted: &Boot,
+        part: Part,
+    ) -> Result<Arc<Medium>, PrepareError> {
+        let deployment = &wanted.deployment;
+        let medium = match (part.source(&deployment.spec), &deployment.spec.network_boot) {
+            (Some(source), _) => {
+                let file = prepare(caches, deployment.id, source).await?;
+                Medium { size_bytes: size_of(&file), layout: None, files: vec![(0, file)] }
+            }
+            (None, Some(boot)) => {
+                let files = [
+                    prepare(caches, deployment.id, &boot.kernel).await?,
+                    prepare(caches, deployment.id, &boot.ramdisk).await?,
+                ];
+                let layout = self
+                    .layout(
+                        files.each_ref().map(size_of),
+                        boot.arguments.to_string(),
+                        wanted.architecture,
+                    )
+                    .await?;
+                let files = layout.offsets.into_iter().zip(files).collect();
+                Medium { size_bytes: layout.size_bytes, layout: Some(layout), files }
+            }
+            (None, None) => {
+                return Err(not_built("the deployment has neither boot_iso nor kernel"));
+            }
+        };
+        let medium = Arc::new(medium);
+        let mut media = self.media.lock().unwrap_or_else(PoisonError::into_inner);
+        media.insert((deployment.id, part), (Instant::now(), Arc::clone(&medium)));
+        Ok(medium)
+    }
+
+    async fn layout(
+        &self,
+        sizes: [u64; 2],
+        arguments: String,
+        architecture: Option<Architecture>,
+    ) -> Result<Arc<Layout>, PrepareError> {
+        let mut layouts = self.layouts.lock().await;
+        layouts.retain(|_, layout| layout.strong_count() > 0);
+        let key = (sizes, arguments.clone(), architecture);
+        if let Some(layout) = layouts.get(&key).and_then(Weak::upgrade) {
+            return Ok(layout);
+        }
+        let loaders = self.loaders(architecture).ok_or_else(|| {
+            not_built("http.ramdisk_dir has no boot loaders for the machine's architecture")
+        })?;
+        let built =
+            tokio::task::spawn_blocking(move || Layout::new(&loaders, sizes, &arguments)).await;
+        let layout = Arc::new(built.map_err(not_built)?.map_err(not_built)?);
+        layouts.insert(key, Arc::downgrade(&layout));
+        Ok(layout)
+    }
+}
+
+/// Has a cache fetch a file as it is, for the plan or deployment with this id.
+pub(crate) async fn prepare(
+    caches: &ImageCaches,
+    id: CommandId,
+    source: &str,
+) -> Result<Image, PrepareError> {
+    let image = ImageSpec {
+        source: source.to_owned(),
+        disk_format: VERBATIM.to_owned(),
+        ..ImageSpec::default()
+    };
+    let request = PrepareImageRequest { image: Some(image), ..PrepareImageRequest::default() };
+    caches.prepare(Trace::of(id.as_uuid().as_u128()), &request, |_| {}).await
+}
+
+pub(crate) fn size_of(file: &Image) -> u64 {
+    file.resolved.as_ref().map_or(0, |resolved| resolved.raw_size_bytes)
+}
+
+fn not_built(reason: impl std::fmt::Display) -> PrepareError {
+    PrepareError::Refused {
+        reason: "ISO_NOT_BUILT".to_owned(),
+        message: format!("cannot build the boot ISO: {reason}"),
+    }
+}

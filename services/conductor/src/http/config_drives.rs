@@ -1,0 +1,133 @@
+//! Config drives over HTTP, for BMCs that show them to machines as a virtual USB stick.
+//!
+//! Made anew for each request from the state, byte for byte alike, so any conductor can serve any node's. Only who knows the
+//! deployment's id gets it, as with an image's URL; it is drawn at random, and callers of the API can see the config drive
+//! anyway.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Bytes;
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use bessemer_configdrive::{ConfigDrive as Documents, Files, META_DATA, build_volume};
+use bessemer_domain::ids::{CommandId, NodeId};
+use bessemer_domain::node::{ConfigDrive, JsonMap, Node};
+use http::{HeaderMap, StatusCode};
+use serde_json::Value;
+
+use crate::cluster::Directory;
+use crate::http::ranges;
+
+/// The path of the config drive of a node's deployment. Older iDRACs accept only `.img` for a USB stick.
+pub(crate) fn path(node: NodeId, deployment: CommandId) -> String {
+    format!("/v1/config-drives/{node}/{deployment}.img")
+}
+
+pub(crate) fn router(directory: Directory, url: String) -> Router {
+    Router::new()
+        .route("/v1/config-drives/{node}/{name}", get(serve))
+        .with_state(Arc::new((directory, url)))
+}
+
+async fn serve(
+    State(shared): State<Arc<(Directory, String)>>,
+    Path((node, name)): Path<(NodeId, String)>,
+    headers: HeaderMap,
+) -> Response {
+    let node = match shared.0.node(node).await {
+        Ok(node) => node,
+        Err(unavailable) => return unavailable.into_response(),
+    };
+    let Some(iso) = node.and_then(|node| find(&node, &shared.1, &name)) else {
+        return StatusCode::NOT_FOUND.into_response();
+    };
+    match iso {
+        Ok(iso) => ranges::answer(iso.len() as u64, &headers, |range| {
+            let (start, end) = (range.start as usize, range.end as usize);
+            Bytes::from(iso).slice(start..end).into()
+        }),
+        Err(message) => (StatusCode::INTERNAL_SERVER_ERROR, message).into_response(),
+    }
+}
+
+fn find(node: &Node, url: &str, name: &str) -> Option<Result<Vec<u8>, String>> {
+    let deployment: CommandId =
+        name.strip_suffix(".img").or_else(|| name.strip_suffix(".iso"))?.parse().ok()?;
+    if node.deployment.as_ref()?.id != deployment {
+        return None;
+    }
+    config_drive_iso(node, Some(url))
+}
+
+/// The config drive of the node's deployment, if it has one: the same bytes each time.
+pub(crate) fn config_drive_iso(
+    node: &Node,
+    http_url: Option<&str>,
+) -> Option<Result<Vec<u8>, String>> {
+    let files = config_drive_files(node, http_url)?;
+    Some(files.and_then(|files| build_volume(&files).map_err(|error| error.to_string())))
+}
+
+/// The files of that drive.
+pub(crate) fn config_drive_files(
+    node: &Node,
+    http_url: Option<&str>,
+) -> Option<Result<Files, String>> {
+    let deployment = node.deployment.as_ref()?;
+    let files = files_of(&node.label(), deployment.id, deployment.spec.config_drive.as_ref()?);
+    Some(files.and_then(|mut files| {
+        if let Some(url) = http_url.filter(|_| deployment.spec.boot_timeout_seconds.is_some()) {
+            crate::http::boot_report::add_to(&mut files, url, node.id, deployment.id)?;
+        }
+        Ok(files)
+    }))
+}
+
+/// A complete volume keeps its files as they are, unless its metadata lacks the `uuid` that cloud-init requires.
+fn files_of(label: &str, deployment: CommandId, drive: &ConfigDrive) -> Result<Files, String> {
+    let mut given = Files::new();
+    for file in &drive.files {
+        let content: Arc<[u8]> = decode(&file.file_content)?.into();
+        given.extend(file.paths.iter().map(|path| (path.clone(), Arc::clone(&content))));
+    }
+    let Some(meta_data) = given.get(META_DATA) else {
+        let documents = Documents {
+            meta_data: with_identity(drive.meta_data.clone(), label, deployment),
+            network_data: drive.network_data.clone(),
+            user_data: decode(drive.user_data.as_deref().unwrap_or_default())?,
+            vendor_data: drive.vendor_data.clone(),
+        };
+        return Ok(documents.files().into_iter().chain(given).collect());
+    };
+    let meta_data: JsonMap = serde_json::from_slice(meta_data).map_err(|error| {
+        format!("{META_DATA} of the config drive is not a JSON object: {error}")
+    })?;
+    if !meta_data.contains_key("uuid") {
+        let completed = Value::Object(with_identity(meta_data, label, deployment));
+        given.insert(META_DATA.to_owned(), completed.to_string().into_bytes().into());
+    }
+    Ok(given)
+}
+
+/// Adds the identity that cloud-init needs, where the request gives none.
+fn with_identity(mut meta_data: JsonMap, label: &str, deployment: CommandId) -> JsonMap {
+    // cloud-init takes `hostname` before `local-hostname`, which Metal3 gives.
+    let hostname =
+        meta_data.get("local-hostname").and_then(Value::as_str).unwrap_or(label).to_owned();
+    for (key, value) in
+        [("uuid", deployment.to_string()), ("name", label.to_owned()), ("hostname", hostname)]
+    {
+        meta_data.entry(key).or_insert_with(|| value.into());
+    }
+    meta_data
+}
+
+fn decode(text: &str) -> Result<Vec<u8>, String> {
+    BASE64
+        .decode(text)
+        .map_err(|error| format!("a file of the config drive is not base64: {error}"))
+}

@@ -1,0 +1,178 @@
+//! Kickstarts: what installers are told, made for each node from a template, and what they say.
+//!
+//! A template is anybody's who may deploy, so it is rendered in a process of its own ([`sandbox`]). What a deployment depends on
+//! does not depend on it: that the machine is switched off in the end, that the installer calls back, the disk and the config
+//! drive are added behind it, and what comes last in a kickstart counts.
+
+mod sandbox;
+mod serve;
+
+use std::collections::HashMap;
+use std::fmt::Write as _;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use bessemer_domain::ids::NodeId;
+use bessemer_domain::node::{
+    Deployment, InstallSource, Installation, KernelAndRamdisk, Node, kickstart_disk,
+};
+use serde_json::{Value, json};
+
+use crate::http::config_drives::config_drive_files;
+
+pub use sandbox::{is_renderer, render_kickstart};
+pub(crate) use serve::router;
+
+/// The template of deployments that bring none, where the configuration has none either.
+pub(crate) const DEFAULT_TEMPLATE: &str = include_str!("default.ks.j2");
+
+/// Where cloud-init looks for a config drive that is a directory.
+const SEED: &str = "/var/lib/cloud/seed/config_drive";
+
+/// For an hour, so that a conductor may be gone for a while.
+const CURL: &str = "curl --silent --show-error --fail --retry 720 --retry-delay 5 --retry-connrefused --connect-timeout 10 \
+                    --header 'Content-Type: application/json'";
+
+/// What the installer gave up for, as far as its log tells; without what would end a word of JSON or of the shell.
+const LAST_WORDS: &str =
+    r#"$(tail -n 12 /tmp/anaconda.log | tr -c '[:alnum:]._:/,()=-' ' ' | tail -c 1500)"#;
+
+/// Where an installer gets its kickstart, at the conductor with this URL.
+fn url(base: &str, node: NodeId) -> String {
+    format!("{base}/v1/kickstart/{node}")
+}
+
+/// What the machine boots to be installed.
+///
+/// # Errors
+/// When the words for the kernel are more than it takes.
+pub(crate) fn installer(
+    installation: &Installation,
+    node: NodeId,
+    base: &str,
+) -> Result<KernelAndRamdisk, String> {
+    let KernelAndRamdisk { kernel, ramdisk, arguments } = installation.boot.clone();
+    let own = installation.installer_arguments();
+    let arguments = format!("{own} inst.ks={} {arguments}", url(base, node));
+    let arguments =
+        arguments.parse().map_err(|invalid: bessemer_domain::Invalid| invalid.to_string())?;
+    Ok(KernelAndRamdisk { kernel, ramdisk, arguments })
+}
+
+/// The kickstart of the node's deployment, from its template. The installer reaches the conductor at `base`, and is known by
+/// the token.
+///
+/// # Errors
+/// For a person: what is wrong with the template, and in which line.
+pub(crate) async fn render(
+    node: &Node,
+    template: &str,
+    base: &str,
+    token: &str,
+) -> Result<String, String> {
+    let deployment = node.deployment.as_ref().ok_or("the node holds no deployment")?;
+    let installation =
+        deployment.spec.installation.as_ref().ok_or("the deployment installs nothing")?;
+    let heartbeat_url = format!("{base}/v1/heartbeat/{}", node.id);
+    let variables = variables(node, installation, template, &heartbeat_url, token);
+    let mut text = sandbox::render(template, variables).await?;
+    // pykickstart would read the file, or ask the server, on this host. It ends lines in more places than we do, so the word is
+    // taken nowhere.
+    if let Some(at) = text.find("%ksappend") {
+        let line = text[..at].matches('\n').count() + 1;
+        return Err(format!("line {line}: %ksappend is not taken; use %include"));
+    }
+    text.push_str(&conclusion(node, deployment, base, &heartbeat_url, token)?);
+    Ok(text)
+}
+
+/// Ironic's names, as far as there is such a thing here.
+fn variables(
+    node: &Node,
+    installation: &Installation,
+    template: &str,
+    heartbeat_url: &str,
+    token: &str,
+) -> Value {
+    // The config drive is part of the conclusion.
+    let mut options =
+        json!({"heartbeat_url": heartbeat_url, "agent_token": token, "config_drive": ""});
+    match &installation.source {
+        InstallSource::Tree { url } => {
+            options["repo_url"] = json!(url);
+            // Ironic gives a tree's URL as `liveimg_url`. Other templates tell a tree by the absence of that variable.
+            if template.contains("is_source_a_path") {
+                options["is_source_a_path"] = json!("true");
+                options["liveimg_url"] = json!(url);
+            }
+        }
+        InstallSource::LiveImage { url, sha256 } => {
+            options["liveimg_url"] = json!(url);
+            options["liveimg_checksum"] = json!(sha256);
+        }
+    }
+    json!({
+        "ks_options": options,
+        "node": {
+            "uuid": node.id,
+            "name": node.label(),
+            // A node's name may have characters that Anaconda refuses in a host name.
+            "hostname": node.label().replace(['_', '~'], "-").trim_matches(['-', '.']),
+            "properties": node.spec.properties,
+            "extra": node.spec.extra,
+            "resource_class": node.spec.resource_class,
+        },
+    })
+}
+
+/// What is added behind a template's own words.
+fn conclusion(
+    node: &Node,
+    deployment: &Deployment,
+    base: &str,
+    heartbeat_url: &str,
+    token: &str,
+) -> Result<String, String> {
+    let say = |status: &str, message: &str| {
+        let begin = format!(
+            r#"{{"agent_token": "{token}", "agent_status": "{status}", "agent_status_message": "#
+        );
+        format!("{CURL} --data '{begin}\"'\"{message}\"'\"}}' {heartbeat_url}")
+    };
+    let disk = kickstart_disk(&deployment.spec.root_device).map_err(|it| it.to_string())?;
+    let disk = disk.map_or_else(String::new, |disk| format!("ignoredisk --only-use={disk}\n"));
+    let seed = seed(node, base)?;
+    Ok(format!(
+        "\n# Bessemer's own. The machine is switched off when all is written, and on again for its own system.\n\
+         {disk}poweroff\n\
+         \n%pre\n{}\n%end\n\
+         \n%onerror\n{}\n%end\n\
+         {seed}\
+         \n%post --nochroot\n{}\n%end\n",
+        say("start", "the installation begins"),
+        say("error", &format!("the installer gave up; its log ends: {LAST_WORDS}")),
+        say("end", "the system is installed"),
+    ))
+}
+
+/// Puts the config drive where cloud-init finds it; there is no agent to write it.
+fn seed(node: &Node, base: &str) -> Result<String, String> {
+    let Some(drive) = config_drive_files(node, Some(base)) else { return Ok(String::new()) };
+    let mut script = "\n%post\numask 077\n".to_owned();
+    let files = drive?;
+    let mut written: HashMap<&[u8], String> = HashMap::new();
+    // In reverse, so that `latest` comes before the dated versions, which are copies of it.
+    for (path, content) in files.iter().rev() {
+        let target =
+            sandbox::quote(&format!("{SEED}/{path}")).map_err(|error| error.to_string())?;
+        let write = match written.get(&**content) {
+            Some(first) => format!("cp {first} {target}"),
+            None => format!("base64 --decode > {target} <<END\n{}\nEND", BASE64.encode(content)),
+        };
+        writeln!(script, "mkdir -p \"$(dirname {target})\"\n{write}")
+            .expect("text can be written to");
+        written.entry(content).or_insert(target);
+    }
+    script.push_str("%end\n");
+    Ok(script)
+}

@@ -1,0 +1,8 @@
+//! What firmware, BMCs and installers fetch, and the reports of deployed systems.
+
+pub(crate) mod boot_media;
+pub(crate) mod boot_report;
+pub(crate) mod config_drives;
+pub(crate) mod kickstart;
+pub(crate) mod network_boot;
+pub(crate) mod ranges;

@@ -1,0 +1,216 @@
+//! The deploy ISO for one machine, with its static network, if it has one, and the token by which its agent is identified.
+//!
+//! `deploy/ramdisk/build` leaves room for it: a file of the ISO that begins with [`MARK`]. What is there is replaced while the ISO
+//! is read, so nothing is written, and any conductor serves any node's.
+
+use std::collections::HashMap;
+use std::fs::File;
+use std::io;
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::SystemTime;
+
+use axum::body::{Body, Bytes};
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Response};
+use bessemer_domain::ids::NodeId;
+use bessemer_domain::node::{Node, StaticNetwork};
+use futures::stream::try_unfold;
+use http::{HeaderMap, StatusCode};
+use tokio::task::spawn_blocking;
+use uuid::Uuid;
+
+use super::DeployRamdisk;
+use crate::cluster::{Directory, Unavailable};
+use crate::http::ranges;
+
+/// The ISO among the files of the deploy ramdisk.
+pub(super) const NAME: &str = "bessemer-ramdisk.iso";
+
+/// In place of a node, for the ISO that has only the site's settings.
+pub(super) const SITE: &str = "site";
+
+/// How the file begins that is replaced.
+const MARK: &[u8] = b"# bessemer: the network of this machine";
+
+/// Where files may begin in an ISO, in bytes (ECMA-119, 6.2).
+const SECTOR_BYTES: usize = 2048;
+
+/// How much is read at once, in bytes.
+const PIECE_BYTES: u64 = 256 << 10;
+
+/// Where BMCs find the ISO for a node. `secret` goes into its boot token, which a lookup checks.
+pub(crate) fn path(node: NodeId, secret: Option<Uuid>) -> String {
+    let secret = secret.map_or_else(String::new, |secret| format!("_{}", secret.simple()));
+    format!("/v1/deploy-isos/{node}{secret}.iso")
+}
+
+/// The content of the file that is replaced.
+#[derive(Debug)]
+struct NodeFile {
+    /// The ISO that the node boots.
+    path: PathBuf,
+    content: Bytes,
+    /// Whether the machine cannot do without it.
+    has_network: bool,
+}
+
+/// The time and length of an ISO, and where the file is in it that is replaced.
+type Place = (SystemTime, u64, Option<u64>);
+
+/// Serves the deploy ISOs.
+#[derive(Debug)]
+pub(super) struct Isos {
+    directory: Directory,
+    ramdisk: DeployRamdisk,
+    places: Mutex<HashMap<PathBuf, Place>>,
+}
+
+impl Isos {
+    pub(super) fn new(directory: Directory, ramdisk: DeployRamdisk) -> Self {
+        Self { directory, ramdisk, places: Mutex::default() }
+    }
+
+    async fn find(&self, name: &str) -> Result<Option<NodeFile>, Unavailable> {
+        let Some(name) = name.strip_suffix(".iso") else { return Ok(None) };
+        if name == SITE {
+            return Ok(self.file_of(None, None));
+        }
+        let (id, secret) =
+            name.split_once('_').map_or((name, None), |(id, secret)| (id, Some(secret)));
+        let (Ok(id), Ok(secret)) = (id.parse(), secret.map(str::parse).transpose()) else {
+            return Ok(None);
+        };
+        Ok(self.directory.node(id).await?.and_then(|node| self.file_of(Some(&node), secret)))
+    }
+
+    fn file_of(&self, node: Option<&Node>, secret: Option<Uuid>) -> Option<NodeFile> {
+        let (prefix, network, token) = match node {
+            None => (String::new(), None, None),
+            Some(node) => (
+                self.ramdisk.prefix_for(node, None).ok()?,
+                StaticNetwork::read(&node.spec.network_data).ok()?,
+                secret.map(|secret| ("token", format!("{}.{}", node.id, secret.simple()))),
+            ),
+        };
+        let site = self.ramdisk.site_settings(&prefix);
+        let mut text = network.as_ref().map(ToString::to_string).unwrap_or_default();
+        let time = ("time", super::unix_minute().to_string());
+        for (key, value) in site.into_iter().chain(token).chain([time]) {
+            let line = format!("{key} {value}\n");
+            if text.len() + line.len() <= StaticNetwork::BYTES_MAX {
+                text.push_str(&line);
+            } else {
+                tracing::warn!(key, "network_data leaves no room for a setting in the deploy ISO");
+            }
+        }
+        let mut content = text.into_bytes();
+        content.resize(StaticNetwork::BYTES_MAX, b'\n');
+        let path = self.ramdisk.directory.join(prefix).join(NAME);
+        Some(NodeFile { path, content: content.into(), has_network: network.is_some() })
+    }
+
+    fn open(&self, path: PathBuf, needs_room: bool) -> io::Result<Iso> {
+        let file = File::open(&path)?;
+        let metadata = file.metadata()?;
+        let (changed, size_bytes) = (metadata.modified()?, metadata.len());
+        let mut known = self.places.lock().unwrap_or_else(PoisonError::into_inner);
+        let place = match known.get(&path).copied() {
+            Some((at, bytes, place)) if (at, bytes) == (changed, size_bytes) => place,
+            Some(_) | None => find(&file, size_bytes)?,
+        };
+        known.insert(path, (changed, size_bytes, place));
+        if needs_room && place.is_none() {
+            let reason =
+                "has no room for a machine's network; rebuild it with deploy/ramdisk/build";
+            return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
+        }
+        Ok(Iso { file: Arc::new(file), size_bytes, place })
+    }
+}
+
+/// An ISO, and where the file is in it that is replaced.
+#[derive(Debug, Clone)]
+struct Iso {
+    file: Arc<File>,
+    size_bytes: u64,
+    place: Option<u64>,
+}
+
+pub(super) async fn serve(
+    State(isos): State<Arc<Isos>>,
+    Path(name): Path<String>,
+    headers: HeaderMap,
+) -> Response {
+    let NodeFile { path: file, content: network, has_network } = match isos.find(&name).await {
+        Ok(Some(file)) => file,
+        Ok(None) => return StatusCode::NOT_FOUND.into_response(),
+        Err(unavailable) => return unavailable.into_response(),
+    };
+    let path = file.display().to_string();
+    let opened = spawn_blocking(move || isos.open(file, has_network)).await;
+    match opened.unwrap_or_else(|lost| Err(lost.into())) {
+        Ok(iso) => {
+            ranges::answer(iso.size_bytes, &headers, |range| content(iso.clone(), range, network))
+        }
+        Err(error) => {
+            tracing::error!(path, %error, "cannot serve the deploy ISO");
+            (StatusCode::INTERNAL_SERVER_ERROR, format!("{path}: {error}")).into_response()
+        }
+    }
+}
+
+fn content(iso: Iso, range: Range<u64>, network: Bytes) -> Body {
+    let pieces = try_unfold(range.start, move |at| {
+        let (iso, network, end) = (iso.clone(), network.clone(), range.end);
+        async move {
+            if at == end {
+                return io::Result::Ok(None);
+            }
+            let length = (end - at).min(PIECE_BYTES);
+            let piece = spawn_blocking(move || {
+                let mut piece = vec![0; usize::try_from(length).map_err(io::Error::other)?];
+                iso.file.read_exact_at(&mut piece, at)?;
+                if let Some(place) = iso.place {
+                    ranges::overlay(&mut piece, at, &network, place);
+                }
+                io::Result::Ok(Bytes::from(piece))
+            });
+            Ok(Some((piece.await??, at + length)))
+        }
+    });
+    Body::from_stream(pieces)
+}
+
+fn find(file: &File, size_bytes: u64) -> io::Result<Option<u64>> {
+    let mut piece = vec![0; PIECE_BYTES as usize];
+    for at in (0..size_bytes).step_by(PIECE_BYTES as usize) {
+        let length = (size_bytes - at).min(PIECE_BYTES) as usize;
+        file.read_exact_at(&mut piece[..length], at)?;
+        let mut sectors = piece[..length].chunks(SECTOR_BYTES);
+        if let Some(sector) = sectors.position(|sector| sector.starts_with(MARK)) {
+            return Ok(Some(at + (sector * SECTOR_BYTES) as u64));
+        }
+    }
+    Ok(None)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+
+    use super::*;
+
+    #[test]
+    fn the_room_is_found_by_its_first_words() {
+        let mut file = tempfile::tempfile().unwrap();
+        file.write_all(&vec![0; 3 * PIECE_BYTES as usize]).unwrap();
+        let size_bytes = 3 * PIECE_BYTES;
+        assert_eq!(find(&file, size_bytes).unwrap(), None);
+        let place = PIECE_BYTES + 5 * SECTOR_BYTES as u64;
+        file.write_all_at(MARK, place).unwrap();
+        assert_eq!(find(&file, size_bytes).unwrap(), Some(place));
+    }
+}

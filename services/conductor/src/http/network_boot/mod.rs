@@ -1,0 +1,229 @@
+//! What machines boot over the network: a script for iPXE by the node's state, and the files of the deploy ramdisk; and through their
+//! BMCs, the deploy ISO with their own network in it.
+//!
+//! Made from the node's state for each request, so any conductor answers for any node, and nothing is written when a
+//! node's state changes. In the clear and to anybody, as firmware knows nothing else: a script holds no secret.
+
+mod iso;
+mod ramdisk;
+mod script;
+
+pub(crate) use iso::path as iso_path;
+pub(crate) use ramdisk::DeployRamdisk;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::{Query, State};
+use axum::response::IntoResponse;
+use axum::routing::get;
+use bessemer_domain::Invalid;
+use bessemer_domain::node::{Architecture, BootInterface, JsonMap, KernelAndRamdisk, Node, Step};
+use http::header;
+use tower_http::services::ServeDir;
+
+use crate::cluster::Directory;
+use crate::http::boot_media::Part;
+use crate::http::kickstart;
+use script::Script;
+
+/// Where the scripts are.
+const SCRIPT: &str = "/v1/boot.ipxe";
+
+/// Where the files of the deploy ramdisk are.
+const FILES: &str = "/v1/ramdisk";
+
+struct Face {
+    directory: Directory,
+    /// Where installers reach this conductor.
+    url: String,
+    ramdisk: Option<DeployRamdisk>,
+}
+
+pub(crate) fn router(directory: Directory, url: String, ramdisk: Option<DeployRamdisk>) -> Router {
+    let files = ramdisk.as_ref().map(|it| {
+        let isos = Arc::new(iso::Isos::new(directory.clone(), it.clone()));
+        let isos = Router::new().route("/v1/deploy-isos/{name}", get(iso::serve)).with_state(isos);
+        (isos, ServeDir::new(&it.directory))
+    });
+    let scripts = Router::new().route(SCRIPT, get(serve)).with_state(Arc::new(Face {
+        directory,
+        url,
+        ramdisk,
+    }));
+    match files {
+        Some((isos, files)) => scripts.merge(isos).nest_service(FILES, files),
+        None => scripts,
+    }
+}
+
+async fn serve(
+    State(face): State<Arc<Face>>,
+    Query(pairs): Query<Vec<(String, String)>>,
+) -> impl IntoResponse {
+    let addresses = pairs.iter().filter(|(key, _)| key == "mac").map(|(_, value)| value.clone());
+    let architecture =
+        pairs.iter().find(|(key, _)| key == "arch").and_then(|(_, name)| Architecture::named(name));
+    let script = face.script(addresses.collect(), architecture).await;
+    ([(header::CONTENT_TYPE, "text/plain; charset=us-ascii")], script.to_string())
+}
+
+impl Face {
+    /// What the machine with the addresses is to boot. Those that are not addresses are interfaces that it does not have.
+    async fn script(&self, addresses: Vec<String>, architecture: Option<Architecture>) -> Script {
+        if addresses.is_empty() {
+            return Script::Introduce;
+        }
+        let node = &match self.directory.node_by_address(addresses).await {
+            Ok(Some(node)) => node,
+            Ok(None) => return Script::Disk { of: None },
+            Err(error) => {
+                return Script::Wait { of: "(unknown)".to_owned(), reason: error.to_string() };
+            }
+        };
+        if node.expects_installer() {
+            return installer_script(node, &self.url);
+        }
+        let own = match &self.ramdisk {
+            Some(ramdisk) => {
+                async { with_time(ramdisk.files(&ramdisk.prefix_for(node, architecture)?).await?) }
+                    .await
+                    .map(Some)
+            }
+            None => Ok(None),
+        };
+        script_of(node, &self.url, own)
+    }
+}
+
+/// The time for a machine whose clock is wrong, in seconds since 1970. It is rounded, so that conductors usually agree.
+fn unix_minute() -> u64 {
+    std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() / 60 * 60
+}
+
+fn with_time(mut boot: KernelAndRamdisk) -> Result<KernelAndRamdisk, String> {
+    boot.arguments = format!("{} bessemer.time={}", boot.arguments, unix_minute())
+        .parse()
+        .map_err(|invalid: Invalid| invalid.to_string())?;
+    Ok(boot)
+}
+
+/// An installer, which is not done yet.
+fn installer_script(node: &Node, url: &str) -> Script {
+    let of = node.label();
+    let installation = node.deployment.as_ref().and_then(|it| it.spec.installation.as_ref());
+    let boot = installation.ok_or_else(|| "its deployment installs nothing".to_owned());
+    match boot.and_then(|installation| kickstart::installer(installation, node.id, url)) {
+        Ok(boot) => Script::Boot { of, boot },
+        Err(reason) => Script::Wait { of, reason },
+    }
+}
+
+/// What the node is to boot; `own` is the deploy ramdisk of this conductor, if it has one.
+fn script_of(node: &Node, url: &str, own: Result<Option<KernelAndRamdisk>, String>) -> Script {
+    let label = node.label();
+    // The plan that an agent was for is over only when the machine has been switched on to boot what was deployed.
+    let boots_instance = node.current_step().is_some_and(|(.., planned)| {
+        matches!(planned.step, Step::BootInstance | Step::BootRamdisk)
+    });
+    if node.expects_agent() && !boots_instance {
+        return match own.and_then(|own| deploy_ramdisk(&node.spec.driver_info, own)) {
+            Ok(boot) => Script::Boot { of: label, boot },
+            Err(reason) => Script::Wait { of: label, reason },
+        };
+    }
+    // The URLs reveal the deployment's id, which protects the config drive of a node that boots by virtual media.
+    let deployment =
+        node.deployment.as_deref().filter(|_| node.spec.boot_interface() == BootInterface::Ipxe);
+    let Some(deployment) = deployment else { return Script::Disk { of: Some(label) } };
+    let url_of = |part: Part| part.url(url, node.id, deployment);
+    match (&deployment.spec.network_boot, &deployment.spec.boot_iso) {
+        (Some(boot), _) => {
+            let (kernel, ramdisk) = (url_of(Part::Kernel), url_of(Part::Ramdisk));
+            Script::Boot {
+                of: label,
+                boot: KernelAndRamdisk { kernel, ramdisk, arguments: boot.arguments.clone() },
+            }
+        }
+        (None, Some(_)) => Script::Iso { of: label, url: url_of(Part::Iso) },
+        (None, None) => Script::Disk { of: Some(label) },
+    }
+}
+
+/// What a machine boots to run the agent: what its `driver_info` names by Ironic's keys, else this conductor's `own`.
+///
+/// # Errors
+/// What is missing, or what a boot script must not hold.
+fn deploy_ramdisk(
+    driver_info: &JsonMap,
+    own: Option<KernelAndRamdisk>,
+) -> Result<KernelAndRamdisk, String> {
+    let text = |key: &str| driver_info.get(key).and_then(serde_json::Value::as_str);
+    let mut boot = match (text("deploy_kernel"), text("deploy_ramdisk")) {
+        (Some(kernel), Some(ramdisk)) => {
+            let boot = KernelAndRamdisk {
+                kernel: kernel.to_owned(),
+                ramdisk: ramdisk.to_owned(),
+                arguments: own.map(|own| own.arguments).unwrap_or_default(),
+            };
+            boot.check_urls().map_err(|invalid| format!("driver_info.deploy_{invalid}"))?;
+            boot
+        }
+        (None, None) => own.ok_or(
+            "this conductor has no deploy ramdisk: its configuration has no http.ramdisk_dir, nor \
+             driver_info a deploy_kernel and deploy_ramdisk",
+        )?,
+        (Some(_), None) | (None, Some(_)) => {
+            return Err("driver_info has one of deploy_kernel and deploy_ramdisk; give both".into());
+        }
+    };
+    // Ironic's `%default%` stands for the default parameters, which are always kept here.
+    let more = text("kernel_append_params").unwrap_or_default().replace("%default%", "");
+    boot.arguments = format!("{} {more}", boot.arguments)
+        .parse()
+        .map_err(|invalid: Invalid| format!("driver_info.kernel_append_params: {invalid}"))?;
+    Ok(boot)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn of(driver_info: &serde_json::Value) -> Result<KernelAndRamdisk, String> {
+        let own = KernelAndRamdisk {
+            kernel: "ramdisk/vmlinuz".to_owned(),
+            ramdisk: "ramdisk/initramfs.zst".to_owned(),
+            arguments: "quiet".parse().unwrap(),
+        };
+        deploy_ramdisk(driver_info.as_object().unwrap(), Some(own))
+    }
+
+    #[test]
+    fn a_nodes_own_ramdisk_comes_before_the_conductors() {
+        let boot = of(&json!({"kernel_append_params": "console=ttyS1"})).unwrap();
+        assert_eq!(boot.kernel, "ramdisk/vmlinuz");
+        assert_eq!(boot.arguments.as_str(), "quiet console=ttyS1");
+        let own = json!({"deploy_kernel": "http://a/k", "deploy_ramdisk": "http://a/r"});
+        let boot = of(&own).unwrap();
+        assert_eq!((boot.kernel.as_str(), boot.ramdisk.as_str()), ("http://a/k", "http://a/r"));
+    }
+
+    #[test]
+    fn what_a_script_must_not_hold_is_refused_by_its_key() {
+        let wrong = [
+            (json!({"kernel_append_params": "a ; shell"}), "kernel_append_params"),
+            (json!({"deploy_kernel": "http://a/k"}), "deploy_ramdisk"),
+            (
+                json!({"deploy_kernel": "http://a/ k", "deploy_ramdisk": "http://a/r"}),
+                "deploy_kernel",
+            ),
+            (json!({"deploy_kernel": "http://a/k", "deploy_ramdisk": "r"}), "deploy_ramdisk"),
+        ];
+        for (driver_info, key) in wrong {
+            let reason = of(&driver_info).unwrap_err();
+            assert!(reason.contains(key), "{reason}");
+        }
+    }
+}

@@ -1,0 +1,317 @@
+//! Where the conductor is reached: by agents and members, by BMCs, by monitoring.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use bessemer_access::{Guard, GuardLayer};
+use bessemer_proto::v1::agent_session_service_server::AgentSessionServiceServer;
+use bessemer_proto::v1::conductor_bmc_service_server::ConductorBmcServiceServer;
+use bessemer_proto::v1::conductor_console_service_server::ConductorConsoleServiceServer;
+use bessemer_runtime::monitor::{self, Monitor};
+use bessemer_runtime::server::{self, Protocol};
+use bessemer_runtime::tls::{Listener, Transport};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
+use tonic::service::Routes;
+use tower::Layer;
+
+use super::error::StartError;
+use super::monitoring;
+use crate::Context;
+use crate::agent::python::PythonAgents;
+use crate::agent::sessions::Sessions;
+use crate::bmc::consoles::Consoles;
+use crate::bmc::requests::BmcRequests;
+use crate::config::{Config, HttpConfig, HttpsConfig};
+use crate::http::network_boot::{self, DeployRamdisk};
+use crate::http::{boot_media, config_drives, kickstart};
+use bessemer_proto::v1::python_agent_relay_service_server::PythonAgentRelayServiceServer;
+
+/// Largest message of an agent: its inventory.
+const AGENT_MESSAGE_BYTES_MAX: usize = 1024 * 1024;
+
+/// All that it listens at.
+pub(crate) struct Listeners {
+    /// How it speaks, with those who call it and with those that it calls.
+    pub(crate) transport: Transport,
+    /// Where agents open their sessions.
+    pub(crate) address: SocketAddr,
+    agents: TcpListener,
+    /// What BMCs and firmware fetch.
+    files: Option<Files>,
+    monitoring: Option<(TcpListener, SocketAddr)>,
+}
+
+impl Listeners {
+    /// Takes all addresses of the configuration.
+    ///
+    /// # Errors
+    /// [`StartError`] when one is taken.
+    pub(crate) async fn bind(
+        config: &Config,
+        transport: Transport,
+        ramdisk: Option<DeployRamdisk>,
+    ) -> Result<Self, StartError> {
+        let fault = |source| StartError::Listen { address: config.listen, source };
+        let agents = TcpListener::bind(config.listen).await.map_err(fault)?;
+        let address = agents.local_addr().map_err(fault)?;
+        let files = listen_for_bmcs(config.http.as_ref(), &transport, ramdisk).await?;
+        let monitoring = monitor::listen(config.metrics_listen).await?;
+        Ok(Self { transport, address, agents, files, monitoring })
+    }
+
+    /// Where metrics and health are served, if they are.
+    pub(crate) fn metrics_address(&self) -> Option<SocketAddr> {
+        self.monitoring.as_ref().map(|(_, address)| *address)
+    }
+
+    /// Where BMCs fetch what is served to them, if anything is.
+    pub(crate) fn http_url(&self) -> Option<String> {
+        self.files.as_ref().map(|files| files.url.clone())
+    }
+
+    /// The base URLs of the same files by HTTP and by HTTPS.
+    pub(crate) fn https_mirror(&self) -> Option<(String, String)> {
+        let files = self.files.as_ref()?;
+        Some((files.url.clone(), files.https.as_ref()?.1.clone()))
+    }
+
+    /// The deploy ISO of machines that name none: as configured, else the one that is served here, if there is one.
+    pub(crate) fn deploy_iso(&self, configured: Option<String>) -> Option<String> {
+        let served = || {
+            let files = self.files.as_ref()?;
+            files.ramdisk.as_ref()?.iso_url(&files.url)
+        };
+        configured.or_else(served)
+    }
+
+    /// Where agents are told to go: as configured, else where it listens.
+    pub(crate) fn advertised(&self, configured: Option<String>) -> String {
+        configured.unwrap_or_else(|| format!("{}://{}", self.transport.scheme(), self.address))
+    }
+
+    /// Serves all of them, for ever.
+    pub(crate) fn serve(
+        self,
+        context: &Arc<Context>,
+        consoles: Consoles,
+    ) -> Vec<BoxFuture<'static, ()>> {
+        let guard =
+            if self.transport.is_secure() { Guard::holding(None, None) } else { Guard::open() };
+        let monitor = monitoring::monitor(context, guard.refused());
+        let agents = self.transport.grpc(self.agents);
+        let mut servers = vec![serve_agents(agents, guard, Arc::clone(context), consoles).boxed()];
+        if let Some(files) = self.files {
+            servers.push(serve_files(files, Arc::clone(context)).boxed());
+        }
+        if let Some((listener, _)) = self.monitoring {
+            servers.push(serve_monitor(self.transport, listener, monitor).boxed());
+        }
+        servers
+    }
+}
+
+/// What BMCs and firmware fetch.
+struct Files {
+    listener: Listener,
+    /// As they reach it.
+    url: String,
+    /// The second listener, and its URL.
+    https: Option<(Listener, String)>,
+    ramdisk: Option<DeployRamdisk>,
+}
+
+/// What the conductor speaks. What BMCs fetch is another matter, which its own field decides.
+///
+/// # Errors
+/// [`StartError::Tls`] when the certificates cannot be used, or others could reach an address without any.
+pub(crate) fn transport(config: &Config) -> Result<Transport, StartError> {
+    let for_bmcs = config.http.as_ref().filter(|http| !http.insecure).map(|http| http.listen);
+    Ok(config.tls.service(&[
+        ("listen", Some(config.listen)),
+        ("metrics_listen", config.metrics_listen),
+        ("http.listen", for_bmcs),
+    ])?)
+}
+
+/// Whether others can go where they will be told to.
+///
+/// # Errors
+/// [`StartError::Address`] when that is no URL, or one of another scheme; [`StartError::Unadvertised`] when nothing says
+/// where it is.
+pub(crate) fn check_advertised(config: &Config, transport: &Transport) -> Result<(), StartError> {
+    let field = "advertised_address";
+    if let Some(url) = &config.advertised_address {
+        transport.endpoint(url).map_err(|source| StartError::Address { field, source })?;
+    }
+    let agents = (field, config.listen, &config.advertised_address);
+    let bmcs = config.http.as_ref();
+    let bmcs = bmcs.map(|http| ("http.advertised_url", http.listen, &http.advertised_url));
+    let https = config.http.as_ref().and_then(|http| http.https.as_ref());
+    let https =
+        https.map(|https| ("http.https.advertised_url", https.listen, &https.advertised_url));
+    for (field, listen, advertised) in std::iter::once(agents).chain(bmcs).chain(https) {
+        if advertised.is_none() && listen.ip().is_unspecified() {
+            return Err(StartError::Unadvertised { field, listen });
+        }
+    }
+    Ok(())
+}
+
+/// Where BMCs fetch what they show to machines, and firmware what it boots.
+async fn listen_for_bmcs(
+    http: Option<&HttpConfig>,
+    transport: &Transport,
+    ramdisk: Option<DeployRamdisk>,
+) -> Result<Option<Files>, StartError> {
+    let Some(http) = http else { return Ok(None) };
+    let fault = |source| StartError::Listen { address: http.listen, source };
+    let listener = TcpListener::bind(http.listen).await.map_err(fault)?;
+    let bound = listener.local_addr().map_err(fault)?;
+    let transport = if http.insecure { Transport::plain() } else { transport.clone() };
+    let url = match &http.advertised_url {
+        Some(url) => url.trim_end_matches('/').to_owned(),
+        None => format!("{}://{bound}", transport.scheme()),
+    };
+    let https = match &http.https {
+        Some(https) => Some(listen_by_https(https).await?),
+        None => None,
+    };
+    Ok(Some(Files { listener: transport.http(listener), url, https, ramdisk }))
+}
+
+async fn listen_by_https(config: &HttpsConfig) -> Result<(Listener, String), StartError> {
+    let fault = |source| StartError::Listen { address: config.listen, source };
+    let tcp = TcpListener::bind(config.listen).await.map_err(fault)?;
+    let url = match &config.advertised_url {
+        Some(url) => url.trim_end_matches('/').to_owned(),
+        None => format!("https://{}", tcp.local_addr().map_err(fault)?),
+    };
+    let wrong = |reason: String| StartError::Setting(format!("http.https: {reason}"));
+    let read = |path: &std::path::Path| {
+        std::fs::read(path).map_err(|error| wrong(format!("{}: {error}", path.display())))
+    };
+    let (certificate, key) = match (&config.certificate_file, &config.key_file) {
+        (Some(certificate), Some(key)) => (read(certificate)?, read(key)?),
+        (None, None) => {
+            let host = reqwest::Url::parse(&url)
+                .ok()
+                .and_then(|url| Some(url.host_str()?.trim_matches(['[', ']']).to_owned()));
+            let generated = rcgen::generate_simple_self_signed(Vec::from_iter(host))
+                .map_err(|error| wrong(error.to_string()))?;
+            (generated.cert.pem().into_bytes(), generated.signing_key.serialize_pem().into_bytes())
+        }
+        (Some(_), None) | (None, Some(_)) => {
+            return Err(wrong("certificate_file and key_file must be set together".to_owned()));
+        }
+    };
+    Ok((
+        Listener::for_devices(tcp, &certificate, &key).map_err(|error| wrong(error.to_string()))?,
+        url,
+    ))
+}
+
+async fn serve_files(files: Files, context: Arc<Context>) {
+    let directory = context.directory.clone();
+    let router = config_drives::router(directory.clone(), files.url.clone())
+        .merge(crate::http::boot_report::router(Arc::clone(&context)))
+        .merge(network_boot::router(directory, files.url, files.ramdisk))
+        .merge(boot_media::router(Arc::clone(&context)))
+        .merge(kickstart::router(context));
+    let listeners =
+        std::iter::once(files.listener).chain(files.https.map(|(listener, _)| listener));
+    let servers: Vec<_> = listeners
+        .map(|listener| {
+            server::serve(listener, Protocol::HTTP, router.clone(), CancellationToken::new())
+        })
+        .collect();
+    futures::future::join_all(servers).await;
+}
+
+async fn serve_monitor(transport: Transport, listener: TcpListener, monitor: Monitor) {
+    if let Err(error) = monitor::serve(transport, listener, monitor).await {
+        tracing::error!(%error, "metrics can no longer be served");
+    }
+}
+
+/// Serves agents, and the members that relay consoles and ironic-python-agent.
+async fn serve_agents(listener: Listener, guard: Guard, context: Arc<Context>, consoles: Consoles) {
+    let (health, health_service) = tonic_health::server::health_reporter();
+    health.set_serving::<AgentSessionServiceServer<Sessions>>().await;
+    let service = AgentSessionServiceServer::new(context.sessions.clone())
+        .max_decoding_message_size(AGENT_MESSAGE_BYTES_MAX);
+    let routes = Routes::new(health_service)
+        .add_service(ConductorBmcServiceServer::new(BmcRequests(Arc::clone(&context))))
+        .add_service(service)
+        .add_service(
+            PythonAgentRelayServiceServer::new(PythonAgents::new(context))
+                .max_decoding_message_size(AGENT_MESSAGE_BYTES_MAX),
+        )
+        .add_service(ConductorConsoleServiceServer::new(consoles));
+    let service = GuardLayer(guard).layer(routes.prepare());
+    server::serve(listener, Protocol::GRPC, service, CancellationToken::new()).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use bessemer_domain::State;
+    use serde_json::json;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpStream;
+    use tokio::sync::watch;
+
+    use super::*;
+    use crate::cluster::replica::Replica;
+    use crate::cluster::{Directory, Members};
+
+    async fn listeners(ramdisk_dir: &std::path::Path, advertised_url: Option<&str>) -> Listeners {
+        let config = json!({
+            "id": "c1", "api_urls": [], "image_caches": [], "listen": "127.0.0.1:0",
+            "http": {"listen": "127.0.0.1:0", "advertised_url": advertised_url},
+        });
+        let config = serde_json::from_value(config).unwrap();
+        let ramdisk = DeployRamdisk::open(ramdisk_dir.to_owned(), Vec::new(), Transport::plain())
+            .await
+            .unwrap();
+        Listeners::bind(&config, Transport::plain(), Some(ramdisk)).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn the_iso_that_is_served_is_for_machines_that_name_none() {
+        let ramdisk = tempfile::tempdir().unwrap();
+        for name in ["vmlinuz", "initramfs.zst", "cmdline"] {
+            std::fs::write(ramdisk.path().join(name), "quiet").unwrap();
+        }
+        // A directory for network boot alone.
+        assert_eq!(listeners(ramdisk.path(), None).await.deploy_iso(None), None);
+
+        std::fs::write(ramdisk.path().join("bessemer-ramdisk.iso"), "an ISO").unwrap();
+        let behind = listeners(ramdisk.path(), Some("http://c1.example:80/")).await;
+        let served = "http://c1.example:80/v1/ramdisk/bessemer-ramdisk.iso";
+        assert_eq!(behind.deploy_iso(None).as_deref(), Some(served));
+        let configured = Some("http://images.example/site.iso".to_owned());
+        assert_eq!(behind.deploy_iso(configured.clone()), configured);
+
+        // It is there indeed.
+        let listeners = listeners(ramdisk.path(), None).await;
+        let iso = listeners.deploy_iso(None).unwrap();
+        let Files { listener, url, ramdisk: served, .. } = listeners.files.unwrap();
+        let replica = Replica::new(watch::channel(State::default()).1);
+        let members = Members::new(&[], &Transport::plain()).unwrap();
+        let router = network_boot::router(
+            Directory::new(replica, Arc::new(true.into()), members),
+            url,
+            served,
+        );
+        tokio::spawn(async move { axum::serve(listener, router).await });
+        let (address, path) = iso.strip_prefix("http://").unwrap().split_once('/').unwrap();
+        let mut stream = TcpStream::connect(address).await.unwrap();
+        let request = format!("GET /{path} HTTP/1.1\r\nHost: c1\r\nConnection: close\r\n\r\n");
+        stream.write_all(request.as_bytes()).await.unwrap();
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).await.unwrap();
+        assert!(answer.ends_with("\r\n\r\nan ISO"), "{answer}");
+    }
+}

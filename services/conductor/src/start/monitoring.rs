@@ -1,0 +1,50 @@
+//! The metrics and readiness endpoints.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use bessemer_access::Refused;
+use bessemer_runtime::monitor::Monitor;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
+
+use crate::Context;
+
+/// The conductor's metrics, and whether it is ready: it holds its lease, without which it does nothing.
+pub(crate) fn monitor(context: &Arc<Context>, refused: &Refused) -> Monitor {
+    let mut registry = Registry::with_prefix("bessemer_conductor");
+    let metrics = context.metrics.clone();
+    let (nodes, claimed) = (Gauge::<i64>::default(), Gauge::<i64>::default());
+    let (lease, revision) = (Gauge::<i64>::default(), Gauge::<u64, AtomicU64>::default());
+    let r = &mut registry;
+    refused.register(r);
+    metrics.register(r);
+    r.register("nodes", "Nodes that the ring gives it", nodes.clone());
+    r.register("nodes_claimed", "Nodes that it holds", claimed.clone());
+    r.register("lease_held", "1 while it holds its lease", lease.clone());
+    r.register("revision", "Newest event that it knows", revision.clone());
+    let sensors = crate::bmc::sensors::SensorMetrics::register(r);
+    let (asked, told) = (Arc::clone(context), Arc::clone(context));
+    Monitor {
+        registry,
+        refresh: Box::new(move || {
+            let (state, id) = (asked.replica.state(), &asked.own.id);
+            let count = |held: &dyn Fn(&bessemer_domain::node::Node) -> bool| {
+                let held = state.nodes().filter(|node| held(node)).count();
+                i64::try_from(held).unwrap_or(i64::MAX)
+            };
+            nodes.set(count(&|node| state.owner(node) == Some(id)));
+            claimed.set(count(&|node| state.claimant(node) == Some(id)));
+            sensors.refresh(&asked);
+            lease.set(i64::from(asked.has_lease()));
+            revision.set(state.tip().revision.0);
+            metrics.refresh();
+        }),
+        ready: Box::new(move || {
+            let held = told.has_lease();
+            held.then_some(()).ok_or_else(|| {
+                "holds no lease: its heartbeats do not reach the cluster's leader".to_owned()
+            })
+        }),
+    }
+}

@@ -1,0 +1,118 @@
+//! A step under a claim, its retries and its failures.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use bessemer_domain::Invalid;
+use bessemer_domain::ids::{NodeId, PlanId};
+use bessemer_domain::node::Step;
+use bessemer_domain::task::task_id;
+use bessemer_image::permit::masked;
+use bessemer_runtime::trace::Trace;
+
+use crate::cluster::epoch::Epoch;
+
+/// First pause after a failed attempt on a BMC or a cache; doubled up to [`RETRY_PAUSE_MAX`].
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+/// Longest pause between attempts: short beside the minutes that steps may take.
+pub(crate) const RETRY_PAUSE_MAX: Duration = Duration::from_secs(10);
+
+/// A step of a node's plan, to be done under a claim.
+#[derive(Debug, Clone)]
+pub(crate) struct Job {
+    pub(crate) node: NodeId,
+    pub(crate) epoch: Epoch,
+    pub(crate) plan: PlanId,
+    pub(crate) index: usize,
+    pub(crate) step: Step,
+    /// What went wrong last and is being tried again.
+    trouble: Arc<Mutex<Option<String>>>,
+}
+
+/// Why a step cannot be done.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Failure {
+    /// Stable, such as `IMAGE_CHECKSUM_MISMATCH`.
+    pub(crate) reason: String,
+    /// For a person.
+    pub(crate) message: String,
+}
+
+impl Failure {
+    pub(super) fn new(reason: &str, message: impl Into<String>) -> Self {
+        Self {
+            reason: reason.to_owned(),
+            message: bessemer_runtime::text::mark_empty(&message.into()),
+        }
+    }
+}
+
+impl From<Invalid> for Failure {
+    fn from(invalid: Invalid) -> Self {
+        Self::new("INVALID_NODE", invalid.to_string())
+    }
+}
+
+impl Job {
+    pub(crate) fn new(node: NodeId, epoch: Epoch, plan: PlanId, index: usize, step: Step) -> Self {
+        Self { node, epoch, plan, index, step, trouble: Arc::default() }
+    }
+
+    /// Names the step's task to the agent: the same for every conductor that drives it.
+    pub(super) fn task_id(&self) -> String {
+        task_id(self.plan, self.index)
+    }
+
+    /// The trace of its plan.
+    pub(super) fn trace(&self) -> Trace {
+        Trace::of(self.plan.as_uuid().as_u128())
+    }
+
+    /// Notes what went wrong and will be tried again.
+    pub(super) fn note_trouble(&self, message: String) {
+        let message = masked(&message);
+        tracing::warn!(node.id = %self.node, step = %self.step, error = message, "trying again");
+        *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = Some(message);
+    }
+
+    pub(super) fn trouble(&self) -> Option<String> {
+        self.trouble.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Repeats `attempt` until it succeeds or fails for good; the step's deadline bounds it.
+    pub(super) async fn persist<T, E, F>(
+        &self,
+        mut attempt: impl FnMut() -> F,
+    ) -> Result<T, Failure>
+    where
+        E: Into<Trouble>,
+        F: Future<Output = Result<T, E>>,
+    {
+        let mut pause = RETRY_PAUSE;
+        loop {
+            match attempt().await.map_err(Into::into) {
+                Ok(done) => return Ok(done),
+                Err(Trouble::Final(failure)) => return Err(failure),
+                Err(Trouble::Passing(message)) => self.note_trouble(message),
+            }
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(RETRY_PAUSE_MAX);
+        }
+    }
+}
+
+/// What went wrong in one attempt.
+#[derive(Debug)]
+pub(super) enum Trouble {
+    /// May go away by itself.
+    Passing(String),
+    /// Will not.
+    Final(Failure),
+}
+
+impl From<Failure> for Trouble {
+    fn from(failure: Failure) -> Self {
+        Self::Final(failure)
+    }
+}

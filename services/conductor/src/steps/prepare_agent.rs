@@ -1,0 +1,35 @@
+//! The steps that start the agent for a plan.
+
+use bessemer_domain::node::{BootChangeCause, MachineFact, Step, StepResult};
+
+use super::boot_agent::{RETURN_LIMIT, booted, connected};
+use super::context::node_of;
+use super::job::{Failure, Job};
+use super::{boot_check, disks, machine, plugin, standby};
+use crate::Context;
+
+/// Boots the agent, unless one is on standby or returns after a takeover. One that lacks a step of the plan ends it here, before
+/// anything is written.
+pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<StepResult, Failure> {
+    let session = if node_of(context, job)?.has_standby_agent() {
+        match standby::reuse(context, job).await? {
+            Some(session) => session,
+            None => booted(context, job).await?,
+        }
+    } else if resume {
+        connected(context, job, RETURN_LIMIT).await?
+    } else {
+        // One that is there already was booted for something else, and others may have had the machine since.
+        booted(context, job).await?
+    };
+    let node = node_of(context, job)?;
+    plugin::check_offered_by(context, &session, &node)?;
+    if job.step == Step::Deploy {
+        boot_check::before_write(context, job, &session).await?;
+        plugin::add_agent_steps(context, job, &session, &node).await?;
+    } else if let Some(mode) = session.boot_mode.filter(|_| node.machine.boot_mode.is_none()) {
+        machine::record(context, job, vec![MachineFact::BootMode(mode, BootChangeCause::Observed)])
+            .await?;
+    }
+    Ok(StepResult::Agent(disks::inventory(context, job, session).await?))
+}

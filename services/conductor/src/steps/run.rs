@@ -1,0 +1,150 @@
+//! Runs one step, and reports its start and its result.
+
+use bessemer_domain::Rejection;
+use bessemer_domain::command::CommandBody;
+use bessemer_domain::effects::Begun;
+use bessemer_domain::node::{Step, StepReport, StepResult};
+use bessemer_image::permit::masked;
+use bessemer_runtime::trace::{self};
+use tracing::Instrument;
+
+use super::context::{begun_here, node_of};
+use super::job::{Failure, Job, RETRY_PAUSE};
+use super::{
+    agent_task, config_drive, container, firmware, first_boot, hardware, image, inspection,
+    installer, playbook, plugin, preflight, prepare_agent, raid, ramdisk, rescue, standby,
+    universal, verify, volumes,
+};
+use crate::Context;
+
+/// Does a step, as a part of the plan's trace.
+pub(crate) async fn run(context: &Context, job: &Job) {
+    let name = job.step.to_string();
+    let span =
+        tracing::trace_span!(target: trace::TARGET, "step", otel.name = name, node.id = %job.node);
+    job.trace().join(&span);
+    from_report_to_report(context, job).instrument(span).await;
+}
+
+/// Does a step from report to report. Ends without a word when the claim or the plan is gone: whoever holds them now
+/// goes on.
+async fn from_report_to_report(context: &Context, job: &Job) {
+    // Reported before the step starts, so that the failure does not power the machine off.
+    if let Err(Failure { reason, message }) = preflight::check(context, job).await {
+        return finish(context, job, StepReport::Failed { reason, message }).await;
+    }
+    if let Err(rejection) = report(context, job, StepReport::Started).await {
+        tracing::info!(node.id = %job.node, %rejection, "step not begun");
+        tokio::time::sleep(RETRY_PAUSE).await;
+        return;
+    }
+    let Some(Begun { resume, left }) = begun_here(context, job) else { return };
+    let outcome = tokio::time::timeout(left, perform(context, job, resume)).await;
+    context.progress.clear(job.node);
+    let last = match outcome {
+        Ok(Ok(result)) => StepReport::Completed(Box::new(result)),
+        Ok(Err(Failure { reason, message })) => {
+            StepReport::Failed { reason, message: masked(&message) }
+        }
+        Err(_) => timed_out(context, job),
+    };
+    finish(context, job, last).await;
+}
+
+async fn finish(context: &Context, job: &Job, last: StepReport) {
+    let mut told = report(context, job, last).await;
+    if let Err(Rejection::Invalid(invalid)) = &told {
+        // Done once more, the step would end with the same.
+        let (reason, message) = ("RESULT_REFUSED".to_owned(), invalid.to_string());
+        told = report(context, job, StepReport::Failed { reason, message }).await;
+    }
+    if let Err(rejection) = told {
+        tracing::info!(node.id = %job.node, %rejection, "step result rejected");
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+}
+
+fn timed_out(context: &Context, job: &Job) -> StepReport {
+    let limit = job.step.limit().as_secs();
+    let conflict = node_of(context, job).ok().and_then(|node| node.machine.lookup_conflict);
+    let because = conflict
+        .or_else(|| job.trouble())
+        .map_or_else(String::new, |trouble| format!("; last: {trouble}"));
+    StepReport::Failed {
+        reason: "TIMED_OUT".to_owned(),
+        message: format!(
+            "gave up on {} after {limit} s while waiting for {}{because}",
+            job.step,
+            job.step.waits_for()
+        ),
+    }
+}
+
+async fn report(context: &Context, job: &Job, report: StepReport) -> Result<(), Rejection> {
+    let body = CommandBody::ReportStep {
+        node: job.node,
+        epoch: job.epoch.0,
+        plan: job.plan,
+        index: job.index,
+        report,
+    };
+    context.propose(body).await
+}
+
+async fn perform(context: &Context, job: &Job, resume: bool) -> Result<StepResult, Failure> {
+    let is_pretended = context.replica.look(|state| {
+        state.node(job.node).is_some_and(|node| {
+            node.plan.as_ref().is_some_and(|plan| {
+                bessemer_domain::readiness::is_pretended(state, node, plan.kind)
+            })
+        })
+    });
+    if is_pretended {
+        return Ok(StepResult::Done);
+    }
+    match &job.step {
+        Step::VerifyPower => verify::run(context, job).await,
+        Step::PrepareImage => image::prepare(context, job).await,
+        Step::Deploy | Step::PrepareCleaning | Step::PrepareRescue | Step::PrepareService => {
+            prepare_agent::run(context, job, resume).await
+        }
+        Step::PrepareInspection => inspection::run(context, job, resume).await,
+        Step::Rescue => rescue::run(context, job, resume).await,
+        Step::PowerOn(_) => universal::power_on(context, job).await,
+        Step::Reboot(_) => universal::reboot(context, job).await,
+        Step::Hold(_) => universal::hold().await,
+        Step::Wait(step) => universal::wait(context, job, step).await,
+        Step::WriteImage => image::write(context, job, resume).await,
+        Step::RunPlaybook => playbook::run(context, job).await,
+        Step::PinContainer => container::pin(context, job).await,
+        Step::ExecuteBootcInstall => container::install(context, job, resume).await,
+        Step::PrepareKickstart => installer::prepare(context, job).await,
+        Step::RunInstaller => installer::run(context, job).await,
+        Step::TearDownInstaller => installer::tear_down(context, job).await,
+        Step::WriteConfigdrive => config_drive::write(context, job, resume).await,
+        Step::EraseDevicesMetadata => agent_task::erase_metadata(context, job, resume).await,
+        Step::EraseDevices => agent_task::erase(context, job, resume).await,
+        Step::DeleteRaid => raid::delete(context, job, resume).await,
+        Step::CreateRaid => raid::create(context, job, resume).await,
+        Step::DeleteVolumes => volumes::delete(context, job).await,
+        Step::CreateVolumes => volumes::create(context, job).await,
+        Step::InspectOutOfBand => inspection::out_of_band(context, job).await,
+        Step::PrepareInstanceBoot => hardware::prepare_instance_boot(context, job).await,
+        Step::TearDownCleaning => {
+            agent_task::sync(context, job, resume).await?;
+            standby::keep_or_power_off(context, job).await
+        }
+        Step::TearDownInspection => standby::keep_or_power_off(context, job).await,
+        Step::TearDownAgent | Step::TearDownService => {
+            agent_task::sync(context, job, resume).await?;
+            hardware::power_off(context, job).await
+        }
+        Step::WaitForBoot(seconds) => first_boot::wait(context, job, *seconds).await,
+        Step::BootRamdisk => ramdisk::boot(context, job).await,
+        Step::TearDown => ramdisk::tear_down(context, job).await,
+        Step::TearDownRescue | Step::PowerOff(_) => hardware::power_off(context, job).await,
+        Step::BootInstance => hardware::boot_instance(context, job).await,
+        Step::Firmware(step) => firmware::run(context, job, step, resume).await,
+        Step::Plugin(step) => plugin::run(context, job, step).await,
+    }
+}

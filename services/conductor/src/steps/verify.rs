@@ -1,0 +1,37 @@
+//! The step that verifies a BMC's login, and records what the BMC reports.
+
+use std::time::Duration;
+
+use bessemer_domain::node::{PlanKind, PowerState, StepResult};
+use tokio::time::{Instant, timeout_at};
+
+use super::context::{begun_here, bmc, node_of};
+use super::job::{Failure, Job};
+use super::{firmware, machine};
+use crate::Context;
+
+/// The time that is kept free to report the end of a step.
+const REPORT_MARGIN: Duration = Duration::from_secs(10);
+
+pub(super) async fn run(context: &Context, job: &Job) -> Result<StepResult, Failure> {
+    let bmc = bmc(context, job)?;
+    let on = job.persist(async || bmc.is_on().await).await?;
+    let power = if on { PowerState::On } else { PowerState::Off };
+    let node = node_of(context, job)?;
+    if machine::is_simulated(&node) {
+        return Ok(StepResult::Power(power));
+    }
+    machine::observe(context, job).await?;
+    let mut firmware = None;
+    if node.plan.is_some_and(|plan| plan.kind == PlanKind::Verify) {
+        // The step succeeds without these, so they get only the time that it can spare.
+        let spare = begun_here(context, job)
+            .map(|begun| begun.left.saturating_sub(REPORT_MARGIN))
+            .unwrap_or_default();
+        let deadline = Instant::now() + spare;
+        timeout_at(deadline, machine::describe(context, job)).await.unwrap_or(Ok(()))?;
+        firmware = firmware::read_until(context, job, deadline).await;
+    }
+    Ok(firmware
+        .map_or(StepResult::Power(power), |firmware| StepResult::Firmware { firmware, power }))
+}
