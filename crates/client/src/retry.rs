@@ -4,11 +4,11 @@ use std::future::Future;
 use std::time::Duration;
 
 use bessemer_proto::REPEAT_METADATA;
+use bessemer_runtime::Backoff;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 use tonic_types::StatusExt;
-use uuid::Uuid;
 
 use crate::error::is_transient;
 use crate::{Client, Error};
@@ -26,17 +26,24 @@ pub(crate) struct Attempts {
     operation: &'static str,
     started: Instant,
     failures: usize,
+    backoff: Backoff,
 }
 
 impl Attempts {
     pub(crate) fn new(operation: &'static str) -> Self {
-        Self { operation, started: Instant::now(), failures: 0 }
+        Self {
+            operation,
+            started: Instant::now(),
+            failures: 0,
+            backoff: Backoff::new(PAUSE_MIN, PAUSE_MAX),
+        }
     }
 
     /// Forgets the failures: the deadline counts from now.
     pub(crate) fn succeeded(&mut self) {
         self.started = Instant::now();
         self.failures = 0;
+        self.backoff.reset();
     }
 
     /// Has every attempt but the first say how long ago that was, so that it is refused rather than done twice.
@@ -68,9 +75,8 @@ impl Attempts {
         let members = client.endpoints.all();
         client.endpoints.leave(place);
         let waited = self.started.elapsed();
-        let rounds = self.failures / members.len();
         let tried_all = self.failures.is_multiple_of(members.len());
-        let pause = if tried_all { pause(rounds) } else { Duration::ZERO };
+        let pause = if tried_all { self.backoff.next_delay() } else { Duration::ZERO };
         let pause = told.map_or(pause, |told| told.max(pause));
         tracing::debug!(
             operation = self.operation,
@@ -124,15 +130,6 @@ impl Client {
     }
 }
 
-/// Doubles with every round over the members; drawn from its upper half, so that clients do not come back together.
-fn pause(rounds: usize) -> Duration {
-    let doublings = u32::try_from(rounds.saturating_sub(1)).unwrap_or(u32::MAX).min(16);
-    let longest = PAUSE_MIN.saturating_mul(1 << doublings).min(PAUSE_MAX);
-    let (random, _) = Uuid::new_v4().as_u64_pair();
-    let half = longest / 2;
-    half + half.mul_f64((random >> 32) as f64 / f64::from(u32::MAX))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -142,7 +139,7 @@ mod tests {
         let started = Instant::now() - Duration::from_secs(7);
         let said = |failures| {
             let request =
-                Attempts { operation: "test", started, failures }.marked(Request::new(()));
+                Attempts { started, failures, ..Attempts::new("test") }.marked(Request::new(()));
             Some(
                 request.metadata().get(REPEAT_METADATA)?.to_str().unwrap().parse::<u128>().unwrap(),
             )
@@ -150,17 +147,5 @@ mod tests {
         assert_eq!(said(0), None);
         let milliseconds = said(1).unwrap();
         assert!((7000..=started.elapsed().as_millis() + 1).contains(&milliseconds));
-    }
-
-    #[test]
-    fn pauses_grow_and_stay_within_their_bounds() {
-        for rounds in 1..100 {
-            let longest = PAUSE_MIN * 2_u32.pow(u32::try_from(rounds - 1).unwrap().min(10));
-            let pause = pause(rounds);
-            assert!(
-                pause <= longest.min(PAUSE_MAX) && pause >= longest.min(PAUSE_MAX) / 2,
-                "{pause:?}"
-            );
-        }
     }
 }

@@ -3,7 +3,8 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use bessemer_runtime::Backoff;
+use tokio::time::Instant;
 
 use crate::HardwareError;
 
@@ -40,7 +41,7 @@ where
     F: Future<Output = Result<Option<T>, HardwareError>>,
 {
     let deadline = Instant::now() + limit;
-    let mut pause = *pauses.start();
+    let mut backoff = Backoff::new(*pauses.start(), *pauses.end());
     loop {
         if let Some(found) = look().await? {
             return Ok(Some(found));
@@ -48,7 +49,6 @@ where
         if Instant::now() >= deadline {
             return Ok(None);
         }
-        sleep(pause).await;
-        pause = (pause * 2).min(*pauses.end());
+        backoff.wait().await;
     }
 }

@@ -1,5 +1,6 @@
 //! What every Bessemer binary shares: configuration, telemetry, TLS provider, monitoring, shutdown. Nothing about machines.
 
+mod backoff;
 pub mod config;
 pub mod monitor;
 mod parse_error;
@@ -12,6 +13,7 @@ pub mod trace;
 use std::error::Error;
 use std::iter::successors;
 
+pub use backoff::Backoff;
 pub use bessemer_text as text;
 pub use parse_error::without_value;
 pub use shutdown::on_signal;

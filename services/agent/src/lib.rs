@@ -3,7 +3,6 @@
 //!
 //! It dials out and has no port. Tasks outlive the sessions that asked for them.
 
-mod backoff;
 mod boot_loader;
 mod bootc;
 mod config;

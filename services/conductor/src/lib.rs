@@ -14,6 +14,7 @@ mod metrics;
 mod progress;
 mod publish;
 mod reconcile;
+mod retry;
 mod start;
 mod steps;
 

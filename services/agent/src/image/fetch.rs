@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use bessemer_image::pack::{ChunkIndex, Manifest};
 use bessemer_image::permit::masked;
+use bessemer_runtime::Backoff;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
@@ -15,7 +16,6 @@ use super::server::{HttpClient, Trouble};
 use super::slots::{SLOTS, Slot, Slots};
 use super::source::{MISSING_PACK_PATIENCE, PAUSE_FIRST, PAUSE_LONGEST, REFUSAL_PATIENCE, told};
 use super::work::{Piece, Work};
-use crate::backoff::Backoff;
 use crate::task::TaskError;
 
 /// What is fetched, by whom.
@@ -190,7 +190,7 @@ impl Server {
     /// Waits until it is worth asking the server again. An error when it never is.
     async fn recover(&mut self, trouble: Trouble) -> Result<(), TaskError> {
         let url = masked(&self.url);
-        let mut pause = self.backoff.next();
+        let mut pause = self.backoff.next_delay();
         let patience = match trouble {
             Trouble::Missing { .. } => MISSING_PACK_PATIENCE,
             _ => REFUSAL_PATIENCE,

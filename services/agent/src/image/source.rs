@@ -5,11 +5,11 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use bessemer_image::permit::masked;
+use bessemer_runtime::Backoff;
 use reqwest::header::HeaderValue;
 use tokio::sync::watch;
 
 use super::server::{Body, HttpClient, Trouble};
-use crate::backoff::Backoff;
 use crate::task::TaskError;
 
 /// First and longest pause after all servers failed in a row. A restarted cache is back within
@@ -163,7 +163,7 @@ impl Sources {
         self.current = next;
         self.failures += 1;
         if self.failures.is_multiple_of(self.usable_count()) {
-            let pause = self.backoff.next().max(retry_after.min(PAUSE_LONGEST));
+            let pause = self.backoff.next_delay().max(retry_after.min(PAUSE_LONGEST));
             // Whoever tells of another server ends the pause.
             if tokio::time::timeout(pause, told(&mut self.urls)).await.is_ok() {
                 return self.take_urls();

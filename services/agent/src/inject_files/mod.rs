@@ -14,13 +14,12 @@ use std::time::Duration;
 use bessemer_domain::node::{Argument, ArgumentType, OfferedStep};
 use bessemer_image::permit::masked;
 use bessemer_proto::v1::PluginTask;
-use bessemer_runtime::chain;
+use bessemer_runtime::{Backoff, chain};
 use reqwest::Client;
 use serde_json::{Map, Value, json};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
-use crate::backoff::Backoff;
 use crate::disk::OpenDisk;
 use crate::filesystem;
 use crate::filesystem::mounted::MountedFs;
@@ -184,7 +183,7 @@ impl Injection {
             }
             tracing::info!(url, message, attempt, "file download failed; trying again");
             attempt += 1;
-            self.unless_stopped(tokio::time::sleep(backoff.next()))?;
+            self.unless_stopped(tokio::time::sleep(backoff.next_delay()))?;
         }
     }
 

@@ -4,10 +4,8 @@ use std::time::Duration;
 
 use bessemer_proto::v1::agent_lookup_service_client::AgentLookupServiceClient;
 use bessemer_proto::v1::{LookupRequest, LookupResponse};
-use bessemer_runtime::chain;
 use bessemer_runtime::tls::{InvalidUrl, Transport};
-
-use crate::backoff::Backoff;
+use bessemer_runtime::{Backoff, chain};
 
 /// How long a member of the API may take to connect, and then to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
@@ -42,7 +40,7 @@ pub(super) async fn lookup(
                 }
             }
         }
-        tokio::time::sleep(backoff.next()).await;
+        backoff.wait().await;
     }
 }
 

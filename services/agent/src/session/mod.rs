@@ -8,11 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_proto::v1::{AgentHello, LookupRequest, LookupResponse};
-use bessemer_runtime::chain;
+use bessemer_runtime::{Backoff, chain};
 use bessemer_session::{Agent, Sessions, Wanted};
 use bessemer_wire::step::offered_to_proto;
 
-use crate::backoff::Backoff;
 use crate::identity::Identity;
 use crate::machine::Machine;
 use crate::memory;
@@ -71,7 +70,7 @@ pub(crate) async fn serve(machine: Arc<Machine>, identity: Identity, api_urls: &
         if was_welcome {
             backoff.reset();
         }
-        tokio::time::sleep(backoff.next()).await;
+        backoff.wait().await;
     }
 }
 

@@ -9,9 +9,8 @@ use bessemer_hardware::{FirmwareChange, HardwareError, Indicator};
 use bessemer_image::permit::masked;
 use bessemer_runtime::chain;
 
-use crate::Context;
 use crate::cluster::epoch::Epoch;
-use crate::steps::{RETRY_PAUSE, RETRY_PAUSE_MAX};
+use crate::{Context, retry};
 
 /// Makes the change, again and again until it is done or given up; once at least, however late.
 ///
@@ -23,15 +22,14 @@ pub(crate) async fn carry_out(
     epoch: Epoch,
     request: &ManagementRequest,
 ) -> Result<(), String> {
-    let mut pause = RETRY_PAUSE;
+    let mut backoff = retry::backoff();
     while let Err(error) = order(context, node, epoch, &request.change).await {
         let trouble = format!("could not {}: {}", request.change, masked(&chain(&error)));
         if !error.is_retryable() || Timestamp::from(SystemTime::now()) >= request.until {
             return Err(trouble);
         }
         tracing::warn!(node.id = %node, error = trouble, "trying again");
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(RETRY_PAUSE_MAX);
+        backoff.wait().await;
     }
     Ok(())
 }

@@ -11,10 +11,9 @@ use bessemer_domain::node::{
 use bessemer_hardware::{BootDevice, HardwareError};
 use bessemer_runtime::chain;
 
-use crate::Context;
 use crate::bmc::boot_source::{once, renew_boot_source};
 use crate::cluster::epoch::Epoch;
-use crate::steps::{RETRY_PAUSE, RETRY_PAUSE_MAX};
+use crate::{Context, retry};
 
 /// How long a BMC may report a machine as off after it was powered on.
 const BMC_LAG: Duration = Duration::from_secs(5);
@@ -46,7 +45,7 @@ pub(crate) async fn set(
         tokio::time::sleep(BMC_LAG).await;
     }
     let is_late = || Timestamp::from(SystemTime::now()) >= until;
-    let mut pause = RETRY_PAUSE;
+    let mut backoff = retry::backoff();
     let mut trouble = "no conductor handled it in time".to_owned();
     let mut is_due = is_left_running || !is_late() || was_begun(context, node, epoch, target).await;
     while is_due {
@@ -59,8 +58,7 @@ pub(crate) async fn set(
             break;
         }
         tracing::warn!(node.id = %node, error = trouble, "power not changed; trying again");
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(RETRY_PAUSE_MAX);
+        backoff.wait().await;
         is_due = !is_late();
     }
     Err(format!("power {target} was given up: {trouble}"))

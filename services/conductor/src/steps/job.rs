@@ -1,7 +1,6 @@
 //! A step under a claim, its retries and its failures.
 
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
 use bessemer_domain::Invalid;
 use bessemer_domain::ids::{NodeId, PlanId};
@@ -11,12 +10,7 @@ use bessemer_image::permit::masked;
 use bessemer_runtime::trace::Trace;
 
 use crate::cluster::epoch::Epoch;
-
-/// First pause after a failed attempt on a BMC or a cache; doubled up to [`RETRY_PAUSE_MAX`].
-pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(200);
-
-/// Longest pause between attempts: short beside the minutes that steps may take.
-pub(crate) const RETRY_PAUSE_MAX: Duration = Duration::from_secs(10);
+use crate::retry;
 
 /// A step of a node's plan, to be done under a claim.
 #[derive(Debug, Clone)]
@@ -89,15 +83,14 @@ impl Job {
         E: Into<Trouble>,
         F: Future<Output = Result<T, E>>,
     {
-        let mut pause = RETRY_PAUSE;
+        let mut backoff = retry::backoff();
         loop {
             match attempt().await.map_err(Into::into) {
                 Ok(done) => return Ok(done),
                 Err(Trouble::Final(failure)) => return Err(failure),
                 Err(Trouble::Passing(message)) => self.note_trouble(message),
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(RETRY_PAUSE_MAX);
+            backoff.wait().await;
         }
     }
 }

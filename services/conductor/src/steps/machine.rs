@@ -7,9 +7,10 @@ use bessemer_hardware::{Summary, SystemInfo};
 use bessemer_runtime::chain;
 
 use super::context::node_of;
-use super::job::{Failure, Job, RETRY_PAUSE};
+use super::job::{Failure, Job};
 use crate::Context;
 use crate::bmc::gate::boot_mode_from_hardware;
+use crate::retry::RETRY_PAUSE;
 
 /// Attempts to read the BMC's report. Work goes on without it, with the facts that were recorded before.
 const ATTEMPTS: u32 = 3;

@@ -34,5 +34,5 @@ mod update;
 mod verify;
 mod volumes;
 
-pub(crate) use job::{Job, RETRY_PAUSE, RETRY_PAUSE_MAX};
+pub(crate) use job::Job;
 pub(crate) use run::run;

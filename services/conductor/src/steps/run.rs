@@ -9,13 +9,14 @@ use bessemer_runtime::trace::{self};
 use tracing::Instrument;
 
 use super::context::{begun_here, node_of};
-use super::job::{Failure, Job, RETRY_PAUSE};
+use super::job::{Failure, Job};
 use super::{
     agent_task, config_drive, container, firmware, first_boot, hardware, image, inspection,
     installer, playbook, plugin, preflight, prepare_agent, raid, ramdisk, rescue, standby,
     universal, verify, volumes,
 };
 use crate::Context;
+use crate::retry::RETRY_PAUSE;
 
 /// Does a step, as a part of the plan's trace.
 pub(crate) async fn run(context: &Context, job: &Job) {
