@@ -35,6 +35,41 @@ const VALID_FOR: Duration = Duration::from_secs(6 * 3600);
 /// How long a cache that did not answer is asked last.
 const SHUNNED: Duration = Duration::from_secs(15);
 
+pub(crate) type OnProgress<'a> = &'a (dyn Fn(PrepareProgress) + Sync);
+
+/// What the conductor needs of the image caches.
+#[tonic::async_trait]
+pub(crate) trait Images: Send + Sync {
+    /// Has an image prepared, or finds it prepared.
+    async fn prepare(
+        &self,
+        trace: Trace,
+        request: &PrepareImageRequest,
+        on_progress: OnProgress<'_>,
+    ) -> Result<Image, PrepareError>;
+
+    /// Looks up which container is meant.
+    async fn pin_container(
+        &self,
+        request: &PinContainerRequest,
+    ) -> Result<PinnedContainer, PrepareError>;
+
+    /// The manifest and the blobs of a container.
+    async fn container_manifest(
+        &self,
+        request: &GetContainerManifestRequest,
+    ) -> Result<ContainerManifest, PrepareError>;
+
+    /// Checks and completes a source that the agent is to download itself.
+    async fn describe_source(
+        &self,
+        request: &DescribeSourceRequest,
+    ) -> Result<DescribeSourceResponse, PrepareError>;
+
+    /// Where an image can be read for a deployment: signed, if caches want that.
+    fn urls_for(&self, deployment: CommandId, image: &Image) -> Vec<String>;
+}
+
 /// The caches of this site. Each image has one that is asked first, by all conductors, so that one of them prepares it.
 #[derive(Debug)]
 pub(crate) struct ImageCaches {
@@ -95,52 +130,6 @@ impl ImageCaches {
         Ok(Self { urls: urls.to_vec(), channels, failed_at, key })
     }
 
-    /// Has an image prepared, or finds it prepared: by the first cache that answers.
-    pub(crate) async fn prepare(
-        &self,
-        trace: Trace,
-        request: &PrepareImageRequest,
-        on_progress: impl Fn(PrepareProgress),
-    ) -> Result<Image, PrepareError> {
-        let source = request.image.as_ref().map_or("", |image| &image.source);
-        self.first_answer(source, |channel| ask(channel, trace, request, &on_progress)).await
-    }
-
-    /// Looks up which container is meant: by the first cache that answers.
-    pub(crate) async fn pin_container(
-        &self,
-        request: &PinContainerRequest,
-    ) -> Result<PinnedContainer, PrepareError> {
-        self.first_answer(&request.source, |channel| pin(channel, request.clone())).await
-    }
-
-    /// The manifest and the blobs of a container.
-    pub(crate) async fn container_manifest(
-        &self,
-        request: &GetContainerManifestRequest,
-    ) -> Result<ContainerManifest, PrepareError> {
-        self.first_answer(&request.source, |channel| async move {
-            let response =
-                ContainerServiceClient::new(channel).get_container_manifest(request.clone()).await;
-            response.map(tonic::Response::into_inner)
-        })
-        .await
-    }
-
-    /// Checks and completes a source that the agent is to download itself.
-    pub(crate) async fn describe_source(
-        &self,
-        request: &DescribeSourceRequest,
-    ) -> Result<DescribeSourceResponse, PrepareError> {
-        let source = request.image.as_ref().map_or("", |image| &image.source);
-        self.first_answer(source, |channel| async move {
-            let response =
-                ImageSourceServiceClient::new(channel).describe_source(request.clone()).await;
-            response.map(tonic::Response::into_inner)
-        })
-        .await
-    }
-
     /// What the first cache that answers says of a source.
     async fn first_answer<T, F: Future<Output = Result<T, Status>>>(
         &self,
@@ -178,18 +167,6 @@ impl ImageCaches {
         Err(last)
     }
 
-    /// Where an image can be read for a deployment: signed, if caches want that.
-    pub(crate) fn urls_for(&self, deployment: CommandId, image: &Image) -> Vec<String> {
-        let Some(key) = &self.key else { return image.urls.clone() };
-        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        let permit = Permit {
-            deployment: deployment.as_uuid(),
-            expires_unix_seconds: expiry(now).as_secs(),
-        };
-        let sign = |url: &String| permit.sign_url(url, key).unwrap_or_else(|| url.clone());
-        image.urls.iter().map(sign).collect()
-    }
-
     /// The caches as they are to be asked for an image; those that did not answer a moment ago last.
     fn in_order(&self, source: &str) -> Vec<usize> {
         let failed_at = self.lock();
@@ -201,6 +178,62 @@ impl ImageCaches {
 
     fn lock(&self) -> MutexGuard<'_, Vec<Option<Instant>>> {
         self.failed_at.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[tonic::async_trait]
+impl Images for ImageCaches {
+    async fn prepare(
+        &self,
+        trace: Trace,
+        request: &PrepareImageRequest,
+        on_progress: OnProgress<'_>,
+    ) -> Result<Image, PrepareError> {
+        let source = request.image.as_ref().map_or("", |image| &image.source);
+        self.first_answer(source, |channel| ask(channel, trace, request, &on_progress)).await
+    }
+
+    async fn pin_container(
+        &self,
+        request: &PinContainerRequest,
+    ) -> Result<PinnedContainer, PrepareError> {
+        self.first_answer(&request.source, |channel| pin(channel, request.clone())).await
+    }
+
+    async fn container_manifest(
+        &self,
+        request: &GetContainerManifestRequest,
+    ) -> Result<ContainerManifest, PrepareError> {
+        self.first_answer(&request.source, |channel| async move {
+            let response =
+                ContainerServiceClient::new(channel).get_container_manifest(request.clone()).await;
+            response.map(tonic::Response::into_inner)
+        })
+        .await
+    }
+
+    async fn describe_source(
+        &self,
+        request: &DescribeSourceRequest,
+    ) -> Result<DescribeSourceResponse, PrepareError> {
+        let source = request.image.as_ref().map_or("", |image| &image.source);
+        self.first_answer(source, |channel| async move {
+            let response =
+                ImageSourceServiceClient::new(channel).describe_source(request.clone()).await;
+            response.map(tonic::Response::into_inner)
+        })
+        .await
+    }
+
+    fn urls_for(&self, deployment: CommandId, image: &Image) -> Vec<String> {
+        let Some(key) = &self.key else { return image.urls.clone() };
+        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        let permit = Permit {
+            deployment: deployment.as_uuid(),
+            expires_unix_seconds: expiry(now).as_secs(),
+        };
+        let sign = |url: &String| permit.sign_url(url, key).unwrap_or_else(|| url.clone());
+        image.urls.iter().map(sign).collect()
     }
 }
 

@@ -25,5 +25,3 @@ pub use config::{
 };
 pub use http::kickstart::{is_renderer, render_kickstart};
 pub use start::{Handle, StartError, check, start};
-
-use start::{Context, Identity};

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use regex::Regex;
 use serde_json::Value;
 
 /// Crates of ours, and what must not be among their direct dependencies.
@@ -169,6 +170,71 @@ fn api_front_ends_depend_only_on_operations() {
         }
     }
     assert!(broken.is_empty(), "{broken:#?}");
+}
+
+/// The conductor's modules. Each may import only those before it.
+const CONDUCTOR_LAYERS: &str =
+    "config retry metrics progress cluster images publish http agent bmc steps reconcile start";
+
+/// The paths in a file that start with `crate`, `super` or `self`, relative to the crate's root.
+fn imports(source: &str, module: &[String]) -> Vec<Vec<String>> {
+    let product = source.split("#[cfg(test)]\nmod tests {").next().unwrap();
+    let code: Vec<_> = product.lines().filter(|line| !line.trim().starts_with("//")).collect();
+    let pattern = Regex::new(r"\b(?:crate|super|self)::(?:\w+::)*(?:\{[^;]*\}|\w+)").unwrap();
+    let mut paths = Vec::new();
+    for found in pattern.find_iter(&code.join(" ")) {
+        let (prefix, group) = found.as_str().split_once("::{").unwrap_or((found.as_str(), "self"));
+        for leaf in group.trim_end_matches('}').split(',') {
+            let mut path = module.to_vec();
+            for segment in prefix.split("::").chain(leaf.trim().split("::")) {
+                match segment {
+                    "crate" => path.clear(),
+                    "super" => drop(path.pop()),
+                    "self" | "" => {}
+                    name => path.push(name.to_owned()),
+                }
+            }
+            paths.push(path);
+        }
+    }
+    paths
+}
+
+/// Pairs of modules with the same parent, of which the first imports the second.
+fn sibling_imports(directory: &str) -> BTreeSet<(String, String)> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(directory);
+    let mut edges = BTreeSet::new();
+    for file in source_files(&root) {
+        let relative = file.strip_prefix(&root).unwrap().with_extension("");
+        let names = relative.iter().map(|name| name.to_str().unwrap().to_owned());
+        let module: Vec<_> =
+            names.filter(|name| !["mod", "lib", "main"].contains(&name.as_str())).collect();
+        for path in imports(&std::fs::read_to_string(&file).unwrap(), &module) {
+            if let Some(depth) = module.iter().zip(&path).position(|(own, other)| own != other) {
+                edges.insert((module[..=depth].join("::"), path[..=depth].join("::")));
+            }
+        }
+    }
+    edges
+}
+
+#[test]
+fn conductor_imports_run_one_way() {
+    let mut edges = sibling_imports("services/conductor/src");
+    assert!(edges.contains(&("steps::run".to_owned(), "steps::volumes".to_owned())));
+    let rank = |name: &str| {
+        let rank = CONDUCTOR_LAYERS.split(' ').position(|layer| layer == name);
+        rank.unwrap_or_else(|| panic!("`{name}` is not a layer"))
+    };
+    for (from, to) in edges.iter().filter(|(from, _)| !from.contains("::")) {
+        assert!(rank(to) < rank(from), "{from} must not import {to}");
+    }
+    // Only cycles remain when the imports of leaves are removed repeatedly.
+    while !edges.is_empty() {
+        let before = edges.clone();
+        edges.retain(|(_, to)| before.iter().any(|(from, _)| from == to));
+        assert!(edges.len() < before.len(), "these imports lead into a cycle: {edges:#?}");
+    }
 }
 
 /// Each package of a build, as `NAME VERSION FEATURES`.

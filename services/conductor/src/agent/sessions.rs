@@ -9,10 +9,9 @@ use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bessemer_domain::ids::NodeId;
-use bessemer_domain::lease::OwnLease;
 use bessemer_domain::node::{BootMode, Inventory, Node, OfferedStep};
 use bessemer_domain::{FeatureLevel, Invalid, State};
 use bessemer_proto::v1::agent_message::Message as FromAgent;
@@ -31,8 +30,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::cluster::Cluster;
 use crate::cluster::epoch::Epoch;
-use crate::cluster::replica::Replica;
 
 /// How often agents say that they live.
 const HEARTBEAT: Duration = Duration::from_secs(2);
@@ -54,12 +53,27 @@ pub(crate) trait Messages:
 
 impl<S: Stream<Item = Result<AgentMessage, Status>> + Send + Unpin + 'static> Messages for S {}
 
+/// The latest update of an agent's task. It closes when the session ends.
+pub(crate) type Updates = watch::Receiver<Option<TaskUpdate>>;
+
+/// What steps need of agents.
+#[tonic::async_trait]
+pub(crate) trait Agents: Send + Sync {
+    /// Waits for a session of the agent that is bound to the node.
+    async fn connected(&self, node: NodeId) -> Session;
+
+    /// Starts a task, or attaches to it if the agent has it already. Returns `None` if the session
+    /// has ended, and never returns if the task's epoch has.
+    async fn start(&self, node: NodeId, session: &Session, task: StartTask) -> Option<Updates>;
+
+    /// Ends the node's session.
+    fn end(&self, node: NodeId);
+}
+
 /// The sessions of this conductor.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct Sessions {
-    replica: Replica,
-    own: Arc<crate::Identity>,
-    lease: watch::Receiver<OwnLease>,
+    pub(super) cluster: Cluster,
     by_node: Arc<Mutex<HashMap<NodeId, Session>>>,
     /// Counts sessions, and tells waiters that one began.
     arrived: Arc<watch::Sender<u64>>,
@@ -85,31 +99,14 @@ pub(crate) struct Session {
     pub(crate) can_stage: bool,
     token_digest: String,
     outbox: mpsc::Sender<Result<ConductorMessage, Status>>,
-    updates: watch::Receiver<Option<TaskUpdate>>,
+    updates: Updates,
     end: CancellationToken,
 }
 
-impl Session {
-    /// Starts a task, or attaches to it if the agent has it already. Answers with its updates; they end when the
-    /// session does.
-    pub(crate) async fn start(
-        &self,
-        task: StartTask,
-    ) -> Option<watch::Receiver<Option<TaskUpdate>>> {
-        let message = ConductorMessage { message: Some(ToAgent::StartTask(task)) };
-        self.outbox.send(Ok(message)).await.ok()?;
-        Some(self.updates.clone())
-    }
-}
-
 impl Sessions {
-    pub(crate) fn new(
-        replica: Replica,
-        own: Arc<crate::Identity>,
-        lease: watch::Receiver<OwnLease>,
-    ) -> Self {
+    pub(crate) fn new(cluster: Cluster) -> Self {
         let arrived = Arc::new(watch::Sender::new(0));
-        Self { replica, own, lease, by_node: Arc::default(), arrived, number: Arc::default() }
+        Self { cluster, by_node: Arc::default(), arrived, number: Arc::default() }
     }
 
     /// The node's session now, if it has one.
@@ -117,22 +114,8 @@ impl Sessions {
         self.lock().get(&node).cloned()
     }
 
-    /// The session of the node's agent, as soon as there is one. An agent that is no longer bound may still be connected.
-    pub(crate) async fn connected(&self, node: NodeId) -> Session {
-        let mut arrived = self.arrived.subscribe();
-        loop {
-            if let Some(session) = self.get(node).filter(|session| self.is_bound(node, session)) {
-                return session;
-            }
-            if arrived.changed().await.is_err() {
-                // The sender lives as long as `self`.
-                std::future::pending::<()>().await;
-            }
-        }
-    }
-
     fn is_bound(&self, node: NodeId, session: &Session) -> bool {
-        self.replica.look(|state| {
+        self.cluster.replica.look(|state| {
             state
                 .node(node)
                 .and_then(|node| node.agent.as_ref())
@@ -147,13 +130,6 @@ impl Sessions {
             let message = ConductorMessage { message: Some(ToAgent::CancelTask(cancel)) };
             // A full outbox means that the agent is not reading; it will be found silent.
             session.outbox.try_send(Ok(message)).ok();
-        }
-    }
-
-    /// Ends the node's session: it is no longer this conductor's, or its machine was switched off.
-    pub(crate) fn end(&self, node: NodeId) {
-        if let Some(session) = self.lock().remove(&node) {
-            session.end.cancel();
         }
     }
 
@@ -185,7 +161,7 @@ impl Sessions {
     /// The epoch under which the agent may serve, once this conductor holds the node's claim and the token is right.
     async fn admit(&self, hello: &AgentHello, digest: &str) -> Result<(NodeId, Epoch), Status> {
         let node_id: NodeId = hello.node_id.parse().map_err(Failure::Invalid)?;
-        let admitted = self.replica.until(|state| {
+        let admitted = self.cluster.replica.until(|state| {
             let node = state.node(node_id)?;
             let bound = node.agent.as_ref()?;
             (bound.token_digest == digest).then_some(())?;
@@ -199,18 +175,9 @@ impl Sessions {
 
     fn held_epoch(&self, node: &Node) -> Option<Epoch> {
         let claim = node.claim.as_ref()?;
-        let is_sure = self.lease.borrow().is_held(Instant::now());
-        (is_sure && claim.is_held_by(&self.own.id, self.own.incarnation))
+        let is_sure = self.cluster.has_lease();
+        (is_sure && claim.is_held_by(&self.cluster.own.id, self.cluster.own.incarnation))
             .then_some(Epoch(claim.epoch))
-    }
-
-    /// An agent's inventory, without what members below feature level 5 could not record.
-    pub(crate) fn inventory(&self, reported: Option<bessemer_proto::v1::Inventory>) -> Inventory {
-        let mut inventory = bessemer_wire::inventory::from_proto(reported.unwrap_or_default());
-        inventory
-            .details
-            .take_if(|_| self.replica.look(State::feature_level) < FeatureLevel::MATCHES_IRONIC);
-        inventory
     }
 
     /// Admits an agent by its first message, and returns the messages for it.
@@ -236,7 +203,7 @@ impl Sessions {
         outbox.try_send(Ok(ConductorMessage { message: Some(ToAgent::Welcome(welcome)) })).ok();
         let number = self.number.fetch_add(1, Ordering::Relaxed);
         let end = CancellationToken::new();
-        let inventory = self.inventory(hello.inventory);
+        let inventory = recordable_inventory(&self.cluster, hello.inventory);
         let steps = hello.steps.into_iter().map(bessemer_wire::step::offered_from_proto);
         let session = Session {
             number,
@@ -285,6 +252,47 @@ impl Sessions {
         self.finish(node, number);
         tracing::info!(node.id = %node, "agent session ended");
     }
+}
+
+#[tonic::async_trait]
+impl Agents for Sessions {
+    async fn connected(&self, node: NodeId) -> Session {
+        let mut arrived = self.arrived.subscribe();
+        loop {
+            if let Some(session) = self.get(node).filter(|session| self.is_bound(node, session)) {
+                return session;
+            }
+            if arrived.changed().await.is_err() {
+                // The sender lives as long as `self`.
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
+    fn end(&self, node: NodeId) {
+        if let Some(session) = self.lock().remove(&node) {
+            session.end.cancel();
+        }
+    }
+
+    async fn start(&self, node: NodeId, session: &Session, task: StartTask) -> Option<Updates> {
+        self.cluster.entitled(node, Epoch(task.epoch)).await;
+        let message = ConductorMessage { message: Some(ToAgent::StartTask(task)) };
+        session.outbox.send(Ok(message)).await.ok()?;
+        Some(session.updates.clone())
+    }
+}
+
+/// An agent's inventory, without what members below feature level 5 could not record.
+pub(crate) fn recordable_inventory(
+    cluster: &Cluster,
+    reported: Option<bessemer_proto::v1::Inventory>,
+) -> Inventory {
+    let mut inventory = bessemer_wire::inventory::from_proto(reported.unwrap_or_default());
+    inventory
+        .details
+        .take_if(|_| cluster.replica.look(State::feature_level) < FeatureLevel::MATCHES_IRONIC);
+    inventory
 }
 
 type SessionStream = Pin<Box<dyn Stream<Item = Result<ConductorMessage, Status>> + Send>>;

@@ -1,13 +1,11 @@
 //! The device or media from which a machine boots.
 
-use bessemer_domain::ids::NodeId;
 use bessemer_domain::node::{
     BootInterface, BootOnce, DeployInterface, Deployment, Node, ProvisionState,
 };
 use bessemer_hardware::{BootDevice, HardwareError, NetworkProtocol};
 
 use super::gate::Bmc;
-use crate::Context;
 use crate::http::boot_media::Part;
 use crate::http::config_drives;
 
@@ -16,11 +14,11 @@ pub(crate) const NETWORK: BootDevice =
 
 /// The URLs of the ISO, unless the machine boots over the network, and of the config drive.
 pub(crate) fn media(
-    context: &Context,
+    http_url: Option<&str>,
     node: &Node,
     deployment: &Deployment,
 ) -> (Option<String>, Option<String>) {
-    let base = context.http_url.as_deref().unwrap_or_default();
+    let base = http_url.unwrap_or_default();
     let iso = match node.spec.boot_interface() {
         BootInterface::RedfishVirtualMedia => Some(Part::Iso.url(base, node.id, deployment)),
         // A simulated machine only records what it boots.
@@ -43,11 +41,10 @@ pub(crate) fn media(
 /// Sets the boot device again before a machine that runs from a ramdisk is started. Many BMCs keep it for only one boot, and the
 /// machine would then boot its disk.
 pub(crate) async fn renew_boot_source(
-    context: &Context,
+    http_url: Option<&str>,
     bmc: &Bmc<'_>,
-    node: NodeId,
 ) -> Result<(), HardwareError> {
-    let Some(node) = context.replica.state().node(node).cloned() else { return Ok(()) };
+    let Some(node) = bmc.node() else { return Ok(()) };
     let runs_instance = [ProvisionState::Active, ProvisionState::Servicing]
         .contains(&node.provision.state)
         && !node.expects_agent();
@@ -57,7 +54,7 @@ pub(crate) async fn renew_boot_source(
         .filter(|it| runs_instance && it.spec.deploy_interface == DeployInterface::Ramdisk);
     match deployment
         .filter(|_| node.spec.driver != "fake")
-        .map(|deployment| media(context, &node, deployment))
+        .map(|deployment| media(http_url, &node, deployment))
     {
         Some((Some(iso), config_drive)) => bmc.renew_boot_iso(&iso, config_drive.as_deref()).await,
         Some((None, _)) => bmc.set_boot_device(NETWORK).await,

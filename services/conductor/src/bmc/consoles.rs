@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::Context;
+use super::gate::Gate;
 use crate::cluster::epoch::Epoch;
 
 /// A console at which nothing is typed or printed for so long ends, as by Ironic's `[console] terminal_timeout`.
@@ -51,7 +51,7 @@ type Outbox = mpsc::Sender<Result<ConsoleResponse, Status>>;
 /// The consoles that this conductor has open.
 #[derive(Clone)]
 pub(crate) struct Consoles {
-    context: Arc<Context>,
+    gate: Gate,
     holders: Arc<watch::Sender<HashMap<NodeId, Holder>>>,
     running: TaskTracker,
 }
@@ -66,8 +66,8 @@ struct Holder {
 }
 
 impl Consoles {
-    pub(crate) fn new(context: Arc<Context>) -> Self {
-        Self { context, holders: Arc::default(), running: TaskTracker::new() }
+    pub(crate) fn new(gate: Gate) -> Self {
+        Self { gate, holders: Arc::default(), running: TaskTracker::new() }
     }
 
     /// Returns when this conductor is to stop, and its consoles have ended: they do with its lease.
@@ -81,13 +81,13 @@ impl Consoles {
 
     /// Whether the node is this conductor's.
     fn has(&self, state: &State, node: NodeId) -> bool {
-        state.node(node).and_then(|node| state.owner(node)) == Some(&self.context.own.id)
+        state.node(node).and_then(|node| state.owner(node)) == Some(&self.gate.cluster.own.id)
     }
 
     /// Returns once the node is another conductor's, or may be.
     async fn lost(&self, node: NodeId) {
-        let moved = self.context.replica.until(|state| (!self.has(state, node)).then_some(()));
-        let mut lease = self.context.lease.clone();
+        let moved = self.gate.cluster.replica.until(|state| (!self.has(state, node)).then_some(()));
+        let mut lease = self.gate.cluster.lease.clone();
         let released = async {
             // The sender lives as long as the conductor.
             lease.wait_for(|lease| !lease.is_held(Instant::now())).await.ok();
@@ -193,8 +193,8 @@ impl Consoles {
     }
 
     async fn open(&self, node: NodeId, take_over: bool) -> Result<SerialConsole, HardwareError> {
-        let epoch = self.context.replica.state().node(node).map_or(0, |node| node.epoch());
-        self.context.bmc(node, Epoch(epoch))?.serial_console(take_over).await
+        let epoch = self.gate.cluster.replica.state().node(node).map_or(0, |node| node.epoch());
+        self.gate.bmc(node, Epoch(epoch))?.serial_console(take_over).await
     }
 }
 
@@ -250,12 +250,12 @@ impl ConductorConsoleService for Consoles {
         let mut requests = request.into_inner();
         let mut open = console::opening(requests.message().await?).map_err(Failure::from)?;
         let node: NodeId = open.node.parse().map_err(Failure::Invalid)?;
-        let known = self.context.replica.until(|state| {
+        let known = self.gate.cluster.replica.until(|state| {
             state.node(node).filter(|_| self.has(state, node)).map(|node| node.label())
         });
         match timeout(ADMISSION_LIMIT, known).await {
             // As people call it, for those who are told something of it.
-            Ok(label) if self.context.has_lease() => open.node = label,
+            Ok(label) if self.gate.cluster.has_lease() => open.node = label,
             Ok(_) | Err(_) => return Err(Failure::NoConductorOnline { node: open.node }.into()),
         }
         let (outbox, responses) = mpsc::channel(OUTBOX_MESSAGES);

@@ -15,7 +15,7 @@ use bessemer_secrets::{self as secrets, KeyRing};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::bmc::gate::boot_mode_to_hardware;
+use crate::bmc::gate::{Drivers, boot_mode_to_hardware};
 use crate::cluster::epoch::Epoch;
 use crate::config::Config;
 
@@ -86,9 +86,10 @@ impl HardwareTypes {
     pub(crate) fn names(&self) -> impl Iterator<Item = &'static str> {
         self.fake.iter().map(|_| "fake").chain(["idrac", "ipmi", "manual-management", "redfish"])
     }
+}
 
-    /// The machine behind a node, for the conductor `own` under the claim with `epoch`.
-    pub(crate) fn machine(
+impl Drivers for HardwareTypes {
+    fn machine(
         &self,
         state: &State,
         node: NodeId,

@@ -1,7 +1,10 @@
 //! Orders to a machine's BMC, none of which leaves without the right to give it.
 
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::{BootMode, JsonMap, NodeSpec};
+use std::sync::Arc;
+
+use bessemer_domain::State;
+use bessemer_domain::ids::{ConductorId, NodeId};
+use bessemer_domain::node::{BootMode, JsonMap, Node, NodeSpec};
 use bessemer_hardware::{
     self as hardware, BootDevice, Firmware, FirmwareChange, FirmwareFile, HardwareError,
     HealthReport, Indicator, SerialConsole, StagedTask, Subscriptions, Summary, SystemInfo, Update,
@@ -10,36 +13,63 @@ use bessemer_hardware::{
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
-use crate::Context;
+use crate::cluster::Cluster;
 use crate::cluster::epoch::Epoch;
+
+/// Makes the client for a node's BMC.
+pub(crate) trait Drivers: Send + Sync {
+    fn machine(
+        &self,
+        state: &State,
+        node: NodeId,
+        own: &ConductorId,
+        epoch: Epoch,
+    ) -> Result<Box<dyn hardware::Bmc>, HardwareError>;
+}
+
+/// The only way to the BMC of a node.
+#[derive(Clone)]
+pub(crate) struct Gate {
+    pub(super) cluster: Cluster,
+    drivers: Arc<dyn Drivers>,
+}
+
+impl Gate {
+    pub(crate) fn new(cluster: Cluster, drivers: Arc<dyn Drivers>) -> Self {
+        Self { cluster, drivers }
+    }
+
+    /// The node's BMC, for requests under the claim with `epoch`.
+    pub(crate) fn bmc(&self, node: NodeId, epoch: Epoch) -> Result<Bmc<'_>, HardwareError> {
+        let cluster = &self.cluster;
+        let machine =
+            self.drivers.machine(&cluster.replica.state(), node, &cluster.own.id, epoch)?;
+        Ok(Bmc { cluster, node, epoch, machine })
+    }
+}
 
 /// A machine's BMC under a claim. Every request that changes something waits for the lease; once the claim is another
 /// conductor's it is not sent, also when it is one of several that an order takes.
 pub(crate) struct Bmc<'a> {
-    context: &'a Context,
+    cluster: &'a Cluster,
     node: NodeId,
     epoch: Epoch,
     machine: Box<dyn bessemer_hardware::Bmc>,
 }
 
-impl<'a> Bmc<'a> {
-    pub(crate) fn new(
-        context: &'a Context,
-        node: NodeId,
-        epoch: Epoch,
-        machine: Box<dyn bessemer_hardware::Bmc>,
-    ) -> Self {
-        Self { context, node, epoch, machine }
+impl Bmc<'_> {
+    pub(super) fn node(&self) -> Option<Node> {
+        self.cluster.replica.look(|state| state.node(self.node).cloned())
     }
 
     fn has(&self, test: impl FnOnce(&NodeSpec) -> bool) -> bool {
-        self.context
+        self.cluster
             .replica
             .look(|state| state.node(self.node).is_some_and(|node| test(&node.spec)))
     }
 
     fn entitled(&self) -> BoxFuture<'_, ()> {
-        self.context.entitled(self.node, self.epoch).boxed()
+        self.cluster.entitled(self.node, self.epoch).boxed()
     }
 
     /// Whether the operator has set the boot order. With virtual media, setting the boot device also attaches and ejects them.

@@ -9,21 +9,22 @@ use bessemer_hardware::{FirmwareChange, HardwareError, Indicator};
 use bessemer_image::permit::masked;
 use bessemer_runtime::chain;
 
+use super::gate::Gate;
 use crate::cluster::epoch::Epoch;
-use crate::{Context, retry};
+use crate::retry;
 
 /// Makes the change, again and again until it is done or given up; once at least, however late.
 ///
 /// # Errors
 /// For a person: what was given up, and what the hardware said last.
 pub(crate) async fn carry_out(
-    context: &Context,
+    gate: &Gate,
     node: NodeId,
     epoch: Epoch,
     request: &ManagementRequest,
 ) -> Result<(), String> {
     let mut backoff = retry::backoff();
-    while let Err(error) = order(context, node, epoch, &request.change).await {
+    while let Err(error) = order(gate, node, epoch, &request.change).await {
         let trouble = format!("could not {}: {}", request.change, masked(&chain(&error)));
         if !error.is_retryable() || Timestamp::from(SystemTime::now()) >= request.until {
             return Err(trouble);
@@ -35,12 +36,12 @@ pub(crate) async fn carry_out(
 }
 
 async fn order(
-    context: &Context,
+    gate: &Gate,
     node: NodeId,
     epoch: Epoch,
     change: &ManagementChange,
 ) -> Result<(), HardwareError> {
-    let bmc = context.bmc(node, epoch)?;
+    let bmc = gate.bmc(node, epoch)?;
     match change {
         ManagementChange::Indicator(state) => {
             let indicator = match state {

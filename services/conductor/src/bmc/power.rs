@@ -1,5 +1,6 @@
 //! Carries out power requests and NMIs.
 
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bessemer_domain::Timestamp;
@@ -11,17 +12,26 @@ use bessemer_domain::node::{
 use bessemer_hardware::{BootDevice, HardwareError};
 use bessemer_runtime::chain;
 
+use super::gate::Gate;
+use crate::agent::sessions::Agents;
 use crate::bmc::boot_source::{once, renew_boot_source};
 use crate::cluster::epoch::Epoch;
-use crate::{Context, retry};
+use crate::retry;
 
 /// How long a BMC may report a machine as off after it was powered on.
 const BMC_LAG: Duration = Duration::from_secs(5);
 
+pub(crate) struct PowerControl {
+    pub(crate) gate: Gate,
+    pub(crate) agents: Arc<dyn Agents>,
+    /// The base URL of the media that this conductor serves.
+    pub(crate) http_url: Option<String>,
+}
+
 /// Changes the power, with retries until `until`. An expired request is not started, unless it powers off a machine that a
 /// plan has left running.
 pub(crate) async fn set(
-    context: &Context,
+    control: &PowerControl,
     node: NodeId,
     epoch: Epoch,
     target: PowerTarget,
@@ -29,27 +39,29 @@ pub(crate) async fn set(
     until: Timestamp,
 ) -> Result<PowerState, String> {
     let is_left_running = target == PowerTarget::Off
-        && context
+        && control
+            .gate
+            .cluster
             .replica
             .state()
             .node(node)
             .is_some_and(|node| node.provision.state != ProvisionState::Active);
-    let was_interrupted = context.replica.look(|state| {
+    let was_interrupted = control.gate.cluster.replica.look(|state| {
         let plan = state.node(node).and_then(|node| node.plan.as_ref());
         plan.is_some_and(|plan| {
             plan.steps.iter().any(|step| !matches!(step.status, StepStatus::Done { .. }))
         })
     });
-    if is_left_running && was_interrupted && is_on(context, node, epoch).await == Some(false) {
+    if is_left_running && was_interrupted && is_on(control, node, epoch).await == Some(false) {
         // It may have been switched on a moment ago, and its BMC not say so yet.
         tokio::time::sleep(BMC_LAG).await;
     }
     let is_late = || Timestamp::from(SystemTime::now()) >= until;
     let mut backoff = retry::backoff();
     let mut trouble = "no conductor handled it in time".to_owned();
-    let mut is_due = is_left_running || !is_late() || was_begun(context, node, epoch, target).await;
+    let mut is_due = is_left_running || !is_late() || was_begun(control, node, epoch, target).await;
     while is_due {
-        let error = match change_power(context, node, epoch, target, boot_device).await {
+        let error = match change_power(control, node, epoch, target, boot_device).await {
             Ok(state) => return Ok(state),
             Err(error) => error,
         };
@@ -67,14 +79,14 @@ pub(crate) async fn set(
 /// Sends an NMI, and never again: it may have come although its answer did not, and a second one would hit the crash dump. That
 /// it is sent is recorded before.
 pub(crate) async fn inject_nmi(
-    context: &Context,
+    control: &PowerControl,
     node: NodeId,
     epoch: Epoch,
     requested_at: Timestamp,
     until: Timestamp,
 ) -> Result<PowerState, String> {
     let (is_begun, level) = {
-        let state = context.replica.state();
+        let state = control.gate.cluster.replica.state();
         let request = state.node(node).and_then(|node| node.power.request.as_ref());
         (request.is_some_and(|request| request.is_begun), state.feature_level())
     };
@@ -88,12 +100,17 @@ pub(crate) async fn inject_nmi(
     let begin = CommandBody::BeginPower { node, epoch: epoch.0, requested_at };
     // Members that are still to be upgraded do not know it.
     if !is_late() && level >= begin.feature_level() {
-        context.propose(begin).await.map_err(|rejection| given_up(&rejection.to_string()))?;
+        control
+            .gate
+            .cluster
+            .propose(begin)
+            .await
+            .map_err(|rejection| given_up(&rejection.to_string()))?;
     }
     if is_late() {
         return Err(given_up("no conductor handled it in time"));
     }
-    let sent = change_power(context, node, epoch, PowerTarget::Nmi, None).await;
+    let sent = change_power(control, node, epoch, PowerTarget::Nmi, None).await;
     sent.map_err(|error| {
         // Only its answer may have been lost.
         let doubt =
@@ -104,7 +121,12 @@ pub(crate) async fn inject_nmi(
 
 /// Whether a conductor began to change the power and ended before it could say so: the machine is not as recorded, but as it
 /// is first on the way to `target`.
-async fn was_begun(context: &Context, node: NodeId, epoch: Epoch, target: PowerTarget) -> bool {
+async fn was_begun(
+    control: &PowerControl,
+    node: NodeId,
+    epoch: Epoch,
+    target: PowerTarget,
+) -> bool {
     let goes_on_first = match target {
         PowerTarget::On => true,
         PowerTarget::Off | PowerTarget::SoftOff | PowerTarget::Reboot | PowerTarget::SoftReboot => {
@@ -112,13 +134,14 @@ async fn was_begun(context: &Context, node: NodeId, epoch: Epoch, target: PowerT
         }
         PowerTarget::Nmi => return false,
     };
-    let recorded = context.replica.state().node(node).and_then(|node| node.power.state);
+    let recorded =
+        control.gate.cluster.replica.state().node(node).and_then(|node| node.power.state);
     let was_on = recorded == Some(PowerState::On);
-    was_on != goes_on_first && is_on(context, node, epoch).await == Some(goes_on_first)
+    was_on != goes_on_first && is_on(control, node, epoch).await == Some(goes_on_first)
 }
 
-fn runs_from_ramdisk(context: &Context, node: NodeId) -> bool {
-    context.replica.look(|state| {
+fn runs_from_ramdisk(control: &PowerControl, node: NodeId) -> bool {
+    control.gate.cluster.replica.look(|state| {
         state
             .node(node)
             .and_then(|node| node.deployment.as_ref())
@@ -127,23 +150,23 @@ fn runs_from_ramdisk(context: &Context, node: NodeId) -> bool {
 }
 
 /// As the BMC says now, if it does.
-async fn is_on(context: &Context, node: NodeId, epoch: Epoch) -> Option<bool> {
-    context.bmc(node, epoch).ok()?.is_on().await.ok()
+async fn is_on(control: &PowerControl, node: NodeId, epoch: Epoch) -> Option<bool> {
+    control.gate.bmc(node, epoch).ok()?.is_on().await.ok()
 }
 
 async fn change_power(
-    context: &Context,
+    control: &PowerControl,
     node: NodeId,
     epoch: Epoch,
     target: PowerTarget,
     boot_device: Option<BootOnce>,
 ) -> Result<PowerState, HardwareError> {
-    let bmc = context.bmc(node, epoch)?;
+    let bmc = control.gate.bmc(node, epoch)?;
     match target {
         PowerTarget::On => {}
         PowerTarget::Off | PowerTarget::Reboot => {
             bmc.power_off().await?;
-            context.sessions.end(node);
+            control.agents.end(node);
         }
         PowerTarget::SoftOff | PowerTarget::SoftReboot => {
             bmc.shut_down().await?;
@@ -151,7 +174,7 @@ async fn change_power(
         PowerTarget::Nmi => bmc.inject_nmi().await?,
     }
     if let Some(device) = boot_device
-        && let Some(node) = context.replica.state().node(node)
+        && let Some(node) = control.gate.cluster.replica.state().node(node)
     {
         let device = match once(node, device) {
             BootDevice::Network { protocol, .. } => BootDevice::Network {
@@ -162,9 +185,9 @@ async fn change_power(
         };
         bmc.set_boot_device(device).await?;
     } else if matches!(target, PowerTarget::Reboot | PowerTarget::SoftReboot)
-        || (target == PowerTarget::On && runs_from_ramdisk(context, node) && !bmc.is_on().await?)
+        || (target == PowerTarget::On && runs_from_ramdisk(control, node) && !bmc.is_on().await?)
     {
-        renew_boot_source(context, &bmc, node).await?;
+        renew_boot_source(control.http_url.as_deref(), &bmc).await?;
     }
     match target {
         PowerTarget::On => bmc.power_on().await?,

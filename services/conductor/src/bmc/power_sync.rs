@@ -11,9 +11,12 @@ use bessemer_domain::power_sync::Rounds;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
+use super::gate::Gate;
+use super::rejected_logins::RejectedLogins;
+use crate::cluster::Identity;
 use crate::cluster::epoch::Epoch;
 use crate::config::PowerSyncConfig;
-use crate::{Context, Identity};
+use crate::metrics::Metrics;
 
 /// How long a BMC has for one look, however many requests that takes.
 const LOOK_LIMIT: Duration = Duration::from_secs(30);
@@ -23,13 +26,20 @@ const LAG_MAX: Duration = Duration::from_secs(5);
 
 /// What the looks share.
 struct Watch {
-    context: Arc<Context>,
+    gate: Gate,
+    rejected_logins: Arc<RejectedLogins>,
+    metrics: Metrics,
     rounds: Mutex<Rounds>,
     force: bool,
 }
 
 /// Looks at every node at rest once in each interval, for ever.
-pub(crate) async fn run(context: Arc<Context>, config: PowerSyncConfig) {
+pub(crate) async fn run(
+    gate: Gate,
+    rejected_logins: Arc<RejectedLogins>,
+    metrics: Metrics,
+    config: PowerSyncConfig,
+) {
     let PowerSyncConfig { interval_seconds, at_once, tries, recovery_seconds, force } = config;
     if interval_seconds == 0 {
         return std::future::pending().await;
@@ -37,7 +47,7 @@ pub(crate) async fn run(context: Arc<Context>, config: PowerSyncConfig) {
     let interval = Duration::from_secs(interval_seconds.into());
     let passed_max = (recovery_seconds / interval_seconds).saturating_sub(1);
     let rounds = Mutex::new(Rounds::new(tries.get(), passed_max));
-    let watch = Arc::new(Watch { context, rounds, force });
+    let watch = Arc::new(Watch { gate, rejected_logins, metrics, rounds, force });
     let mut looks = JoinSet::new();
     let mut begin = Instant::now();
     loop {
@@ -66,14 +76,14 @@ impl Watch {
 
     /// The nodes of the next round. Waits for the lease: without it they are another conductor's, or nobody's.
     async fn begin(&self) -> Vec<NodeId> {
-        let mut lease = self.context.lease.clone();
+        let mut lease = self.gate.cluster.lease.clone();
         // The sender lives as long as the conductor.
         lease.wait_for(|lease| lease.is_held(std::time::Instant::now())).await.ok();
-        self.rounds().begin(&self.context.replica.state(), &self.context.own.id)
+        self.rounds().begin(&self.gate.cluster.replica.state(), &self.gate.cluster.own.id)
     }
 
     fn note_lag(&self, lag: Duration, nodes: usize) {
-        self.context.metrics.power_sync_lag(lag);
+        self.metrics.power_sync_lag(lag);
         if lag > LAG_MAX {
             tracing::warn!(
                 nodes,
@@ -85,10 +95,10 @@ impl Watch {
     }
 
     async fn look(&self, id: NodeId) {
-        let context = &self.context;
-        let Some(node) = context.replica.state().node(id).cloned() else { return };
-        let seen = power_of(context, &node).await;
-        context.metrics.power_look(seen.is_ok());
+        let cluster = &self.gate.cluster;
+        let Some(node) = cluster.replica.state().node(id).cloned() else { return };
+        let seen = power_of(self, &node).await;
+        self.metrics.power_look(seen.is_ok());
         if let Err(error) = &seen {
             tracing::info!(node.id = %id, error, "cannot read the power state");
         }
@@ -96,7 +106,7 @@ impl Watch {
         if !is_news {
             return;
         }
-        let Identity { id: conductor, incarnation } = &*context.own;
+        let Identity { id: conductor, incarnation } = &*cluster.own;
         let body = CommandBody::SyncPower {
             node: id,
             version: node.version,
@@ -106,15 +116,15 @@ impl Watch {
             force: self.force,
         };
         // The next round sees what is so by then.
-        if let Err(rejection) = context.propose(body).await {
+        if let Err(rejection) = cluster.propose(body).await {
             tracing::info!(node.id = %id, %rejection, "the power reading is stale");
         }
     }
 }
 
-async fn power_of(context: &Context, node: &Node) -> Result<PowerState, String> {
-    let bmc = context.bmc(node.id, Epoch(node.epoch()));
-    let look = context.rejected_logins.guard(node, async { bmc?.is_on().await });
+async fn power_of(watch: &Watch, node: &Node) -> Result<PowerState, String> {
+    let bmc = watch.gate.bmc(node.id, Epoch(node.epoch()));
+    let look = watch.rejected_logins.guard(node, async { bmc?.is_on().await });
     let error = match timeout(LOOK_LIMIT, look).await {
         Ok(Ok(true)) => return Ok(PowerState::On),
         Ok(Ok(false)) => return Ok(PowerState::Off),

@@ -12,23 +12,26 @@ use bessemer_runtime::chain;
 use serde_json::Value;
 use tonic::{Request, Response, Status};
 
-use crate::Context;
+use super::gate::Gate;
 use crate::bmc::sensors;
 use crate::cluster::epoch::Epoch;
 
 /// The arguments of `create_subscription`.
 const PROPERTIES: [&str; 5] = ["Destination", "Context", "Protocol", "EventTypes", "HttpHeaders"];
 
-pub(crate) struct BmcRequests(pub(crate) Arc<Context>);
+pub(crate) struct BmcRequests {
+    pub(crate) gate: Gate,
+    pub(crate) readings: Arc<sensors::Readings>,
+}
 
 impl BmcRequests {
     fn node(&self, id: &str) -> Result<Node, Status> {
-        let state = self.0.replica.state();
+        let state = self.gate.cluster.replica.state();
         let node = id
             .parse()
             .ok()
             .and_then(|id| state.node(id))
-            .filter(|node| state.owner(node) == Some(&self.0.own.id));
+            .filter(|node| state.owner(node) == Some(&self.gate.cluster.own.id));
         node.cloned().ok_or_else(|| Status::unavailable("the node is not this conductor's"))
     }
 }
@@ -42,7 +45,7 @@ impl ConductorBmcService for BmcRequests {
     ) -> Result<Response<NodeHealth>, Status> {
         let request = request.into_inner();
         Ok(Response::new(
-            sensors::latest(&self.0, &self.node(&request.node)?, request.refresh).await,
+            sensors::latest(&self.readings, &self.node(&request.node)?, request.refresh).await,
         ))
     }
 
@@ -60,7 +63,7 @@ impl ConductorBmcService for BmcRequests {
                 && value.as_array().is_none_or(|items| !items.is_empty())
         });
         let operation = operation(&request.method, &arguments).map_err(Status::invalid_argument)?;
-        match async { self.0.bmc(node.id, Epoch(node.epoch()))?.subscriptions(operation).await }
+        match async { self.gate.bmc(node.id, Epoch(node.epoch()))?.subscriptions(operation).await }
             .await
         {
             Ok(result) => {

@@ -10,15 +10,19 @@ use bessemer_domain::FeatureLevel;
 use bessemer_domain::command::CommandBody;
 use bessemer_domain::conductor::Registration;
 use bessemer_domain::lease::{OwnLease, Standing};
+use bessemer_domain::readiness::Ramdisks;
 use bessemer_proto::v1::conductor_service_client::ConductorServiceClient;
 use bessemer_proto::v1::{ConductorCondition, HeartbeatRequest};
+use bessemer_runtime::tls::Transport;
 use futures::future::join_all;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
-use crate::Context;
+use super::{Cluster, Members};
+use crate::metrics::Metrics;
+use crate::progress::ProgressBoard;
 
 /// How often it is heard, and how fresh progress is for whoever watches it.
 const HEARTBEAT: Duration = Duration::from_millis(300);
@@ -32,9 +36,19 @@ const ANSWER_LIMIT: Duration = Duration::from_millis(900);
 /// How long a parting word may take.
 const FAREWELL_LIMIT: Duration = Duration::from_secs(2);
 
+/// The recipients of heartbeats, and the sources of what they report.
+pub(crate) struct Heartbeats {
+    pub(crate) cluster: Cluster,
+    pub(crate) members: Arc<Members>,
+    pub(crate) progress: ProgressBoard,
+    pub(crate) metrics: Metrics,
+    pub(crate) transport: Transport,
+    pub(crate) ramdisks: Ramdisks,
+}
+
 /// Registers, and keeps the lease until stopped; then says farewell, so that others take over at once.
 pub(crate) async fn keep_lease(
-    context: Arc<Context>,
+    heartbeats: Heartbeats,
     registration: Registration,
     lease: watch::Sender<OwnLease>,
     stop: CancellationToken,
@@ -46,14 +60,17 @@ pub(crate) async fn keep_lease(
     let (mut leader, mut count) = (None, 0);
     while stop.run_until_cancelled(beat.tick()).await.is_some() {
         let sent = Instant::now();
-        let grant = heartbeat(&context, leader.filter(|_| count > 0)).await;
+        let grant = heartbeat(&heartbeats, leader.filter(|_| count > 0)).await;
         count = (count + 1) % FULL_HEARTBEAT_EVERY;
         leader = grant.map(|(leader, granted)| {
             own.granted(sent, granted);
             leader
         });
-        let standing =
-            Standing::of(&context.replica.state(), &context.own.id, context.own.incarnation);
+        let standing = Standing::of(
+            &heartbeats.cluster.replica.state(),
+            &heartbeats.cluster.own.id,
+            heartbeats.cluster.own.incarnation,
+        );
         let is_registered = standing == Standing::Registered;
         lease.send_replace(if is_registered { own } else { OwnLease::default() });
         match standing {
@@ -62,20 +79,20 @@ pub(crate) async fn keep_lease(
             Standing::Replaced if registered_once => {
                 if !std::mem::replace(&mut rests, true) {
                     tracing::error!(
-                        conductor.id = %context.own.id,
+                        conductor.id = %heartbeats.cluster.own.id,
                         "another process registered under this conductor's name; give each its own id"
                     );
                 }
             }
             Standing::Replaced | Standing::Unknown => {
-                stop.run_until_cancelled(register(&context, &registration)).await;
+                stop.run_until_cancelled(register(&heartbeats, &registration)).await;
             }
         }
     }
     lease.send_replace(OwnLease::default());
-    let farewell = context.proposals.propose(CommandBody::UnregisterConductor {
-        conductor: context.own.id.clone(),
-        incarnation: context.own.incarnation,
+    let farewell = heartbeats.cluster.proposer.propose(CommandBody::UnregisterConductor {
+        conductor: heartbeats.cluster.own.id.clone(),
+        incarnation: heartbeats.cluster.own.incarnation,
     });
     if timeout(FAREWELL_LIMIT, farewell).await.is_err() {
         tracing::warn!("stopped without unregistering; others take over when the lease runs out");
@@ -84,20 +101,23 @@ pub(crate) async fn keep_lease(
 
 /// Sends a heartbeat: a full one to all voters, unless `leader` is given. Returns the member that granted a lease, and the lease.
 /// The leader grants none to a conductor that it does not know to be online.
-async fn heartbeat(context: &Context, leader: Option<Channel>) -> Option<(Channel, Duration)> {
-    let mut progress = context.progress.running();
+async fn heartbeat(
+    heartbeats: &Heartbeats,
+    leader: Option<Channel>,
+) -> Option<(Channel, Duration)> {
+    let mut progress = heartbeats.progress.running();
     if leader.is_none() {
-        progress.extend(context.progress.waiting());
+        progress.extend(heartbeats.progress.waiting());
     }
     let recipients = match leader {
         Some(leader) if progress.is_empty() => vec![leader],
-        _ => context.members.voters(),
+        _ => heartbeats.members.voters(),
     };
     let request = HeartbeatRequest {
-        conductor_id: context.own.id.to_string(),
-        incarnation: context.own.incarnation.to_string(),
+        conductor_id: heartbeats.cluster.own.id.to_string(),
+        incarnation: heartbeats.cluster.own.incarnation.to_string(),
         progress,
-        condition: Some(condition(context)),
+        condition: Some(condition(heartbeats)),
     };
     let responses = join_all(recipients.into_iter().map(|channel| {
         let mut client = ConductorServiceClient::new(channel.clone());
@@ -113,30 +133,30 @@ async fn heartbeat(context: &Context, leader: Option<Channel>) -> Option<(Channe
         .flatten()
         .filter(|(_, response)| response.registered && response.lease_milliseconds > 0)
         .min_by_key(|(_, response)| response.lease_milliseconds)?;
-    context.members.report(&grant.voter_addresses);
+    heartbeats.members.report(&grant.voter_addresses);
     Some((leader, Duration::from_millis(grant.lease_milliseconds.into())))
 }
 
-fn condition(context: &Context) -> ConductorCondition {
-    let (unpublished_subjects, behind_for) = context.metrics.backlog();
+fn condition(heartbeats: &Heartbeats) -> ConductorCondition {
+    let (unpublished_subjects, behind_for) = heartbeats.metrics.backlog();
     let now = SystemTime::now();
     ConductorCondition {
         unpublished_subjects,
         unpublished_since: behind_for.map(|behind_for| (now - behind_for).into()),
-        certificate_expires_at: context.transport.certificate_expires_at().map(Into::into),
+        certificate_expires_at: heartbeats.transport.certificate_expires_at().map(Into::into),
         said_at: Some(now.into()),
         feature_level: FeatureLevel::SUPPORTED.0,
-        ramdisks: Some(bessemer_wire::machine::ramdisks_to_proto(context.ramdisks)),
+        ramdisks: Some(bessemer_wire::machine::ramdisks_to_proto(heartbeats.ramdisks)),
     }
 }
 
-async fn register(context: &Context, registration: &Registration) {
+async fn register(heartbeats: &Heartbeats, registration: &Registration) {
     let command = CommandBody::RegisterConductor {
-        conductor: context.own.id.clone(),
+        conductor: heartbeats.cluster.own.id.clone(),
         registration: Box::new(registration.clone()),
     };
-    match context.propose(command).await {
-        Ok(()) => tracing::info!(conductor.id = %context.own.id, "registered"),
+    match heartbeats.cluster.propose(command).await {
+        Ok(()) => tracing::info!(conductor.id = %heartbeats.cluster.own.id, "registered"),
         Err(rejection) => tracing::error!(%rejection, "not registered"),
     }
 }

@@ -3,6 +3,7 @@
 mod directory;
 pub(crate) mod epoch;
 mod follow;
+mod handle;
 mod lease;
 mod members;
 mod propose;
@@ -18,7 +19,8 @@ use tonic::transport::Channel;
 
 pub(crate) use directory::{Directory, Unavailable};
 pub(crate) use follow::{Followers, follow};
-pub(crate) use lease::keep_lease;
+pub(crate) use handle::{Cluster, Identity, Proposer};
+pub(crate) use lease::{Heartbeats, keep_lease};
 pub(crate) use members::{Members, learn, noticing_silence};
 pub(crate) use propose::Proposals;
 

@@ -1,18 +1,17 @@
 //! Commands to the ledger, many at a time.
 
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use bessemer_domain::command::CommandBody;
 use bessemer_domain::ids::{CommandId, ConductorId};
-use bessemer_domain::{Accepted, Command, Invalid, Outcome, Rejection};
+use bessemer_domain::{Command, Invalid, Outcome, Rejection};
 use bessemer_proto::v1::conductor_service_client::ConductorServiceClient;
 use bessemer_proto::v1::{ProposeRequest, ProposeResponse};
 use tokio::sync::{mpsc, oneshot};
 use tonic::{Code, Response, Status};
 use uuid::Uuid;
 
-use super::{ANSWER_BYTES_MAX, Members};
+use super::{ANSWER_BYTES_MAX, Members, Proposer};
 
 /// Commands sent in one request: what gathers while the request before is under way.
 const COMMANDS_MAX: usize = 512;
@@ -40,20 +39,6 @@ impl Proposals {
         (Self { queue, actor: format!("conductor/{conductor}") }, send(members, proposals))
     }
 
-    /// Sends a command and waits for its outcome, for as long as that takes: the same id is repeated until a member
-    /// answers, so it happens once.
-    pub(crate) async fn propose(&self, body: CommandBody) -> Result<Accepted, Rejection> {
-        let draw = || CommandId::new(Uuid::new_v4());
-        let mut command = Command::new(draw(), &self.actor, SystemTime::now().into(), body);
-        loop {
-            match self.outcome(&command).await {
-                // What a conductor says names its claim and its step: the state tells whether it was said before.
-                Err(Rejection::OutcomeForgotten { .. }) => command.id = draw(),
-                outcome => return outcome,
-            }
-        }
-    }
-
     async fn outcome(&self, command: &Command) -> Outcome {
         let command = serde_json::to_vec(command).expect("commands are plain data");
         let (answer, outcome) = oneshot::channel();
@@ -64,6 +49,23 @@ impl Proposals {
         }
         // The conductor is stopping; nothing that waits here goes on.
         std::future::pending().await
+    }
+}
+
+#[tonic::async_trait]
+impl Proposer for Proposals {
+    /// Sends a command and waits for its outcome, for as long as that takes: the same id is repeated until a member
+    /// answers, so it happens once.
+    async fn propose(&self, body: CommandBody) -> Outcome {
+        let draw = || CommandId::new(Uuid::new_v4());
+        let mut command = Command::new(draw(), &self.actor, self.now(), body);
+        loop {
+            match self.outcome(&command).await {
+                // What a conductor says names its claim and its step: the state tells whether it was said before.
+                Err(Rejection::OutcomeForgotten { .. }) => command.id = draw(),
+                outcome => return outcome,
+            }
+        }
     }
 }
 

@@ -2,7 +2,6 @@
 //!
 //! The URL holds the deployment's id, which only the config drive and callers of the API have.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -15,21 +14,23 @@ use bessemer_runtime::tls::Peer;
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use crate::Context;
+use crate::cluster::{Cluster, Directory};
 
 /// cloud-init retries after its own timeout.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-pub(crate) fn router(context: Arc<Context>) -> Router {
-    Router::new().route("/v1/booted/{node}/{deployment}", post(report)).with_state(context)
+pub(crate) fn router(cluster: Cluster, directory: Directory) -> Router {
+    Router::new()
+        .route("/v1/booted/{node}/{deployment}", post(report))
+        .with_state((cluster, directory))
 }
 
 async fn report(
-    State(context): State<Arc<Context>>,
+    State((cluster, directory)): State<(Cluster, Directory)>,
     ConnectInfo(peer): ConnectInfo<Peer>,
     Path((node, deployment)): Path<(NodeId, CommandId)>,
 ) -> StatusCode {
-    let Ok(found) = context.directory.node(node).await else {
+    let Ok(found) = directory.node(node).await else {
         return StatusCode::SERVICE_UNAVAILABLE;
     };
     // A late or repeated call is answered as the first, or cloud-init would retry and then fail.
@@ -41,7 +42,7 @@ async fn report(
         deployment,
         addresses: vec![peer.address.ip().to_canonical()],
     };
-    match tokio::time::timeout(TIMEOUT, context.propose(body)).await {
+    match tokio::time::timeout(TIMEOUT, cluster.propose(body)).await {
         Ok(Ok(())) => StatusCode::OK,
         Ok(Err(_)) | Err(_) => StatusCode::SERVICE_UNAVAILABLE,
     }

@@ -11,16 +11,19 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bessemer_domain::ids::ConductorId;
 use bessemer_domain::outbox::{self, Backlog, Cursor, Next, Notice};
-use bessemer_domain::{SealedEvent, Subject, Timestamp};
+use bessemer_domain::{SealedEvent, State, Subject, Timestamp};
 use bessemer_runtime::chain;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use crate::Context;
+use crate::cluster::Members;
+use crate::cluster::replica::Replica;
 use crate::config::NatsConfig;
+use crate::metrics::Metrics;
 use stream::{EventStream, PublishError};
 
 use stream::Message;
@@ -34,9 +37,16 @@ const AUDIT_EVERY: Duration = Duration::from_secs(5);
 /// Pause after JetStream could not be reached.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
+pub(crate) struct Publisher {
+    pub(crate) conductor: ConductorId,
+    pub(crate) replica: Replica,
+    pub(crate) members: Arc<Members>,
+    pub(crate) metrics: Metrics,
+}
+
 /// Publishes until the notices end.
 pub(crate) async fn run(
-    context: Arc<Context>,
+    publisher: Publisher,
     config: NatsConfig,
     mut notices: mpsc::Receiver<Notice>,
 ) {
@@ -48,19 +58,19 @@ pub(crate) async fn run(
     audit.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut not_before = Instant::now();
     loop {
-        context.metrics.unpublished(backlog.len() + set_aside.len());
+        publisher.metrics.unpublished(backlog.len() + set_aside.len());
         let idle = backlog.is_empty() || Instant::now() < not_before;
         tokio::select! {
             biased;
             notice = notices.recv() => match notice {
-                Some(notice) => note(&context, &mut backlog, notice),
+                Some(notice) => note(&publisher, &mut backlog, notice),
                 None => return,
             },
             _ = audit.tick() => {
                 std::mem::take(&mut set_aside).into_iter().for_each(|it| backlog.retry(it));
                 if !still_whole(stream.as_ref()).await {
                     stream = None;
-                    note(&context, &mut backlog, Notice::Everything);
+                    note(&publisher, &mut backlog, Notice::Everything);
                 }
             }
             () = std::future::ready(()), if !idle => {
@@ -68,13 +78,13 @@ pub(crate) async fn run(
                     Some(connected) => Ok(connected),
                     None => EventStream::open(&config).await.inspect(|_| {
                         // Whatever is found there may be older, emptied or new.
-                        note(&context, &mut backlog, Notice::Everything);
+                        note(&publisher, &mut backlog, Notice::Everything);
                     }),
                 };
                 match connected {
                     Ok(connected) => {
                         let connected = stream.insert(connected);
-                        set_aside.extend(advance(&context, connected, &mut backlog).await);
+                        set_aside.extend(advance(&publisher, connected, &mut backlog).await);
                     }
                     Err(error) => {
                         tracing::warn!(error = chain(&error), "events not published; trying again");
@@ -95,15 +105,19 @@ async fn still_whole(stream: Option<&EventStream>) -> bool {
     }
 }
 
-fn note(context: &Context, backlog: &mut Backlog, notice: Notice) {
-    backlog.note(&context.replica.state(), &context.own.id, notice);
+fn note(publisher: &Publisher, backlog: &mut Backlog, notice: Notice) {
+    backlog.note(&publisher.replica.state(), &publisher.conductor, notice);
 }
 
 /// Publishes what some subjects are behind by. Those of which something could not be published.
-async fn advance(context: &Context, stream: &EventStream, backlog: &mut Backlog) -> Vec<Subject> {
+async fn advance(
+    publisher: &Publisher,
+    stream: &EventStream,
+    backlog: &mut Backlog,
+) -> Vec<Subject> {
     let mut in_flight = FuturesUnordered::new();
     for (subject, events) in backlog.take(SUBJECTS_AT_ONCE) {
-        in_flight.push(complete(context, stream, subject, events));
+        in_flight.push(complete(publisher, stream, subject, events));
     }
     let mut failed = Vec::new();
     while let Some(outcome) = in_flight.next().await {
@@ -120,30 +134,30 @@ async fn advance(context: &Context, stream: &EventStream, backlog: &mut Backlog)
 }
 
 async fn complete(
-    context: &Context,
+    publisher: &Publisher,
     stream: &EventStream,
     subject: Subject,
     at_hand: Vec<SealedEvent>,
 ) -> Result<(), (Subject, PublishError)> {
-    bring_up(context, stream, &subject, at_hand).await.map_err(|error| (subject, error))
+    bring_up(publisher, stream, &subject, at_hand).await.map_err(|error| (subject, error))
 }
 
 /// Brings one subject up to its newest event, beginning with those at hand.
 async fn bring_up(
-    context: &Context,
+    publisher: &Publisher,
     stream: &EventStream,
     subject: &Subject,
     at_hand: Vec<SealedEvent>,
 ) -> Result<(), PublishError> {
-    let cluster_id = context.cluster_id().await;
+    let cluster_id = publisher.replica.until(State::cluster_id).await;
     let mut cursor = stream.cursor(subject).await?;
     let mut events: Vec<_> = at_hand.iter().map(Message::of).collect();
     loop {
-        let version = context.version_of(subject);
+        let version = publisher.replica.look(|state| state.version_of(subject));
         match outbox::next(&mut events, |event| event.sequence, cursor, version) {
             Next::UpToDate => return Ok(()),
             Next::Fetch => {
-                let fetched = context.members.events_of(subject, cursor.event_sequence).await;
+                let fetched = publisher.members.events_of(subject, cursor.event_sequence).await;
                 // Nobody has them any more: the stream was emptied, or is newer than they.
                 let Some(fetched) = fetched else { return Ok(()) };
                 let Some(first) = fetched.first() else {
@@ -156,7 +170,7 @@ async fn bring_up(
             }
             Next::Publish => {
                 let name = match subject {
-                    Subject::Node(id) => context
+                    Subject::Node(id) => publisher
                         .replica
                         .look(|state| Some(state.node(*id)?.name.as_ref()?.to_string())),
                     _ => None,

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use axum::Router;
 use bessemer_access::{Guard, GuardLayer};
 use bessemer_proto::v1::agent_session_service_server::AgentSessionServiceServer;
 use bessemer_proto::v1::conductor_bmc_service_server::ConductorBmcServiceServer;
@@ -19,18 +20,31 @@ use tower::Layer;
 
 use super::error::StartError;
 use super::monitoring;
-use crate::Context;
 use crate::agent::python::PythonAgents;
 use crate::agent::sessions::Sessions;
 use crate::bmc::consoles::Consoles;
 use crate::bmc::requests::BmcRequests;
+use crate::cluster::{Cluster, Directory};
 use crate::config::{Config, HttpConfig, HttpsConfig};
+use crate::http::boot_media::BootMedia;
 use crate::http::network_boot::{self, DeployRamdisk};
-use crate::http::{boot_media, config_drives, kickstart};
+use crate::http::{boot_media, boot_report, config_drives, kickstart};
+use crate::metrics::Metrics;
 use bessemer_proto::v1::python_agent_relay_service_server::PythonAgentRelayServiceServer;
 
 /// Largest message of an agent: its inventory.
 const AGENT_MESSAGE_BYTES_MAX: usize = 1024 * 1024;
+
+/// The parts that handle incoming requests.
+pub(super) struct Handlers {
+    pub(super) cluster: Cluster,
+    pub(super) directory: Directory,
+    pub(super) boot_media: Arc<BootMedia>,
+    pub(super) sessions: Sessions,
+    pub(super) consoles: Consoles,
+    pub(super) bmc_requests: BmcRequests,
+    pub(super) metrics: Metrics,
+}
 
 /// All that it listens at.
 pub(crate) struct Listeners {
@@ -93,19 +107,24 @@ impl Listeners {
     }
 
     /// Serves all of them, for ever.
-    pub(crate) fn serve(
-        self,
-        context: &Arc<Context>,
-        consoles: Consoles,
-    ) -> Vec<BoxFuture<'static, ()>> {
+    pub(super) fn serve(self, handlers: Handlers) -> Vec<BoxFuture<'static, ()>> {
         let guard =
             if self.transport.is_secure() { Guard::holding(None, None) } else { Guard::open() };
-        let monitor = monitoring::monitor(context, guard.refused());
-        let agents = self.transport.grpc(self.agents);
-        let mut servers = vec![serve_agents(agents, guard, Arc::clone(context), consoles).boxed()];
+        let readings = Arc::clone(&handlers.bmc_requests.readings);
+        let monitor = monitoring::monitor(
+            &handlers.cluster,
+            handlers.metrics.clone(),
+            readings,
+            guard.refused(),
+        );
+        let http_url = self.http_url();
+        let mut servers = Vec::new();
         if let Some(files) = self.files {
-            servers.push(serve_files(files, Arc::clone(context)).boxed());
+            let router = file_routes(&files, &handlers, &self.transport);
+            servers.push(serve_files(files, router).boxed());
         }
+        let agents = self.transport.grpc(self.agents);
+        servers.push(serve_agents(agents, guard, handlers, http_url).boxed());
         if let Some((listener, _)) = self.monitoring {
             servers.push(serve_monitor(self.transport, listener, monitor).boxed());
         }
@@ -213,13 +232,16 @@ async fn listen_by_https(config: &HttpsConfig) -> Result<(Listener, String), Sta
     ))
 }
 
-async fn serve_files(files: Files, context: Arc<Context>) {
-    let directory = context.directory.clone();
-    let router = config_drives::router(directory.clone(), files.url.clone())
-        .merge(crate::http::boot_report::router(Arc::clone(&context)))
-        .merge(network_boot::router(directory, files.url, files.ramdisk))
-        .merge(boot_media::router(Arc::clone(&context)))
-        .merge(kickstart::router(context));
+fn file_routes(files: &Files, handlers: &Handlers, transport: &Transport) -> Router {
+    let Handlers { cluster, directory, boot_media, .. } = handlers;
+    config_drives::router(directory.clone(), files.url.clone())
+        .merge(boot_report::router(cluster.clone(), directory.clone()))
+        .merge(network_boot::router(directory.clone(), files.url.clone(), files.ramdisk.clone()))
+        .merge(boot_media::router(directory.clone(), Arc::clone(boot_media), transport))
+        .merge(kickstart::router(cluster.clone(), directory.clone(), files.url.clone()))
+}
+
+async fn serve_files(files: Files, router: Router) {
     let listeners =
         std::iter::once(files.listener).chain(files.https.map(|(listener, _)| listener));
     let servers: Vec<_> = listeners
@@ -237,16 +259,22 @@ async fn serve_monitor(transport: Transport, listener: TcpListener, monitor: Mon
 }
 
 /// Serves agents, and the members that relay consoles and ironic-python-agent.
-async fn serve_agents(listener: Listener, guard: Guard, context: Arc<Context>, consoles: Consoles) {
+async fn serve_agents(
+    listener: Listener,
+    guard: Guard,
+    handlers: Handlers,
+    http_url: Option<String>,
+) {
+    let Handlers { sessions, consoles, bmc_requests, .. } = handlers;
     let (health, health_service) = tonic_health::server::health_reporter();
     health.set_serving::<AgentSessionServiceServer<Sessions>>().await;
-    let service = AgentSessionServiceServer::new(context.sessions.clone())
+    let service = AgentSessionServiceServer::new(sessions.clone())
         .max_decoding_message_size(AGENT_MESSAGE_BYTES_MAX);
     let routes = Routes::new(health_service)
-        .add_service(ConductorBmcServiceServer::new(BmcRequests(Arc::clone(&context))))
+        .add_service(ConductorBmcServiceServer::new(bmc_requests))
         .add_service(service)
         .add_service(
-            PythonAgentRelayServiceServer::new(PythonAgents::new(context))
+            PythonAgentRelayServiceServer::new(PythonAgents::new(sessions, http_url))
                 .max_decoding_message_size(AGENT_MESSAGE_BYTES_MAX),
         )
         .add_service(ConductorConsoleServiceServer::new(consoles));

@@ -8,12 +8,18 @@ use bessemer_runtime::monitor::Monitor;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-use crate::Context;
+use crate::bmc::sensors::{Readings, SensorMetrics};
+use crate::cluster::Cluster;
+use crate::metrics::Metrics;
 
 /// The conductor's metrics, and whether it is ready: it holds its lease, without which it does nothing.
-pub(crate) fn monitor(context: &Arc<Context>, refused: &Refused) -> Monitor {
+pub(crate) fn monitor(
+    cluster: &Cluster,
+    metrics: Metrics,
+    readings: Arc<Readings>,
+    refused: &Refused,
+) -> Monitor {
     let mut registry = Registry::with_prefix("bessemer_conductor");
-    let metrics = context.metrics.clone();
     let (nodes, claimed) = (Gauge::<i64>::default(), Gauge::<i64>::default());
     let (lease, revision) = (Gauge::<i64>::default(), Gauge::<u64, AtomicU64>::default());
     let r = &mut registry;
@@ -23,8 +29,9 @@ pub(crate) fn monitor(context: &Arc<Context>, refused: &Refused) -> Monitor {
     r.register("nodes_claimed", "Nodes that it holds", claimed.clone());
     r.register("lease_held", "1 while it holds its lease", lease.clone());
     r.register("revision", "Newest event that it knows", revision.clone());
-    let sensors = crate::bmc::sensors::SensorMetrics::register(r);
-    let (asked, told) = (Arc::clone(context), Arc::clone(context));
+    let sensors = SensorMetrics::register(r);
+    let asked = cluster.clone();
+    let told = cluster.clone();
     Monitor {
         registry,
         refresh: Box::new(move || {
@@ -35,7 +42,7 @@ pub(crate) fn monitor(context: &Arc<Context>, refused: &Refused) -> Monitor {
             };
             nodes.set(count(&|node| state.owner(node) == Some(id)));
             claimed.set(count(&|node| state.claimant(node) == Some(id)));
-            sensors.refresh(&asked);
+            sensors.refresh(&readings);
             lease.set(i64::from(asked.has_lease()));
             revision.set(state.tip().revision.0);
             metrics.refresh();

@@ -14,9 +14,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use super::boot_agent;
-use super::context::{bmc, node_of};
+use super::context::{Context, bmc, node_of};
 use super::job::{Failure, Job};
-use crate::Context;
 use crate::agent::sessions::Session;
 
 const POWER_POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -41,7 +40,8 @@ pub(super) async fn perform_newest(
     mut task: watch::Receiver<Task>,
 ) -> Result<Option<TaskResult>, Failure> {
     loop {
-        let session = boot_agent::connected(context, job, context.limits.silence()).await?;
+        let session =
+            boot_agent::connected(context, job, context.settings.limits.silence()).await?;
         loop {
             let newest = task.borrow_and_update().clone();
             let start = StartTask {
@@ -52,8 +52,9 @@ pub(super) async fn perform_newest(
             };
             // Whoever answers next may find work half done.
             resume = true;
-            context.entitled(job.node, job.epoch).await;
-            let Some(updates) = session.start(start).await else { break };
+            let Some(updates) = context.agents.start(job.node, &session, start).await else {
+                break;
+            };
             tokio::select! {
                 end = follow(context, job, updates) => match end {
                     Some(end) => return end,
@@ -134,7 +135,7 @@ async fn was_powered_off(context: &Context, job: &Job) -> Result<bool, Failure> 
     let bmc = bmc(context, job)?;
     let deadline = Instant::now() + boot_agent::RETURN_LIMIT;
     while job.persist(async || bmc.is_on().await).await? {
-        let agent_returns = timeout(POWER_POLL_INTERVAL, context.sessions.connected(job.node));
+        let agent_returns = timeout(POWER_POLL_INTERVAL, context.agents.connected(job.node));
         if Instant::now() >= deadline || agent_returns.await.is_ok() {
             return Ok(false);
         }

@@ -11,10 +11,9 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::boot_settings::{self, Booting};
-use super::context::{bmc, node_of};
+use super::context::{Context, bmc, node_of};
 use super::job::{Failure, Job};
 use super::machine;
-use crate::Context;
 use crate::agent::sessions::Session;
 use crate::bmc::boot_source::once;
 use crate::http::network_boot::iso_path;
@@ -31,7 +30,7 @@ pub(super) async fn connected(
     job: &Job,
     patience: Duration,
 ) -> Result<Session, Failure> {
-    match timeout(patience, context.sessions.connected(job.node)).await {
+    match timeout(patience, context.agents.connected(job.node)).await {
         Ok(session) => Ok(session),
         Err(_) => booted(context, job).await,
     }
@@ -41,8 +40,8 @@ pub(super) async fn connected(
 pub(super) async fn booted(context: &Context, job: &Job) -> Result<Session, Failure> {
     loop {
         boot(context, job).await?;
-        let limit = context.limits.boot();
-        if let Ok(session) = timeout(limit, context.sessions.connected(job.node)).await {
+        let limit = context.settings.limits.boot();
+        if let Ok(session) = timeout(limit, context.agents.connected(job.node)).await {
             return Ok(session);
         }
         job.note_trouble(format!(
@@ -89,22 +88,25 @@ pub(super) async fn boot(context: &Context, job: &Job) -> Result<(), Failure> {
 async fn forget_agent(context: &Context, job: &Job) -> Result<(), Failure> {
     let reset = CommandBody::ResetAgent { node: job.node, epoch: job.epoch.0 };
     context
+        .cluster
         .propose(reset)
         .await
         .map_err(|rejection| Failure::new("CLAIM_LOST", rejection.to_string()))?;
-    context.sessions.end(job.node);
+    context.agents.end(job.node);
     Ok(())
 }
 
 /// The URL of the node's own deploy ISO, with its static network and a new boot token; `None` if it boots another.
 async fn own_iso(context: &Context, job: &Job, node: &Node) -> Result<Option<String>, Failure> {
     let has_token = machine::can_record(context);
-    if !boots_own_iso(node, context.ramdisks) || (!has_token && node.spec.network_data.is_empty()) {
+    if !boots_own_iso(node, context.settings.ramdisks)
+        || (!has_token && node.spec.network_data.is_empty())
+    {
         return Ok(None);
     }
-    let url = context.http_url.as_ref().filter(|_| context.ramdisks.network);
+    let url = context.settings.http_url.as_ref().filter(|_| context.settings.ramdisks.network);
     let url = url.ok_or_else(|| {
-        let id = &context.own.id;
+        let id = &context.cluster.own.id;
         let message = format!(
             "the node has network_data, which goes into a deploy ISO of its own; conductor {id} has \
              none, for its configuration has no http.ramdisk_dir"

@@ -8,11 +8,10 @@ use bessemer_proto::v1;
 use bessemer_wire::machine::image_boot_from_proto;
 use serde_json::Value;
 
-use super::context::node_of;
+use super::context::{Context, node_of};
 use super::image_request::{image_of, prepare_request};
 use super::job::{Failure, Job};
 use super::machine;
-use crate::Context;
 use crate::agent::sessions::Session;
 
 impl From<Unbootable> for Failure {
@@ -50,7 +49,7 @@ pub(super) async fn prepared_disk(
     };
     let request = prepare_request(context, &node, image_of(&deployment.spec)?)?;
     let image =
-        job.persist(async || context.images.prepare(job.trace(), &request, |_| {}).await).await?;
+        job.persist(async || context.images.prepare(job.trace(), &request, &|_| {}).await).await?;
     disk_of(&node, image.boot)
 }
 

@@ -5,10 +5,9 @@ use bessemer_domain::node::{
 };
 use bessemer_hardware::{FirmwareChange, SystemInfo};
 
-use super::context::{bmc, node_of};
+use super::context::{Context, bmc, node_of};
 use super::job::{Failure, Job};
 use super::{boot_check, machine};
-use crate::Context;
 use crate::bmc::gate::boot_mode_from_hardware;
 
 /// The system that a machine is about to boot.

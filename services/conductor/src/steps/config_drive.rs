@@ -6,9 +6,8 @@ use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 
 use super::agent_task;
-use super::context::{deployment_of, node_of};
+use super::context::{Context, deployment_of, node_of};
 use super::job::{Failure, Job};
-use crate::Context;
 use crate::http::config_drives::config_drive_iso;
 
 pub(super) async fn write(
@@ -18,7 +17,7 @@ pub(super) async fn write(
 ) -> Result<StepResult, Failure> {
     let node = node_of(context, job)?;
     let deployment = deployment_of(context, job)?;
-    let Some(iso) = config_drive_iso(&node, context.http_url.as_deref()) else {
+    let Some(iso) = config_drive_iso(&node, context.settings.http_url.as_deref()) else {
         return Ok(StepResult::Done);
     };
     let iso = iso.map_err(|message| Failure::new("CONFIG_DRIVE", message))?;

@@ -12,11 +12,10 @@ use bessemer_wire::container::{
     options_to_proto, pinned_from_proto, pinned_to_proto, report_from_proto,
 };
 
-use super::context::{deployment_of, node_of};
+use super::context::{Context, deployment_of, node_of};
 use super::image_request::{image_of, pull_secret};
 use super::job::{Failure, Job};
 use super::{agent_task, boot_agent, boot_check};
-use crate::Context;
 
 /// Looks up which container the deployment's tag means. A conductor that takes over before that was recorded looks anew.
 pub(super) async fn pin(context: &Context, job: &Job) -> Result<StepResult, Failure> {
@@ -49,7 +48,7 @@ pub(super) async fn install(
         root_device: spec.root_device.into_iter().collect(),
         ..BootcInstallTask::default()
     };
-    let session = boot_agent::connected(context, job, context.limits.silence()).await?;
+    let session = boot_agent::connected(context, job, context.settings.limits.silence()).await?;
     if session.installs_cached_containers {
         let request = GetContainerManifestRequest {
             source: format!("oci://{}", container.reference),
@@ -97,7 +96,7 @@ async fn cache_blobs(
             ..PrepareImageRequest::default()
         };
         let file = job
-            .persist(async || context.images.prepare(job.trace(), &prepare, |_| {}).await)
+            .persist(async || context.images.prepare(job.trace(), &prepare, &|_| {}).await)
             .await?;
         let urls = context.images.urls_for(deployment, &file);
         blobs.push(ContainerBlob {

@@ -1,19 +1,57 @@
 //! What a step can use.
 
-use std::time::SystemTime;
+use std::sync::Arc;
 
-use bessemer_domain::Timestamp;
 use bessemer_domain::effects::{Begun, begun};
 use bessemer_domain::node::{Deployment, Node};
+use bessemer_domain::readiness::Ramdisks;
 use bessemer_runtime::chain;
+use bessemer_runtime::tls::Transport;
+use bessemer_secrets::KeyRing;
 
 use super::job::{Failure, Job};
-use crate::Context;
-use crate::bmc::gate::Bmc;
+use super::programs::Programs;
+use crate::agent::sessions::Agents;
+use crate::bmc::gate::{Bmc, Gate};
+use crate::cluster::Cluster;
+use crate::config::{
+    AgentLimits, AnacondaConfig, AnsibleConfig, FastTrackConfig, InspectionConfig,
+};
+use crate::http::boot_media::BootMedia;
+use crate::images::Images;
+use crate::progress::ProgressBoard;
+
+/// Steps reach the ledger, BMCs, agents, caches and programs through traits, which tests replace.
+pub(crate) struct Context {
+    pub(crate) cluster: Cluster,
+    pub(crate) gate: Gate,
+    pub(crate) agents: Arc<dyn Agents>,
+    pub(crate) images: Arc<dyn Images>,
+    pub(crate) programs: Arc<dyn Programs>,
+    pub(crate) boot_media: Arc<BootMedia>,
+    pub(crate) progress: ProgressBoard,
+    pub(crate) settings: Settings,
+}
+
+/// The part of the configuration that steps read.
+pub(crate) struct Settings {
+    pub(crate) limits: AgentLimits,
+    pub(crate) fast_track: FastTrackConfig,
+    pub(crate) ansible: Option<AnsibleConfig>,
+    pub(crate) anaconda: AnacondaConfig,
+    pub(crate) inspection: InspectionConfig,
+    /// The base URL of the files that this conductor serves.
+    pub(crate) http_url: Option<String>,
+    /// The deploy ramdisks for nodes that name none.
+    pub(crate) ramdisks: Ramdisks,
+    pub(crate) keys: Option<KeyRing>,
+    pub(crate) transport: Transport,
+}
 
 /// The node as it is now.
 pub(super) fn node_of(context: &Context, job: &Job) -> Result<Node, Failure> {
     context
+        .cluster
         .replica
         .state()
         .node(job.node)
@@ -22,12 +60,12 @@ pub(super) fn node_of(context: &Context, job: &Job) -> Result<Node, Failure> {
 }
 
 pub(super) fn begun_here(context: &Context, job: &Job) -> Option<Begun> {
-    begun(context.replica.state().node(job.node)?, Timestamp::from(SystemTime::now()))
+    begun(context.cluster.replica.state().node(job.node)?, context.cluster.now())
 }
 
 /// The BMC of the job's node, under the job's claim.
 pub(super) fn bmc<'a>(context: &'a Context, job: &Job) -> Result<Bmc<'a>, Failure> {
-    context.bmc(job.node, job.epoch).map_err(|error| Failure::new("HARDWARE", chain(&error)))
+    context.gate.bmc(job.node, job.epoch).map_err(|error| Failure::new("HARDWARE", chain(&error)))
 }
 
 pub(super) fn deployment_of(context: &Context, job: &Job) -> Result<Deployment, Failure> {

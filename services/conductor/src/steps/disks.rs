@@ -8,10 +8,9 @@ use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 
 use super::agent_task;
-use super::context::node_of;
+use super::context::{Context, node_of};
 use super::job::{Failure, Job};
-use crate::Context;
-use crate::agent::sessions::Session;
+use crate::agent::sessions::{Session, recordable_inventory};
 
 /// The default timeout for disks to appear after the agent has started. Controllers that spin up
 /// disks one by one take half of it.
@@ -90,7 +89,7 @@ async fn find_disks(
     });
     match agent_task::perform(context, job, false, task).await? {
         Some(TaskResult::Disks(report)) => {
-            Ok((Some(report.count), context.sessions.inventory(report.inventory)))
+            Ok((Some(report.count), recordable_inventory(&context.cluster, report.inventory)))
         }
         other => Err(agent_task::unexpected(job, other.as_ref())),
     }

@@ -11,10 +11,9 @@ use bessemer_wire::redact;
 use serde_json::Value;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::context::bmc;
+use super::context::{Context, bmc};
 use super::job::{Failure, Job, Trouble};
 use super::{machine, universal, update, volumes};
-use crate::Context;
 use crate::bmc::gate::Bmc;
 
 /// How long an inspection waits for a BMC to tell of the firmware: some take a second for each of a hundred parts.

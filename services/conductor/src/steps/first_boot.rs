@@ -5,8 +5,8 @@ use std::time::Duration;
 use bessemer_domain::node::{Node, Step, StepResult};
 use tokio::time::sleep;
 
+use super::context::Context;
 use super::job::{Failure, Job};
-use crate::Context;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -20,10 +20,10 @@ pub(super) fn check(context: &Context, node: &Node) -> Result<(), Failure> {
         .iter()
         .flat_map(|plan| &plan.steps)
         .any(|it| matches!(it.step, Step::WaitForBoot(_)));
-    if waits && !context.http_url.as_ref().is_some_and(|url| url.starts_with("http://")) {
+    if waits && !context.settings.http_url.as_ref().is_some_and(|url| url.starts_with("http://")) {
         let message = format!(
             "the deployed system cannot report in: conductor {} has no [http] that serves plain HTTP",
-            context.own.id
+            context.cluster.own.id
         );
         return Err(Failure::new("NOT_SERVED", message));
     }
@@ -36,7 +36,7 @@ pub(super) async fn wait(
     timeout_seconds: u32,
 ) -> Result<StepResult, Failure> {
     job.note_trouble("the system has not booted, has no network route to the conductor, or has no cloud-init; check its console".to_owned());
-    let called = context.replica.until(|state: &bessemer_domain::State| {
+    let called = context.cluster.replica.until(|state: &bessemer_domain::State| {
         state.node(job.node)?.deployment.as_ref()?.addresses.as_ref().map(drop)
     });
     let seen_by_bmc = async {
@@ -54,7 +54,7 @@ pub(super) async fn wait(
 async fn os_started(context: &Context, job: &Job) {
     let mut was_booting = false;
     loop {
-        match async { context.bmc(job.node, job.epoch)?.system_info().await }
+        match async { context.gate.bmc(job.node, job.epoch)?.system_info().await }
             .await
             .map(|info| info.is_os_running)
         {

@@ -5,9 +5,8 @@ use bessemer_hardware::{BootDevice, HardwareError};
 use bessemer_runtime::chain;
 
 use super::boot_settings::{self, Booting};
-use super::context::bmc;
+use super::context::{Context, bmc};
 use super::job::{Failure, Job, Trouble};
-use crate::Context;
 
 impl From<HardwareError> for Trouble {
     fn from(error: HardwareError) -> Self {
@@ -24,7 +23,7 @@ pub(super) async fn power_off(context: &Context, job: &Job) -> Result<StepResult
     let bmc = bmc(context, job)?;
     job.persist(async || bmc.power_off().await).await?;
     // Not before: an agent that still runs would open another one.
-    context.sessions.end(job.node);
+    context.agents.end(job.node);
     let is_on = bmc.stays_on() && job.persist(async || bmc.is_on().await).await?;
     Ok(StepResult::Power(if is_on { PowerState::On } else { PowerState::Off }))
 }

@@ -1,6 +1,6 @@
 //! Steps around the image: having it prepared and written.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bessemer_domain::node::{
     BootRequest, Deployment, DeploymentSpec, ImageChecksum, ImageDownloadSource, StepResult,
@@ -14,14 +14,14 @@ use bessemer_proto::v1::{
 use bessemer_wire::deployment::{
     image_spec_to_proto, partitions_to_proto, resolved_image_from_proto, write_report_from_proto,
 };
+use tokio::time::Instant;
 
 use tokio::sync::watch;
 
-use super::context::{deployment_of, node_of};
+use super::context::{Context, deployment_of, node_of};
 use super::image_request::{image_of, prepare_request};
 use super::job::{Failure, Job, Trouble};
 use super::{agent_task, boot_check, boot_settings, standby};
-use crate::Context;
 use crate::images::PrepareError;
 
 /// How long an agent may write nothing and receive nothing before the caches are asked again where the image is. A slow
@@ -56,7 +56,7 @@ pub(super) async fn prepare(context: &Context, job: &Job) -> Result<StepResult, 
         };
         context.progress.note(job.node, progress);
     };
-    let prepare = job.persist(async || context.images.prepare(job.trace(), &request, note).await);
+    let prepare = job.persist(async || context.images.prepare(job.trace(), &request, &note).await);
     let image = standby::boot_during(context, job, prepare).await?;
     let node = node_of(context, job)?;
     if let Some(disk) = boot_check::disk_of(&node, image.boot)? {
@@ -167,7 +167,7 @@ async fn pack_source(
         return Err(Trouble::Final(Failure::new("IMAGE_NOT_PREPARED", message)));
     };
     let request = prepare_request(context, &node_of(context, job)?, image_of(&deployment.spec)?)?;
-    let image = context.images.prepare(job.trace(), &request, |_| {}).await?;
+    let image = context.images.prepare(job.trace(), &request, &|_| {}).await?;
     let mut urls = context.images.urls_for(deployment.id, &image);
     let found = image.resolved.unwrap_or_default();
     // Another id alone says that the same content was packed anew.

@@ -8,8 +8,8 @@ use bessemer_secrets::{NotOpened, opened, opened_instance_info};
 use bessemer_wire::deployment::image_spec_to_proto;
 use serde_json::Value;
 
+use super::context::Context;
 use super::job::Failure;
-use crate::Context;
 
 /// The key of `instance_info` or `driver_info` with who the machine is to registries, as in Ironic.
 const PULL_SECRET: &str = "image_pull_secret";
@@ -23,7 +23,7 @@ pub(super) fn pull_secret(
 ) -> Result<String, Failure> {
     let Some(registry) = registry_of(&image.source) else { return Ok(String::new()) };
     let not_opened = |error: NotOpened| Failure::new("SECRET_NOT_OPENED", error.to_string());
-    let keys = context.keys.as_ref();
+    let keys = context.settings.keys.as_ref();
     let of_instance =
         opened_instance_info(keys, node.id, &node.spec.instance_info).map_err(not_opened)?;
     let of_machine = opened(keys, node.id, &node.spec.driver_info).map_err(not_opened)?;

@@ -8,10 +8,9 @@ use bessemer_domain::node::{
 };
 use uuid::Uuid;
 
-use super::context::{bmc, node_of};
+use super::context::{Context, bmc, node_of};
 use super::job::{Failure, Job};
 use super::{firmware, machine, prepare_agent};
-use crate::Context;
 
 /// Boots the agent, and judges the machine by the rules as they are when it has called back.
 pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<StepResult, Failure> {
@@ -88,9 +87,9 @@ fn judge(
     firmware: Option<Firmware>,
 ) -> Result<StepResult, Failure> {
     let node = node_of(context, job)?;
-    let state = context.replica.state();
+    let state = context.cluster.replica.state();
     let rules = state.inspection_rules().iter().map(|rule| &rule.spec);
-    let found = findings(&context.inspection.hooks, rules, &node, &inventory)
+    let found = findings(&context.settings.inspection.hooks, rules, &node, &inventory)
         .map_err(|reason| Failure::new("INSPECTION_RULE", reason))?;
     for message in &found.messages {
         tracing::info!(node.id = %node.id, message, "inspection rule");

@@ -17,13 +17,9 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::boot_agent::boot;
-use super::context::{bmc, deployment_of, node_of};
+use super::context::{Context, bmc, deployment_of, node_of};
 use super::job::{Failure, Job, Trouble};
-use crate::Context;
 use crate::http::kickstart;
-
-/// Stands for the token while the template is tried.
-const NO_TOKEN: &str = "0000";
 
 /// How long a server may take to send a template.
 const FETCH_LIMIT: Duration = Duration::from_secs(30);
@@ -36,7 +32,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(2);
 
 /// Reads the template and tries it, before anything is done to the machine.
 pub(super) async fn prepare(context: &Context, job: &Job) -> Result<StepResult, Failure> {
-    let Some(base) = &context.http_url else {
+    let Some(base) = &context.settings.http_url else {
         return Err(super::ramdisk::not_served(context, "kickstarts to installers"));
     };
     let node = node_of(context, job)?;
@@ -44,10 +40,12 @@ pub(super) async fn prepare(context: &Context, job: &Job) -> Result<StepResult, 
     let template = template(context, job, &installation).await?;
     let invalid = |reason: String| Failure::new("KICKSTART_INVALID", reason);
     kickstart::installer(&installation, node.id, base).map_err(invalid)?;
-    let text = kickstart::render(&node, &template, base, NO_TOKEN)
+    let text = context
+        .programs
+        .try_kickstart(&node, &template, base)
         .await
         .map_err(|reason| invalid(format!("the kickstart's template: {reason}")))?;
-    if let Some(ksvalidator) = &context.anaconda.ksvalidator {
+    if let Some(ksvalidator) = &context.settings.anaconda.ksvalidator {
         validate(ksvalidator, &text).await?;
     }
     Ok(StepResult::Kickstart(template))
@@ -64,7 +62,7 @@ async fn template(
     job: &Job,
     installation: &Installation,
 ) -> Result<String, Failure> {
-    match (&installation.ks_template, &context.anaconda.ks_template) {
+    match (&installation.ks_template, &context.settings.anaconda.ks_template) {
         (Some(KsTemplate::Text(text)), _) => Ok(text.clone()),
         (Some(KsTemplate::Url(url)), _) => job.persist(async || fetch(url).await).await,
         (None, Some(path)) => tokio::fs::read(path)
@@ -135,7 +133,7 @@ pub(super) async fn run(context: &Context, job: &Job) -> Result<StepResult, Fail
             let report = state.node(job.node)?.deployment.as_ref()?.installer.clone()?;
             (report.status >= least).then_some(report)
         };
-        context.replica.until(said).await
+        context.cluster.replica.until(said).await
     };
     if deployment_of(context, job)?.installer.is_none() {
         boot(context, job).await?;
@@ -145,7 +143,7 @@ pub(super) async fn run(context: &Context, job: &Job) -> Result<StepResult, Fail
         timeout(limit, heard(InstallerStatus::Fetched)).await?;
         timeout(limit, heard(InstallerStatus::Start)).await
     };
-    let limit = context.limits.boot();
+    let limit = context.settings.limits.boot();
     let InstallerReport { message, .. } = loop {
         if let Ok(report) = begun(limit).await {
             break report;

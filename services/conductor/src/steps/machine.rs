@@ -6,9 +6,8 @@ use bessemer_domain::node::{BootChangeCause, MachineFact, MachineModel, Node, Sy
 use bessemer_hardware::{Summary, SystemInfo};
 use bessemer_runtime::chain;
 
-use super::context::node_of;
+use super::context::{Context, node_of};
 use super::job::{Failure, Job};
-use crate::Context;
 use crate::bmc::gate::boot_mode_from_hardware;
 use crate::retry::RETRY_PAUSE;
 
@@ -22,7 +21,7 @@ pub(super) fn is_simulated(node: &Node) -> bool {
 
 /// Whether every member can store facts about machines.
 pub(super) fn can_record(context: &Context) -> bool {
-    context.replica.state().feature_level() >= FeatureLevel::RECORDS_MACHINES
+    context.cluster.replica.state().feature_level() >= FeatureLevel::RECORDS_MACHINES
 }
 
 /// Reads the BMC's report and records what is new in it. `None` if the BMC gives none.
@@ -40,7 +39,7 @@ pub(super) async fn observe(context: &Context, job: &Job) -> Result<Option<Syste
 
 /// Records the machine's model and health, if the BMC reports them.
 pub(super) async fn describe(context: &Context, job: &Job) -> Result<(), Failure> {
-    match async { context.bmc(job.node, job.epoch)?.summary().await }.await {
+    match async { context.gate.bmc(job.node, job.epoch)?.summary().await }.await {
         Ok(summary) => record_summary(context, job, summary).await,
         Err(error) => {
             tracing::warn!(node.id = %job.node, error = chain(&error), "cannot read the machine's model and health");
@@ -65,7 +64,7 @@ pub(super) async fn record_summary(
 }
 
 async fn read(context: &Context, job: &Job) -> Option<SystemInfo> {
-    let bmc = context.bmc(job.node, job.epoch).ok()?;
+    let bmc = context.gate.bmc(job.node, job.epoch).ok()?;
     for attempt in 1..=ATTEMPTS {
         match bmc.system_info().await {
             Ok(info) => return Some(info),
@@ -94,6 +93,7 @@ pub(super) async fn record(
     }
     let command = CommandBody::RecordMachine { node: job.node, epoch: job.epoch.0, facts };
     context
+        .cluster
         .propose(command)
         .await
         .map_err(|rejection| Failure::new("CLAIM_LOST", rejection.to_string()))

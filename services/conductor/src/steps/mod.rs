@@ -23,6 +23,7 @@ mod playbook;
 mod plugin;
 mod preflight;
 mod prepare_agent;
+mod programs;
 mod raid;
 mod ramdisk;
 mod rescue;
@@ -34,5 +35,7 @@ mod update;
 mod verify;
 mod volumes;
 
+pub(crate) use context::{Context, Settings};
 pub(crate) use job::Job;
+pub(crate) use programs::HostPrograms;
 pub(crate) use run::run;

@@ -11,17 +11,15 @@ use bessemer_domain::node::{
     Deployment, DeploymentSpec, ImageChecksum, ImageDownloadSource, ImageSpec, Node, StepResult,
 };
 use bessemer_image::permit::masked;
-use bessemer_process::{Cut, Process};
+use bessemer_process::Cut;
 use bessemer_proto::v1::Progress;
 use serde_json::{Value, json};
 use tokio::process::Command;
-use tokio_util::sync::CancellationToken;
 
 use super::boot_agent;
-use super::context::node_of;
+use super::context::{Context, node_of};
 use super::image_request::prepare_request;
 use super::job::{Failure, Job, Trouble};
-use crate::Context;
 use crate::config::AnsibleConfig;
 
 /// Exit status of `ansible-playbook` when it could not reach a machine.
@@ -32,10 +30,10 @@ const SHOWN_CHARACTERS_MAX: usize = 400;
 
 /// Runs the node's playbook against the machine to its end.
 pub(super) async fn run(context: &Context, job: &Job) -> Result<StepResult, Failure> {
-    let Some(ansible) = &context.ansible else {
+    let Some(ansible) = &context.settings.ansible else {
         let message = format!(
             "conductor {} runs no playbooks: its configuration has no [ansible]",
-            context.own.id
+            context.cluster.own.id
         );
         return Err(Failure::new("ANSIBLE_NOT_CONFIGURED", message));
     };
@@ -43,7 +41,8 @@ pub(super) async fn run(context: &Context, job: &Job) -> Result<StepResult, Fail
     let playbook = playbook(ansible, &node)?;
     let image = image(context, job, &node).await?;
     job.persist(async || {
-        let session = boot_agent::connected(context, job, context.limits.silence()).await?;
+        let session =
+            boot_agent::connected(context, job, context.settings.limits.silence()).await?;
         let Some(address) = session.address else {
             let message = "the agent's session does not report the machine's address";
             return Err(Trouble::Final(Failure::new("NO_ADDRESS", message)));
@@ -53,7 +52,6 @@ pub(super) async fn run(context: &Context, job: &Job) -> Result<StepResult, Fail
         let variables = inert(variables(ansible, &node, &address, &image))?;
         let files = Files::write(&inventory, &variables)
             .map_err(|error| Trouble::Passing(format!("cannot write the run's files: {error}")))?;
-        context.entitled(job.node, job.epoch).await;
         once(context, job, ansible, &playbook, &files).await
     })
     .await?;
@@ -104,7 +102,7 @@ async fn image(context: &Context, job: &Job, node: &Node) -> Result<Value, Failu
         ImageDownloadSource::Local => {
             let request = prepare_request(context, node, image)?;
             let found = job
-                .persist(async || context.images.prepare(job.trace(), &request, |_| {}).await)
+                .persist(async || context.images.prepare(job.trace(), &request, &|_| {}).await)
                 .await?;
             let urls = context.images.urls_for(deployment.id, &found);
             let resolved = found.resolved.unwrap_or_default();
@@ -260,20 +258,18 @@ async fn once(
         command.env("ANSIBLE_CONFIG", config_file);
     }
     let program = ansible.ansible_playbook.display();
-    let process = Process::spawn_watched(command).map_err(|error| {
-        let message = format!("cannot run {program}: {error}");
-        Trouble::Final(Failure::new("ANSIBLE_NOT_FOUND", message))
-    })?;
     let mut story = Story::default();
-    // The step's own deadline and the claim end it by dropping this.
-    let (limit, never) = (job.step.limit(), CancellationToken::new());
-    let hear = |line: &[u8]| {
+    let mut hear = |line: &[u8]| {
         if let Some(task) = story.hear(&String::from_utf8_lossy(line)) {
             let (step, message) = (job.step.to_string(), task.to_owned());
             context.progress.note(job.node, Progress { step, message, ..Progress::default() });
         }
     };
-    let ended = process.finish(Vec::new(), limit, &never, hear).await;
+    let entitled = Box::pin(context.cluster.entitled(job.node, job.epoch));
+    let run = context.programs.run_playbook(command, job.step.limit(), entitled, &mut hear);
+    let ended = run.await.map_err(|error| {
+        Failure::new("ANSIBLE_NOT_FOUND", format!("cannot run {program}: {error}"))
+    })?;
     let (status, last_words) = ended.map_err(|cut| match cut {
         Cut::Io(error) => Trouble::Passing(format!("cannot wait for {program}: {error}")),
         Cut::Stopped | Cut::TimedOut => Trouble::Passing(format!("{program} took too long")),

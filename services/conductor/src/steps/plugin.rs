@@ -1,14 +1,13 @@
 //! Steps that a plug-in of the agent does.
 
 use std::collections::BTreeMap;
-use std::time::SystemTime;
 
+use bessemer_domain::CommandBody;
 use bessemer_domain::effects::begun;
 use bessemer_domain::node::{
     AGENT_PRIORITIES, JsonMap, Node, NotOffered, Plan, RequestedStep, STEP_ARGS_BYTES_MAX,
     StepResult, StepStatus, check_offered,
 };
-use bessemer_domain::{CommandBody, Timestamp};
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::{PluginTask, StartTask};
@@ -17,9 +16,8 @@ use serde_json::{Value, json};
 
 use super::agent_task::{follow, unexpected, with_policy};
 use super::boot_agent;
-use super::context::node_of;
+use super::context::{Context, node_of};
 use super::job::{Failure, Job};
-use crate::Context;
 use crate::agent::sessions::Session;
 
 /// Whether the agent can do the plan's steps as they are asked for.
@@ -73,6 +71,7 @@ pub(super) async fn add_agent_steps(
     let extend =
         CommandBody::ExtendPlan { node: job.node, epoch: job.epoch.0, plan: job.plan, steps };
     context
+        .cluster
         .propose(extend)
         .await
         .map_err(|rejection| Failure::new("STEPS_REFUSED", rejection.to_string()))
@@ -86,18 +85,18 @@ pub(super) async fn run(
     step: &RequestedStep,
 ) -> Result<StepResult, Failure> {
     loop {
-        let session = boot_agent::connected(context, job, context.limits.silence()).await?;
+        let session =
+            boot_agent::connected(context, job, context.settings.limits.silence()).await?;
         let node = node_of(context, job)?;
         check_offered_by(context, &session, &node)?;
-        let task = Task::Plugin(task(&node, &opened(context, &node, step)?));
+        let task = Task::Plugin(task(context, &node, &opened(context, &node, step)?));
         let start = StartTask {
             task_id: job.task_id(),
             epoch: job.epoch.0,
             resume: began_before_boot(&node),
             task: Some(with_policy(task, &node, &session)?),
         };
-        context.entitled(job.node, job.epoch).await;
-        if let Some(updates) = session.start(start).await
+        if let Some(updates) = context.agents.start(job.node, &session, start).await
             && let Some(end) = follow(context, job, updates).await
         {
             return result(job, end?.as_ref());
@@ -108,7 +107,7 @@ pub(super) async fn run(
 
 /// The step with its secrets, which travel to the agent and are kept nowhere.
 fn opened(context: &Context, node: &Node, step: &RequestedStep) -> Result<RequestedStep, Failure> {
-    opened_step(context.keys.as_ref(), node.id, step)
+    opened_step(context.settings.keys.as_ref(), node.id, step)
         .map_err(|error| Failure::new("SECRET_NOT_OPENED", error.to_string()))
 }
 
@@ -122,8 +121,8 @@ fn began_before_boot(node: &Node) -> bool {
     }
 }
 
-fn task(node: &Node, step: &RequestedStep) -> PluginTask {
-    let left = begun(node, Timestamp::from(SystemTime::now())).map(|begun| begun.left);
+fn task(context: &Context, node: &Node, step: &RequestedStep) -> PluginTask {
+    let left = begun(node, context.cluster.now()).map(|begun| begun.left);
     let root_device = node.deployment.iter().flat_map(|it| it.spec.root_device.clone());
     PluginTask {
         step: step.step.clone(),

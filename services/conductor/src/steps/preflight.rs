@@ -8,10 +8,9 @@ use bessemer_domain::node::{
 use bessemer_domain::readiness::{self, Problem};
 use tokio::time::timeout;
 
-use super::context::node_of;
+use super::context::{Context, node_of};
 use super::job::{Failure, Job};
 use super::{image, machine, ramdisk};
-use crate::Context;
 
 /// Long enough for a cache to fetch a kernel, a ramdisk or an ISO of several GiB.
 const SOURCES_TIMEOUT: Duration = Duration::from_secs(600);
@@ -64,9 +63,9 @@ async fn check_sources(context: &Context, job: &Job, node: &Node) -> Result<(), 
 }
 
 fn check_plan(context: &Context, job: &Job) -> Result<(), Problem> {
-    let state = context.replica.state();
+    let state = context.cluster.replica.state();
     match state.node(job.node).and_then(|node| Some((node, node.plan.as_ref()?))) {
-        Some((node, plan)) => readiness::check_plan(&state, node, plan, context.ramdisks),
+        Some((node, plan)) => readiness::check_plan(&state, node, plan, context.settings.ramdisks),
         None => Ok(()),
     }
 }

@@ -3,10 +3,9 @@
 use bessemer_domain::node::{BootChangeCause, MachineFact, Step, StepResult};
 
 use super::boot_agent::{RETURN_LIMIT, booted, connected};
-use super::context::node_of;
+use super::context::{Context, node_of};
 use super::job::{Failure, Job};
 use super::{boot_check, disks, machine, plugin, standby};
-use crate::Context;
 
 /// Boots the agent, unless one is on standby or returns after a takeover. One that lacks a step of the plan ends it here, before
 /// anything is written.

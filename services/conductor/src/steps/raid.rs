@@ -6,9 +6,8 @@ use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::{self, CreateRaidTask, DeleteRaidTask, DiskHints, WantedArray};
 
 use super::agent_task::{perform, unexpected};
-use super::context::node_of;
+use super::context::{Context, node_of};
 use super::job::{Failure, Job};
-use crate::Context;
 
 pub(super) async fn create(
     context: &Context,

@@ -4,10 +4,9 @@ use bessemer_domain::node::{DeployInterface, Deployment, DeploymentSpec, PowerSt
 use bessemer_domain::readiness;
 
 use super::boot_settings::{self, Booting};
-use super::context::{bmc, deployment_of, node_of};
+use super::context::{Context, bmc, deployment_of, node_of};
 use super::hardware::power_off;
 use super::job::{Failure, Job};
-use crate::Context;
 use crate::bmc::boot_source::{NETWORK, media};
 use crate::http::boot_media::{Boot, Part};
 
@@ -17,7 +16,7 @@ pub(super) async fn prepare(context: &Context, job: &Job) -> Result<(), Failure>
     let boot =
         Boot { deployment: Deployment::clone(&deployment), architecture: node.architecture() };
     for part in Part::served(&deployment.spec, node.spec.boot_interface()) {
-        job.persist(async || context.boot_media.open(&context.images, &boot, part).await).await?;
+        job.persist(async || context.boot_media.open(&boot, part).await).await?;
     }
     Ok(())
 }
@@ -27,9 +26,9 @@ pub(super) async fn boot(context: &Context, job: &Job) -> Result<StepResult, Fai
     let (node, deployment) = (node_of(context, job)?, deployment_of(context, job)?);
     // The node's boot interface, or its conductor, may have changed since the deployment.
     deployment.spec.check_bootable_by(node.spec.boot_interface())?;
-    readiness::check_boot_files(&node, &deployment.spec, context.ramdisks)?;
+    readiness::check_boot_files(&node, &deployment.spec, context.settings.ramdisks)?;
     prepare(context, job).await?;
-    let (iso, config_drive) = media(context, &node, &deployment);
+    let (iso, config_drive) = media(context.settings.http_url.as_deref(), &node, &deployment);
     power_off(context, job).await?;
     boot_settings::apply(context, job, Booting::Instance).await?;
     let bmc = bmc(context, job)?;
@@ -68,7 +67,7 @@ pub(super) async fn tear_down(context: &Context, job: &Job) -> Result<StepResult
 }
 
 pub(super) fn not_served(context: &Context, what: &str) -> Failure {
-    let id = &context.own.id;
+    let id = &context.cluster.own.id;
     let message = format!("conductor {id} serves no {what}: its configuration has no [http]");
     Failure::new("NOT_SERVED", message)
 }

@@ -6,9 +6,8 @@ use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 
 use super::agent_task;
-use super::context::node_of;
+use super::context::{Context, node_of};
 use super::job::{Failure, Job};
-use crate::Context;
 
 /// Has the agent take the password's hash. What it says of the way in is kept in history. Asked again it does the same once
 /// more.

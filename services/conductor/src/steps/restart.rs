@@ -2,10 +2,9 @@
 
 use bessemer_hardware::StagedTask;
 
-use super::context::{bmc, node_of};
+use super::context::{Context, bmc, node_of};
 use super::job::{Failure, Job};
 use super::{boot_agent, universal};
-use crate::Context;
 
 /// Restarts the machine, and waits for the staged tasks and for the agent if one is to run. The power is not cut again while the
 /// firmware may be writing itself.
@@ -26,9 +25,11 @@ pub(super) async fn and_wait(
     }
     match (expects_agent, staged.is_empty()) {
         (false, _) => {}
-        (true, true) => drop(context.sessions.connected(job.node).await),
+        (true, true) => drop(context.agents.connected(job.node).await),
         // The tasks have ended, and their own restarts may have used up the one-time boot.
-        (true, false) => drop(boot_agent::connected(context, job, context.limits.boot()).await?),
+        (true, false) => {
+            drop(boot_agent::connected(context, job, context.settings.limits.boot()).await?)
+        }
     }
     Ok(())
 }

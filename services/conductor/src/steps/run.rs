@@ -8,14 +8,13 @@ use bessemer_image::permit::masked;
 use bessemer_runtime::trace::{self};
 use tracing::Instrument;
 
-use super::context::{begun_here, node_of};
+use super::context::{Context, begun_here, node_of};
 use super::job::{Failure, Job};
 use super::{
     agent_task, config_drive, container, firmware, first_boot, hardware, image, inspection,
     installer, playbook, plugin, preflight, prepare_agent, raid, ramdisk, rescue, standby,
     universal, verify, volumes,
 };
-use crate::Context;
 use crate::retry::RETRY_PAUSE;
 
 /// Does a step, as a part of the plan's trace.
@@ -89,11 +88,11 @@ async fn report(context: &Context, job: &Job, report: StepReport) -> Result<(), 
         index: job.index,
         report,
     };
-    context.propose(body).await
+    context.cluster.propose(body).await
 }
 
 async fn perform(context: &Context, job: &Job, resume: bool) -> Result<StepResult, Failure> {
-    let is_pretended = context.replica.look(|state| {
+    let is_pretended = context.cluster.replica.look(|state| {
         state.node(job.node).is_some_and(|node| {
             node.plan.as_ref().is_some_and(|plan| {
                 bessemer_domain::readiness::is_pretended(state, node, plan.kind)

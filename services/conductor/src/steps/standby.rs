@@ -8,11 +8,10 @@ use bessemer_domain::node::{EarlyBoot, MachineFact, Node, Plan, Step, StepResult
 use tokio::time::timeout;
 
 use super::boot_agent::{self, RETURN_LIMIT};
-use super::context::{bmc, node_of};
+use super::context::{Context, bmc, node_of};
 use super::hardware::{self};
 use super::job::{Failure, Job};
 use super::{boot_settings, machine};
-use crate::Context;
 use crate::agent::sessions::Session;
 
 /// A cached image or a wrong URL is known within this time, and then needs no early boot.
@@ -22,7 +21,7 @@ const HEAD_START: Duration = Duration::from_secs(2);
 const FINISH_TIMEOUT: Duration = Duration::from_secs(120);
 
 fn has_fast_track(context: &Context, node: &Node) -> Result<bool, Failure> {
-    Ok(node.spec.fast_track()?.unwrap_or(context.fast_track.enabled))
+    Ok(node.spec.fast_track()?.unwrap_or(context.settings.fast_track.enabled))
 }
 
 /// Ends an inspection, a cleaning or a staging.
@@ -31,9 +30,11 @@ pub(super) async fn keep_or_power_off(context: &Context, job: &Job) -> Result<St
     let keeps = has_fast_track(context, &node)?
         && node.spec.retired.is_none()
         && node.plan.as_ref().is_some_and(Plan::can_keep_agent)
-        && context.replica.state().feature_level() >= FeatureLevel::SAVES_BOOTS;
-    if keeps && timeout(RETURN_LIMIT, context.sessions.connected(job.node)).await.is_ok() {
-        return Ok(StepResult::AgentKept { idle_seconds: context.fast_track.idle_seconds });
+        && context.cluster.replica.state().feature_level() >= FeatureLevel::SAVES_BOOTS;
+    if keeps && timeout(RETURN_LIMIT, context.agents.connected(job.node)).await.is_ok() {
+        return Ok(StepResult::AgentKept {
+            idle_seconds: context.settings.fast_track.idle_seconds,
+        });
     }
     hardware::power_off(context, job).await
 }
@@ -90,15 +91,15 @@ pub(super) async fn reuse(context: &Context, job: &Job) -> Result<Option<Session
             return Ok(None);
         }
         // The agent looks its node up again: that checks its identity, and its greeting has the current inventory.
-        context.sessions.end(job.node);
+        context.agents.end(job.node);
         RETURN_LIMIT
     } else {
         let bmc = bmc(context, job)?;
         let is_on = job.persist(async || bmc.is_on().await).await?;
         // Some BMCs report a machine as off for seconds after they have powered it on.
-        if is_on { context.limits.boot() } else { RETURN_LIMIT }
+        if is_on { context.settings.limits.boot() } else { RETURN_LIMIT }
     };
-    let Ok(session) = timeout(patience, context.sessions.connected(job.node)).await else {
+    let Ok(session) = timeout(patience, context.agents.connected(job.node)).await else {
         tracing::warn!(node.id = %job.node, "the standby agent did not call back; booting a new one");
         return Ok(None);
     };

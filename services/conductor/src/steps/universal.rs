@@ -1,14 +1,13 @@
 //! Ironic's universal steps: power, holds and waits in the middle of a plan.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use bessemer_domain::Timestamp;
 use bessemer_domain::node::{Node, PowerState, RequestedStep, StepResult, StepStatus};
 
-use super::context::{bmc, node_of};
+use super::context::{Context, bmc, node_of};
 use super::job::{Failure, Job};
 use super::{boot_agent, hardware};
-use crate::Context;
 use crate::bmc::boot_source::renew_boot_source;
 
 /// Switches the machine on: into the agent while one is to run, else into what its boot device says.
@@ -16,11 +15,14 @@ pub(super) async fn power_on(context: &Context, job: &Job) -> Result<StepResult,
     let bmc = bmc(context, job)?;
     if !node_of(context, job)?.expects_agent() {
         if !job.persist(async || bmc.is_on().await).await? {
-            job.persist(async || renew_boot_source(context, &bmc, job.node).await).await?;
+            job.persist(async || {
+                renew_boot_source(context.settings.http_url.as_deref(), &bmc).await
+            })
+            .await?;
         }
         job.persist(async || bmc.power_on().await).await?;
     } else if job.persist(async || bmc.is_on().await).await? {
-        boot_agent::connected(context, job, context.limits.silence()).await?;
+        boot_agent::connected(context, job, context.settings.limits.silence()).await?;
     } else {
         // Off as it is, its agent cannot return by itself.
         boot_agent::booted(context, job).await?;
@@ -38,7 +40,8 @@ pub(super) async fn reboot(context: &Context, job: &Job) -> Result<StepResult, F
     if node_of(context, job)?.expects_agent() {
         boot_agent::booted(context, job).await?;
     } else {
-        job.persist(async || renew_boot_source(context, &bmc, job.node).await).await?;
+        job.persist(async || renew_boot_source(context.settings.http_url.as_deref(), &bmc).await)
+            .await?;
         job.persist(async || bmc.start(false).await).await?;
     }
     Ok(StepResult::Power(PowerState::On))
@@ -57,17 +60,17 @@ pub(super) async fn wait(
 ) -> Result<StepResult, Failure> {
     match step.wait_seconds() {
         Some(seconds) => {
-            let until = began_at(&node_of(context, job)?) + Duration::from_secs(seconds);
-            tokio::time::sleep(until.since(Timestamp::from(SystemTime::now()))).await;
+            let until = began_at(context, &node_of(context, job)?) + Duration::from_secs(seconds);
+            tokio::time::sleep(until.since(context.cluster.now())).await;
         }
-        None => drop(boot_agent::connected(context, job, context.limits.silence()).await?),
+        None => drop(boot_agent::connected(context, job, context.settings.limits.silence()).await?),
     }
     Ok(StepResult::Done)
 }
 
-fn began_at(node: &Node) -> Timestamp {
+fn began_at(context: &Context, node: &Node) -> Timestamp {
     match node.current_step().map(|(.., planned)| &planned.status) {
         Some(StepStatus::Running { started_at, .. }) => *started_at,
-        _ => Timestamp::from(SystemTime::now()),
+        _ => context.cluster.now(),
     }
 }

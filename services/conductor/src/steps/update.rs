@@ -1,19 +1,18 @@
 //! The step `firmware.update`.
 
 use std::io;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bessemer_domain::node::FirmwareImage;
 use bessemer_hardware::{FirmwareFile, StagedTask, Update};
 use bessemer_image::permit::masked;
 use bessemer_runtime::chain;
 use futures::{StreamExt, TryStreamExt};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
-use super::context::{bmc, node_of};
+use super::context::{Context, bmc, node_of};
 use super::job::{Failure, Job, Trouble};
 use super::restart;
-use crate::Context;
 use crate::bmc::gate::Bmc;
 use crate::http::boot_media;
 
@@ -57,7 +56,7 @@ async fn wait_until_safe(context: &Context, job: &Job, bmc: &Bmc<'_>) -> Result<
         let message = "the update was interrupted, and the machine may be writing its firmware: check it, then update again";
         return Err(Failure::new("FIRMWARE_UPDATE_INTERRUPTED", message));
     }
-    context.sessions.connected(job.node).await;
+    context.agents.connected(job.node).await;
     Ok(())
 }
 
@@ -78,10 +77,10 @@ async fn install(
 
 /// The image, streamed from an image cache. The cache fetches it once per site, by its own rules for sources.
 async fn from_cache(context: &Context, job: &Job, url: &str) -> Result<FirmwareFile, Trouble> {
-    let file = boot_media::prepare(&context.images, job.plan, url).await?;
+    let file = boot_media::prepare(&*context.images, job.plan, url).await?;
     let mut last = "no image cache serves it".to_owned();
-    let client =
-        boot_media::client(&context.transport).map_err(|error| Trouble::Passing(chain(&error)))?;
+    let client = boot_media::client(&context.settings.transport)
+        .map_err(|error| Trouble::Passing(chain(&error)))?;
     for cached in context.images.urls_for(job.plan, &file) {
         match async { client.get(format!("{cached}/raw")).send().await?.error_for_status() }.await {
             Ok(response) => {

@@ -5,10 +5,9 @@ use std::time::Duration;
 use bessemer_domain::node::{PlanKind, PowerState, StepResult};
 use tokio::time::{Instant, timeout_at};
 
-use super::context::{begun_here, bmc, node_of};
+use super::context::{Context, begun_here, bmc, node_of};
 use super::job::{Failure, Job};
 use super::{firmware, machine};
-use crate::Context;
 
 /// The time that is kept free to report the end of a step.
 const REPORT_MARGIN: Duration = Duration::from_secs(10);

@@ -5,10 +5,9 @@ use bessemer_domain::node::{
 };
 use bessemer_hardware::{StagedTask, Volume, WantedVolume};
 
-use super::context::{bmc, node_of};
+use super::context::{Context, bmc, node_of};
 use super::job::{Failure, Job, Trouble};
 use super::{boot_agent, restart};
-use crate::Context;
 
 pub(super) async fn delete(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     configure(context, job, true, &[]).await
@@ -92,7 +91,7 @@ async fn configure(
     let root_device =
         root_device.or_else(|| (names_one(&before) && !names_one(&after)).then(JsonMap::new));
     let has_changed = after != before
-        || context.replica.look(|state| {
+        || context.cluster.replica.look(|state| {
             state.node(job.node).is_some_and(|node| node.machine.volumes.len() != after.len())
         });
     if has_changed && needs_restart && agent_works_later(context, job)? {

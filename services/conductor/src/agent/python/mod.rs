@@ -19,7 +19,8 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Response, Status};
 
 use self::commands::Commands;
-use crate::Context;
+use self::session::Host;
+use super::sessions::Sessions;
 
 /// How long an inventory may take to be recorded; the agent gives up after 30 s.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(20);
@@ -28,13 +29,13 @@ const RECORD_TIMEOUT: Duration = Duration::from_secs(20);
 type Adapter = (RelayHeartbeatRequest, AbortOnDropHandle<()>);
 
 pub(crate) struct PythonAgents {
-    context: Arc<Context>,
+    host: Arc<Host>,
     by_node: Mutex<HashMap<NodeId, Adapter>>,
 }
 
 impl PythonAgents {
-    pub(crate) fn new(context: Arc<Context>) -> Self {
-        Self { context, by_node: Mutex::default() }
+    pub(crate) fn new(sessions: Sessions, http_url: Option<String>) -> Self {
+        Self { host: Arc::new(Host { sessions, http_url }), by_node: Mutex::default() }
     }
 }
 
@@ -51,12 +52,8 @@ impl PythonAgentRelayService for PythonAgents {
         by_node.retain(|_, (_, task)| !task.is_finished());
         if by_node.get(&node).is_none_or(|(last, _)| *last != heartbeat) {
             let commands = Commands::new(&heartbeat).map_err(Failure::Invalid)?;
-            let task = session::run(
-                Arc::clone(&self.context),
-                node,
-                heartbeat.agent_token.clone(),
-                commands,
-            );
+            let task =
+                session::run(Arc::clone(&self.host), node, heartbeat.agent_token.clone(), commands);
             // This stops the adapter of an agent from an earlier boot.
             by_node.insert(node, (heartbeat, AbortOnDropHandle::new(tokio::spawn(task))));
         }
@@ -70,7 +67,7 @@ impl PythonAgentRelayService for PythonAgents {
         let RelayInventoryRequest { node_id, agent_token, inventory } = request.into_inner();
         let node: NodeId = node_id.parse().map_err(Failure::Invalid)?;
         let report = session::report_inventory(
-            Arc::clone(&self.context),
+            Arc::clone(&self.host),
             node,
             agent_token,
             inventory.unwrap_or_default(),

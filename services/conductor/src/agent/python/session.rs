@@ -25,7 +25,6 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::commands::{CommandError, Commands};
 use super::work::{self, Refusal};
-use crate::Context;
 use crate::cluster::replica::Replica;
 
 /// Pause before a session is opened again.
@@ -38,10 +37,16 @@ const REPLICA_LAG_MAX: Duration = Duration::from_secs(5);
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 const FAILED_PROBES_MAX: u32 = 3;
 
+/// The conductor in which the adapters run.
+pub(super) struct Host {
+    pub(super) sessions: crate::agent::sessions::Sessions,
+    pub(super) http_url: Option<String>,
+}
+
 /// Runs until the agent is gone or replaced, or another conductor has its node.
-pub(super) async fn run(context: Arc<Context>, node: NodeId, token: String, commands: Commands) {
+pub(super) async fn run(host: Arc<Host>, node: NodeId, token: String, commands: Commands) {
     tokio::select! {
-        () = serve(&context, node, &token, &commands) => {}
+        () = serve(&host, node, &token, &commands) => {}
         error = until_gone(&commands) => {
             let error = chain(&error);
             tracing::warn!(node.id = %node, error, "cannot reach ironic-python-agent's callback_url");
@@ -51,17 +56,19 @@ pub(super) async fn run(context: Arc<Context>, node: NodeId, token: String, comm
 
 /// Holds a session for an agent that takes no commands yet, until the inspection has its inventory.
 pub(super) async fn report_inventory(
-    context: Arc<Context>,
+    host: Arc<Host>,
     node: NodeId,
     token: String,
     inventory: Inventory,
 ) {
     let hello = AgentHello { inventory: Some(inventory), ..hello(node, &token) };
-    let recorded = context
+    let recorded = host
+        .sessions
+        .cluster
         .replica
         .until(|state| (!state.node(node).is_some_and(awaits_inventory)).then_some(()));
     tokio::select! {
-        () = hold_sessions(&context, node, hello, None) => {}
+        () = hold_sessions(&host, node, hello, None) => {}
         () = recorded => {}
     }
 }
@@ -79,8 +86,9 @@ async fn until_gone(commands: &Commands) -> CommandError {
     }
 }
 
-async fn serve(context: &Context, node: NodeId, token: &str, commands: &Commands) {
-    let (steps, plugin_faults) = match offered(&context.replica, node, commands).await {
+async fn serve(host: &Host, node: NodeId, token: &str, commands: &Commands) {
+    let (steps, plugin_faults) = match offered(&host.sessions.cluster.replica, node, commands).await
+    {
         Ok(steps) => (steps, Vec::new()),
         Err(error) => {
             let error = chain(&error);
@@ -90,7 +98,7 @@ async fn serve(context: &Context, node: NodeId, token: &str, commands: &Commands
     };
     let steps = steps.iter().map(step::offered_to_proto).collect();
     let hello = AgentHello { steps, plugin_faults, ..hello(node, token) };
-    hold_sessions(context, node, hello, Some(commands.clone())).await;
+    hold_sessions(host, node, hello, Some(commands.clone())).await;
 }
 
 fn hello(node: NodeId, token: &str) -> AgentHello {
@@ -105,16 +113,11 @@ fn hello(node: NodeId, token: &str) -> AgentHello {
 }
 
 /// Opens one session after another, for as long as the token is the node's and the node is this conductor's.
-async fn hold_sessions(
-    context: &Context,
-    node: NodeId,
-    hello: AgentHello,
-    commands: Option<Commands>,
-) {
+async fn hold_sessions(host: &Host, node: NodeId, hello: AgentHello, commands: Option<Commands>) {
     let mut sessions = Sessions::new(
         PythonAgent {
-            http_url: context.http_url.clone(),
-            replica: context.replica.clone(),
+            http_url: host.http_url.clone(),
+            replica: host.sessions.cluster.replica.clone(),
             node,
             commands,
         },
@@ -123,20 +126,20 @@ async fn hold_sessions(
     let digest = hex::encode(Sha256::digest(&hello.token));
     let recorded_inventory = |state: &State| {
         let node = state.node(node)?;
-        let is_ours =
-            node.agent.as_ref()?.token_digest == digest && state.owner(node)? == &context.own.id;
+        let is_ours = node.agent.as_ref()?.token_digest == digest
+            && state.owner(node)? == &host.sessions.cluster.own.id;
         // The agent sends an inventory only for an inspection, which must not get an earlier one.
         is_ours.then(|| {
             node.inventory.as_deref().filter(|_| !awaits_inventory(node)).map(inventory::to_proto)
         })
     };
     while let Ok(recorded) =
-        timeout(REPLICA_LAG_MAX, context.replica.until(recorded_inventory)).await
+        timeout(REPLICA_LAG_MAX, host.sessions.cluster.replica.until(recorded_inventory)).await
     {
         let mut hello = hello.clone();
         hello.inventory = hello.inventory.or(recorded);
         let open = |messages: ReceiverStream<_>| async {
-            Ok(context.sessions.open(None, messages.map(Ok)).await?)
+            Ok(host.sessions.open(None, messages.map(Ok)).await?)
         };
         let Err(end) = sessions.serve_with(open, hello, &mut false).await;
         tracing::info!(node.id = %node, reason = %end, "session of ironic-python-agent ended");

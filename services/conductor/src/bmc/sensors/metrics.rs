@@ -6,7 +6,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-use crate::Context;
+use super::Readings;
 
 type Gauges<const N: usize> = Family<[(&'static str, String); N], Gauge<f64, AtomicU64>>;
 
@@ -41,21 +41,21 @@ impl SensorMetrics {
         metrics
     }
 
-    pub(crate) fn refresh(&self, context: &Context) {
+    pub(crate) fn refresh(&self, readings: &Readings) {
         self.health.clear();
         self.abnormal.clear();
         self.log.clear();
         self.readings.clear();
-        let state = context.replica.state();
-        for (id, (_, latest)) in context
-            .sensors
+        let state = readings.gate.cluster.replica.state();
+        for (id, (_, latest)) in readings
             .nodes
             .borrow()
             .iter()
             .filter(|(_, (_, it))| it.read_at.is_some() && it.error.is_empty())
         {
-            let Some(node) =
-                state.node(*id).filter(|node| state.owner(node) == Some(&context.own.id))
+            let Some(node) = state
+                .node(*id)
+                .filter(|node| state.owner(node) == Some(&readings.gate.cluster.own.id))
             else {
                 continue;
             };
@@ -72,7 +72,7 @@ impl SensorMetrics {
                     .get_or_create(&[node.clone(), ("severity", severity.to_owned())])
                     .set(count as f64);
             }
-            for sensor in latest.sensors.iter().filter(|_| context.sensors.config.export_readings) {
+            for sensor in latest.sensors.iter().filter(|_| readings.config.export_readings) {
                 if let Some(value) = sensor.value {
                     self.readings
                         .get_or_create(&[

@@ -16,9 +16,11 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use super::gate::Gate;
+use super::rejected_logins::RejectedLogins;
+use crate::cluster::Identity;
 use crate::cluster::epoch::Epoch;
 use crate::config::SensorsConfig;
-use crate::{Context, Identity};
 pub(crate) use metrics::SensorMetrics;
 
 /// BMCs that the background reads at a time.
@@ -37,16 +39,21 @@ const STALE: Duration = Duration::from_secs(600);
 const WAIT: Duration = Duration::from_millis(1500);
 
 /// The latest readings.
-#[derive(Debug)]
 pub(crate) struct Readings {
+    gate: Gate,
+    rejected_logins: Arc<RejectedLogins>,
     config: SensorsConfig,
     /// With the time at which the last read started.
     nodes: watch::Sender<HashMap<NodeId, (Instant, NodeHealth)>>,
 }
 
 impl Readings {
-    pub(crate) fn new(config: SensorsConfig) -> Self {
-        Self { config, nodes: watch::Sender::default() }
+    pub(crate) fn new(
+        gate: Gate,
+        rejected_logins: Arc<RejectedLogins>,
+        config: SensorsConfig,
+    ) -> Self {
+        Self { gate, rejected_logins, config, nodes: watch::Sender::default() }
     }
 
     /// Marks the node as being read, unless that is so already or its reading is younger than `age`.
@@ -64,8 +71,7 @@ impl Readings {
 }
 
 /// The node's latest reading. If there is none, or with `refresh`, a read is started and briefly waited for.
-pub(crate) async fn latest(context: &Arc<Context>, node: &Node, refresh: bool) -> NodeHealth {
-    let readings = &context.sensors;
+pub(crate) async fn latest(readings: &Arc<Readings>, node: &Node, refresh: bool) -> NodeHealth {
     let age = if refresh {
         FRESH
     } else {
@@ -73,7 +79,7 @@ pub(crate) async fn latest(context: &Arc<Context>, node: &Node, refresh: bool) -
     };
     // Until `manage` the credentials are unverified.
     if (refresh || has_verified_bmc(node)) && readings.begin(node.id, age) {
-        tokio::spawn(read(Arc::clone(context), node.clone()));
+        tokio::spawn(read(Arc::clone(readings), node.clone()));
         let mut nodes = readings.nodes.subscribe();
         let done = async {
             nodes
@@ -92,15 +98,17 @@ fn has_verified_bmc(node: &Node) -> bool {
 }
 
 /// Reads every BMC once in each interval, evenly spread.
-pub(crate) async fn run(context: Arc<Context>) {
-    let interval = Duration::from_secs(context.sensors.config.interval_seconds.into());
+pub(crate) async fn run(readings: Arc<Readings>) {
+    let interval = Duration::from_secs(readings.config.interval_seconds.into());
     let mut reads = JoinSet::new();
     loop {
         let is_own = |state: &State, id| {
-            state.node(id).is_some_and(|node| state.owner(node) == Some(&context.own.id))
+            state
+                .node(id)
+                .is_some_and(|node| state.owner(node) == Some(&readings.gate.cluster.own.id))
         };
-        let state = context.replica.state();
-        context.sensors.nodes.send_modify(|nodes| nodes.retain(|id, _| is_own(&state, *id)));
+        let state = readings.gate.cluster.replica.state();
+        readings.nodes.send_modify(|nodes| nodes.retain(|id, _| is_own(&state, *id)));
         let due = state.nodes().filter(|node| {
             !interval.is_zero() && has_verified_bmc(node) && is_own(&state, node.id)
         });
@@ -116,29 +124,31 @@ pub(crate) async fn run(context: Arc<Context>) {
                 reads.join_next().await;
             }
             // A step needs the BMC more.
-            let node = context
+            let node = readings
+                .gate
+                .cluster
                 .replica
                 .state()
                 .node(*id)
                 .filter(|node| node.current_step().is_none())
                 .cloned();
             if let Some(node) = node.filter(|node| {
-                context.has_lease() && context.sensors.begin(node.id, Duration::ZERO)
+                readings.gate.cluster.has_lease() && readings.begin(node.id, Duration::ZERO)
             }) {
-                reads.spawn(read(Arc::clone(&context), node));
+                reads.spawn(read(Arc::clone(&readings), node));
             }
         }
     }
 }
 
-async fn read(context: Arc<Context>, node: Node) {
-    let report = context
+async fn read(readings: Arc<Readings>, node: Node) {
+    let report = readings
         .rejected_logins
-        .guard(&node, async { context.bmc(node.id, Epoch(node.epoch()))?.health().await });
+        .guard(&node, async { readings.gate.bmc(node.id, Epoch(node.epoch()))?.health().await });
     let late = |_| Err(format!("the BMC has not answered within {} s", READ_TIMEOUT.as_secs()));
     let report = timeout(READ_TIMEOUT, report).await.unwrap_or_else(late);
     let health = report.as_ref().ok().and_then(|report| report.health).map(recorded);
-    context.sensors.nodes.send_modify(|nodes| {
+    readings.nodes.send_modify(|nodes| {
         if let Some((_, latest)) = nodes.get_mut(&node.id) {
             *latest = report.map_or_else(
                 |error| NodeHealth { error, is_reading: false, ..latest.clone() },
@@ -147,16 +157,17 @@ async fn read(context: Arc<Context>, node: Node) {
         }
     });
     if let Some(health) = health.filter(|health| node.machine.health != Some(*health))
-        && context.replica.look(State::feature_level) >= FeatureLevel::RECORDS_MACHINES
+        && readings.gate.cluster.replica.look(State::feature_level)
+            >= FeatureLevel::RECORDS_MACHINES
     {
-        let Identity { id, incarnation } = &*context.own;
+        let Identity { id, incarnation } = &*readings.gate.cluster.own;
         let command = CommandBody::SyncHealth {
             node: node.id,
             conductor: id.clone(),
             incarnation: *incarnation,
             health,
         };
-        if let Err(rejection) = context.propose(command).await {
+        if let Err(rejection) = readings.gate.cluster.propose(command).await {
             tracing::info!(node.id = %node.id, %rejection, "health not recorded");
         }
     }

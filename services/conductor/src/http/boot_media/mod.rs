@@ -20,7 +20,7 @@ use iso::Layout;
 pub(crate) use serve::{client, router};
 
 use crate::http::network_boot::DeployRamdisk;
-use crate::images::{ImageCaches, PrepareError};
+use crate::images::{Images, PrepareError};
 
 /// The directory of the boot loaders, within `ramdisk_dir`.
 const LOADERS: &str = "loaders";
@@ -99,8 +99,8 @@ type LastRead = (Instant, Arc<Medium>);
 type LayoutKey = ([u64; 2], String, Option<Architecture>);
 
 /// The media that were read recently.
-#[derive(Debug)]
 pub(crate) struct BootMedia {
+    images: Arc<dyn Images>,
     ramdisk: Option<DeployRamdisk>,
     media: Mutex<HashMap<(CommandId, Part), LastRead>>,
     /// The nodes of a rollout share one.
@@ -108,8 +108,8 @@ pub(crate) struct BootMedia {
 }
 
 impl BootMedia {
-    pub(crate) fn new(ramdisk: Option<DeployRamdisk>) -> Self {
-        Self { ramdisk, media: Mutex::default(), layouts: tokio::sync::Mutex::default() }
+    pub(crate) fn new(images: Arc<dyn Images>, ramdisk: Option<DeployRamdisk>) -> Self {
+        Self { images, ramdisk, media: Mutex::default(), layouts: tokio::sync::Mutex::default() }
     }
 
     fn loaders(&self, architecture: Option<Architecture>) -> Option<PathBuf> {
@@ -125,7 +125,6 @@ impl BootMedia {
     /// The medium as it was last read, or else from the present sources.
     pub(crate) async fn open(
         &self,
-        caches: &ImageCaches,
         wanted: &Boot,
         part: Part,
     ) -> Result<Arc<Medium>, PrepareError> {
@@ -140,27 +139,22 @@ impl BootMedia {
         };
         match known {
             Some(medium) => Ok(medium),
-            None => self.reopen(caches, wanted, part).await,
+            None => self.reopen(wanted, part).await,
         }
     }
 
     /// The medium from the present sources.
-    async fn reopen(
-        &self,
-        caches: &ImageCaches,
-        wanted: &Boot,
-        part: Part,
-    ) -> Result<Arc<Medium>, PrepareError> {
+    async fn reopen(&self, wanted: &Boot, part: Part) -> Result<Arc<Medium>, PrepareError> {
         let deployment = &wanted.deployment;
         let medium = match (part.source(&deployment.spec), &deployment.spec.network_boot) {
             (Some(source), _) => {
-                let file = prepare(caches, deployment.id, source).await?;
+                let file = prepare(&*self.images, deployment.id, source).await?;
                 Medium { size_bytes: size_of(&file), layout: None, files: vec![(0, file)] }
             }
             (None, Some(boot)) => {
                 let files = [
-                    prepare(caches, deployment.id, &boot.kernel).await?,
-                    prepare(caches, deployment.id, &boot.ramdisk).await?,
+                    prepare(&*self.images, deployment.id, &boot.kernel).await?,
+                    prepare(&*self.images, deployment.id, &boot.ramdisk).await?,
                 ];
                 let layout = self
                     .layout(
@@ -207,7 +201,7 @@ impl BootMedia {
 
 /// Has a cache fetch a file as it is, for the plan or deployment with this id.
 pub(crate) async fn prepare(
-    caches: &ImageCaches,
+    caches: &dyn Images,
     id: CommandId,
     source: &str,
 ) -> Result<Image, PrepareError> {
@@ -217,7 +211,7 @@ pub(crate) async fn prepare(
         ..ImageSpec::default()
     };
     let request = PrepareImageRequest { image: Some(image), ..PrepareImageRequest::default() };
-    caches.prepare(Trace::of(id.as_uuid().as_u128()), &request, |_| {}).await
+    caches.prepare(Trace::of(id.as_uuid().as_u128()), &request, &|_| {}).await
 }
 
 pub(crate) fn size_of(file: &Image) -> u64 {

@@ -20,8 +20,8 @@ use futures::stream::try_unfold;
 use http::{HeaderMap, StatusCode, header};
 use reqwest::Client;
 
-use super::{Boot, Medium, Part, size_of};
-use crate::Context;
+use super::{Boot, BootMedia, Medium, Part, size_of};
+use crate::cluster::Directory;
 use crate::http::ranges;
 
 /// Bytes that are read from a cache in one request.
@@ -31,7 +31,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Server {
-    context: Arc<Context>,
+    directory: Directory,
+    media: Arc<BootMedia>,
     client: Client,
 }
 
@@ -45,11 +46,11 @@ pub(crate) fn client(transport: &Transport) -> reqwest::Result<Client> {
     }
 }
 
-pub(crate) fn router(context: Arc<Context>) -> Router {
-    match client(&context.transport) {
+pub(crate) fn router(directory: Directory, media: Arc<BootMedia>, transport: &Transport) -> Router {
+    match client(transport) {
         Ok(client) => Router::new()
             .route("/v1/boot-media/{node}/{deployment}/{name}", get(serve))
-            .with_state(Arc::new(Server { context, client })),
+            .with_state(Arc::new(Server { directory, media, client })),
         Err(error) => {
             tracing::error!(error = chain(&error), "cannot serve boot media");
             Router::new()
@@ -62,14 +63,14 @@ async fn serve(
     Path((node, deployment, name)): Path<(NodeId, CommandId, String)>,
     headers: HeaderMap,
 ) -> Response {
-    let found = match server.context.directory.node(node).await {
+    let found = match server.directory.node(node).await {
         Ok(found) => found,
         Err(unavailable) => return unavailable.into_response(),
     };
     let Some((boot, part)) = found.and_then(|node| Server::find(&node, deployment, &name)) else {
         return StatusCode::NOT_FOUND.into_response();
     };
-    match server.context.boot_media.open(&server.context.images, &boot, part).await {
+    match server.media.open(&boot, part).await {
         Ok(medium) => ranges::answer(medium.size_bytes, &headers, |range| {
             body(server, boot, part, medium, range)
         }),
@@ -124,8 +125,7 @@ impl Server {
         part: Part,
         before: &Medium,
     ) -> io::Result<Arc<Medium>> {
-        let Context { boot_media, images, .. } = &*self.context;
-        let medium = boot_media.reopen(images, boot, part).await.map_err(io::Error::other)?;
+        let medium = self.media.reopen(boot, part).await.map_err(io::Error::other)?;
         let digests = |medium: &Medium| -> Vec<_> {
             medium
                 .files
@@ -168,7 +168,7 @@ impl Server {
         file: &Image,
         range: Range<u64>,
     ) -> io::Result<Bytes> {
-        for url in self.context.images.urls_for(deployment, file) {
+        for url in self.media.images.urls_for(deployment, file) {
             let request = self.client.get(format!("{url}/raw"));
             let request =
                 request.header(header::RANGE, format!("bytes={}-{}", range.start, range.end - 1));

@@ -19,13 +19,15 @@ use sha2::{Digest, Sha256};
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use crate::Context;
+use crate::cluster::{Cluster, Directory};
 
 /// How long the cluster may take to answer an installer, which then asks again.
 const LIMIT: Duration = Duration::from_secs(20);
 
 struct Face {
-    context: Arc<Context>,
+    cluster: Cluster,
+    directory: Directory,
+    base_url: String,
     /// Those in the kickstarts that were given out here, until their installers begin: one whose answer was lost asks again.
     tokens: Mutex<HashMap<NodeId, String>>,
 }
@@ -42,8 +44,8 @@ struct Heartbeat {
     agent_status_message: String,
 }
 
-pub(crate) fn router(context: Arc<Context>) -> Router {
-    let face = Face { context, tokens: Mutex::default() };
+pub(crate) fn router(cluster: Cluster, directory: Directory, base_url: String) -> Router {
+    let face = Face { cluster, directory, base_url, tokens: Mutex::default() };
     Router::new()
         .route("/v1/kickstart/{node}", get(kickstart))
         // Ironic's own template says PUT.
@@ -69,8 +71,8 @@ impl Face {
         let node = self.installing(node).await?;
         let token = self.token(&node)?;
         let template = node.deployment.as_deref().and_then(|it| it.ks_template.clone());
-        let base = self.context.http_url.clone().unwrap_or_default();
-        let text = super::render(&node, &template.unwrap_or_default(), &base, &token).await;
+        let text =
+            super::render(&node, &template.unwrap_or_default(), &self.base_url, &token).await;
         let text = text.map_err(|reason| {
             tracing::error!(node.id = %node.id, reason, "no kickstart for an installer");
             (StatusCode::INTERNAL_SERVER_ERROR, reason)
@@ -99,7 +101,7 @@ impl Face {
     /// The node, if an installer is expected on it.
     async fn installing(&self, id: &str) -> Result<Node, Refusal> {
         let node = match id.parse() {
-            Ok(id) => self.context.directory.node(id).await,
+            Ok(id) => self.directory.node(id).await,
             Err(_) => Ok(None),
         };
         let node = node.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
@@ -136,7 +138,7 @@ impl Face {
     ) -> Result<(), Refusal> {
         let token_digest = digest(token);
         let body = CommandBody::ReportInstaller { node: node.id, token_digest, status, message };
-        match timeout(LIMIT, self.context.propose(body)).await {
+        match timeout(LIMIT, self.cluster.propose(body)).await {
             Ok(taken) => taken.map_err(|rejection| (StatusCode::CONFLICT, rejection.to_string())),
             Err(_) => {
                 let reason = "the cluster does not answer; retry".to_owned();

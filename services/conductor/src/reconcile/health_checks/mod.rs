@@ -5,7 +5,6 @@ mod page;
 mod program;
 
 use std::collections::HashSet;
-use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bessemer_domain::Timestamp;
@@ -16,8 +15,8 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::time::{MissedTickBehavior, interval};
 
+use crate::cluster::{Cluster, Identity};
 use crate::config::HealthChecksConfig;
-use crate::{Context, Identity};
 use page::Pages;
 use program::Programs;
 
@@ -25,7 +24,7 @@ use program::Programs;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Sees, for ever, to whichever of this conductor's machines is not known to be well yet. None waits for the others' answers.
-pub(crate) async fn run(context: Arc<Context>, config: Option<HealthChecksConfig>) {
+pub(crate) async fn run(cluster: Cluster, config: Option<HealthChecksConfig>) {
     let (pages, programs) = (Pages::new(), Programs::new(config));
     let mut looks = interval(LOOK_EVERY);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -33,10 +32,10 @@ pub(crate) async fn run(context: Arc<Context>, config: Option<HealthChecksConfig
     loop {
         tokio::select! {
             _ = looks.tick() => {
-                let state = context.replica.state();
-                for check in due_checks(&state, &context.own.id) {
+                let state = cluster.replica.state();
+                for check in due_checks(&state, &cluster.own.id) {
                     if asked.insert((check.rollout, check.node)) {
-                        questions.push(see_to(&context, &pages, &programs, check));
+                        questions.push(see_to(&cluster, &pages, &programs, check));
                     }
                 }
             }
@@ -49,7 +48,7 @@ pub(crate) async fn run(context: Arc<Context>, config: Option<HealthChecksConfig
 
 /// Finds out once, and reports when the machine is well or its time is over. Returns which one it was.
 async fn see_to(
-    context: &Context,
+    cluster: &Cluster,
     pages: &Pages,
     programs: &Programs,
     check: DueCheck,
@@ -57,7 +56,7 @@ async fn see_to(
     let DueCheck { rollout, node, kind, until } = check;
     let found = match &kind {
         HealthCheckKind::Url(url) => pages.ask(url).await,
-        HealthCheckKind::Command(name) => programs.run(context, name, rollout, node).await,
+        HealthCheckKind::Command(name) => programs.run(cluster, name, rollout, node).await,
         HealthCheckKind::CallBack {} => Err("no `rollout report` has arrived".to_owned()),
     };
     if found.is_err() && Timestamp::from(SystemTime::now()) < until {
@@ -66,11 +65,11 @@ async fn see_to(
     let failure = found
         .err()
         .map(|trouble| format!("is `active` and did not become healthy in time: {trouble}"));
-    let Identity { id, incarnation } = &*context.own;
+    let Identity { id, incarnation } = &*cluster.own;
     let (conductor, incarnation) = (id.clone(), *incarnation);
     let body = CommandBody::ReportHealth { rollout, node, conductor, incarnation, failure };
     // The next look finds whoever is still due.
-    if let Err(rejection) = context.propose(body).await {
+    if let Err(rejection) = cluster.propose(body).await {
         tracing::info!(node.id = %node, %rejection, "the health check's result is stale");
     }
     (rollout, node)

@@ -12,7 +12,7 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use crate::Context;
+use crate::cluster::Cluster;
 use crate::config::HealthChecksConfig;
 
 /// Longest run. A program that takes longer is killed, and run again.
@@ -45,19 +45,19 @@ impl Programs {
     /// For a person: how it ended in the place of succeeding.
     pub(super) async fn run(
         &self,
-        context: &Context,
+        cluster: &Cluster,
         name: &str,
         rollout: RolloutId,
         node: NodeId,
     ) -> Result<(), String> {
         let Some(dir) = &self.dir else {
-            let conductor = &context.own.id;
+            let conductor = &cluster.own.id;
             return Err(format!(
                 "conductor {conductor} has no health commands: its configuration has no [health_checks]"
             ));
         };
         let place = self.places.acquire().await;
-        let Some(command) = command(&dir.join(name), &context.replica.state(), rollout, node)
+        let Some(command) = command(&dir.join(name), &cluster.replica.state(), rollout, node)
         else {
             return Err("the node was deleted".to_owned());
         };

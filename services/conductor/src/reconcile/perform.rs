@@ -1,0 +1,78 @@
+//! Carries out one effect, and reports its result.
+
+use std::time::Duration;
+
+use bessemer_domain::command::CommandBody;
+use bessemer_domain::effects::Effect;
+use bessemer_domain::ids::NodeId;
+use bessemer_domain::node::PowerTarget;
+
+use crate::bmc::management;
+use crate::bmc::power::{self, PowerControl};
+use crate::cluster::Cluster;
+use crate::cluster::epoch::Epoch;
+use crate::steps::{self, Job};
+
+/// Pause before work that ended without changing the state is begun again; only trouble gets here.
+const AGAIN_AFTER: Duration = Duration::from_millis(500);
+
+/// How long an order to a BMC may take to be carried out after whoever sent it was stopped.
+const ORDER_LIMIT: Duration = Duration::from_millis(200);
+
+pub(crate) struct Workers {
+    pub(crate) steps: steps::Context,
+    pub(crate) power: PowerControl,
+}
+
+pub(super) async fn perform(workers: &Workers, node: NodeId, effect: Effect) {
+    let cluster = &workers.steps.cluster;
+    match effect {
+        Effect::Claim => claim(cluster, node).await,
+        Effect::Release { epoch } => release(cluster, node, Epoch(epoch)).await,
+        Effect::RunStep { epoch, plan, index, step } => {
+            steps::run(&workers.steps, &Job::new(node, Epoch(epoch), plan, index, step)).await;
+        }
+        Effect::SetPower { epoch, target, requested_at, until, boot_device } => {
+            let result = if target == PowerTarget::Nmi {
+                power::inject_nmi(&workers.power, node, Epoch(epoch), requested_at, until).await
+            } else {
+                power::set(&workers.power, node, Epoch(epoch), target, boot_device, until).await
+            };
+            let requested_at = Some(requested_at);
+            tell(cluster, node, CommandBody::ReportPower { node, epoch, requested_at, result })
+                .await;
+        }
+        Effect::Idle { epoch, until } => {
+            tokio::time::sleep(until.since(cluster.now())).await;
+            tell(cluster, node, CommandBody::ExpireIdleAgent { node, epoch, until }).await;
+        }
+        Effect::SetManagement { epoch, request } => {
+            let failure = management::carry_out(&workers.power.gate, node, Epoch(epoch), &request)
+                .await
+                .err();
+            let request = Box::new(request);
+            tell(cluster, node, CommandBody::ReportManagement { node, epoch, request, failure })
+                .await;
+        }
+    }
+}
+
+/// Puts the command that ends some work. If it is refused the work is begun again, but not at once.
+async fn tell(cluster: &Cluster, node: NodeId, body: CommandBody) {
+    let command = body.name();
+    if let Err(rejection) = cluster.propose(body).await {
+        tracing::info!(node.id = %node, command, %rejection, "command rejected");
+        tokio::time::sleep(AGAIN_AFTER).await;
+    }
+}
+
+async fn claim(cluster: &Cluster, node: NodeId) {
+    let (conductor, incarnation) = (cluster.own.id.clone(), cluster.own.incarnation);
+    tell(cluster, node, CommandBody::ClaimNode { node, conductor, incarnation }).await;
+}
+
+/// Lets go of a node. The work on it was stopped just now; what it had sent to the BMC may still be under way.
+async fn release(cluster: &Cluster, node: NodeId, epoch: Epoch) {
+    tokio::time::sleep(ORDER_LIMIT).await;
+    tell(cluster, node, CommandBody::ReleaseNode { node, epoch: epoch.0 }).await;
+}
