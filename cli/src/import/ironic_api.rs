@@ -32,6 +32,9 @@ pub(super) struct Source {
     /// The CAs of Ironic's certificate, in place of the system's
     #[arg(long, value_name = "FILE")]
     ironic_ca_file: Option<PathBuf>,
+    /// HTTP proxy for requests to Ironic. Proxy environment variables are ignored
+    #[arg(long, value_name = "URL")]
+    ironic_proxy: Option<url::Url>,
 }
 
 pub(super) struct Ironic {
@@ -49,9 +52,13 @@ impl Source {
             Failure::refused(format!("cannot read {}: {error}", path.display()))
         };
         let text = |path: &PathBuf| input::value(path).map_err(|error| unreadable(path, &error));
-        let mut http = Client::builder()
+        let mut http = bessemer_runtime::http_client()
             .timeout(Duration::from_secs(120))
             .redirect(reqwest::redirect::Policy::none());
+        if let Some(url) = &self.ironic_proxy {
+            let invalid = |_| Failure::refused("--ironic-proxy is not the URL of an HTTP proxy");
+            http = http.proxy(reqwest::Proxy::all(url.as_str()).map_err(invalid)?);
+        }
         if let Some(path) = &self.ironic_ca_file {
             http = http.tls_backend_preconfigured(
                 bessemer_runtime::tls::trusting(text(path)?.as_bytes())

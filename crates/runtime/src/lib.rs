@@ -29,3 +29,13 @@ pub fn install_tls_provider() {
     // An error means that a provider is installed already, which is all that is wanted.
     rustls::crypto::ring::default_provider().install_default().ok();
 }
+
+/// The builder of every HTTP client.
+///
+/// Proxy environment variables are ignored: most peers are BMCs and machines that a proxy cannot
+/// reach, and requests carry their credentials. A caller with a proxy setting adds that proxy.
+#[cfg(feature = "http-client")]
+pub fn http_client() -> reqwest::ClientBuilder {
+    install_tls_provider();
+    reqwest::Client::builder().no_proxy()
+}

@@ -279,6 +279,21 @@ fn core_has_the_same_regex_and_json_features_in_every_build() {
 }
 
 #[test]
+fn one_function_builds_all_http_clients() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let builds =
+        Regex::new(r"\bClient::(builder|new|default)\(\)|reqwest::get|ClientBuilder::new").unwrap();
+    let mut found = Vec::new();
+    for file in ["cli", "crates", "services"].iter().flat_map(|it| source_files(&root.join(it))) {
+        let name = file.strip_prefix(&root).unwrap().to_str().unwrap();
+        if !name.contains("test") && builds.is_match(&std::fs::read_to_string(&file).unwrap()) {
+            found.push(name.to_owned());
+        }
+    }
+    assert_eq!(found, ["crates/runtime/src/lib.rs"]);
+}
+
+#[test]
 fn there_is_one_tls_provider() {
     let metadata = metadata(&[]);
     let names: BTreeSet<_> = metadata["packages"]

@@ -52,7 +52,7 @@ impl Issuer {
                 "does not begin with https://: without TLS its signing keys could be forged",
             ));
         }
-        let mut http = Client::builder().timeout(ANSWER_LIMIT).https_only(is_secure).no_proxy();
+        let mut http = bessemer_runtime::http_client().timeout(ANSWER_LIMIT).https_only(is_secure);
         if let Some(url) = proxy {
             // The URL may hold a password.
             let value = url.rsplit_once('@').map_or(url, |(_, host)| host).to_owned();

@@ -76,13 +76,11 @@ fn build(trust: &Trust, timeouts: Timeouts) -> Result<Client, HardwareError> {
         path: path.to_owned(),
         source: std::io::Error::other(error.to_string()),
     };
-    let client = Client::builder()
+    let client = bessemer_runtime::http_client()
         .connect_timeout(timeouts.connect)
         .timeout(timeouts.request)
         .pool_idle_timeout(IDLE_LIMIT)
         .tcp_nodelay(true)
-        // BMCs are in the conductor's own network; the environment's proxies are for others.
-        .no_proxy()
         .redirect(Policy::custom(|attempt| {
             // A token must not follow to another server.
             let first = &attempt.previous()[0];

@@ -114,7 +114,7 @@ impl HttpClient {
 /// A client for the cluster's own servers, which are believed as `transport` says, and for others, which are by the system's
 /// authorities.
 pub(crate) fn http_client(transport: &Transport) -> ClientBuilder {
-    let http = reqwest::Client::builder().connect_timeout(CONNECT_LIMIT).tcp_nodelay(true);
+    let http = bessemer_runtime::http_client().connect_timeout(CONNECT_LIMIT).tcp_nodelay(true);
     match transport.http_client_beside(PUBLIC_AUTHORITIES.clone()).or_else(public_only) {
         Some(tls) => http.tls_backend_preconfigured(tls),
         None => http,

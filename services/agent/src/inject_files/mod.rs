@@ -88,7 +88,7 @@ fn client(machine: &Machine, verify_ca: bool) -> Result<Client, TaskError> {
     let http = if verify_ca {
         crate::image::http_client(machine.transport())
     } else {
-        Client::builder().tls_danger_accept_invalid_certs(true)
+        bessemer_runtime::http_client().tls_danger_accept_invalid_certs(true)
     };
     http.read_timeout(IDLE_LIMIT)
         .build()

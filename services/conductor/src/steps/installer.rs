@@ -11,7 +11,6 @@ use bessemer_domain::node::{
 use bessemer_process::{Cut, Process};
 use bessemer_proto::v1::Progress;
 use bessemer_runtime::chain;
-use reqwest::Client;
 use tokio::process::Command;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -81,7 +80,7 @@ async fn fetch(url: &str) -> Result<String, Trouble> {
         Trouble::Final(Failure::new("KICKSTART_NOT_FOUND", format!("{url}: {message}")))
     };
     let passing = |error: reqwest::Error| Trouble::Passing(chain(&error));
-    let client = Client::builder().timeout(FETCH_LIMIT).build().map_err(passing)?;
+    let client = bessemer_runtime::http_client().timeout(FETCH_LIMIT).build().map_err(passing)?;
     let mut response = client.get(url).send().await.map_err(passing)?;
     let status = response.status();
     if status.is_client_error() {

@@ -247,7 +247,7 @@ impl Origins {
 
 /// A client with the configured proxy and authorities.
 fn client_builder(config: &HttpConfig) -> io::Result<ClientBuilder> {
-    let mut client = Client::builder()
+    let mut client = bessemer_runtime::http_client()
         .connect_timeout(CONNECT_TIMEOUT)
         .read_timeout(READ_TIMEOUT)
         .tcp_nodelay(true)
@@ -255,8 +255,7 @@ fn client_builder(config: &HttpConfig) -> io::Result<ClientBuilder> {
         .default_headers(HeaderMap::from_iter([(
             header::ACCEPT_ENCODING,
             http::HeaderValue::from_static("identity"),
-        )]))
-        .no_proxy();
+        )]));
     if let Some(url) = &config.proxy {
         let exceptions = NoProxy::from_string(&config.no_proxy.join(","));
         let proxy =

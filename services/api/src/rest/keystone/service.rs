@@ -70,10 +70,9 @@ impl Service {
         let tokens = tokens.ok_or_else(|| {
             format!("has auth_url `{}`, which is not an http:// or https:// URL", config.auth_url)
         })?;
-        let mut http = Client::builder()
+        let mut http = bessemer_runtime::http_client()
             .timeout(ANSWER_LIMIT)
-            .redirect(reqwest::redirect::Policy::none())
-            .no_proxy();
+            .redirect(reqwest::redirect::Policy::none());
         if let Some(file) = &config.ca_file {
             let wrong = |error: String| format!("has ca_file {}: {error}", file.display());
             let pem = std::fs::read(file).map_err(|error| wrong(error.to_string()))?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bessemer_proto::v1;
 use bessemer_runtime::chain;
 use reqwest::redirect::Policy;
-use reqwest::{Client, StatusCode, Url};
+use reqwest::{StatusCode, Url};
 use serde_json::Value;
 
 use crate::operations::instance_info::config_drive::{read, volume};
@@ -45,8 +45,11 @@ async fn fetch(url: Url) -> Result<Vec<u8>, Fault> {
     let failed = |error: reqwest::Error| {
         wrong(&format!("cannot be fetched: {}", chain(&error.without_url())))
     };
-    let http =
-        Client::builder().timeout(FETCH_LIMIT).redirect(Policy::none()).build().map_err(failed)?;
+    let http = bessemer_runtime::http_client()
+        .timeout(FETCH_LIMIT)
+        .redirect(Policy::none())
+        .build()
+        .map_err(failed)?;
     let mut response = http.get(url).send().await.map_err(failed)?;
     if response.status() != StatusCode::OK {
         return Err(wrong(&format!(

@@ -58,10 +58,9 @@ impl Commands {
             )
         })?;
         // Whom it trusts is told by whoever holds the token; nobody else's certificate will do.
-        let mut http = Client::builder()
+        let mut http = bessemer_runtime::http_client()
             .timeout(ANSWER_LIMIT)
-            .redirect(reqwest::redirect::Policy::none())
-            .no_proxy();
+            .redirect(reqwest::redirect::Policy::none());
         if let Some(certificate) = &heartbeat.agent_verify_ca {
             let wrong = |_| Invalid::new("agent_verify_ca", "", "is not a certificate in PEM");
             http = http.tls_backend_preconfigured(trusting(certificate.as_bytes()).map_err(wrong)?);

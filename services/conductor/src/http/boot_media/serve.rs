@@ -39,7 +39,7 @@ struct Server {
 /// A client for reading from image caches.
 pub(crate) fn client(transport: &Transport) -> reqwest::Result<Client> {
     let client =
-        Client::builder().connect_timeout(CONNECT_TIMEOUT).read_timeout(READ_TIMEOUT).no_proxy();
+        bessemer_runtime::http_client().connect_timeout(CONNECT_TIMEOUT).read_timeout(READ_TIMEOUT);
     match transport.http_client() {
         Some(tls) => client.tls_backend_preconfigured(tls).build(),
         None => client.build(),

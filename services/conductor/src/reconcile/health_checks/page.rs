@@ -24,7 +24,7 @@ impl Pages {
     pub(super) fn new() -> Self {
         // Who is sent to another page has not been told that the machine is well. A connection is opened for each question: that
         // it can be is a part of the answer.
-        let client = Client::builder().timeout(ANSWER_LIMIT).redirect(Policy::none());
+        let client = bessemer_runtime::http_client().timeout(ANSWER_LIMIT).redirect(Policy::none());
         let client = client.pool_max_idle_per_host(0).build();
         Self { client: client.map_err(|error| chain(&error)), places: Semaphore::new(AT_ONCE) }
     }
