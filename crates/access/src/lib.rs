@@ -6,6 +6,7 @@
 
 mod guard;
 mod identity;
+pub mod keystone;
 mod layer;
 mod limit;
 pub mod oidc;

@@ -1,9 +1,9 @@
 //! Logs in to Keystone, and finds Glance in its catalog.
 
-use http::{StatusCode, header};
+use bessemer_access::keystone::{Account, LoginError, tokens_url};
+use http::StatusCode;
 use reqwest::Client;
 use serde::Deserialize;
-use serde_json::json;
 
 use super::{GlanceConfig, read_json};
 use crate::fetch::FetchError;
@@ -53,33 +53,24 @@ pub(super) async fn log_in(
     config: &GlanceConfig,
     password: &str,
 ) -> Result<Login, FetchError> {
-    let user = json!({"name": config.username, "domain": {"name": config.user_domain_name}, "password": password});
-    let project =
-        json!({"name": config.project_name, "domain": {"name": config.project_domain_name}});
-    let body = json!({"auth": {"identity": {"methods": ["password"], "password": {"user": user}}, "scope": {"project": project}}});
-    let url = format!("{}/v3/auth/tokens", without_version(&config.auth_url, "/v3"));
-    let request =
-        client.post(url).header(header::CONTENT_TYPE, "application/json").body(body.to_string());
-    let response = request.send().await?;
-    match response.status() {
-        StatusCode::UNAUTHORIZED => {
-            return Err(FetchError::Permanent(format!(
-                "Keystone rejects user `{}` in project `{}`; check [glance] in the image cache's configuration",
-                config.username, config.project_name
-            )));
+    let account = Account::User {
+        name: config.username.clone(),
+        domain: config.user_domain_name.clone(),
+        project: config.project_name.clone(),
+        project_domain: config.project_domain_name.clone(),
+    };
+    let login = account.log_in(client, &tokens_url(&config.auth_url), password).await;
+    let (token, response) = login.map_err(|error| match error {
+        LoginError::Unreachable(error) => error.into(),
+        LoginError::Rejected(StatusCode::UNAUTHORIZED) => FetchError::Permanent(format!(
+            "Keystone rejects user `{}` in project `{}`; check [glance] in the image cache's \
+             configuration",
+            config.username, config.project_name
+        )),
+        LoginError::Rejected(status) => {
+            FetchError::of_status("Keystone at glance.auth_url", status)
         }
-        status if !status.is_success() => {
-            return Err(FetchError::of_status("Keystone at glance.auth_url", status));
-        }
-        _ => {}
-    }
-    let token = response
-        .headers()
-        .get("x-subject-token")
-        .and_then(|value| value.to_str().ok())
-        .map(str::to_owned);
-    let token = token.ok_or_else(|| {
-        FetchError::Permanent("glance.auth_url is not Keystone: it sent no token".to_owned())
+        error => FetchError::Permanent(format!("glance.{error}")),
     })?;
     let Issued { token: Token { project, catalog } } = read_json("Keystone", response).await?;
     let endpoint = config.endpoint_override.as_deref().or_else(|| find_glance(&catalog, config)).ok_or_else(|| {

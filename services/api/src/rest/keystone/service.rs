@@ -3,13 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderName, HeaderValue, StatusCode};
+use bessemer_access::keystone::{Account, LoginError, tokens_url};
 use bessemer_runtime::config::{ConfigError, secret};
 use bessemer_runtime::tls::trusting;
 use reqwest::{Client, Response, Url};
 use serde::Deserialize;
-use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
 use super::config::KeystoneConfig;
@@ -35,9 +34,9 @@ pub(super) struct Service {
 
 /// How it proves who it is. Secrets stay in their files.
 #[derive(Debug)]
-enum Credentials {
-    Password { user: Value, project: Value, file: PathBuf },
-    Application { id: String, file: PathBuf },
+struct Credentials {
+    account: Account,
+    secret_file: PathBuf,
 }
 
 /// Why nothing can be said of a token.
@@ -45,10 +44,8 @@ enum Credentials {
 pub(super) enum Unanswered {
     #[error("Keystone does not answer")]
     Silent(#[from] reqwest::Error),
-    #[error(
-        "Keystone answers {0} when this service signs in: user, project and secret must be right"
-    )]
-    NotSignedIn(StatusCode),
+    #[error(transparent)]
+    Login(#[from] LoginError),
     #[error(
         "Keystone answers {0} to a token validation request: this service's user needs the role `service` or `admin`"
     )]
@@ -63,9 +60,7 @@ impl Service {
     /// # Errors
     /// What is wrong with the table.
     pub(super) fn try_new(config: &KeystoneConfig) -> Result<Self, String> {
-        let url = config.auth_url.trim_end_matches('/');
-        let version = if url.ends_with("/v3") { "" } else { "/v3" };
-        let tokens = Url::parse(&format!("{url}{version}/auth/tokens?nocatalog"));
+        let tokens = Url::parse(&format!("{}?nocatalog", tokens_url(&config.auth_url)));
         let tokens = tokens.ok().filter(|url| matches!(url.scheme(), "http" | "https"));
         let tokens = tokens.ok_or_else(|| {
             format!("has auth_url `{}`, which is not an http:// or https:// URL", config.auth_url)
@@ -136,10 +131,10 @@ impl Service {
     }
 
     async fn sign_in(&self) -> Result<HeaderValue, Unanswered> {
-        let request = self.http.post(self.tokens.clone()).header(CONTENT_TYPE, "application/json");
-        let answer = request.body(self.credentials.request()?.to_string()).send().await?;
-        let token = answer.headers().get(SUBJECT_TOKEN).filter(|_| answer.status().is_success());
-        let mut token = token.cloned().ok_or(Unanswered::NotSignedIn(answer.status()))?;
+        let Credentials { account, secret_file } = &self.credentials;
+        let secret = String::from_utf8_lossy(&secret(secret_file)?).into_owned();
+        let (token, _) = account.log_in(&self.http, self.tokens.as_str(), &secret).await?;
+        let mut token = HeaderValue::try_from(token).map_err(|_| LoginError::NoToken)?;
         token.set_sensitive(true);
         Ok(token)
     }
@@ -154,38 +149,14 @@ impl Credentials {
         let KeystoneConfig { username, application_credential_id, .. } = config;
         let files = (&config.password_file, &config.application_credential_secret_file);
         match (username, application_credential_id, files) {
-            (Some(name), None, (Some(file), None)) => Ok(Self::Password {
-                user: json!({ "name": name, "domain": { "name": config.user_domain_name } }),
-                project: json!({
-                    "name": config.project_name, "domain": { "name": config.project_domain_name },
-                }),
-                file: readable(file)?,
+            (Some(name), None, (Some(file), None)) => Ok(Self { account: Account::User { name: name.clone(), domain: config.user_domain_name.clone(), project: config.project_name.clone(), project_domain: config.project_domain_name.clone() }, secret_file: readable(file)?,
             }),
             (None, Some(id), (None, Some(file))) => {
-                Ok(Self::Application { id: id.clone(), file: readable(file)? })
+                Ok(Self { account: Account::Application(id.clone()), secret_file: readable(file)? })
             }
             _ => Err("needs either username and password_file, or application_credential_id and \
                       application_credential_secret_file: this service must authenticate to validate tokens"
                 .to_owned()),
         }
-    }
-
-    /// What is said to sign in.
-    fn request(&self) -> Result<Value, ConfigError> {
-        let read = |file: &Path| secret(file).map(|it| String::from_utf8_lossy(&it).into_owned());
-        Ok(match self {
-            Self::Password { user, project, file } => {
-                let mut user = user.clone();
-                user["password"] = read(file)?.into();
-                let identity = json!({ "methods": ["password"], "password": { "user": user } });
-                json!({ "auth": { "identity": identity, "scope": { "project": project } } })
-            }
-            Self::Application { id, file } => {
-                let credential = json!({ "id": id, "secret": read(file)? });
-                let methods = ["application_credential"];
-                let identity = json!({ "methods": methods, "application_credential": credential });
-                json!({ "auth": { "identity": identity } })
-            }
-        })
     }
 }
