@@ -98,7 +98,8 @@ pub(crate) struct Session {
     pub(crate) installs_cached_containers: bool,
     pub(crate) can_stage: bool,
     token_digest: String,
-    outbox: mpsc::Sender<Result<ConductorMessage, Status>>,
+    /// Weak, so that a step which still holds an ended session does not keep its stream open.
+    outbox: mpsc::WeakSender<Result<ConductorMessage, Status>>,
     updates: Updates,
     end: CancellationToken,
 }
@@ -125,11 +126,11 @@ impl Sessions {
 
     /// Tells the agent to stop a task; one that is not connected will find out when it is.
     pub(crate) fn cancel(&self, node: NodeId, task_id: String, epoch: Epoch) {
-        if let Some(session) = self.get(node) {
+        if let Some(outbox) = self.get(node).and_then(|session| session.outbox.upgrade()) {
             let cancel = CancelTask { task_id, epoch: epoch.0 };
             let message = ConductorMessage { message: Some(ToAgent::CancelTask(cancel)) };
             // A full outbox means that the agent is not reading; it will be found silent.
-            session.outbox.try_send(Ok(message)).ok();
+            outbox.try_send(Ok(message)).ok();
         }
     }
 
@@ -217,13 +218,17 @@ impl Sessions {
             token_digest,
             honours_disk_policy: hello.honours_disk_policy,
             can_wait_for_disks: hello.can_wait_for_disks,
-            outbox,
+            outbox: outbox.downgrade(),
             updates,
             end: end.clone(),
         };
         self.begin(node, session);
         tracing::info!(node.id = %node, claim.epoch = epoch.0, "agent session began");
-        tokio::spawn(self.clone().carry(node, number, messages, updates_in, end));
+        let carry = self.clone().carry(node, number, messages, updates_in, end);
+        tokio::spawn(async move {
+            carry.await;
+            drop(outbox);
+        });
         Ok(ReceiverStream::new(inbox))
     }
 
@@ -278,7 +283,7 @@ impl Agents for Sessions {
     async fn start(&self, node: NodeId, session: &Session, task: StartTask) -> Option<Updates> {
         self.cluster.entitled(node, Epoch(task.epoch)).await;
         let message = ConductorMessage { message: Some(ToAgent::StartTask(task)) };
-        session.outbox.send(Ok(message)).await.ok()?;
+        session.outbox.upgrade()?.send(Ok(message)).await.ok()?;
         Some(session.updates.clone())
     }
 }
