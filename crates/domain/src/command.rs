@@ -18,6 +18,7 @@ use crate::node::{
 };
 use crate::port::{MacAddress, PortChange, PortSpec};
 use crate::portgroup::PortgroupSpec;
+use crate::progress::Checkpoint;
 use crate::resource::Edit;
 use crate::rollout::{RolloutSpec, RolloutVerb};
 use crate::template::TemplateSpec;
@@ -485,6 +486,19 @@ pub enum CommandBody {
         /// In its own words.
         message: String,
     },
+    /// A conductor reports that a part of a step is done.
+    RecordCheckpoint {
+        /// The node.
+        node: NodeId,
+        /// Epoch of the conductor's claim.
+        epoch: u64,
+        /// The plan in progress.
+        plan: PlanId,
+        /// The step's index in it.
+        index: usize,
+        /// The part.
+        checkpoint: Checkpoint,
+    },
 }
 
 impl CommandBody {
@@ -495,6 +509,7 @@ impl CommandBody {
             Self::InitialiseCluster { .. } => "initialise_cluster",
             Self::RaiseFeatureLevel { .. } => "raise_feature_level",
             Self::ConfigureCleaning { .. } => "configure_cleaning",
+            Self::RecordCheckpoint { .. } => "record_checkpoint",
             Self::ExtendPlan { .. } => "extend_plan",
             Self::MakeAvailable { .. } => "make_available",
             Self::CreateNode { .. } => "create_node",

@@ -28,6 +28,7 @@ use crate::node::{
 };
 use crate::port::PortSpec;
 use crate::portgroup::PortgroupSpec;
+use crate::progress::Checkpoint;
 use crate::rollout::{RolloutPlan, RolloutSpec, Standing};
 use crate::template::TemplateSpec;
 use crate::volume::{VolumeConnectorSpec, VolumeTargetSpec};
@@ -529,6 +530,12 @@ pub enum Event {
     /// A drained conductor was resumed.
     #[serde(rename = "conductor.drain_ended")]
     ConductorDrainEnded {},
+    /// A part of the running step is done, and is not repeated after a takeover.
+    #[serde(rename = "node.checkpoint_reached")]
+    CheckpointReached {
+        /// The part.
+        checkpoint: Checkpoint,
+    },
 }
 
 impl Event {
@@ -559,6 +566,7 @@ impl Event {
             Self::ManagementFailed { .. } => "node.management_failed",
             Self::IdentityRecorded { .. } => "node.identity_recorded",
             Self::ModelRecorded { .. } => "node.model_recorded",
+            Self::CheckpointReached { .. } => "node.checkpoint_reached",
             Self::EarlyBootAdvanced { .. } => "node.early_boot_advanced",
             Self::StagingRequested { .. } => "node.staging_requested",
             Self::StagingEnded { .. } => "node.staging_ended",

@@ -27,7 +27,7 @@ pub struct FeatureLevel(pub u32);
 impl FeatureLevel {
     /// The highest level that this version supports. Levels 1 to 5 are released and closed: a new
     /// command, field, rule or log encoding needs a higher one, even if it only accepts more.
-    pub const SUPPORTED: Self = Self(5);
+    pub const SUPPORTED: Self = Self(6);
 
     /// The first release decided every command that it knew at any level, and so must a replay.
     const FIRST_RELEASE: Self = Self(4);
@@ -59,6 +59,9 @@ impl FeatureLevel {
 
     /// From here on agents can be kept between plans or booted early, and images can be staged.
     pub const SAVES_BOOTS: Self = Self(5);
+
+    /// From here on the state has the checkpoints of running steps.
+    pub(crate) const RECORDS_PROGRESS: Self = Self(6);
 
     /// Whether it is that of clusters from before there were levels.
     pub(crate) const fn is_first(&self) -> bool {
@@ -241,6 +244,7 @@ impl CommandBody {
             {
                 return FeatureLevel::SAVES_BOOTS;
             }
+            Self::RecordCheckpoint { .. } => return FeatureLevel::RECORDS_PROGRESS,
             Self::ConfigureCleaning { .. } => return FeatureLevel::CONFIGURES_CLEANING,
             Self::ExtendPlan { .. } | Self::ReportBoot { .. } => {
                 return FeatureLevel::EXTENDS_DEPLOYMENTS;

@@ -33,6 +33,7 @@ pub mod outcome;
 pub mod port;
 pub mod portgroup;
 pub mod power_sync;
+pub mod progress;
 pub mod readiness;
 mod rejection;
 pub mod rendezvous;

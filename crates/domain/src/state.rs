@@ -21,6 +21,7 @@ use crate::node::{Node, ProvisionState};
 use crate::outcome::{Accepted, Outcome, Outcomes};
 use crate::port::PortSpec;
 use crate::portgroup::PortgroupSpec;
+use crate::progress::StepProgress;
 use crate::resource::Resources;
 use crate::ring::Rings;
 use crate::rollout::{Rollout, RolloutPlan, RolloutSpec};
@@ -61,6 +62,7 @@ pub struct State {
     pub(crate) nodes: OrdMap<NodeId, Arc<Node>>,
     /// Nodes that are no more, and their last sequence: an id is not used twice, or its history would be two.
     pub(crate) deleted_nodes: OrdMap<NodeId, u64>,
+    pub(crate) step_progress: OrdMap<NodeId, StepProgress>,
     pub(crate) ports: Resources<PortSpec>,
     pub(crate) portgroups: Resources<PortgroupSpec>,
     pub(crate) volume_targets: Resources<VolumeTargetSpec>,

@@ -19,6 +19,7 @@ use crate::node::Node;
 use crate::outcome::Outcomes;
 use crate::port::Port;
 use crate::portgroup::Portgroup;
+use crate::progress::StepProgress;
 use crate::resource::Resources;
 use crate::rollout::Rollout;
 use crate::state::{Restored, Tip};
@@ -41,6 +42,8 @@ pub(crate) struct Stored {
     now: Timestamp,
     nodes: OrdMap<NodeId, Arc<Node>>,
     deleted_nodes: OrdMap<NodeId, u64>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    step_progress: OrdMap<NodeId, StepProgress>,
     ports: OrdMap<PortId, Port>,
     deleted_ports: OrdMap<PortId, u64>,
     conductors: OrdMap<ConductorId, Conductor>,
@@ -93,6 +96,7 @@ impl From<State> for Stored {
             now: state.now,
             nodes: state.nodes,
             deleted_nodes: state.deleted_nodes,
+            step_progress: state.step_progress,
             ports: state.ports.known,
             deleted_ports: state.ports.deleted,
             conductors: state.conductors,
@@ -130,6 +134,7 @@ impl From<Stored> for State {
             now: stored.now,
             nodes: stored.nodes,
             deleted_nodes: stored.deleted_nodes,
+            step_progress: stored.step_progress,
             ports: Resources::new(stored.ports, stored.deleted_ports),
             portgroups: Resources::new(stored.portgroups, stored.deleted_portgroups),
             volume_targets: Resources::new(stored.volume_targets, stored.deleted_volume_targets),

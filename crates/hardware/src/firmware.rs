@@ -36,6 +36,20 @@ pub enum FirmwareChange<'a> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StagedTask(pub(crate) String);
 
+impl StagedTask {
+    /// The task at a path that [`Self::into_path`] returned.
+    #[must_use]
+    pub const fn at(path: String) -> Self {
+        Self(path)
+    }
+
+    /// The task's path at the BMC.
+    #[must_use]
+    pub fn into_path(self) -> String {
+        self.0
+    }
+}
+
 /// The state of a firmware update that the BMC was asked for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Update {

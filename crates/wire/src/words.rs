@@ -86,6 +86,9 @@ pub fn describe(kind: &str, data: &Value) -> String {
         },
         "node.identity_recorded" => "the BMC reported the machine's identity".to_owned(),
         "node.model_recorded" => "the BMC reported the machine's model".to_owned(),
+        "node.checkpoint_reached" => {
+            format!("checkpoint: {}", data["checkpoint"]["name"].as_str().unwrap_or_default())
+        }
         "node.early_boot_advanced" if text("phase") == "started" => {
             "booting the agent while the image is prepared".to_owned()
         }

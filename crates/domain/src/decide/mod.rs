@@ -151,6 +151,9 @@ pub(crate) fn decide(state: &State, command: &Command) -> Decision {
         Body::ExtendPlan { node, epoch, plan, steps } => {
             step::extend_plan(claimed(state, *node, *epoch)?, *plan, steps)
         }
+        Body::RecordCheckpoint { node, epoch, plan, index, checkpoint } => {
+            step::record_checkpoint(claimed(state, *node, *epoch)?, *plan, *index, checkpoint)
+        }
         Body::ResetAgent { node, epoch } => Ok(agent::reset(claimed(state, *node, *epoch)?)),
         Body::RecordMachine { node, epoch, facts } => {
             Ok(machine::record(claimed(state, *node, *epoch)?, facts))

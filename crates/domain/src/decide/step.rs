@@ -15,6 +15,7 @@ use crate::node::{
     Verb, Volumes, check_agent_steps,
 };
 use crate::port::{MacAddress, PortSpec};
+use crate::progress::Checkpoint;
 use crate::{Command, Rejection, State};
 
 pub(super) fn report(
@@ -49,6 +50,18 @@ pub(super) fn report(
         all.extend(new_ports(state, node, &inspected.ports));
     }
     Ok(all)
+}
+
+pub(super) fn record_checkpoint(
+    node: &Node,
+    plan: PlanId,
+    index: usize,
+    checkpoint: &Checkpoint,
+) -> Decision {
+    if !node.current_step().is_some_and(|(current, at, _)| current.id == plan && at == index) {
+        return Err(Rejection::StepNotInProgress { plan, index });
+    }
+    Ok(vec![(Subject::Node(node.id), Event::CheckpointReached { checkpoint: checkpoint.clone() })])
 }
 
 /// Adds the steps that the agent offers to a deployment that has just booted it. A repeat adds nothing.

@@ -95,6 +95,7 @@ impl State {
     }
 
     fn fold_node(&mut self, id: NodeId, record: &EventRecord) {
+        self.fold_step_progress(id, &record.event);
         let saves_boots = self.feature_level >= FeatureLevel::SAVES_BOOTS;
         let Self { nodes, indexes, .. } = self;
         if let Event::NodeCreated { name, spec } = &record.event {

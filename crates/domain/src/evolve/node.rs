@@ -98,6 +98,7 @@ impl Node {
                 self.inventory = Some(inventory.clone());
             }
             Event::FirmwareRecorded { .. }
+            | Event::CheckpointReached { .. }
             | Event::NodeCreated { .. }
             | Event::NodeDeleted {}
             | Event::ClusterInitialised { .. }

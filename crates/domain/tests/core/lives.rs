@@ -40,7 +40,8 @@ use crate::world::{
 /// A life and the directory that holds it.
 type Life = (&'static str, fn() -> World);
 
-pub(crate) const LIVES: [Life; 24] = [
+pub(crate) const LIVES: [Life; 25] = [
+    ("checkpoints", crate::checkpoints::scenario),
     ("standby", crate::standby::life),
     ("first", life),
     ("rescue", rescued_life),

@@ -4,6 +4,7 @@
 
 mod allocations;
 mod chassis;
+mod checkpoints;
 mod claims;
 mod cleaning;
 mod extended_deployments;

@@ -136,6 +136,7 @@ impl Api {
             | CommandBody::ExpireIdleAgent { .. }
             | CommandBody::RecordMachine { .. }
             | CommandBody::ExtendPlan { .. }
+            | CommandBody::RecordCheckpoint { .. }
             | CommandBody::ReportBoot { .. }
             | CommandBody::ReportInstaller { .. } => Ok(()),
             other => Err(self.denied(caller, &format!("the command {}", other.name()))),

@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::boot_settings::{self, Booting};
 use super::context::{Context, bmc, node_of};
 use super::job::{Failure, Job};
-use super::machine;
+use super::{checkpoint, machine};
 use crate::agent::sessions::Session;
 use crate::bmc::boot_source::once;
 use crate::http::network_boot::iso_path;
@@ -39,8 +39,9 @@ pub(super) async fn connected(
 /// The session of a new agent, into which the machine is booted again and again until the step's deadline.
 pub(super) async fn booted(context: &Context, job: &Job) -> Result<Session, Failure> {
     loop {
-        boot(context, job).await?;
-        let limit = context.settings.limits.boot();
+        let is_inherited = boot(context, job).await?;
+        let has_called_back = is_inherited && node_of(context, job)?.agent.is_some();
+        let limit = if has_called_back { RETURN_LIMIT } else { context.settings.limits.boot() };
         if let Ok(session) = timeout(limit, context.agents.connected(job.node)).await {
             return Ok(session);
         }
@@ -51,8 +52,20 @@ pub(super) async fn booted(context: &Context, job: &Job) -> Result<Session, Fail
     }
 }
 
-/// Starts the machine afresh from what it is to boot instead of its disk. Whatever ran on it is no longer trusted.
-pub(super) async fn boot(context: &Context, job: &Job) -> Result<(), Failure> {
+/// Boots the agent or the installer. Returns true if a predecessor had done so already.
+pub(super) async fn boot(context: &Context, job: &Job) -> Result<bool, Failure> {
+    let is_inherited = checkpoint::inherits_restart(context, job).await?;
+    if !is_inherited {
+        Box::pin(power_cycle(context, job)).await?;
+    }
+    if node_of(context, job)?.spec.disable_power_off {
+        tokio::time::sleep(RESET_DELAY).await;
+        forget_agent(context, job).await?;
+    }
+    Ok(is_inherited)
+}
+
+async fn power_cycle(context: &Context, job: &Job) -> Result<(), Failure> {
     let node = node_of(context, job)?;
     let device = match node.spec.boot_interface() {
         BootInterface::Fake | BootInterface::RedfishVirtualMedia => BootDevice::Ramdisk,
@@ -62,8 +75,7 @@ pub(super) async fn boot(context: &Context, job: &Job) -> Result<(), Failure> {
     let powering_off = bmc(context, job)?;
     job.persist(async || powering_off.power_off().await).await?;
     // Only once the old agent has stopped: it would look up its node again, and bind the new one's token.
-    let stays_on = powering_off.stays_on();
-    if !stays_on {
+    if !powering_off.stays_on() {
         forget_agent(context, job).await?;
     }
     boot_settings::apply(context, job, Booting::Agent).await?;
@@ -75,14 +87,9 @@ pub(super) async fn boot(context: &Context, job: &Job) -> Result<(), Failure> {
             Some(iso) => bmc.set_boot_iso(iso, None, false).await?,
             None => bmc.set_boot_device(device).await?,
         }
-        bmc.start(false).await
+        checkpoint::start(context, job, &bmc).await
     })
-    .await?;
-    if stays_on {
-        tokio::time::sleep(RESET_DELAY).await;
-        forget_agent(context, job).await?;
-    }
-    Ok(())
+    .await
 }
 
 async fn forget_agent(context: &Context, job: &Job) -> Result<(), Failure> {

@@ -13,13 +13,12 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::context::{Context, bmc};
 use super::job::{Failure, Job, Trouble};
-use super::{machine, universal, update, volumes};
+use super::{checkpoint, machine, universal, update, volumes};
 use crate::bmc::gate::Bmc;
 
 /// How long an inspection waits for a BMC to tell of the firmware: some take a second for each of a hundred parts.
 const TELL_LIMIT: Duration = Duration::from_secs(180);
 
-/// Does the step. One that was begun before is done again: settings are compared first, an image is written once more.
 pub(super) async fn run(
     context: &Context,
     job: &Job,
@@ -34,22 +33,22 @@ pub(super) async fn run(
             apply(context, job, &bmc, &settings).await?;
         }
         Some(FirmwareStep::ResetBios) => {
-            job.persist(async || bmc.change_firmware(FirmwareChange::ResetBios).await).await?;
-            universal::reboot(context, job).await?;
+            change(context, job, &bmc, FirmwareChange::ResetBios).await?;
         }
         Some(FirmwareStep::Update(images)) => update::run(context, job, &images, resume).await?,
         Some(FirmwareStep::ApplyRaid(apply)) => return volumes::apply(context, job, &apply).await,
         Some(FirmwareStep::ResetBmc { restart, clear_jobs }) => {
-            let wanted = [(restart, Upkeep::Restart), (clear_jobs, Upkeep::ClearJobs)];
-            for (_, upkeep) in wanted.into_iter().filter(|(is_wanted, _)| *is_wanted) {
-                job.persist(async || bmc.maintain(upkeep).await).await?;
+            let maintain = async |upkeep| job.persist(|| bmc.maintain(upkeep)).await;
+            if restart {
+                checkpoint::once(context, job, "bmc_restarted", maintain(Upkeep::Restart)).await?;
+            }
+            if clear_jobs {
+                maintain(Upkeep::ClearJobs).await?;
             }
             return Ok(StepResult::Done);
         }
         Some(FirmwareStep::SetSecureBoot(enabled)) => {
-            let change = FirmwareChange::SecureBoot(enabled);
-            job.persist(async || bmc.change_firmware(change).await).await?;
-            universal::reboot(context, job).await?;
+            change(context, job, &bmc, FirmwareChange::SecureBoot(enabled)).await?;
         }
         None => {
             let message = format!("this conductor does not know step {}; update it", step.step);
@@ -87,6 +86,17 @@ pub(super) async fn inspected(context: &Context, job: &Job) -> Option<Firmware> 
     }
 }
 
+/// Sends a change to the BMC, and restarts the machine for it.
+async fn change(
+    context: &Context,
+    job: &Job,
+    bmc: &Bmc<'_>,
+    change: FirmwareChange<'_>,
+) -> Result<(), Failure> {
+    checkpoint::once(context, job, "sent", job.persist(|| bmc.change_firmware(change))).await?;
+    universal::reboot(context, job).await.map(drop)
+}
+
 /// Sets what differs, and waits until the BIOS shows it.
 async fn apply(
     context: &Context,
@@ -106,11 +116,12 @@ async fn apply(
         .iter()
         .map(|(name, value)| (name.clone(), typed_like(&found[name], value)))
         .collect();
-    if difference(wanted, &found).is_none() {
+    // Some BMCs show a setting at once, although it still needs the restart.
+    if difference(wanted, &found).is_none() && checkpoint::find(context, job, "differs").is_none() {
         return Ok(());
     }
-    job.persist(async || bmc.change_firmware(FirmwareChange::Bios(wanted)).await).await?;
-    universal::reboot(context, job).await?;
+    checkpoint::mark(context, job, "differs").await?;
+    change(context, job, bmc, FirmwareChange::Bios(wanted)).await?;
     job.persist(async || {
         let found = bmc.firmware().await?.bios;
         difference(wanted, &found).map_or(Ok(()), |still| Err(Trouble::Passing(still)))

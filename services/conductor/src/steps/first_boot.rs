@@ -5,6 +5,7 @@ use std::time::Duration;
 use bessemer_domain::node::{Node, Step, StepResult};
 use tokio::time::sleep;
 
+use super::checkpoint;
 use super::context::Context;
 use super::job::{Failure, Job};
 
@@ -52,14 +53,17 @@ pub(super) async fn wait(
 
 /// Ends when the boot progress changes to a running system. One that says so from the start may be left from the deploy ramdisk.
 async fn os_started(context: &Context, job: &Job) {
-    let mut was_booting = false;
+    let mut was_booting = checkpoint::find(context, job, "booting").is_some();
     loop {
         match async { context.gate.bmc(job.node, job.epoch)?.system_info().await }
             .await
             .map(|info| info.is_os_running)
         {
             Ok(Some(true)) if was_booting => return,
-            Ok(Some(is_running)) => was_booting |= !is_running,
+            Ok(Some(true)) => {}
+            Ok(Some(false)) => {
+                was_booting = checkpoint::mark(context, job, "booting").await.is_ok()
+            }
             Err(error) if error.is_retryable() => {}
             Ok(None) | Err(_) => std::future::pending().await,
         }

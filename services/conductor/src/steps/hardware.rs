@@ -5,6 +5,7 @@ use bessemer_hardware::{BootDevice, HardwareError};
 use bessemer_runtime::chain;
 
 use super::boot_settings::{self, Booting};
+use super::checkpoint;
 use super::context::{Context, bmc};
 use super::job::{Failure, Job, Trouble};
 
@@ -31,10 +32,17 @@ pub(super) async fn power_off(context: &Context, job: &Job) -> Result<StepResult
 /// Boots what was deployed. Not what the boot device was set to last: when an agent was lost between that and here, the
 /// machine was booted into another one, from the ramdisk.
 pub(super) async fn boot_instance(context: &Context, job: &Job) -> Result<StepResult, Failure> {
+    if checkpoint::inherits_restart(context, job).await? {
+        return Ok(StepResult::Power(PowerState::On));
+    }
     boot_settings::apply(context, job, Booting::Instance).await?;
     let bmc = bmc(context, job)?;
     job.persist(async || bmc.boot_installed_system().await).await?;
-    job.persist(async || bmc.start(false).await).await?;
+    if bmc.stays_on() {
+        job.persist(|| checkpoint::start(context, job, &bmc)).await?;
+    } else {
+        job.persist(async || bmc.power_on().await).await?;
+    }
     Ok(StepResult::Power(PowerState::On))
 }
 

@@ -1,5 +1,6 @@
 //! A step under a claim, its retries and its failures.
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bessemer_domain::Invalid;
@@ -22,6 +23,8 @@ pub(crate) struct Job {
     pub(crate) step: Step,
     /// What went wrong last and is being tried again.
     trouble: Arc<Mutex<Option<String>>>,
+    /// Set once the latest `restart` checkpoint can no longer be a predecessor's unfinished one.
+    pub(super) is_restart_own: Arc<AtomicBool>,
 }
 
 /// Why a step cannot be done.
@@ -50,7 +53,15 @@ impl From<Invalid> for Failure {
 
 impl Job {
     pub(crate) fn new(node: NodeId, epoch: Epoch, plan: PlanId, index: usize, step: Step) -> Self {
-        Self { node, epoch, plan, index, step, trouble: Arc::default() }
+        Self {
+            node,
+            epoch,
+            plan,
+            index,
+            step,
+            trouble: Arc::default(),
+            is_restart_own: Arc::default(),
+        }
     }
 
     /// Names the step's task to the agent: the same for every conductor that drives it.

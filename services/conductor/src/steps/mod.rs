@@ -6,6 +6,7 @@ mod agent_task;
 mod boot_agent;
 mod boot_check;
 mod boot_settings;
+mod checkpoint;
 mod config_drive;
 mod container;
 mod context;
@@ -30,6 +31,8 @@ mod rescue;
 mod restart;
 mod run;
 mod standby;
+#[cfg(test)]
+mod tests;
 mod universal;
 mod update;
 mod verify;

@@ -5,7 +5,7 @@ use bessemer_domain::node::{BootChangeCause, MachineFact, Step, StepResult};
 use super::boot_agent::{RETURN_LIMIT, booted, connected};
 use super::context::{Context, node_of};
 use super::job::{Failure, Job};
-use super::{boot_check, disks, machine, plugin, standby};
+use super::{boot_check, checkpoint, disks, machine, plugin, standby};
 
 /// Boots the agent, unless one is on standby or returns after a takeover. One that lacks a step of the plan ends it here, before
 /// anything is written.
@@ -15,7 +15,7 @@ pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<St
             Some(session) => session,
             None => booted(context, job).await?,
         }
-    } else if resume {
+    } else if resume && !checkpoint::is_tracked(context, job) {
         connected(context, job, RETURN_LIMIT).await?
     } else {
         // One that is there already was booted for something else, and others may have had the machine since.

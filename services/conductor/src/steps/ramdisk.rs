@@ -4,6 +4,7 @@ use bessemer_domain::node::{DeployInterface, Deployment, DeploymentSpec, PowerSt
 use bessemer_domain::readiness;
 
 use super::boot_settings::{self, Booting};
+use super::checkpoint;
 use super::context::{Context, bmc, deployment_of, node_of};
 use super::hardware::power_off;
 use super::job::{Failure, Job};
@@ -21,13 +22,16 @@ pub(super) async fn prepare(context: &Context, job: &Job) -> Result<(), Failure>
     Ok(())
 }
 
-/// Boots what the deployment names. A conductor that takes over boots the machine again, since it cannot tell what is running.
+/// Boots what the deployment names.
 pub(super) async fn boot(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     let (node, deployment) = (node_of(context, job)?, deployment_of(context, job)?);
     // The node's boot interface, or its conductor, may have changed since the deployment.
     deployment.spec.check_bootable_by(node.spec.boot_interface())?;
     readiness::check_boot_files(&node, &deployment.spec, context.settings.ramdisks)?;
     prepare(context, job).await?;
+    if checkpoint::inherits_restart(context, job).await? {
+        return Ok(StepResult::Power(PowerState::On));
+    }
     let (iso, config_drive) = media(context.settings.http_url.as_deref(), &node, &deployment);
     power_off(context, job).await?;
     boot_settings::apply(context, job, Booting::Instance).await?;
@@ -39,12 +43,15 @@ pub(super) async fn boot(context: &Context, job: &Job) -> Result<StepResult, Fai
         // The machine requests its boot script at every boot.
         None => job.persist(async || bmc.set_boot_device(NETWORK).await).await?,
     }
-    job.persist(async || bmc.start(false).await).await?;
+    job.persist(|| checkpoint::start(context, job, &bmc)).await?;
     Ok(StepResult::Power(PowerState::On))
 }
 
 /// Switches off what was deployed, and has the machine boot from its disk again if it ran from something else.
 pub(super) async fn tear_down(context: &Context, job: &Job) -> Result<StepResult, Failure> {
+    if checkpoint::inherits_restart(context, job).await? {
+        return Ok(StepResult::Power(PowerState::On));
+    }
     let result = power_off(context, job).await?;
     boot_settings::restore(context, job).await?;
     let node = node_of(context, job)?;
@@ -61,7 +68,7 @@ pub(super) async fn tear_down(context: &Context, job: &Job) -> Result<StepResult
     if result == StepResult::Power(PowerState::On) {
         // With `disable_power_off`, only a reset ends what runs.
         let bmc = bmc(context, job)?;
-        job.persist(async || bmc.start(false).await).await?;
+        job.persist(|| checkpoint::start(context, job, &bmc)).await?;
     }
     Ok(result)
 }

@@ -50,7 +50,8 @@ pub(super) async fn boot_during<T>(
         return prepare.await;
     }
     let mut prepare = pin!(prepare);
-    if let Ok(prepared) = timeout(HEAD_START, &mut prepare).await {
+    let is_started = node.machine.early_boot == Some(EarlyBoot::Started);
+    if !is_started && let Ok(prepared) = timeout(HEAD_START, &mut prepare).await {
         return prepared;
     }
     let mut boot = Box::pin(boot_early(context, job));

@@ -7,7 +7,7 @@ use bessemer_domain::node::{Node, PowerState, RequestedStep, StepResult, StepSta
 
 use super::context::{Context, bmc, node_of};
 use super::job::{Failure, Job};
-use super::{boot_agent, hardware};
+use super::{boot_agent, checkpoint, hardware};
 use crate::bmc::boot_source::renew_boot_source;
 
 /// Switches the machine on: into the agent while one is to run, else into what its boot device says.
@@ -30,19 +30,16 @@ pub(super) async fn power_on(context: &Context, job: &Job) -> Result<StepResult,
     Ok(StepResult::Power(PowerState::On))
 }
 
-/// Switches the machine off and on.
+/// Restarts the machine: into the agent while one is to run, else into its own system.
 pub(super) async fn reboot(context: &Context, job: &Job) -> Result<StepResult, Failure> {
-    hardware::power_off(context, job).await?;
-    let bmc = bmc(context, job)?;
-    if !bmc.stays_on() {
-        return power_on(context, job).await;
-    }
     if node_of(context, job)?.expects_agent() {
         boot_agent::booted(context, job).await?;
-    } else {
-        job.persist(async || renew_boot_source(context.settings.http_url.as_deref(), &bmc).await)
-            .await?;
-        job.persist(async || bmc.start(false).await).await?;
+    } else if !checkpoint::inherits_restart(context, job).await? {
+        hardware::power_off(context, job).await?;
+        let bmc = bmc(context, job)?;
+        let http_url = context.settings.http_url.as_deref();
+        job.persist(async || renew_boot_source(http_url, &bmc).await).await?;
+        job.persist(|| checkpoint::start(context, job, &bmc)).await?;
     }
     Ok(StepResult::Power(PowerState::On))
 }

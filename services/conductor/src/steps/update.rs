@@ -10,6 +10,7 @@ use bessemer_runtime::chain;
 use futures::{StreamExt, TryStreamExt};
 use tokio::time::{Instant, sleep};
 
+use super::checkpoint::{self, RESTART};
 use super::context::{Context, bmc, node_of};
 use super::job::{Failure, Job, Trouble};
 use super::restart;
@@ -19,7 +20,7 @@ use crate::http::boot_media;
 /// How long after a takeover a BMC may still be busy with the previous conductor's update.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
-/// Installs the images in order, then restarts the machine once. After a takeover they are installed again.
+/// Installs the images in order, then restarts the machine once.
 pub(super) async fn run(
     context: &Context,
     job: &Job,
@@ -27,12 +28,13 @@ pub(super) async fn run(
     resume: bool,
 ) -> Result<(), Failure> {
     let bmc = bmc(context, job)?;
-    if resume {
+    let may_have_reset = bmc.stays_on() && checkpoint::find(context, job, RESTART).is_none();
+    if resume && (may_have_reset || !checkpoint::is_tracked(context, job)) {
         wait_until_safe(context, job, &bmc).await?;
     }
     let busy_until = Instant::now() + if resume { BUSY_TIMEOUT } else { Duration::ZERO };
     let mut staged = Vec::new();
-    for image in images {
+    for (index, image) in images.iter().enumerate() {
         let attempt = async || match install(context, job, &bmc, image).await {
             // A busy BMC may refuse in words that sound final.
             Err(Trouble::Final(failure)) if Instant::now() < busy_until => {
@@ -40,7 +42,8 @@ pub(super) async fn run(
             }
             result => result,
         };
-        staged.extend(job.persist(attempt).await?);
+        let name = format!("image_{index}");
+        staged.extend(checkpoint::staged(context, job, &name, job.persist(attempt)).await?);
         tracing::info!(node.id = %job.node, image = masked(&image.to_string()), "firmware updated");
         sleep(Duration::from_secs(image.wait.into())).await;
     }

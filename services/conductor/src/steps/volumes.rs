@@ -4,10 +4,11 @@ use bessemer_domain::node::{
     ApplyRaid, DiskPolicy, JsonMap, RaidSize, RaidVolume, StepResult, VolumeRequest, Volumes,
 };
 use bessemer_hardware::{StagedTask, Volume, WantedVolume};
+use serde_json::json;
 
 use super::context::{Context, bmc, node_of};
 use super::job::{Failure, Job, Trouble};
-use super::{boot_agent, restart};
+use super::{boot_agent, checkpoint, restart};
 
 pub(super) async fn delete(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     configure(context, job, true, &[]).await
@@ -45,28 +46,29 @@ async fn configure(
     requests: &[VolumeRequest],
 ) -> Result<StepResult, Failure> {
     let bmc = bmc(context, job)?;
-    let before = job.persist(async || bmc.volumes().await).await?;
+    let read = async || job.persist(async || bmc.volumes().await).await;
+    let before =
+        checkpoint::remember(context, job, "before", async { Ok(describe(&read().await?)) })
+            .await?;
     let mut needs_restart = false;
     if deletes {
-        let keep = protected_volumes(context, job, &before)?;
-        let staged = job.persist(async || bmc.delete_volumes(&keep).await).await?;
-        needs_restart = !apply_staged(context, job, &staged).await?;
-        job.persist(async || {
-            match bmc.volumes().await?.iter().find(|volume| !keep.contains(&volume.name)) {
-                Some(left) => Err(Trouble::Passing(format!(
-                    "volume `{}` of controller `{}` still exists",
-                    left.name, left.controller
-                ))),
-                None => Ok(()),
-            }
-        })
-        .await?;
+        let keep = protected_volumes(context, job, !before.is_empty())?;
+        let request = job.persist(async || bmc.delete_volumes(&keep).await);
+        let staged = checkpoint::staged(context, job, "delete_sent", request).await?;
+        needs_restart = staged.is_empty();
+        let deleted = Box::pin(async {
+            apply_staged(context, job, &staged).await?;
+            job.persist(async || check_deleted(&bmc.volumes().await?, &keep)).await
+        });
+        checkpoint::once(context, job, "deleted", deleted).await?;
     }
     let mut root_device = None;
     if !requests.is_empty() {
         let wanted: Vec<_> = requests.iter().map(wanted).collect();
-        let staged = job.persist(async || bmc.create_volumes(&wanted).await).await?;
-        needs_restart = !apply_staged(context, job, &staged).await?;
+        let request = job.persist(async || bmc.create_volumes(&wanted).await);
+        let staged = checkpoint::staged(context, job, "create_sent", request).await?;
+        needs_restart = staged.is_empty();
+        apply_staged(context, job, &staged).await?;
         let missing =
             || Trouble::Passing("the controller does not show all new volumes yet".to_owned());
         let created: Vec<_> = job
@@ -84,13 +86,15 @@ async fn configure(
             .find(|(request, _)| request.is_root())
             .map(|(_, volume)| hints(volume));
     }
-    let after = job.persist(async || bmc.volumes().await).await?;
+    let after = read().await?;
+    let described = describe(&after);
     let current = node_of(context, job)?.spec.properties.get("root_device").cloned();
-    let names_one =
-        |volumes: &[Volume]| volumes.iter().any(|volume| current == Some(hints(volume).into()));
+    let names_one = |volumes: &[String]| {
+        current.as_ref().is_some_and(|hints| volumes.contains(&hints.to_string()))
+    };
     let root_device =
-        root_device.or_else(|| (names_one(&before) && !names_one(&after)).then(JsonMap::new));
-    let has_changed = after != before
+        root_device.or_else(|| (names_one(&before) && !names_one(&described)).then(JsonMap::new));
+    let has_changed = described != before
         || context.cluster.replica.look(|state| {
             state.node(job.node).is_some_and(|node| node.machine.volumes.len() != after.len())
         });
@@ -104,16 +108,24 @@ async fn configure(
     }))
 }
 
-/// Whether there were tasks, for which the machine was restarted.
-async fn apply_staged(
-    context: &Context,
-    job: &Job,
-    staged: &[StagedTask],
-) -> Result<bool, Failure> {
-    if !staged.is_empty() {
-        restart::and_wait(context, job, staged).await?;
+/// Two JSON values for each volume: its root device hints, and its properties.
+fn describe(volumes: &[Volume]) -> Vec<String> {
+    let values = volumes.iter().flat_map(|it| [json!(hints(it)), json!(recorded(it.clone()))]);
+    values.map(|value| value.to_string()).collect()
+}
+
+fn check_deleted(volumes: &[Volume], keep: &[String]) -> Result<(), Trouble> {
+    match volumes.iter().find(|volume| !keep.contains(&volume.name)) {
+        Some(Volume { name, controller, .. }) => Err(Trouble::Passing(format!(
+            "volume `{name}` of controller `{controller}` still exists"
+        ))),
+        None => Ok(()),
     }
-    Ok(!staged.is_empty())
+}
+
+/// Restarts the machine if there are tasks that wait for that.
+async fn apply_staged(context: &Context, job: &Job, staged: &[StagedTask]) -> Result<(), Failure> {
+    if staged.is_empty() { Ok(()) } else { restart::and_wait(context, job, staged).await }
 }
 
 /// Whether a later step has the agent work on disks. Its kernel need not notice new volumes without a boot.
@@ -133,10 +145,10 @@ fn agent_works_later(context: &Context, job: &Job) -> Result<bool, Failure> {
 fn protected_volumes(
     context: &Context,
     job: &Job,
-    volumes: &[Volume],
+    has_volumes: bool,
 ) -> Result<Vec<String>, Failure> {
     let policy = DiskPolicy::of(&node_of(context, job)?.spec)?;
-    if policy.skip.is_empty() || volumes.is_empty() {
+    if policy.skip.is_empty() || !has_volumes {
         return Ok(policy.skip_volumes);
     }
     let message = "properties.skip_block_devices has hints that a RAID controller cannot evaluate, so no volume was deleted; protect \

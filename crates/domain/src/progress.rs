@@ -1,0 +1,67 @@
+//! What the ledger records of a node's plan besides the status of its steps.
+
+use serde::{Deserialize, Serialize};
+
+use crate::ids::NodeId;
+use crate::{Event, FeatureLevel, State};
+
+/// A part of a step that is done, and that a conductor must not repeat after a takeover.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct Checkpoint {
+    /// Its name within the step, such as `restart`.
+    pub name: String,
+    /// What the rest of the step needs, such as the paths of BMC tasks.
+    pub values: Vec<String>,
+}
+
+impl Checkpoint {
+    /// A checkpoint with this name and these values.
+    #[must_use]
+    pub fn new(name: &str, values: Vec<String>) -> Self {
+        Self { name: name.to_owned(), values }
+    }
+}
+
+/// Kept beside the node, whose public fields cannot grow without breaking struct literals.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum StepProgress {
+    Running(Vec<Checkpoint>),
+}
+
+impl State {
+    /// The checkpoints of the node's running step, the latest last. `None` if the step started
+    /// below feature level 6, so that its progress is unknown.
+    #[must_use]
+    pub fn checkpoints(&self, node: NodeId) -> Option<&[Checkpoint]> {
+        let Some(StepProgress::Running(checkpoints)) = self.step_progress.get(&node) else {
+            return None;
+        };
+        Some(checkpoints)
+    }
+
+    pub(crate) fn fold_step_progress(&mut self, node: NodeId, event: &Event) {
+        if self.feature_level < FeatureLevel::RECORDS_PROGRESS {
+            return;
+        }
+        if let Event::StepStarted { attempt: 1, .. } = event {
+            self.step_progress.insert(node, StepProgress::Running(Vec::new()));
+        } else if let Event::CheckpointReached { checkpoint } = event
+            && let Some(StepProgress::Running(checkpoints)) = self.step_progress.get_mut(&node)
+        {
+            checkpoints.retain(|earlier| earlier.name != checkpoint.name);
+            checkpoints.push(checkpoint.clone());
+        } else if matches!(
+            event,
+            Event::StepCompleted { .. }
+                | Event::StepFailed { .. }
+                | Event::PlanStarted { .. }
+                | Event::PlanAborted { .. }
+                | Event::NodeDeleted {}
+        ) {
+            self.step_progress.remove(&node);
+        }
+    }
+}

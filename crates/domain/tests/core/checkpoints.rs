@@ -1,0 +1,49 @@
+//! The checkpoints of running steps.
+
+use bessemer_domain::node::{Step, StepReport};
+use bessemer_domain::progress::Checkpoint;
+use bessemer_domain::{CommandBody, Outcome};
+
+use crate::world::{World, deployment, node_id};
+
+fn record(world: &mut World, name: &str) -> Outcome {
+    let (plan, index, _) = world.node().current_step().unwrap();
+    let checkpoint = Checkpoint::new(name, vec!["/task/1".to_owned()]);
+    world.send(CommandBody::RecordCheckpoint {
+        node: node_id(),
+        epoch: world.node().epoch(),
+        plan: plan.id,
+        index,
+        checkpoint,
+    })
+}
+
+pub(crate) fn scenario() -> World {
+    let mut world = World::deploying(deployment()).upgraded();
+    world.begin(Step::Deploy);
+    for name in ["restart", "sent", "restart"] {
+        record(&mut world, name).unwrap();
+    }
+    world.report(StepReport::Started);
+    world
+}
+
+#[test]
+fn checkpoints_outlast_a_takeover_but_not_their_step() {
+    let mut world = scenario();
+    let names: Vec<_> =
+        world.state.checkpoints(node_id()).unwrap().iter().map(|it| &it.name).collect();
+    assert_eq!(names, ["sent", "restart"]);
+    world.begin(Step::WriteImage);
+    assert_eq!(world.state.checkpoints(node_id()).unwrap(), []);
+}
+
+#[test]
+fn progress_of_a_step_that_started_before_the_upgrade_is_unknown() {
+    let mut world = World::deploying(deployment());
+    world.begin(Step::Deploy);
+    assert!(record(&mut world, "restart").is_err());
+    let mut world = world.upgraded();
+    world.report(StepReport::Started);
+    assert_eq!(world.state.checkpoints(node_id()), None);
+}

@@ -1,0 +1,152 @@
+//! What the machine runs during a plan: an agent, or an installer.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bessemer_domain::CommandBody;
+use bessemer_domain::node::InstallerStatus;
+use bessemer_domain::task::Ending;
+use bessemer_proto::v1::start_task::Task;
+use bessemer_proto::v1::task_succeeded::Result as Report;
+use bessemer_proto::v1::task_update::Update;
+use bessemer_proto::v1::{self, AgentHello, Progress, TaskSucceeded};
+use bessemer_session::{RunningTask, Sessions, Wanted, step_of};
+use futures::StreamExt;
+use sha2::{Digest, Sha256};
+use tokio::time::{Instant, sleep, sleep_until};
+use tokio_stream::wrappers::ReceiverStream;
+use uuid::Uuid;
+
+use super::scenarios::NODE;
+use super::world::World;
+
+/// Everything that has written to the disks, in order.
+pub(super) type Writes = Arc<Mutex<Vec<String>>>;
+
+/// Longer than a takeover.
+const WRITE_TIME: Duration = Duration::from_secs(13);
+
+fn digest(token: &str) -> String {
+    hex::encode(Sha256::digest(token))
+}
+
+fn inventory() -> v1::Inventory {
+    let disk = v1::Disk { name: "/dev/sda".to_owned(), size_bytes: 1 << 40, ..Default::default() };
+    v1::Inventory { disks: vec![disk], ..Default::default() }
+}
+
+/// Looks the node up and holds sessions, until the machine loses power.
+pub(super) async fn run(world: &World, medium: &str, writes: Writes) {
+    let boot_token = medium.trim_end_matches(".iso").rsplit_once('_').map(|(_, it)| digest(it));
+    if boot_token != world.node().machine.boot_token_digest {
+        world.log().faults.push("the agent's boot token was replaced".to_owned());
+    }
+    let hello = AgentHello {
+        node_id: NODE.to_string(),
+        token: Uuid::new_v4().to_string(),
+        inventory: Some(inventory()),
+        steps: vec![v1::OfferedStep { name: "burn_in".to_owned(), ..Default::default() }],
+        can_stage: true,
+        can_wait_for_disks: true,
+        installs_cached_containers: true,
+        ..AgentHello::default()
+    };
+    let token_digest = digest(&hello.token);
+    let mut sessions = Sessions::new(Agent(writes), 0);
+    loop {
+        let bind = CommandBody::BindAgent {
+            node: NODE,
+            token_digest: token_digest.clone(),
+            held_digest: None,
+        };
+        if world.node().agent.is_some_and(|it| it.token_digest == token_digest)
+            || world.apply(bind).is_ok()
+        {
+            let open = async |messages: ReceiverStream<_>| {
+                Ok(world.sessions().open(Some([192, 0, 2, 1].into()), messages.map(Ok)).await?)
+            };
+            let Err(_ended) = sessions.serve_with(open, hello.clone(), &mut false).await;
+        }
+        sleep(Duration::from_secs(1)).await;
+    }
+}
+
+pub(super) async fn install(world: &World, writes: &Writes) {
+    let token = Uuid::new_v4().to_string();
+    for status in [InstallerStatus::Fetched, InstallerStatus::Start, InstallerStatus::End] {
+        let report = CommandBody::ReportInstaller {
+            node: NODE,
+            token_digest: digest(&token),
+            status,
+            message: String::new(),
+        };
+        world.apply(report).unwrap();
+        sleep(WRITE_TIME).await;
+    }
+    writes.lock().unwrap().push("installer".to_owned());
+}
+
+struct Agent(Writes);
+
+struct Running {
+    wanted: Wanted,
+    ends_at: Instant,
+}
+
+impl bessemer_session::Agent for Agent {
+    type Running = Running;
+
+    fn begin(&mut self, wanted: Wanted) -> Running {
+        let mut ends_at = Instant::now();
+        if !matches!(wanted.task, Some(Task::Sync(_) | Task::WaitForDisks(_))) {
+            self.0.lock().unwrap().push(step_of(wanted.task.as_ref()));
+            ends_at += WRITE_TIME;
+        }
+        Running { wanted, ends_at }
+    }
+
+    fn keep_epoch(&mut self, _: u64) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        Ok(())
+    }
+
+    fn resident_bytes(&self) -> u64 {
+        0
+    }
+}
+
+impl RunningTask for Running {
+    fn task_id(&self) -> &str {
+        &self.wanted.task_id
+    }
+
+    fn progress(&mut self) -> Progress {
+        let left = self.ends_at - Instant::now();
+        Progress { done_bytes: (WRITE_TIME - left).as_secs(), ..Progress::default() }
+    }
+
+    fn tell(&self, _: Option<&Task>) -> bool {
+        true
+    }
+
+    fn stop(&self) {}
+
+    async fn ended(&mut self) -> Ending<Update> {
+        sleep_until(self.ends_at).await;
+        let report = match self.wanted.task.as_ref().unwrap() {
+            Task::WriteImage(_) => Report::WriteImage(Default::default()),
+            Task::EraseDevices(_) | Task::EraseDevicesMetadata(_) => {
+                Report::Erase(Default::default())
+            }
+            Task::CreateRaid(_) | Task::DeleteRaid(_) => Report::Raid(Default::default()),
+            Task::WriteConfigDrive(_) => Report::ConfigDrive(Default::default()),
+            Task::Sync(_) => Report::Sync(Default::default()),
+            Task::Rescue(_) => Report::Rescue(Default::default()),
+            Task::BootcInstall(_) => Report::BootcInstall(Default::default()),
+            Task::Plugin(_) => Report::Plugin(v1::PluginReport { result: "{}".to_owned() }),
+            Task::WaitForDisks(_) => {
+                Report::Disks(v1::DisksReport { count: 1, inventory: Some(inventory()) })
+            }
+        };
+        Ending::Final(Update::Succeeded(TaskSucceeded { result: Some(report) }))
+    }
+}

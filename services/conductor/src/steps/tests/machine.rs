@@ -1,0 +1,141 @@
+//! A machine that takes minutes to boot, and applies some changes only while it does.
+
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use bessemer_hardware::{Disk, Firmware, Upkeep, Volume};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::agent::{self, Writes};
+use super::world::World;
+
+/// Longer than a conductor waits for an agent that was connected before.
+pub(super) const BOOT_TIME: Duration = Duration::from_secs(183);
+
+/// What must not depend on an interruption.
+#[derive(Debug, Default)]
+pub(super) struct State {
+    pub(super) is_on: bool,
+    /// What it has finished booting.
+    pub(super) running: Option<String>,
+    pub(super) boot_once: Option<String>,
+    pub(super) boot_always: String,
+    pub(super) is_uefi: bool,
+    pub(super) firmware: Firmware,
+    /// The settings with which it last booted.
+    booted_firmware: Firmware,
+    pub(super) volumes: Vec<Volume>,
+    volumes_created: u32,
+    pub(super) pending: Vec<Change>,
+    pub(super) upkeep: Option<Upkeep>,
+    pub(super) writes: Writes,
+}
+
+#[derive(Debug, Clone)]
+pub(super) enum Change {
+    Bios(serde_json::Value),
+    SecureBoot(bool),
+    Component(String),
+    CreateVolume,
+    DeleteVolumes,
+}
+
+impl State {
+    fn apply(&mut self, change: Change) {
+        match change {
+            Change::Bios(value) => drop(self.firmware.bios.insert("Turbo".to_owned(), value)),
+            Change::SecureBoot(enabled) => self.firmware.secure_boot = Some(enabled),
+            Change::Component(name) => {
+                self.firmware.components.retain(|(other, _)| *other != name);
+                self.firmware.components.push((name, "2".to_owned()));
+            }
+            Change::CreateVolume if self.volumes.is_empty() => {
+                self.volumes_created += 1;
+                let disk = Disk { wwn: format!("0x{}", self.volumes_created), ..Disk::default() };
+                self.volumes.push(Volume { disk, ..Volume::default() });
+            }
+            Change::CreateVolume => {}
+            Change::DeleteVolumes => self.volumes.clear(),
+        }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Hardware {
+    pub(super) state: State,
+    pub(super) boots: u32,
+    system: Option<AbortOnDropHandle<()>>,
+}
+
+#[derive(Clone)]
+pub(super) struct Machine {
+    world: Arc<World>,
+    hardware: Arc<Mutex<Hardware>>,
+    stages_changes: bool,
+}
+
+impl Machine {
+    pub(super) fn new(world: &Arc<World>, stages_changes: bool) -> Self {
+        let machine = Self { world: Arc::clone(world), hardware: Arc::default(), stages_changes };
+        for change in [Change::Bios("on".into()), Change::SecureBoot(false), Change::CreateVolume] {
+            machine.lock().state.apply(change);
+        }
+        machine
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, Hardware> {
+        self.hardware.lock().unwrap()
+    }
+
+    /// Returns whether the change waits for the next boot.
+    pub(super) fn change(&self, change: Change) -> bool {
+        let state = &mut self.lock().state;
+        if self.stages_changes {
+            state.pending.push(change)
+        } else {
+            state.apply(change)
+        }
+        self.stages_changes
+    }
+
+    pub(super) fn power_off(&self) {
+        let mut hardware = self.lock();
+        let state = &mut hardware.state;
+        if state.is_on && state.running.is_none() && !state.pending.is_empty() {
+            self.world.log().faults.push("power cut while firmware applied changes".to_owned());
+        }
+        state.is_on = false;
+        state.running = None;
+        hardware.system = None;
+    }
+
+    pub(super) fn power_on(&self) {
+        let mut hardware = self.lock();
+        if std::mem::replace(&mut hardware.state.is_on, true) {
+            return;
+        }
+        hardware.boots += 1;
+        let once = hardware.state.boot_once.take();
+        hardware.system = Some(AbortOnDropHandle::new(tokio::spawn(self.clone().boot(once))));
+    }
+
+    /// Whatever is booted only once is the agent or an installer.
+    async fn boot(self, once: Option<String>) {
+        tokio::time::sleep(BOOT_TIME).await;
+        let writes = {
+            let state = &mut self.lock().state;
+            std::mem::take(&mut state.pending).into_iter().for_each(|change| state.apply(change));
+            state.booted_firmware = state.firmware.clone();
+            state.running =
+                Some(if once.is_some() { "agent" } else { &state.boot_always }.to_owned());
+            Arc::clone(&state.writes)
+        };
+        let Some(medium) = once else { return };
+        if self.world.node().expects_installer() {
+            agent::install(&self.world, &writes).await;
+            self.power_off();
+        } else {
+            agent::run(&self.world, &medium, writes).await;
+        }
+    }
+}

@@ -1,0 +1,265 @@
+//! The nodes and commands of the table's rows.
+
+use bessemer_domain::CommandBody;
+use bessemer_domain::command::ProvisionVerb as Verb;
+use bessemer_domain::ids::NodeId;
+use bessemer_domain::node::{
+    BootInterface, DeployInterface, DeploymentSpec, NodeSpec, RaidConfig, RequestedStep, Step,
+};
+use bessemer_proto::v1;
+use bessemer_wire::deployment::spec_from_proto;
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+pub(super) const NODE: NodeId = NodeId::new(Uuid::from_u128(1));
+
+pub(super) struct Scenario {
+    pub(super) spec: NodeSpec,
+    /// The last one is interrupted.
+    pub(super) commands: Vec<CommandBody>,
+    /// Whether the BMC leaves changes to the next boot.
+    pub(super) stages_changes: bool,
+}
+
+impl Scenario {
+    fn then(mut self, verb: Verb) -> Self {
+        self.commands.push(provision(verb));
+        self
+    }
+
+    fn with(mut self, change: impl FnOnce(&mut NodeSpec)) -> Self {
+        change(&mut self.spec);
+        self
+    }
+
+    fn staged(self) -> Self {
+        Self { stages_changes: true, ..self }
+    }
+}
+
+pub(super) fn provision(verb: Verb) -> CommandBody {
+    CommandBody::Provision { node: NODE, expected_version: None, verb }
+}
+
+fn step(name: &str, priority: u32, args: Value) -> RequestedStep {
+    RequestedStep {
+        step: name.to_owned(),
+        args: serde_json::from_value(args).unwrap(),
+        priority,
+        limit_seconds: None,
+    }
+}
+
+/// Steps without arguments, except for `wait`, in this order.
+fn steps(names: &[&str]) -> Vec<RequestedStep> {
+    let args = |name| if name == "wait" { json!({"seconds": 200}) } else { json!({}) };
+    names.iter().zip(0..).map(|(name, index)| step(name, 95 - index, args(*name))).collect()
+}
+
+fn deployment(interface: DeployInterface, source: &str) -> Box<DeploymentSpec> {
+    let image = v1::ImageSpec { source: source.to_owned(), ..Default::default() };
+    let given = v1::DeploymentSpec { image: Some(image), ..Default::default() };
+    Box::new(spec_from_proto(&given, interface).unwrap())
+}
+
+fn image() -> Box<DeploymentSpec> {
+    deployment(DeployInterface::Direct, "file:///images/os.raw")
+}
+
+fn available() -> Scenario {
+    verify().with(|spec| spec.automated_clean = Some(false)).then(Verb::Provide)
+}
+
+fn active() -> Scenario {
+    available().then(Verb::Deploy(image()))
+}
+
+/// A step of the BMC, followed by one that needs the agent.
+fn bmc_step(name: &str, args: Value) -> Scenario {
+    verify()
+        .then(Verb::Clean(vec![Step::asked_for(step(name, 99, args)), Step::EraseDevicesMetadata]))
+}
+
+fn root_volume() -> Value {
+    let volume =
+        json!({"size_gb": 100, "raid_level": "1", "controller": "c1", "is_root_volume": true});
+    json!({"logical_disks": [volume]})
+}
+
+fn raid(config: Value, steps: Vec<Step>) -> Scenario {
+    let config = RaidConfig::read(serde_json::from_value(config).unwrap()).unwrap();
+    verify().with(|spec| spec.target_raid_config = config).then(Verb::Clean(steps))
+}
+
+fn firmware_images() -> Value {
+    let image = |name| json!({"component": name, "url": "http://images/firmware.bin"});
+    json!({"settings": [image("bmc"), image("bios")]})
+}
+
+pub(super) fn verify() -> Scenario {
+    let spec = NodeSpec { driver: "redfish".to_owned(), ..NodeSpec::default() };
+    Scenario { spec, commands: Vec::new(), stages_changes: false }.then(Verb::Manage)
+}
+
+pub(super) fn adopt() -> Scenario {
+    verify().then(Verb::Adopt(image()))
+}
+
+pub(super) fn inspect() -> Scenario {
+    verify().then(Verb::Inspect)
+}
+
+pub(super) fn inspect_out_of_band() -> Scenario {
+    inspect().with(|spec| spec.interfaces.extend([("inspect".to_owned(), "redfish".to_owned())]))
+}
+
+pub(super) fn clean() -> Scenario {
+    verify().with(|spec| spec.erase_devices = true).then(Verb::Provide)
+}
+
+pub(super) fn clean_with_fast_track() -> Scenario {
+    clean().with(|spec| spec.driver_info.extend([("fast_track".to_owned(), true.into())]))
+}
+
+pub(super) fn stage() -> Scenario {
+    let mut scenario = available();
+    scenario.commands.push(CommandBody::StageImage {
+        node: NODE,
+        expected_version: None,
+        spec: image(),
+    });
+    scenario
+}
+
+pub(super) fn direct() -> Scenario {
+    let mut spec = image();
+    spec.config_drive = serde_json::from_value(json!({"meta_data": {}})).unwrap();
+    spec.boot_timeout_seconds = Some(600);
+    let capabilities = ("capabilities".to_owned(), "boot_mode:uefi,secure_boot:true".into());
+    available().with(|spec| spec.properties.extend([capabilities])).then(Verb::Deploy(spec))
+}
+
+pub(super) fn direct_with_fast_track() -> Scenario {
+    clean_with_fast_track().then(Verb::Deploy(image()))
+}
+
+pub(super) fn rebuild() -> Scenario {
+    active().then(Verb::Rebuild(None))
+}
+
+pub(super) fn rebuild_without_power_off() -> Scenario {
+    rebuild().with(|spec| spec.disable_power_off = true)
+}
+
+pub(super) fn ansible() -> Scenario {
+    available().then(Verb::Deploy(deployment(DeployInterface::Ansible, "file:///images/os.raw")))
+}
+
+pub(super) fn bootc() -> Scenario {
+    available().then(Verb::Deploy(deployment(DeployInterface::Bootc, "oci://registry/os:1")))
+}
+
+pub(super) fn anaconda() -> Scenario {
+    available()
+        .with(|spec| spec.boot_interface = Some(BootInterface::Ipxe))
+        .then(Verb::Deploy(deployment(DeployInterface::Anaconda, "http://mirror/os/")))
+}
+
+pub(super) fn ramdisk() -> Scenario {
+    available().then(Verb::Deploy(Box::new(DeploymentSpec {
+        image: None,
+        deploy_interface: DeployInterface::Ramdisk,
+        boot_iso: Some("file:///images/live.iso".to_owned()),
+        ..*image()
+    })))
+}
+
+pub(super) fn custom_agent() -> Scenario {
+    available().then(Verb::Deploy(Box::new(DeploymentSpec {
+        image: None,
+        deploy_interface: DeployInterface::CustomAgent,
+        deploy_steps: steps(&["reboot", "burn_in", "power_off", "wait", "hold", "power_on"]),
+        ..*image()
+    })))
+}
+
+pub(super) fn undeploy() -> Scenario {
+    direct().then(Verb::Undeploy)
+}
+
+pub(super) fn undeploy_without_power_off() -> Scenario {
+    ramdisk().with(|spec| spec.disable_power_off = true).then(Verb::Undeploy)
+}
+
+pub(super) fn rescue() -> Scenario {
+    active().then(Verb::Rescue { password_hash: "hash".to_owned() })
+}
+
+pub(super) fn unrescue() -> Scenario {
+    rescue().then(Verb::Unrescue)
+}
+
+pub(super) fn service() -> Scenario {
+    active().then(Verb::Service(steps(&["burn_in"])))
+}
+
+pub(super) fn service_without_agent() -> Scenario {
+    active().then(Verb::Service(steps(&["reboot", "wait", "power_off", "power_on"])))
+}
+
+pub(super) fn abort_service() -> Scenario {
+    let unknown = json!({"settings": [{"name": "Unknown", "value": "on"}]});
+    active()
+        .then(Verb::Service(vec![step("bios.apply_configuration", 1, unknown)]))
+        .then(Verb::Abort)
+}
+
+pub(super) fn software_raid() -> Scenario {
+    let array = json!({"size_gb": "MAX", "raid_level": "1", "controller": "software"});
+    raid(json!({"logical_disks": [array]}), vec![Step::DeleteRaid, Step::CreateRaid])
+}
+
+pub(super) fn staged_volumes() -> Scenario {
+    raid(root_volume(), vec![Step::DeleteVolumes, Step::CreateVolumes]).staged()
+}
+
+pub(super) fn deleted_root_volume() -> Scenario {
+    let hint = ("root_device".to_owned(), json!({"wwn_with_extension": "0x1"}));
+    raid(root_volume(), vec![Step::DeleteVolumes, Step::EraseDevicesMetadata])
+        .with(|spec| spec.properties.extend([hint]))
+}
+
+pub(super) fn replaced_volumes() -> Scenario {
+    bmc_step(
+        "raid.apply_configuration",
+        json!({"raid_config": root_volume(), "delete_existing": true}),
+    )
+}
+
+pub(super) fn immediate_bios_setting() -> Scenario {
+    bmc_step("bios.apply_configuration", json!({"settings": [{"name": "Turbo", "value": "off"}]}))
+}
+
+pub(super) fn staged_bios_setting() -> Scenario {
+    immediate_bios_setting().staged()
+}
+
+pub(super) fn bios_reset() -> Scenario {
+    bmc_step("bios.factory_reset", json!({})).staged()
+}
+
+pub(super) fn secure_boot() -> Scenario {
+    bmc_step("management.set_secure_boot", json!({"enabled": true})).staged()
+}
+
+pub(super) fn bmc_reset() -> Scenario {
+    bmc_step("management.known_good_state", json!({}))
+}
+
+pub(super) fn firmware_update() -> Scenario {
+    bmc_step("firmware.update", firmware_images()).staged()
+}
+
+pub(super) fn firmware_update_without_agent() -> Scenario {
+    active().then(Verb::Service(vec![step("firmware.update", 1, firmware_images())])).staged()
+}
