@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use bessemer_domain::node::HardwareType;
 use bessemer_domain::port::MacAddress;
 use bessemer_proto::v1::CreateNodeRequest;
 use futures::{StreamExt, stream};
@@ -292,10 +293,7 @@ fn request(
         .unwrap_or_default()
         .to_owned();
     let mut address = String::new();
-    if let Some(prefix) = [("ipmi", "ipmi"), ("redfish", "redfish"), ("idrac", "redfish")]
-        .into_iter()
-        .find_map(|(name, prefix)| (name == driver).then_some(prefix))
-    {
+    if let Some(prefix) = HardwareType::named(&driver).and_then(HardwareType::key_prefix) {
         for (key, default) in [("username", &defaults.username), ("password", &defaults.password)] {
             let key = format!("{prefix}_{key}");
             let given = info

@@ -1,13 +1,11 @@
 //! A node in the form of Ironic's API, which its inventory files share. Pure.
 
-use bessemer_domain::node::implementations;
+use bessemer_domain::node::{HardwareType, implementations};
 use bessemer_proto::v1::NodeSpec;
 use prost::{Message, Name};
 use serde_json::{Map, Value, json};
 
 use crate::output::from_json;
-
-const DRIVERS: [&str; 5] = ["redfish", "idrac", "ipmi", "manual-management", "fake"];
 
 /// Fields that have the same name and meaning here.
 pub(super) const SAME: [&str; 13] = [
@@ -50,10 +48,10 @@ pub(super) fn message<M: Message + Name + Default>(
 /// The node's spec. What does not carry over is added to `lost`.
 pub(super) fn spec(node: &Value, lost: &mut Vec<String>) -> Result<NodeSpec, String> {
     let driver = node["driver"].as_str().unwrap_or_default();
-    let driver = if driver == "fake-hardware" { "fake" } else { driver };
-    if !DRIVERS.contains(&driver) {
-        return Err(format!("driver `{driver}` is not one of: {}", DRIVERS.join(", ")));
-    }
+    let Some(driver) = HardwareType::named_in_ironic(driver).map(HardwareType::as_str) else {
+        let names: Vec<_> = HardwareType::ALL.iter().map(|it| it.as_str()).collect();
+        return Err(format!("driver `{driver}` is not one of: {}", names.join(", ")));
+    };
     let checked = |fields: &[&str]| {
         let spec = NodeSpec { driver: driver.to_owned(), ..message(node, fields)? };
         bessemer_wire::spec::from_proto(Some(&spec))

@@ -1,5 +1,6 @@
 //! `node list` and `node show`.
 
+use bessemer_domain::node::HardwareType;
 use bessemer_proto::v1::{
     GetNodeHealthRequest, GetNodeRequest, ListNodesRequest, Node, NodeFilter,
 };
@@ -131,10 +132,9 @@ impl Show {
         let request =
             GetNodeRequest { node: self.node.clone(), at_revision, ..GetNodeRequest::default() };
         let node = session.client.get_node(request).await?;
-        let has_bmc = node
-            .spec
-            .as_ref()
-            .is_some_and(|spec| ["redfish", "idrac", "ipmi"].contains(&spec.driver.as_str()));
+        let has_bmc = node.spec.as_ref().is_some_and(|spec| {
+            HardwareType::named(&spec.driver).is_some_and(HardwareType::has_bmc)
+        });
         let has_conductor = node.status.as_ref().is_some_and(|status| !status.conductor.is_empty());
         if !session.format.is_prose() || !has_bmc || !has_conductor || self.at_revision.is_some() {
             return session.format.show(&node, &NODES);

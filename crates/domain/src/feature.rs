@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::command::ProvisionVerb;
 use crate::node::{
-    DeployInterface, FieldChange, ManagementChange, NodeSpec, RequestedStep, Step, StepReport,
-    StepResult,
+    DeployInterface, FieldChange, HardwareType, ManagementChange, NodeSpec, RequestedStep, Step,
+    StepReport, StepResult,
 };
 use crate::port::PortChange;
 use crate::{CommandBody, Invalid};
@@ -86,7 +86,11 @@ impl ManagementChange {
 
 /// The level at which all members give a hardware type the same boot interfaces.
 fn level_of_driver(driver: &str) -> FeatureLevel {
-    if driver == "manual-management" { FeatureLevel::MATCHES_IRONIC } else { FeatureLevel(0) }
+    if driver == HardwareType::ManualManagement.as_str() {
+        FeatureLevel::MATCHES_IRONIC
+    } else {
+        FeatureLevel(0)
+    }
 }
 
 impl NodeSpec {

@@ -4,7 +4,7 @@
 
 use crate::node::{
     Architecture, BootInterface, BootRequest, DeployInterface, DeploymentSpec, Disk, DiskHints,
-    DiskPolicy, Node, Plan, PlanKind, Step, VolumeRequest,
+    DiskPolicy, HardwareType, Node, Plan, PlanKind, Step, VolumeRequest,
 };
 use crate::{FeatureLevel, Invalid, State, lookup};
 
@@ -254,7 +254,7 @@ pub fn is_pretended(state: &State, node: &Node, kind: PlanKind) -> bool {
         | PlanKind::Stage
         | PlanKind::AbortService => return false,
     };
-    node.spec.driver == "fake" && (is_chosen || !lookup::can_be_found(state, node))
+    node.spec.is_fake() && (is_chosen || !lookup::can_be_found(state, node))
 }
 
 /// Refuses steps that the node's settings rule out.
@@ -281,7 +281,7 @@ fn check_steps(node: &Node, plan: &Plan) -> Result<(), Problem> {
 pub fn check_raid(node: &Node, creates: bool) -> Result<(), Problem> {
     let unsupported = |message| Problem { reason: "RAID_UNSUPPORTED", message };
     let uses_controller = node.uses_raid_controller();
-    if uses_controller && !["redfish", "idrac"].contains(&node.spec.driver.as_str()) {
+    if uses_controller && !node.spec.hardware_type().is_some_and(HardwareType::is_redfish) {
         return Err(unsupported("controller RAID needs hardware type redfish; for software RAID, set `controller` to `software`".to_owned()));
     }
     let Some(config) = node.spec.target_raid_config.as_ref().filter(|_| creates) else {

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use super::boot::{parse_bool, text_of};
-use super::{NodeSpec, choice};
+use super::{HardwareType, NodeSpec, choice};
 use crate::Invalid;
 
 /// How a machine gets at what it boots instead of its disk. Names are Ironic's, and stored.
@@ -66,11 +66,13 @@ impl BootInterface {
     /// means HTTP.
     #[must_use]
     pub fn supported_by(driver: &str) -> &'static [Self] {
-        match driver {
-            "fake" => &[Self::Fake],
-            "ipmi" => &[Self::Ipxe],
-            "manual-management" => &[Self::Ipxe, Self::Http],
-            _ => &[Self::RedfishVirtualMedia, Self::Ipxe, Self::Http],
+        match HardwareType::named(driver) {
+            Some(HardwareType::Fake) => &[Self::Fake],
+            Some(HardwareType::Ipmi) => &[Self::Ipxe],
+            Some(HardwareType::ManualManagement) => &[Self::Ipxe, Self::Http],
+            Some(HardwareType::Redfish | HardwareType::Idrac) | None => {
+                &[Self::RedfishVirtualMedia, Self::Ipxe, Self::Http]
+            }
         }
     }
 

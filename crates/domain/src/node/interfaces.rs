@@ -1,19 +1,19 @@
 //! Ironic's hardware interfaces other than `deploy`, and the implementations that each hardware type accepts.
 
-use super::{BootInterface, DeployInterface, NodeSpec};
+use super::{BootInterface, DeployInterface, HardwareType, NodeSpec};
 use crate::Invalid;
 
-const FAKE: &[&str] = &["fake"];
-const IPMI: &[&str] = &["ipmi"];
-const REDFISH: &[&str] = &["redfish", "idrac"];
-const IDRAC: &[&str] = &["idrac"];
-const MANUAL: &[&str] = &["manual-management"];
-const BMCS: &[&str] = &["ipmi", "redfish", "idrac"];
+const FAKE: &[HardwareType] = &[HardwareType::Fake];
+const IPMI: &[HardwareType] = &[HardwareType::Ipmi];
+const REDFISH: &[HardwareType] = &[HardwareType::Redfish, HardwareType::Idrac];
+const IDRAC: &[HardwareType] = &[HardwareType::Idrac];
+const MANUAL: &[HardwareType] = &[HardwareType::ManualManagement];
+const BMCS: &[HardwareType] = &[HardwareType::Ipmi, HardwareType::Redfish, HardwareType::Idrac];
 /// Every hardware type.
-const ALL: &[&str] = &[];
+const ALL: &[HardwareType] = &[];
 
 /// Kind, implementation and hardware types. The first row that fits is the default.
-const IMPLEMENTATIONS: &[(&str, &str, &[&str])] = &[
+const IMPLEMENTATIONS: &[(&str, &str, &[HardwareType])] = &[
     ("bios", "fake", FAKE),
     ("bios", "idrac-redfish", IDRAC),
     ("bios", "redfish", REDFISH),
@@ -75,7 +75,8 @@ pub fn implementations<'a>(
     IMPLEMENTATIONS
         .iter()
         .filter(move |(its_kind, _, drivers)| {
-            *its_kind == kind && (drivers.is_empty() || drivers.contains(&driver))
+            *its_kind == kind
+                && (drivers.is_empty() || drivers.iter().any(|it| it.as_str() == driver))
         })
         .map(|(_, name, _)| *name)
 }
@@ -120,7 +121,7 @@ impl NodeSpec {
             );
             Err(Invalid::new(&format!("spec.{kind}_interface"), name, reason))
         };
-        if self.deploy_interface == Some(DeployInterface::Fake) && self.driver != "fake" {
+        if self.deploy_interface == Some(DeployInterface::Fake) && !self.is_fake() {
             let others =
                 DeployInterface::ALL.iter().map(|it| it.as_str()).filter(|it| *it != "fake");
             return refuse("deploy", "fake", &others.collect::<Vec<_>>());

@@ -11,6 +11,7 @@ mod deployment;
 mod disk_hint;
 mod disk_policy;
 mod firmware;
+mod hardware_type;
 mod identity;
 mod installation;
 mod interfaces;
@@ -56,6 +57,7 @@ pub use deployment::{
 pub use disk_hint::DiskHints;
 pub use disk_policy::DiskPolicy;
 pub use firmware::{Firmware, FirmwareComponent, FirmwareImage, FirmwareStep};
+pub use hardware_type::HardwareType;
 pub use identity::SystemIdentity;
 pub use installation::{
     INSTALLER_MESSAGE_CHARACTERS_MAX, InstallSource, Installation, InstallationInput,

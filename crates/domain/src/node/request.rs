@@ -84,7 +84,7 @@ impl DeploymentSpec {
             spec.deploy_interface,
             DeployInterface::Ramdisk | DeployInterface::Noop | DeployInterface::Fake
         );
-        if spec.deploy_interface == DeployInterface::Fake && node.driver != "fake" {
+        if spec.deploy_interface == DeployInterface::Fake && !node.is_fake() {
             return Err(Invalid::new(
                 "deployment.deploy_interface",
                 "fake",

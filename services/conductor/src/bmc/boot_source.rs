@@ -53,7 +53,7 @@ pub(crate) async fn renew_boot_source(
         .as_deref()
         .filter(|it| runs_instance && it.spec.deploy_interface == DeployInterface::Ramdisk);
     match deployment
-        .filter(|_| node.spec.driver != "fake")
+        .filter(|_| !node.spec.is_fake())
         .map(|deployment| media(http_url, &node, deployment))
     {
         Some((Some(iso), config_drive)) => bmc.renew_boot_iso(&iso, config_drive.as_deref()).await,

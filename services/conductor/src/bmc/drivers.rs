@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bessemer_domain::State;
 use bessemer_domain::ids::{ConductorId, NodeId};
-use bessemer_domain::node::{BootMode, BootRequest, Node, PowerState};
+use bessemer_domain::node::{BootMode, BootRequest, HardwareType, Node, PowerState};
 use bessemer_hardware::fake::{AgentRunner, Fake};
 use bessemer_hardware::ipmi::Ipmi;
 use bessemer_hardware::redfish::{Redfish, Timeouts};
@@ -84,7 +84,9 @@ impl HardwareTypes {
 
     /// What nodes may have as `driver` here.
     pub(crate) fn names(&self) -> impl Iterator<Item = &'static str> {
-        self.fake.iter().map(|_| "fake").chain(["idrac", "ipmi", "manual-management", "redfish"])
+        let enabled =
+            HardwareType::ALL.iter().filter(|it| **it != HardwareType::Fake || self.fake.is_some());
+        enabled.map(|it| it.as_str())
     }
 }
 
@@ -102,22 +104,22 @@ impl Drivers for HardwareTypes {
         let driver_info = opened
             .transpose()
             .map_err(|error| HardwareError::Secret { reason: error.to_string() })?;
-        match (driver, &self.fake, &driver_info) {
-            ("fake", Some(fake), Some(driver_info)) => {
+        match (HardwareType::named(driver), &self.fake, &driver_info) {
+            (Some(HardwareType::Fake), Some(fake), Some(driver_info)) => {
                 let ports = state.ports().of(node).map(|port| port.spec.address.to_string());
                 let machine = fake.machine(&node.to_string(), driver_info, ports.collect())?;
                 Ok(Box::new(machine.on_behalf_of(own.as_str(), epoch.0)))
             }
-            ("ipmi", _, Some(driver_info)) => {
+            (Some(HardwareType::Ipmi), _, Some(driver_info)) => {
                 let mode = state.node(node).and_then(known_boot_mode).map(boot_mode_to_hardware);
                 Ok(Box::new(self.ipmi.machine(driver_info)?.with_boot_mode(mode)))
             }
-            ("redfish" | "idrac", _, Some(driver_info)) => {
+            (Some(HardwareType::Redfish | HardwareType::Idrac), _, Some(driver_info)) => {
                 let boots_by_http =
                     spec.is_some_and(|spec| spec.boot_interface_name() == "redfish-https");
                 Ok(Box::new(self.redfish.machine(driver_info)?.with_http_boot(boots_by_http)))
             }
-            ("manual-management", ..) => {
+            (Some(HardwareType::ManualManagement), ..) => {
                 let is_on =
                     state.node(node).is_some_and(|node| node.power.state == Some(PowerState::On));
                 Ok(Box::new(manual::Machine::new(is_on)))

@@ -16,7 +16,7 @@ const ATTEMPTS: u32 = 3;
 
 /// Whether the node is a simulation, which has no identity and boots nothing.
 pub(super) fn is_simulated(node: &Node) -> bool {
-    node.spec.driver == "fake"
+    node.spec.is_fake()
 }
 
 /// Whether every member can store facts about machines.

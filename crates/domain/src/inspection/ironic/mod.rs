@@ -132,7 +132,7 @@ fn node_json(node: &Node) -> Value {
     json!({
         "uuid": node.id,
         "name": node.name,
-        "driver": if spec.driver == "fake" { "fake-hardware" } else { &spec.driver },
+        "driver": spec.hardware_type().map_or(spec.driver.as_str(), |it| it.ironic_name()),
         "driver_info": public(&spec.driver_info),
         "instance_info": public(&spec.instance_info),
         "properties": spec.properties,

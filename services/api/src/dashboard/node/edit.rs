@@ -4,7 +4,7 @@ use axum::extract::{Path, State};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::{Extension, Form};
 use bessemer_access::Who;
-use bessemer_domain::node::{JsonMap, Node};
+use bessemer_domain::node::{HardwareType, JsonMap, Node};
 use bessemer_proto::v1;
 use bessemer_wire::{Failure, json};
 use maud::html;
@@ -36,11 +36,7 @@ pub(in crate::dashboard) struct Fields {
 
 /// What the keys of a hardware type's BMC begin with.
 fn prefix(driver: &str) -> Option<&'static str> {
-    match driver {
-        "ipmi" => Some("ipmi"),
-        "redfish" | "idrac" => Some("redfish"),
-        _ => None,
-    }
+    HardwareType::named(driver)?.key_prefix()
 }
 
 impl Fields {
@@ -228,7 +224,7 @@ fn page(
                 input type="hidden" name="version" value=(fields.version);
                 (input("Name", "name", &fields.name, ""))
                 @if id.is_none() {
-                    label.field { "Hardware type" select name="driver" { @for driver in ["redfish", "idrac", "ipmi", "manual-management", "fake"] { option selected[fields.driver == driver] { (driver) } } } }
+                    label.field { "Hardware type" select name="driver" { @for driver in HardwareType::ALL.iter().map(|it| it.as_str()) { option selected[fields.driver == driver] { (driver) } } } }
                     (input("MAC addresses", "mac_addresses", &fields.mac_addresses, "separated by spaces; a Redfish machine that boots by virtual media needs none"))
                 }
                 @if id.is_none() || prefix(&fields.driver).is_some() {
@@ -237,7 +233,7 @@ fn page(
                         (input("BMC user name", "username", &fields.username, ""))
                         label.field { "BMC password" input type="password" name="password" autocomplete="new-password"; @if id.is_some() { span.note { "empty keeps the stored one" } } }
                     }
-                    @if fields.driver != "ipmi" { (input("Redfish certificate", "verify_ca", &fields.verify_ca, "sha256:FINGERPRINT from `bessemer bmc probe`; empty uses the conductor's CAs")) }
+                    @if fields.driver != HardwareType::Ipmi.as_str() { (input("Redfish certificate", "verify_ca", &fields.verify_ca, "sha256:FINGERPRINT from `bessemer bmc probe`; empty uses the conductor's CAs")) }
                 }
                 div.pair {
                     (input("Resource class", "resource_class", &fields.resource_class, ""))

@@ -93,7 +93,7 @@ pub(crate) fn described(node: &Node, brought: Brought) -> Result<v1::DeploymentS
 
 /// The node's deploy interface. As in Ironic, a simulated node defaults to `fake`, unless it is given something to deploy.
 pub(crate) fn deploy_interface(node: &Node) -> DeployInterface {
-    let is_fake = node.spec.driver == "fake"
+    let is_fake = node.spec.is_fake()
         && node.spec.deploy_interface.is_none()
         && !describes_deployment(node)
         && !node.spec.instance_info.keys().any(|key| key.starts_with("image"))

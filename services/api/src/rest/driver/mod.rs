@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use axum::extract::{Path, Query as Pairs};
 use axum::response::Response;
 use bessemer_domain::State;
-use bessemer_domain::node::{BootInterface, DeployInterface, implementations};
+use bessemer_domain::node::{BootInterface, DeployInterface, HardwareType, implementations};
 use serde_json::{Value, json};
 
 use super::Shared;
@@ -162,9 +162,13 @@ fn shown(rest: &Shared, driver: &str, hosts: &[String], asked: &Asked, detail: b
             .enabled_deploy_interfaces
             .iter()
             .map(|it| it.as_str())
-            .filter(|name| *name != "fake" || driver == "fake");
-        shown["default_deploy_interface"] =
-            if driver == "fake" { "fake" } else { DeployInterface::default().as_str() }.into();
+            .filter(|name| *name != "fake" || driver == HardwareType::Fake.as_str());
+        shown["default_deploy_interface"] = if driver == HardwareType::Fake.as_str() {
+            "fake"
+        } else {
+            DeployInterface::default().as_str()
+        }
+        .into();
         shown["enabled_deploy_interfaces"] = deploy.collect();
         let boot = BootInterface::supported_by(driver).iter().map(|it| it.as_str());
         shown["default_boot_interface"] = BootInterface::default_of(driver).as_str().into();

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use bessemer_domain::node::HardwareType;
+
 /// A key, and what it means.
 type Property = (&'static str, &'static str);
 
@@ -74,11 +76,11 @@ pub(super) const LOGICAL_DISK: [Property; 5] = [
 
 /// The keys of `driver_info`.
 pub(super) fn of_driver(driver: &str) -> BTreeMap<&'static str, &'static str> {
-    let own: &[&[Property]] = match driver {
-        "fake" => &[FAKE],
-        "ipmi" => &[IPMI, NETWORK_BOOT],
-        "manual-management" => &[NETWORK_BOOT],
-        "redfish" | "idrac" => &[REDFISH, NETWORK_BOOT],
+    let own: &[&[Property]] = match HardwareType::named(driver) {
+        Some(HardwareType::Fake) => &[FAKE],
+        Some(HardwareType::Ipmi) => &[IPMI, NETWORK_BOOT],
+        Some(HardwareType::ManualManagement) => &[NETWORK_BOOT],
+        Some(HardwareType::Redfish | HardwareType::Idrac) => &[REDFISH, NETWORK_BOOT],
         _ => &[],
     };
     own.iter().copied().flatten().chain(DEPLOY).copied().collect()

@@ -1,5 +1,7 @@
 //! Hardware types and their interfaces, by Ironic's names.
 
+use bessemer_domain::node::HardwareType;
+
 /// Kinds of interfaces beside `deploy` and `boot`, the field each is in, and the version of the API that it came with.
 pub(in crate::rest) const KINDS: &[(&str, u16)] = &[
     ("bios_interface", 40),
@@ -17,12 +19,12 @@ pub(in crate::rest) const KINDS: &[(&str, u16)] = &[
 
 /// A hardware type as Ironic calls it.
 pub(in crate::rest) fn hardware_type(driver: &str) -> &str {
-    if driver == "fake" { "fake-hardware" } else { driver }
+    HardwareType::named(driver).map_or(driver, |it| it.ironic_name())
 }
 
 /// A hardware type as the core calls it.
 pub(in crate::rest) fn driver(hardware_type: &str) -> &str {
-    if hardware_type == "fake-hardware" { "fake" } else { hardware_type }
+    HardwareType::named_in_ironic(hardware_type).map_or(hardware_type, |it| it.as_str())
 }
 
 /// The kind of interface that a field such as `inspect_interface` selects.

@@ -28,7 +28,7 @@ use axum::http::header::{ETAG, LOCATION};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::{Node, implementations};
+use bessemer_domain::node::{HardwareType, Node, implementations};
 use bessemer_domain::{CommandBody, FeatureLevel, State, Subject};
 use bessemer_proto::v1;
 use bessemer_wire::ErrorCode;
@@ -197,7 +197,8 @@ pub(super) async fn create(
     }
     // A client that merely forgot the version header must not skip the cleaning of a real machine.
     let skips_enroll = asked.version.0 < ENROLL_SINCE
-        && (draft.spec.driver == "fake" || Microversion::named(&headers).is_some());
+        && (draft.spec.driver == HardwareType::Fake.as_str()
+            || Microversion::named(&headers).is_some());
     let instance =
         Association::between(&Value::Null, fields.get("instance_uuid").unwrap_or(&Value::Null))?;
     if let Some(instance) = &instance {
@@ -262,7 +263,7 @@ pub(super) async fn update(
     let driver =
         interfaces::driver(before.get("driver").and_then(Value::as_str).unwrap_or_default())
             .to_owned();
-    let was_fake = driver == "fake";
+    let was_fake = driver == HardwareType::Fake.as_str();
     let mut change = patch::apply(before, &patch, asked.version)?;
     if rest.api.ledger.look(State::feature_level) < FeatureLevel::MATCHES_IRONIC {
         drop_defaults(&mut change.spec, &driver);

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use bessemer_domain::command::CommandBody;
 use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::{MachineHealth, Node, ProvisionState};
+use bessemer_domain::node::{HardwareType, MachineHealth, Node, ProvisionState};
 use bessemer_domain::{FeatureLevel, State};
 use bessemer_hardware::{Health, HealthReport};
 use bessemer_proto::v1::{BmcLogEntry, NodeHealth, SensorReading};
@@ -93,7 +93,7 @@ pub(crate) async fn latest(readings: &Arc<Readings>, node: &Node, refresh: bool)
 }
 
 fn has_verified_bmc(node: &Node) -> bool {
-    ["redfish", "idrac", "ipmi"].contains(&node.spec.driver.as_str())
+    node.spec.hardware_type().is_some_and(HardwareType::has_bmc)
         && ![ProvisionState::Enroll, ProvisionState::Verifying].contains(&node.provision.state)
 }
 
