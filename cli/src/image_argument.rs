@@ -2,10 +2,9 @@
 
 use std::path::Path;
 
-use bessemer_proto::v1::{GetImageRequest, ImageSpec};
+use bessemer_proto::v1::ImageSpec;
 
 use crate::failure::Failure;
-use crate::session::Session;
 
 /// What is known of the image's content.
 #[derive(Debug, Clone, Default, clap::Args)]
@@ -62,30 +61,9 @@ pub(crate) fn source_url(image: &str) -> Result<Option<String>, Failure> {
     Ok(Some(path.into()))
 }
 
-/// The image that is meant; asks the cluster when only a name is given.
-pub(crate) async fn resolve(
-    session: &Session,
-    image: &str,
-    digest: &ImageDigest,
-) -> Result<ImageSpec, Failure> {
-    if let Some(source) = source_url(image)? {
-        return Ok(digest.of(source));
-    }
-    let prepared = || session.client.get_image(GetImageRequest { image: image.to_owned() });
-    if bessemer_domain::node::glance_image(image).is_some() {
-        // A prepared image from another source may have a UUID as its name.
-        let named = prepared().await.ok().and_then(|found| found.spec);
-        let named = named.filter(|spec| digest.is_empty() && !spec.source.starts_with("glance://"));
-        return Ok(named.unwrap_or_else(|| digest.of(image.to_owned())));
-    }
-    if !digest.is_empty() {
-        return Err(Failure::refused(format!(
-            "checksum and format cannot be given for the prepared image `{image}`, which has its own"
-        ))
-        .hint("give the image's URL, or its path beginning with `./` or `/`"));
-    }
-    let image = prepared().await?;
-    Ok(image.spec.unwrap_or_default())
+/// The image that an argument means. The cluster resolves names.
+pub(crate) fn image_spec(image: &str, digest: &ImageDigest) -> Result<ImageSpec, Failure> {
+    Ok(digest.of(source_url(image)?.unwrap_or_else(|| image.to_owned())))
 }
 
 #[cfg(test)]

@@ -455,21 +455,11 @@ fn config_drive(
         let missing = || manifest.refused(&format!("secret `{}` has no {key}", reference.name));
         texts.push(Some(text.ok_or_else(missing)?));
     }
-    // It is kept as it is, because a change would rebuild the machines that have it.
-    match texts[0].map(|bytes| (bytes, crate::config_drive::user_data::checked(bytes.clone()))) {
-        _ if manifest.is_legacy => {}
-        Some((_, Err(reason))) => eprintln!(
-            "{}",
-            escaped(&format!("warning: the userData of {} {reason}", manifest.name))
-        ),
-        Some((given, Ok(clean))) if *given != clean => eprintln!(
-            "{}",
-            escaped(&format!(
-                "warning: the userData of {} has a byte-order mark or Windows line ends, which cloud-init may not read",
-                manifest.name
-            ))
-        ),
-        _ => {}
+    // The cluster refuses to deploy it. A dry run should show that, too.
+    if let Some(Err(error)) = texts[0].cloned().map(bessemer_text::user_data::checked)
+        && !manifest.is_legacy
+    {
+        eprintln!("{}", escaped(&format!("warning: the userData of {} {error}", manifest.name)));
     }
     let drive = ConfigDrive {
         user_data: texts[0].cloned().unwrap_or_default(),

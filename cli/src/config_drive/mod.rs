@@ -1,7 +1,5 @@
 //! The config drive on the command line: a JSON file, a directory in OpenStack's layout, or its parts.
 
-pub(crate) mod user_data;
-
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -55,8 +53,8 @@ impl ConfigDriveArguments {
             && self.ssh_key.is_empty()
     }
 
-    /// The keys of `--ssh-key`.
-    pub(crate) fn ssh_keys(&self) -> Result<Vec<String>, Failure> {
+    /// The keys of `--ssh-key`. They are parsed here, so that a private key is never sent.
+    fn ssh_keys(&self) -> Result<Vec<String>, Failure> {
         let mut keys = Vec::new();
         for path in &self.ssh_key {
             let text = input::value(path).map_err(|error| format!("cannot be read: {error}"));
@@ -87,8 +85,6 @@ impl ConfigDriveArguments {
                 self.meta_data.iter().map(|pair| (pair.key.clone(), to_proto(&pair.value))),
             );
         }
-        drive.user_data = user_data::checked(drive.user_data)
-            .map_err(|reason| Failure::refused(format!("the user data {reason}")))?;
         for (number, key) in (1..).zip(self.ssh_keys()?) {
             let keys =
                 drive.meta_data.get_or_insert_default().fields.entry("public_keys".to_owned());

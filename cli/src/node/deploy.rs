@@ -11,7 +11,7 @@ use super::verdict::Goal;
 use crate::arguments::KeyValue;
 use crate::config_drive::ConfigDriveArguments;
 use crate::failure::Failure;
-use crate::image_argument::{ImageDigest, resolve};
+use crate::image_argument::{ImageDigest, image_spec};
 use crate::partition_arguments::PartitionArguments;
 use crate::session::Session;
 use crate::step_argument::RequestedSteps;
@@ -218,7 +218,7 @@ impl Adopt {
         if self.details.wait_for_boot {
             return Err(Failure::refused("--wait-for-boot does not apply: adoption boots nothing"));
         }
-        let spec = Some(self.details.spec(session, self.image.as_deref()).await?);
+        let spec = Some(self.details.spec(self.image.as_deref())?);
         let ask = async |asked: Asked| {
             let node = session.client.adopt_node(request(asked, spec.clone())).await?;
             Ok((node, Goal::State("active")))
@@ -260,7 +260,7 @@ impl DeploymentArguments {
         verb: &mut Verb,
     ) -> Result<DeploymentSpec, Failure> {
         verb.wait.wait |= self.wait_for_boot;
-        let mut spec = self.spec(session, image).await?;
+        let mut spec = self.spec(image)?;
         if let Some((argument, image)) =
             image.zip(spec.image.as_mut()).filter(|_| !verb.change.selection.is_dry_run())
         {
@@ -270,16 +270,12 @@ impl DeploymentArguments {
     }
 
     /// The request, with that image.
-    pub(crate) async fn spec(
-        &self,
-        session: &Session,
-        image: Option<&str>,
-    ) -> Result<DeploymentSpec, Failure> {
+    pub(crate) fn spec(&self, image: Option<&str>) -> Result<DeploymentSpec, Failure> {
         let hints = self.root_device.iter().map(|hint| (hint.0.clone(), hint.1.clone()));
         let image = match image {
             Some(image) => Some(ImageSpec {
                 image_type: self.partitions.image_type.clone(),
-                ..resolve(session, image, &self.digest).await?
+                ..image_spec(image, &self.digest)?
             }),
             None if self.digest.is_empty() => None,
             None => {
@@ -322,9 +318,6 @@ impl DeploymentArguments {
 
     fn bootc(&self) -> Result<Option<BootcOptions>, Failure> {
         let authorized_keys = match &self.bootc_authorized_keys {
-            None if self.deploy_interface == "bootc" => {
-                self.config_drive.ssh_keys()?.iter().map(|key| format!("{key}\n")).collect()
-            }
             None => String::new(),
             Some(path) => read("--bootc-authorized-keys", path)?,
         };

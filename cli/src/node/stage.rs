@@ -6,7 +6,7 @@ use super::deploy::RootDeviceHint;
 use super::fan_out::{Asked, Verb};
 use super::verdict::Goal;
 use crate::failure::Failure;
-use crate::image_argument::{ImageDigest, resolve};
+use crate::image_argument::{ImageDigest, image_spec};
 use crate::partition_arguments::PartitionArguments;
 use crate::session::Session;
 
@@ -30,8 +30,7 @@ pub(crate) struct Stage {
 impl Stage {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let image_type = self.partitions.image_type.clone();
-        let mut image =
-            ImageSpec { image_type, ..resolve(session, &self.image, &self.digest).await? };
+        let mut image = ImageSpec { image_type, ..image_spec(&self.image, &self.digest)? };
         if !self.verb.change.selection.is_dry_run() {
             crate::upload::if_needed(session, &self.image, &mut image).await?;
         }

@@ -24,7 +24,7 @@ pub(crate) struct Asked {
     /// Rebuild deployed nodes. The data on their disks is lost.
     #[arg(long)]
     rebuild: bool,
-    /// URL, path on the image cache's host, or name or id of a prepared image
+    /// URL, file, or name or id of a prepared image. A file that the cache cannot read is uploaded
     #[arg(long, value_name = "URL|PATH|NAME|ID", help_heading = "Image")]
     image: Option<String>,
     #[command(flatten)]
@@ -91,7 +91,7 @@ impl Asked {
     /// The request, without a command id.
     pub(super) async fn request(&self, session: &Session) -> Result<CreateRolloutRequest, Failure> {
         let nodes = self.selection.resolve(session).await?.names();
-        let deployment = self.details.spec(session, self.image.as_deref()).await?;
+        let deployment = self.details.spec(self.image.as_deref())?;
         let limits = &self.limits;
         Ok(CreateRolloutRequest {
             name: self.name.clone(),
@@ -112,7 +112,7 @@ impl Asked {
 impl Apply {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let command_id = self.mutation.command_id();
-        let request = CreateRolloutRequest { command_id, ..self.asked.request(session).await? };
+        let mut request = CreateRolloutRequest { command_id, ..self.asked.request(session).await? };
         let plan = session.client.plan_rollout(request.clone()).await?;
         let is_dry_run = self.asked.selection.is_dry_run();
         if is_dry_run || session.format.is_prose() {
@@ -129,6 +129,10 @@ impl Apply {
             );
             return Err(Failure::refused(message)
                 .hint("nothing was done; raise it if that is what you mean"));
+        }
+        let image = request.spec.as_mut().and_then(|spec| spec.deployment.as_mut()?.image.as_mut());
+        if let Some((argument, image)) = self.asked.image.as_deref().zip(image) {
+            crate::upload::if_needed(session, argument, image).await?;
         }
         let begun = session.client.create_rollout(request).await?;
         let id = begun.metadata.clone().unwrap_or_default().id;

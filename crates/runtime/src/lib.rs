@@ -3,7 +3,6 @@
 mod backoff;
 pub mod config;
 pub mod monitor;
-mod parse_error;
 pub mod server;
 mod shutdown;
 pub mod telemetry;
@@ -15,7 +14,7 @@ use std::iter::successors;
 
 pub use backoff::Backoff;
 pub use bessemer_text as text;
-pub use parse_error::without_value;
+pub use bessemer_text::without_value;
 pub use shutdown::on_signal;
 
 /// An error with its causes, in one line.

@@ -2,11 +2,17 @@
 //! Also formats messages for people.
 
 mod message;
+mod parse_error;
+#[cfg(feature = "yaml")]
+pub mod user_data;
+#[cfg(feature = "yaml")]
+pub mod yaml;
 
 use std::io;
 use std::path::Path;
 
 pub use message::mark_empty;
+pub use parse_error::without_value;
 
 /// The text of a file's bytes, with `\n` as the line end.
 ///

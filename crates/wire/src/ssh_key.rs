@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 /// # Errors
 /// Why the text is not a list of public keys. It is not quoted, because it may be a private key.
 pub fn parse(text: &str) -> Result<Vec<String>, String> {
-    if text.contains("PRIVATE KEY") || text.starts_with("PuTTY-User-Key-File") {
+    if is_private(text) {
         return Err(
             "is a private key; give the public key, which is in the file that ends in .pub"
                 .to_owned(),
@@ -32,6 +32,12 @@ pub fn parse(text: &str) -> Result<Vec<String>, String> {
     };
     let keys: Vec<_> = lines.map(key).collect::<Result<_, _>>()?;
     if keys.is_empty() { Err("has no key".to_owned()) } else { Ok(keys) }
+}
+
+/// Whether a text holds a private key in the format of OpenSSH, PEM or PuTTY.
+#[must_use]
+pub fn is_private(text: &str) -> bool {
+    text.contains("PRIVATE KEY") || text.starts_with("PuTTY-User-Key-File")
 }
 
 /// A key is a sequence of strings with their lengths, of which the first is its type (RFC 4253, 6.6).

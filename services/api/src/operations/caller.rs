@@ -61,11 +61,14 @@ pub(crate) struct Requester {
     /// The command id is derived from the request's content, so no fingerprint is needed. The message may then differ between
     /// attempts, because it can depend on the state.
     pub(crate) has_derived_id: bool,
+    /// The client retries a refusal for ever, as Metal3 does. A well-formed deployment is then
+    /// accepted as given, and fails before the machine is touched.
+    pub(crate) expects_ironic: bool,
 }
 
 impl Requester {
     pub(crate) const fn new(who: Who) -> Self {
-        Self { who, retry_delay: None, has_derived_id: false }
+        Self { who, retry_delay: None, has_derived_id: false, expects_ironic: false }
     }
 
     /// Takes the command id out of a mutation. `operation` is part of the stored fingerprint, and must never change.

@@ -1,13 +1,13 @@
 //! Nodes: reading them, and putting commands about them to the ledger.
 
+mod deploy;
 mod firmware;
 mod list;
 mod past;
-mod stage;
 
 use bessemer_domain::command::ProvisionVerb;
 use bessemer_domain::ids::{NodeId, PortId};
-use bessemer_domain::node::{DeploymentSpec, FieldChange, ManagementChange, Node, NodeSpec};
+use bessemer_domain::node::{FieldChange, ManagementChange, Node, NodeSpec};
 use bessemer_domain::port::MacAddress;
 use bessemer_domain::{CommandBody, Invalid, Rejection, State, Subject};
 use bessemer_proto::v1;
@@ -87,8 +87,7 @@ impl Api {
         let state = self.state(Freshness::Latest).await?;
         let node = reference.find(&state)?;
         project::check_look(who.project(), node)?;
-        let verdicts =
-            self.verdicts(who.project(), &state, node, request.deployment.as_ref()).await;
+        let verdicts = self.verdicts(requester, &state, node, request.deployment.as_ref()).await;
         let interfaces = verdicts.map(|(interface, verdict)| v1::InterfaceVerdict {
             interface: interface.to_owned(),
             result: verdict.is_ok(),
@@ -174,17 +173,6 @@ impl Api {
         self.verb("inspect_node", requester, request, ProvisionVerb::Inspect).await
     }
 
-    pub(crate) async fn adopt_node(
-        &self,
-        requester: &Requester,
-        request: v1::DeployNodeRequest,
-    ) -> Result<v1::Node, Failure> {
-        self.deployment("adopt_node", requester, request, |spec| {
-            required(spec).map(ProvisionVerb::Adopt)
-        })
-        .await
-    }
-
     pub(crate) async fn clean_node(
         &self,
         requester: &Requester,
@@ -244,26 +232,6 @@ impl Api {
             })
             .await?;
         self.committed_node(node)
-    }
-
-    pub(crate) async fn deploy_node(
-        &self,
-        requester: &Requester,
-        request: v1::DeployNodeRequest,
-    ) -> Result<v1::Node, Failure> {
-        self.deployment("deploy_node", requester, request, |spec| {
-            required(spec).map(ProvisionVerb::Deploy)
-        })
-        .await
-    }
-
-    pub(crate) async fn rebuild_node(
-        &self,
-        requester: &Requester,
-        request: v1::DeployNodeRequest,
-    ) -> Result<v1::Node, Failure> {
-        self.deployment("rebuild_node", requester, request, |spec| Ok(ProvisionVerb::Rebuild(spec)))
-            .await
     }
 
     pub(crate) async fn undeploy_node(
@@ -424,10 +392,6 @@ const fn by_runbook(runbook: &str) -> Freshness {
     if runbook.is_empty() { Freshness::Any } else { Freshness::Latest }
 }
 
-fn required(spec: Option<Box<DeploymentSpec>>) -> Result<Box<DeploymentSpec>, Failure> {
-    spec.ok_or_else(|| Invalid::new("deployment", "", "is required").into())
-}
-
 impl Api {
     async fn create(
         &self,
@@ -499,43 +463,6 @@ impl Api {
         let body =
             |_: &State, node| Ok(CommandBody::SetManagement { node, expected_version, change });
         let node = self.mutate(caller, node, Freshness::Any, body).await?;
-        self.committed_node(node)
-    }
-
-    async fn deployment(
-        &self,
-        operation: &'static str,
-        requester: &Requester,
-        request: v1::DeployNodeRequest,
-        verb: impl FnOnce(Option<Box<DeploymentSpec>>) -> Result<ProvisionVerb, Failure>,
-    ) -> Result<v1::Node, Failure> {
-        let (caller, request) = requester.identify(operation, request)?;
-        let expected_version = expected(request.version);
-        // Its error counts only if the request is not a retry of one that has an outcome.
-        let examined = match request.deployment {
-            Some(given) => self.examine_image(caller.project.as_deref(), given).await.map(Some),
-            None => Ok(None),
-        };
-        let node = self
-            .mutate(caller, &request.node, Freshness::Latest, |state, node| {
-                let current = known(state, node)?;
-                let spec = examined?
-                    .map(|given| self.deployment_for(state, current, &given).map(Box::new));
-                let verb = verb(spec.transpose()?)?;
-                let deployed = match &verb {
-                    ProvisionVerb::Deploy(spec) | ProvisionVerb::Rebuild(Some(spec)) => {
-                        Some(&**spec)
-                    }
-                    ProvisionVerb::Rebuild(None) => {
-                        current.deployment.as_ref().map(|held| &held.spec)
-                    }
-                    // An adoption deploys nothing.
-                    _ => None,
-                };
-                deployed.map_or(Ok(()), |spec| self.check_deployment_enabled(spec))?;
-                Ok(CommandBody::Provision { node, expected_version, verb })
-            })
-            .await?;
         self.committed_node(node)
     }
 

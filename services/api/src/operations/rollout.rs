@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use bessemer_domain::ids::{NodeId, NodeName, RolloutId};
-use bessemer_domain::node::{DeployInterface, ImageSpec};
+use bessemer_domain::node::DeployInterface;
 use bessemer_domain::rollout::{NODES_MAX, Rollout, RolloutSpec, RolloutVerb};
 use bessemer_domain::{CommandBody, Invalid, State, Subject};
 use bessemer_proto::v1;
-use bessemer_wire::{Failure, deployment, rollout};
+use bessemer_wire::{Failure, rollout};
 
 use crate::operations::api::{Api, Freshness, now};
 use crate::operations::caller::{Caller, Requester};
@@ -23,7 +23,7 @@ impl Api {
         request: v1::CreateRolloutRequest,
     ) -> Result<v1::Rollout, Failure> {
         let (caller, request) = requester.identify("plan_rollout", request)?;
-        self.planned(caller, &request).await
+        self.planned(requester, caller, &request).await
     }
 
     pub(crate) async fn create_rollout(
@@ -32,7 +32,7 @@ impl Api {
         request: v1::CreateRolloutRequest,
     ) -> Result<v1::Rollout, Failure> {
         let (caller, request) = requester.identify("create_rollout", request)?;
-        let created = self.begin_rollout(caller, &request).await?;
+        let created = self.begin_rollout(requester, caller, &request).await?;
         self.committed_rollout(created)
     }
 
@@ -106,11 +106,12 @@ struct Asked {
 impl Api {
     async fn planned(
         &self,
+        requester: &Requester,
         caller: Caller,
         request: &v1::CreateRolloutRequest,
     ) -> Result<v1::Rollout, Failure> {
         let state = self.state(Freshness::Latest).await?;
-        let Asked { spec, nodes, image_bytes } = self.asked(&state, request).await?;
+        let Asked { spec, nodes, image_bytes } = self.asked(requester, &state, request).await?;
         let plan = state.plan_rollout(&spec, &nodes, image_bytes)?;
         let id = RolloutId::new(new_id(&request.id)?);
         let planned = Rollout::new(id, spec, plan, caller.actor, now());
@@ -126,12 +127,13 @@ impl Api {
 
     async fn begin_rollout(
         &self,
+        requester: &Requester,
         caller: Caller,
         request: &v1::CreateRolloutRequest,
     ) -> Result<RolloutId, Failure> {
         let new = RolloutId::new(new_id(&request.id)?);
         let state = self.state(Freshness::Latest).await?;
-        let Asked { spec, nodes, image_bytes } = self.asked(&state, request).await?;
+        let Asked { spec, nodes, image_bytes } = self.asked(requester, &state, request).await?;
         let spec = Box::new(spec);
         let body = CommandBody::CreateRollout { rollout: new, spec, nodes, image_bytes };
         let accepted = self.submit(caller, body).await?;
@@ -144,6 +146,7 @@ impl Api {
 
     async fn asked(
         &self,
+        requester: &Requester,
         state: &State,
         request: &v1::CreateRolloutRequest,
     ) -> Result<Asked, Failure> {
@@ -157,32 +160,43 @@ impl Api {
         let is_named = given.is_none_or(|given| !given.deploy_interface.is_empty());
         let interface = if is_named { None } else { interface_of(state, &nodes)? };
         let mut completed = request.clone();
+        let mut image = None;
         if let (Some(given), Some(spec)) = (given, &mut completed.spec) {
-            spec.deployment =
-                Some(self.examine_image(None, self.with_download_source(given, None)).await?);
+            let resolved = Box::pin(self.resolve(requester, given.clone())).await?;
+            spec.deployment = Some(self.with_defaults(&resolved.spec, None));
+            image = resolved.image;
         }
         let mut spec = rollout::spec_from_proto(&completed, interface.unwrap_or_default())?;
         self.check_deployment_enabled(&spec.deployment).map_err(|invalid| invalid.under("spec"))?;
         let traits = given.map(|given| given.traits.as_slice()).unwrap_or_default();
         add_steps_of_traits(state, traits, &mut spec.deployment)
             .map_err(|invalid| invalid.under("spec"))?;
-        let image_bytes = match &spec.deployment.image {
-            Some(image) => self.size_of(image).await,
-            None => None,
-        };
+        if image.is_none() {
+            image = self.find_prepared(&spec.deployment).await;
+        }
+        let image_bytes = image.as_ref().and_then(|it| Some(it.resolved.as_ref()?.raw_size_bytes));
+        if let Ok(plan) = state.plan_rollout(&spec, &nodes, image_bytes) {
+            self.check_rollout(state, &spec, &plan.nodes, image.as_ref())?;
+        }
         Ok(Asked { spec, nodes, image_bytes })
     }
 
-    /// How large an image is when it is written, if a cache has prepared it before.
-    async fn size_of(&self, image: &ImageSpec) -> Option<u64> {
-        let wanted = deployment::image_spec_to_proto(image);
-        let held = self.image_caches.held().await;
-        let mut images = held.into_iter().filter_map(|cache| cache.images.ok()).flatten();
-        let is_same = |spec: &v1::ImageSpec| {
-            spec.source == wanted.source && spec.os_hash_value == wanted.os_hash_value
-        };
-        let found = images.find(|image| image.spec.as_ref().is_some_and(is_same))?;
-        found.resolved.map(|resolved| resolved.raw_size_bytes)
+    /// Refuses a rollout that cannot succeed: a canary would fail, or every node would. Any other
+    /// node that is not ready fails in its turn, untouched.
+    fn check_rollout(
+        &self,
+        state: &State,
+        spec: &RolloutSpec,
+        nodes: &[NodeId],
+        image: Option<&v1::Image>,
+    ) -> Result<(), Invalid> {
+        let nodes = nodes.iter().filter_map(|id| state.node(*id));
+        let mut checks = nodes.map(|node| self.require_ready(state, node, &spec.deployment, image));
+        checks.clone().take(spec.limits.canary as usize).collect::<Result<(), _>>()?;
+        match checks.next() {
+            Some(Err(first)) if checks.all(|check| check.is_err()) => Err(first),
+            _ => Ok(()),
+        }
     }
 
     async fn steer(

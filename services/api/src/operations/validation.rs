@@ -1,15 +1,17 @@
 //! What a node lacks for what may be asked of it, interface by interface, as far as that is known without touching the machine.
 //! Told alike by the gRPC API and by Ironic's.
 
-use bessemer_domain::node::{DeployInterface, Node, glance_image, key_problems};
-use bessemer_domain::readiness::{self, Ramdisks};
-use bessemer_domain::{FeatureLevel, State};
+use std::collections::HashSet;
+
+use bessemer_domain::node::{DeployInterface, DeploymentSpec, Node, glance_image, key_problems};
+use bessemer_domain::readiness::{self};
+use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
-use bessemer_wire::machine::ramdisks_from_proto;
-use bessemer_wire::{Failure, deployment, redact};
-use tokio::time::Instant;
+use bessemer_wire::{deployment, redact};
 
 use crate::operations::api::Api;
+use crate::operations::caller::Requester;
+use crate::operations::deployment::resolve::is_image_name;
 use crate::operations::instance_info::{described_deployment, describes_deployment};
 
 /// An interface, and why it would not do its work.
@@ -20,7 +22,7 @@ impl Api {
     /// one that the node holds.
     pub(crate) async fn verdicts(
         &self,
-        project: Option<&str>,
+        requester: &Requester,
         state: &State,
         node: &Node,
         given: Option<&v1::DeploymentSpec>,
@@ -31,10 +33,7 @@ impl Api {
                     .to_owned())
             }
             Some(Err(problem)) => Err(problem),
-            Some(Ok(spec)) => match self.examine_image(project, spec).await {
-                Ok(spec) => self.check_deployment(state, node, &spec),
-                Err(failure) => Err(failure.to_string()),
-            },
+            Some(Ok(spec)) => self.check_requested(requester, state, node, spec).await,
         };
         let keys = key_problems(&node.spec);
         let boots_nothing =
@@ -45,7 +44,8 @@ impl Api {
                 .filter(|problem| problem.interface == interface)
                 .map(|problem| problem.message.as_str());
             let failures = results.iter().filter_map(|it| it.as_ref().err()).map(String::as_str);
-            let reasons: Vec<&str> = keys.chain(failures).collect();
+            let mut reasons: Vec<&str> = keys.chain(failures).collect();
+            reasons.dedup();
             (interface, if reasons.is_empty() { Ok(()) } else { Err(reasons.join("; ")) })
         };
         [
@@ -64,55 +64,64 @@ impl Api {
     /// The faults in a node's settings. Unlike [`Self::verdicts`], nothing that is merely still to be done.
     pub(crate) fn problems(&self, state: &State, node: &Node) -> Vec<String> {
         let described = describes_deployment(node).then(|| described_deployment(node));
-        let deploy =
-            described.map(|spec| self.check_deployment(state, node, &without_glance_layout(spec?)));
+        let deploy = described.map(|given| {
+            let given = without_glance_layout(given?);
+            // A list of all nodes does not query the caches.
+            let is_named = |it: &v1::ImageSpec| {
+                is_image_name(&it.source) && glance_image(&it.source).is_none()
+            };
+            if given.image.as_ref().is_some_and(is_named) {
+                return Ok(());
+            }
+            let spec = self.accepted(state, node, &given).map_err(|it| it.to_string())?;
+            self.preflight(state, node, &spec, None).map_err(|problem| problem.message)
+        });
         let results = [self.agent(state, node), settings(node, None), deploy.unwrap_or(Ok(()))];
         let keys = key_problems(&node.spec).into_iter().map(|problem| problem.message);
+        let mut seen = HashSet::new();
         keys.chain(results.into_iter().filter_map(Result::err))
+            .filter(|problem| seen.insert(problem.clone()))
             .map(|problem| redact::text(&problem))
             .collect()
     }
 
-    /// Whether a deployment would be accepted, were the node available.
-    fn check_deployment(
+    async fn check_requested(
+        &self,
+        requester: &Requester,
+        state: &State,
+        node: &Node,
+        given: v1::DeploymentSpec,
+    ) -> Result<(), String> {
+        let resolved = self.resolve(requester, given).await.map_err(|it| it.to_string())?;
+        let spec = self.accepted(state, node, &resolved.spec).map_err(|it| it.to_string())?;
+        let image = match resolved.image {
+            Some(image) => Some(image),
+            None => self.find_prepared(&spec).await,
+        };
+        match self.preflight(state, node, &spec, image.as_ref()).map_err(|it| it.message) {
+            // Reported for the boot interface.
+            failed if failed == self.agent(state, node) => Ok(()),
+            checked => checked,
+        }
+    }
+
+    /// The deployment as the ledger would accept it, were the node available.
+    fn accepted(
         &self,
         state: &State,
         node: &Node,
         given: &v1::DeploymentSpec,
-    ) -> Result<(), String> {
-        let accepted = || {
-            let spec = self.deployment_for(state, node, given)?;
-            self.check_deployment_enabled(&spec)?;
-            node.check_deployment(&spec)
-                .map_err(|invalid| invalid.under("deployment"))
-                .map(|()| spec)
-        };
-        let spec = accepted().map_err(|invalid| Failure::from(invalid).to_string())?;
-        if let Some(ramdisks) = self
-            .ramdisks(state, node)
-            .filter(|_| state.feature_level() >= FeatureLevel::EXTENDS_DEPLOYMENTS)
-        {
-            readiness::check_boot_files(node, &spec, ramdisks)
-                .map_err(|problem| problem.message)?;
-        }
-        match readiness::check_deployment(node, Some(&spec)) {
-            // Reported with the node's settings.
-            Err(problem) if settings(node, Some(given)).as_ref() == Err(&problem.message) => Ok(()),
-            checked => checked.map_err(|problem| problem.message),
-        }
+    ) -> Result<DeploymentSpec, Invalid> {
+        let spec = self.deployment_for(state, node, given)?;
+        self.check_deployment_enabled(&spec)?;
+        node.check_deployment(&spec).map_err(|invalid| invalid.under("deployment"))?;
+        Ok(spec)
     }
 
     /// Whether the machine has a ramdisk to boot, and its agent could be identified.
     fn agent(&self, state: &State, node: &Node) -> Result<(), String> {
         readiness::check_agent(state, node, self.ramdisks(state, node))
             .map_err(|problem| problem.message)
-    }
-
-    /// The deploy ramdisks of the node's conductor, if it has reported them.
-    fn ramdisks(&self, state: &State, node: &Node) -> Option<Ramdisks> {
-        let conditions = self.conditions.lock().expect("nothing panics while it holds the lock");
-        let condition = conditions.of(&state.owner(node)?.to_string(), Instant::now())?;
-        condition.ramdisks.map(ramdisks_from_proto)
     }
 }
 

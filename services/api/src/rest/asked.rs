@@ -74,7 +74,7 @@ impl Asked {
     }
 
     pub(super) fn requester(&self) -> Requester {
-        Requester { has_derived_id: true, ..Requester::new(self.who.clone()) }
+        Requester { has_derived_id: true, expects_ironic: true, ..Requester::new(self.who.clone()) }
     }
 
     /// The id of the command that this request is: the same for a request that is repeated with the same request id.

@@ -13,6 +13,7 @@ use bessemer_proto::v1::prepare_image_response::Update;
 use bessemer_runtime::tls::Transport;
 use bessemer_wire::Failure;
 use futures::future::join_all;
+use futures::stream::FuturesUnordered;
 use futures::{Stream, StreamExt, TryStreamExt};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -39,6 +40,9 @@ const LIST_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// How long a cache may take to ask Keystone and Glance about an image.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// Less than a client waits for a member.
+const FIND_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Connections to the image caches.
 #[derive(Clone, Debug)]
@@ -152,6 +156,37 @@ impl ImageCaches {
             }
         }
         Err(error.unwrap_or_else(|| self.nobody("none is configured".to_owned())).into())
+    }
+
+    /// The image with this name or id, from the first cache that has it.
+    pub(crate) async fn find(&self, name: &str) -> Result<Option<v1::Image>, Failure> {
+        let mut responses = FuturesUnordered::new();
+        for mut cache in self.channels.iter().map(service) {
+            let request = v1::GetImageRequest { image: name.to_owned() };
+            responses.push(tokio::time::timeout(FIND_TIMEOUT, async move {
+                cache.get_image(request).await
+            }));
+        }
+        let mut missing = Ok(None);
+        while let Some(response) = responses.next().await {
+            let last = match response {
+                Ok(Ok(image)) => return Ok(Some(image.into_inner())),
+                Ok(Err(status)) if status.code() == Code::NotFound => continue,
+                Ok(Err(status))
+                    if matches!(
+                        status.code(),
+                        Code::InvalidArgument | Code::FailedPrecondition
+                    ) =>
+                {
+                    let reason = format!("is refused by the image cache: {}", status.message());
+                    return Err(Invalid::new("deployment.image.source", name, reason).into());
+                }
+                Ok(Err(status)) => status.message().to_owned(),
+                Err(_) => format!("no response within {FIND_TIMEOUT:?}"),
+            };
+            missing = Err(Failure::NoImageCache { configured: self.channels.len(), last });
+        }
+        missing
     }
 
     pub(crate) async fn list(&self) -> Result<Vec<v1::Image>, RelayError> {

@@ -1,14 +1,14 @@
 //! Checks that a deployment's image can boot on its machine, and chooses the boot mode for it.
 
 use bessemer_domain::node::{
-    BootChangeCause, BootMode, BootRequest, DeployInterface, Disk, DiskHints, ImageBoot, Inventory,
-    MachineFact, Node, SKIP_BOOT_CHECK, Unbootable,
+    BootChangeCause, BootMode, BootRequest, Disk, ImageBoot, MachineFact, Node, SKIP_BOOT_CHECK,
+    Unbootable,
 };
+use bessemer_domain::readiness::image::{architecture, check_layout, choose_mode, written_disk};
 use bessemer_proto::v1;
 use bessemer_wire::machine::image_boot_from_proto;
-use serde_json::Value;
 
-use super::context::{Context, node_of};
+use super::context::{Context, deployment_of, node_of};
 use super::image_request::{image_of, prepare_request};
 use super::job::{Failure, Job};
 use super::machine;
@@ -20,22 +20,9 @@ impl From<Unbootable> for Failure {
     }
 }
 
-/// The boot capabilities of the disk once an image has been written to it. `None` where that is not known or not to be checked: other
-/// deploy interfaces than `direct` do with an image what they like.
-pub(super) fn disk_of(
-    node: &Node,
-    image: Option<v1::ImageBoot>,
-) -> Result<Option<ImageBoot>, Failure> {
+fn disk_of(node: &Node, image: Option<v1::ImageBoot>) -> Result<Option<ImageBoot>, Failure> {
     let Some(deployment) = &node.deployment else { return Ok(None) };
-    if deployment.spec.deploy_interface != DeployInterface::Direct
-        || BootRequest::of(&node.spec)?.skips_check
-    {
-        return Ok(None);
-    }
-    Ok(match deployment.spec.partitions {
-        Some(_) => Some(ImageBoot::of_partition_image()),
-        None => image.map(image_boot_from_proto),
-    })
+    Ok(written_disk(node, &deployment.spec, image.map(image_boot_from_proto))?)
 }
 
 /// [`disk_of`] for the deployment's prepared image, if it has one.
@@ -53,29 +40,6 @@ pub(super) async fn prepared_disk(
     disk_of(&node, image.boot)
 }
 
-/// Checks an image against what is recorded of the machine.
-pub(super) fn before_boot(node: &Node, disk: &ImageBoot) -> Result<(), Failure> {
-    disk.check_layout(candidates(node, node.inventory.as_deref()))?;
-    choose_mode(node, node.machine.boot_mode, Some(disk)).map(drop)
-}
-
-/// The mode for the node's deployment. `None` leaves the machine's mode as it is.
-pub(super) fn choose_mode(
-    node: &Node,
-    current: Option<BootMode>,
-    disk: Option<&ImageBoot>,
-) -> Result<Option<BootMode>, Failure> {
-    let named = BootRequest::of(&node.spec)?.mode;
-    match disk.filter(|_| !machine::is_simulated(node)) {
-        Some(disk) => Ok(Some(disk.choose_mode(
-            named,
-            current,
-            architecture(node, node.inventory.as_deref()),
-        )?)),
-        None => Ok(named),
-    }
-}
-
 /// Checks the deployment against what the agent found, before anything is written. Some BMCs accept a boot mode and ignore it.
 pub(super) async fn before_write(
     context: &Context,
@@ -85,7 +49,7 @@ pub(super) async fn before_write(
     let node = node_of(context, job)?;
     let disk = prepared_disk(context, job).await?;
     if let Some(disk) = &disk {
-        disk.check_layout(candidates(&node, Some(&session.inventory)))?;
+        check_layout(&deployment_of(context, job)?.spec, disk, Some(&session.inventory))?;
     }
     if machine::is_simulated(&node) {
         return Ok(());
@@ -124,20 +88,5 @@ pub(super) fn after_write(
         ..Disk::default()
     };
     disk.check_layout([&written])?;
-    choose_mode(node, node.machine.boot_mode, Some(&disk))
-}
-
-/// The disks that the deployment's root device hints allow.
-fn candidates<'a>(node: &Node, inventory: Option<&'a Inventory>) -> impl Iterator<Item = &'a Disk> {
-    let hints = node
-        .deployment
-        .as_ref()
-        .and_then(|it| DiskHints::parse("root_device", &it.spec.root_device).ok());
-    let disks = inventory.into_iter().flat_map(|inventory| &inventory.disks);
-    disks.filter(move |disk| hints.as_ref().is_some_and(|hints| hints.matches(disk)))
-}
-
-pub(super) fn architecture<'a>(node: &'a Node, inventory: Option<&'a Inventory>) -> &'a str {
-    let named = node.spec.properties.get("cpu_arch").and_then(Value::as_str);
-    named.or_else(|| Some(inventory?.cpu_architecture.as_str())).unwrap_or_default()
+    Ok(choose_mode(node, node.machine.boot_mode, Some(&disk))?)
 }

@@ -3,6 +3,7 @@
 use bessemer_domain::node::{
     BootChangeCause, BootMode, BootRequest, MachineFact, Node, PlanKind, Step,
 };
+use bessemer_domain::readiness::image::choose_mode;
 use bessemer_hardware::{FirmwareChange, SystemInfo};
 
 use super::context::{Context, bmc, node_of};
@@ -84,11 +85,8 @@ async fn deployment_mode(
     current: Option<BootMode>,
 ) -> Result<Option<BootMode>, Failure> {
     if matches!(job.step, Step::Deploy | Step::RunInstaller | Step::BootRamdisk) {
-        boot_check::choose_mode(
-            node,
-            current,
-            boot_check::prepared_disk(context, job).await?.as_ref(),
-        )
+        let disk = boot_check::prepared_disk(context, job).await?;
+        Ok(choose_mode(node, current, disk.as_ref())?)
     } else {
         Ok(BootRequest::of(&node.spec)?.mode.or(node.machine.boot_mode))
     }

@@ -2,6 +2,7 @@
 
 use bessemer_domain::ids::CommandId;
 use bessemer_domain::node::{Deployment, StepResult};
+use bessemer_domain::readiness::image::architecture;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::{
@@ -15,7 +16,7 @@ use bessemer_wire::container::{
 use super::context::{Context, deployment_of, node_of};
 use super::image_request::{image_of, pull_secret};
 use super::job::{Failure, Job};
-use super::{agent_task, boot_agent, boot_check};
+use super::{agent_task, boot_agent};
 
 /// Looks up which container the deployment's tag means. A conductor that takes over before that was recorded looks anew.
 pub(super) async fn pin(context: &Context, job: &Job) -> Result<StepResult, Failure> {
@@ -53,7 +54,7 @@ pub(super) async fn install(
         let request = GetContainerManifestRequest {
             source: format!("oci://{}", container.reference),
             pull_secret,
-            architecture: boot_check::architecture(&node, Some(&session.inventory)).to_owned(),
+            architecture: architecture(&node, Some(&session.inventory)).to_owned(),
         };
         (task.manifest, task.blobs) = cache_blobs(context, job, id, &request).await?;
     } else if spec.bootc.is_some_and(|options| options.filesystem.is_some()) {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bessemer_domain::node::{
     BootRequest, Deployment, DeploymentSpec, ImageChecksum, ImageDownloadSource, StepResult,
 };
+use bessemer_domain::readiness;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::write_image_task::Source;
@@ -14,6 +15,7 @@ use bessemer_proto::v1::{
 use bessemer_wire::deployment::{
     image_spec_to_proto, partitions_to_proto, resolved_image_from_proto, write_report_from_proto,
 };
+use bessemer_wire::machine::image_boot_from_proto;
 use tokio::time::Instant;
 
 use tokio::sync::watch;
@@ -59,10 +61,16 @@ pub(super) async fn prepare(context: &Context, job: &Job) -> Result<StepResult, 
     let prepare = job.persist(async || context.images.prepare(job.trace(), &request, &note).await);
     let image = standby::boot_during(context, job, prepare).await?;
     let node = node_of(context, job)?;
-    if let Some(disk) = boot_check::disk_of(&node, image.boot)? {
-        boot_check::before_boot(&node, &disk)?;
-    }
-    Ok(StepResult::Image(resolved_image_from_proto(image.resolved.unwrap_or_default())))
+    let resolved = resolved_image_from_proto(image.resolved.unwrap_or_default());
+    let boot = image.boot.map(image_boot_from_proto);
+    readiness::image::check(
+        &node,
+        node.inventory.as_deref(),
+        &deployment.spec,
+        resolved.raw_size_bytes,
+        boot,
+    )?;
+    Ok(StepResult::Image(resolved))
 }
 
 pub(super) async fn write(

@@ -6,7 +6,7 @@ use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use bessemer_access::Who;
 use bessemer_domain::Invalid;
-use bessemer_domain::node::Verb;
+use bessemer_domain::node::{JsonMap, Verb};
 use bessemer_proto::v1;
 use bessemer_wire::Failure;
 use serde::Deserialize;
@@ -116,14 +116,10 @@ pub(super) async fn send(
             };
             api.clean_node(requester, clean).await
         }
-        Action::Provision(Verb::Deploy) => {
-            api.deploy_node(requester, deploy(api, node, fields).await?).await
-        }
-        Action::Provision(Verb::Adopt) => {
-            api.adopt_node(requester, deploy(api, node, fields).await?).await
-        }
+        Action::Provision(Verb::Deploy) => api.deploy_node(requester, deploy(node, &fields)?).await,
+        Action::Provision(Verb::Adopt) => api.adopt_node(requester, deploy(node, &fields)?).await,
         Action::Provision(Verb::Rebuild) => {
-            api.rebuild_node(requester, deploy(api, node, fields).await?).await
+            api.rebuild_node(requester, deploy(node, &fields)?).await
         }
         Action::PowerOn => api.set_node_power(requester, power(v1::PowerTarget::On)).await,
         Action::PowerOff => api.set_node_power(requester, power(v1::PowerTarget::Off)).await,
@@ -147,65 +143,43 @@ fn clean_steps(fields: &Fields) -> Vec<String> {
     .collect()
 }
 
-async fn deploy(api: &Api, node: String, fields: Fields) -> Result<v1::DeployNodeRequest, Problem> {
-    let command_id = fields.command_id.clone();
-    let Fields { checksum, image_type, disk_format, hostname, user_data, ssh_key, .. } = &fields;
-    let goes_with_image = [checksum, image_type, disk_format, hostname, user_data, ssh_key];
-    let deployment = match fields.image.trim() {
-        // The last deployment is repeated as it was: these would be lost.
-        "" if fields.wait_for_boot
-            || goes_with_image.iter().any(|field| !field.trim().is_empty()) =>
-        {
-            let reason = "is required with a checksum, type, format, host name, SSH key, user data or a wait for the boot";
-            return Err(Failure::from(Invalid::new("image", "", reason)).into());
-        }
-        // Only a rebuild may leave it out; the others are refused for want of it.
-        "" => None,
-        image => Some(v1::DeploymentSpec {
-            image: Some(image_spec(api, image, &fields).await?),
-            config_drive: config_drive(&fields).map_err(Failure::from)?,
-            boot_timeout_seconds: if fields.wait_for_boot { 30 * 60 } else { 0 },
-            ..v1::DeploymentSpec::default()
-        }),
+fn deploy(node: String, fields: &Fields) -> Result<v1::DeployNodeRequest, Failure> {
+    let meta_data: JsonMap =
+        [("hostname", fields.hostname.trim()), ("public_keys", fields.ssh_key.trim())]
+            .into_iter()
+            .filter(|(_, value)| !value.is_empty())
+            .map(|(key, value)| (key.to_owned(), value.into()))
+            .collect();
+    let drive = v1::ConfigDrive {
+        meta_data: (!meta_data.is_empty()).then(|| bessemer_wire::json::to_proto(&meta_data)),
+        // Browsers send every line end as CRLF.
+        user_data: fields.user_data.replace("\r\n", "\n").into_bytes(),
+        ..Default::default()
     };
-    Ok(v1::DeployNodeRequest { command_id, node, version: 0, deployment })
-}
-
-/// What is at a URL, or the source of a prepared image.
-async fn image_spec(api: &Api, image: &str, fields: &Fields) -> Result<v1::ImageSpec, Problem> {
-    if !image.contains("://") {
-        let request = v1::GetImageRequest { image: image.to_owned() };
-        let prepared = api.image_caches.get(request).await?;
-        let spec = prepared.spec.unwrap_or_default();
-        return Ok(v1::ImageSpec { image_type: fields.image_type.clone(), ..spec });
-    }
-    Ok(v1::ImageSpec {
-        source: image.to_owned(),
+    let image = v1::ImageSpec {
+        source: fields.image.trim().to_owned(),
         checksum: fields.checksum.trim().to_owned(),
         disk_format: fields.disk_format.clone(),
         image_type: fields.image_type.clone(),
-        ..v1::ImageSpec::default()
+        ..Default::default()
+    };
+    let deployment = unless_empty(v1::DeploymentSpec {
+        image: unless_empty(image),
+        config_drive: unless_empty(drive),
+        boot_timeout_seconds: if fields.wait_for_boot { 30 * 60 } else { 0 },
+        ..Default::default()
+    });
+    if deployment.is_some() && fields.image.trim().is_empty() {
+        return Err(Invalid::new("image", "", "is required with any of the other fields").into());
+    }
+    Ok(v1::DeployNodeRequest {
+        command_id: fields.command_id.clone(),
+        node,
+        version: 0,
+        deployment,
     })
 }
 
-fn config_drive(fields: &Fields) -> Result<Option<v1::ConfigDrive>, Invalid> {
-    let mut meta_data = serde_json::Map::new();
-    if !fields.hostname.trim().is_empty() {
-        meta_data.insert("hostname".to_owned(), fields.hostname.trim().into());
-    }
-    if !fields.ssh_key.trim().is_empty() {
-        let keys = bessemer_wire::ssh_key::parse(&fields.ssh_key)
-            .map_err(|reason| Invalid::new("ssh_key", "", reason))?;
-        meta_data.insert(
-            "public_keys".to_owned(),
-            (1..).zip(keys).map(|(number, key)| (format!("ssh-key-{number}"), key)).collect(),
-        );
-    }
-    if meta_data.is_empty() && fields.user_data.is_empty() {
-        return Ok(None);
-    }
-    let meta_data = (!meta_data.is_empty()).then(|| bessemer_wire::json::to_proto(&meta_data));
-    // Browsers send lines as the mail of old did; scripts are not run with such lines.
-    let user_data = fields.user_data.replace("\r\n", "\n").into_bytes();
-    Ok(Some(v1::ConfigDrive { meta_data, user_data, ..v1::ConfigDrive::default() }))
+fn unless_empty<T: Default + PartialEq>(message: T) -> Option<T> {
+    (message != T::default()).then_some(message)
 }

@@ -30,7 +30,7 @@ pub(in crate::rest) async fn validate(
         .then(|| described_deployment(node).ok())
         .flatten();
     for (interface, verdict) in
-        rest.api.verdicts(asked.who.project(), &state, node, fake.as_ref()).await
+        rest.api.verdicts(&asked.requester(), &state, node, fake.as_ref()).await
     {
         let is_shown = told.get(interface).is_none_or(|verdict| verdict["result"] == true);
         if is_shown {

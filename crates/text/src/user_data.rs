@@ -2,21 +2,34 @@
 
 use serde_json::Value;
 
-use crate::input::yaml;
+use crate::yaml;
 
-/// The bytes for the drive. Text for cloud-init or Ignition gets plain UTF-8 and Unix line ends; anything else stays as it is.
-pub(crate) fn checked(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
-    let Ok(text) = bessemer_runtime::text::decode(&bytes) else { return Ok(bytes) };
+/// User data that cloud-init would ignore. The message continues "the user data".
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum UserDataError {
+    /// The header has a space in it.
+    #[error("begins with `# cloud-config`, which cloud-init ignores; remove the space")]
+    Header,
+    /// The YAML parser's message.
+    #[error("is not a valid cloud-config: {0}")]
+    Syntax(String),
+}
+
+/// The bytes for the config drive. Text for cloud-init or Ignition becomes UTF-8 with Unix line
+/// ends; anything else is unchanged.
+///
+/// # Errors
+/// [`UserDataError`] for a broken cloud-config.
+pub fn checked(bytes: Vec<u8>) -> Result<Vec<u8>, UserDataError> {
+    let Ok(text) = crate::decode(&bytes) else { return Ok(bytes) };
     let first =
         text.trim_start().lines().next().unwrap_or_default().trim_end().to_ascii_lowercase();
     if first == "# cloud-config" {
-        return Err(
-            "begins with `# cloud-config`, which cloud-init ignores; remove the space".to_owned()
-        );
+        return Err(UserDataError::Header);
     }
     if first == "#cloud-config" {
-        yaml::check_syntax(&text)
-            .map_err(|reason| format!("is not a valid cloud-config: {reason}"))?;
+        yaml::check_syntax(&text).map_err(UserDataError::Syntax)?;
     }
     let is_known = ["#cloud-", "#!", "#include", "## template", "#boothook"]
         .iter()
@@ -50,7 +63,7 @@ mod tests {
             ("# cloud-config\n", "space"),
             ("#cloud-config\na: 1\na: 2", "duplicate"),
         ] {
-            let error = checked(text.into()).unwrap_err();
+            let error = checked(text.into()).unwrap_err().to_string();
             assert!(error.contains(reason), "{error}");
         }
     }

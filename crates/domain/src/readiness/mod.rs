@@ -2,6 +2,11 @@
 //!
 //! `validate` and `doctor` report these problems, and a conductor fails a plan with them before its first step.
 
+pub mod image;
+
+use uuid::Uuid;
+
+use crate::ids::PlanId;
 use crate::node::{
     Architecture, BootInterface, BootRequest, DeployInterface, DeploymentSpec, Disk, DiskHints,
     DiskPolicy, HardwareType, Node, Plan, PlanKind, Step, VolumeRequest,
@@ -211,23 +216,49 @@ pub fn check_plan(
     plan: &Plan,
     ramdisks: Ramdisks,
 ) -> Result<(), Problem> {
+    check_work(state, node, plan, node.deployment.as_ref().map(|it| &it.spec), Some(ramdisks))
+}
+
+/// Checks everything that a deployment would depend on, before it has a plan.
+///
+/// # Errors
+/// The first [`Problem`].
+pub fn check_request(
+    state: &State,
+    node: &Node,
+    spec: &DeploymentSpec,
+    ramdisks: Option<Ramdisks>,
+) -> Result<(), Problem> {
+    let plan = Plan::deploy(PlanId::new(Uuid::nil()), &spec.detected());
+    check_work(state, node, &plan, Some(&spec.detected()), ramdisks)
+}
+
+fn check_work(
+    state: &State,
+    node: &Node,
+    plan: &Plan,
+    deployment: Option<&DeploymentSpec>,
+    ramdisks: Option<Ramdisks>,
+) -> Result<(), Problem> {
     if is_pretended(state, node, plan.kind) {
         return Ok(());
     }
     check_steps(node, plan)?;
     let installs = plan.steps.iter().any(|planned| planned.step == Step::RunInstaller);
     if [PlanKind::Deploy, PlanKind::Stage].contains(&plan.kind) && (installs || plan.uses_agent()) {
-        check_deployment(node, node.deployment.as_ref().map(|deployment| &deployment.spec))?;
+        check_deployment(node, deployment)?;
     } else if plan.kind == PlanKind::Deploy && plan.touches_machine() {
         BootRequest::of(&node.spec)?;
     }
-    if let Some(deployment) = node.deployment.as_ref().filter(|_| plan.kind == PlanKind::Deploy) {
-        check_boot_files(node, &deployment.spec, ramdisks)?;
+    if let Some((deployment, ramdisks)) =
+        deployment.zip(ramdisks).filter(|_| plan.kind == PlanKind::Deploy)
+    {
+        check_boot_files(node, deployment, ramdisks)?;
     }
     if !plan.uses_agent() {
         return Ok(());
     }
-    check_agent(state, node, Some(ramdisks))?;
+    check_agent(state, node, ramdisks)?;
     // A rescue or an inspection writes to no disk.
     if [PlanKind::Rescue, PlanKind::Inspect].contains(&plan.kind) {
         Ok(())

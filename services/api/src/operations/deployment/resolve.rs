@@ -1,4 +1,4 @@
-//! Turns a requested deployment into the one that is committed: with Glance's metadata, the site's defaults and its limits.
+//! Completes a requested deployment: image names, Glance's metadata, and the site's defaults.
 
 use bessemer_domain::node::{
     DeployInterface, DeploymentSpec, ImageDownloadSource, ImageType, Node, glance_image,
@@ -7,15 +7,94 @@ use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
 use bessemer_wire::{Failure, deployment};
 
+use super::config_drive;
 use crate::operations::api::Api;
+use crate::operations::caller::Requester;
 use crate::operations::template::add_template_steps;
 
 /// Digits of an MD5 in hexadecimal.
 const MD5_DIGITS: usize = 32;
 
+/// A request whose image is a source, and no longer a name.
+#[derive(Debug, Clone)]
+pub(crate) struct Resolved {
+    pub(crate) spec: v1::DeploymentSpec,
+    /// The prepared image, if it was looked up.
+    pub(crate) image: Option<v1::Image>,
+}
+
+/// Whether an image's `source` can be the name or id of a prepared image.
+pub(crate) fn is_image_name(source: &str) -> bool {
+    !source.is_empty() && !source.contains("://") && !source.starts_with('/')
+}
+
 impl Api {
+    /// Resolves the image, and checks the config drive.
+    pub(crate) async fn resolve(
+        &self,
+        requester: &Requester,
+        mut given: v1::DeploymentSpec,
+    ) -> Result<Resolved, Failure> {
+        if let Some(drive) = given.config_drive.as_mut().filter(|_| !requester.expects_ironic) {
+            config_drive::check(drive).await.map_err(|it| it.under("deployment.config_drive"))?;
+        }
+        self.resolve_image(requester, given).await
+    }
+
+    /// [`Self::resolve`] for a request whose config drive is not going to be written.
+    pub(crate) async fn resolve_image(
+        &self,
+        requester: &Requester,
+        mut given: v1::DeploymentSpec,
+    ) -> Result<Resolved, Failure> {
+        let project = requester.who.project();
+        // A project may not read the site's images, whose sources can hold credentials.
+        let image = match given.image.as_mut().filter(|_| project.is_none()) {
+            Some(image) => self.replace_name(image).await?,
+            None => None,
+        };
+        Ok(Resolved { spec: self.examine_image(project, given).await?, image })
+    }
+
+    /// Replaces the name or id of a prepared image by its source and checksum.
+    async fn replace_name(&self, image: &mut v1::ImageSpec) -> Result<Option<v1::Image>, Failure> {
+        let name = &image.source;
+        if !is_image_name(name) {
+            return Ok(None);
+        }
+        let details =
+            [&image.checksum, &image.os_hash_algo, &image.os_hash_value, &image.disk_format];
+        let has_details = details.iter().any(|it| !it.is_empty());
+        let found = self.image_caches.find(name).await;
+        let invalid = |reason| Invalid::new("deployment.image.source", name, reason);
+        let prepared = if glance_image(name).is_some() {
+            // A prepared image from another source may have a UUID as its name.
+            let is_other = |it: &v1::Image| {
+                it.spec.as_ref().is_some_and(|spec| glance_image(&spec.source).is_none())
+            };
+            match found.ok().flatten().filter(is_other) {
+                Some(prepared) if !has_details => prepared,
+                _ => return Ok(None),
+            }
+        } else {
+            found?.ok_or_else(|| {
+                invalid(
+                    "is neither a URL nor the name or id of a prepared image; `bessemer image \
+                     list` shows those",
+                )
+            })?
+        };
+        if has_details {
+            let reason = "is a prepared image, which has its own checksum and format; omit them";
+            return Err(invalid(reason).into());
+        }
+        let image_type = std::mem::take(&mut image.image_type);
+        *image = v1::ImageSpec { image_type, ..prepared.spec.clone().unwrap_or_default() };
+        Ok(Some(prepared))
+    }
+
     /// Has an image cache check a Glance image or an MD5 checksum, and completes the request with Glance's metadata.
-    pub(crate) async fn examine_image(
+    async fn examine_image(
         &self,
         project: Option<&str>,
         mut given: v1::DeploymentSpec,
@@ -48,26 +127,27 @@ impl Api {
         }
     }
 
-    /// Checks an [examined](Self::examine_image) request for a node, and applies defaults and deploy templates.
+    /// Checks a resolved request for a node, and applies defaults and deploy templates.
     pub(crate) fn deployment_for(
         &self,
         state: &State,
         node: &Node,
         given: &v1::DeploymentSpec,
     ) -> Result<DeploymentSpec, Invalid> {
-        let given = self.with_download_source(given, Some(node));
+        let given = self.with_defaults(given, Some(node));
         let mut spec = deployment::spec_from_proto(&given, node.spec.deploy_interface())?;
         add_template_steps(state, node.id, &given.traits, &mut spec)?;
         Ok(spec)
     }
 
-    /// The request with the download source of the node's `driver_info`, or else of the site, if it gives none.
-    pub(crate) fn with_download_source(
+    /// The request with the defaults of the node, or else of the site.
+    pub(crate) fn with_defaults(
         &self,
         given: &v1::DeploymentSpec,
         node: Option<&Node>,
     ) -> v1::DeploymentSpec {
         let mut given = given.clone();
+        config_drive::share_keys_with_bootc(&mut given);
         if given.image_download_source.is_empty() {
             let of_node =
                 node.and_then(|node| node.spec.driver_info.get("image_download_source")?.as_str());

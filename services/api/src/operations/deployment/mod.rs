@@ -1,0 +1,5 @@
+//! The way from a requested deployment to a command, for every verb and every front end.
+
+mod config_drive;
+mod preflight;
+pub(crate) mod resolve;

@@ -1,0 +1,78 @@
+//! Finds what would fail a deployment, from what the cluster knows without touching the machine.
+//!
+//! The conductor repeats these checks when the work starts, with the image prepared.
+
+use bessemer_domain::node::{DeploymentSpec, ImageChecksum, Node};
+use bessemer_domain::readiness::{self, Problem, Ramdisks};
+use bessemer_domain::{FeatureLevel, Invalid, State};
+use bessemer_proto::v1;
+use bessemer_wire::deployment::image_spec_to_proto;
+use bessemer_wire::machine::{image_boot_from_proto, ramdisks_from_proto};
+use bessemer_wire::redact;
+use tokio::time::Instant;
+
+use crate::operations::api::Api;
+
+impl Api {
+    /// `image` is the prepared image, if it is known.
+    pub(crate) fn preflight(
+        &self,
+        state: &State,
+        node: &Node,
+        spec: &DeploymentSpec,
+        image: Option<&v1::Image>,
+    ) -> Result<(), Problem> {
+        if let Some(image) = image {
+            let size_bytes = image.resolved.as_ref().map_or(0, |it| it.raw_size_bytes);
+            let boot = image.boot.clone().map(image_boot_from_proto);
+            readiness::image::check(node, node.inventory.as_deref(), spec, size_bytes, boot)?;
+        }
+        // Older conductors do not report all that they serve.
+        let ramdisks = self
+            .ramdisks(state, node)
+            .filter(|_| state.feature_level() >= FeatureLevel::EXTENDS_DEPLOYMENTS);
+        match readiness::check_request(state, node, spec, ramdisks) {
+            // The conductor first asks the BMC for a system UUID.
+            Err(problem) if problem.reason == "NODE_NOT_IDENTIFIABLE" => Ok(()),
+            checked => checked,
+        }
+    }
+
+    /// [`Self::preflight`] as the refusal of a request.
+    pub(crate) fn require_ready(
+        &self,
+        state: &State,
+        node: &Node,
+        spec: &DeploymentSpec,
+        image: Option<&v1::Image>,
+    ) -> Result<(), Invalid> {
+        self.preflight(state, node, spec, image).map_err(|Problem { reason, message }| {
+            let reason = format!("would fail with {reason}: {}", redact::text(&message));
+            Invalid::new("node", &node.label(), reason)
+        })
+    }
+
+    /// The image that a cache has prepared from the deployment's source. Lists every cache.
+    pub(crate) async fn find_prepared(&self, spec: &DeploymentSpec) -> Option<v1::Image> {
+        let image = spec.image.as_ref()?;
+        let wanted = image_spec_to_proto(image);
+        let held = self.image_caches.held().await;
+        let mut images = held.into_iter().filter_map(|cache| cache.images.ok()).flatten();
+        let is_same = |spec: &v1::ImageSpec| {
+            spec.source == wanted.source && spec.os_hash_value == wanted.os_hash_value
+        };
+        let mut found = images.find(|image| image.spec.as_ref().is_some_and(is_same))?;
+        // Without a digest, the source may have been repaired since.
+        if !matches!(image.checksum, Some(ImageChecksum::Digest { .. })) {
+            found.boot = None;
+        }
+        Some(found)
+    }
+
+    /// The deploy ramdisks of the node's conductor, if it has reported them.
+    pub(crate) fn ramdisks(&self, state: &State, node: &Node) -> Option<Ramdisks> {
+        let conditions = self.conditions.lock().expect("nothing panics while it holds the lock");
+        let condition = conditions.of(&state.owner(node)?.to_string(), Instant::now())?;
+        condition.ramdisks.map(ramdisks_from_proto)
+    }
+}
