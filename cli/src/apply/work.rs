@@ -229,6 +229,9 @@ impl Applied<'_> {
             Step::Wait(_) => (node.unwrap_or_default(), Goal::Rest),
             Step::Manage => (client.manage_node(verb).await?, Goal::State("manageable")),
             Step::Adopt => (client.adopt_node(adoption(deploy())).await?, Goal::State("active")),
+            Step::Provide if machine.deployment.is_some() => {
+                (client.provide_and_deploy_node(deploy()).await?, Goal::State("active"))
+            }
             Step::Provide => (client.provide_node(verb).await?, Goal::State("available")),
             Step::Deploy(_) => (client.deploy_node(deploy()).await?, Goal::State("active")),
             Step::Rebuild(_) => (client.rebuild_node(deploy()).await?, Goal::State("active")),

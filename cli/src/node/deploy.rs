@@ -22,8 +22,8 @@ pub(crate) struct Deploy {
     /// URL, file, UUID of a Glance image, or name or id of a prepared image. A file that the image cache cannot read is uploaded
     #[arg(long, value_name = "URL|PATH|NAME|ID", help_heading = "Image")]
     image: Option<String>,
-    /// First make a `manageable` node available, which erases its disks
-    #[arg(long, conflicts_with_all = ["version", "command_id"])]
+    /// Clean a `manageable` node first, which erases its disks once the deployment is checked
+    #[arg(long)]
     provide: bool,
     #[command(flatten)]
     details: DeploymentArguments,
@@ -157,59 +157,29 @@ impl Deploy {
     pub(super) async fn run(mut self, session: &Session) -> Result<(), Failure> {
         let spec =
             Some(self.details.uploaded(session, self.image.as_deref(), &mut self.verb).await?);
-        if self.provide {
-            check_before_cleaning(
-                session,
-                &spec.clone().unwrap_or_default(),
-                self.verb.change.selection.is_dry_run(),
-            )
-            .await?;
-            self.verb.provide_manageable(session).await?;
-        }
         let ask = async |asked: Asked| {
-            let node = session.client.deploy_node(request(asked, spec.clone())).await.map_err(
-                |error| {
-                    let is_manageable = error.to_string().contains("`manageable`");
-                    let failure = Failure::from(error);
-                    if is_manageable {
-                        failure.hint("--provide cleans the node first, which erases its disks")
-                    } else {
-                        failure
-                    }
-                },
-            )?;
+            let request = request(asked, spec.clone());
+            let node = if self.provide {
+                session.client.provide_and_deploy_node(request).await?
+            } else {
+                session.client.deploy_node(request).await.map_err(with_provide_hint)?
+            };
             Ok((node, Goal::State("active")))
         };
         self.verb.each(session, ask).await
     }
 }
 
-/// Nothing is to be erased for a deployment that would be refused, or whose image cannot be had.
-async fn check_before_cleaning(
-    session: &Session,
-    deployment: &DeploymentSpec,
-    is_dry_run: bool,
-) -> Result<(), Failure> {
-    if deployment.image.is_none() && deployment.deploy_interface.is_empty() {
-        return Err(Failure::refused("--provide needs --image or --deploy-interface"));
+fn with_provide_hint(error: bessemer_client::Error) -> Failure {
+    let state = match &error {
+        bessemer_client::Error::Refused(refusal) => refusal.metadata.get("state"),
+        bessemer_client::Error::Unreachable { .. } => None,
+    };
+    if state.is_some_and(|state| state == "manageable") {
+        Failure::from(error).hint("--provide cleans the node first, which erases its disks")
+    } else {
+        error.into()
     }
-    let interface = bessemer_domain::node::DeployInterface::Autodetect;
-    let is_local = ["", "direct"].contains(&deployment.deploy_interface.as_str())
-        && ["", "local"].contains(&deployment.image_download_source.as_str());
-    let image = deployment.image.clone().filter(|_| is_local && !is_dry_run);
-    // An image in Glance gets its type from there.
-    if deployment
-        .image
-        .as_ref()
-        .is_none_or(|image| bessemer_domain::node::glance_image(&image.source).is_none())
-    {
-        bessemer_wire::deployment::spec_from_proto(deployment, interface)
-            .map_err(|invalid| Failure::refused(invalid.to_string()))?;
-    }
-    if let Some(image) = image.filter(|image| !image.source.starts_with("oci://")) {
-        crate::upload::prepare(session, image).await?;
-    }
-    Ok(())
 }
 
 impl Adopt {

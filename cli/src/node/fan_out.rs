@@ -57,37 +57,6 @@ pub(super) struct Asked {
 }
 
 impl Verb {
-    /// Takes those of the nodes that are `manageable` through cleaning.
-    pub(super) async fn provide_manageable(&mut self, session: &Session) -> Result<(), Failure> {
-        if self.change.selection.is_dry_run() {
-            return Ok(());
-        }
-        let nodes = self.change.selection.fix(session).await?.read(session).await?;
-        let names: Vec<_> = nodes
-            .iter()
-            .filter(|node| super::state(node) == "manageable")
-            .map(super::label)
-            .map(String::from)
-            .collect();
-        if names.is_empty() {
-            return Ok(());
-        }
-        let provide = async |name: &str, show: Show<'_>| {
-            let node =
-                session.client.provide_node(self.change.asked(name.to_owned()).into()).await?;
-            follow(
-                session,
-                node,
-                &Goal::State("available"),
-                self.wait.timeout,
-                poll_interval(names.len()),
-                show,
-            )
-            .await
-        };
-        together(&names, provide).await.into_iter().try_for_each(|(_, outcome)| outcome.map(drop))
-    }
-
     /// Asks it of every node that is meant, and waits if told to. `ask` answers with the node and with what it is to come to.
     pub(super) async fn each(
         &self,

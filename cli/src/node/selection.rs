@@ -18,8 +18,6 @@ pub(super) const REQUESTS_MAX: usize = 64;
 /// The nodes that a command is about.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Selection {
-    #[arg(skip)]
-    fixed: Option<Meant>,
     /// Names or ids. `rack1-n[01-40]` and `n[1,3,7-9]` stand for several
     #[arg(value_name = "NODE", required_unless_present = "select")]
     nodes: Vec<NodeRange>,
@@ -42,12 +40,6 @@ pub(crate) enum Meant {
 }
 
 impl Selection {
-    /// Resolves it once and for all, for work that changes what a selector matches.
-    pub(super) async fn fix(&mut self, session: &Session) -> Result<&Meant, Failure> {
-        let meant = self.resolve(session).await?;
-        Ok(self.fixed.insert(meant))
-    }
-
     /// Whether nothing is to be asked.
     pub(crate) const fn is_dry_run(&self) -> bool {
         self.dry_run
@@ -63,9 +55,6 @@ impl Selection {
 
     /// The nodes by name or id, each once, in order.
     pub(crate) async fn resolve(&self, session: &Session) -> Result<Meant, Failure> {
-        if let Some(meant) = &self.fixed {
-            return Ok(meant.clone());
-        }
         if let Some(Selector(filter)) = &self.select {
             let nodes = query::all(session, filter).await?;
             if nodes.is_empty() {

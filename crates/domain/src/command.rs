@@ -499,6 +499,15 @@ pub enum CommandBody {
         /// The part.
         checkpoint: Checkpoint,
     },
+    /// Checks a deployment, cleans a `manageable` node, and deploys it.
+    ProvideAndDeploy {
+        /// The node.
+        node: NodeId,
+        /// Only if it still has this version.
+        expected_version: Option<u64>,
+        /// The deployment.
+        spec: Box<DeploymentSpec>,
+    },
 }
 
 impl CommandBody {
@@ -510,6 +519,7 @@ impl CommandBody {
             Self::RaiseFeatureLevel { .. } => "raise_feature_level",
             Self::ConfigureCleaning { .. } => "configure_cleaning",
             Self::RecordCheckpoint { .. } => "record_checkpoint",
+            Self::ProvideAndDeploy { .. } => "provide_and_deploy",
             Self::ExtendPlan { .. } => "extend_plan",
             Self::MakeAvailable { .. } => "make_available",
             Self::CreateNode { .. } => "create_node",

@@ -63,6 +63,9 @@ impl FeatureLevel {
     /// From here on the state has the checkpoints of running steps.
     pub(crate) const RECORDS_PROGRESS: Self = Self(6);
 
+    /// From here on one command can clean a node and deploy it.
+    const CHAINS_DEPLOYMENTS: Self = Self(6);
+
     /// Whether it is that of clusters from before there were levels.
     pub(crate) const fn is_first(&self) -> bool {
         self.0 == 0
@@ -249,6 +252,7 @@ impl CommandBody {
                 return FeatureLevel::SAVES_BOOTS;
             }
             Self::RecordCheckpoint { .. } => return FeatureLevel::RECORDS_PROGRESS,
+            Self::ProvideAndDeploy { .. } => return FeatureLevel::CHAINS_DEPLOYMENTS,
             Self::ConfigureCleaning { .. } => return FeatureLevel::CONFIGURES_CLEANING,
             Self::ExtendPlan { .. } | Self::ReportBoot { .. } => {
                 return FeatureLevel::EXTENDS_DEPLOYMENTS;

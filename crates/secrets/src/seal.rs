@@ -102,6 +102,9 @@ impl KeyRing {
                 }
                 _ => Ok(()),
             },
+            CommandBody::ProvideAndDeploy { node, spec, .. } => {
+                self.seal_steps(*node, &mut spec.deploy_steps)
+            }
             // Sealed for one node, it would open for no other.
             CommandBody::CreateRollout { spec, .. } => {
                 spec.deployment.deploy_steps.iter().try_for_each(refuse_secrets)

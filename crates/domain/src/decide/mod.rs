@@ -12,6 +12,7 @@ mod node;
 mod port;
 mod portgroup;
 mod power;
+mod provide_and_deploy;
 mod provision;
 pub(crate) mod rollout;
 mod rules;
@@ -60,6 +61,12 @@ pub(crate) fn decide(state: &State, command: &Command) -> Decision {
         Body::Provision { node, expected_version, verb } => {
             provision::decide(state, command, versioned(state, *node, *expected_version)?, verb)
         }
+        Body::ProvideAndDeploy { node, expected_version, spec } => provide_and_deploy::request(
+            state,
+            command,
+            versioned(state, *node, *expected_version)?,
+            spec,
+        ),
         Body::StageImage { node, expected_version, spec } => {
             stage::request(state, command, versioned(state, *node, *expected_version)?, spec)
         }

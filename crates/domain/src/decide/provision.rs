@@ -209,6 +209,7 @@ fn abort(
     } else {
         events.push(change(node, verb, to));
     }
+    events.extend(node.pending_deployment().map(|_| Event::DeploymentCleared {}));
     // What runs on the machine must not go on without its plan.
     if node.current_step().is_some_and(|(plan, ..)| node.is_held_by(plan)) {
         events.push(power_off(state));
@@ -349,12 +350,39 @@ fn deploy(
     id: PlanId,
     spec: &DeploymentSpec,
 ) -> Result<Vec<Event>, Rejection> {
+    let mut events = vec![checked_request(state, id, node, verb, spec)?];
+    let plan = Plan::deploy(plan, &spec.detected());
+    events.extend(deployment_started(node, node.provision.state, verb, plan));
+    Ok(events)
+}
+
+pub(super) fn checked_request(
+    state: &State,
+    id: PlanId,
+    node: &Node,
+    verb: Verb,
+    spec: &DeploymentSpec,
+) -> Result<Event, Rejection> {
     refuse_in_maintenance(node, verb)?;
     spec.check_writes(state.feature_level).map_err(|invalid| invalid.under("deployment"))?;
+    requested(state, id, node, spec)
+}
+
+pub(super) fn deployment_started(
+    node: &Node,
+    from: ProvisionState,
+    verb: Verb,
+    plan: Plan,
+) -> Vec<Event> {
+    let to = ProvisionState::Deploying;
     let mut events = vec![
-        requested(state, id, node, spec)?,
-        change(node, verb, ProvisionState::Deploying),
-        started(Plan::deploy(plan, &spec.detected())),
+        Event::ProvisionStateChanged {
+            from,
+            to,
+            trigger: Trigger::Verb(verb),
+            target: to.target(),
+        },
+        started(plan),
     ];
     if node.spec.boot_device_persistent {
         let spec = NodeSpec {
@@ -364,7 +392,7 @@ fn deploy(
         };
         events.push(Event::NodeUpdated { name: node.name.clone(), spec: spec.into() });
     }
-    Ok(events)
+    events
 }
 
 fn refuse_in_maintenance(node: &Node, verb: Verb) -> Result<(), Rejection> {

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::Decision;
 use super::allocation::released;
 use super::provision::{is_cleaned, power_off};
+use super::{Decision, provide_and_deploy};
 use crate::cleaning::CleaningPolicy;
 use crate::event::{Event, Subject};
 use crate::ids::{PlanId, PortId};
@@ -39,7 +39,8 @@ pub(super) fn report(
         },
         StepReport::Failed { reason, message } => place.failed(state, reason, message),
     };
-    let is_given_back = events.iter().any(|event| matches!(event, Event::DeploymentCleared {}));
+    let is_given_back = node.pending_deployment().is_none()
+        && events.iter().any(|event| matches!(event, Event::DeploymentCleared {}));
     let mut all: Vec<_> = events.into_iter().map(|it| (Subject::Node(node.id), it)).collect();
     if is_given_back {
         all.extend(released(node));
@@ -169,13 +170,17 @@ impl Place<'_> {
         match self.plan.kind {
             PlanKind::Verify
             | PlanKind::Deploy
-            | PlanKind::Clean
             | PlanKind::Inspect
             | PlanKind::Adopt
             | PlanKind::Rescue
             | PlanKind::Unrescue
             | PlanKind::Service
             | PlanKind::AbortService => self.done(state),
+            PlanKind::Clean => {
+                let mut events = self.done(state);
+                events.extend(provide_and_deploy::cleaned(self.node, command.id));
+                events
+            }
             PlanKind::Stage => {
                 let mut events = vec![super::stage::succeeded(self.node)];
                 events.extend(self.done(state));
@@ -214,9 +219,15 @@ impl Place<'_> {
         }];
         if self.plan.kind == PlanKind::Stage {
             events.extend(super::stage::reverted(self.node));
+        } else if self.node.pending_deployment().is_some()
+            && !provide_and_deploy::has_erased(self.plan)
+        {
+            events.extend(self.moved(Trigger::Resume));
+            events.extend(moved(ProvisionState::Cleaning, Trigger::Manage));
         } else {
             events.extend(self.moved(Trigger::Fail));
         }
+        events.extend(self.node.pending_deployment().map(|_| Event::DeploymentCleared {}));
         // A machine that was touched is not left running half a deployment.
         if self.node.is_held_by(self.plan) {
             events.push(power_off(state));
@@ -234,10 +245,12 @@ impl Place<'_> {
     fn moved(&self, trigger: Trigger) -> Option<Event> {
         let mut event = moved(self.node.provision.state, trigger)?;
         // The state alone does not tell what a cleaning leads to.
-        if let Event::ProvisionStateChanged { target: Some(target), .. } = &mut event
-            && self.plan.kind == PlanKind::ManualClean
-        {
-            *target = ProvisionState::Manageable;
+        if let Event::ProvisionStateChanged { target: Some(target), .. } = &mut event {
+            if self.plan.kind == PlanKind::ManualClean {
+                *target = ProvisionState::Manageable;
+            } else if self.node.pending_deployment().is_some() {
+                *target = ProvisionState::Active;
+            }
         }
         Some(event)
     }

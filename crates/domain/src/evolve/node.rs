@@ -24,7 +24,9 @@ impl Node {
             Event::NodeClaimed { .. } | Event::NodeReleased { .. } => self.fold_claim(event, at),
             Event::ProvisionStateChanged { to, target, trigger, .. } => {
                 self.provision = Provision { state: *to, since: at, target: *target };
-                if *trigger == Trigger::Verb(Verb::Manage) {
+                let has_erased_nothing =
+                    *trigger == Trigger::Manage && self.fault == Some(Fault::Clean);
+                if *trigger == Trigger::Verb(Verb::Manage) || has_erased_nothing {
                     self.fault = None;
                 }
             }

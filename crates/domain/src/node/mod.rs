@@ -328,6 +328,13 @@ impl Node {
         spec.check_disks(self.inventory.as_deref())
     }
 
+    /// The deployment that starts when the cleaning in progress ends.
+    #[must_use]
+    pub fn pending_deployment(&self) -> Option<&Deployment> {
+        let (plan, ..) = self.current_step()?;
+        self.deployment.as_deref().filter(|_| plan.kind == PlanKind::Clean)
+    }
+
     /// Whether an allocation may have it.
     #[must_use]
     pub fn is_offered(&self) -> bool {

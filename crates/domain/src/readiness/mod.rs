@@ -216,6 +216,9 @@ pub fn check_plan(
     plan: &Plan,
     ramdisks: Ramdisks,
 ) -> Result<(), Problem> {
+    if let Some(pending) = node.pending_deployment() {
+        check_request(state, node, &pending.spec, Some(ramdisks))?;
+    }
     check_work(state, node, plan, node.deployment.as_ref().map(|it| &it.spec), Some(ramdisks))
 }
 

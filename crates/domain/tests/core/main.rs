@@ -27,6 +27,7 @@ mod plans;
 mod portgroups;
 mod ports;
 mod power_sync;
+mod provide_and_deploy;
 mod provision_table;
 mod random_walks;
 mod readiness;

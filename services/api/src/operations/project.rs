@@ -36,6 +36,7 @@ pub(crate) fn check_change(
     let is_owner = known.spec.owner == project;
     match body {
         CommandBody::Provision { .. }
+        | CommandBody::ProvideAndDeploy { .. }
         | CommandBody::SetPower { .. }
         | CommandBody::SetManagement { .. }
         | CommandBody::CallBack { .. } => Ok(()),

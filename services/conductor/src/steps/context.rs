@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bessemer_domain::effects::{Begun, begun};
-use bessemer_domain::node::{Deployment, Node};
+use bessemer_domain::node::{Deployment, Node, Plan, PlanKind};
 use bessemer_domain::readiness::Ramdisks;
 use bessemer_runtime::chain;
 use bessemer_runtime::tls::Transport;
@@ -72,4 +72,12 @@ pub(super) fn deployment_of(context: &Context, job: &Job) -> Result<Deployment, 
     node_of(context, job)?.deployment.map(|deployment| *deployment).ok_or_else(|| {
         Failure::new("DEPLOYMENT_MISSING", format!("node {} holds no deployment", job.node))
     })
+}
+
+/// The plan of the deployment that runs now, or that follows the cleaning in progress.
+pub(super) fn deploy_plan(node: &Node) -> Option<Plan> {
+    match node.pending_deployment() {
+        Some(pending) => Some(Plan::deploy(pending.id, &pending.spec)),
+        None => node.plan.clone().filter(|plan| plan.kind == PlanKind::Deploy),
+    }
 }

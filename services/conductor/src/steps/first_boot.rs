@@ -6,7 +6,7 @@ use bessemer_domain::node::{Node, Step, StepResult};
 use tokio::time::sleep;
 
 use super::checkpoint;
-use super::context::Context;
+use super::context::{Context, deploy_plan};
 use super::job::{Failure, Job};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
@@ -16,8 +16,7 @@ const GRACE: Duration = Duration::from_secs(180);
 
 /// Refuses a plan whose system would have nobody to call. It trusts no authority of ours.
 pub(super) fn check(context: &Context, node: &Node) -> Result<(), Failure> {
-    let waits = node
-        .plan
+    let waits = deploy_plan(node)
         .iter()
         .flat_map(|plan| &plan.steps)
         .any(|it| matches!(it.step, Step::WaitForBoot(_)));

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use super::agent_task::{follow, unexpected, with_policy};
 use super::boot_agent;
-use super::context::{Context, node_of};
+use super::context::{Context, deploy_plan, node_of};
 use super::job::{Failure, Job};
 use crate::agent::sessions::Session;
 
@@ -26,7 +26,8 @@ pub(super) fn check_offered_by(
     session: &Session,
     node: &Node,
 ) -> Result<(), Failure> {
-    let requested = node.plan.iter().flat_map(Plan::plugin_steps);
+    let plan = deploy_plan(node).or_else(|| node.plan.clone());
+    let requested = plan.iter().flat_map(Plan::plugin_steps);
     let opened = requested.map(|step| opened(context, node, step));
     let requested = opened.collect::<Result<Vec<_>, _>>()?;
     check_offered(&requested, &session.steps).map_err(|NotOffered { reason, mut message }| {

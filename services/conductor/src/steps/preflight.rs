@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use bessemer_domain::node::{
-    BootRequest, ImageDownloadSource, Node, PlanKind, PlannedStep, Step, StepStatus,
+    BootRequest, ImageDownloadSource, Node, PlannedStep, Step, StepStatus,
 };
 use bessemer_domain::readiness::{self, Problem};
 use tokio::time::timeout;
 
-use super::context::{Context, node_of};
+use super::context::{Context, deploy_plan, node_of};
 use super::job::{Failure, Job};
 use super::{image, machine, ramdisk};
 
@@ -49,8 +49,9 @@ pub(super) async fn check(context: &Context, job: &Job) -> Result<(), Failure> {
 
 /// Resolves the sources of a deployment that has no `prepare_image` step, so that a wrong one fails before the first boot.
 async fn check_sources(context: &Context, job: &Job, node: &Node) -> Result<(), Failure> {
-    let plan = node.plan.as_ref().filter(|plan| plan.kind == PlanKind::Deploy);
-    let (Some(plan), Some(deployment)) = (plan, &node.deployment) else { return Ok(()) };
+    let (Some(plan), Some(deployment)) = (deploy_plan(node), &node.deployment) else {
+        return Ok(());
+    };
     let has = |step: Step| plan.steps.iter().any(|planned| planned.step == step);
     if has(Step::BootRamdisk) {
         ramdisk::prepare(context, job).await?;
@@ -71,10 +72,7 @@ fn check_plan(context: &Context, job: &Job) -> Result<(), Problem> {
 }
 
 async fn check_secure_boot(context: &Context, job: &Job, node: &Node) -> Result<(), Failure> {
-    let deploys = node
-        .plan
-        .as_ref()
-        .is_some_and(|plan| plan.kind == PlanKind::Deploy && plan.touches_machine());
+    let deploys = deploy_plan(node).is_some_and(|plan| plan.touches_machine());
     if !deploys || BootRequest::of(&node.spec)?.secure_boot != Some(true) {
         return Ok(());
     }

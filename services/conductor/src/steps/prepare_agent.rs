@@ -30,5 +30,7 @@ pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<St
         machine::record(context, job, vec![MachineFact::BootMode(mode, BootChangeCause::Observed)])
             .await?;
     }
-    Ok(StepResult::Agent(disks::inventory(context, job, session).await?))
+    let inventory = disks::inventory(context, job, session).await?;
+    boot_check::before_erase(context, job, &inventory).await?;
+    Ok(StepResult::Agent(inventory))
 }

@@ -99,7 +99,10 @@ async fn perform(context: &Context, job: &Job, resume: bool) -> Result<StepResul
             })
         })
     });
-    if is_pretended {
+    // The checks of a deployment that follows are never pretended.
+    let checks_source =
+        matches!(job.step, Step::PrepareImage | Step::PinContainer | Step::PrepareKickstart);
+    if is_pretended && !checks_source {
         return Ok(StepResult::Done);
     }
     match &job.step {

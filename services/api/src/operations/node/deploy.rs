@@ -1,7 +1,7 @@
 //! The operations that give a node a deployment.
 
 use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::node::{DeployInterface, DeploymentSpec, Node};
+use bessemer_domain::node::{DeployInterface, DeploymentSpec, Node, ProvisionState};
 use bessemer_domain::{CommandBody, Invalid, Rejection};
 use bessemer_proto::v1;
 use bessemer_wire::{Failure, deployment};
@@ -16,6 +16,7 @@ use crate::operations::resource::expected;
 enum Intent {
     Adopt,
     Deploy,
+    ProvideAndDeploy,
     Rebuild,
     Stage,
 }
@@ -37,6 +38,15 @@ impl Api {
     ) -> Result<v1::Node, Failure> {
         let (caller, request) = requester.identify("deploy_node", request)?;
         self.deploy(Intent::Deploy, requester, caller, request).await
+    }
+
+    pub(crate) async fn provide_and_deploy_node(
+        &self,
+        requester: &Requester,
+        request: v1::DeployNodeRequest,
+    ) -> Result<v1::Node, Failure> {
+        let (caller, request) = requester.identify("provide_and_deploy_node", request)?;
+        self.deploy(Intent::ProvideAndDeploy, requester, caller, request).await
     }
 
     pub(crate) async fn rebuild_node(
@@ -122,7 +132,12 @@ fn command(
             return Ok(CommandBody::StageImage { node: node.id, expected_version, spec });
         }
         (Intent::Adopt, Some(spec)) => ProvisionVerb::Adopt(spec),
-        (Intent::Deploy, Some(spec)) => ProvisionVerb::Deploy(spec),
+        (Intent::ProvideAndDeploy, Some(spec))
+            if node.provision.state == ProvisionState::Manageable =>
+        {
+            return Ok(CommandBody::ProvideAndDeploy { node: node.id, expected_version, spec });
+        }
+        (Intent::Deploy | Intent::ProvideAndDeploy, Some(spec)) => ProvisionVerb::Deploy(spec),
     };
     Ok(CommandBody::Provision { node: node.id, expected_version, verb })
 }

@@ -46,6 +46,7 @@ table! {
     inspect_out_of_band: Plan::Inspect => [InspectOutOfBand];
     clean: Plan::Clean => [PrepareCleaning, EraseDevicesMetadata, EraseDevices, TearDownCleaning];
     clean_with_fast_track: Plan::Clean => [TearDownCleaning];
+    provide_and_deploy: Plan::Clean => [PrepareImage, PrepareCleaning, TearDownCleaning];
     stage: Plan::Stage => [PrepareImage, PrepareCleaning, WriteImage, TearDownCleaning];
     direct: Plan::Deploy => [PrepareImage, Deploy, WriteImage, WriteConfigdrive,
         PrepareInstanceBoot, TearDownAgent, BootInstance, WaitForBoot(_)];

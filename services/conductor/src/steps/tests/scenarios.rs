@@ -121,6 +121,16 @@ pub(super) fn clean_with_fast_track() -> Scenario {
     clean().with(|spec| spec.driver_info.extend([("fast_track".to_owned(), true.into())]))
 }
 
+pub(super) fn provide_and_deploy() -> Scenario {
+    let mut scenario = verify();
+    scenario.commands.push(CommandBody::ProvideAndDeploy {
+        node: NODE,
+        expected_version: None,
+        spec: image(),
+    });
+    scenario
+}
+
 pub(super) fn stage() -> Scenario {
     let mut scenario = available();
     scenario.commands.push(CommandBody::StageImage {

@@ -1,0 +1,108 @@
+//! One command that checks, cleans and deploys.
+
+use bessemer_domain::command::ProvisionVerb;
+use bessemer_domain::node::{Fault, FieldChange, ProvisionState, Step, StepReport};
+use bessemer_domain::{CommandBody, Event, FeatureLevel, Outcome};
+
+use crate::world::{World, deployment, node_id};
+
+fn manageable(level: u32) -> World {
+    let mut world = World::new();
+    world.expect(CommandBody::RaiseFeatureLevel { to: FeatureLevel(level) });
+    world.verb(ProvisionVerb::Manage).unwrap();
+    world.settle();
+    world
+}
+
+fn request(world: &mut World) -> Outcome {
+    world.send(CommandBody::ProvideAndDeploy {
+        node: node_id(),
+        expected_version: None,
+        spec: Box::new(deployment()),
+    })
+}
+
+fn fail_at(world: &mut World, step: Step) {
+    request(world).unwrap();
+    world.begin(step);
+    world.report(StepReport::Failed { reason: "DISK_IO".to_owned(), message: "bad".to_owned() });
+    world.settle();
+}
+
+pub(crate) fn scenario() -> World {
+    let mut world = manageable(6);
+    for step in [Step::PrepareImage, Step::PrepareCleaning, Step::EraseDevicesMetadata] {
+        fail_at(&mut world, step);
+    }
+    world.verb(ProvisionVerb::Manage).unwrap();
+    request(&mut world).unwrap();
+    world.settle();
+    world
+}
+
+#[test]
+fn image_is_prepared_once_before_erasing_and_the_node_is_never_free() {
+    let mut world = manageable(6);
+    request(&mut world).unwrap();
+    while world.node().provision.state != ProvisionState::Active {
+        assert_eq!(world.node().provision.target, Some(ProvisionState::Active));
+        assert!(!world.node().is_offered() && world.work());
+    }
+    let steps = world.events().filter_map(|event| {
+        if let Event::StepCompleted { step, .. } = event {
+            step.strip_prefix("deploy.")
+        } else {
+            None
+        }
+    });
+    assert_eq!(
+        steps.take(6).collect::<Vec<_>>(),
+        [
+            "prepare_image",
+            "prepare_cleaning",
+            "erase_devices_metadata",
+            "tear_down_cleaning",
+            "deploy",
+            "write_image"
+        ]
+    );
+}
+
+#[test]
+fn state_after_a_failure_shows_whether_erasing_started() {
+    for (step, state, fault) in [
+        (Step::PrepareImage, ProvisionState::Manageable, None),
+        (Step::PrepareCleaning, ProvisionState::Manageable, None),
+        (Step::EraseDevicesMetadata, ProvisionState::CleanFailed, Some(Fault::Clean)),
+    ] {
+        let mut world = manageable(6);
+        fail_at(&mut world, step);
+        let node = world.node();
+        assert_eq!((node.provision.state, node.fault), (state, fault));
+        assert_eq!((node.last_error.as_deref(), &node.deployment), (Some("bad"), &None));
+    }
+}
+
+#[test]
+fn later_provide_does_not_run_an_aborted_deployment() {
+    let mut world = manageable(6);
+    request(&mut world).unwrap();
+    for verb in [ProvisionVerb::Abort, ProvisionVerb::Manage, ProvisionVerb::Provide] {
+        world.verb(verb).unwrap();
+        world.settle();
+    }
+    assert_eq!(world.node().provision.state, ProvisionState::Available);
+}
+
+#[test]
+fn node_without_cleaning_is_deployed_at_once() {
+    let mut world = manageable(6);
+    world.update(FieldChange::AutomatedClean(Some(false))).unwrap();
+    request(&mut world).unwrap();
+    assert_eq!(world.node().provision.state, ProvisionState::Deploying);
+}
+
+#[test]
+fn command_is_rejected_below_level_6() {
+    assert!(request(&mut manageable(5)).unwrap_err().to_string().contains("feature level 6"));
+}
