@@ -1,7 +1,6 @@
-"""The error reference. The API's reasons are documented in the code; the image cache's in image_errors.tsv."""
+"""The error reference. Reasons are documented in the code."""
 
 import re
-from pathlib import Path
 
 from .markdown import table
 from .source import doc, read
@@ -9,7 +8,10 @@ from .source import doc, read
 INTRODUCTION = """\
 A failed gRPC call carries one of these reasons in `google.rpc.ErrorInfo`. Reasons are stable; messages are not. The
 [API guide](../api-guide.md#errors) explains metadata and retries."""
-IMAGES = "An image request can also fail with these. During a deployment, they are the `reason` of the failed step."
+STEPS = """\
+A failed step has one of these reasons, in its event and in the node's `failure_reason`. Requests for images fail with
+those of the image cache, too."""
+REASONS = "crates/domain/src/reason.rs"
 CODES = "crates/wire/src/failure/code.rs"
 IMAGE_SOURCES = (
     "crates/image/src/disk/error.rs",
@@ -32,15 +34,16 @@ def page() -> list[str]:
         INTRODUCTION,
         "## API",
         table(["reason", "gRPC code", "meaning", "remedy"], sorted(rows)),
-        "## Images",
-        IMAGES,
-        table(["reason", "meaning", "remedy"], image_rows()),
+        "## Steps and images",
+        STEPS,
+        table(["reason", "meaning", "remedy"], step_rows()),
     ]
 
 
-def image_rows() -> list[list[str]]:
-    rows = [line.split("\t") for line in Path(__file__).with_name("image_errors.tsv").read_text().splitlines()]
+def step_rows() -> list[list[str]]:
+    found = re.findall(r'/// (.*)\n +\w+ = "(\w+)",\s+"([^"]*)";', read(REASONS))
+    # The image crates do not depend on the domain, so they spell their reasons out.
     used = {reason for file in IMAGE_SOURCES for reason in re.findall(r'"(IMAGE_\w+|OUT_OF_SPACE)"', read(file))}
-    if different := used ^ {row[0] for row in rows}:
-        raise SystemExit(f"scripts/reference/image_errors.tsv and the code differ in {sorted(different)}")
-    return [[f"`{reason}`", *rest] for reason, *rest in sorted(rows)]
+    if missing := used - {reason for _, reason, _ in found}:
+        raise SystemExit(f"{REASONS} lacks {sorted(missing)}")
+    return sorted([f"`{reason}`", meaning, re.sub(r"\\\n +", "", remedy)] for meaning, reason, remedy in found)

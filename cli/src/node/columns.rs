@@ -133,6 +133,8 @@ fn details(node: &Node, now: SystemTime) -> Vec<(&'static str, String)> {
         ("Virtual CD", management.virtual_media_url),
         ("BMC's last error", management.last_error),
         ("Last error", status.last_error.clone()),
+        ("Failure reason", status.failure_reason.clone()),
+        ("Remedy", status.failure_remedy.clone()),
         ("Fault", status.fault.clone()),
         ("Waiting for", waiting(status)),
         ("Maintenance", status.maintenance_reason.clone()),

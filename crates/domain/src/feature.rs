@@ -60,7 +60,7 @@ impl FeatureLevel {
     /// From here on agents can be kept between plans or booted early, and images can be staged.
     pub const SAVES_BOOTS: Self = Self(5);
 
-    /// From here on the state has the checkpoints of running steps.
+    /// From here on the state has the checkpoints of running steps, and the reasons of failed ones.
     pub(crate) const RECORDS_PROGRESS: Self = Self(6);
 
     /// From here on one command can clean a node and deploy it.

@@ -29,6 +29,8 @@ impl Checkpoint {
 #[serde(rename_all = "snake_case")]
 pub(crate) enum StepProgress {
     Running(Vec<Checkpoint>),
+    /// With the name of the reason.
+    Failed(String),
 }
 
 impl State {
@@ -42,6 +44,14 @@ impl State {
         Some(checkpoints)
     }
 
+    /// The name of the [`Reason`](crate::Reason) for which the node's last plan failed. `None` if it
+    /// did not, or failed below feature level 6.
+    #[must_use]
+    pub fn failure_reason(&self, node: NodeId) -> Option<&str> {
+        let Some(StepProgress::Failed(reason)) = self.step_progress.get(&node) else { return None };
+        Some(reason)
+    }
+
     pub(crate) fn fold_step_progress(&mut self, node: NodeId, event: &Event) {
         if self.feature_level < FeatureLevel::RECORDS_PROGRESS {
             return;
@@ -53,10 +63,11 @@ impl State {
         {
             checkpoints.retain(|earlier| earlier.name != checkpoint.name);
             checkpoints.push(checkpoint.clone());
+        } else if let Event::StepFailed { reason, .. } = event {
+            self.step_progress.insert(node, StepProgress::Failed(reason.clone()));
         } else if matches!(
             event,
             Event::StepCompleted { .. }
-                | Event::StepFailed { .. }
                 | Event::PlanStarted { .. }
                 | Event::PlanAborted { .. }
                 | Event::NodeDeleted {}

@@ -4,7 +4,7 @@ use bessemer_domain::node::{
     BootMode, BootOnce, Claim, IndicatorState, Management, Node, NodeSpec, PowerState, PowerTarget,
     RaidArray, RaidVolume,
 };
-use bessemer_domain::{Invalid, State, effects};
+use bessemer_domain::{Invalid, Reason, State, effects};
 use bessemer_proto::v1;
 
 use crate::text::{DESCRIPTION_CHARACTERS_MAX, bounded};
@@ -90,6 +90,12 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
             .map(|maintenance| maintenance.reason.clone())
             .unwrap_or_default(),
         last_error: node.last_error.clone().unwrap_or_default(),
+        failure_reason: state.failure_reason(node.id).unwrap_or_default().to_owned(),
+        failure_remedy: state
+            .failure_reason(node.id)
+            .and_then(Reason::named)
+            .map_or("", Reason::remedy)
+            .to_owned(),
         waiting_on: effects::waiting_on(state, node).map(|wait| v1::WaitingOn {
             what: wait.what,
             since: Some(time::to_proto(wait.since)),

@@ -3,6 +3,7 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
+use bessemer_domain::Reason;
 use bessemer_domain::ids::CommandId;
 use bessemer_domain::rendezvous::preference;
 use bessemer_image::permit::{Permit, PermitKey, masked};
@@ -137,7 +138,7 @@ impl ImageCaches {
         ask: impl Fn(Channel) -> F,
     ) -> Result<T, PrepareError> {
         let mut last = PrepareError::Refused {
-            reason: "NO_IMAGE_CACHE".to_owned(),
+            reason: Reason::NoImageCache.as_str().to_owned(),
             message: "the conductor's configuration names no image cache; set image_caches"
                 .to_owned(),
         };
@@ -149,12 +150,12 @@ impl ImageCaches {
             if is_refusal(status.code()) {
                 let reason = status
                     .get_details_error_info()
-                    .map_or_else(|| "IMAGE_REFUSED".to_owned(), |info| info.reason);
+                    .map_or_else(|| Reason::ImageRefused.as_str().to_owned(), |info| info.reason);
                 return Err(PrepareError::Refused { reason, message: status.message().to_owned() });
             }
             if status
                 .get_details_error_info()
-                .is_some_and(|info| info.reason == "IMAGE_SOURCE_UNREACHABLE")
+                .is_some_and(|info| info.reason == Reason::ImageSourceUnreachable.as_str())
             {
                 last = PrepareError::Transient { message: status.message().to_owned() };
                 continue;

@@ -16,7 +16,7 @@ use crate::node::{
 };
 use crate::port::{MacAddress, PortSpec};
 use crate::progress::Checkpoint;
-use crate::{Command, Rejection, State};
+use crate::{Command, Reason, Rejection, State};
 
 pub(super) fn report(
     state: &State,
@@ -239,7 +239,7 @@ impl Place<'_> {
     fn refusal(&self, result: &StepResult) -> Option<(&'static str, String)> {
         let StepResult::Image(image) = result else { return None };
         let too_small = self.node.inventory.as_deref()?.too_small_for(image.raw_size_bytes);
-        too_small.map(|reason| ("IMAGE_LARGER_THAN_DISK", reason))
+        too_small.map(|reason| (Reason::ImageLargerThanDisk.as_str(), reason))
     }
 
     fn moved(&self, trigger: Trigger) -> Option<Event> {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{Disk, JsonMap, NodeSpec, choice};
-use crate::Invalid;
+use crate::{Invalid, Reason};
 
 /// The key of `instance_info` or `properties` that switches the checks of an image off.
 pub const SKIP_BOOT_CHECK: &str = "skip_boot_check";
@@ -198,7 +198,7 @@ impl ImageBoot {
         if !self.has_table && !self.bios && !self.uefi {
             let problem = "has no partition table";
             let remedy = "Check that the source is a disk image; for a single file system, use image_type `partition`";
-            return Err(self.unbootable("IMAGE_NO_PARTITION_TABLE", problem, remedy));
+            return Err(self.unbootable(Reason::ImageNoPartitionTable.as_str(), problem, remedy));
         }
         let Some(sector_bytes) = self.sector_bytes else { return Ok(()) };
         let disks: Vec<_> = disks.into_iter().collect();
@@ -209,7 +209,7 @@ impl ImageBoot {
                     "is laid out for sectors of {sector_bytes} bytes, and disk {name} has sectors of {logical_sector_bytes}"
                 );
                 Err(self.unbootable(
-                    "IMAGE_SECTOR_SIZE",
+                    Reason::ImageSectorSize.as_str(),
                     &problem,
                     "Use an image made for such disks",
                 ))
@@ -258,14 +258,18 @@ impl ImageBoot {
             let problem =
                 format!("cannot boot on {} in {mode} mode", architecture.unwrap_or_default());
             let remedy = "Use an image for this architecture, or correct properties.cpu_arch";
-            return Err(self.unbootable("IMAGE_ARCHITECTURE", &problem, remedy));
+            return Err(self.unbootable(Reason::ImageArchitecture.as_str(), &problem, remedy));
         }
         let can_boot = if mode == BootMode::Bios { self.bios } else { self.uefi };
         if can_boot {
             return Ok(());
         }
         let remedy = "Use another image, or change boot_mode in the node's capabilities";
-        Err(self.unbootable("IMAGE_NOT_BOOTABLE", &format!("cannot boot in {mode} mode"), remedy))
+        Err(self.unbootable(
+            Reason::ImageNotBootable.as_str(),
+            &format!("cannot boot in {mode} mode"),
+            remedy,
+        ))
     }
 
     fn unbootable(&self, reason: &'static str, problem: &str, remedy: &str) -> Unbootable {

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::RequestedStep;
+use crate::Reason;
 
 /// A step of an agent's plug-in, as it describes it.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -132,11 +133,11 @@ pub fn check_offered<'a>(
             let steps = if steps.is_empty() { "none".to_owned() } else { steps.join(", ") };
             let message =
                 format!("the agent has no step `{}`; its plug-ins offer: {steps}", request.step);
-            return Err(NotOffered { reason: "STEP_NOT_OFFERED", message });
+            return Err(NotOffered { reason: Reason::StepNotOffered.as_str(), message });
         };
         if let Some(wrong) = wrong_argument(request, step) {
             let message = format!("step `{}`: {wrong}; the agent offers: {step}", request.step);
-            return Err(NotOffered { reason: "STEP_ARGUMENTS", message });
+            return Err(NotOffered { reason: Reason::StepArguments.as_str(), message });
         }
     }
     Ok(())

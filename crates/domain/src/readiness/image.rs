@@ -1,6 +1,7 @@
 //! Checks that a prepared image fits a machine and can boot on it.
 
 use super::Problem;
+use crate::Reason;
 use crate::node::{
     BootMode, BootRequest, DeployInterface, DeploymentSpec, DiskHints, ImageBoot, Inventory, Node,
     Unbootable,
@@ -28,7 +29,7 @@ pub fn check(
         choose_mode(node, node.machine.boot_mode, Some(&disk))?;
     }
     match inventory.and_then(|inventory| inventory.too_small_for(size_bytes)) {
-        Some(message) => Err(Problem { reason: "IMAGE_LARGER_THAN_DISK", message }),
+        Some(message) => Err(Problem { reason: Reason::ImageLargerThanDisk.as_str(), message }),
         None => Ok(()),
     }
 }

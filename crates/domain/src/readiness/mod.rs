@@ -11,7 +11,7 @@ use crate::node::{
     Architecture, BootInterface, BootRequest, DeployInterface, DeploymentSpec, Disk, DiskHints,
     DiskPolicy, HardwareType, Node, Plan, PlanKind, Step, VolumeRequest,
 };
-use crate::{FeatureLevel, Invalid, State, lookup};
+use crate::{FeatureLevel, Invalid, Reason, State, lookup};
 
 /// The deploy ramdisks that a conductor has for nodes that name none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -45,7 +45,7 @@ pub struct Problem {
 
 impl From<Invalid> for Problem {
     fn from(invalid: Invalid) -> Self {
-        Self { reason: "INVALID_NODE", message: invalid.to_string() }
+        Self { reason: Reason::InvalidNode.as_str(), message: invalid.to_string() }
     }
 }
 
@@ -67,7 +67,7 @@ pub fn check_agent(state: &State, node: &Node, ramdisks: Option<Ramdisks>) -> Re
     node.spec.has_external_boot_server()?;
     if let Some(remedy) = ramdisks.and_then(|ramdisks| missing_ramdisk(node, ramdisks)) {
         let message = format!("there is no deploy ramdisk for this node: {remedy}");
-        return Err(Problem { reason: "NO_DEPLOY_RAMDISK", message });
+        return Err(Problem { reason: Reason::NoDeployRamdisk.as_str(), message });
     }
     if let Some((ramdisks, architecture)) = ramdisks.zip(node.architecture())
         && boots_served_ramdisk(node, ramdisks)
@@ -82,7 +82,7 @@ pub fn check_agent(state: &State, node: &Node, ramdisks: Option<Ramdisks>) -> Re
             "there is no deploy ramdisk for {name}: build one with `deploy/ramdisk/build --arch {name} --output RAMDISK_DIR/{name}`, and \
              restart the conductors"
         );
-        return Err(Problem { reason: "NO_DEPLOY_RAMDISK", message });
+        return Err(Problem { reason: Reason::NoDeployRamdisk.as_str(), message });
     }
     let has_token = state.feature_level() >= FeatureLevel::RECORDS_MACHINES
         && ramdisks.is_some_and(|it| it.own_iso && boots_own_iso(node, it));
@@ -91,7 +91,7 @@ pub fn check_agent(state: &State, node: &Node, ramdisks: Option<Ramdisks>) -> Re
     }
     let message = "the node has no port, so its agent could not be identified: add one of the machine's MAC \
                    addresses with `bessemer port create`";
-    Err(Problem { reason: "NODE_NOT_IDENTIFIABLE", message: message.to_owned() })
+    Err(Problem { reason: Reason::NodeNotIdentifiable.as_str(), message: message.to_owned() })
 }
 
 /// Checks the properties that tell an agent which disks it may touch.
@@ -143,7 +143,7 @@ fn check_protected_disks(
         "deploy interface `{interface}` does not read properties.skip_block_devices: give root device hints that name one \
          unprotected disk"
     );
-    Err(Problem { reason: "PROTECTED_DISK_AT_RISK", message })
+    Err(Problem { reason: Reason::ProtectedDiskAtRisk.as_str(), message })
 }
 
 /// Checks that the node's conductor can serve what a deployment boots.
@@ -160,7 +160,7 @@ pub fn check_boot_files(
     match spec.detected().deploy_interface {
         DeployInterface::Bootc if ramdisks.lacks_bootc && boots_served_ramdisk(node, ramdisks) => {
             problem(
-                "NO_DEPLOY_RAMDISK",
+                Reason::NoDeployRamdisk.as_str(),
                 "the deploy ramdisk has no bootc tool set: build it with `deploy/ramdisk/build --bootc`, and restart the conductors",
             )
         }
@@ -173,12 +173,12 @@ pub fn check_boot_files(
                 || (boot != BootInterface::Fake && spec.boots_local_file());
             if is_served && !ramdisks.serves_files {
                 problem(
-                    "NOT_SERVED",
+                    Reason::NotServed.as_str(),
                     "the conductor has to serve the boot script, ISO or config drive of this deployment: add [http] to its configuration",
                 )
             } else if builds_iso && !ramdisks.loaders {
                 problem(
-                    "NO_BOOT_LOADERS",
+                    Reason::NoBootLoaders.as_str(),
                     "the conductor has no boot loaders for an ISO with this kernel: set `ramdisk_dir` in its [http] to the output of a \
                      current `deploy/ramdisk/build`, or give boot_iso",
                 )
@@ -297,7 +297,7 @@ fn check_steps(node: &Node, plan: &Plan) -> Result<(), Problem> {
     for step in plan.steps.iter().map(|planned| &planned.step) {
         if node.spec.disable_power_off && matches!(step, Step::PowerOff(_) | Step::RunInstaller) {
             return problem(
-                "POWER_OFF_DISABLED",
+                Reason::PowerOffDisabled.as_str(),
                 format!("{step} powers the machine off, which disable_power_off forbids"),
             );
         }
@@ -313,7 +313,7 @@ fn check_steps(node: &Node, plan: &Plan) -> Result<(), Problem> {
 /// # Errors
 /// The first [`Problem`].
 pub fn check_raid(node: &Node, creates: bool) -> Result<(), Problem> {
-    let unsupported = |message| Problem { reason: "RAID_UNSUPPORTED", message };
+    let unsupported = |message| Problem { reason: Reason::RaidUnsupported.as_str(), message };
     let uses_controller = node.uses_raid_controller();
     if uses_controller && !node.spec.hardware_type().is_some_and(HardwareType::is_redfish) {
         return Err(unsupported("controller RAID needs hardware type redfish; for software RAID, set `controller` to `software`".to_owned()));

@@ -106,3 +106,12 @@ fn node_without_cleaning_is_deployed_at_once() {
 fn command_is_rejected_below_level_6() {
     assert!(request(&mut manageable(5)).unwrap_err().to_string().contains("feature level 6"));
 }
+
+#[test]
+fn failure_reason_is_kept_until_the_next_plan() {
+    let mut world = manageable(6);
+    fail_at(&mut world, Step::PrepareCleaning);
+    assert_eq!(world.state.failure_reason(node_id()), Some("DISK_IO"));
+    request(&mut world).unwrap();
+    assert_eq!(world.state.failure_reason(node_id()), None);
+}

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use bessemer_domain::Reason;
 use bessemer_image::digest::Digest;
 use bessemer_image::format::FormatRefused;
 use bessemer_image::pack::ChunkRefused;
@@ -121,43 +122,46 @@ pub(crate) enum TaskError {
 impl TaskError {
     /// What programs tell it by; never changes.
     pub(crate) fn reason(&self) -> &'static str {
-        match self {
-            Self::Cancelled => "CANCELLED",
-            Self::NoEncryption { .. } => "TPM2_LUKS_UNAVAILABLE",
-            Self::Invalid { .. } => "INVALID_TASK",
-            Self::NoRootDevice { .. } => "NO_ROOT_DEVICE",
-            Self::AmbiguousRootDevice { .. } => "AMBIGUOUS_ROOT_DEVICE",
-            Self::ImageLargerThanDisk { .. } => "IMAGE_LARGER_THAN_DISK",
-            Self::NoPartitionTable => "IMAGE_NO_PARTITION_TABLE",
-            Self::SectorSize { .. } => "IMAGE_SECTOR_SIZE",
-            Self::PartitionsLargerThanDisk { .. } => "PARTITIONS_LARGER_THAN_DISK",
-            Self::NoEphemeral { .. } => "EPHEMERAL_NOT_FOUND",
-            Self::ImageType { .. } => "IMAGE_TYPE_MISMATCH",
-            Self::NoBootLoader { .. } => "NO_BOOT_LOADER",
-            Self::BootEntry { .. } => "BOOT_ENTRY",
-            Self::FileSystem(_) => "FILE_SYSTEM",
-            Self::Format { refused: FormatRefused::Mismatch { .. }, .. } => "IMAGE_FORMAT_MISMATCH",
-            Self::Format { .. } => "IMAGE_FORMAT_UNSUPPORTED",
-            Self::ImageUnreadable { error, .. } => error.fault.reason(),
-            Self::Disk(_) | Self::NotErased { .. } => "DISK_IO",
-            Self::DiskInUse { .. } => "DISK_IN_USE",
-            Self::Raid { .. } => "RAID_FAILED",
-            Self::ChunkRefused { .. } => "CHUNK_REFUSED",
-            Self::SourceUnavailable { .. } => "SOURCE_UNAVAILABLE",
-            Self::SourceCorrupt { .. } => "SOURCE_CORRUPT",
-            Self::ChecksumMismatch { .. } => "IMAGE_CHECKSUM_MISMATCH",
-            Self::NoRoomForConfigDrive { .. } => "NO_ROOM_FOR_CONFIG_DRIVE",
-            Self::StepNotOffered { .. } => "STEP_NOT_OFFERED",
-            Self::StepFailed { .. } => "STEP_FAILED",
-            Self::StepInterrupted { .. } => "STEP_INTERRUPTED",
-            Self::NoPartition { .. } => "NO_PARTITION",
-            Self::Inject { .. } => "FILE_NOT_WRITTEN",
-            Self::Rescue { .. } => "RESCUE_FAILED",
-            Self::NoPodman { .. } => "NO_PODMAN",
-            Self::ContainerFailed { .. } => "CONTAINER_FAILED",
-            Self::DiskTooSmall { .. } => "DISK_TOO_SMALL",
-            Self::Internal { .. } => "INTERNAL",
-        }
+        let reason = match self {
+            Self::Cancelled => Reason::Cancelled,
+            Self::NoEncryption { .. } => Reason::Tpm2LuksUnavailable,
+            Self::Invalid { .. } => Reason::InvalidTask,
+            Self::NoRootDevice { .. } => Reason::NoRootDevice,
+            Self::AmbiguousRootDevice { .. } => Reason::AmbiguousRootDevice,
+            Self::ImageLargerThanDisk { .. } => Reason::ImageLargerThanDisk,
+            Self::NoPartitionTable => Reason::ImageNoPartitionTable,
+            Self::SectorSize { .. } => Reason::ImageSectorSize,
+            Self::PartitionsLargerThanDisk { .. } => Reason::PartitionsLargerThanDisk,
+            Self::NoEphemeral { .. } => Reason::EphemeralNotFound,
+            Self::ImageType { .. } => Reason::ImageTypeMismatch,
+            Self::NoBootLoader { .. } => Reason::NoBootLoader,
+            Self::BootEntry { .. } => Reason::BootEntry,
+            Self::FileSystem(_) => Reason::FileSystem,
+            Self::Format { refused: FormatRefused::Mismatch { .. }, .. } => {
+                Reason::ImageFormatMismatch
+            }
+            Self::Format { .. } => Reason::ImageFormatUnsupported,
+            Self::ImageUnreadable { error, .. } => return error.fault.reason(),
+            Self::Disk(_) | Self::NotErased { .. } => Reason::DiskIo,
+            Self::DiskInUse { .. } => Reason::DiskInUse,
+            Self::Raid { .. } => Reason::RaidFailed,
+            Self::ChunkRefused { .. } => Reason::ChunkRefused,
+            Self::SourceUnavailable { .. } => Reason::SourceUnavailable,
+            Self::SourceCorrupt { .. } => Reason::SourceCorrupt,
+            Self::ChecksumMismatch { .. } => Reason::ImageChecksumMismatch,
+            Self::NoRoomForConfigDrive { .. } => Reason::NoRoomForConfigDrive,
+            Self::StepNotOffered { .. } => Reason::StepNotOffered,
+            Self::StepFailed { .. } => Reason::StepFailed,
+            Self::StepInterrupted { .. } => Reason::StepInterrupted,
+            Self::NoPartition { .. } => Reason::NoPartition,
+            Self::Inject { .. } => Reason::FileNotWritten,
+            Self::Rescue { .. } => Reason::RescueFailed,
+            Self::NoPodman { .. } => Reason::NoPodman,
+            Self::ContainerFailed { .. } => Reason::ContainerFailed,
+            Self::DiskTooSmall { .. } => Reason::DiskTooSmall,
+            Self::Internal { .. } => Reason::Internal,
+        };
+        reason.as_str()
     }
 
     pub(crate) fn checksum_mismatch(url: &str, found: Digest, expected: Digest) -> Self {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bessemer_domain::Reason;
 use bessemer_domain::node::{DiskPolicy, ErasedDevice, Node, PlanKind, StepResult};
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
@@ -145,7 +146,7 @@ async fn was_powered_off(context: &Context, job: &Job) -> Result<bool, Failure> 
 
 /// An agent that answers with something else than what was asked.
 pub(super) fn unexpected(job: &Job, result: Option<&TaskResult>) -> Failure {
-    Failure::new("AGENT_PROTOCOL", format!("the agent answered {} with {result:?}", job.step))
+    Failure::new(Reason::AgentProtocol, format!("the agent answered {} with {result:?}", job.step))
 }
 
 /// Adds the node's disk policy to a task that writes to disks. Every task passes through here.
@@ -157,7 +158,7 @@ pub(super) fn with_policy(mut task: Task, node: &Node, session: &Session) -> Res
     let policy = DiskPolicy::of(&node.spec)?;
     if policy.protects_disks() && !session.honours_disk_policy {
         let message = "the agent is too old to honour properties.skip_block_devices; rebuild the deploy ramdisk";
-        return Err(Failure::new("AGENT_TOO_OLD", message));
+        return Err(Failure::new(Reason::AgentTooOld, message));
     }
     *place = Some(disk_policy_to_proto(policy));
     Ok(task)
@@ -171,7 +172,7 @@ pub(super) fn stages(node: &Node) -> bool {
 fn check_can_stage(node: &Node, session: &Session) -> Result<(), Failure> {
     if stages(node) && !session.can_stage {
         let message = "this agent cannot stage images; boot a current Bessemer deploy ramdisk";
-        return Err(Failure::new("AGENT_TOO_OLD", message));
+        return Err(Failure::new(Reason::AgentTooOld, message));
     }
     Ok(())
 }

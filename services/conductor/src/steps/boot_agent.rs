@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bessemer_domain::Reason;
 use bessemer_domain::command::CommandBody;
 use bessemer_domain::node::{BootInterface, BootOnce, MachineFact, Node};
 use bessemer_domain::readiness::boots_own_iso;
@@ -98,7 +99,7 @@ async fn forget_agent(context: &Context, job: &Job) -> Result<(), Failure> {
         .cluster
         .propose(reset)
         .await
-        .map_err(|rejection| Failure::new("CLAIM_LOST", rejection.to_string()))?;
+        .map_err(|rejection| Failure::new(Reason::ClaimLost, rejection.to_string()))?;
     context.agents.end(job.node);
     Ok(())
 }
@@ -118,7 +119,7 @@ async fn own_iso(context: &Context, job: &Job, node: &Node) -> Result<Option<Str
             "the node has network_data, which goes into a deploy ISO of its own; conductor {id} has \
              none, for its configuration has no http.ramdisk_dir"
         );
-        Failure::new("NOT_SERVED", message)
+        Failure::new(Reason::NotServed, message)
     })?;
     let secret = has_token.then(Uuid::new_v4);
     if let Some(secret) = secret {

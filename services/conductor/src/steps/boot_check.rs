@@ -4,8 +4,8 @@ use bessemer_domain::node::{
     BootChangeCause, BootMode, BootRequest, Deployment, Disk, DiskHints, ImageBoot, Inventory,
     MachineFact, Node, PlannedStep, SKIP_BOOT_CHECK, Step, Unbootable,
 };
-use bessemer_domain::readiness;
 use bessemer_domain::readiness::image::{architecture, check_layout, choose_mode, written_disk};
+use bessemer_domain::{Reason, readiness};
 use bessemer_proto::v1;
 use bessemer_wire::machine::image_boot_from_proto;
 
@@ -17,7 +17,7 @@ use crate::agent::sessions::Session;
 
 impl From<Unbootable> for Failure {
     fn from(Unbootable { reason, message }: Unbootable) -> Self {
-        Self::new(reason, message)
+        Self::relayed(reason, message)
     }
 }
 
@@ -65,7 +65,7 @@ pub(super) async fn before_erase(
                 spec.root_device,
                 names.join(", ")
             );
-            return Err(Failure::new("NO_ROOT_DEVICE", message));
+            return Err(Failure::new(Reason::NoRootDevice, message));
         }
     }
     let size_bytes = image.as_ref().map_or(0, |image| image.raw_size_bytes);
@@ -100,7 +100,7 @@ pub(super) async fn before_write(
                 "boot_mode is `{named}`, but the machine booted in {actual} mode: its BMC does not apply the mode. Change \
                  it in the firmware's menus. To deploy anyway, set {SKIP_BOOT_CHECK}=true in instance_info or properties"
             );
-            return Err(Failure::new("BOOT_MODE_NOT_APPLIED", message));
+            return Err(Failure::new(Reason::BootModeNotApplied, message));
         }
     }
     if let (Some(disk), Some(mode)) = (disk, session.boot_mode.or(node.machine.boot_mode)) {

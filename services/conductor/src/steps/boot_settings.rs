@@ -1,5 +1,6 @@
 //! Sets the boot mode and Secure Boot before a machine is powered on. Only a deployment changes the mode.
 
+use bessemer_domain::Reason;
 use bessemer_domain::node::{
     BootChangeCause, BootMode, BootRequest, MachineFact, Node, PlanKind, Step,
 };
@@ -167,5 +168,5 @@ fn check_recordable(context: &Context, setting: &str) -> Result<(), Failure> {
     let message = format!(
         "the deployment must change the machine's {setting}, which the cluster can record only once all members are upgraded"
     );
-    Err(Failure::new("FEATURE_LEVEL_TOO_LOW", message))
+    Err(Failure::new(Reason::FeatureLevelTooLow, message))
 }

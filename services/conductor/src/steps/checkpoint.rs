@@ -5,8 +5,8 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bessemer_domain::CommandBody;
 use bessemer_domain::progress::Checkpoint;
+use bessemer_domain::{CommandBody, Reason};
 use bessemer_hardware::StagedTask;
 
 use super::context::{Context, bmc};
@@ -55,7 +55,7 @@ async fn record(
         .cluster
         .propose(command)
         .await
-        .map_err(|rejection| Failure::new("CLAIM_LOST", rejection.to_string()))
+        .map_err(|rejection| Failure::new(Reason::ClaimLost, rejection.to_string()))
 }
 
 /// Runs `part` and records its values, unless a predecessor has. `part` must be idempotent,

@@ -1,5 +1,6 @@
 //! The step that writes a deployment's config drive.
 
+use bessemer_domain::Reason;
 use bessemer_domain::node::StepResult;
 use bessemer_proto::v1::WriteConfigDriveTask;
 use bessemer_proto::v1::start_task::Task;
@@ -20,7 +21,7 @@ pub(super) async fn write(
     let Some(iso) = config_drive_iso(&node, context.settings.http_url.as_deref()) else {
         return Ok(StepResult::Done);
     };
-    let iso = iso.map_err(|message| Failure::new("CONFIG_DRIVE", message))?;
+    let iso = iso.map_err(|message| Failure::new(Reason::ConfigDrive, message))?;
     let task = WriteConfigDriveTask {
         iso,
         root_device: deployment.spec.root_device.into_iter().collect(),

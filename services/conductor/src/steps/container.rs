@@ -1,5 +1,6 @@
 //! Deploy interface `bootc`: which container is meant is looked up once, and the agent runs that one.
 
+use bessemer_domain::Reason;
 use bessemer_domain::ids::CommandId;
 use bessemer_domain::node::{Deployment, StepResult};
 use bessemer_domain::readiness::image::architecture;
@@ -39,7 +40,10 @@ pub(super) async fn install(
     let (node, deployment) = (node_of(context, job)?, deployment_of(context, job)?);
     let Deployment { id, spec, container, .. } = deployment;
     let container = container.ok_or_else(|| {
-        Failure::new("CONTAINER_NOT_PINNED", "the container reference was not resolved to a digest")
+        Failure::new(
+            Reason::ContainerNotPinned,
+            "the container reference was not resolved to a digest",
+        )
     })?;
     let pull_secret = pull_secret(context, &node, image_of(&spec)?)?;
     let mut task = BootcInstallTask {
@@ -59,7 +63,7 @@ pub(super) async fn install(
         (task.manifest, task.blobs) = cache_blobs(context, job, id, &request).await?;
     } else if spec.bootc.is_some_and(|options| options.filesystem.is_some()) {
         return Err(Failure::new(
-            "AGENT_TOO_OLD",
+            Reason::AgentTooOld,
             "this agent cannot choose bootc's file system; rebuild the deploy ramdisk",
         ));
     } else {

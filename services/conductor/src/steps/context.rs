@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bessemer_domain::Reason;
 use bessemer_domain::effects::{Begun, begun};
 use bessemer_domain::node::{Deployment, Node, Plan, PlanKind};
 use bessemer_domain::readiness::Ramdisks;
@@ -56,7 +57,7 @@ pub(super) fn node_of(context: &Context, job: &Job) -> Result<Node, Failure> {
         .state()
         .node(job.node)
         .cloned()
-        .ok_or_else(|| Failure::new("NODE_NOT_FOUND", format!("node {} is gone", job.node)))
+        .ok_or_else(|| Failure::new(Reason::NodeNotFound, format!("node {} is gone", job.node)))
 }
 
 pub(super) fn begun_here(context: &Context, job: &Job) -> Option<Begun> {
@@ -65,12 +66,15 @@ pub(super) fn begun_here(context: &Context, job: &Job) -> Option<Begun> {
 
 /// The BMC of the job's node, under the job's claim.
 pub(super) fn bmc<'a>(context: &'a Context, job: &Job) -> Result<Bmc<'a>, Failure> {
-    context.gate.bmc(job.node, job.epoch).map_err(|error| Failure::new("HARDWARE", chain(&error)))
+    context
+        .gate
+        .bmc(job.node, job.epoch)
+        .map_err(|error| Failure::new(Reason::Hardware, chain(&error)))
 }
 
 pub(super) fn deployment_of(context: &Context, job: &Job) -> Result<Deployment, Failure> {
     node_of(context, job)?.deployment.map(|deployment| *deployment).ok_or_else(|| {
-        Failure::new("DEPLOYMENT_MISSING", format!("node {} holds no deployment", job.node))
+        Failure::new(Reason::DeploymentMissing, format!("node {} holds no deployment", job.node))
     })
 }
 

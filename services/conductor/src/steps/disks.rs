@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bessemer_domain::Reason;
 use bessemer_domain::node::{DiskPolicy, Inventory, Node, PlanKind, Step};
 use bessemer_proto::v1::WaitForDisksTask;
 use bessemer_proto::v1::start_task::Task;
@@ -104,5 +105,5 @@ fn check_count(found: u32, expected: u32) -> Result<(), Failure> {
          that the ramdisk has their driver. If the machine is diskless or disks were removed, set \
          properties.expected_disks={found}"
     );
-    Err(Failure::new("DISKS_MISSING", message))
+    Err(Failure::new(Reason::DisksMissing, message))
 }

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use bessemer_domain::Reason;
 use bessemer_domain::node::{
     Firmware, FirmwareComponent, FirmwareStep, JsonMap, PowerState, RequestedStep, StepResult,
 };
@@ -25,8 +26,8 @@ pub(super) async fn run(
     step: &RequestedStep,
     resume: bool,
 ) -> Result<StepResult, Failure> {
-    let asked =
-        FirmwareStep::read(step).map_err(|it| Failure::new("STEP_ARGUMENTS", it.to_string()))?;
+    let asked = FirmwareStep::read(step)
+        .map_err(|it| Failure::new(Reason::StepArguments, it.to_string()))?;
     let bmc = bmc(context, job)?;
     match asked {
         Some(FirmwareStep::ApplyBiosConfiguration(settings)) => {
@@ -52,7 +53,7 @@ pub(super) async fn run(
         }
         None => {
             let message = format!("this conductor does not know step {}; update it", step.step);
-            return Err(Failure::new("STEP_UNKNOWN", message));
+            return Err(Failure::new(Reason::StepUnknown, message));
         }
     }
     machine::observe(context, job).await?;
@@ -110,7 +111,7 @@ async fn apply(
             "the machine's BIOS has no setting `{unknown}` among its {}; `bessemer node firmware` lists them",
             found.len()
         );
-        return Err(Failure::new("BIOS_SETTING_UNKNOWN", message));
+        return Err(Failure::new(Reason::BiosSettingUnknown, message));
     }
     let wanted = &wanted
         .iter()

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bessemer_domain::Reason;
 use bessemer_domain::node::{Node, Step, StepResult};
 use tokio::time::sleep;
 
@@ -25,7 +26,7 @@ pub(super) fn check(context: &Context, node: &Node) -> Result<(), Failure> {
             "the deployed system cannot report in: conductor {} has no [http] that serves plain HTTP",
             context.cluster.own.id
         );
-        return Err(Failure::new("NOT_SERVED", message));
+        return Err(Failure::new(Reason::NotServed, message));
     }
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! Steps that only the BMC does.
 
+use bessemer_domain::Reason;
 use bessemer_domain::node::{PowerState, StepResult};
 use bessemer_hardware::{BootDevice, HardwareError};
 use bessemer_runtime::chain;
@@ -15,7 +16,7 @@ impl From<HardwareError> for Trouble {
         if error.is_retryable() {
             Self::Passing(message)
         } else {
-            Self::Final(Failure::new("HARDWARE", message))
+            Self::Final(Failure::new(Reason::Hardware, message))
         }
     }
 }

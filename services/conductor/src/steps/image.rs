@@ -5,7 +5,7 @@ use std::time::Duration;
 use bessemer_domain::node::{
     BootRequest, Deployment, DeploymentSpec, ImageChecksum, ImageDownloadSource, StepResult,
 };
-use bessemer_domain::readiness;
+use bessemer_domain::{Reason, readiness};
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::write_image_task::Source;
@@ -172,7 +172,7 @@ async fn pack_source(
 ) -> Result<PackSource, Trouble> {
     let Some(expected) = &deployment.image else {
         let message = "the plan has no prepared image to write";
-        return Err(Trouble::Final(Failure::new("IMAGE_NOT_PREPARED", message)));
+        return Err(Trouble::Final(Failure::new(Reason::ImageNotPrepared, message)));
     };
     let request = prepare_request(context, &node_of(context, job)?, image_of(&deployment.spec)?)?;
     let image = context.images.prepare(job.trace(), &request, &|_| {}).await?;
@@ -181,7 +181,7 @@ async fn pack_source(
     // Another id alone says that the same content was packed anew.
     if found.raw_hash_value != expected.raw_hash_value {
         return Err(Trouble::Final(Failure::new(
-            "IMAGE_CHANGED",
+            Reason::ImageChanged,
             format!(
                 "the content of {} was {} when the deployment began and is {} now; deploy again to take the new one",
                 image_of(&deployment.spec)?.source,
@@ -192,7 +192,7 @@ async fn pack_source(
     }
     let manifest_digest = hex::decode(&found.id).map_err(|_| {
         let message = format!("image id `{}` is not hexadecimal", found.id);
-        Trouble::Final(Failure::new("IMAGE_CACHE_PROTOCOL", message))
+        Trouble::Final(Failure::new(Reason::ImageCacheProtocol, message))
     })?;
     // Each cache is the first for its share of the nodes.
     let share = job.node.as_uuid().as_u128() % urls.len().max(1) as u128;

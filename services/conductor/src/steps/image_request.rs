@@ -2,6 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use bessemer_domain::Reason;
 use bessemer_domain::node::{DeploymentSpec, ImageSpec, JsonMap, Node};
 use bessemer_proto::v1::PrepareImageRequest;
 use bessemer_secrets::{NotOpened, opened, opened_instance_info};
@@ -22,7 +23,7 @@ pub(super) fn pull_secret(
     image: &ImageSpec,
 ) -> Result<String, Failure> {
     let Some(registry) = registry_of(&image.source) else { return Ok(String::new()) };
-    let not_opened = |error: NotOpened| Failure::new("SECRET_NOT_OPENED", error.to_string());
+    let not_opened = |error: NotOpened| Failure::new(Reason::SecretNotOpened, error.to_string());
     let keys = context.settings.keys.as_ref();
     let of_instance =
         opened_instance_info(keys, node.id, &node.spec.instance_info).map_err(not_opened)?;
@@ -68,7 +69,7 @@ pub(super) fn prepare_request(
 }
 
 pub(super) fn image_of(spec: &DeploymentSpec) -> Result<&ImageSpec, Failure> {
-    let missing = || Failure::new("IMAGE_MISSING", "the deployment names no image");
+    let missing = || Failure::new(Reason::ImageMissing, "the deployment names no image");
     spec.image.as_ref().ok_or_else(missing)
 }
 

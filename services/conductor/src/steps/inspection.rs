@@ -1,5 +1,6 @@
 //! Inspection: what the BMC tells and the agent found, and what hooks and inspection rules make of it.
 
+use bessemer_domain::Reason;
 use bessemer_domain::ids::PortId;
 use bessemer_domain::inspection::findings;
 use bessemer_domain::node::{
@@ -20,7 +21,7 @@ pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<St
         _ => {
             let message = "the agent sent no inventory; ironic-python-agent sends one with \
                            `ipa-inspection-collectors=default` on its command line";
-            return Err(Failure::new("NO_INVENTORY", message));
+            return Err(Failure::new(Reason::NoInventory, message));
         }
     };
     judge(context, job, inventory, firmware)
@@ -90,7 +91,7 @@ fn judge(
     let state = context.cluster.replica.state();
     let rules = state.inspection_rules().iter().map(|rule| &rule.spec);
     let found = findings(&context.settings.inspection.hooks, rules, &node, &inventory)
-        .map_err(|reason| Failure::new("INSPECTION_RULE", reason))?;
+        .map_err(|reason| Failure::new(Reason::InspectionRule, reason))?;
     for message in &found.messages {
         tracing::info!(node.id = %node.id, message, "inspection rule");
     }

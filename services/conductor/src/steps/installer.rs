@@ -4,6 +4,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use bessemer_domain::Reason;
 use bessemer_domain::node::{
     Deployment, Installation, InstallerReport, InstallerStatus, KS_TEMPLATE_BYTES_MAX, KsTemplate,
     PowerState, StepResult,
@@ -37,7 +38,7 @@ pub(super) async fn prepare(context: &Context, job: &Job) -> Result<StepResult, 
     let node = node_of(context, job)?;
     let installation = installation_of(deployment_of(context, job)?)?;
     let template = template(context, job, &installation).await?;
-    let invalid = |reason: String| Failure::new("KICKSTART_INVALID", reason);
+    let invalid = |reason: String| Failure::new(Reason::KickstartInvalid, reason);
     kickstart::installer(&installation, node.id, base).map_err(invalid)?;
     let text = context
         .programs
@@ -51,7 +52,7 @@ pub(super) async fn prepare(context: &Context, job: &Job) -> Result<StepResult, 
 }
 
 fn installation_of(deployment: Deployment) -> Result<Installation, Failure> {
-    let missing = || Failure::new("INSTALLATION_MISSING", "the deployment installs nothing");
+    let missing = || Failure::new(Reason::InstallationMissing, "the deployment installs nothing");
     deployment.spec.installation.ok_or_else(missing)
 }
 
@@ -69,7 +70,7 @@ async fn template(
             .and_then(|bytes| bessemer_runtime::text::decode(&bytes))
             .map_err(|error| {
                 let message = format!("anaconda.ks_template {}: {error}", path.display());
-                Failure::new("KICKSTART_NOT_FOUND", message)
+                Failure::new(Reason::KickstartNotFound, message)
             }),
         (None, None) => Ok(kickstart::DEFAULT_TEMPLATE.to_owned()),
     }
@@ -77,7 +78,7 @@ async fn template(
 
 async fn fetch(url: &str) -> Result<String, Trouble> {
     let refused = |message: String| {
-        Trouble::Final(Failure::new("KICKSTART_NOT_FOUND", format!("{url}: {message}")))
+        Trouble::Final(Failure::new(Reason::KickstartNotFound, format!("{url}: {message}")))
     };
     let passing = |error: reqwest::Error| Trouble::Passing(chain(&error));
     let client = bessemer_runtime::http_client().timeout(FETCH_LIMIT).build().map_err(passing)?;
@@ -104,7 +105,7 @@ async fn validate(ksvalidator: &Path, text: &str) -> Result<(), Failure> {
     let program = ksvalidator.display();
     let failed = |error: std::io::Error| {
         Failure::new(
-            "KSVALIDATOR_FAILED",
+            Reason::KsvalidatorFailed,
             format!("cannot run anaconda.ksvalidator {program}: {error}"),
         )
     };
@@ -122,7 +123,7 @@ async fn validate(ksvalidator: &Path, text: &str) -> Result<(), Failure> {
         return Ok(());
     }
     let message = format!("{program} rejected the kickstart{}", last_words.as_reason());
-    Err(Failure::new("KICKSTART_INVALID", message))
+    Err(Failure::new(Reason::KickstartInvalid, message))
 }
 
 /// Boots the installer and hears it to its end. A conductor that takes over goes on listening to one that has its kickstart.
@@ -157,7 +158,7 @@ pub(super) async fn run(context: &Context, job: &Job) -> Result<StepResult, Fail
     context.progress.note(job.node, Progress { step, message, ..Progress::default() });
     let InstallerReport { status, message, .. } = heard(InstallerStatus::End).await;
     match status {
-        InstallerStatus::Error => Err(Failure::new("INSTALLER_FAILED", message)),
+        InstallerStatus::Error => Err(Failure::new(Reason::InstallerFailed, message)),
         InstallerStatus::Fetched | InstallerStatus::Start | InstallerStatus::End => {
             Ok(StepResult::Done)
         }

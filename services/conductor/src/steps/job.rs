@@ -3,10 +3,10 @@
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use bessemer_domain::Invalid;
 use bessemer_domain::ids::{NodeId, PlanId};
 use bessemer_domain::node::Step;
 use bessemer_domain::task::task_id;
+use bessemer_domain::{Invalid, Reason};
 use bessemer_image::permit::masked;
 use bessemer_runtime::trace::Trace;
 
@@ -37,7 +37,12 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    pub(super) fn new(reason: &str, message: impl Into<String>) -> Self {
+    pub(super) fn new(reason: Reason, message: impl Into<String>) -> Self {
+        Self::relayed(reason.as_str(), message)
+    }
+
+    /// A failure whose reason is given by name.
+    pub(super) fn relayed(reason: &str, message: impl Into<String>) -> Self {
         Self {
             reason: reason.to_owned(),
             message: bessemer_runtime::text::mark_empty(&message.into()),
@@ -47,7 +52,7 @@ impl Failure {
 
 impl From<Invalid> for Failure {
     fn from(invalid: Invalid) -> Self {
-        Self::new("INVALID_NODE", invalid.to_string())
+        Self::new(Reason::InvalidNode, invalid.to_string())
     }
 }
 

@@ -1,8 +1,8 @@
 //! Reads a machine's identity and boot settings from its BMC, and records facts about the machine.
 
-use bessemer_domain::FeatureLevel;
 use bessemer_domain::command::CommandBody;
 use bessemer_domain::node::{BootChangeCause, MachineFact, MachineModel, Node, SystemIdentity};
+use bessemer_domain::{FeatureLevel, Reason};
 use bessemer_hardware::{Summary, SystemInfo};
 use bessemer_runtime::chain;
 
@@ -96,5 +96,5 @@ pub(super) async fn record(
         .cluster
         .propose(command)
         .await
-        .map_err(|rejection| Failure::new("CLAIM_LOST", rejection.to_string()))
+        .map_err(|rejection| Failure::new(Reason::ClaimLost, rejection.to_string()))
 }

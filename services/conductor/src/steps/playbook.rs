@@ -7,6 +7,7 @@ use std::io::Write;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use bessemer_domain::Reason;
 use bessemer_domain::node::{
     Deployment, DeploymentSpec, ImageChecksum, ImageDownloadSource, ImageSpec, Node, StepResult,
 };
@@ -35,7 +36,7 @@ pub(super) async fn run(context: &Context, job: &Job) -> Result<StepResult, Fail
             "conductor {} runs no playbooks: its configuration has no [ansible]",
             context.cluster.own.id
         );
-        return Err(Failure::new("ANSIBLE_NOT_CONFIGURED", message));
+        return Err(Failure::new(Reason::AnsibleNotConfigured, message));
     };
     let node = node_of(context, job)?;
     let playbook = playbook(ansible, &node)?;
@@ -45,7 +46,7 @@ pub(super) async fn run(context: &Context, job: &Job) -> Result<StepResult, Fail
             boot_agent::connected(context, job, context.settings.limits.silence()).await?;
         let Some(address) = session.address else {
             let message = "the agent's session does not report the machine's address";
-            return Err(Trouble::Final(Failure::new("NO_ADDRESS", message)));
+            return Err(Trouble::Final(Failure::new(Reason::NoAddress, message)));
         };
         let address = address.to_string();
         let inventory = inert(inventory(ansible, &node, &address))?;
@@ -69,7 +70,7 @@ fn playbook(ansible: &AnsibleConfig, node: &Node) -> Result<PathBuf, Failure> {
             "driver_info.ansible_deploy_playbook `{name}` is not a file in {}",
             ansible.playbooks_dir.display()
         );
-        return Err(Failure::new("NO_PLAYBOOK", message));
+        return Err(Failure::new(Reason::NoPlaybook, message));
     }
     Ok(path)
 }
@@ -172,7 +173,7 @@ fn inert(value: Value) -> Result<Value, Failure> {
                     let message = format!(
                         "the node has a key `{key}`; rename it, for Ansible has its own meaning for `__ansible_…`"
                     );
-                    return Err(Failure::new("ANSIBLE_KEY_RESERVED", message));
+                    return Err(Failure::new(Reason::AnsibleKeyReserved, message));
                 }
                 Ok((key, inert(value)?))
             });
@@ -268,7 +269,7 @@ async fn once(
     let entitled = Box::pin(context.cluster.entitled(job.node, job.epoch));
     let run = context.programs.run_playbook(command, job.step.limit(), entitled, &mut hear);
     let ended = run.await.map_err(|error| {
-        Failure::new("ANSIBLE_NOT_FOUND", format!("cannot run {program}: {error}"))
+        Failure::new(Reason::AnsibleNotFound, format!("cannot run {program}: {error}"))
     })?;
     let (status, last_words) = ended.map_err(|cut| match cut {
         Cut::Io(error) => Trouble::Passing(format!("cannot wait for {program}: {error}")),
@@ -284,8 +285,8 @@ async fn once(
         // Killed: this conductor stood still for a while, and nobody could know whether it still drives the machine.
         Some(UNREACHABLE) | None => Err(Trouble::Passing(message)),
         // It is not installed.
-        Some(127) => Err(Trouble::Final(Failure::new("ANSIBLE_NOT_FOUND", message))),
-        _ => Err(Trouble::Final(Failure::new("PLAYBOOK_FAILED", message))),
+        Some(127) => Err(Trouble::Final(Failure::new(Reason::AnsibleNotFound, message))),
+        _ => Err(Trouble::Final(Failure::new(Reason::PlaybookFailed, message))),
     }
 }
 

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use bessemer_domain::CommandBody;
 use bessemer_domain::effects::begun;
 use bessemer_domain::node::{
     AGENT_PRIORITIES, JsonMap, Node, NotOffered, Plan, RequestedStep, STEP_ARGS_BYTES_MAX,
     StepResult, StepStatus, check_offered,
 };
+use bessemer_domain::{CommandBody, Reason};
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::{PluginTask, StartTask};
@@ -34,7 +34,7 @@ pub(super) fn check_offered_by(
         for fault in &*session.plugin_faults {
             message += &format!("; not to be used: {fault}");
         }
-        Failure::new(reason, message)
+        Failure::relayed(reason, message)
     })
 }
 
@@ -65,17 +65,17 @@ pub(super) async fn add_agent_steps(
             AGENT_PRIORITIES.start(),
             AGENT_PRIORITIES.end()
         );
-        return Err(Failure::new("NO_DEPLOY_STEPS", message));
+        return Err(Failure::new(Reason::NoDeploySteps, message));
     }
     check_offered(&steps, &session.steps)
-        .map_err(|NotOffered { reason, message }| Failure::new(reason, message))?;
+        .map_err(|NotOffered { reason, message }| Failure::relayed(reason, message))?;
     let extend =
         CommandBody::ExtendPlan { node: job.node, epoch: job.epoch.0, plan: job.plan, steps };
     context
         .cluster
         .propose(extend)
         .await
-        .map_err(|rejection| Failure::new("STEPS_REFUSED", rejection.to_string()))
+        .map_err(|rejection| Failure::new(Reason::StepsRefused, rejection.to_string()))
 }
 
 /// Has the agent do the step, whatever becomes of sessions meanwhile. It does so once: what came of it is kept on the
@@ -109,7 +109,7 @@ pub(super) async fn run(
 /// The step with its secrets, which travel to the agent and are kept nowhere.
 fn opened(context: &Context, node: &Node, step: &RequestedStep) -> Result<RequestedStep, Failure> {
     opened_step(context.settings.keys.as_ref(), node.id, step)
-        .map_err(|error| Failure::new("SECRET_NOT_OPENED", error.to_string()))
+        .map_err(|error| Failure::new(Reason::SecretNotOpened, error.to_string()))
 }
 
 /// Whether the step was begun before the agent's machine was booted. Of a step that was begun since, the agent knows
@@ -171,7 +171,7 @@ fn result(job: &Job, result: Option<&TaskResult>) -> Result<StepResult, Failure>
         .and_then(|json| serde_json::from_str(json).ok());
     let wrong = || {
         let message = format!("the agent's result of {} is not a valid JSON object", job.step);
-        Failure::new("AGENT_PROTOCOL", message)
+        Failure::new(Reason::AgentProtocol, message)
     };
     object.map(StepResult::Plugin).ok_or_else(wrong)
 }

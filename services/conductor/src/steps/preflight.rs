@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bessemer_domain::Reason;
 use bessemer_domain::node::{
     BootRequest, ImageDownloadSource, Node, PlannedStep, Step, StepStatus,
 };
@@ -17,7 +18,7 @@ const SOURCES_TIMEOUT: Duration = Duration::from_secs(600);
 
 impl From<Problem> for Failure {
     fn from(Problem { reason, message }: Problem) -> Self {
-        Self::new(reason, message)
+        Self::relayed(reason, message)
     }
 }
 
@@ -41,7 +42,7 @@ pub(super) async fn check(context: &Context, job: &Job) -> Result<(), Failure> {
         let last = job.trouble().map_or_else(String::new, |trouble| format!("; last: {trouble}"));
         let seconds = SOURCES_TIMEOUT.as_secs();
         Err(Failure::new(
-            "TIMED_OUT",
+            Reason::TimedOut,
             format!("gave up after {seconds} s while waiting for the deployment's sources{last}"),
         ))
     })
@@ -78,7 +79,7 @@ async fn check_secure_boot(context: &Context, job: &Job, node: &Node) -> Result<
     }
     match machine::observe(context, job).await? {
         Some(info) if info.secure_boot.is_none() => Err(Failure::new(
-            "SECURE_BOOT_UNSUPPORTED",
+            Reason::SecureBootUnsupported,
             "capabilities.secure_boot is true, but this BMC cannot control Secure Boot. Remove the capability, and \
              enable Secure Boot in the firmware's menus",
         )),

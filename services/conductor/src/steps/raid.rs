@@ -1,5 +1,6 @@
 //! Software RAID, which the agent makes of the disks.
 
+use bessemer_domain::Reason;
 use bessemer_domain::node::{LogicalDisk, RaidArray, RaidLevel, RaidSize, StepResult};
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
@@ -16,7 +17,7 @@ pub(super) async fn create(
 ) -> Result<StepResult, Failure> {
     let Some(config) = node_of(context, job)?.spec.target_raid_config.clone() else {
         let message = "target_raid_config was unset meanwhile; set it, and clean the node again";
-        return Err(Failure::new("NO_RAID_CONFIG", message));
+        return Err(Failure::new(Reason::NoRaidConfig, message));
     };
     let arrays = config.logical_disks.into_iter().map(wanted).collect();
     now_formed(context, job, resume, Task::CreateRaid(CreateRaidTask { disk_policy: None, arrays }))

@@ -1,7 +1,7 @@
 //! Deploy interface `ramdisk`: the machine runs from an ISO, or from a kernel and a ramdisk, and its disks are left alone.
 
 use bessemer_domain::node::{DeployInterface, Deployment, DeploymentSpec, PowerState, StepResult};
-use bessemer_domain::readiness;
+use bessemer_domain::{Reason, readiness};
 
 use super::boot_settings::{self, Booting};
 use super::checkpoint;
@@ -76,5 +76,5 @@ pub(super) async fn tear_down(context: &Context, job: &Job) -> Result<StepResult
 pub(super) fn not_served(context: &Context, what: &str) -> Failure {
     let id = &context.cluster.own.id;
     let message = format!("conductor {id} serves no {what}: its configuration has no [http]");
-    Failure::new("NOT_SERVED", message)
+    Failure::new(Reason::NotServed, message)
 }

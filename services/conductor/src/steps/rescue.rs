@@ -1,5 +1,6 @@
 //! Rescue: the agent lets a person log in to the ramdisk.
 
+use bessemer_domain::Reason;
 use bessemer_domain::node::{JsonMap, StepResult};
 use bessemer_proto::v1::RescueTask;
 use bessemer_proto::v1::start_task::Task;
@@ -13,7 +14,10 @@ use super::job::{Failure, Job};
 /// more.
 pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<StepResult, Failure> {
     let password_hash = node_of(context, job)?.rescue_password_hash.ok_or_else(|| {
-        Failure::new("RESCUE_PASSWORD_MISSING", format!("node {} has no rescue password", job.node))
+        Failure::new(
+            Reason::RescuePasswordMissing,
+            format!("node {} has no rescue password", job.node),
+        )
     })?;
     let task = Task::Rescue(RescueTask { password_hash });
     match agent_task::perform(context, job, resume, task).await? {

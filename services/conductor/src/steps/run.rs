@@ -1,9 +1,9 @@
 //! Runs one step, and reports its start and its result.
 
-use bessemer_domain::Rejection;
 use bessemer_domain::command::CommandBody;
 use bessemer_domain::effects::Begun;
 use bessemer_domain::node::{Step, StepReport, StepResult};
+use bessemer_domain::{Reason, Rejection};
 use bessemer_image::permit::masked;
 use bessemer_runtime::trace::{self};
 use tracing::Instrument;
@@ -55,7 +55,7 @@ async fn finish(context: &Context, job: &Job, last: StepReport) {
     let mut told = report(context, job, last).await;
     if let Err(Rejection::Invalid(invalid)) = &told {
         // Done once more, the step would end with the same.
-        let (reason, message) = ("RESULT_REFUSED".to_owned(), invalid.to_string());
+        let (reason, message) = (Reason::ResultRefused.as_str().to_owned(), invalid.to_string());
         told = report(context, job, StepReport::Failed { reason, message }).await;
     }
     if let Err(rejection) = told {
@@ -71,7 +71,7 @@ fn timed_out(context: &Context, job: &Job) -> StepReport {
         .or_else(|| job.trouble())
         .map_or_else(String::new, |trouble| format!("; last: {trouble}"));
     StepReport::Failed {
-        reason: "TIMED_OUT".to_owned(),
+        reason: Reason::TimedOut.as_str().to_owned(),
         message: format!(
             "gave up on {} after {limit} s while waiting for {}{because}",
             job.step,

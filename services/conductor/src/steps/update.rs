@@ -3,6 +3,7 @@
 use std::io;
 use std::time::Duration;
 
+use bessemer_domain::Reason;
 use bessemer_domain::node::FirmwareImage;
 use bessemer_hardware::{FirmwareFile, StagedTask, Update};
 use bessemer_image::permit::masked;
@@ -57,7 +58,7 @@ async fn wait_until_safe(context: &Context, job: &Job, bmc: &Bmc<'_>) -> Result<
     }
     if !node_of(context, job)?.expects_agent() {
         let message = "the update was interrupted, and the machine may be writing its firmware: check it, then update again";
-        return Err(Failure::new("FIRMWARE_UPDATE_INTERRUPTED", message));
+        return Err(Failure::new(Reason::FirmwareUpdateInterrupted, message));
     }
     context.agents.connected(job.node).await;
     Ok(())

@@ -1,5 +1,6 @@
 //! Controller RAID, which the BMC configures.
 
+use bessemer_domain::Reason;
 use bessemer_domain::node::{
     ApplyRaid, DiskPolicy, JsonMap, RaidSize, RaidVolume, StepResult, VolumeRequest, Volumes,
 };
@@ -22,7 +23,7 @@ pub(super) async fn create(context: &Context, job: &Job) -> Result<StepResult, F
         .map(|config| config.to_json())
         .unwrap_or_default();
     let requests = VolumeRequest::all_in(&document).map_err(|reason| {
-        Failure::new("RAID_UNSUPPORTED", format!("target_raid_config {reason}"))
+        Failure::new(Reason::RaidUnsupported, format!("target_raid_config {reason}"))
     })?;
     configure(context, job, false, &requests).await
 }
@@ -34,7 +35,7 @@ pub(super) async fn apply(
 ) -> Result<StepResult, Failure> {
     let requests = apply
         .volumes()
-        .map_err(|reason| Failure::new("STEP_ARGUMENTS", format!("raid_config {reason}")))?;
+        .map_err(|reason| Failure::new(Reason::StepArguments, format!("raid_config {reason}")))?;
     configure(context, job, apply.delete_existing, &requests).await
 }
 
@@ -153,7 +154,7 @@ fn protected_volumes(
     }
     let message = "properties.skip_block_devices has hints that a RAID controller cannot evaluate, so no volume was deleted; protect \
                    volumes with {\"volume_name\": NAME} alone, or remove the property";
-    Err(Failure::new("PROTECTED_DISK_AT_RISK", message))
+    Err(Failure::new(Reason::ProtectedDiskAtRisk, message))
 }
 
 fn wanted(request: &VolumeRequest) -> WantedVolume {

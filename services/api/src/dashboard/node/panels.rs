@@ -30,7 +30,12 @@ pub(super) fn head(known: &Known, may_act: bool) -> Markup {
             }
         }
         @if !status.last_error.is_empty() {
-            div.panel.problem { p { b { "Last error: " } (status.last_error) } }
+            div.panel.problem {
+                p { b { "Last error: " } (status.last_error) }
+                @if !status.failure_reason.is_empty() {
+                    p { code { (status.failure_reason) } " " (status.failure_remedy) }
+                }
+            }
         }
     }
 }

@@ -4,7 +4,7 @@
 
 use bessemer_domain::node::{DeploymentSpec, ImageChecksum, Node};
 use bessemer_domain::readiness::{self, Problem, Ramdisks};
-use bessemer_domain::{FeatureLevel, Invalid, State};
+use bessemer_domain::{FeatureLevel, Invalid, Reason, State};
 use bessemer_proto::v1;
 use bessemer_wire::deployment::image_spec_to_proto;
 use bessemer_wire::machine::{image_boot_from_proto, ramdisks_from_proto};
@@ -33,7 +33,7 @@ impl Api {
             .filter(|_| state.feature_level() >= FeatureLevel::EXTENDS_DEPLOYMENTS);
         match readiness::check_request(state, node, spec, ramdisks) {
             // The conductor first asks the BMC for a system UUID.
-            Err(problem) if problem.reason == "NODE_NOT_IDENTIFIABLE" => Ok(()),
+            Err(problem) if problem.reason == Reason::NodeNotIdentifiable.as_str() => Ok(()),
             checked => checked,
         }
     }

@@ -5,10 +5,10 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_domain::State;
 use bessemer_domain::ids::NodeId;
 use bessemer_domain::node::{Argument, ArgumentType, OfferedStep};
 use bessemer_domain::task::Ending;
+use bessemer_domain::{Reason, State};
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_update::Update;
 use bessemer_proto::v1::{AgentHello, Inventory, Progress, TaskFailed, TaskSucceeded};
@@ -215,7 +215,7 @@ impl Agent for PythonAgent {
         let (task, http_url) = (wanted.task, self.http_url.clone());
         let work = tokio::spawn(async move {
             let message = "ironic-python-agent has not reported its callback URL yet".to_owned();
-            let commands = commands.ok_or(Refusal { reason: "AGENT_SILENT", message })?;
+            let commands = commands.ok_or(Refusal { reason: Reason::AgentSilent, message })?;
             work::perform(&replica, http_url.as_deref(), node, &commands, task).await
         });
         Commanded { task_id: wanted.task_id, step, work }
@@ -252,13 +252,15 @@ impl RunningTask for Commanded {
     }
 
     async fn ended(&mut self) -> Ending<Update> {
-        let failed = |reason: &str, message: String| {
-            Update::Failed(TaskFailed { reason: reason.to_owned(), message })
+        let failed = |reason: Reason, message: String| {
+            Update::Failed(TaskFailed { reason: reason.as_str().to_owned(), message })
         };
         match (&mut self.work).await {
             Ok(Ok(done)) => Ending::Final(Update::Succeeded(done)),
             Ok(Err(Refusal { reason, message })) => Ending::Final(failed(reason, message)),
-            Err(_stopped) => Ending::Cancelled(failed("CANCELLED", "it was stopped".to_owned())),
+            Err(_stopped) => {
+                Ending::Cancelled(failed(Reason::Cancelled, "it was stopped".to_owned()))
+            }
         }
     }
 }

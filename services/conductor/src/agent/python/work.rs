@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use bessemer_domain::Reason;
 use bessemer_domain::ids::NodeId;
 use bessemer_domain::node::{Deployment, JsonMap, Node, PlanKind};
 use bessemer_proto::v1::start_task::Task;
@@ -33,15 +34,15 @@ const STEPS_IGNORING_SKIPPED_DISKS: [&str; 4] =
 #[derive(Debug)]
 pub(super) struct Refusal {
     /// Stable.
-    pub(super) reason: &'static str,
+    pub(super) reason: Reason,
     pub(super) message: String,
 }
 
 impl From<CommandError> for Refusal {
     fn from(error: CommandError) -> Self {
         let reason = match error {
-            CommandError::Silent(_) => "AGENT_SILENT",
-            CommandError::Refused(_) => "AGENT_REFUSED",
+            CommandError::Silent(_) => Reason::AgentSilent,
+            CommandError::Refused(_) => Reason::AgentRefused,
         };
         Self { reason, message: chain(&error) }
     }
@@ -85,7 +86,7 @@ pub(super) async fn perform(
             if skipped.any(|skip| skip.hints.contains_key("name")) {
                 let message = "ironic-python-agent erases the partitions of a disk that properties.skip_block_devices gives \
                                by name; give its serial or wwn, or use Bessemer's deploy ramdisk";
-                return Err(Refusal { reason: "NOT_SUPPORTED", message: message.to_owned() });
+                return Err(Refusal { reason: Reason::NotSupported, message: message.to_owned() });
             }
             step(replica, node, commands, "erase_devices_metadata", Value::Null).await?;
             Done::Erase(EraseReport::default())
@@ -104,7 +105,7 @@ pub(super) async fn perform(
                     "ironic-python-agent ignores properties.skip_block_devices in {}; use Bessemer's deploy ramdisk",
                     task.step
                 );
-                return Err(Refusal { reason: "NOT_SUPPORTED", message });
+                return Err(Refusal { reason: Reason::NotSupported, message });
             }
             let input: Value = serde_json::from_str(&task.input).unwrap_or_default();
             let args = input["args"].clone();
@@ -128,7 +129,7 @@ pub(super) async fn perform(
             let message = format!(
                 "ironic-python-agent does not support {what}; use Bessemer's deploy ramdisk"
             );
-            return Err(Refusal { reason: "NOT_SUPPORTED", message });
+            return Err(Refusal { reason: Reason::NotSupported, message });
         }
     };
     Ok(TaskSucceeded { result: Some(done) })
@@ -180,7 +181,7 @@ fn instance_info(node: &Node) -> JsonMap {
 fn image_info(replica: &Replica, node: NodeId, task: &WriteImageTask) -> Result<Value, Refusal> {
     if task.partitions.is_some() {
         let message = "ironic-python-agent gets images of whole disks only; boot our own deploy ramdisk for others";
-        return Err(Refusal { reason: "NOT_SUPPORTED", message: message.to_owned() });
+        return Err(Refusal { reason: Reason::NotSupported, message: message.to_owned() });
     }
     let deployment = deployment(replica, node)?;
     let mut image = json!({
@@ -207,7 +208,7 @@ fn image_info(replica: &Replica, node: NodeId, task: &WriteImageTask) -> Result<
         }
         None => {
             let message = "the task has no source".to_owned();
-            return Err(Refusal { reason: "INVALID_TASK", message });
+            return Err(Refusal { reason: Reason::InvalidTask, message });
         }
     }
     Ok(image)
@@ -234,7 +235,7 @@ fn deployment(replica: &Replica, node: NodeId) -> Result<Deployment, Refusal> {
     let held =
         replica.look(|state| Some(Deployment::clone(state.node(node)?.deployment.as_ref()?)));
     held.ok_or_else(|| Refusal {
-        reason: "DEPLOYMENT_MISSING",
+        reason: Reason::DeploymentMissing,
         message: "the node holds no deployment".to_owned(),
     })
 }
@@ -245,7 +246,7 @@ fn config_drive(
     http_url: Option<&str>,
     node: NodeId,
 ) -> Result<Option<String>, Refusal> {
-    let failed = |message| Refusal { reason: "CONFIG_DRIVE", message };
+    let failed = |message| Refusal { reason: Reason::ConfigDrive, message };
     let node = replica.look(|state| state.node(node).cloned());
     let Some(iso) = node
         .as_ref()

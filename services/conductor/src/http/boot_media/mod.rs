@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
+use bessemer_domain::Reason;
 use bessemer_domain::ids::{CommandId, NodeId};
 use bessemer_domain::node::{Architecture, BootInterface, Deployment, DeploymentSpec};
 use bessemer_image::format::VERBATIM;
@@ -220,7 +221,7 @@ pub(crate) fn size_of(file: &Image) -> u64 {
 
 fn not_built(reason: impl std::fmt::Display) -> PrepareError {
     PrepareError::Refused {
-        reason: "ISO_NOT_BUILT".to_owned(),
+        reason: Reason::IsoNotBuilt.as_str().to_owned(),
         message: format!("cannot build the boot ISO: {reason}"),
     }
 }
