@@ -66,6 +66,9 @@ impl FeatureLevel {
     /// From here on one command can clean a node and deploy it.
     const CHAINS_DEPLOYMENTS: Self = Self(6);
 
+    /// From here on a plan fails at its start if another node has the same BMC.
+    pub(crate) const REFUSES_SHARED_BMCS: Self = Self(6);
+
     /// Whether it is that of clusters from before there were levels.
     pub(crate) const fn is_first(&self) -> bool {
         self.0 == 0

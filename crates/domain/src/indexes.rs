@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
+use uuid::Uuid;
 
 use crate::ids::{AllocationId, NodeId, NodeName, RolloutId};
-use crate::node::ProvisionState;
+use crate::node::{BmcTarget, Node, NodeSpec, ProvisionState};
 use crate::ring::Rings;
 use crate::{State, Timestamp};
 
@@ -19,6 +20,7 @@ pub(crate) struct Indexes {
     pub(crate) nodes_by_parent: OrdSet<(NodeId, NodeId)>,
     /// In small letters.
     pub(crate) nodes_by_system_uuid: OrdSet<(String, NodeId)>,
+    nodes_by_bmc: OrdSet<(BmcTarget, NodeId)>,
     pub(crate) allocation_by_name: OrdMap<NodeName, AllocationId>,
     /// Nodes that allocations may have: by resource class, who has been offered longest first.
     pub(crate) offered: OrdSet<(String, Timestamp, NodeId)>,
@@ -69,6 +71,20 @@ impl Indexes {
         }
     }
 
+    pub(crate) fn update_bmc(
+        &mut self,
+        id: NodeId,
+        old: Option<&NodeSpec>,
+        new: Option<&NodeSpec>,
+    ) {
+        if let Some(old) = old.and_then(BmcTarget::of) {
+            self.nodes_by_bmc.remove(&(old, id));
+        }
+        if let Some(new) = new.and_then(BmcTarget::of) {
+            self.nodes_by_bmc.insert((new, id));
+        }
+    }
+
     /// Keeps the counts by provision state true.
     pub(crate) fn recount(&mut self, old: Option<ProvisionState>, new: Option<ProvisionState>) {
         let counts = &mut self.count_by_provision_state;
@@ -98,6 +114,26 @@ impl Indexes {
 }
 
 impl State {
+    /// The nodes that reach the same system of the same BMC as `spec`. Incomplete in a share.
+    #[must_use]
+    pub fn nodes_on_bmc_of(&self, spec: &NodeSpec) -> Vec<&Node> {
+        let Some(target) = BmcTarget::of(spec) else { return Vec::new() };
+        let from = |first: &BmcTarget| {
+            self.indexes.nodes_by_bmc.range((first.clone(), NodeId::new(Uuid::nil()))..)
+        };
+        // A node that names no system can mean any of them.
+        let unnamed = BmcTarget { system: None, ..target.clone() };
+        let found: Vec<_> = if target == unnamed {
+            from(&target).take_while(|(it, _)| it.controller == target.controller).collect()
+        } else {
+            [&unnamed, &target]
+                .into_iter()
+                .flat_map(|key| from(key).take_while(move |(it, _)| it == key))
+                .collect()
+        };
+        found.into_iter().filter_map(|(_, id)| self.node(*id)).collect()
+    }
+
     pub(crate) fn rebuild_indexes(&mut self) {
         let (nodes, indexes) = (&self.nodes, &mut self.indexes);
         let named = nodes.values().filter_map(|node| Some((node.name.clone()?, node.id)));
@@ -107,6 +143,7 @@ impl State {
         indexes.nodes_by_parent = parts.collect();
         let known = nodes.values().filter_map(|node| Some((node.system_uuid()?, node.id)));
         indexes.nodes_by_system_uuid = known.collect();
+        nodes.values().for_each(|node| indexes.update_bmc(node.id, None, Some(&node.spec)));
         let allocations = self.allocations.values();
         let named = allocations.filter_map(|it| Some((it.spec.name.clone()?, it.id)));
         indexes.allocation_by_name = named.collect();

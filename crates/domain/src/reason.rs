@@ -74,6 +74,9 @@ reasons! {
     BootEntry = "BOOT_ENTRY",
         "Remove old entries with the clean step `clean_uefi_nvram`, or add a fallback loader \
          (`EFI/BOOT/BOOT*.EFI`) to the image.";
+    /// Another node reaches the same system of the same BMC.
+    BmcShared = "BMC_SHARED",
+        "Delete one of the two nodes, or correct its BMC address or `redfish_system_id`.";
     /// The machine did not boot in the requested boot mode.
     BootModeNotApplied = "BOOT_MODE_NOT_APPLIED",
         "Change the mode in the firmware's menus. To deploy anyway, set the node property \

@@ -16,7 +16,7 @@ use crate::node::{
 };
 use crate::port::{MacAddress, PortSpec};
 use crate::progress::Checkpoint;
-use crate::{Command, Reason, Rejection, State};
+use crate::{Command, FeatureLevel, Reason, Rejection, State, readiness};
 
 pub(super) fn report(
     state: &State,
@@ -106,6 +106,14 @@ struct Place<'a> {
 
 impl Place<'_> {
     fn started(&self, state: &State) -> Vec<Event> {
+        // The other readiness checks are the conductor's, but it does not see every node.
+        if state.feature_level >= FeatureLevel::REFUSES_SHARED_BMCS
+            && self.index == 0
+            && self.step.status == StepStatus::Pending
+            && let Err(problem) = readiness::check_bmc_for(state, self.node, self.plan)
+        {
+            return self.failed(state, problem.reason, &problem.message);
+        }
         let step = &self.step.step;
         let (attempt, until) = match self.step.status {
             StepStatus::Running { attempt, until, .. } => (attempt + 1, until),

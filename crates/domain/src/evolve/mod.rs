@@ -101,6 +101,7 @@ impl State {
         if let Event::NodeCreated { name, spec } = &record.event {
             indexes.rename(id, None, name.as_ref());
             indexes.adopt(id, None, spec.parent_node);
+            indexes.update_bmc(id, None, Some(spec));
             indexes.identify(id, None, spec.system_uuid());
             indexes.recount(None, Some(ProvisionState::Enroll));
             nodes.insert(id, Arc::new(created(id, name.clone(), Arc::clone(spec), record.at)));
@@ -109,6 +110,7 @@ impl State {
             if let Some(node) = nodes.remove(&id) {
                 indexes.rename(id, node.name.as_ref(), None);
                 indexes.adopt(id, node.spec.parent_node, None);
+                indexes.update_bmc(id, Some(&node.spec), None);
                 indexes.identify(id, node.system_uuid(), None);
                 indexes.recount(Some(node.provision.state), None);
             }
@@ -121,6 +123,7 @@ impl State {
         if let Event::NodeUpdated { name, spec } = &record.event {
             indexes.rename(id, node.name.as_ref(), name.as_ref());
             indexes.adopt(id, node.spec.parent_node, spec.parent_node);
+            indexes.update_bmc(id, Some(&node.spec), Some(spec));
         }
         if let Event::ProvisionStateChanged { from, to, .. } = &record.event {
             indexes.recount(Some(node.provision.state), Some(*to));

@@ -1,5 +1,6 @@
 //! The node aggregate: a machine, what was asked of it and where it stands.
 
+mod bmc_target;
 mod boot;
 mod boot_interface;
 mod choice;
@@ -41,6 +42,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{AllocationId, ConductorId, Incarnation, NodeId, NodeName, PlanId};
 use crate::{FeatureLevel, Invalid, Revision, Timestamp};
 
+pub(crate) use bmc_target::BmcTarget;
 pub use boot::{BootMode, BootRequest, ImageBoot, SKIP_BOOT_CHECK, Unbootable, capabilities};
 pub use boot_interface::BootInterface;
 pub use config_drive::{CONFIG_DRIVE_BYTES_MAX, ConfigDrive, ConfigDriveFile};

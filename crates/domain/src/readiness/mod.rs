@@ -9,7 +9,7 @@ use uuid::Uuid;
 use crate::ids::PlanId;
 use crate::node::{
     Architecture, BootInterface, BootRequest, DeployInterface, DeploymentSpec, Disk, DiskHints,
-    DiskPolicy, HardwareType, Node, Plan, PlanKind, Step, VolumeRequest,
+    DiskPolicy, HardwareType, Node, Plan, PlanKind, ProvisionState, Step, VolumeRequest,
 };
 use crate::{FeatureLevel, Invalid, Reason, State, lookup};
 
@@ -92,6 +92,37 @@ pub fn check_agent(state: &State, node: &Node, ramdisks: Option<Ramdisks>) -> Re
     let message = "the node has no port, so its agent could not be identified: add one of the machine's MAC \
                    addresses with `bessemer port create`";
     Err(Problem { reason: Reason::NodeNotIdentifiable.as_str(), message: message.to_owned() })
+}
+
+/// Checks that no other node reaches this node's machine.
+///
+/// # Errors
+/// A [`Problem`] that names the other node.
+pub fn check_bmc(state: &State, node: &Node) -> Result<(), Problem> {
+    check_bmc_among(node, state.nodes_on_bmc_of(&node.spec))
+}
+
+/// [`check_bmc`] for a plan. A duplicate that was never managed cannot start work of its own, and
+/// must not block the node that it duplicates.
+pub(crate) fn check_bmc_for(state: &State, node: &Node, plan: &Plan) -> Result<(), Problem> {
+    let mut others = state.nodes_on_bmc_of(&node.spec);
+    others
+        .retain(|other| plan.touches_machine() && other.provision.state != ProvisionState::Enroll);
+    check_bmc_among(node, others)
+}
+
+fn check_bmc_among(node: &Node, others: Vec<&Node>) -> Result<(), Problem> {
+    let Some(other) = others.into_iter().find(|other| other.id != node.id) else { return Ok(()) };
+    // The node's owner and lessee read this, and may not know the names of other projects' nodes.
+    let sees = |own: &String, others: &String| own.is_empty() || own == others;
+    let is_visible =
+        sees(&node.spec.owner, &other.spec.owner) && sees(&node.spec.lessee, &other.spec.lessee);
+    let name = if is_visible { other.label() } else { other.id.to_string() };
+    let message = format!(
+        "node {name} has the same BMC and system, so both would control one machine; delete one of \
+         them, or correct its driver_info"
+    );
+    Err(Problem { reason: Reason::BmcShared.as_str(), message })
 }
 
 /// Checks the properties that tell an agent which disks it may touch.
@@ -233,6 +264,7 @@ pub fn check_request(
     ramdisks: Option<Ramdisks>,
 ) -> Result<(), Problem> {
     let plan = Plan::deploy(PlanId::new(Uuid::nil()), &spec.detected());
+    check_bmc_for(state, node, &plan)?;
     check_work(state, node, &plan, Some(&spec.detected()), ramdisks)
 }
 

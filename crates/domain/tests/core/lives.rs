@@ -40,7 +40,8 @@ use crate::world::{
 /// A life and the directory that holds it.
 type Life = (&'static str, fn() -> World);
 
-pub(crate) const LIVES: [Life; 26] = [
+pub(crate) const LIVES: [Life; 27] = [
+    ("shared_bmc", crate::shared_bmc::scenario),
     ("provide_and_deploy", crate::provide_and_deploy::scenario),
     ("checkpoints", crate::checkpoints::scenario),
     ("standby", crate::standby::life),

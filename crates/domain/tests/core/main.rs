@@ -34,6 +34,7 @@ mod readiness;
 mod repeats;
 mod rescue_and_service;
 mod rollouts;
+mod shared_bmc;
 mod shares;
 mod standby;
 mod templates;

@@ -57,7 +57,7 @@ impl Api {
             verdict("deploy", &[settings(node, given), deploy]),
             verdict("inspect", &[driven(state, node)]),
             verdict("management", &[driven(state, node)]),
-            verdict("power", &[power(node)]),
+            verdict("power", &[own_bmc(state, node), power(node)]),
         ]
     }
 
@@ -76,7 +76,12 @@ impl Api {
             let spec = self.accepted(state, node, &given).map_err(|it| it.to_string())?;
             self.preflight(state, node, &spec, None).map_err(|problem| problem.message)
         });
-        let results = [self.agent(state, node), settings(node, None), deploy.unwrap_or(Ok(()))];
+        let results = [
+            own_bmc(state, node),
+            self.agent(state, node),
+            settings(node, None),
+            deploy.unwrap_or(Ok(())),
+        ];
         let keys = key_problems(&node.spec).into_iter().map(|problem| problem.message);
         let mut seen = HashSet::new();
         keys.chain(results.into_iter().filter_map(Result::err))
@@ -130,6 +135,10 @@ fn settings(node: &Node, given: Option<&v1::DeploymentSpec>) -> Result<(), Strin
     let has_own_hints = given.is_some_and(|given| !given.root_device.is_empty());
     let deployment = if has_own_hints { Ok(()) } else { readiness::check_deployment(node, None) };
     deployment.and_then(|()| readiness::check_disks(node)).map_err(|problem| problem.message)
+}
+
+fn own_bmc(state: &State, node: &Node) -> Result<(), String> {
+    readiness::check_bmc(state, node).map_err(|problem| problem.message)
 }
 
 /// Whether there is anybody to do it.
