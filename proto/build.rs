@@ -11,7 +11,18 @@ use protox::prost_reflect::{DescriptorPool, DynamicMessage, MethodDescriptor, Va
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 /// Messages that are newer than version 0.1.0. The older ones can be written as struct literals.
-const NON_EXHAUSTIVE: [&str; 3] = ["GetVersionsRequest", "ProcessVersion", "Versions"];
+const NON_EXHAUSTIVE: &[&str] = &[
+    "BmcOperation",
+    "BmcSystem",
+    "EnrolledMachine",
+    "EnrollMachinesRequest",
+    "EnrollMachinesResponse",
+    "ProbeBmcRequest",
+    "ProbeBmcResponse",
+    "GetVersionsRequest",
+    "ProcessVersion",
+    "Versions",
+];
 
 fn main() -> Result<()> {
     let root = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR")?);
@@ -31,7 +42,7 @@ fn main() -> Result<()> {
     fs::write(out.join("descriptors.bin"), prost::Message::encode_to_vec(&descriptors))?;
     fs::write(
         out.join("rpcs.rs"),
-        [permissions(&pool)?, mutations(&pool)?, member_api(&pool)?].concat(),
+        [permissions(&pool)?, slow_methods(&pool), mutations(&pool)?, member_api(&pool)?].concat(),
     )?;
     let mut config = tonic_prost_build::Config::new();
     // With its full name, a message's descriptor can be found.
@@ -104,6 +115,15 @@ fn permissions(pool: &DescriptorPool) -> Result<String> {
         "/// Every RPC, as `package.Service/Method`, with its permission.
         pub const PERMISSIONS: &[(&str, v1::Permission)] = &[{rows}];"
     ))
+}
+
+fn slow_methods(pool: &DescriptorPool) -> String {
+    let slow = methods(pool).into_iter().filter(|it| option(pool, &it.options(), "slow").is_some());
+    let names: Vec<_> = slow.map(|method| method.name().to_snake_case()).collect();
+    format!(
+        "/// The RPCs that can take minutes, in snake case.
+        pub const SLOW_METHODS: &[&str] = &{names:?};"
+    )
 }
 
 fn is_mutation(method: &MethodDescriptor) -> bool {

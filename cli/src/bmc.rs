@@ -1,19 +1,22 @@
-//! `bmc probe`: reads a BMC directly, without a cluster, and reports what will work.
+//! `bmc probe`: reads a BMC, directly or through a conductor, and reports what will work.
 
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use bessemer_conductor::probe_bmc;
 use bessemer_hardware::HardwareError;
-use bessemer_hardware::redfish::{Machine, Probe, Redfish};
+use bessemer_hardware::redfish::Redfish;
+use bessemer_proto::v1::{BmcSystem, ProbeBmcRequest, ProbeBmcResponse};
 use bessemer_runtime::chain;
 use serde_json::{Map, Value, json};
 
-use crate::arguments::KeyValue;
+use crate::arguments::{KeyValue, to_struct};
 use crate::failure::Failure;
 use crate::input;
 use crate::output::{Format, fields, print};
+use crate::session::Session;
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum BmcCommand {
@@ -37,59 +40,18 @@ pub(crate) struct ProbeArguments {
     /// Also save the BMC's resources, without secrets, for a bug report. Serial numbers and addresses are kept
     #[arg(long, value_name = "FILE")]
     record: Option<PathBuf>,
+    /// Have a conductor of the cluster read the BMC, instead of this computer
+    #[arg(long, conflicts_with = "record")]
+    from_conductor: bool,
+    /// That conductor's group
+    #[arg(long, value_name = "GROUP", requires = "from_conductor")]
+    conductor_group: Option<String>,
 }
 
 fn failure(error: HardwareError) -> Failure {
     match error {
         HardwareError::Bmc { .. } => Failure::failed(chain(&error)),
         _ => Failure::refused(chain(&error)),
-    }
-}
-
-/// A BMC that is reached directly.
-pub(crate) struct Direct {
-    redfish: Redfish,
-    /// The keys by which a node would reach it. Without `redfish_verify_ca` from the user, they pin its certificate.
-    pub(crate) driver_info: Map<String, Value>,
-    /// `sha256:…` of its certificate; `None` for plain HTTP.
-    pub(crate) fingerprint: Option<String>,
-}
-
-impl Direct {
-    /// Reads the certificate, without sending the login.
-    pub(crate) async fn open(mut driver_info: Map<String, Value>) -> Result<Self, Failure> {
-        let redfish = Redfish::default();
-        let mut unverified = driver_info.clone();
-        unverified.insert("redfish_verify_ca".to_owned(), false.into());
-        let fingerprint =
-            redfish.machine(&unverified).map_err(failure)?.fingerprint().await.map_err(failure)?;
-        let fingerprint = fingerprint.map(|fingerprint| format!("sha256:{fingerprint}"));
-        if let Some(fingerprint) = &fingerprint {
-            driver_info.entry("redfish_verify_ca").or_insert_with(|| fingerprint.as_str().into());
-        }
-        Ok(Self { redfish, driver_info, fingerprint })
-    }
-
-    fn bmc(&self) -> Result<Machine, Failure> {
-        self.redfish.machine(&self.driver_info).map_err(failure)
-    }
-
-    /// The machines of the BMC with their paths, or only the one that the keys name.
-    pub(crate) async fn machines(&self) -> Result<Vec<(String, Machine)>, Failure> {
-        let mut paths = self.bmc()?.system_paths().await.map_err(failure)?;
-        if let Some(named) = self.driver_info.get("redfish_system_id").and_then(Value::as_str) {
-            paths = vec![named.to_owned()];
-        }
-        let machine = |path: String| {
-            let mut info = self.driver_info.clone();
-            info.insert("redfish_system_id".to_owned(), path.as_str().into());
-            Ok((path, self.redfish.machine(&info).map_err(failure)?))
-        };
-        paths.into_iter().map(machine).collect()
-    }
-
-    pub(crate) async fn log_out(&self) {
-        self.redfish.log_out(Duration::ZERO).await;
     }
 }
 
@@ -108,77 +70,104 @@ pub(crate) fn driver_info(
     Ok(info)
 }
 
+/// Pins the certificate, unless there is none or the user has set `redfish_verify_ca`.
+pub(crate) fn pin(driver_info: &mut Map<String, Value>, fingerprint: &str) {
+    if !fingerprint.is_empty() {
+        driver_info.entry("redfish_verify_ca").or_insert_with(|| fingerprint.into());
+    }
+}
+
+pub(crate) fn succeeded(probed: ProbeBmcResponse) -> Result<ProbeBmcResponse, Failure> {
+    if probed.error.is_empty() { Ok(probed) } else { Err(Failure::failed(probed.error)) }
+}
+
 impl BmcCommand {
-    pub(crate) async fn run(self, format: Format) -> Result<(), Failure> {
+    pub(crate) const fn needs_cluster(&self) -> bool {
+        let Self::Probe(arguments) = self;
+        arguments.from_conductor
+    }
+
+    pub(crate) async fn run(
+        self,
+        session: Option<&Session>,
+        format: Format,
+    ) -> Result<(), Failure> {
         let Self::Probe(arguments) = self;
         let login = arguments.username.as_deref().zip(arguments.password_file.as_deref());
-        let direct =
-            Direct::open(driver_info(&arguments.address, login, &arguments.driver_info)?).await?;
-        let result = probe(&direct, arguments.record.as_deref(), format).await;
-        direct.log_out().await;
-        result
+        let mut info = driver_info(&arguments.address, login, &arguments.driver_info)?;
+        let probe = async |info: &Map<String, Value>, read_operations| {
+            let mut request = ProbeBmcRequest::default();
+            request.driver_info = Some(to_struct(info));
+            request.conductor_group = arguments.conductor_group.clone().unwrap_or_default();
+            request.read_operations = read_operations;
+            succeeded(match session {
+                Some(session) => session.client.probe_bmc(request).await?,
+                None => probe_bmc(Redfish::default(), info, &request).await.map_err(failure)?,
+            })
+        };
+        let fingerprint = probe(&info, false).await?.fingerprint;
+        pin(&mut info, &fingerprint);
+        let fingerprint = Some(fingerprint).filter(|it| !it.is_empty());
+        // Before anything that needs the login, so that it is also shown when that is wrong.
+        if format.is_prose() {
+            let shown = fingerprint.as_deref().unwrap_or("none: plain HTTP");
+            print(&fields(&[("Certificate", shown.to_owned())]))?;
+        }
+        // First, because a BMC that cannot be probed is the one worth recording.
+        if let Some(path) = &arguments.record {
+            record(&info, path).await?;
+        }
+        let systems = probe(&info, true).await?.systems;
+        if format.is_prose() {
+            return systems.iter().try_for_each(|system| print(&format!("\n{}", text(system))));
+        }
+        let systems: Vec<_> = systems.iter().map(data).collect();
+        format.data(&json!({"fingerprint": fingerprint, "systems": systems}))
     }
 }
 
-async fn probe(direct: &Direct, record: Option<&Path>, format: Format) -> Result<(), Failure> {
-    // Before anything that needs the login, so that it is also shown when that is wrong.
-    if format.is_prose() {
-        print(&fields(&[(
-            "Certificate",
-            direct.fingerprint.clone().unwrap_or_else(|| "none: plain HTTP".to_owned()),
-        )]))?;
-    }
-    // First, because a BMC that cannot be probed is the one worth recording.
-    if let Some(path) = record {
-        let tree = direct.bmc()?.record().await.map_err(failure)?;
-        let file = std::fs::OpenOptions::new()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(path);
-        file.and_then(|mut file| writeln!(file, "{:#}", Value::from_iter(tree))).map_err(
-            |error| Failure::failed(format!("cannot write {}: {error}", path.display())),
-        )?;
-    }
-    let mut probes = Vec::new();
-    for (_, machine) in direct.machines().await? {
-        probes.push(machine.probe().await.map_err(failure)?);
-    }
-    if format.is_prose() {
-        return probes.iter().try_for_each(|probe| print(&format!("\n{}", text(probe))));
-    }
-    format.data(&json!({"fingerprint": direct.fingerprint, "systems": probes.iter().map(data).collect::<Vec<_>>()}))
+async fn record(driver_info: &Map<String, Value>, path: &Path) -> Result<(), Failure> {
+    let redfish = Redfish::default();
+    let tree = redfish.machine(driver_info).map_err(failure)?.record().await;
+    redfish.log_out(Duration::ZERO).await;
+    let tree = Value::from_iter(tree.map_err(failure)?);
+    let file =
+        std::fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path);
+    file.and_then(|mut file| writeln!(file, "{tree:#}"))
+        .map_err(|error| Failure::failed(format!("cannot write {}: {error}", path.display())))
 }
 
-fn text(probe: &Probe) -> String {
+fn text(system: &BmcSystem) -> String {
     let mut shown = vec![
-        ("System", probe.system.clone()),
-        ("Model", format!("{} {}", probe.summary.vendor, probe.summary.product).trim().to_owned()),
-        ("Architecture", probe.summary.architecture.clone()),
-        ("BMC", probe.bmc.clone()),
-        ("Profile", probe.profile.to_owned()),
+        ("System", system.path.clone()),
+        ("Model", format!("{} {}", system.vendor, system.product).trim().to_owned()),
+        ("Architecture", system.architecture.clone()),
+        ("BMC", system.bmc.clone()),
+        ("Profile", system.profile.clone()),
     ];
-    shown.extend(probe.operations.iter().map(|(name, finding)| match finding {
-        Ok(remark) if remark.is_empty() => (*name, "yes".to_owned()),
-        Ok(remark) => (*name, format!("yes ({remark})")),
-        Err(reason) => (*name, format!("no: {reason}")),
+    shown.extend(system.operations.iter().map(|it| {
+        let result = match (it.offered, it.detail.as_str()) {
+            (true, "") => "yes".to_owned(),
+            (true, remark) => format!("yes ({remark})"),
+            (false, reason) => format!("no: {reason}"),
+        };
+        (it.name.as_str(), result)
     }));
     fields(&shown)
 }
 
-fn data(probe: &Probe) -> Value {
-    let operations = probe.operations.iter().map(|(name, finding)| match finding {
-        Ok(remark) => (*name, json!({"offered": true, "remark": remark})),
-        Err(reason) => (*name, json!({"offered": false, "reason": reason})),
+fn data(system: &BmcSystem) -> Value {
+    let operations = system.operations.iter().map(|it| {
+        let key = if it.offered { "remark" } else { "reason" };
+        (it.name.as_str(), json!({"offered": it.offered, key: it.detail}))
     });
     json!({
-        "system": probe.system,
-        "vendor": probe.summary.vendor,
-        "product": probe.summary.product,
-        "architecture": probe.summary.architecture,
-        "bmc": probe.bmc,
-        "profile": probe.profile,
+        "system": system.path,
+        "vendor": system.vendor,
+        "product": system.product,
+        "architecture": system.architecture,
+        "bmc": system.bmc,
+        "profile": system.profile,
         "operations": operations.collect::<Value>(),
     })
 }

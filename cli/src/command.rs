@@ -185,7 +185,10 @@ impl CommandLine {
             Command::Import(command) => Box::pin(command.run(session)).await,
             Command::Apply(apply) => Box::pin(apply.run(&session()?)).await,
             Command::Rollout(command) => Box::pin(command.run(&session()?)).await,
-            Command::Bmc(command) => Box::pin(command.run(self.global.output)).await,
+            Command::Bmc(command) => {
+                let session = command.needs_cluster().then(session).transpose()?;
+                Box::pin(command.run(session.as_ref(), self.global.output)).await
+            }
             Command::Port(command) => command.run(&session()?).await,
             Command::Portgroup(command) => command.run(&session()?).await,
             Command::Volume(command) => command.run(&session()?).await,

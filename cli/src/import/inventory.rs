@@ -4,17 +4,17 @@ use std::path::PathBuf;
 
 use bessemer_domain::node::HardwareType;
 use bessemer_domain::port::MacAddress;
-use bessemer_proto::v1::CreateNodeRequest;
+use bessemer_proto::v1::{CreateNodeRequest, EnrollMachinesRequest, EnrolledMachine};
+use bessemer_wire::spec::node_name_for;
 use futures::{StreamExt, stream};
 use serde_json::{Map, Value, json};
 
 use super::node::{self, is_empty};
 use super::table;
 use crate::arguments::to_proto;
-use crate::bmc::Direct;
 use crate::failure::Failure;
 use crate::input::{self, yaml};
-use crate::node::enroll::{AT_ONCE, Fleet, confirm, name_from};
+use crate::node::enroll::{AT_ONCE, confirm, finish, read_certificate};
 use crate::output::{escaped, print};
 use crate::session::Session;
 
@@ -67,35 +67,39 @@ impl Import {
         let mut warnings = Vec::new();
         let entries =
             entries(&bytes, &self.extra_column, &mut warnings).map_err(|reason| refuse(&reason))?;
-        let mut fleet = Fleet::read(session).await?;
-        let (mut wanted, mut bad) = (Vec::<CreateNodeRequest>::new(), Vec::new());
+        let count = entries.len();
+        let mut enroll = EnrollMachinesRequest::default();
+        let mut places = Vec::new();
+        let mut bad = Vec::new();
         for (place, entry) in entries {
             let mut lost = Vec::new();
-            let checked = request(entry, &defaults, &mut lost).and_then(|new| {
-                let is_there =
-                    fleet.existing(&new).is_some_and(|node| crate::node::label(node) == new.name)
-                        && wanted.iter().all(|other| other.name != new.name);
-                if is_there { Ok(new) } else { fleet.reserve(&new).map(|()| new) }
-            });
+            let checked = request(entry, &defaults, &mut lost);
             warnings.extend(lost.into_iter().map(|what| format!("{place}: left out: {what}")));
             match checked {
-                Ok(new) => wanted.push(new),
+                Ok(new) => {
+                    enroll.machines.push(new);
+                    places.push(place);
+                }
                 Err(reason) => bad.push(format!("{place}: {reason}")),
             }
         }
+        enroll.dry_run = true;
+        let checked = session.client.enroll_machines(enroll.clone()).await?.machines;
+        let refused = places.iter().zip(&checked).filter(|(_, it)| !it.error.is_empty());
+        bad.extend(refused.map(|(place, it)| format!("{place}: {}", it.error)));
         warnings.iter().for_each(|warning| eprintln!("warning: {}", escaped(warning)));
         bad.iter().for_each(|line| eprintln!("{}", escaped(line)));
         if !bad.is_empty() {
             return Err(refuse(&format!(
                 "{} of its {} machines cannot be enrolled; nothing was changed",
                 bad.len(),
-                bad.len() + wanted.len()
+                count
             )));
         }
         if self.dry_run {
-            let line = |new: &CreateNodeRequest| {
+            let line = |(new, checked): (&CreateNodeRequest, &EnrolledMachine)| {
                 let (what, info) = (
-                    if fleet.existing(new).is_some() { "exists" } else { "would create" },
+                    if checked.existed { "exists" } else { "would create" },
                     &crate::output::json(new)["spec"]["driver_info"],
                 );
                 let address = info["redfish_address"]
@@ -108,43 +112,55 @@ impl Import {
                     new.port_addresses.join(" ")
                 )
             };
-            return print(&wanted.iter().map(line).collect::<String>());
+            return print(&enroll.machines.iter().zip(&checked).map(line).collect::<String>());
         }
-        let failures =
-            if self.manage { pin(&mut wanted, &fleet, self.yes).await? } else { Vec::new() };
-        fleet.enrol(session, &wanted, self.manage, failures).await
+        let failures = if self.manage {
+            pin(session, &mut enroll.machines, &checked, self.yes).await?
+        } else {
+            Vec::new()
+        };
+        enroll.dry_run = false;
+        enroll.manage = self.manage;
+        let enrolled = session.client.enroll_machines(enroll).await?.machines;
+        finish(session, &enrolled, self.manage, failures).await
     }
 }
 
 /// Pins the certificates of new Redfish nodes that name no CA. Those whose BMC does not answer are taken out of `wanted`.
 async fn pin(
+    session: &Session,
     wanted: &mut Vec<CreateNodeRequest>,
-    fleet: &Fleet,
+    checked: &[EnrolledMachine],
     yes: bool,
 ) -> Result<Vec<(String, Failure)>, Failure> {
-    let unpinned = wanted.iter().filter(|new| fleet.existing(new).is_none()).filter_map(|new| {
-        let info = crate::output::json(new)["spec"]["driver_info"].as_object()?.clone();
-        (info.contains_key("redfish_address") && !info.contains_key("redfish_verify_ca"))
-            .then(|| (new.name.clone(), info))
+    let new = wanted.iter().zip(checked).filter(|(_, checked)| !checked.existed);
+    let unpinned = new.filter_map(|(new, _)| {
+        let info = &crate::output::json(new)["spec"]["driver_info"];
+        let address = info["redfish_address"].as_str()?.to_owned();
+        let group = &new.spec.as_ref()?.conductor_group;
+        info.get("redfish_verify_ca").is_none().then(|| (new.name.clone(), address, group.clone()))
     });
     let opened: Vec<_> = stream::iter(unpinned)
-        .map(async |(name, info)| (name, Direct::open(info).await))
+        .map(async |(name, address, group)| {
+            let probed = read_certificate(session, &address, &group).await;
+            (name, probed.and_then(crate::bmc::succeeded).map(|probed| probed.fingerprint))
+        })
         .buffered(AT_ONCE)
         .collect()
         .await;
     confirm(
-        opened.iter().filter_map(|(name, bmc)| Some((name.as_str(), bmc.as_ref().ok()?))),
+        opened.iter().filter_map(|(name, bmc)| Some((name.as_str(), bmc.as_deref().ok()?))),
         yes,
     )?;
     let mut failures = Vec::new();
     for (name, bmc) in opened {
         match bmc {
-            Ok(bmc) => {
+            Ok(fingerprint) => {
                 let info = wanted
                     .iter_mut()
                     .find(|new| new.name == name)
                     .and_then(|new| new.spec.as_mut()?.driver_info.as_mut());
-                if let Some((info, fingerprint)) = info.zip(bmc.fingerprint) {
+                if let Some(info) = info.filter(|_| !fingerprint.is_empty()) {
                     info.fields
                         .insert("redfish_verify_ca".to_owned(), to_proto(&fingerprint.into()));
                 }
@@ -310,10 +326,8 @@ fn request(
     }
     node.insert("driver_info".to_owned(), info.into());
     let mut text = |key: &str| node.remove(key).and_then(|value| value.as_str().map(str::to_owned));
-    let (id, name) = (
-        text("uuid").unwrap_or_default(),
-        text("name").unwrap_or_else(|| name_from(address.rsplit("://").next().unwrap_or_default())),
-    );
+    let (id, name) =
+        (text("uuid").unwrap_or_default(), text("name").unwrap_or_else(|| node_name_for(&address)));
     problems.extend(
         bessemer_wire::spec::name_from_proto(&name).err().map(|invalid| invalid.to_string()),
     );

@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::time::Duration;
 
-use bessemer_proto::REPEAT_METADATA;
+use bessemer_proto::{REPEAT_METADATA, SLOW_METHODS};
 use bessemer_runtime::Backoff;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Channel;
@@ -15,6 +15,9 @@ use crate::{Client, Error};
 
 /// How long one member is waited for. Longer than an election, so that a member that waits for one can still answer.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The same for RPCs that wait for BMCs, or work through the whole fleet.
+const SLOW_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// First pause once every member was tried, and the one that pauses grow to.
 const PAUSE_MIN: Duration = Duration::from_millis(25);
@@ -114,16 +117,16 @@ impl Client {
         Fut: Future<Output = Result<Response<A>, Status>>,
     {
         let mut attempts = Attempts::new(operation);
+        let limit =
+            if SLOW_METHODS.contains(&operation) { SLOW_ATTEMPT_TIMEOUT } else { ATTEMPT_TIMEOUT };
         loop {
             let place = self.endpoints.current();
             let channel = self.endpoints.member(place).channel.clone();
             let answer = call(channel, attempts.marked(self.request(message.clone())));
-            let status = match timeout(ATTEMPT_TIMEOUT, answer).await {
+            let status = match timeout(limit, answer).await {
                 Ok(Ok(response)) => return Ok(response.into_inner()),
                 Ok(Err(status)) => status,
-                Err(_elapsed) => {
-                    Status::deadline_exceeded(format!("no answer within {ATTEMPT_TIMEOUT:?}"))
-                }
+                Err(_elapsed) => Status::deadline_exceeded(format!("no answer within {limit:?}")),
             };
             attempts.failed(self, place, status).await?;
         }

@@ -63,7 +63,10 @@ pub fn value_to_proto(value: &serde_json::Value) -> Value {
 }
 
 /// The object in a message; empty when there is none. Whole numbers up to 2^53 become integers.
-pub(crate) fn from_proto(field: &str, object: Option<&Struct>) -> Result<JsonMap, Invalid> {
+///
+/// # Errors
+/// [`Invalid`] if it is too large or too deep, or holds a number that JSON cannot.
+pub fn from_proto(field: &str, object: Option<&Struct>) -> Result<JsonMap, Invalid> {
     let Some(object) = object else {
         return Ok(JsonMap::new());
     };

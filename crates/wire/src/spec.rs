@@ -409,3 +409,14 @@ fn short(field: &str, text: &str) -> Result<String, Invalid> {
 
 #[cfg(test)]
 mod tests;
+
+/// A node name that is also a host name, made from a serial number or a BMC's address.
+#[must_use]
+pub fn node_name_for(text: &str) -> String {
+    let text = text.rsplit("://").next().unwrap_or(text);
+    let words: Vec<_> = text
+        .split(|it: char| !it.is_ascii_alphanumeric())
+        .filter(|word| !word.is_empty())
+        .collect();
+    format!("node-{}", words.join("-").to_ascii_lowercase())
+}

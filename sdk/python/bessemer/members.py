@@ -11,13 +11,18 @@ from typing import TypeVar
 from urllib.parse import urlsplit
 
 import grpc
+from google.protobuf import descriptor_pool
 from google.rpc.error_details_pb2 import ErrorInfo
 from google.rpc.status_pb2 import Status
+
+from .v1.options_pb2 import slow
 
 T = TypeVar("T")
 
 # How long one member is waited for: longer than an election.
 ATTEMPT_SECONDS = 5
+# The same for RPCs with the option `slow`.
+SLOW_ATTEMPT_SECONDS = 150
 
 # First pause once every member was tried, and the one that pauses grow to.
 PAUSE_MIN_SECONDS = 0.025
@@ -65,6 +70,8 @@ class Members:
 
     def unary_unary(self, method: str, *arguments, **options) -> Callable:
         calls = [channel.unary_unary(method, *arguments, **options) for channel in self.channels]
+        descriptor = descriptor_pool.Default().FindMethodByName(method.strip("/").replace("/", "."))
+        timeout = SLOW_ATTEMPT_SECONDS if descriptor.GetOptions().Extensions[slow] else ATTEMPT_SECONDS
 
         def call(request):
             request = with_command_id(request)
@@ -72,7 +79,7 @@ class Members:
             while True:
                 metadata = self._metadata + attempts.metadata()
                 try:
-                    return calls[self.place](request, timeout=ATTEMPT_SECONDS, metadata=metadata)
+                    return calls[self.place](request, timeout=timeout, metadata=metadata)
                 except grpc.RpcError as error:
                     attempts.failed(error)
 

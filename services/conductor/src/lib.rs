@@ -18,6 +18,7 @@ mod retry;
 mod start;
 mod steps;
 
+pub use bmc::probe::probe_bmc;
 pub use config::{
     AgentLimits, AnacondaConfig, AnsibleConfig, Concurrency, Config, FakeConfig, FastTrackConfig,
     HealthChecksConfig, HttpConfig, HttpsConfig, InspectionConfig, IpmiConfig, NatsConfig,

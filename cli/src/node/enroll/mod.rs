@@ -1,22 +1,28 @@
 //! `node enroll`: finds the machines behind Redfish BMCs, and makes them manageable.
 
 mod addresses;
-mod fleet;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
 use std::path::PathBuf;
+use std::time::Instant;
 
-use bessemer_domain::lookup::identifies;
-use bessemer_domain::port::MacAddress;
-use bessemer_proto::v1::{CreateNodeRequest, NodeSpec};
-use bessemer_runtime::chain;
+use bessemer_domain::node::HardwareType;
+use bessemer_proto::v1::{
+    CreateNodeRequest, EnrollMachinesRequest, EnrolledMachine, GetNodeRequest, NodeSpec,
+    ProbeBmcRequest, ProbeBmcResponse,
+};
 use futures::{StreamExt, stream};
+use tokio::sync::Semaphore;
 
 use self::addresses::Addresses;
-pub(crate) use self::fleet::Fleet;
+use super::fan_out::{Show, poll_interval, report, together};
+use super::selection::REQUESTS_MAX;
+use super::verdict::Goal;
+use super::wait::follow;
 use crate::arguments::{KeyValue, to_struct};
-use crate::bmc::{Direct, driver_info};
-use crate::failure::Failure;
+use crate::bmc::{driver_info, pin};
+use crate::failure::{Exit, Failure};
 use crate::output::escaped;
 use crate::session::Session;
 
@@ -41,6 +47,9 @@ pub(crate) struct Enroll {
     /// Further keys for every node. With redfish_verify_ca, no certificate is pinned
     #[arg(long, value_name = "KEY=VALUE")]
     driver_info: Vec<KeyValue>,
+    /// Conductor group that reaches the BMCs, and gets the nodes
+    #[arg(long, default_value = "", hide_default_value = true, value_name = "GROUP")]
+    conductor_group: String,
     /// Pin the certificates without asking
     #[arg(short, long)]
     yes: bool,
@@ -48,84 +57,89 @@ pub(crate) struct Enroll {
 
 impl Enroll {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let mut fleet = Fleet::read(session).await?;
-        let (bmcs, mut failures) = self.reach().await?;
-        if !self.driver_info.iter().any(|pair| pair.key == "redfish_verify_ca") {
-            confirm(bmcs.iter().map(|(address, bmc)| (address.as_str(), bmc)), self.yes)?;
+        let info = driver_info("", Some((&self.username, &self.password_file)), &self.driver_info)?;
+        let (bmcs, mut failures) = self.reach(session).await?;
+        if self.name.is_some() && bmcs.len() > 1 {
+            return Err(Failure::refused(format!(
+                "--name is for one machine, and {} were found",
+                bmcs.len()
+            )));
         }
-        let read = async |(address, bmc): &(String, Direct)| {
-            let found = machines(address, bmc).await;
-            bmc.log_out().await;
-            (address.clone(), found)
-        };
-        let mut found = Vec::new();
-        for (address, outcome) in
-            stream::iter(&bmcs).map(read).buffered(AT_ONCE).collect::<Vec<_>>().await
-        {
-            match outcome {
-                Ok(machines) => found.extend(machines),
-                Err(failure) => failures.push((address, failure)),
-            }
+        if !info.contains_key("redfish_verify_ca") {
+            confirm(bmcs.iter().map(|(address, it)| (address.as_str(), it.as_str())), self.yes)?;
         }
-        match (self.name, found.as_mut_slice()) {
-            (Some(name), [only]) => only.0.name = name,
-            (Some(_), [_, _, ..]) => {
-                return Err(Failure::refused(format!(
-                    "--name is for one machine, and {} were found",
-                    found.len()
-                )));
-            }
-            _ => {}
-        }
-        let mut wanted: Vec<CreateNodeRequest> = Vec::new();
-        for (mut new, by_address) in found {
-            let reserved = if let Some(node) = fleet.existing(&new) {
-                super::label(node).clone_into(&mut new.name);
-                Ok(())
-            } else {
-                // Some boards all have one serial number.
-                if wanted.iter().any(|other| other.name == new.name) {
-                    new.name = by_address;
-                }
-                fleet.reserve(&new)
+        let entry = |(address, fingerprint): &(String, String)| {
+            let mut info = info.clone();
+            info.insert("redfish_address".to_owned(), address.as_str().into());
+            pin(&mut info, fingerprint);
+            let spec = NodeSpec {
+                driver: HardwareType::Redfish.as_str().to_owned(),
+                driver_info: Some(to_struct(&info)),
+                conductor_group: self.conductor_group.clone(),
+                ..NodeSpec::default()
             };
-            match reserved {
-                Ok(()) => wanted.push(new),
-                Err(reason) => failures.push((new.name, Failure::refused(reason))),
+            CreateNodeRequest {
+                name: self.name.clone().unwrap_or_default(),
+                spec: Some(spec),
+                ..Default::default()
+            }
+        };
+        let mut enrolled = Vec::new();
+        for bmcs in bmcs.chunks(AT_ONCE) {
+            let mut request = EnrollMachinesRequest::default();
+            request.machines = bmcs.iter().map(entry).collect();
+            request.discover = true;
+            request.manage = true;
+            for machine in session.client.enroll_machines(request).await?.machines {
+                match failure_of(&machine) {
+                    Some(failure) => {
+                        failures.push((bmcs[machine.index as usize].0.clone(), failure))
+                    }
+                    None => enrolled.push(machine),
+                }
             }
         }
-        fleet.enrol(session, &wanted, true, failures).await
+        finish(session, &enrolled, true, failures).await
     }
 
-    /// The BMCs that answer, and why those that were named singly do not. No login is sent yet.
-    async fn reach(&self) -> Result<(Vec<(String, Direct)>, Vec<(String, Failure)>), Failure> {
-        let common =
-            driver_info("", Some((&self.username, &self.password_file)), &self.driver_info)?;
-        let mut all: Vec<_> = self
+    /// The BMCs that respond with their fingerprints, and the errors of those that were named
+    /// individually. No login is sent.
+    async fn reach(
+        &self,
+        session: &Session,
+    ) -> Result<(Vec<(String, String)>, Vec<(String, Failure)>), Failure> {
+        let mut seen = BTreeSet::new();
+        let all = self
             .addresses
             .iter()
             .flat_map(|given| given.all.iter().map(|address| (address, given.is_range)))
-            .collect();
-        let mut seen = std::collections::BTreeSet::new();
-        all.retain(|(address, _)| seen.insert(*address));
-        let open = async |(address, is_range): (&String, bool)| {
-            let mut info = common.clone();
-            info.insert("redfish_address".to_owned(), address.as_str().into());
-            (address.clone(), is_range, Direct::open(info).await)
+            .filter(|(address, _)| seen.insert(*address));
+        let read = async |(address, is_range): (&String, bool)| {
+            (
+                address.clone(),
+                is_range,
+                read_certificate(session, address, &self.conductor_group).await,
+            )
         };
-        let (mut bmcs, mut failures, mut silent) = (Vec::new(), Vec::new(), 0);
-        for (address, is_range, outcome) in
-            stream::iter(all).map(open).buffered(AT_ONCE).collect::<Vec<_>>().await
+        let mut bmcs = Vec::new();
+        let mut failures = Vec::new();
+        let mut silent = 0;
+        for (address, is_range, probed) in
+            stream::iter(all).map(read).buffered(AT_ONCE).collect::<Vec<_>>().await
         {
-            match outcome {
-                Ok(bmc) => bmcs.push((address, bmc)),
-                Err(_) if is_range => silent += 1,
+            match probed {
+                Ok(probed) if probed.error.is_empty() => bmcs.push((address, probed.fingerprint)),
+                Ok(_) if is_range => silent += 1,
+                Ok(probed) => failures.push((address, Failure::failed(probed.error))),
+                // It is not about one BMC, and would be repeated for the whole range.
+                Err(failure) if is_range => return Err(failure),
                 Err(failure) => failures.push((address, failure)),
             }
         }
         if silent > 0 {
             eprintln!(
-                "{silent} addresses of the ranges have no BMC that answers by Redfish; `bessemer bmc probe ADDRESS` shows why"
+                "{silent} addresses of the ranges have no BMC that answers by Redfish; `bessemer \
+                 bmc probe --from-conductor ADDRESS` shows why"
             );
         }
         if bmcs.is_empty() && failures.is_empty() {
@@ -135,17 +149,63 @@ impl Enroll {
     }
 }
 
+pub(crate) async fn read_certificate(
+    session: &Session,
+    address: &str,
+    conductor_group: &str,
+) -> Result<ProbeBmcResponse, Failure> {
+    let mut request = ProbeBmcRequest::default();
+    request.driver_info = Some(to_struct(&driver_info(address, None, &[])?));
+    conductor_group.clone_into(&mut request.conductor_group);
+    Ok(session.client.probe_bmc(request).await?)
+}
+
+fn failure_of(machine: &EnrolledMachine) -> Option<Failure> {
+    let exit = if machine.is_bmc_error { Exit::Failed } else { Exit::Refused };
+    (!machine.error.is_empty()).then(|| Failure::new(exit, &machine.error))
+}
+
+/// Waits until the nodes are verified if they are `managed`, and prints them with the `failures`.
+pub(crate) async fn finish(
+    session: &Session,
+    machines: &[EnrolledMachine],
+    managed: bool,
+    failures: Vec<(String, Failure)>,
+) -> Result<(), Failure> {
+    let began = Instant::now();
+    let by_name: BTreeMap<_, _> = machines.iter().map(|it| (it.name.as_str(), it)).collect();
+    let requests = Semaphore::new(REQUESTS_MAX);
+    let one = async |name: &str, show: Show<'_>| {
+        let machine = by_name[name];
+        failure_of(machine).map_or(Ok(()), Err)?;
+        let permit = requests.acquire().await;
+        let node = session
+            .client
+            .get_node(GetNodeRequest { node: machine.node_id.clone(), ..Default::default() })
+            .await?;
+        drop(permit);
+        if !managed || !["enroll", "verifying"].contains(&super::state(&node)) {
+            return Ok(node);
+        }
+        follow(session, node, &Goal::State("manageable"), None, poll_interval(machines.len()), show)
+            .await
+    };
+    let names: Vec<_> = machines.iter().map(|machine| machine.name.clone()).collect();
+    let mut outcomes = together(&names, one).await;
+    outcomes.extend(failures.into_iter().map(|(name, failure)| (name, Err(failure))));
+    report(session, outcomes, began.elapsed())
+}
+
 /// Shows the certificates that are to be pinned, and asks whether the login may be sent.
 pub(crate) fn confirm<'a>(
-    bmcs: impl Iterator<Item = (&'a str, &'a Direct)>,
+    bmcs: impl Iterator<Item = (&'a str, &'a str)>,
     yes: bool,
 ) -> Result<(), Failure> {
     let mut count = 0;
-    for (address, bmc) in bmcs {
+    for (address, fingerprint) in bmcs {
         count += 1;
-        let certificate = bmc
-            .fingerprint
-            .as_deref()
+        let certificate = Some(fingerprint)
+            .filter(|it| !it.is_empty())
             .unwrap_or("no certificate: the password is sent unencrypted");
         eprintln!("{}  {certificate}", escaped(address));
     }
@@ -162,59 +222,4 @@ pub(crate) fn confirm<'a>(
     }
     Err(Failure::refused("the certificates were not confirmed; nothing was done")
         .hint("compare them with those in the BMCs, and add --yes"))
-}
-
-/// A node for each system of the BMC, with a second name that is made from the address.
-async fn machines(
-    address: &str,
-    bmc: &Direct,
-) -> Result<Vec<(CreateNodeRequest, String)>, Failure> {
-    let systems = bmc.machines().await?;
-    let mut found = Vec::new();
-    for (path, machine) in &systems {
-        let (serial, interfaces) = machine
-            .serial_and_interfaces()
-            .await
-            .map_err(|error| Failure::failed(chain(&error)))?;
-        let addresses = interfaces
-            .iter()
-            .filter_map(|it| it.mac_address.parse::<MacAddress>().ok())
-            .filter(identifies);
-        let addresses: std::collections::BTreeSet<_> = addresses.map(|it| it.to_string()).collect();
-        let mut info = bmc.driver_info.clone();
-        info.insert("redfish_system_id".to_owned(), path.as_str().into());
-        let system = if systems.len() > 1 {
-            path.trim_end_matches('/').rsplit('/').next().unwrap_or_default()
-        } else {
-            ""
-        };
-        let by_address =
-            name_from(&format!("{} {system}", address.rsplit("://").next().unwrap_or(address)));
-        let serial =
-            bessemer_domain::node::SystemIdentity::new("", &[serial]).serials.into_iter().next();
-        let new = CreateNodeRequest {
-            name: serial
-                .map(|serial| name_from(&serial))
-                .filter(|name| name.parse::<bessemer_domain::ids::NodeName>().is_ok())
-                .unwrap_or_else(|| by_address.clone()),
-            spec: Some(NodeSpec {
-                driver: "redfish".to_owned(),
-                driver_info: Some(to_struct(&info)),
-                ..NodeSpec::default()
-            }),
-            port_addresses: addresses.into_iter().collect(),
-            ..CreateNodeRequest::default()
-        };
-        found.push((new, by_address));
-    }
-    Ok(found)
-}
-
-/// A name that is also a host name.
-pub(crate) fn name_from(text: &str) -> String {
-    let words: Vec<_> = text
-        .split(|it: char| !it.is_ascii_alphanumeric())
-        .filter(|word| !word.is_empty())
-        .collect();
-    format!("node-{}", words.join("-").to_ascii_lowercase())
 }

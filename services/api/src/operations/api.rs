@@ -8,7 +8,7 @@ use bessemer_access::Who;
 use bessemer_domain::ids::NodeId;
 use bessemer_domain::lease::Leases;
 use bessemer_domain::node::Node;
-use bessemer_domain::{Accepted, CommandBody, State, Timestamp};
+use bessemer_domain::{Accepted, Command, CommandBody, Invalid, State, Timestamp};
 use bessemer_ledger::Ledger;
 use bessemer_proto::v1;
 use bessemer_runtime::tls::Transport;
@@ -112,19 +112,24 @@ impl Api {
         let span =
             tracing::trace_span!(target: trace::TARGET, "api.request", otel.name = body.name());
         Trace::of(caller.command_id.as_uuid().as_u128()).join(&span);
-        self.commit(caller, body).instrument(span).await
+        self.commit(vec![self.sealed(caller, body)?]).instrument(span).await
     }
 
-    async fn commit(&self, caller: Caller, mut body: CommandBody) -> Result<Accepted, Failure> {
+    /// The command as it enters the log: checked, and with its secrets sealed.
+    pub(super) fn sealed(&self, caller: Caller, mut body: CommandBody) -> Result<Command, Invalid> {
         mask::check_no_login(&body)?;
         if let Some(keys) = &self.keys {
             keys.seal(&mut body)?;
         }
-        let command = caller.command(body);
+        Ok(caller.command(body))
+    }
+
+    /// Appends commands as one log entry. Returns the first rejection, or else the last outcome.
+    pub(super) async fn commit(&self, commands: Vec<Command>) -> Result<Accepted, Failure> {
         let span = tracing::trace_span!(target: trace::TARGET, "ledger.commit");
-        let proposed = self.commits.propose(vec![command]).instrument(span).await;
-        let proposed = proposed.map_err(ledger_error::proposing)?;
-        let outcome = proposed.outcomes.into_iter().next();
+        let proposed = self.commits.propose(commands).instrument(span).await;
+        let outcomes = proposed.map_err(ledger_error::proposing)?.outcomes;
+        let outcome = outcomes.into_iter().reduce(Result::and);
         Ok(outcome.expect("the ledger gives one outcome for each command")?)
     }
 

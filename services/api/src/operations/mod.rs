@@ -13,6 +13,7 @@ pub(crate) mod conductor;
 pub(crate) mod console;
 pub(crate) mod deployment;
 pub(crate) mod discovery;
+mod enroll;
 pub(crate) mod event;
 pub(crate) mod heard;
 pub(crate) mod image;

@@ -393,11 +393,10 @@ const fn by_runbook(runbook: &str) -> Freshness {
 }
 
 impl Api {
-    async fn create(
+    pub(super) fn create_command(
         &self,
-        caller: Caller,
         mut request: v1::CreateNodeRequest,
-    ) -> Result<NodeId, Failure> {
+    ) -> Result<(NodeId, CommandBody), Failure> {
         if let Some(spec) = &mut request.spec {
             self.fill_in(spec);
         }
@@ -412,6 +411,15 @@ impl Api {
             spec: Box::new(spec),
             ports: ports(&request.port_addresses)?,
         };
+        Ok((node, body))
+    }
+
+    async fn create(
+        &self,
+        caller: Caller,
+        request: v1::CreateNodeRequest,
+    ) -> Result<NodeId, Failure> {
+        let (node, body) = self.create_command(request)?;
         let accepted = self.submit(caller, body).await?;
         // A repeat is told of the node that the first attempt made.
         Ok(match accepted.subject {

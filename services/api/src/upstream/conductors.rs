@@ -8,7 +8,7 @@ use bessemer_proto::v1::conductor_console_service_client::ConductorConsoleServic
 use bessemer_proto::v1::python_agent_relay_service_client::PythonAgentRelayServiceClient;
 use bessemer_proto::v1::{
     CallVendorMethodRequest, ConsoleRequest, ConsoleResponse, GetNodeHealthRequest, NodeHealth,
-    RelayHeartbeatRequest, RelayInventoryRequest,
+    ProbeBmcRequest, ProbeBmcResponse, RelayHeartbeatRequest, RelayInventoryRequest,
 };
 use bessemer_runtime::chain;
 use bessemer_runtime::tls::Transport;
@@ -29,6 +29,9 @@ const INVENTORY_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// A vendor method takes several requests to a BMC.
 const VENDOR_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Less than a client waits for a slow RPC.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(120);
 
 async fn call<T, F>(
     transport: &Transport,
@@ -128,4 +131,27 @@ pub(crate) async fn call_vendor_method(
         }
         Err(status) => Err(unreachable(&status, address)),
     }
+}
+
+pub(crate) async fn probe(
+    transport: &Transport,
+    address: &str,
+    request: ProbeBmcRequest,
+) -> Result<ProbeBmcResponse, Failure> {
+    let relay =
+        |channel| async move { ConductorBmcServiceClient::new(channel).probe(request).await };
+    call(transport, address, PROBE_TIMEOUT, relay).await.or_else(|status| match status.code() {
+        Code::InvalidArgument => {
+            Err(Invalid::new("driver_info", "", format!("is invalid: {}", status.message())).into())
+        }
+        Code::Unimplemented | Code::PermissionDenied => Err(Failure::NotYetSupported {
+            message: format!("the conductor at {address} cannot probe BMCs; upgrade it"),
+        }),
+        Code::DeadlineExceeded => {
+            let mut response = ProbeBmcResponse::default();
+            response.error = format!("reading the BMC took more than {PROBE_TIMEOUT:?}");
+            Ok(response)
+        }
+        _ => Err(unreachable(&status, address)),
+    })
 }

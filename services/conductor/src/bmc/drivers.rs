@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::bmc::gate::{Drivers, boot_mode_to_hardware};
 use crate::cluster::epoch::Epoch;
-use crate::config::Config;
+use crate::config::{Config, RedfishConfig};
 
 /// A session that is unused for this long is of a node that has moved, was deleted or has another password.
 const SESSION_IDLE_TIMEOUT: Duration = Duration::from_secs(300);
@@ -44,11 +44,7 @@ impl HardwareTypes {
         keys: Option<KeyRing>,
     ) -> Self {
         let ipmi = Ipmi { program: config.ipmi.ipmitool.clone() };
-        let seconds = |seconds: NonZeroU32| Duration::from_secs(seconds.get().into());
-        let timeouts = Timeouts {
-            connect: seconds(config.redfish.connect_timeout_seconds),
-            request: seconds(config.redfish.request_timeout_seconds),
-        };
+        let timeouts = redfish_timeouts(&config.redfish);
         let mut redfish = Redfish::new(deploy_iso).with_ipmi(ipmi.clone()).with_timeouts(timeouts);
         if let Some((http, https)) = https_mirror {
             redfish = redfish.with_https_mirror(http, https);
@@ -135,4 +131,12 @@ impl Drivers for HardwareTypes {
 /// The machine's boot mode as it was recorded, else as the node names it.
 fn known_boot_mode(node: &Node) -> Option<BootMode> {
     node.machine.boot_mode.or_else(|| BootRequest::of(&node.spec).ok()?.mode)
+}
+
+pub(crate) fn redfish_timeouts(config: &RedfishConfig) -> Timeouts {
+    let seconds = |seconds: NonZeroU32| Duration::from_secs(seconds.get().into());
+    Timeouts {
+        connect: seconds(config.connect_timeout_seconds),
+        request: seconds(config.request_timeout_seconds),
+    }
 }

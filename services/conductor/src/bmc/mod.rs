@@ -7,6 +7,7 @@ pub(crate) mod gate;
 pub(crate) mod management;
 pub(crate) mod power;
 pub(crate) mod power_sync;
+pub(crate) mod probe;
 pub(crate) mod rejected_logins;
 pub(crate) mod requests;
 pub(crate) mod sensors;

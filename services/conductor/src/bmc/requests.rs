@@ -1,18 +1,22 @@
-//! Serves the members' requests for a BMC that need no claim: sensors, and event subscriptions.
+//! Serves the members' requests for a BMC that need no claim: probes, sensors and subscriptions.
 
 use std::sync::Arc;
 
 use bessemer_domain::node::{JsonMap, Node};
 use bessemer_hardware::Subscriptions;
+use bessemer_hardware::redfish::{Redfish, Timeouts};
 use bessemer_proto::v1::conductor_bmc_service_server::ConductorBmcService;
 use bessemer_proto::v1::{
     CallVendorMethodRequest, CallVendorMethodResponse, GetNodeHealthRequest, NodeHealth,
+    ProbeBmcRequest, ProbeBmcResponse,
 };
 use bessemer_runtime::chain;
+use bessemer_wire::{Failure, json};
 use serde_json::Value;
 use tonic::{Request, Response, Status};
 
 use super::gate::Gate;
+use super::probe::probe_bmc;
 use crate::bmc::sensors;
 use crate::cluster::epoch::Epoch;
 
@@ -22,6 +26,7 @@ const PROPERTIES: [&str; 5] = ["Destination", "Context", "Protocol", "EventTypes
 pub(crate) struct BmcRequests {
     pub(crate) gate: Gate,
     pub(crate) readings: Arc<sensors::Readings>,
+    pub(crate) timeouts: Timeouts,
 }
 
 impl BmcRequests {
@@ -39,6 +44,22 @@ impl BmcRequests {
 #[tonic::async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl ConductorBmcService for BmcRequests {
+    async fn probe(
+        &self,
+        request: Request<ProbeBmcRequest>,
+    ) -> Result<Response<ProbeBmcResponse>, Status> {
+        let request = request.into_inner();
+        let info =
+            json::from_proto("driver_info", request.driver_info.as_ref()).map_err(Failure::from)?;
+        let redfish = Redfish::default().with_timeouts(self.timeouts);
+        // Spawned, so that the BMC's session is ended even if the caller goes away.
+        match tokio::spawn(async move { probe_bmc(redfish, &info, &request).await }).await {
+            Ok(Ok(response)) => Ok(Response::new(response)),
+            Ok(Err(error)) => Err(Status::invalid_argument(chain(&error))),
+            Err(error) => Err(Status::internal(error.to_string())),
+        }
+    }
+
     async fn get_health(
         &self,
         request: Request<GetNodeHealthRequest>,

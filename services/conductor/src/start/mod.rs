@@ -28,7 +28,7 @@ pub use self::error::StartError;
 use self::listeners::{Handlers, Listeners};
 use crate::agent::sessions::Sessions;
 use crate::bmc::consoles::Consoles;
-use crate::bmc::drivers::HardwareTypes;
+use crate::bmc::drivers::{HardwareTypes, redfish_timeouts};
 use crate::bmc::gate::Gate;
 use crate::bmc::power::PowerControl;
 use crate::bmc::requests::BmcRequests;
@@ -282,7 +282,7 @@ fn assemble(
         boot_media,
         sessions,
         consoles,
-        bmc_requests: BmcRequests { gate, readings },
+        bmc_requests: BmcRequests { gate, readings, timeouts: redfish_timeouts(&config.redfish) },
         metrics: metrics.clone(),
     };
     for server in listeners.serve(handlers) {

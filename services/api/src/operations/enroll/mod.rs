@@ -1,0 +1,200 @@
+//! Enrolls machines: creates a node for each that has none, and starts verifying it.
+
+mod discover;
+
+use std::collections::HashSet;
+
+use bessemer_domain::command::ProvisionVerb;
+use bessemer_domain::ids::NodeId;
+use bessemer_domain::node::{HardwareType, Node, ProvisionState};
+use bessemer_domain::port::LinkKey;
+use bessemer_domain::{Command, CommandBody, Invalid, State};
+use bessemer_proto::v1;
+use bessemer_wire::{Failure, spec};
+use futures::future::join_all;
+use futures::{StreamExt, stream};
+
+use self::discover::{Candidate, NotEnrolled};
+use crate::operations::api::{Api, Freshness};
+use crate::operations::caller::{Caller, Requester};
+
+/// The BMCs of one request, which are all read at once.
+const BMCS_MAX: usize = 64;
+
+const COMMITS_AT_ONCE: usize = 64;
+
+/// Decides the entries of one request in order, on a copy of the state.
+struct Batch<'a> {
+    api: &'a Api,
+    request: &'a v1::EnrollMachinesRequest,
+    actor: String,
+    state: State,
+    /// The nodes of earlier entries.
+    seen: HashSet<NodeId>,
+}
+
+impl Api {
+    pub(crate) async fn enroll_machines(
+        &self,
+        requester: &Requester,
+        mut request: v1::EnrollMachinesRequest,
+    ) -> Result<v1::EnrollMachinesResponse, Failure> {
+        let entries = std::mem::take(&mut request.machines);
+        if request.discover && entries.len() > BMCS_MAX {
+            let reason = format!("are more than {BMCS_MAX} BMCs; send several requests");
+            return Err(Invalid::new("machines", &entries.len().to_string(), reason).into());
+        }
+        let discovers = request.discover;
+        let found =
+            join_all(entries.into_iter().map(|entry| self.candidates(requester, entry, discovers)))
+                .await;
+        let mut batch = Batch {
+            api: self,
+            request: &request,
+            actor: requester.who.actor(),
+            state: self.state(Freshness::Latest).await?,
+            seen: HashSet::new(),
+        };
+        let mut work = Vec::new();
+        for (index, candidates) in (0..).zip(found) {
+            for candidate in candidates {
+                let mut machine = v1::EnrolledMachine::default();
+                machine.index = index;
+                let commands = candidate.and_then(|it| batch.decide(it, &mut machine));
+                work.push(self.finish_enrolling(machine, commands, request.dry_run));
+                tokio::task::coop::consume_budget().await;
+            }
+        }
+        let mut response = v1::EnrollMachinesResponse::default();
+        response.machines = stream::iter(work).buffered(COMMITS_AT_ONCE).collect().await;
+        Ok(response)
+    }
+
+    async fn candidates(
+        &self,
+        requester: &Requester,
+        request: v1::CreateNodeRequest,
+        discovers: bool,
+    ) -> Vec<Result<Candidate, NotEnrolled>> {
+        if !request.command_id.is_empty() {
+            let reason = "is not used by EnrollMachines; omit it";
+            return vec![Err(Invalid::new("command_id", &request.command_id, reason).into())];
+        }
+        if !discovers {
+            return vec![Ok(Candidate { request, spare_name: None })];
+        }
+        match Box::pin(self.discover_systems(requester, request)).await {
+            Ok(candidates) => candidates.into_iter().map(Ok).collect(),
+            Err(error) => vec![Err(error)],
+        }
+    }
+
+    async fn finish_enrolling(
+        &self,
+        mut machine: v1::EnrolledMachine,
+        commands: Result<Vec<Command>, NotEnrolled>,
+        is_dry_run: bool,
+    ) -> v1::EnrolledMachine {
+        let error = match commands {
+            Ok(commands) if is_dry_run || commands.is_empty() => None,
+            Ok(commands) => Box::pin(self.commit(commands)).await.err().map(NotEnrolled::from),
+            Err(error) => Some(error),
+        };
+        if error.is_some() || (is_dry_run && !machine.existed) {
+            machine.node_id.clear();
+        }
+        machine.is_bmc_error = matches!(error, Some(NotEnrolled::Bmc(_)));
+        machine.error = error.map(|error| error.to_string()).unwrap_or_default();
+        machine
+    }
+}
+
+impl Batch<'_> {
+    /// The commands for one machine.
+    fn decide(
+        &mut self,
+        candidate: Candidate,
+        machine: &mut v1::EnrolledMachine,
+    ) -> Result<Vec<Command>, NotEnrolled> {
+        let Candidate { mut request, spare_name } = candidate;
+        if let Some(spare_name) = spare_name.filter(|_| self.named(&request.name).is_some()) {
+            request.name = spare_name;
+        }
+        machine.name.clone_from(&request.name);
+        let mut commands = Vec::new();
+        let node = if let Some(node) = self.existing(&request)? {
+            machine.name = node.label();
+            machine.existed = true;
+            node.id
+        } else {
+            self.check_unused(&request)?;
+            let (node, body) = self.api.create_command(request)?;
+            commands.push(self.apply(body)?);
+            node
+        };
+        machine.node_id = node.to_string();
+        self.seen.insert(node);
+        let state = self.state.node(node).map(|node| node.provision.state);
+        if self.request.manage && state == Some(ProvisionState::Enroll) {
+            let expected_version =
+                self.state.node(node).filter(|_| machine.existed).map(|node| node.version);
+            commands.push(self.apply(CommandBody::Provision {
+                node,
+                expected_version,
+                verb: ProvisionVerb::Manage,
+            })?);
+        }
+        Ok(commands)
+    }
+
+    fn apply(&mut self, body: CommandBody) -> Result<Command, Failure> {
+        let command = self.api.sealed(Caller::once(self.actor.clone()), body)?;
+        self.state.apply(&command).0?;
+        Ok(command)
+    }
+
+    fn named(&self, name: &str) -> Option<&Node> {
+        self.state.node_by_name(&name.parse().ok()?)
+    }
+
+    /// The node that the machine has already.
+    fn existing(&self, request: &v1::CreateNodeRequest) -> Result<Option<&Node>, NotEnrolled> {
+        let spec = spec::from_proto(request.spec.as_ref())?;
+        let prefix = spec.hardware_type().and_then(HardwareType::key_prefix);
+        let Some(address) =
+            prefix.and_then(|it| spec.driver_info.get(&format!("{it}_address"))?.as_str())
+        else {
+            if request.name.is_empty() {
+                return Err(Invalid::new("name", "", "is required without a BMC address").into());
+            }
+            return Ok(self.named(&request.name).filter(|node| !self.seen.contains(&node.id)));
+        };
+        let nodes = self.state.nodes_on_bmc_of(&spec);
+        let takes_any_name = self.request.discover || request.name.is_empty();
+        let is_meant = |node: &&Node| {
+            !self.seen.contains(&node.id) && (takes_any_name || node.label() == request.name)
+        };
+        match (nodes.iter().copied().find(is_meant), nodes.first()) {
+            (None, Some(owner)) => {
+                let host = address.rsplit("://").next().unwrap_or_default().rsplit('@').next();
+                Err(taken(format!("BMC {}", host.unwrap_or_default()), owner))
+            }
+            (meant, _) => Ok(meant),
+        }
+    }
+
+    fn check_unused(&self, request: &v1::CreateNodeRequest) -> Result<(), NotEnrolled> {
+        for address in request.port_addresses.iter().filter_map(|address| address.parse().ok()) {
+            let port = self.state.ports().find(&LinkKey::Address(address));
+            if let Some(owner) = port.and_then(|port| self.state.node(port.spec.node)) {
+                return Err(taken(format!("MAC address {address}"), owner));
+            }
+        }
+        self.named(&request.name)
+            .map_or(Ok(()), |owner| Err(taken(format!("name {}", request.name), owner)))
+    }
+}
+
+fn taken(what: String, owner: &Node) -> NotEnrolled {
+    NotEnrolled::Taken { what, owner: owner.label() }
+}
