@@ -14,6 +14,9 @@ type Result<T> = std::result::Result<T, Box<dyn Error>>;
 const NON_EXHAUSTIVE: &[&str] = &[
     "BmcOperation",
     "BmcSystem",
+    "Diagnosis",
+    "Finding",
+    "GetDiagnosisRequest",
     "EnrolledMachine",
     "EnrollMachinesRequest",
     "EnrollMachinesResponse",

@@ -92,8 +92,6 @@ pub(crate) struct Session {
     pub format: Format,
     /// Who asks.
     pub actor: String,
-    transport: Transport,
-    token: Option<String>,
 }
 
 impl fmt::Debug for Session {
@@ -119,13 +117,7 @@ impl Session {
         }
         let client = client(&transport, token.as_deref(), api)?.with_actor(actor);
         let actor = actor.to_owned();
-        Ok(Self { client: client.with_deadline(DEADLINE), format, actor, transport, token })
-    }
-
-    /// A client of one member alone, `host:port`, by the same credentials.
-    pub(crate) fn client_of(&self, address: &str) -> Result<Client, Failure> {
-        let url = format!("{}://{address}", self.transport.scheme());
-        client(&self.transport, self.token.as_deref(), &[url])
+        Ok(Self { client: client.with_deadline(DEADLINE), format, actor })
     }
 
     /// Tells a person that something is no more.

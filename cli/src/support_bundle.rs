@@ -74,7 +74,7 @@ impl SupportBundle {
             "taken_unix_seconds": bundle.taken_unix_seconds,
         });
         bundle.add("about.json", Ok::<_, Failure>(about))?;
-        bundle.add("doctor.json", doctor::findings(session).await)?;
+        bundle.add("doctor.json", doctor::findings(session).await.map(|it| doctor::data(&it)))?;
         let status = client.get_status(GetStatusRequest {}).await;
         let newest = status.as_ref().map_or(0, |status| status.revision);
         bundle.add("status.json", status.map(|it| message_json(&it)))?;

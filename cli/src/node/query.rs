@@ -85,22 +85,9 @@ impl List {
 
 /// All nodes that match, page by page.
 pub(crate) async fn all(session: &Session, filter: &NodeFilter) -> Result<Vec<Node>, Failure> {
-    listed(session, filter, false).await
-}
-
-/// All nodes, each with the problems in its settings.
-pub(crate) async fn all_with_problems(session: &Session) -> Result<Vec<Node>, Failure> {
-    listed(session, &NodeFilter::default(), true).await
-}
-
-async fn listed(
-    session: &Session,
-    filter: &NodeFilter,
-    with_problems: bool,
-) -> Result<Vec<Node>, Failure> {
     pages(async |page_token| {
         let request = ListNodesRequest {
-            with_problems,
+            with_problems: false,
             page_size: PAGE_SIZE,
             page_token,
             filter: Some(filter.clone()),

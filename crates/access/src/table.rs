@@ -179,7 +179,8 @@ mod tests {
                 ".ConductorConsoleService",
                 ".PythonAgentRelayService",
             ];
-            assert!(services.iter().any(|its| service.ends_with(its)), "{name}");
+            let is_status = name.ends_with("/GetPeerStatus");
+            assert!(is_status || services.iter().any(|its| service.ends_with(its)), "{name}");
         }
     }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod conductors;
 pub(crate) mod image_caches;
+pub(crate) mod members;
 pub(crate) mod version;
 
 use bessemer_wire::{Failure, http_status};

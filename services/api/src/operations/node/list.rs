@@ -35,7 +35,7 @@ impl Api {
         failure.map_or(Ok(v1::ListNodesResponse { nodes, next_page_token }), Err)
     }
 
-    fn listed(
+    pub(crate) fn listed(
         &self,
         who: &Who,
         state: &State,

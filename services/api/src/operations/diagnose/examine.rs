@@ -4,11 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
 use bessemer_proto::v1::{ClusterStatus, Conductor, Member, Node, ProcessVersion};
+use bessemer_wire::quantity;
 use prost_types::Timestamp;
-use serde::Serialize;
-
-use crate::node;
-use crate::output::quantity;
 
 /// Clocks that differ by more give wrong times in history, and deadlines that come early or late.
 const SKEW_MAX: Duration = Duration::from_secs(1);
@@ -26,8 +23,7 @@ const PUBLISHED_WITHIN: Duration = Duration::from_secs(30);
 const EXAMPLES_MAX: usize = 3;
 
 /// How bad it is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "lowercase")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Severity {
     /// As it should be.
     Ok,
@@ -38,13 +34,12 @@ pub(super) enum Severity {
 }
 
 /// One thing that was found.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(crate) struct Finding {
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Finding {
     pub(super) severity: Severity,
     pub(super) about: &'static str,
     pub(super) message: String,
     /// What to do about it; empty when nothing is to be done.
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub(super) advice: String,
 }
 
@@ -55,7 +50,7 @@ pub(super) struct SeenMember {
 }
 
 impl SeenMember {
-    /// Whether it answers, this computer or at least the leader.
+    /// Whether it answers, the examining member or at least the leader.
     fn is_there(&self) -> bool {
         self.said.is_ok() || self.member.up == Some(true)
     }
@@ -64,7 +59,7 @@ impl SeenMember {
 /// A member's answer.
 pub(super) struct Said {
     pub(super) status: ClusterStatus,
-    /// How far its clock is from this computer's, either way; the time that the answer took is taken off.
+    /// How far its clock is from the examining member's, either way; the time that the answer took is taken off.
     pub(super) skew: Duration,
 }
 
@@ -185,7 +180,7 @@ fn members(seen: &Seen) -> Vec<Finding> {
             "retry: an election takes a second; if this persists, check the network between the members",
         );
     }
-    let versions: BTreeSet<_> = said().map(|said| &said.status.version).collect();
+    let versions = member_versions(seen);
     if versions.len() > 1 {
         subject.warn(format!("members run versions {}", listed(&versions)), "finish the upgrade");
     }
@@ -199,11 +194,17 @@ fn members(seen: &Seen) -> Vec<Finding> {
     })
 }
 
+/// An older member does not give its status to others, but its version is known all the same.
+fn member_versions(seen: &Seen) -> BTreeSet<&String> {
+    let statuses = seen.members.iter().filter_map(|seen| seen.said.as_ref().ok());
+    let members = seen.processes.iter().filter(|it| it.kind == "member" && !it.version.is_empty());
+    statuses.map(|said| &said.status.version).chain(members.map(|it| &it.version)).collect()
+}
+
 /// Conductors and image caches whose version is unknown, or is not that of a member.
 fn versions(seen: &Seen) -> Vec<Finding> {
     let mut subject = Subject("versions", Vec::new());
-    let responses = seen.members.iter().filter_map(|seen| seen.said.as_ref().ok());
-    let of_members: BTreeSet<_> = responses.map(|said| &said.status.version).collect();
+    let of_members = member_versions(seen);
     let others = seen.processes.iter().filter(|process| process.kind != "member");
     for ProcessVersion { kind, name, version, error, .. } in others {
         if version.is_empty() {
@@ -225,11 +226,9 @@ fn one_member(subject: &mut Subject, member: &Member, said: &Result<Said, String
         Ok(said) => said,
         Err(reason) if member.up == Some(true) => {
             let message =
-                format!("member {id} answers the leader, and not this computer: {reason}");
-            return subject.warn(
-                message,
-                format!("to have it examined, run this where {address} is reached"),
-            );
+                format!("member {id} answers the leader, and not the examining member: {reason}");
+            return subject
+                .warn(message, format!("check the network between the members and {address}"));
         }
         Err(reason) => {
             let advice = format!(
@@ -253,7 +252,7 @@ fn one_member(subject: &mut Subject, member: &Member, said: &Result<Said, String
     }
     if said.skew > SKEW_MAX {
         let skew = quantity::duration(said.skew);
-        let message = format!("the clock of member {id} is {skew} from this computer's");
+        let message = format!("the clock of member {id} is {skew} from the examining member's");
         subject.warn(message, "see to NTP on both");
     }
 }
@@ -327,7 +326,7 @@ fn nodes(seen: &Seen) -> Vec<Finding> {
     let mut groups = BTreeMap::<(Severity, String, String), Vec<&str>>::new();
     for node in &seen.nodes {
         let Some(status) = &node.status else { continue };
-        let label = node::label(node);
+        let label = label(node);
         let mut group = |severity, what: String, advice: String| {
             groups.entry((severity, what, advice)).or_default().push(label);
         };
@@ -355,6 +354,11 @@ fn nodes(seen: &Seen) -> Vec<Finding> {
     subject.or_well(|| format!("{}, none of them failed or late", seen.nodes.len()))
 }
 
+/// The name, or the id of a node without one.
+pub(super) fn label(node: &Node) -> &str {
+    node.metadata.as_ref().map_or("", |it| if it.name.is_empty() { &it.id } else { &it.name })
+}
+
 /// The first few names.
 pub(super) fn examples(labels: &[&str]) -> String {
     let more = if labels.len() > EXAMPLES_MAX { ", …" } else { "" };
@@ -376,6 +380,15 @@ mod tests {
         let status = ClusterStatus { leader_id, version: "1".into(), ..ClusterStatus::default() };
         let member = Member { id, address: format!("h{id}:1"), voter: true, ..Member::default() };
         SeenMember { member, said: Ok(Said { status, skew: Duration::ZERO }) }
+    }
+
+    fn process(kind: &str, name: &str, version: &str, error: &str) -> ProcessVersion {
+        let mut process = ProcessVersion::default();
+        process.kind = kind.to_owned();
+        process.name = name.to_owned();
+        process.version = version.to_owned();
+        process.error = error.to_owned();
+        process
     }
 
     fn at(seconds: i64) -> Timestamp {
@@ -466,7 +479,10 @@ mod tests {
                     seen.members[2].said = Err("no such host".into());
                     seen.members[2].member.up = Some(true);
                 },
-                vec![(Warning, "member 3 answers the leader, and not this computer: no such host")],
+                vec![(
+                    Warning,
+                    "member 3 answers the leader, and not the examining member: no such host",
+                )],
             ),
             (|seen| seen.members.truncate(1), vec![(Warning, "there is one voter")]),
             (|seen| seen.members.truncate(2), vec![(Warning, "2 of 2 voters answer")]),
@@ -494,17 +510,13 @@ mod tests {
             ),
             (
                 |seen| {
-                    let old =
-                        serde_json::json!({"kind": "conductor", "name": "c1", "version": "0"});
-                    seen.processes.push(crate::output::from_json(old).unwrap());
+                    seen.processes.push(process("conductor", "c1", "0", ""));
                 },
                 vec![(Warning, "conductor c1 runs version 0, and members run 1")],
             ),
             (
                 |seen| {
-                    let down =
-                        serde_json::json!({"kind": "image-cache", "name": "a", "error": "b"});
-                    seen.processes.push(crate::output::from_json(down).unwrap());
+                    seen.processes.push(process("image-cache", "a", "", "b"));
                 },
                 vec![(Warning, "the version of image-cache a is unknown: b")],
             ),

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use bessemer_proto::v1::{Node, NodeStatus};
 
-use super::examine::{Finding, Severity, examples};
-use crate::node::label;
+use super::examine::{Finding, Severity, examples, label};
 
 /// Most different problems that are listed; `node validate` tells those of any node.
 const PROBLEMS_MAX: usize = 20;

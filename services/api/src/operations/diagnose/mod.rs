@@ -1,0 +1,131 @@
+//! Examines the whole site, and says what is wrong and what to do about it.
+
+mod examine;
+mod settings;
+
+use std::collections::HashSet;
+use std::time::{Duration, SystemTime};
+
+use bessemer_access::Who;
+use bessemer_proto::v1;
+use bessemer_wire::Failure;
+use futures::future::join_all;
+use tokio::time::timeout;
+
+use self::examine::{Finding, Said, Seen, SeenMember, Severity, examine};
+use crate::operations::api::Api;
+use crate::operations::caller::Requester;
+use crate::upstream::members;
+
+/// Without a quorum, this member's own state is examined after this time.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl Api {
+    pub(crate) async fn get_diagnosis(
+        &self,
+        requester: &Requester,
+        _request: v1::GetDiagnosisRequest,
+    ) -> Result<v1::Diagnosis, Failure> {
+        timeout(CATCH_UP_TIMEOUT, self.ledger.catch_up()).await.ok();
+        let members = self.list_members(requester, v1::ListMembersRequest {}).await?.members;
+        let members = join_all(members.into_iter().map(|it| self.see_member(requester, it)));
+        let (members, versions, images) =
+            tokio::join!(members, self.versions(), self.count_images());
+        let seen = Seen {
+            members,
+            conductors: self.conductors(),
+            processes: versions.processes,
+            nodes: self.nodes_with_problems(&requester.who).await?,
+            images,
+            now: SystemTime::now(),
+        };
+        let mut diagnosis = v1::Diagnosis::default();
+        diagnosis.findings = examine(&seen).into_iter().map(to_proto).collect();
+        Ok(diagnosis)
+    }
+
+    pub(crate) async fn get_peer_status(
+        &self,
+        requester: &Requester,
+        request: v1::GetStatusRequest,
+    ) -> Result<v1::ClusterStatus, Failure> {
+        self.get_status(requester, request).await
+    }
+
+    async fn see_member(&self, requester: &Requester, mut member: v1::Member) -> SeenMember {
+        let sent_at = SystemTime::now();
+        let status = if member.id == self.config.member_id {
+            self.get_status(requester, v1::GetStatusRequest {}).await.map(Some).map_err(Into::into)
+        } else {
+            members::status(&self.transport, &member.address).await
+        };
+        let said = match status {
+            Ok(Some(status)) => Ok(Said { skew: skew(&status, sent_at), status }),
+            Ok(None) => {
+                member.up = Some(true);
+                Err("its version is too old to report its status to members".to_owned())
+            }
+            Err(error) => Err(error.message().to_owned()),
+        };
+        SeenMember { member, said }
+    }
+
+    /// The number of distinct images, or the errors if no cache responds.
+    async fn count_images(&self) -> Result<usize, String> {
+        let mut digests = None;
+        let mut errors = Vec::new();
+        for cache in self.image_caches.held().await {
+            match cache.images {
+                Ok(images) => digests
+                    .get_or_insert_with(HashSet::new)
+                    .extend(images.into_iter().map(|it| (it.manifest_digest, it.spec))),
+                Err(error) => errors.push(format!("{}: {error}", cache.url)),
+            }
+        }
+        let reason =
+            || if errors.is_empty() { "none is configured".to_owned() } else { errors.join("; ") };
+        digests.map(|digests| digests.len()).ok_or_else(reason)
+    }
+
+    async fn nodes_with_problems(&self, who: &Who) -> Result<Vec<v1::Node>, Failure> {
+        let state = self.ledger.state();
+        let mut nodes = Vec::new();
+        for node in state.nodes() {
+            let mut node = self.listed(who, &state, node, true)?;
+            // These are large, and no check reads them.
+            if let Some(status) = &mut node.status {
+                status.deployment = None;
+                status.inventory = None;
+                status.plan = None;
+            }
+            nodes.push(node);
+            tokio::task::coop::consume_budget().await;
+        }
+        Ok(nodes)
+    }
+}
+
+/// The least by which the member's clock differs from this one's.
+fn skew(status: &v1::ClusterStatus, sent_at: SystemTime) -> Duration {
+    let Some(time) = status.time.and_then(|time| SystemTime::try_from(time).ok()) else {
+        return Duration::ZERO;
+    };
+    sent_at
+        .duration_since(time)
+        .or_else(|_| time.duration_since(SystemTime::now()))
+        .unwrap_or_default()
+}
+
+fn to_proto(finding: Finding) -> v1::Finding {
+    let severity = match finding.severity {
+        Severity::Ok => "ok",
+        Severity::Warning => "warning",
+        Severity::Problem => "problem",
+    };
+    let mut message = v1::Finding::default();
+    message.severity = severity.to_owned();
+    message.about = finding.about.to_owned();
+    message.message = finding.message;
+    message.advice = finding.advice;
+    message
+}
