@@ -24,6 +24,8 @@ const NON_EXHAUSTIVE: &[&str] = &[
     "ProbeBmcResponse",
     "GetVersionsRequest",
     "ProcessVersion",
+    "RotateSecretsRequest",
+    "RotateSecretsResponse",
     "Versions",
 ];
 

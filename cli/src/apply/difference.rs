@@ -5,12 +5,13 @@ use std::fmt;
 
 use bessemer_domain::node::capabilities;
 use bessemer_proto::v1::{DeploymentSpec, Node, NodeSpec, PowerState};
+use prost_types::Struct;
+use prost_types::value::Kind;
 use serde_json::{Map, Value};
 
 use super::{Machine, Usage};
 use crate::arguments::to_proto;
 use crate::output::json;
-use crate::secrets::masked;
 
 /// Objects of a spec whose keys are changed one by one: what a manifest does not name in them stays.
 const OBJECTS: [&str; 4] = ["driver_info", "instance_info", "properties", "extra"];
@@ -284,6 +285,22 @@ pub(super) fn what(spec: &DeploymentSpec) -> String {
         Some(image) => image.source.clone(),
         None if !spec.boot_iso.is_empty() => spec.boot_iso.clone(),
         None => format!("by {}", spec.deploy_interface),
+    }
+}
+
+/// The keys of an object that hold a mask somewhere.
+fn masked(object: Option<&Struct>) -> Struct {
+    let fields = object.into_iter().flat_map(|object| &object.fields);
+    let fields = fields.filter(|(_, value)| holds_mask(value));
+    Struct { fields: fields.map(|(key, value)| (key.clone(), value.clone())).collect() }
+}
+
+fn holds_mask(value: &prost_types::Value) -> bool {
+    match &value.kind {
+        Some(Kind::StringValue(text)) => text == MASK,
+        Some(Kind::StructValue(object)) => object.fields.values().any(holds_mask),
+        Some(Kind::ListValue(list)) => list.values.iter().any(holds_mask),
+        _ => false,
     }
 }
 

@@ -34,6 +34,7 @@ pub(crate) mod reference;
 pub(crate) mod rescue;
 pub(crate) mod resource;
 pub(crate) mod rollout;
+mod secrets;
 pub(crate) mod share;
 pub(crate) mod template;
 pub(crate) mod validation;

@@ -1,0 +1,120 @@
+//! Seals all stored secrets with the newest key.
+
+use bessemer_domain::command::ProvisionVerb;
+use bessemer_domain::node::{FieldChange, JsonMap, Node};
+use bessemer_domain::resource::Edit;
+use bessemer_domain::{CommandBody, Invalid};
+use bessemer_proto::v1;
+use bessemer_secrets::KeyRing;
+use bessemer_wire::{Failure, mask};
+use futures::future::join_all;
+
+use crate::operations::api::{Api, Freshness};
+use crate::operations::caller::{Caller, Requester};
+
+const COMMITS_AT_ONCE: usize = 64;
+
+impl Api {
+    pub(crate) async fn rotate_secrets(
+        &self,
+        requester: &Requester,
+        _request: v1::RotateSecretsRequest,
+    ) -> Result<v1::RotateSecretsResponse, Failure> {
+        let Some(keys) = &self.keys else {
+            let reason = "is not set in this member's configuration, so nothing can be sealed";
+            return Err(Invalid::new("secret_keys_file", "", reason).into());
+        };
+        let state = self.state(Freshness::Latest).await?;
+        let mut response = v1::RotateSecretsResponse::default();
+        let mut nodes = Vec::new();
+        for node in state.nodes() {
+            nodes
+                .extend(rewrite_secrets(node).map(|body| (format!("node {}", node.label()), body)));
+            if !is_sealed(keys, &steps_of(node)) {
+                response.nodes_with_old_steps.push(node.label());
+            }
+        }
+        let mut targets = Vec::new();
+        for target in state.volume_targets().iter() {
+            if !secrets(&target.spec.properties).is_empty() {
+                let edit = Edit::Update {
+                    id: target.id,
+                    expected_version: Some(target.version),
+                    spec: Box::new(target.spec.clone()),
+                };
+                targets.push((
+                    format!("volume target {}", target.id),
+                    CommandBody::VolumeTarget(edit),
+                ));
+            }
+        }
+        for (rewrites, count) in
+            [(nodes, &mut response.node_count), (targets, &mut response.volume_target_count)]
+        {
+            for rewrites in rewrites.chunks(COMMITS_AT_ONCE) {
+                let results =
+                    join_all(rewrites.iter().map(|(_, body)| self.reseal(requester, keys, body)))
+                        .await;
+                for ((name, _), result) in rewrites.iter().zip(results) {
+                    match result {
+                        Ok(()) => *count += 1,
+                        Err(failure @ (Failure::Invalid(_) | Failure::Rejected(_))) => {
+                            response.errors.push(format!("{name}: {failure}"))
+                        }
+                        Err(failure) => return Err(failure),
+                    }
+                }
+            }
+        }
+        Ok(response)
+    }
+
+    async fn reseal(
+        &self,
+        requester: &Requester,
+        keys: &KeyRing,
+        body: &CommandBody,
+    ) -> Result<(), Failure> {
+        if !is_sealed(keys, body) {
+            self.submit(Caller::once(requester.who.actor()), body.clone()).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Whether all secrets in a command have the newest key.
+fn is_sealed(keys: &KeyRing, body: &CommandBody) -> bool {
+    let mut sealed = body.clone();
+    keys.seal(&mut sealed).is_ok() && sealed == *body
+}
+
+/// The entries that hold a secret at any depth.
+fn secrets(map: &JsonMap) -> JsonMap {
+    let masked = mask::masked(map);
+    let mut secrets = map.clone();
+    secrets.retain(|key, value| !key.ends_with("_address") && masked.get(key) != Some(value));
+    secrets
+}
+
+fn rewrite_secrets(node: &Node) -> Option<CommandBody> {
+    let of_driver = secrets(&node.spec.driver_info)
+        .into_iter()
+        .map(|(key, value)| FieldChange::DriverInfoKey(key, Some(value)));
+    let of_instance = secrets(&node.spec.instance_info)
+        .into_iter()
+        .map(|(key, value)| FieldChange::InstanceInfoKey(key, Some(value)));
+    let changes: Vec<_> = of_driver.chain(of_instance).collect();
+    (!changes.is_empty()).then_some(CommandBody::UpdateNode {
+        node: node.id,
+        expected_version: Some(node.version),
+        changes,
+    })
+}
+
+/// The steps that a rebuild or the running plan would read, as a command for [`is_sealed`].
+fn steps_of(node: &Node) -> CommandBody {
+    let deployed = node.deployment.iter().flat_map(|it| &it.spec.deploy_steps);
+    let running = node.current_step().into_iter().flat_map(|(plan, ..)| plan.plugin_steps());
+    let verb = ProvisionVerb::Service(deployed.chain(running).cloned().collect());
+    CommandBody::Provision { node: node.id, expected_version: None, verb }
+}
