@@ -1,5 +1,6 @@
 //! `bessemer allocation`: machines for those who say what it has to have, and not which it is.
 
+use bessemer_client::{PAGE_SIZE, pages};
 use bessemer_proto::v1::{
     Allocation, AllocationSpec, AllocationStatus, CreateAllocationRequest, DeleteAllocationRequest,
     GetAllocationRequest, ListAllocationsRequest,
@@ -9,7 +10,7 @@ use clap::Subcommand;
 use crate::arguments::{KeyValue, Mutation, object};
 use crate::failure::Failure;
 use crate::output::{Column, View, quantity};
-use crate::session::{PAGE_SIZE, Session, pages};
+use crate::session::Session;
 
 const ALLOCATIONS: View<Allocation> = View {
     columns: &[

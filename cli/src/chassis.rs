@@ -1,5 +1,6 @@
 //! `bessemer chassis`: what several machines are in.
 
+use bessemer_client::{PAGE_SIZE, pages};
 use bessemer_proto::v1::{
     Chassis, ChassisSpec, CreateChassisRequest, DeleteChassisRequest, GetChassisRequest,
     ListChassisRequest, UpdateChassisRequest,
@@ -9,7 +10,7 @@ use clap::Subcommand;
 use crate::arguments::{KeyValue, Mutation, Version, add, put};
 use crate::failure::Failure;
 use crate::output::{Column, View};
-use crate::session::{PAGE_SIZE, Session, pages};
+use crate::session::Session;
 
 const CHASSIS: View<Chassis> = View {
     columns: &[

@@ -1,5 +1,6 @@
 //! `bessemer port`: the network interfaces of nodes.
 
+use bessemer_client::{PAGE_SIZE, pages};
 use bessemer_proto::v1::{
     CreatePortRequest, DeletePortRequest, GetPortgroupRequest, ListPortsRequest, Port, PortSpec,
     UpdatePortRequest,
@@ -10,7 +11,7 @@ use prost_types::FieldMask;
 use crate::arguments::{KeyValue, Mutation, Version, object};
 use crate::failure::Failure;
 use crate::output::{Column, View, quantity};
-use crate::session::{PAGE_SIZE, Session, pages};
+use crate::session::Session;
 
 const PORTS: View<Port> = View {
     columns: &[

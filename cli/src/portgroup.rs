@@ -1,5 +1,6 @@
 //! `bessemer portgroup`: network interfaces of a machine that are one link.
 
+use bessemer_client::{PAGE_SIZE, pages};
 use bessemer_proto::v1::{
     CreatePortgroupRequest, DeletePortgroupRequest, GetPortgroupRequest, ListPortgroupsRequest,
     Portgroup, PortgroupSpec, UpdatePortgroupRequest,
@@ -9,7 +10,7 @@ use clap::Subcommand;
 use crate::arguments::{KeyValue, Mutation, Version, add, put};
 use crate::failure::Failure;
 use crate::output::{Column, View};
-use crate::session::{PAGE_SIZE, Session, pages};
+use crate::session::Session;
 
 const PORTGROUPS: View<Portgroup> = View {
     columns: &[

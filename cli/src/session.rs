@@ -176,24 +176,6 @@ impl From<Error> for Failure {
     }
 }
 
-/// Items asked for at once; the API's limit.
-pub(crate) const PAGE_SIZE: u32 = 1000;
-
-/// All items of a list that comes in pages. `page` is given the token of one, and gives the next one's.
-pub(crate) async fn pages<T>(
-    mut page: impl AsyncFnMut(String) -> Result<(Vec<T>, String), Error>,
-) -> Result<Vec<T>, Failure> {
-    let (mut items, mut token) = (Vec::new(), String::new());
-    loop {
-        let (more, next) = page(token).await?;
-        items.extend(more);
-        if next.is_empty() {
-            return Ok(items);
-        }
-        token = next;
-    }
-}
-
 /// A way out that the message itself does not give, by the stable reason.
 fn hint(refusal: &Refusal) -> Option<&'static str> {
     let is_of = |kind: &str| refusal.metadata.get("kind").is_some_and(|of| of == kind);

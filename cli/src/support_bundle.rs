@@ -17,11 +17,11 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use tar::{Builder, Header};
 
+use crate::doctor;
 use crate::event::{Printed, export_history};
 use crate::failure::Failure;
 use crate::output::{Unfinished, json as message_json, print};
 use crate::session::Session;
-use crate::{doctor, node};
 
 /// Events asked for at once; the API's limit.
 const PAGE_SIZE: u32 = 1000;
@@ -84,7 +84,7 @@ impl SupportBundle {
         bundle.add("conductors.json", conductors.map(|it| message_json(&it)))?;
         let images = client.list_images(ListImagesRequest::default()).await;
         bundle.add("images.json", images.map(|it| message_json(&it)))?;
-        let nodes = node::query::all(session, &NodeFilter::default()).await;
+        let nodes = session.client.all_nodes(&NodeFilter::default()).await;
         let nodes = nodes.map(|nodes| nodes.iter().map(message_json).collect::<Vec<_>>());
         bundle.add("nodes.json", nodes)?;
         let events = newest_events(session, newest.saturating_sub(self.events), newest).await;

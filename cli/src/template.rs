@@ -1,5 +1,6 @@
 //! `bessemer deploy-template` and `bessemer runbook`: named lists of steps.
 
+use bessemer_client::{PAGE_SIZE, pages};
 use bessemer_proto::v1::{
     CreateTemplateRequest, DeleteTemplateRequest, GetTemplateRequest, ListTemplatesRequest,
     Template, TemplateSpec, UpdateTemplateRequest,
@@ -9,7 +10,7 @@ use clap::Subcommand;
 use crate::arguments::{KeyValue, Mutation, Version, object};
 use crate::failure::Failure;
 use crate::output::{Column, View, quantity};
-use crate::session::{PAGE_SIZE, Session, pages};
+use crate::session::Session;
 use crate::step_argument::RequestedSteps;
 
 const TEMPLATES: View<Template> = View {

@@ -1,5 +1,6 @@
 //! `bessemer volume`: what machines have over a storage network.
 
+use bessemer_client::{PAGE_SIZE, pages};
 use bessemer_proto::v1::{
     CreateVolumeConnectorRequest, CreateVolumeTargetRequest, DeleteVolumeConnectorRequest,
     DeleteVolumeTargetRequest, GetVolumeConnectorRequest, GetVolumeTargetRequest,
@@ -12,7 +13,7 @@ use clap::Subcommand;
 use crate::arguments::{KeyValue, Mutation, Version, add, put};
 use crate::failure::Failure;
 use crate::output::{Column, View};
-use crate::session::{PAGE_SIZE, Session, pages};
+use crate::session::Session;
 
 const CONNECTORS: View<VolumeConnector> = View {
     columns: &[
@@ -244,10 +245,10 @@ async fn run_on_connectors(
 }
 
 /// All volume targets, page by page.
-pub(crate) async fn all_targets(
+async fn all_targets(
     session: &Session,
     node: &str,
-) -> Result<Vec<VolumeTarget>, Failure> {
+) -> Result<Vec<VolumeTarget>, bessemer_client::Error> {
     pages(async |page_token| {
         let (page_size, node) = (PAGE_SIZE, node.to_owned());
         let request = ListVolumeTargetsRequest { page_size, page_token, node, stale_ok: false };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bessemer_client::Error;
+use bessemer_client::{Error, Goal};
 use bessemer_domain::allocation::CANDIDATE_NODES_MAX;
 use bessemer_proto::v1::{
     Allocation, AllocationSpec, CreateAllocationRequest, CreateNodeRequest, CreatePortRequest,
@@ -19,8 +19,6 @@ use super::metal3::RESOURCE_CLASS;
 use super::{Claim, Machine, Planned, Usage, Wanted, deployment_id};
 use crate::failure::Failure;
 use crate::node::fan_out::{Outcomes, Show, poll_interval, together};
-use crate::node::query;
-use crate::node::verdict::Goal;
 use crate::node::wait::follow;
 use crate::output::{escaped, json};
 use crate::session::Session;
@@ -286,7 +284,7 @@ impl Applied<'_> {
         found(client.delete_allocation(request).await)?;
         let filter =
             NodeFilter { resource_class: RESOURCE_CLASS.to_owned(), ..NodeFilter::default() };
-        let hosts = query::all(self.session, &filter).await?;
+        let hosts = self.session.client.all_nodes(&filter).await?;
         let labelled: Vec<_> = hosts.iter().filter(|host| has_labels(host, claim)).collect();
         let offered =
             labelled.iter().filter(|host| is_offered(host) && usage(host, machines) == Usage::Free);

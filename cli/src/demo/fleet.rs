@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::path::Path;
 
-use bessemer_client::Client;
+use bessemer_client::{Client, Goal, Verdict};
 use bessemer_hardware::fake::{AgentRunner, Fake};
 use bessemer_hardware::{Bmc, unclaimed};
 use bessemer_proto::v1::{ListNodesRequest, Node, NodeStatus};
@@ -13,7 +13,6 @@ use futures::future::try_join_all;
 use super::verb;
 use crate::dev::machines_dir;
 use crate::failure::Failure;
-use crate::node::verdict::{Goal, Verdict};
 use crate::node::wait::POLL_INTERVAL;
 use crate::node::{label, state, steps};
 use crate::progress::Screen;
@@ -51,10 +50,10 @@ pub(super) async fn settle(
         for node in &nodes {
             match goal.verdict(node) {
                 Verdict::Reached => {}
-                Verdict::Pending => all_reached = false,
-                Verdict::Failed { message, .. } => {
+                Verdict::Failed(message) => {
                     return Err(Failure::failed(format!("{}: {message}", label(node))));
                 }
+                _ => all_reached = false,
             }
         }
         if all_reached {

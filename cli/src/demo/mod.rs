@@ -10,7 +10,7 @@ mod story;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use bessemer_client::Client;
+use bessemer_client::{Client, Goal};
 use bessemer_hardware::fake::AgentRunner;
 use bessemer_proto::v1::prepare_image_response::Update;
 use bessemer_proto::v1::{
@@ -32,7 +32,6 @@ use crate::failure::Failure;
 use crate::image_argument::{ImageDigest, source_url};
 use crate::machines;
 use crate::node::history;
-use crate::node::verdict::Goal;
 use crate::output::{print, quantity};
 use crate::progress::{Screen, Transfer};
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use bessemer_client::Error;
+use bessemer_client::{Error, Goal};
 use bessemer_proto::v1;
 use bessemer_wire::mask::MASK;
 use futures::{StreamExt, stream};
@@ -13,7 +13,6 @@ use super::ironic_api::Source;
 use super::node::{self, is_empty, message};
 use crate::failure::Failure;
 use crate::input::{self, yaml};
-use crate::node::verdict::Goal;
 use crate::node::wait::{POLL_INTERVAL, follow};
 use crate::node::{label, state};
 use crate::output::{escaped, print};

@@ -6,7 +6,6 @@ use bessemer_proto::v1::{Claim, Node, NodeSpec, NodeStatus, PowerState};
 use serde_json::Value;
 
 use super::steps;
-use super::verdict::power_word;
 use crate::output::{Column, View, json, quantity};
 
 /// Nodes.
@@ -325,6 +324,15 @@ fn inventory(status: &NodeStatus) -> String {
         inventory.interfaces.iter().map(|nic| format!("nic {}  {}", nic.name, nic.mac_address)),
     );
     lines.join("\n")
+}
+
+/// `on`, `off`, or nothing while it is not known.
+pub(crate) fn power_word(power: PowerState) -> &'static str {
+    match power {
+        PowerState::Unspecified => "",
+        PowerState::On => "on",
+        PowerState::Off => "off",
+    }
 }
 
 #[cfg(test)]

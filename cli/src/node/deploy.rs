@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
+use bessemer_client::Goal;
 use bessemer_proto::v1::{
     AnacondaOptions, BootcOptions, DeployNodeRequest, DeploymentSpec, ImageSpec,
 };
 
 use super::fan_out::{Asked, Verb};
-use super::verdict::Goal;
 use crate::arguments::KeyValue;
 use crate::config_drive::ConfigDriveArguments;
 use crate::failure::Failure;

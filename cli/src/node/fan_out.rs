@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use bessemer_client::Goal;
 use bessemer_proto::v1::Node;
 use futures::{StreamExt, stream};
 use tokio::sync::Semaphore;
@@ -11,7 +12,6 @@ use tokio::sync::Semaphore;
 use super::columns::NODES;
 use super::selection::{Meant, REQUESTS_MAX, Selection};
 use super::steps;
-use super::verdict::Goal;
 use super::wait::{POLL_INTERVAL, follow, settle};
 use crate::arguments::{Mutation, Version, Wait};
 use crate::failure::{Exit, Failure};

@@ -1,5 +1,6 @@
 //! `node indicator`, `node media`, `node boot-mode` and `node secure-boot`.
 
+use bessemer_client::Goal;
 use bessemer_proto::v1::{
     SetNodeBootModeRequest, SetNodeIndicatorRequest, SetNodeSecureBootRequest,
     SetNodeVirtualMediaRequest,
@@ -7,7 +8,6 @@ use bessemer_proto::v1::{
 use clap::ArgGroup;
 
 use super::fan_out::{Asked, Verb};
-use super::verdict::Goal;
 use crate::failure::Failure;
 use crate::session::Session;
 

@@ -21,7 +21,6 @@ mod spec;
 mod stage;
 pub(crate) mod steps;
 mod validate;
-pub(crate) mod verdict;
 pub(crate) mod wait;
 
 use bessemer_proto::v1::Node;

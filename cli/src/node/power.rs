@@ -1,10 +1,10 @@
 //! `node power` and `node maintenance`.
 
+use bessemer_client::Goal;
 use bessemer_proto::v1::{PowerState, PowerTarget, SetNodeMaintenanceRequest, SetNodePowerRequest};
 use clap::ValueEnum;
 
 use super::fan_out::{Asked, Change, Verb};
-use super::verdict::Goal;
 use crate::failure::Failure;
 use crate::session::Session;
 

@@ -1,9 +1,9 @@
 //! `node manage|inspect|clean|provide|undeploy|abort|unrescue|service|unhold`: verbs that need little but the node.
 
+use bessemer_client::Goal;
 use bessemer_proto::v1::{CleanNodeRequest, NodeVerbRequest, ServiceNodeRequest};
 
 use super::fan_out::{Asked, Verb};
-use super::verdict::Goal;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::step_argument::RequestedSteps;

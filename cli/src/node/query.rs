@@ -1,13 +1,11 @@
 //! `node list` and `node show`.
 
 use bessemer_domain::node::HardwareType;
-use bessemer_proto::v1::{
-    GetNodeHealthRequest, GetNodeRequest, ListNodesRequest, Node, NodeFilter,
-};
+use bessemer_proto::v1::{GetNodeHealthRequest, GetNodeRequest, NodeFilter};
 
 use super::columns::NODES;
 use crate::failure::Failure;
-use crate::session::{PAGE_SIZE, Session, pages};
+use crate::session::Session;
 
 /// `node list`.
 #[derive(Debug, clap::Args)]
@@ -79,24 +77,8 @@ impl List {
             fault: self.fault,
             traits: self.traits,
         };
-        session.format.list(&all(session, &filter).await?, &NODES)
+        session.format.list(&session.client.all_nodes(&filter).await?, &NODES)
     }
-}
-
-/// All nodes that match, page by page.
-pub(crate) async fn all(session: &Session, filter: &NodeFilter) -> Result<Vec<Node>, Failure> {
-    pages(async |page_token| {
-        let request = ListNodesRequest {
-            with_problems: false,
-            page_size: PAGE_SIZE,
-            page_token,
-            filter: Some(filter.clone()),
-            stale_ok: false,
-        };
-        let page = session.client.list_nodes(request).await?;
-        Ok((page.nodes, page.next_page_token))
-    })
-    .await
 }
 
 /// `node show`.

@@ -2,10 +2,10 @@
 
 use std::path::PathBuf;
 
+use bessemer_client::Goal;
 use bessemer_proto::v1::RescueNodeRequest;
 
 use super::fan_out::{Asked, Verb};
-use super::verdict::Goal;
 use crate::failure::Failure;
 use crate::input;
 use crate::session::Session;

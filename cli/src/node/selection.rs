@@ -6,7 +6,6 @@ use std::str::FromStr;
 use bessemer_proto::v1::{GetNodeRequest, Node, NodeFilter};
 use futures::{StreamExt, TryStreamExt, stream};
 
-use super::query;
 use super::range::{NAMES_MAX, NodeRange};
 use crate::arguments::KeyValue;
 use crate::failure::Failure;
@@ -56,7 +55,7 @@ impl Selection {
     /// The nodes by name or id, each once, in order.
     pub(crate) async fn resolve(&self, session: &Session) -> Result<Meant, Failure> {
         if let Some(Selector(filter)) = &self.select {
-            let nodes = query::all(session, filter).await?;
+            let nodes = session.client.all_nodes(filter).await?;
             if nodes.is_empty() {
                 return Err(Failure::refused("no node matches --select")
                     .hint("`bessemer node list` shows what there is"));

@@ -1,10 +1,10 @@
 //! `node stage`.
 
+use bessemer_client::Goal;
 use bessemer_proto::v1::{ImageSpec, StageImageRequest};
 
 use super::deploy::RootDeviceHint;
 use super::fan_out::{Asked, Verb};
-use super::verdict::Goal;
 use crate::failure::Failure;
 use crate::image_argument::{ImageDigest, image_spec};
 use crate::partition_arguments::PartitionArguments;

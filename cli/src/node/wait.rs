@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant, SystemTime};
 
-use bessemer_proto::v1::{GetNodeRequest, Node};
+use bessemer_client::{Goal, WaitError, WaitOptions};
+use bessemer_proto::v1::Node;
 
 use super::steps;
-use super::verdict::{Goal, Verdict};
 use crate::arguments::Wait;
 use crate::failure::{Exit, Failure};
 use crate::output::quantity;
@@ -42,7 +42,7 @@ pub(super) async fn settle(
     let sentence = match goal {
         Goal::Managed => format!("has the requested setting after {took}"),
         Goal::Staged => format!("has the image staged after {took}"),
-        Goal::State(_) | Goal::Rest | Goal::Power(_) => {
+        _ => {
             format!("is `{}` after {took}", super::state(&node))
         }
     };
@@ -60,35 +60,32 @@ pub(super) async fn settle(
 /// Reads a node every `interval` until it has come to the goal, or cannot any more; shows it each time.
 pub(crate) async fn follow(
     session: &Session,
-    mut node: Node,
+    node: Node,
     goal: &Goal,
     timeout: Option<Duration>,
     interval: Duration,
-    mut show: impl FnMut(&Node),
+    show: impl FnMut(&Node),
 ) -> Result<Node, Failure> {
-    // One beyond what the clock counts to never comes.
-    let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
-    loop {
-        show(&node);
-        match goal.verdict(&node) {
-            Verdict::Reached => return Ok(node),
-            Verdict::Failed { message, hint } => {
-                let name = super::label(&node);
-                let failure = Failure::failed(format!("node {name}: {message}"));
-                return Err(failure.hint(hint));
-            }
-            Verdict::Pending => {}
-        }
-        if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-            return Err(timed_out(&node, timeout.unwrap_or_default()));
-        }
-        tokio::time::sleep(interval).await;
-        let id = node.metadata.as_ref().map(|metadata| metadata.id.clone()).unwrap_or_default();
-        node = session
-            .client
-            .get_node(GetNodeRequest { node: id, ..GetNodeRequest::default() })
-            .await?;
+    let mut options = WaitOptions::default();
+    options.interval = interval;
+    options.timeout = timeout;
+    session.client.wait_for(node, goal, options, show).await.map_err(|error| match error {
+        WaitError::Failed { node, message } => failed(&node, goal, &message),
+        WaitError::TimedOut(node) => timed_out(&node, timeout.unwrap_or_default()),
+        WaitError::Call(error) => error.into(),
+        error => Failure::failed(error.to_string()),
+    })
+}
+
+fn failed(node: &Node, goal: &Goal, message: &str) -> Failure {
+    let mut failure = Failure::failed(format!("node {}: {message}", super::label(node)));
+    if matches!(goal, Goal::Power(_) | Goal::Managed) {
+        return failure.hint(history_hint(node));
     }
+    if let Some(status) = node.status.as_ref().filter(|it| !it.failure_remedy.is_empty()) {
+        failure = failure.hint(format!("{}: {}", status.failure_reason, status.failure_remedy));
+    }
+    failure.hint(next_commands(node))
 }
 
 fn timed_out(node: &Node, timeout: Duration) -> Failure {
@@ -103,4 +100,33 @@ fn timed_out(node: &Node, timeout: Duration) -> Failure {
     Failure::new(Exit::TimedOut, message).hint(format!(
         "it continues; `bessemer node show {name}` shows its progress, `bessemer node abort {name}` stops it"
     ))
+}
+
+fn next_commands(node: &Node) -> String {
+    let name = super::label(node);
+    match super::state(node) {
+        "deploy failed" => format!(
+            "fix the cause, then `bessemer node rebuild {name}` repeats the deployment and \
+             `bessemer node undeploy {name}` abandons it; `bessemer node history {name}` shows what happened"
+        ),
+        "clean failed" => format!(
+            "fix the cause, then `bessemer node manage {name}` and `bessemer node provide {name}`; \
+             `bessemer node history {name}` shows what happened"
+        ),
+        "service failed" => format!(
+            "fix the cause, then `bessemer node service {name}` does other steps and `bessemer node abort {name}` boots its own \
+             system again"
+        ),
+        "rescue failed" | "unrescue failed" => format!(
+            "`bessemer node unrescue {name}` boots its own system again; `bessemer node history {name}` shows what happened"
+        ),
+        "enroll" => format!(
+            "check driver and driver_info (`bessemer node show {name}`), then `bessemer node manage {name}`"
+        ),
+        _ => history_hint(node),
+    }
+}
+
+fn history_hint(node: &Node) -> String {
+    format!("`bessemer node history {}` shows what happened", super::label(node))
 }

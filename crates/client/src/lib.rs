@@ -7,9 +7,13 @@ mod console;
 mod endpoints;
 mod error;
 mod members;
+mod paging;
 mod retry;
 mod rpc;
 mod stream;
+mod upload;
+mod verdict;
+mod wait;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +24,10 @@ use tonic::metadata::{Ascii, MetadataValue};
 pub use console::Console;
 pub use endpoints::InvalidEndpoint;
 pub use error::{Error, Refusal};
+pub use paging::{PAGE_SIZE, pages};
+pub use upload::{UploadError, UploadProgress};
+pub use verdict::{Goal, Verdict};
+pub use wait::{WaitError, WaitOptions};
 
 use crate::endpoints::Endpoints;
 

@@ -7,6 +7,7 @@ use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::time::Instant;
 
+use bessemer_client::Goal;
 use bessemer_domain::node::HardwareType;
 use bessemer_proto::v1::{
     CreateNodeRequest, EnrollMachinesRequest, EnrolledMachine, GetNodeRequest, NodeSpec,
@@ -18,7 +19,6 @@ use tokio::sync::Semaphore;
 use self::addresses::Addresses;
 use super::fan_out::{Show, poll_interval, report, together};
 use super::selection::REQUESTS_MAX;
-use super::verdict::Goal;
 use super::wait::follow;
 use crate::arguments::{KeyValue, to_struct};
 use crate::bmc::{driver_info, pin};

@@ -1,10 +1,11 @@
-//! Whether what was asked of a node has come about. Pure: from the node as the API tells it.
+//! Judges from a node's status whether a request has succeeded.
 
 use bessemer_proto::v1::{Node, NodeStatus, PowerState};
 
 /// What is waited for.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Goal {
+#[non_exhaustive]
+pub enum Goal {
     /// Rest in this provision state.
     State(&'static str),
     /// Rest in whatever state; the work was to be stopped.
@@ -22,23 +23,20 @@ const POWER_FAULTS: [&str; 2] = ["power failure", "rescue abort failure"];
 
 /// Where the node stands towards a goal.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Verdict {
+#[non_exhaustive]
+pub enum Verdict {
     /// On its way.
     Pending,
     /// There.
     Reached,
-    /// At rest, and not there.
-    Failed {
-        /// What the node says went wrong, or where it went instead.
-        message: String,
-        /// A way out.
-        hint: String,
-    },
+    /// The work has ended without reaching the goal, with this error.
+    Failed(String),
 }
 
 impl Goal {
     /// What the work in progress is to come to; where there is none, the node rests already.
-    pub(super) fn of(node: &Node) -> Self {
+    #[must_use]
+    pub fn of(node: &Node) -> Self {
         match node.status.as_ref().map(|status| status.target_provision_state.as_str()) {
             Some("manageable") => Self::State("manageable"),
             Some("active") => Self::State("active"),
@@ -47,7 +45,8 @@ impl Goal {
     }
 
     /// Judges a node that was read after the request was accepted.
-    pub(crate) fn verdict(&self, node: &Node) -> Verdict {
+    #[must_use]
+    pub fn verdict(&self, node: &Node) -> Verdict {
         let unknown = NodeStatus::default();
         let status = node.status.as_ref().unwrap_or(&unknown);
         match self {
@@ -59,20 +58,23 @@ impl Goal {
             Self::Power(_) if status.target_power_state() != PowerState::Unspecified => {
                 Verdict::Pending
             }
-            Self::State(goal) if status.provision_state != *goal => failed(node, status, goal),
-            Self::Staged if !status.last_error.is_empty() => failed(node, status, "available"),
+            Self::State(goal) if status.provision_state != *goal => {
+                failed(status, format!("it went to `{}`, not to `{goal}`", status.provision_state))
+            }
+            Self::Staged if !status.last_error.is_empty() => {
+                Verdict::Failed(status.last_error.clone())
+            }
             Self::Power(state) if power_failed(status, *state) => {
-                let power = power_word(status.power_state());
-                Verdict::Failed {
-                    message: or_else(&status.last_error, || format!("power is {power}")),
-                    hint: history_hint(node),
-                }
+                let power = match status.power_state() {
+                    PowerState::On => "on",
+                    PowerState::Off => "off",
+                    PowerState::Unspecified => "unknown",
+                };
+                failed(status, format!("power is {power}"))
             }
             Self::Managed => match &status.management {
                 Some(it) if it.is_changing => Verdict::Pending,
-                Some(it) if !it.last_error.is_empty() => {
-                    Verdict::Failed { message: it.last_error.clone(), hint: history_hint(node) }
-                }
+                Some(it) if !it.last_error.is_empty() => Verdict::Failed(it.last_error.clone()),
                 Some(_) | None => Verdict::Reached,
             },
             Self::State(_) | Self::Rest | Self::Power(_) | Self::Staged => Verdict::Reached,
@@ -85,49 +87,8 @@ fn power_failed(status: &NodeStatus, goal: PowerState) -> bool {
     status.power_state() != goal || POWER_FAULTS.contains(&status.fault.as_str())
 }
 
-fn failed(node: &Node, status: &NodeStatus, goal: &str) -> Verdict {
-    let state = &status.provision_state;
-    let message = or_else(&status.last_error, || format!("it went to `{state}`, not to `{goal}`"));
-    let name = super::label(node);
-    let hint = match state.as_str() {
-        "deploy failed" => format!(
-            "fix the cause, then `bessemer node rebuild {name}` repeats the deployment and \
-             `bessemer node undeploy {name}` abandons it; `bessemer node history {name}` shows what happened"
-        ),
-        "clean failed" => format!(
-            "fix the cause, then `bessemer node manage {name}` and `bessemer node provide {name}`; \
-             `bessemer node history {name}` shows what happened"
-        ),
-        "service failed" => format!(
-            "fix the cause, then `bessemer node service {name}` does other steps and `bessemer node abort {name}` boots its own \
-             system again"
-        ),
-        "rescue failed" | "unrescue failed" => format!(
-            "`bessemer node unrescue {name}` boots its own system again; `bessemer node history {name}` shows what happened"
-        ),
-        "enroll" => format!(
-            "check driver and driver_info (`bessemer node show {name}`), then `bessemer node manage {name}`"
-        ),
-        _ => history_hint(node),
-    };
-    Verdict::Failed { message, hint }
-}
-
-fn history_hint(node: &Node) -> String {
-    format!("`bessemer node history {}` shows what happened", super::label(node))
-}
-
-fn or_else(text: &str, otherwise: impl FnOnce() -> String) -> String {
-    if text.is_empty() { otherwise() } else { text.to_owned() }
-}
-
-/// `on`, `off`, or nothing while it is not known.
-pub(crate) fn power_word(power: PowerState) -> &'static str {
-    match power {
-        PowerState::Unspecified => "",
-        PowerState::On => "on",
-        PowerState::Off => "off",
-    }
+fn failed(status: &NodeStatus, fallback: String) -> Verdict {
+    Verdict::Failed(if status.last_error.is_empty() { fallback } else { status.last_error.clone() })
 }
 
 #[cfg(test)]
@@ -152,7 +113,7 @@ mod tests {
 
     fn message(verdict: Verdict) -> String {
         match verdict {
-            Verdict::Failed { message, .. } => message,
+            Verdict::Failed(message) => message,
             other => panic!("{other:?}"),
         }
     }

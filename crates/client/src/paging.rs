@@ -1,0 +1,48 @@
+//! Lists that come in pages.
+
+use bessemer_proto::v1::{ListNodesRequest, Node, NodeFilter};
+
+use crate::{Client, Error};
+
+/// The largest page that the API returns.
+pub const PAGE_SIZE: u32 = 1000;
+
+/// Collects all pages of a list. `page` takes a page token, and returns items and the next token.
+///
+/// # Errors
+/// The first error of `page`.
+pub async fn pages<T, F>(mut page: impl FnMut(String) -> F) -> Result<Vec<T>, Error>
+where
+    F: Future<Output = Result<(Vec<T>, String), Error>>,
+{
+    let mut items = Vec::new();
+    let mut token = String::new();
+    loop {
+        let (more, next) = page(token).await?;
+        items.extend(more);
+        if next.is_empty() {
+            return Ok(items);
+        }
+        token = next;
+    }
+}
+
+impl Client {
+    /// All nodes that match the filter.
+    ///
+    /// # Errors
+    /// [`Error`] if a page was refused, or no member responded in time.
+    pub async fn all_nodes(&self, filter: &NodeFilter) -> Result<Vec<Node>, Error> {
+        pages(|page_token| async move {
+            let request = ListNodesRequest {
+                page_size: PAGE_SIZE,
+                page_token,
+                filter: Some(filter.clone()),
+                ..Default::default()
+            };
+            let page = self.list_nodes(request).await?;
+            Ok((page.nodes, page.next_page_token))
+        })
+        .await
+    }
+}

@@ -1,0 +1,77 @@
+//! Waits for the result of a request to a node.
+
+use std::time::Duration;
+
+use bessemer_proto::v1::{GetNodeRequest, Node};
+use tokio::time::{Instant, sleep};
+
+use crate::{Client, Error, Goal, Verdict};
+
+/// The pace and the limit of a wait.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct WaitOptions {
+    /// The time between two reads of the node. Default: 250 ms.
+    pub interval: Duration,
+    /// Default: none.
+    pub timeout: Option<Duration>,
+}
+
+impl Default for WaitOptions {
+    fn default() -> Self {
+        Self { interval: Duration::from_millis(250), timeout: None }
+    }
+}
+
+/// A wait that did not reach its goal.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum WaitError {
+    /// The work failed.
+    #[error("{message}")]
+    Failed {
+        /// The node, whose status has the `failure_reason`.
+        node: Box<Node>,
+        /// The node's error.
+        message: String,
+    },
+    /// The timeout passed. The work continues.
+    #[error("the node did not reach the goal in time")]
+    TimedOut(Box<Node>),
+    /// The node could not be read.
+    #[error(transparent)]
+    Call(#[from] Error),
+}
+
+impl Client {
+    /// Polls a node until it reaches `goal`. `node` is the response to the request that started the
+    /// work, and `observe` sees each reading.
+    ///
+    /// # Errors
+    /// [`WaitError`] if the goal is not reached.
+    pub async fn wait_for(
+        &self,
+        mut node: Node,
+        goal: &Goal,
+        options: WaitOptions,
+        mut observe: impl FnMut(&Node),
+    ) -> Result<Node, WaitError> {
+        let started = Instant::now();
+        loop {
+            observe(&node);
+            match goal.verdict(&node) {
+                Verdict::Reached => return Ok(node),
+                Verdict::Failed(message) => {
+                    return Err(WaitError::Failed { node: Box::new(node), message });
+                }
+                Verdict::Pending => {}
+            }
+            if options.timeout.is_some_and(|timeout| started.elapsed() >= timeout) {
+                return Err(WaitError::TimedOut(Box::new(node)));
+            }
+            sleep(options.interval).await;
+            let id = node.metadata.unwrap_or_default().id;
+            node = self.get_node(GetNodeRequest { node: id, ..Default::default() }).await?;
+        }
+    }
+}
