@@ -9,8 +9,9 @@ from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect, sync_playwright
 
 from fleet import LIMIT_SECONDS, MBR, Fleet, SlowImage
+from workflows import deploy_a_selection, enroll_and_delete
 
-PAGES = ["/", "/stuck", "/rollouts", "/images", "/cluster", "/events"]
+PAGES = ["/", "/stuck", "/rollouts", "/images", "/cluster", "/events", "/doctor"]
 expect.set_options(timeout=LIMIT_SECONDS * 1000)
 
 
@@ -30,6 +31,12 @@ class Browser:
         # What a page still waited for when it was left is nothing to complain of.
         page.on("requestfailed", lambda it: "ERR_ABORTED" in it.failure or self.complaints.append(f"{it.url}: {it.failure}"))
         return page
+
+    def review(self, page, name):
+        """Checks a page's accessibility, and saves a screenshot of it in target/dashboard."""
+        found = Axe().run(page).response["violations"]
+        assert not found, f"{name}: {[(it['id'], it['nodes'][0]['target']) for it in found]}"
+        page.screenshot(path=f"target/dashboard/{name}.png", full_page=True)
 
     def assert_calm(self):
         assert not self.complaints, "\n".join(self.complaints)
@@ -60,7 +67,7 @@ def deployment(browser, fleet, node):
     page.get_by_role("link", name=node, exact=True).click()
     page.get_by_role("link", name="Deploy…").press("Enter")
     expect(page.get_by_role("heading", name=f"Deploy {node}?")).to_be_visible()
-    page.get_by_label("Image", exact=False).first.fill(f"file://{fleet.image}")
+    page.locator("[name=image]").fill(f"file://{fleet.image}")
     page.get_by_label("SSH public keys").fill("ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAABAgMEBQYHCAkKCwwNDg8QERITFBUWFxgZGhscHR4f me")
     page.get_by_role("button", name=f"Deploy {node}").press("Enter")
     page.wait_for_url(re.compile(r"/nodes/[0-9a-f-]+$"))
@@ -77,10 +84,10 @@ def work(browser, fleet):
     """A node is enrolled and edited, an image is added, and nodes of two pages are selected and acted on."""
     page = browser.page(viewport={"width": 1440, "height": 900})
     page.goto("/")
-    page.get_by_role("link", name="Enrol a node…").click()
+    page.get_by_role("link", name="Enroll a node…").click()
     page.get_by_label("Name", exact=True).fill("zz-new")
     page.get_by_label("Hardware type").select_option("fake")
-    page.get_by_role("button", name="Enrol and verify").click()
+    page.get_by_role("button", name="Enroll and verify").click()
     expect(page.locator("[data-section=head] .chip").first).to_have_text(re.compile("manageable"))
     page.get_by_role("link", name="Edit…").click()
     page.get_by_label("Resource class").fill("platinum")
@@ -106,7 +113,7 @@ def work(browser, fleet):
     page.get_by_label("Action for the selected nodes").select_option("maintenance")
     page.get_by_role("button", name="Continue…").click()
     page.get_by_role("button", name="Set maintenance 2 nodes").click()
-    page.get_by_placeholder("Name or UUID").fill("zz-new")
+    page.locator("#search").fill("zz-new")
     expect(page.locator("#list tbody tr").first).to_contain_text("maintenance")
     page.context.close()
     browser.assert_calm()
@@ -118,7 +125,7 @@ def without_scripts(browser, node):
     for path in PAGES:
         page.goto(path)
     page.goto("/")
-    page.get_by_placeholder("Name or UUID").fill(node)
+    page.locator("#search").fill(node)
     page.get_by_role("button", name="Search").click()
     page.get_by_role("link", name=node, exact=True).click()
     page.get_by_role("link", name="Set maintenance…").click()
@@ -159,7 +166,7 @@ def speed(browser, nodes):
     figures = page.evaluate("""() => ({
         paint: performance.getEntriesByName("first-contentful-paint")[0]?.startTime ?? NaN,
         whole: performance.now(), draw: Number(document.getElementById("map").dataset.milliseconds) })""")
-    page.get_by_placeholder("Name or UUID").fill("machine-77")
+    page.locator("#search").fill("machine-77")
     link = page.get_by_role("link", name="machine-77", exact=True)
     node = link.get_attribute("href")
     seen = []
@@ -217,7 +224,8 @@ def main():
                 screenshots(browser, fleet, free, arguments.screenshots)
                 return
             for check, given in [(every_page, (names[0],)), (deployment, (fleet, free[0])),
-                                 (work, (fleet,)), (without_scripts, (free[1],)), (keyboard, ())]:
+                                 (work, (fleet,)), (without_scripts, (free[1],)), (keyboard, ()),
+                                 (enroll_and_delete, (fleet,)), (deploy_a_selection, (fleet,))]:
                 check(browser, *given)
                 print(f"{check.__name__}: fine")
         finally:

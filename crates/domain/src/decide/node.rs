@@ -97,27 +97,12 @@ pub(super) fn update(state: &State, node: &Node, changes: &[FieldChange]) -> Dec
 
 /// Ironic's rule: a node that rests without a deployment can go; any resting one in maintenance.
 pub(super) fn delete(state: &State, node: &Node) -> Decision {
-    use ProvisionState::{
-        Active, AdoptFailed, Adopting, Available, CleanFailed, CleanHold, CleanWait, Cleaning,
-        Deleting, DeployFailed, DeployHold, Deploying, Enroll, Error, InspectFailed, InspectWait,
-        Inspecting, Manageable, Rescue, RescueFailed, RescueWait, Rescuing, ServiceFailed,
-        ServiceHold, ServiceWait, Servicing, UnrescueFailed, Unrescuing, Verifying, WaitCallBack,
-    };
     refuse_protected(node, "delete")?;
     if let Some(child) = state.children_of(node.id).next() {
         let reason = format!("is the parent_node of {}; change that first", child.label());
         return Err(Invalid::new("node", &node.label(), reason).into());
     }
-    let allowed = match node.provision.state {
-        Enroll | Manageable | Available | CleanFailed | InspectFailed | AdoptFailed => true,
-        DeployFailed | Active | Error | Rescue | RescueFailed | UnrescueFailed | ServiceFailed => {
-            node.maintenance.is_some()
-        }
-        Verifying | Cleaning | CleanWait | CleanHold | Inspecting | InspectWait | Adopting
-        | Deploying | WaitCallBack | DeployHold | Deleting | Rescuing | RescueWait | Unrescuing
-        | Servicing | ServiceWait | ServiceHold => false,
-    };
-    if !allowed {
+    if !node.provision.state.allows_delete(node.maintenance.is_some()) {
         return Err(Rejection::IllegalTransition {
             node: node.label(),
             state: node.provision.state,

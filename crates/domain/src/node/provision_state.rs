@@ -388,6 +388,26 @@ impl ProvisionState {
         }
     }
 
+    /// Whether a node in this state can be deleted.
+    #[must_use]
+    pub const fn allows_delete(self, is_in_maintenance: bool) -> bool {
+        use ProvisionState::{
+            Active, AdoptFailed, Adopting, Available, CleanFailed, CleanHold, CleanWait, Cleaning,
+            Deleting, DeployFailed, DeployHold, Deploying, Enroll, Error, InspectFailed,
+            InspectWait, Inspecting, Manageable, Rescue, RescueFailed, RescueWait, Rescuing,
+            ServiceFailed, ServiceHold, ServiceWait, Servicing, UnrescueFailed, Unrescuing,
+            Verifying, WaitCallBack,
+        };
+        match self {
+            Enroll | Manageable | Available | CleanFailed | InspectFailed | AdoptFailed => true,
+            DeployFailed | Active | Error | Rescue | RescueFailed | UnrescueFailed
+            | ServiceFailed => is_in_maintenance,
+            Verifying | Cleaning | CleanWait | CleanHold | Inspecting | InspectWait | Adopting
+            | Deploying | WaitCallBack | DeployHold | Deleting | Rescuing | RescueWait
+            | Unrescuing | Servicing | ServiceWait | ServiceHold => false,
+        }
+    }
+
     /// Whether work is in progress: such a state has a plan.
     #[must_use]
     pub const fn is_transient(self) -> bool {

@@ -20,17 +20,19 @@ pub(super) enum Tab {
     Images,
     Cluster,
     Events,
+    Doctor,
     /// Reached from another page.
     None,
 }
 
-const TABS: [(Tab, &str, &str); 6] = [
+const TABS: [(Tab, &str, &str); 7] = [
     (Tab::Fleet, "/", "Fleet"),
     (Tab::Stuck, "/stuck", "Waiting"),
     (Tab::Rollouts, "/rollouts", "Rollouts"),
     (Tab::Images, "/images", "Images"),
     (Tab::Cluster, "/cluster", "Cluster"),
     (Tab::Events, "/events", "Events"),
+    (Tab::Doctor, "/doctor", "Doctor"),
 ];
 
 /// A part of a page that is replaced when it has changed.
@@ -168,6 +170,10 @@ pub(super) fn grouped(number: u64) -> String {
 /// A provision state, with colour and mark.
 pub(super) fn state_chip(state: &str) -> Markup {
     let phase = state.parse::<ProvisionState>().map_or(Phase::Idle, Phase::of);
+    chip(phase, state)
+}
+
+pub(super) fn chip(phase: Phase, state: &str) -> Markup {
     html! { span class={ "chip " (phase.name()) } { span.mark aria-hidden="true" { (phase.mark()) } (state) } }
 }
 
@@ -236,6 +242,28 @@ pub(super) fn code(text: &str) -> Markup {
         html! {}
     } else {
         html! { code { (text) } }
+    }
+}
+
+/// A sort key by which `n2` comes before `n10`.
+pub(super) fn natural_key(text: &str) -> Vec<(usize, Vec<u8>)> {
+    let runs = text.as_bytes().chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit());
+    runs.map(|run| {
+        if !run[0].is_ascii_digit() {
+            return (usize::MAX, run.to_ascii_lowercase());
+        }
+        let digits: Vec<_> = run.iter().copied().skip_while(|digit| *digit == b'0').collect();
+        (digits.len(), digits)
+    })
+    .collect()
+}
+
+/// A message, with the parts in backticks as code.
+pub(super) fn with_code(message: &str) -> Markup {
+    html! {
+        @for (index, part) in message.split('`').enumerate() {
+            @if index % 2 == 1 { code { (part) } } @else { (part) }
+        }
     }
 }
 

@@ -9,6 +9,7 @@ mod add_image;
 mod assets;
 mod chart;
 mod cluster;
+mod doctor;
 mod event;
 mod fleet;
 mod guard;
@@ -73,8 +74,8 @@ fn routes() -> Vec<Route<Arc<Dashboard>>> {
         GET "/" Read => fleet::page;
         GET "/fleet.json" Read => fleet::snapshot;
         GET "/fleet/live" Read => fleet::live;
-        GET "/enroll" Operate => node::edit::enroll_form;
-        POST "/enroll" Operate => node::edit::enroll;
+        GET "/enroll" Operate => node::enroll::form;
+        POST "/enroll" Operate => node::enroll::submit;
         POST "/selection" Operate => node::many::form;
         POST "/selection/{action}" Operate => node::many::act;
         GET "/nodes/{node}/edit" Operate => node::edit::form;
@@ -96,6 +97,7 @@ fn routes() -> Vec<Route<Arc<Dashboard>>> {
         GET "/images/live" Read => image::live;
         GET "/cluster" Read => cluster::page;
         GET "/cluster/live" Read => cluster::live;
+        GET "/doctor" Read => doctor::page;
         GET "/events" Read => event::page;
         GET "/events.jsonl" Read => event::export;
         GET "/assets/{name}" Public => assets::serve;

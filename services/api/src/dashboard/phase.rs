@@ -1,6 +1,6 @@
 //! Provision states, in the few kinds that an eye can tell apart.
 
-use bessemer_domain::node::ProvisionState;
+use bessemer_domain::node::{Node, ProvisionState};
 
 /// What a state means to an operator. Each has a colour and, for who does not see it, a mark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,6 +51,14 @@ impl Phase {
             | ProvisionState::Servicing
             | ProvisionState::ServiceWait
             | ProvisionState::ServiceHold => Self::Busy,
+        }
+    }
+
+    /// A node whose BMC could not be verified returns to `enroll`, which is otherwise idle.
+    pub(super) fn of_node(node: &Node) -> Self {
+        match node.provision.state {
+            ProvisionState::Enroll if node.last_error.is_some() => Self::Failed,
+            state => Self::of(state),
         }
     }
 

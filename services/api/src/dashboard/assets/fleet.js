@@ -27,7 +27,7 @@
     return parts.join(" · ");
   }
 
-  function take([id, name, version, place, since, group, cls, conductor, flags, what, waitSince, until, details]) {
+  function take([id, name, version, place, since, group, cls, conductor, flags, what, waitSince, until, details, terms]) {
     const [power, image, address, hardware, failure] = details;
     const known = nodes.get(id);
     // A row that was fetched may be older than one that was sent meanwhile.
@@ -36,8 +36,8 @@
     nodes.set(id, {
       id, name, version, state: place, since, group, class: cls, conductor, what, waitSince, until,
       power, image, address, hardware, why: failure || what,
-      label: name || id, phase: states[place].phase, maintenance: flags & 1, error: flags & 2,
-      sought: `${name.toLowerCase()} ${id}`,
+      label: name || id, phase: flags & 4 ? "failed" : states[place].phase, maintenance: flags & 1, error: flags & 2,
+      sought: `${name.toLowerCase()} ${id}`, terms,
     });
   }
 
@@ -108,12 +108,13 @@
     const begun = performance.now(), now = Date.now();
     if (!ordered) order();
     const text = search.value.trim().toLowerCase();
+    const bare = text.replace(/[:-]/g, "");
     const counts = new Array(states.length).fill(0);
     const groups = new Map(), found = [];
     for (const node of nodes.values()) {
       counts[node.state]++;
       node.late = node.until > 0 && (now - node.waitSince) * 2 > node.until - node.waitSince;
-      const fits = (!text || node.sought.includes(text)) && (!state || states[node.state].name === state);
+      const fits = (!text || (node.sought.includes(text) || node.terms.includes(bare))) && (!state || states[node.state].name === state);
       node.faded = !fits;
       if (fits) found.push(node);
       const name = grouping.value ? node[grouping.value] || "none" : "";
@@ -151,7 +152,7 @@
     if (all) cell(make("input", { type: "checkbox", value: node.id, ariaLabel: `Select ${node.label}` }));
     cell(make("a", { href: `/nodes/${node.id}`, textContent: node.label }));
     const chip = make("span", { className: `chip ${node.phase}` });
-    chip.append(make("span", { className: "mark", ariaHidden: "true", textContent: states[node.state].mark }), states[node.state].name);
+    chip.append(make("span", { className: "mark", ariaHidden: "true", textContent: states.find((it) => it.phase === node.phase).mark }), states[node.state].name);
     cell(chip);
     if (node.maintenance) line.lastChild.append(" ", make("span", { className: "chip", textContent: "maintenance" }));
     const at = new Date(node.since).toISOString();

@@ -23,7 +23,7 @@ use super::{Dashboard, Shared, live as stream};
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Search {
-    /// Part of a name, or of an id.
+    /// Part of a name, id, MAC address, IP address, BMC address or image.
     q: String,
     /// A provision state.
     state: String,
@@ -34,13 +34,14 @@ pub(super) struct Search {
 }
 
 impl Search {
-    fn matches(&self, node: &Node) -> bool {
+    fn matches(&self, state: &ClusterState, node: &Node) -> bool {
         let wanted = self.q.trim().to_lowercase();
         let named = |name: &str| name.to_lowercase().contains(&wanted);
         (self.state.is_empty() || self.state == node.provision.state.as_str())
             && (wanted.is_empty()
                 || node.name.as_ref().is_some_and(|name| named(name.as_str()))
-                || node.id.to_string().starts_with(&wanted))
+                || node.id.to_string().starts_with(&wanted)
+                || row::search_terms(state, node).contains(&row::without_separators(&wanted)))
     }
 }
 
@@ -98,8 +99,8 @@ fn filters(state: &ClusterState, search: &Search) -> Markup {
         form.filters action="/" method="get" role="search" {
             h1 { "Fleet" }
             label.field {
-                span.hidden { "Name or UUID" }
-                input #search type="search" name="q" value=(search.q) placeholder="Name or UUID" autocomplete="off";
+                span.hidden { "Name, MAC, BMC or image" }
+                input #search type="search" name="q" value=(search.q) placeholder="Name, MAC, BMC or image" autocomplete="off";
             }
             label.field #grouping hidden {
                 "grouped by "

@@ -1,6 +1,6 @@
 //! A node as the map has it: as little as a cell and a line need.
 
-use bessemer_domain::node::{Node, PowerState, ProvisionState};
+use bessemer_domain::node::{HardwareType, Node, PowerState, ProvisionState};
 use bessemer_domain::{State, Timestamp, effects};
 use bessemer_wire::{quantity, redact};
 use serde_json::{Value, json};
@@ -20,8 +20,9 @@ pub(super) fn snapshot(state: &State) -> Value {
     json!({ "revision": state.tip().revision.0, "states": states, "rows": rows })
 }
 
-/// `[id, name, version, state, since, group, class, conductor, flags, what it waits for, since, until, details]`; times are
-/// milliseconds since 1970, 0 for none. Flags: 1 in maintenance, 2 has an error.
+/// `[id, name, version, state, since, group, class, conductor, flags, what it waits for, since,
+/// until, details, search terms]`. Times are milliseconds since 1970, or 0 for none. Flags: 1 in
+/// maintenance, 2 has an error, 4 is drawn as failed.
 pub(super) fn row(state: &State, node: &Node) -> Value {
     let wait = effects::waiting_on(state, node);
     let (what, since, until) = match &wait {
@@ -31,7 +32,9 @@ pub(super) fn row(state: &State, node: &Node) -> Value {
         None => ("", 0, 0),
     };
     let place = ProvisionState::ALL.iter().position(|known| *known == node.provision.state);
-    let flags = u8::from(node.maintenance.is_some()) | u8::from(node.last_error.is_some()) << 1;
+    let flags = u8::from(node.maintenance.is_some())
+        | u8::from(node.last_error.is_some()) << 1
+        | u8::from(Phase::of_node(node) == Phase::Failed) << 2;
     json!([
         node.id.to_string(),
         node.name.as_ref().map(ToString::to_string).unwrap_or_default(),
@@ -46,7 +49,24 @@ pub(super) fn row(state: &State, node: &Node) -> Value {
         since,
         until,
         details(node),
+        search_terms(state, node),
     ])
+}
+
+/// MAC addresses are written with colons, hyphens or nothing. `fleet.js` does the same.
+pub(super) fn without_separators(text: &str) -> String {
+    text.to_lowercase().replace([':', '-'], "")
+}
+
+/// What a search finds besides name and id.
+pub(super) fn search_terms(state: &State, node: &Node) -> String {
+    let [_, image, addresses, ..] = details(node);
+    let prefix = node.spec.hardware_type().and_then(HardwareType::key_prefix);
+    let bmc = prefix.and_then(|it| node.spec.driver_info.get(&format!("{it}_address"))?.as_str());
+    let mut terms = vec![image, addresses];
+    terms.extend(bmc.map(redact::without_login));
+    terms.extend(state.ports().of(node.id).map(|port| port.spec.address.to_string()));
+    without_separators(terms.join(" ").trim())
 }
 
 /// Power, image, address, hardware and failure reason. Readers see them too, so URLs are redacted.

@@ -6,6 +6,7 @@ use bessemer_wire::time;
 use maud::{Markup, html};
 
 use super::{Search, row};
+use crate::dashboard::phase::Phase;
 use crate::dashboard::{layout, node};
 
 const PAGE_ROWS: usize = 100;
@@ -72,7 +73,7 @@ pub(super) fn table(state: &State, search: &Search, may_act: bool) -> Markup {
         .iter()
         .position(|(key, _)| *key == search.sort.trim_start_matches('-'))
         .unwrap_or_default();
-    let mut found: Vec<_> = state.nodes().filter(|node| search.matches(node)).collect();
+    let mut found: Vec<_> = state.nodes().filter(|node| search.matches(state, node)).collect();
     found.sort_by_cached_key(|node| {
         (
             if sorted == 0 {
@@ -80,7 +81,7 @@ pub(super) fn table(state: &State, search: &Search, may_act: bool) -> Markup {
             } else {
                 std::mem::take(&mut cells(state, node)[sorted])
             },
-            node.label(),
+            layout::natural_key(&node.label()),
         )
     });
     if is_descending {
@@ -97,7 +98,7 @@ pub(super) fn table(state: &State, search: &Search, may_act: bool) -> Markup {
         section.panel aria-label="List of nodes" {
             form.toolbar #selection method="post" action="/selection" {
                 p.note #listed { (count) }
-                @if may_act { (node::many::actions()) a.button href="/enroll" { "Enrol a node…" } }
+                @if may_act { (node::many::actions()) a.button href="/enroll" { "Enroll a node…" } }
                 a.button #previous href=(search.link(&search.sort, page.saturating_sub(1))) hidden[page == 0] { "Previous" }
                 a.button #next href=(search.link(&search.sort, page + 1)) hidden[end == found.len()] { "Next" }
             }
@@ -124,7 +125,7 @@ fn line(state: &State, node: &Node, may_act: bool) -> Markup {
         tr {
             @if may_act { td { input type="checkbox" form="selection" name="node" value=(node.id) aria-label=(format!("Select {}", node.label())); } }
             td { a href=(format!("/nodes/{}", node.id)) { (node.label()) } }
-            td { (layout::state_chip(node.provision.state.as_str())) @if node.maintenance.is_some() { " " span.chip { "maintenance" } } }
+            td { (layout::chip(Phase::of_node(node), node.provision.state.as_str())) @if node.maintenance.is_some() { " " span.chip { "maintenance" } } }
             td.right { (layout::lasting(Some(&time::to_proto(node.provision.since)))) }
             @for (cell, (key, _)) in cells(state, node).iter().zip(COLUMNS).skip(3) { td.why[key == "why"] { (cell) } }
         }

@@ -5,42 +5,20 @@ use axum::Form;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use bessemer_access::Who;
-use bessemer_domain::Invalid;
 use bessemer_domain::node::{JsonMap, Verb};
+use bessemer_domain::{Invalid, Rejection};
 use bessemer_proto::v1;
 use bessemer_wire::Failure;
-use serde::Deserialize;
 
-use super::shown;
+use super::form::{self, Fields};
 use super::verb::Action;
 use crate::dashboard::Shared;
 use crate::dashboard::problem::Problem;
 use crate::operations::api::Api;
 use crate::operations::caller::Requester;
 
-/// All fields that any form has; those that a form has not are empty.
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub(in crate::dashboard) struct Fields {
-    pub(super) command_id: String,
-    /// Of a selection: their ids, separated by commas.
-    pub(super) nodes: String,
-    ssh_key: String,
-    wait_for_boot: bool,
-    reason: String,
-    image: String,
-    checksum: String,
-    image_type: String,
-    disk_format: String,
-    hostname: String,
-    user_data: String,
-    erase_devices_metadata: bool,
-    erase_devices: bool,
-    rescue_password: String,
-    step: String,
-}
-
-/// `POST /nodes/{node}/{action}`: does it, and leads back to the node. What is refused is told there.
+/// `POST /nodes/{node}/{action}`: does it, and leads back to the node. A refusal shows
+/// the form again.
 pub(in crate::dashboard) async fn act(
     State(dashboard): Shared,
     Extension(who): Extension<Who>,
@@ -48,10 +26,11 @@ pub(in crate::dashboard) async fn act(
     Form(fields): Form<Fields>,
 ) -> Result<Response, Problem> {
     let action = Action::named(&action).ok_or_else(|| Problem::not_found("unknown action"))?;
-    match send(&dashboard.api, &who, node.clone(), action, fields).await {
+    match send(&dashboard.api, &who, node.clone(), action, fields.clone()).await {
+        Ok(()) if action == Action::Delete => Ok(Redirect::to("/").into_response()),
         Ok(()) => Ok(Redirect::to(&format!("/nodes/{node}")).into_response()),
         Err(problem) => {
-            let page = shown(&dashboard, &who, &node, Some(&problem))?;
+            let page = form::page(&dashboard, &node, action, &fields, Some(&problem)).await?;
             Ok((problem.status(), page).into_response())
         }
     }
@@ -64,6 +43,40 @@ pub(super) async fn send(
     action: Action,
     fields: Fields,
 ) -> Result<(), Problem> {
+    Box::pin(call(api, who, node, action, fields)).await.map_err(|it| with_form_labels(it).into())
+}
+
+/// Names an invalid field as the form does.
+fn with_form_labels(failure: Failure) -> Failure {
+    let (Failure::Invalid(invalid) | Failure::Rejected(Rejection::Invalid(invalid))) = &failure
+    else {
+        return failure;
+    };
+    let label = match invalid.field.trim_start_matches("deployment.") {
+        "image.checksum" if invalid.value.is_empty() => {
+            let reason = "is required with this URL: enter the image's SHA-256 or SHA-512, or the \
+                          URL of a checksum file";
+            return Invalid::new("Checksum", "", reason).into();
+        }
+        "deployment" | "image" | "image.source" => "Image",
+        "image.checksum" => "Checksum",
+        "image.image_type" => "Image type",
+        "image.disk_format" => "Disk format",
+        "config_drive.user_data" => "User data",
+        "config_drive.meta_data.public_keys" => "The field for SSH public keys",
+        "rescue_password" => "Password",
+        _ => return failure,
+    };
+    Invalid { field: label.to_owned(), ..invalid.clone() }.into()
+}
+
+async fn call(
+    api: &Api,
+    who: &Who,
+    node: String,
+    action: Action,
+    fields: Fields,
+) -> Result<(), Failure> {
     let command_id = fields.command_id.clone();
     let requester = &Requester::new(who.clone());
     let verb =
@@ -71,10 +84,8 @@ pub(super) async fn send(
     let power = |target: v1::PowerTarget| v1::SetNodePowerRequest {
         command_id: command_id.clone(),
         node: node.clone(),
-        version: 0,
         target: target.into(),
-        limit_seconds: 0,
-        boot_device: String::new(),
+        ..Default::default()
     };
     let maintenance = |maintenance| v1::SetNodeMaintenanceRequest {
         command_id: command_id.clone(),
@@ -106,20 +117,21 @@ pub(super) async fn send(
         }
         Action::Provision(Verb::Clean) => {
             let clean_steps = clean_steps(&fields);
-            let clean = v1::CleanNodeRequest {
-                command_id,
-                node,
-                version: 0,
-                clean_steps,
-                plugin_steps: Vec::new(),
-                runbook: String::new(),
-            };
+            let clean =
+                v1::CleanNodeRequest { command_id, node, clean_steps, ..Default::default() };
             api.clean_node(requester, clean).await
         }
         Action::Provision(Verb::Deploy) => api.deploy_node(requester, deploy(node, &fields)?).await,
         Action::Provision(Verb::Adopt) => api.adopt_node(requester, deploy(node, &fields)?).await,
         Action::Provision(Verb::Rebuild) => {
             api.rebuild_node(requester, deploy(node, &fields)?).await
+        }
+        Action::ProvideAndDeploy => {
+            api.provide_and_deploy_node(requester, deploy(node, &fields)?).await
+        }
+        Action::Delete => {
+            let request = v1::DeleteNodeRequest { command_id, node, version: 0 };
+            return api.delete_node(requester, request).await.map(drop);
         }
         Action::PowerOn => api.set_node_power(requester, power(v1::PowerTarget::On)).await,
         Action::PowerOff => api.set_node_power(requester, power(v1::PowerTarget::Off)).await,
@@ -129,7 +141,6 @@ pub(super) async fn send(
         Action::EndMaintenance => api.set_node_maintenance(requester, maintenance(false)).await,
     }
     .map(drop)
-    .map_err(Problem::from)
 }
 
 fn clean_steps(fields: &Fields) -> Vec<String> {

@@ -1,4 +1,4 @@
-//! The forms that enrol a node and change one.
+//! The form with a node's settings, and saving it.
 
 use axum::extract::{Path, State};
 use axum::response::{Html, IntoResponse, Redirect, Response};
@@ -22,16 +22,21 @@ pub(in crate::dashboard) struct Fields {
     command_id: String,
     /// Of the node when the form was shown.
     version: u64,
-    name: String,
-    driver: String,
+    pub(super) name: String,
+    pub(super) driver: String,
     address: String,
     username: String,
     password: String,
-    verify_ca: String,
-    mac_addresses: String,
+    pub(super) verify_ca: String,
+    pub(super) mac_addresses: String,
     resource_class: String,
     conductor_group: String,
     description: String,
+    /// The button that answered the question about a certificate: a value for `verify_ca`.
+    pub(super) trust: String,
+    /// The certificate to ask about.
+    #[serde(skip)]
+    pub(super) fingerprint: String,
 }
 
 /// What the keys of a hardware type's BMC begin with.
@@ -92,7 +97,7 @@ impl Fields {
         all
     }
 
-    fn spec(&self) -> v1::NodeSpec {
+    pub(super) fn spec(&self) -> v1::NodeSpec {
         let given = self.by_path().into_iter().filter(|(_, value)| !value.is_empty());
         let info: JsonMap = given
             .filter_map(|(path, value)| {
@@ -106,48 +111,6 @@ impl Fields {
             conductor_group: self.conductor_group.trim().to_owned(),
             description: self.description.trim().to_owned(),
             ..v1::NodeSpec::default()
-        }
-    }
-}
-
-/// `GET /enroll`
-pub(in crate::dashboard) async fn enroll_form(State(dashboard): Shared) -> Response {
-    page(&dashboard, None, &Fields::default(), None)
-}
-
-/// `POST /enroll`: creates the node, and has its BMC verified.
-pub(in crate::dashboard) async fn enroll(
-    State(dashboard): Shared,
-    Extension(who): Extension<Who>,
-    Form(fields): Form<Fields>,
-) -> Response {
-    let request = v1::CreateNodeRequest {
-        command_id: fields.command_id.clone(),
-        id: String::new(),
-        name: fields.name.trim().to_owned(),
-        spec: Some(fields.spec()),
-        port_addresses: fields
-            .mac_addresses
-            .split([',', ' '])
-            .filter(|it| !it.is_empty())
-            .map(str::to_owned)
-            .collect(),
-    };
-    let requester = Requester::new(who.clone());
-    let node = match dashboard.api.create_node(&requester, request).await {
-        Ok(node) => node.metadata.unwrap_or_default().id,
-        Err(failure) => return page(&dashboard, None, &fields, Some(failure.into())),
-    };
-    let form_id = fields.command_id.parse().unwrap_or_else(|_| Uuid::new_v4());
-    let verb = v1::NodeVerbRequest {
-        command_id: Uuid::new_v5(&form_id, b"manage").to_string(),
-        node: node.clone(),
-        version: 0,
-    };
-    match dashboard.api.manage_node(&requester, verb).await {
-        Ok(_) => Redirect::to(&format!("/nodes/{node}")).into_response(),
-        Err(failure) => {
-            super::shown(&dashboard, &who, &node, Some(&failure.into())).into_response()
         }
     }
 }
@@ -205,7 +168,7 @@ pub(in crate::dashboard) async fn save(
 }
 
 /// The form of the node with this id, or of a new one. It never holds a password.
-fn page(
+pub(super) fn page(
     dashboard: &Dashboard,
     id: Option<&str>,
     fields: &Fields,
@@ -213,7 +176,11 @@ fn page(
 ) -> Response {
     let (title, action, back) = match id {
         Some(id) => ("Edit the node", format!("/nodes/{id}/edit"), format!("/nodes/{id}")),
-        None => ("Enrol a node", "/enroll".to_owned(), "/".to_owned()),
+        None => ("Enroll a node", "/enroll".to_owned(), "/".to_owned()),
+    };
+    let certificate_note = match id {
+        Some(_) => "sha256:FINGERPRINT pins it; empty uses the conductor's CAs",
+        None => "leave it empty to see the BMC's certificate, and pin it",
     };
     let main = html! {
         @if let Some(problem) = &problem { (problem.notice()) }
@@ -225,7 +192,7 @@ fn page(
                 (input("Name", "name", &fields.name, ""))
                 @if id.is_none() {
                     label.field { "Hardware type" select name="driver" { @for driver in HardwareType::ALL.iter().map(|it| it.as_str()) { option selected[fields.driver == driver] { (driver) } } } }
-                    (input("MAC addresses", "mac_addresses", &fields.mac_addresses, "separated by spaces; a Redfish machine that boots by virtual media needs none"))
+                    (input("MAC addresses", "mac_addresses", &fields.mac_addresses, "separated by spaces; read from a Redfish BMC if empty"))
                 }
                 @if id.is_none() || prefix(&fields.driver).is_some() {
                     (input("BMC address", "address", &fields.address, ""))
@@ -233,19 +200,34 @@ fn page(
                         (input("BMC user name", "username", &fields.username, ""))
                         label.field { "BMC password" input type="password" name="password" autocomplete="new-password"; @if id.is_some() { span.note { "empty keeps the stored one" } } }
                     }
-                    @if fields.driver != HardwareType::Ipmi.as_str() { (input("Redfish certificate", "verify_ca", &fields.verify_ca, "sha256:FINGERPRINT from `bessemer bmc probe`; empty uses the conductor's CAs")) }
+                    @if fields.driver != HardwareType::Ipmi.as_str() { (input("Redfish certificate", "verify_ca", &fields.verify_ca, certificate_note)) }
                 }
                 div.pair {
                     (input("Resource class", "resource_class", &fields.resource_class, ""))
                     (input("Conductor group", "conductor_group", &fields.conductor_group, ""))
                 }
                 label.field { "Description" textarea name="description" rows="2" { (fields.description) } }
-                div.actions { button.primary { (if id.is_some() { "Save" } else { "Enrol and verify" }) } a.button href=(back) { "Cancel" } }
+                @if !fields.fingerprint.is_empty() {
+                    div.warning role="alert" {
+                        p { "The BMC presents this certificate. Compare it with the one in the BMC's own interface. The password has not been sent yet." }
+                        p { code.fingerprint { (fields.fingerprint) } }
+                        noscript { p { "Enter the password again." } }
+                    }
+                }
+                div.actions {
+                    @if fields.fingerprint.is_empty() {
+                        button.primary { (if id.is_some() { "Save" } else { "Enroll and verify" }) }
+                    } @else {
+                        button.primary name="trust" value=(fields.fingerprint) { "Pin and enroll" }
+                        button name="trust" value="true" { "Use the conductor's CAs" }
+                    }
+                    a.button href=(back) { "Cancel" }
+                }
             }
         }
     };
     let page = Html(
-        Page { tab: Tab::None, title, live: None, scripts: &[] }
+        Page { tab: Tab::None, title, live: None, scripts: &["forms.js"] }
             .with(&dashboard.api, &main)
             .into_string(),
     );

@@ -3,15 +3,61 @@
 use axum::extract::{Path, State};
 use axum::response::Html;
 use bessemer_domain::node::Verb;
+use bessemer_wire::ssh_key;
 use maud::{Markup, html};
+use serde::Deserialize;
 use uuid::Uuid;
 
 use super::verb::Action;
 use super::{Known, found, known, panels};
 use crate::dashboard::image::prepared_names;
-use crate::dashboard::layout::{Page, Tab};
+use crate::dashboard::layout::{Page, Tab, input};
 use crate::dashboard::problem::Problem;
 use crate::dashboard::{Dashboard, Shared};
+
+/// Suggested cloud images: name, directory, image and checksum file.
+const SYSTEMS: [(&str, &str, &str, &str); 3] = [
+    (
+        "Debian 13",
+        "https://cloud.debian.org/images/cloud/trixie/latest",
+        "debian-13-generic-ARCH.qcow2",
+        "SHA512SUMS",
+    ),
+    (
+        "Debian 12",
+        "https://cloud.debian.org/images/cloud/bookworm/latest",
+        "debian-12-generic-ARCH.qcow2",
+        "SHA512SUMS",
+    ),
+    (
+        "Ubuntu 24.04 LTS",
+        "https://cloud-images.ubuntu.com/releases/noble/release",
+        "ubuntu-24.04-server-cloudimg-ARCH.img",
+        "SHA256SUMS",
+    ),
+];
+
+/// All fields that any form has; those that a form has not are empty.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(in crate::dashboard) struct Fields {
+    pub(super) command_id: String,
+    /// Of a selection: their ids, separated by commas.
+    pub(super) nodes: String,
+    pub(super) ssh_key: String,
+    pub(super) wait_for_boot: bool,
+    pub(super) reason: String,
+    pub(super) image: String,
+    pub(super) checksum: String,
+    pub(super) image_type: String,
+    pub(super) disk_format: String,
+    pub(super) hostname: String,
+    pub(super) user_data: String,
+    pub(super) erase_devices_metadata: bool,
+    pub(super) erase_devices: bool,
+    pub(super) rescue_password: String,
+    pub(super) step: String,
+}
 
 /// `GET /nodes/{node}/{action}`
 pub(in crate::dashboard) async fn form(
@@ -19,12 +65,27 @@ pub(in crate::dashboard) async fn form(
     Path((reference, action)): Path<(String, String)>,
 ) -> Result<Html<String>, Problem> {
     let action = Action::named(&action).ok_or_else(|| Problem::not_found("unknown action"))?;
-    let id = dashboard.api.ledger.look(|state| found(state, &reference))?;
-    let known = known(&dashboard, id)?;
-    let fields = fields(&dashboard, action, true).await;
+    page(&dashboard, &reference, action, &Fields::default(), None).await
+}
+
+/// The form with these values, below the reason why they were refused.
+pub(super) async fn page(
+    dashboard: &Dashboard,
+    reference: &str,
+    action: Action,
+    values: &Fields,
+    problem: Option<&Problem>,
+) -> Result<Html<String>, Problem> {
+    let id = dashboard.api.ledger.look(|state| found(state, reference))?;
+    let known = known(dashboard, id)?;
+    let fields = fields(dashboard, action, values, true).await;
     let title = format!("{} {}", action.title(), known.label());
-    let page = Page { tab: Tab::None, title: &title, live: None, scripts: &[] };
-    Ok(Html(page.with(&dashboard.api, &confirmation(&known, action, &fields)).into_string()))
+    let page = Page { tab: Tab::None, title: &title, live: None, scripts: &["forms.js"] };
+    let main = html! {
+        @if let Some(problem) = problem { (problem.notice()) }
+        (confirmation(&known, action, &fields))
+    };
+    Ok(Html(page.with(&dashboard.api, &main).into_string()))
 }
 
 fn confirmation(known: &Known, action: Action, fields: &Markup) -> Markup {
@@ -49,35 +110,46 @@ fn confirmation(known: &Known, action: Action, fields: &Markup) -> Markup {
 }
 
 /// `is_single` is false for a selection, whose nodes cannot share a host name.
-pub(super) async fn fields(dashboard: &Dashboard, action: Action, is_single: bool) -> Markup {
+pub(super) async fn fields(
+    dashboard: &Dashboard,
+    action: Action,
+    values: &Fields,
+    is_single: bool,
+) -> Markup {
     match action {
-        Action::Provision(Verb::Adopt) => deployment(dashboard, true, is_single).await,
-        Action::Provision(verb @ (Verb::Deploy | Verb::Rebuild)) => html! {
-            (deployment(dashboard, verb == Verb::Deploy, is_single).await)
-            label { input type="checkbox" name="wait_for_boot" value="true"; " Fail unless the system reports in within 30 minutes" }
+        Action::Provision(Verb::Adopt) => deployment(dashboard, values, true, is_single).await,
+        Action::Provision(Verb::Deploy | Verb::Rebuild) | Action::ProvideAndDeploy => html! {
+            @let needs_image = action != Action::Provision(Verb::Rebuild);
+            (deployment(dashboard, values, needs_image, is_single).await)
+            label { input type="checkbox" name="wait_for_boot" value="true" checked[values.wait_for_boot]; " Fail unless the system reports in within 30 minutes" }
         },
         Action::Provision(Verb::Clean) => html! {
             fieldset {
                 legend { "Steps" }
                 label { input type="checkbox" name="erase_devices_metadata" value="true" checked; " erase_devices_metadata: partition tables and signatures" }
-                label { input type="checkbox" name="erase_devices" value="true"; " erase_devices: overwrite the disks, which takes hours" }
+                label { input type="checkbox" name="erase_devices" value="true" checked[values.erase_devices]; " erase_devices: overwrite the disks, which takes hours" }
             }
         },
         Action::Provision(Verb::Rescue) => html! {
             label.field { "Password" input type="password" name="rescue_password" required maxlength="255" autocomplete="new-password"; span.note { "of user rescue; it is stored as a hash, until the machine has it" } }
         },
         Action::Provision(Verb::Service) => html! {
-            label.field { "Step" input name="step" required list="steps" autocomplete="off" spellcheck="false"; span.note { "a universal step, or one of the agent's plug-ins that needs no arguments" } }
+            label.field { "Step" input name="step" value=(values.step) required list="steps" autocomplete="off" spellcheck="false"; span.note { "a universal step, or one of the agent's plug-ins that needs no arguments" } }
             datalist #steps { @for step in ["reboot", "power_off", "power_on", "hold"] { option value=(step) {} } }
         },
         Action::Maintain => html! {
-            label.field { "Reason" input name="reason" maxlength="255" autocomplete="off"; }
+            label.field { "Reason" input name="reason" value=(values.reason) maxlength="255" autocomplete="off"; }
         },
         _ => html! {},
     }
 }
 
-async fn deployment(dashboard: &Dashboard, is_required: bool, is_single: bool) -> Markup {
+async fn deployment(
+    dashboard: &Dashboard,
+    values: &Fields,
+    is_required: bool,
+    is_single: bool,
+) -> Markup {
     let prepared = prepared_names(dashboard).await;
     let note = if is_required {
         "URL, or the name of a prepared image"
@@ -85,18 +157,50 @@ async fn deployment(dashboard: &Dashboard, is_required: bool, is_single: bool) -
         "URL, or the name of a prepared image; empty repeats the last deployment"
     };
     html! {
-        label.field { "Image" input name="image" required[is_required] list="images" autocomplete="off" spellcheck="false"; span.note { (note) } }
+        label.field hidden { "Operating system" select #system {
+            option value="" { "Another image" }
+            @for (name, directory, image, checksums) in SYSTEMS {
+                @for architecture in ["amd64", "arm64"] {
+                    @let url = format!("{directory}/{}", image.replace("ARCH", architecture));
+                    option value=(url) data-checksum={ (directory) "/" (checksums) }
+                        selected[url == values.image] { (name) " (" (architecture) ")" }
+                }
+            }
+        } }
+        label.field {
+            "Image"
+            input name="image" value=(values.image) required[is_required] list="images"
+                autocomplete="off" spellcheck="false";
+            span.note { (note) }
+        }
         datalist #images { @for name in &prepared { option value=(name) {} } }
-        label.field { "Checksum" input name="checksum" autocomplete="off" spellcheck="false"; span.note { "sha256 or sha512, or the URL of a checksum file; a prepared image has its own" } }
+        (input("Checksum", "checksum", &values.checksum,
+            "SHA-256 or SHA-512, or the URL of a checksum file; a prepared image has its own"))
         div.pair {
-            label.field { "Image type" select name="image_type" { option value="" { "whole-disk" } option value="partition" { "partition" } } }
+            label.field { "Image type" select name="image_type" {
+                option value="" { "whole-disk" }
+                option selected[values.image_type == "partition"] { "partition" }
+            } }
             label.field { "Disk format" select name="disk_format" {
-                option value="" { "found out" }
-                @for format in ["raw", "qcow2", "vmdk", "vhd", "vhdx", "vdi"] { option { (format) } }
+                option value="" { "detect automatically" }
+                @for format in ["raw", "qcow2", "vmdk", "vhd", "vhdx", "vdi"] {
+                    option selected[values.disk_format == format] { (format) }
+                }
             } }
         }
-        @if is_single { label.field { "Host name" input name="hostname" autocomplete="off" spellcheck="false"; span.note { "meta data of the config drive" } } }
-        label.field { "SSH public keys" textarea name="ssh_key" rows="2" spellcheck="false" {} span.note { "one for each line; for the image's default user" } }
-        label.field { "User data" textarea name="user_data" rows="5" spellcheck="false" {} span.note { "for cloud-init, by the config drive" } }
+        @if is_single { (input("Host name", "hostname", &values.hostname, "default: the node's")) }
+        label.field {
+            "SSH public keys"
+            textarea name="ssh_key" rows="2" spellcheck="false" {
+                @if !ssh_key::is_private(&values.ssh_key) { (values.ssh_key) }
+            }
+            span.note { "one on each line, for the image's default user" }
+        }
+        label hidden { input #remember-keys type="checkbox"; " Save these keys in this browser" }
+        label.field {
+            "User data"
+            textarea name="user_data" rows="5" spellcheck="false" { (values.user_data) }
+            span.note { "for cloud-init, on the config drive" }
+        }
     }
 }

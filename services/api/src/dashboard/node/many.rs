@@ -1,19 +1,23 @@
 //! One action for the nodes that are selected in the fleet's table.
 
+use std::collections::BTreeMap;
+
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::{Extension, Form};
 use bessemer_access::Who;
 use bessemer_domain::Invalid;
+use bessemer_domain::node::Node;
 use bessemer_wire::Failure;
 use futures::{StreamExt, stream};
 use maud::{Markup, html};
 use uuid::Uuid;
 
-use super::act::{Fields, send};
+use super::act::send;
+use super::form::Fields;
 use super::verb::Action;
-use crate::dashboard::layout::{Page, Tab};
+use crate::dashboard::layout::{Page, Tab, natural_key};
 use crate::dashboard::problem::Problem;
 use crate::dashboard::{Dashboard, Shared};
 
@@ -31,11 +35,11 @@ pub(in crate::dashboard) fn actions() -> Markup {
     }
 }
 
-/// The ids and names of the selected nodes, each once.
+/// The selected nodes, each once, by name.
 fn selected<'a>(
     dashboard: &Dashboard,
     references: impl Iterator<Item = &'a str>,
-) -> Result<Vec<(String, String)>, Problem> {
+) -> Result<Vec<Node>, Problem> {
     let references: std::collections::BTreeSet<_> =
         references.filter(|it| !it.is_empty()).collect();
     if !(1..=NODES_MAX).contains(&references.len()) {
@@ -47,12 +51,10 @@ fn selected<'a>(
         .into());
     }
     let state = dashboard.api.ledger.state();
-    let named = |reference| {
-        super::found(&state, reference)
-            .map(|id| (id.to_string(), state.node(id).map(|node| node.label()).unwrap_or_default()))
-    };
-    let mut nodes: Vec<_> = references.into_iter().map(named).collect::<Result<_, _>>()?;
-    nodes.sort_by(|one, other| one.1.cmp(&other.1));
+    let ids = references.into_iter().map(|reference| super::found(&state, reference));
+    let ids = ids.collect::<Result<std::collections::BTreeSet<_>, _>>()?;
+    let mut nodes: Vec<_> = ids.into_iter().filter_map(|id| state.node(id).cloned()).collect();
+    nodes.sort_by_cached_key(|node| natural_key(&node.label()));
     Ok(nodes)
 }
 
@@ -69,32 +71,58 @@ pub(in crate::dashboard) async fn form(
         pairs.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
     };
     let action = action(values("action").next().unwrap_or_default())?;
-    let (ids, names): (Vec<_>, Vec<_>) = selected(&dashboard, values("node"))?.into_iter().unzip();
-    let title = format!(
-        "{} {} {}",
-        action.title(),
-        ids.len(),
-        if ids.len() == 1 { "node" } else { "nodes" }
-    );
-    let fields = super::form::fields(&dashboard, action, false).await;
+    let nodes = selected(&dashboard, values("node"))?;
+    Ok(page(&dashboard, action, &nodes, &Fields::default(), html! {}).await)
+}
+
+/// The form for those of the nodes to which the action applies.
+async fn page(
+    dashboard: &Dashboard,
+    action: Action,
+    nodes: &[Node],
+    values: &Fields,
+    notice: Markup,
+) -> Html<String> {
+    let (nodes, left_out): (Vec<_>, Vec<_>) = nodes
+        .iter()
+        .partition(|node| action.applies(node.provision.state, node.maintenance.is_some()));
+    let ids: Vec<_> = nodes.iter().map(|node| node.id.to_string()).collect();
+    let names: Vec<_> = nodes.iter().map(|node| node.label()).collect();
+    let left_out: Vec<_> = left_out
+        .iter()
+        .map(|node| format!("{} ({})", node.label(), node.provision.state))
+        .collect();
+    let noun = if nodes.len() == 1 { "node" } else { "nodes" };
+    let title = format!("{} {} {noun}", action.title(), nodes.len());
+    let fields = super::form::fields(dashboard, action, values, false).await;
     let main = html! {
+        (notice)
         section.panel.narrow {
-            h1 { (title) "?" }
-            p { (names.join(", ")) }
-            @if let Some(consequence) = action.consequence() { p.warning { "On each: " (consequence) } }
-            form method="post" action=(format!("/selection/{}", action.name())) {
-                input type="hidden" name="command_id" value=(Uuid::new_v4());
-                input type="hidden" name="nodes" value=(ids.join(","));
-                (fields)
-                div.actions { button.primary.danger[action.consequence().is_some()] { (title) } a.button href="/" { "Cancel" } }
+            @if nodes.is_empty() {
+                h1 { (action.title()) " applies to none of these nodes" }
+                p { (left_out.join(", ")) }
+                p { a href="/" { "To the fleet" } }
+            } @else {
+                h1 { (title) "?" }
+                p { (names.join(", ")) }
+                @if !left_out.is_empty() {
+                    p.note { "Left out because of their state: " (left_out.join(", ")) }
+                }
+                @if let Some(what) = action.consequence() { p.warning { "On each: " (what) } }
+                form method="post" action=(format!("/selection/{}", action.name())) {
+                    input type="hidden" name="command_id" value=(Uuid::new_v4());
+                    input type="hidden" name="nodes" value=(ids.join(","));
+                    (fields)
+                    div.actions {
+                        button.primary.danger[action.consequence().is_some()] { (title) }
+                        a.button href="/" { "Cancel" }
+                    }
+                }
             }
         }
     };
-    Ok(Html(
-        Page { tab: Tab::None, title: &title, live: None, scripts: &[] }
-            .with(&dashboard.api, &main)
-            .into_string(),
-    ))
+    let page = Page { tab: Tab::None, title: &title, live: None, scripts: &["forms.js"] };
+    Html(page.with(&dashboard.api, &main).into_string())
 }
 
 /// `POST /selection/{action}`. A node that refuses does not stop the others.
@@ -107,30 +135,35 @@ pub(in crate::dashboard) async fn act(
     let (action, nodes) = (action(&name)?, selected(&dashboard, fields.nodes.split(','))?);
     let form_id = fields.command_id.parse().unwrap_or_else(|_| Uuid::new_v4());
     let (count, api, who) = (nodes.len(), &dashboard.api, &who);
-    let one = |(id, label): (String, String)| {
+    let one = |node: Node| {
+        let id = node.id.to_string();
         // A form that is sent twice acts once on each node.
         let mut fields = fields.clone();
         fields.command_id = Uuid::new_v5(&form_id, id.as_bytes()).to_string();
-        async move {
-            send(api, who, id.clone(), action, fields)
-                .await
-                .err()
-                .map(|problem| (id, label, problem))
-        }
+        async move { send(api, who, id, action, fields).await.err().map(|problem| (node, problem)) }
     };
     let outcomes: Vec<_> = stream::iter(nodes).map(one).buffered(AT_ONCE).collect().await;
     let refused: Vec<_> = outcomes.into_iter().flatten().collect();
     if refused.is_empty() {
         return Ok(Redirect::to("/").into_response());
     }
-    let title = format!("{}: {} of {count} refused", action.title(), refused.len());
-    let main = html! {
-        section.panel.problem role="alert" {
-            h1 { (title) }
-            ul { @for (id, label, problem) in &refused { li { a href=(format!("/nodes/{id}")) { (label) } ": " (problem.message()) } } }
-            p { @if refused.len() < count { "The others accepted it. " } a href="/" { "To the fleet" } }
+    let mut by_message = BTreeMap::<_, Vec<_>>::new();
+    for (node, problem) in &refused {
+        by_message.entry(problem.message()).or_default().push(node);
+    }
+    let notice = html! {
+        div.panel.problem role="alert" {
+            p { b { (action.title()) ": " (refused.len()) " of " (count) " refused" } }
+            ul { @for (message, nodes) in &by_message { li {
+                @if nodes.len() < count {
+                    @for node in nodes { a href={ "/nodes/" (node.id) } { (node.label()) } " " }
+                }
+                (message)
+            } } }
+            @if refused.len() < count { p { "The others accepted it." } }
         }
     };
-    let page = Page { tab: Tab::None, title: &title, live: None, scripts: &[] }.with(api, &main);
-    Ok((StatusCode::CONFLICT, Html(page.into_string())).into_response())
+    let nodes: Vec<_> = refused.into_iter().map(|(node, _)| node).collect();
+    Ok((StatusCode::CONFLICT, page(&dashboard, action, &nodes, &fields, notice).await)
+        .into_response())
 }

@@ -2,6 +2,7 @@
 
 mod act;
 pub(super) mod edit;
+pub(super) mod enroll;
 mod form;
 mod health;
 mod history;
@@ -57,7 +58,7 @@ pub(super) async fn page(
 ) -> Result<Html<String>, Problem> {
     let id = dashboard.api.ledger.look(|state| found(state, &reference))?;
     let health = health::Reader::new(&who, id).read(&dashboard).await;
-    page_with(&dashboard, &who, &reference, None, health.as_ref())
+    page_with(&dashboard, &who, &reference, health.as_ref())
 }
 
 /// `GET /nodes/{node}/live`
@@ -85,21 +86,10 @@ pub(super) async fn live(
     Ok(stream::sections(&dashboard, LOOK_EVERY, render).into_response())
 }
 
-/// The page, below what went wrong with what was asked for on it.
-fn shown(
-    dashboard: &Dashboard,
-    who: &Who,
-    reference: &str,
-    problem: Option<&Problem>,
-) -> Result<Html<String>, Problem> {
-    page_with(dashboard, who, reference, problem, None)
-}
-
 fn page_with(
     dashboard: &Dashboard,
     who: &Who,
     reference: &str,
-    problem: Option<&Problem>,
     health: Option<&v1::NodeHealth>,
 ) -> Result<Html<String>, Problem> {
     let id = dashboard.api.ledger.look(|state| found(state, reference))?;
@@ -108,7 +98,6 @@ fn page_with(
     let title = known.label().to_owned();
     let page = Page { tab: Tab::None, title: &title, live: Some(&live), scripts: &[] };
     let main = html! {
-        @if let Some(problem) = problem { (problem.notice()) }
         @for section in sections(&known, may_act(who), health) { (layout::placed(&section)) }
     };
     Ok(Html(page.with(&dashboard.api, &main).into_string()))

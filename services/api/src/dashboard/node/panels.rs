@@ -7,7 +7,9 @@ use maud::{Markup, html};
 use super::Known;
 use super::verb::Action;
 use crate::dashboard::chart;
-use crate::dashboard::layout::{self, ago, code, facts as list, lasting, state_chip, text, until};
+use crate::dashboard::layout::{
+    self, ago, code, facts as list, lasting, state_chip, text, until, with_code,
+};
 
 /// Name, state, and what can be done.
 pub(super) fn head(known: &Known, may_act: bool) -> Markup {
@@ -33,7 +35,7 @@ pub(super) fn head(known: &Known, may_act: bool) -> Markup {
             div.panel.problem {
                 p { b { "Last error: " } (status.last_error) }
                 @if !status.failure_reason.is_empty() {
-                    p { code { (status.failure_reason) } " " (status.failure_remedy) }
+                    p { code { (status.failure_reason) } " " (with_code(&status.failure_remedy)) }
                 }
             }
         }

@@ -7,6 +7,8 @@ use bessemer_proto::v1;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Action {
     Provision(Verb),
+    ProvideAndDeploy,
+    Delete,
     PowerOn,
     SoftOff,
     PowerOff,
@@ -15,40 +17,24 @@ pub(super) enum Action {
     EndMaintenance,
 }
 
-/// What cannot be taken back.
-const CONSEQUENCES: [(Action, &str); 7] = [
-    (Action::Provision(Verb::Deploy), "The root disk is overwritten with the image."),
-    (
-        Action::Provision(Verb::Rebuild),
-        "The root disk is overwritten with the image again; what it holds now is lost.",
-    ),
-    (
-        Action::Provision(Verb::Undeploy),
-        "The machine is powered off, and its disks are erased unless cleaning is switched off for it. What runs on it is lost.",
-    ),
-    (Action::Provision(Verb::Clean), "What is on the disks is lost."),
-    (
-        Action::Provision(Verb::Rescue),
-        "What runs on the machine is cut off; its disks are left as they are.",
-    ),
-    (Action::Provision(Verb::Service), "What runs on the machine may be cut off."),
-    (Action::PowerOff, "The machine is switched off at once, as by its button."),
-];
-
 impl Action {
-    const FIXED: [Self; 6] = [
+    const FIXED: [Self; 8] = [
+        Self::ProvideAndDeploy,
         Self::PowerOn,
         Self::SoftOff,
         Self::PowerOff,
         Self::Reboot,
         Self::Maintain,
         Self::EndMaintenance,
+        Self::Delete,
     ];
 
     /// Its name in URLs.
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Provision(verb) => verb.as_str(),
+            Self::ProvideAndDeploy => "provide-and-deploy",
+            Self::Delete => "delete",
             Self::PowerOn => "power-on",
             Self::SoftOff => "shut-down",
             Self::PowerOff => "power-off",
@@ -73,9 +59,51 @@ impl Action {
         }
     }
 
-    /// What becomes of the machine that cannot be taken back, if anything does.
-    pub(super) fn consequence(self) -> Option<&'static str> {
-        CONSEQUENCES.iter().find(|(action, _)| *action == self).map(|(_, what)| *what)
+    /// What it does that cannot be undone.
+    pub(super) const fn consequence(self) -> Option<&'static str> {
+        Some(match self {
+            Self::Provision(Verb::Provide) => {
+                "The disks are erased, unless cleaning is disabled for the node."
+            }
+            Self::ProvideAndDeploy => {
+                "The image is checked. Then the disks are erased, and the root disk is overwritten."
+            }
+            Self::Provision(Verb::Deploy) => "The root disk is overwritten with the image.",
+            Self::Provision(Verb::Rebuild) => {
+                "The root disk is overwritten with the image again; what it holds now is lost."
+            }
+            Self::Provision(Verb::Undeploy) => {
+                "The machine is powered off, and its disks are erased unless cleaning is disabled \
+                 for the node. What runs on it is lost."
+            }
+            Self::Provision(Verb::Clean) => "What is on the disks is lost.",
+            Self::Provision(Verb::Rescue | Verb::Inspect) | Self::Reboot => {
+                "What runs on the machine is cut off; its disks are left as they are."
+            }
+            Self::Provision(Verb::Service) => "What runs on the machine may be cut off.",
+            Self::PowerOff => "The machine is switched off at once, as by its button.",
+            Self::Delete => {
+                "The node, its ports and its BMC login are removed. The machine is left as it is."
+            }
+            Self::Provision(
+                Verb::Manage | Verb::Adopt | Verb::Abort | Verb::Unrescue | Verb::Unhold,
+            )
+            | Self::PowerOn
+            | Self::SoftOff
+            | Self::Maintain
+            | Self::EndMaintenance => return None,
+        })
+    }
+
+    /// Whether a node in this state is offered the action.
+    pub(super) fn applies(self, state: ProvisionState, is_in_maintenance: bool) -> bool {
+        match self {
+            Self::Provision(verb) => state.verbs().contains(&verb),
+            Self::ProvideAndDeploy => state == ProvisionState::Manageable,
+            Self::Delete => state.allows_delete(is_in_maintenance),
+            Self::EndMaintenance => is_in_maintenance,
+            Self::PowerOn | Self::SoftOff | Self::PowerOff | Self::Reboot | Self::Maintain => true,
+        }
     }
 
     pub(super) fn all() -> impl Iterator<Item = Self> {
@@ -89,15 +117,21 @@ impl Action {
     /// What the node's state allows. The cluster decides when it is asked; this is to spare people what it would refuse.
     pub(super) fn allowed(status: &v1::NodeStatus) -> Vec<Self> {
         let state = status.provision_state.parse::<ProvisionState>();
-        let verbs = state.map(ProvisionState::verbs).unwrap_or_default();
+        let applies = |action: &Self| {
+            state.as_ref().is_ok_and(|state| action.applies(*state, status.maintenance))
+        };
         let power = match status.power_state() {
             v1::PowerState::On => [Self::SoftOff, Self::PowerOff, Self::Reboot].as_slice(),
             v1::PowerState::Off => &[Self::PowerOn],
             v1::PowerState::Unspecified => &[Self::PowerOn, Self::PowerOff],
         };
         let maintenance = if status.maintenance { Self::EndMaintenance } else { Self::Maintain };
-        let verbs = verbs.into_iter().map(Self::Provision);
-        verbs.chain(power.iter().copied()).chain([maintenance]).collect()
+        let verbs = Verb::ALL.iter().copied().map(Self::Provision).chain([Self::ProvideAndDeploy]);
+        verbs
+            .chain(power.iter().copied())
+            .chain([maintenance, Self::Delete])
+            .filter(applies)
+            .collect()
     }
 }
 
@@ -124,7 +158,8 @@ mod tests {
         let names = |state| {
             Action::allowed(&status(state)).into_iter().map(Action::name).collect::<Vec<_>>()
         };
-        let expected = ["manage", "deploy", "shut-down", "power-off", "reboot", "maintenance"];
+        let expected =
+            ["manage", "deploy", "shut-down", "power-off", "reboot", "maintenance", "delete"];
         assert_eq!(names("available"), expected);
         assert_eq!(names("deploying")[0], "abort");
     }
