@@ -68,7 +68,11 @@ impl Credentials {
             insecure: false,
         };
         config.client(None).map_err(|invalid| {
-            let message = invalid.to_string().replace("tls.", "--").replace('_', "-");
+            // The error names the keys of a configuration file.
+            let message =
+                ["ca", "certificate", "key"].iter().fold(invalid.to_string(), |message, name| {
+                    message.replace(&format!("tls.{name}_file"), &format!("--{name}-file"))
+                });
             Failure::refused(message)
         })
     }

@@ -101,7 +101,7 @@ fn welcome(cluster: &Cluster, data_dir: &std::path::Path) -> String {
     let credentials = cluster.pki.as_ref().map(pki::Pki::exports).unwrap_or_default();
     format!(
         "\
-Bessemer is up: {} members, a conductor for simulated machines, an image cache.
+Bessemer is up: {} {}, a conductor for simulated machines, an image cache.
 
   api        {api}
   dashboard  {}
@@ -121,11 +121,11 @@ In another terminal:
 Ctrl-C stops it; started again, it goes on where it was.
 ",
         cluster.api_urls.len(),
+        if cluster.api_urls.len() == 1 { "member" } else { "members" },
         cluster.dashboard_url.as_deref().unwrap_or("none"),
         cluster.image_cache_url,
         data_dir.display()
     )
-    .replace("1 members", "1 member")
 }
 
 /// The dashboard's usual address, or any port of this machine when another cluster has it.

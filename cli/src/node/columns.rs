@@ -299,8 +299,10 @@ fn deployment(status: &NodeStatus) -> Vec<(&'static str, String)> {
 }
 
 fn plan_lines(node: &Node, kind: &str, now: SystemTime) -> String {
-    let lines = steps::live(node, now);
-    let steps = lines.iter().skip(1).filter(|line| !line.trim_start().starts_with("waiting"));
+    let status = status(node);
+    let mut lines = steps::step_lines(status, now);
+    lines.extend(steps::message(status).map(String::from));
+    let steps = lines.iter();
     let steps: Vec<_> =
         steps.map(|line| console::strip_ansi_codes(line).trim_start().to_owned()).collect();
     format!("{kind}\n{}", steps.join("\n"))

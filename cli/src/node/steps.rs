@@ -46,14 +46,16 @@ pub(crate) fn full_name(step: &Step) -> String {
     format!("{}.{}", step.interface, step.name)
 }
 
+pub(crate) fn step_lines(status: &NodeStatus, now: SystemTime) -> Vec<String> {
+    status.plan.iter().flat_map(|plan| &plan.steps).map(|it| step_line(it, status, now)).collect()
+}
+
 /// The node and its plan, to be drawn in place.
 pub(crate) fn live(node: &Node, now: SystemTime) -> Vec<String> {
     let unknown = NodeStatus::default();
     let status = node.status.as_ref().unwrap_or(&unknown);
     let mut lines = vec![heading(node, status)];
-    for step in status.plan.iter().flat_map(|plan| &plan.steps) {
-        lines.push(step_line(step, status, now));
-    }
+    lines.extend(step_lines(status, now));
     if let Some(waiting) = &status.waiting_on {
         let since = quantity::elapsed(waiting.since.as_ref(), now).unwrap_or_default();
         let mut line =
@@ -70,7 +72,7 @@ pub(crate) fn live(node: &Node, now: SystemTime) -> Vec<String> {
 }
 
 /// What the running step says of itself.
-fn message(status: &NodeStatus) -> Option<&str> {
+pub(super) fn message(status: &NodeStatus) -> Option<&str> {
     let (step, progress) = (running(status)?, status.progress.as_ref()?);
     (is_of(progress, step) && !progress.message.is_empty()).then_some(&*progress.message)
 }

@@ -5,6 +5,9 @@ use serde::{Deserialize, Serialize};
 /// Longest value that is repeated back in an error.
 const SHOWN_CHARACTERS_MAX: usize = 120;
 
+/// Rejections are stored, so this text never changes.
+pub(crate) const HAS_ALLOCATION: &str = "has allocation";
+
 /// A field whose value cannot be accepted, and why.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{field}{} {reason}", quoted(value))]
@@ -31,6 +34,12 @@ impl Invalid {
             shown.push('…');
         }
         Self { field: field.to_owned(), value: shown, reason: reason.into() }
+    }
+
+    /// Whether a node was rejected because it has an allocation.
+    #[must_use]
+    pub fn is_allocated_node(&self) -> bool {
+        self.field == "node" && self.reason.starts_with(HAS_ALLOCATION)
     }
 
     /// The same, with the field's path placed under `parent`.

@@ -4,6 +4,7 @@ use super::{Decision, known};
 use crate::allocation::{Allocation, AllocationOutcome, AllocationSpec};
 use crate::event::{Event, Subject};
 use crate::ids::{AllocationId, NodeId, NodeName};
+use crate::invalid::HAS_ALLOCATION;
 use crate::node::{JsonMap, Node, ProvisionState};
 use crate::{Invalid, Rejection, State};
 
@@ -125,7 +126,7 @@ fn taken(field: &str, value: String, holder: String) -> Rejection {
 fn check_backfill<'a>(node: &'a Node, spec: &AllocationSpec) -> Result<&'a Node, Rejection> {
     let refuse = |reason: String| Err(Invalid::new("node", &node.label(), reason).into());
     if let Some(held) = node.allocation {
-        return refuse(format!("has allocation {held} already"));
+        return refuse(format!("{HAS_ALLOCATION} {held} already"));
     }
     if node.provision.state == ProvisionState::Deleting {
         return refuse("is being undeployed, which would end the allocation".to_owned());

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::{Decision, rules};
 use crate::event::{Event, Subject};
 use crate::ids::{NodeId, NodeName, PortId};
+use crate::invalid::HAS_ALLOCATION;
 use crate::node::{FieldChange, Node, NodeSpec, ProvisionState, StepStatus, Trigger};
 use crate::port::{MacAddress, PortSpec};
 use crate::{FeatureLevel, Invalid, Rejection, State, Timestamp};
@@ -111,7 +112,8 @@ pub(super) fn delete(state: &State, node: &Node) -> Decision {
         });
     }
     if let Some(allocation) = node.allocation.filter(|_| node.maintenance.is_none()) {
-        let reason = format!("has allocation {allocation}; delete that, or set maintenance, first");
+        let reason =
+            format!("{HAS_ALLOCATION} {allocation}; delete that, or set maintenance, first");
         return Err(Invalid::new("node", &node.label(), reason).into());
     }
     // First, so that the outcome speaks of the node.

@@ -13,6 +13,7 @@ use tokio::process::Command;
 use tokio::time::timeout;
 
 use crate::HardwareError;
+use crate::error::LOGIN_ADVICE;
 
 /// The suite that every IPMI 2.0 BMC has.
 const FALLBACK_CIPHER_SUITE: u64 = 3;
@@ -33,30 +34,51 @@ const COMPLAINT_CHARS_MAX: usize = 400;
 
 /// What `ipmitool` says when the same command will fail again, and what the operator may do about it. Everything else may
 /// be transient.
-const FINAL: &[(&str, &str)] = &[
-    ("authentication algorithm", CIPHER_ADVICE),
-    ("no matching cipher suite", CIPHER_ADVICE),
-    ("integrity algorithm", CIPHER_ADVICE),
-    ("unsupported cipher suite", CIPHER_ADVICE),
+const FINAL: &[(&str, Cause)] = &[
+    ("authentication algorithm", Cause::CipherSuite),
+    ("no matching cipher suite", Cause::CipherSuite),
+    ("integrity algorithm", Cause::CipherSuite),
+    ("unsupported cipher suite", Cause::CipherSuite),
     // Supermicro's answer to a suite that it lacks.
-    ("open session response message : invalid role", CIPHER_ADVICE),
-    ("rakp 2 hmac is invalid", "; the BMC rejects the login; see driver_info.ipmi_password"),
-    (
-        "rakp 4 message has invalid integrity check value",
-        "; the BMC rejects the login; see driver_info.ipmi_hex_kg_key",
-    ),
-    ("invalid user name", "; the BMC rejects the login; see driver_info.ipmi_username"),
-    ("insufficient privilege", "; see driver_info.ipmi_priv_level"),
-    ("unauthorized name", "; the BMC rejects the login; see driver_info.ipmi_username"),
-    ("invalid command", ""),
-    ("invalid data field in request", "; the BMC cannot do that"),
-    ("sol payload disabled", "; Serial-over-LAN is switched off in the BMC"),
+    ("open session response message : invalid role", Cause::CipherSuite),
+    ("rakp 2 hmac is invalid", Cause::Login("ipmi_password")),
+    ("rakp 4 message has invalid integrity check value", Cause::Login("ipmi_hex_kg_key")),
+    ("invalid user name", Cause::Login("ipmi_username")),
+    ("insufficient privilege", Cause::Other("; see driver_info.ipmi_priv_level")),
+    ("unauthorized name", Cause::Login("ipmi_username")),
+    ("invalid command", Cause::Other("")),
+    ("invalid data field in request", Cause::Other("; the BMC cannot do that")),
+    ("sol payload disabled", Cause::Other("; Serial-over-LAN is switched off in the BMC")),
     (
         "sol payload already active",
-        "; another program has it open; taking over disconnects that program",
+        Cause::Other("; another program has it open; taking over disconnects that program"),
     ),
-    ("sol payload already de-activated", ""),
+    ("sol payload already de-activated", Cause::Other("")),
 ];
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Cause {
+    CipherSuite,
+    /// With the key of `driver_info` to check.
+    Login(&'static str),
+    /// With the advice.
+    Other(&'static str),
+}
+
+impl Cause {
+    fn of(complaint: &str) -> Option<Self> {
+        let complaint = complaint.to_ascii_lowercase();
+        FINAL.iter().find(|(words, _)| complaint.contains(words)).map(|(_, cause)| *cause)
+    }
+
+    fn advice(self) -> String {
+        match self {
+            Self::CipherSuite => CIPHER_ADVICE.to_owned(),
+            Self::Login(key) => format!("; {LOGIN_ADVICE}; see driver_info.{key}"),
+            Self::Other(advice) => advice.to_owned(),
+        }
+    }
+}
 
 /// `ipmitool` for one BMC.
 #[derive(Clone)]
@@ -94,7 +116,7 @@ impl Tool {
         match self.run_once(command).await {
             Err(HardwareError::Bmc { answer, .. })
                 if self.has_fallback
-                    && answer.ends_with(CIPHER_ADVICE)
+                    && Cause::of(&answer) == Some(Cause::CipherSuite)
                     && !self.uses_fallback.swap(true, Relaxed) =>
             {
                 self.run_once(command).await
@@ -184,9 +206,8 @@ impl Tool {
         let said = lines.flat_map(str::split_whitespace).collect::<Vec<_>>().join(" ");
         let said = said.chars().filter(|char| !char.is_control()).take(COMPLAINT_CHARS_MAX);
         let said: String = said.collect();
-        let lower = said.to_ascii_lowercase();
-        match FINAL.iter().find(|(words, _)| lower.contains(words)) {
-            Some((_, advice)) => self.failed(command, format!("{said}{advice}"), false),
+        match Cause::of(&said) {
+            Some(cause) => self.failed(command, format!("{said}{}", cause.advice()), false),
             None if said.is_empty() => self.failed(command, status.to_string(), true),
             None => self.failed(command, said, true),
         }

@@ -6,7 +6,7 @@ use std::io;
 use super::disk::Disk;
 use super::end_mark::Position;
 use super::index::{Index, Slot};
-use super::record::{Record, records};
+use super::record::{Record, located, records};
 use super::segment::{self, Found, Segment};
 use super::wal::damaged;
 
@@ -122,7 +122,7 @@ fn replay(found: &Found, before_end: Option<u64>, index: &mut Index) -> io::Resu
     let number = found.segment.number;
     for batch in &found.batches {
         for record in records(&found.content[batch.clone()]) {
-            match record.map_err(|error| damaged(format!("{}: {error}", segment::name(number))))? {
+            match record.map_err(|error| located(&segment::name(number), &error))? {
                 Record::Vote(vote) => index.vote = Some(vote),
                 Record::Truncate { from } => index.truncate(from),
                 Record::Purge { upto } => index.purge(upto),

@@ -59,8 +59,7 @@ impl LogStore {
     /// acknowledged. Damage anywhere else is an error.
     pub(crate) fn open(dir: &Path, in_use: TaskTrackerToken) -> Result<Self, OpenError> {
         let failed = |error: io::Error| {
-            let is_damage = error.kind() == io::ErrorKind::InvalidData
-                && !error.to_string().contains("upgrade this member");
+            let is_damage = error.kind() == io::ErrorKind::InvalidData;
             let source = if is_damage {
                 io::Error::new(error.kind(), format!("{error}; {REMEDY}"))
             } else {

@@ -168,9 +168,7 @@ impl Fields<'_> {
             COMMIT => Record::Commit { upto: self.id()? },
             FOLLOWS => Record::Follows { end_bytes: self.u64()? },
             kind => {
-                return Err(invalid(format!(
-                    "records of kind {kind} are unknown; upgrade this member"
-                )));
+                return Err(unknown(&format!("records of kind {kind} are unknown")));
             }
         })
     }
@@ -205,10 +203,25 @@ pub(crate) fn payload_from_parts(kind: u8, body: Bytes) -> io::Result<EntryPaylo
         KIND_MEMBERSHIP => {
             serde_json::from_slice(&body).map(EntryPayload::Membership).map_err(io::Error::other)
         }
-        _ => Err(invalid(format!("an entry of kind {kind} is unknown; upgrade this member"))),
+        _ => Err(unknown(&format!("an entry of kind {kind} is unknown"))),
     }
+}
+
+/// Data that a later version wrote, which must not be taken for damage.
+fn unknown(what: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::Unsupported, format!("{what}; upgrade this member"))
 }
 
 fn invalid(reason: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason.into())
+}
+
+/// Adds the place to an error from decoding. Anything but an unknown format is damage.
+pub(super) fn located(place: &str, error: &io::Error) -> io::Error {
+    let message = format!("{place}: {error}");
+    if error.kind() == io::ErrorKind::Unsupported {
+        io::Error::new(error.kind(), message)
+    } else {
+        invalid(message)
+    }
 }

@@ -9,7 +9,9 @@ use super::disk::Disk;
 use super::end_mark::{EndMark, Position};
 use super::index::{Index, Slot};
 use super::load::{Loaded, load};
-use super::record::{put_commit, put_entry, put_follows, put_purge, put_truncate, put_vote};
+use super::record::{
+    located, put_commit, put_entry, put_follows, put_purge, put_truncate, put_vote,
+};
 use super::segment::{self, BATCH_HEADER_BYTES, FIRST_BATCH_BYTES, Segment};
 use crate::raft::{Entry, EntryPayload, LogId, Vote};
 
@@ -239,7 +241,7 @@ impl State {
         let file = self.files.get(&slot.segment).ok_or_else(|| damaged("its file is gone"))?;
         slot.stored
             .decode(file.read(slot.stored.offset_bytes, slot.stored.length_bytes)?)
-            .map_err(|error| damaged(format!("entry {}: {error}", slot.id.index)))
+            .map_err(|error| located(&format!("entry {}", slot.id.index), &error))
     }
 
     /// Takes the gathering batch.

@@ -143,7 +143,7 @@ fn is_conflict(failure: &Failure) -> bool {
     let Failure::Rejected(Rejection::Invalid(invalid)) = failure else { return false };
     ["spec.protected", "spec.retired", "spec.physical_network", "spec.disable_power_off"]
         .contains(&invalid.field.as_str())
-        || (invalid.field == "node" && invalid.reason.starts_with("has allocation"))
+        || invalid.is_allocated_node()
 }
 
 /// Ironic's codes.
