@@ -9,7 +9,7 @@ use prost_types::{ListValue, Struct, Value};
 use serde::de::DeserializeOwned;
 use uuid::Uuid;
 
-use crate::input::{self, yaml};
+use crate::files::input::{self, yaml};
 
 /// `KEY=VALUE`. The value is JSON when it reads as such, as in Ironic's client, and text otherwise or
 /// where the key is a name or secret. `KEY=@FILE` takes the text of

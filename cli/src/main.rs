@@ -1,43 +1,14 @@
 //! The `bessemer` command: asks a cluster and shows its answers.
 
-mod allocation;
-mod apply;
 mod arguments;
-mod bmc;
-mod chassis;
-mod cluster;
-mod command;
-mod conductor;
-mod config_drive;
-mod context;
-mod demo;
-mod dev;
-mod doctor;
-mod event;
+mod command_line;
+mod commands;
 mod failure;
-mod image;
-mod image_argument;
-mod import;
-mod input;
-mod inspection_rule;
-mod machines;
-mod node;
+mod files;
+mod host;
 mod output;
-mod partition_arguments;
-mod pki;
-mod port;
-mod portgroup;
 mod progress;
-mod rollout;
-mod secrets;
 mod session;
-mod site;
-mod step_argument;
-mod support_bundle;
-mod template;
-mod token;
-mod upload;
-mod volume;
 
 use std::ffi::OsStr;
 use std::path::PathBuf;
@@ -48,8 +19,9 @@ use bessemer_runtime::telemetry;
 use clap::Parser;
 use tokio::runtime::Builder;
 
-use crate::command::CommandLine;
+use crate::command_line::CommandLine;
 use crate::failure::Failure;
+use crate::host::demo;
 
 /// As members of the API have it: `dev` runs them here.
 #[cfg(feature = "jemalloc")]

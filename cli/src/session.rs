@@ -9,8 +9,8 @@ use bessemer_runtime::tls::{self, Transport};
 use clap::Args;
 use tonic::Code;
 
-use crate::context::Context;
 use crate::failure::{Exit, Failure};
+use crate::files::context::Context;
 use crate::output::{Format, print, quantity};
 
 /// How long a cluster that does not answer is asked again: several elections, and within a person's patience.
@@ -80,7 +80,7 @@ impl Credentials {
     fn token(&self) -> Result<Option<String>, Failure> {
         let token = match &self.token_file {
             None => std::env::var(TOKEN_VARIABLE).ok(),
-            Some(path) => Some(crate::input::value(path).map_err(|error| {
+            Some(path) => Some(crate::files::input::value(path).map_err(|error| {
                 Failure::refused(format!("cannot read --token-file {}: {error}", path.display()))
             })?),
         };

@@ -23,8 +23,8 @@ FORMATS = [
     ("Sealed secret", "an encrypted node secret", "crates/secrets/src/seal.rs", ["PREFIX"]),
     ("Key ring file", "the keys that seal secrets", "crates/secrets/src/keys.rs", ["FORMAT"]),
     ("Token file", "token hashes and roles", "crates/access/src/token.rs", ["FORMAT"]),
-    ("Contexts file", "the CLI's clusters and credentials", "cli/src/context.rs", ["FORMAT"]),
-    ("`join.json`", "a site's keys and hosts", "cli/src/site/secrets.rs", ["VERSION"]),
+    ("Contexts file", "the CLI's clusters and credentials", "cli/src/files/context.rs", ["FORMAT"]),
+    ("`join.json`", "a site's keys and hosts", "cli/src/host/site/secrets.rs", ["VERSION"]),
 ]
 
 

@@ -63,7 +63,8 @@ fn fit(value: &mut Value, message: &prost_reflect::MessageDescriptor) {
                     *item = item.to_string().into()
                 }
                 Kind::Bool => {
-                    *item = crate::input::boolean(item).map_or_else(|| item.clone(), Value::Bool)
+                    *item =
+                        crate::files::input::boolean(item).map_or_else(|| item.clone(), Value::Bool)
                 }
                 _ => {}
             }

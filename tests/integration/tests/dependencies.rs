@@ -237,6 +237,18 @@ fn conductor_imports_run_one_way() {
     }
 }
 
+#[test]
+fn cli_file_readers_know_no_commands_and_commands_no_host() {
+    let edges = sibling_imports("cli/src");
+    let imports = |from: &str, to: &str| edges.contains(&(from.to_owned(), to.to_owned()));
+    assert!(imports("commands", "files"));
+    for (from, to) in
+        [("files", "commands"), ("files", "host"), ("files", "session"), ("commands", "host")]
+    {
+        assert!(!imports(from, to), "{from} must not import {to}");
+    }
+}
+
 /// Each package of a build, as `NAME VERSION FEATURES`.
 fn resolved_features(arguments: &[&str]) -> BTreeSet<String> {
     let output = Command::new(env!("CARGO"))

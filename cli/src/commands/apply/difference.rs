@@ -1,0 +1,482 @@
+//! What is to be done until a machine is as it is wanted. Pure: from the node as the API tells it. The first step is done, then it is
+//! looked again, so whoever begins in the middle goes on there.
+
+use std::fmt;
+
+use bessemer_domain::node::capabilities;
+use bessemer_proto::v1::{DeploymentSpec, Node, NodeSpec, PowerState};
+use prost_types::Struct;
+use prost_types::value::Kind;
+use serde_json::{Map, Value};
+
+use crate::arguments::to_proto;
+use crate::files::manifests::{Machine, Usage};
+use crate::output::json;
+
+/// Objects of a spec whose keys are changed one by one: what a manifest does not name in them stays.
+const OBJECTS: [&str; 4] = ["driver_info", "instance_info", "properties", "extra"];
+
+/// What says to whom the secrets of `driver_info` are sent.
+const DESTINATION: [&str; 4] = [
+    "spec.driver",
+    "spec.driver_info.redfish_address",
+    "spec.driver_info.redfish_verify_ca",
+    "spec.driver_info.ipmi_address",
+];
+
+/// What the API shows in the place of a secret. Whether it differs cannot be told.
+const MASK: &str = "******";
+
+/// Something to be done.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) enum Step {
+    /// Enrol it.
+    Create,
+    /// Change fields of its spec, by their paths.
+    Set(Vec<String>),
+    /// Add a network interface.
+    AddPort(String),
+    /// Let the work in progress end.
+    Wait(String),
+    /// Take it under management.
+    Manage,
+    /// Take it over with what runs on it.
+    Adopt,
+    /// Clean and offer it.
+    Provide,
+    /// Put the deployment on it.
+    Deploy(String),
+    /// Put the deployment on it in the place of another one.
+    Rebuild(String),
+    /// Switch it on or off.
+    Power(bool),
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Create => f.write_str("enrol it"),
+            Self::Set(paths) => write!(f, "change {}", paths.join(", ")),
+            Self::AddPort(address) => write!(f, "add port {address}"),
+            Self::Wait(state) => write!(f, "wait: it is `{state}`"),
+            Self::Manage => f.write_str("take it under management"),
+            Self::Adopt => f.write_str("adopt it as it runs"),
+            Self::Provide => f.write_str("clean and offer it"),
+            Self::Deploy(what) => write!(f, "deploy {what}"),
+            Self::Rebuild(what) => write!(f, "deploy {what} OVER WHAT RUNS ON IT"),
+            Self::Power(on) => write!(f, "switch it {}", if *on { "on" } else { "off" }),
+        }
+    }
+}
+
+/// What is left to be done, in order. `ports` are the addresses that the node has.
+///
+/// # Errors
+/// In words, when it is in a state out of which nothing leads that is ours to do.
+pub(super) fn steps(
+    machine: &Machine,
+    node: Option<&Node>,
+    ports: &[String],
+) -> Result<Vec<Step>, String> {
+    if matches!(machine.usage, Usage::LeftAlone(_)) {
+        return Ok(Vec::new());
+    }
+    let Some(node) = node else {
+        let mut steps = vec![Step::Create];
+        steps.extend(way(machine, &Node::default(), "enroll")?);
+        return Ok(steps);
+    };
+    let mut steps = Vec::new();
+    let status = node.status.clone().unwrap_or_default();
+    if !status.target_provision_state.is_empty() {
+        steps.push(Step::Wait(status.provision_state.clone()));
+    }
+    let state = match status.target_provision_state.as_str() {
+        "" => &status.provision_state,
+        target => target,
+    };
+    let way = way(machine, node, state)?;
+    let current = node.spec.clone().unwrap_or_default();
+    let mut paths = changed(&wanted_spec(machine, node), &machine.named, &current);
+    // The first release did not store `bootMode: UEFI`. Its deployed hosts need it only for their next deployment.
+    let stays_deployed =
+        state == "active" && !way.iter().any(|step| matches!(step, Step::Rebuild(_)));
+    if stays_deployed && adds_only_uefi(machine, &current) {
+        paths.retain(|path| path != "spec.properties.capabilities");
+    }
+    if !paths.is_empty() {
+        steps.push(Step::Set(paths));
+    }
+    let missing = machine.ports.iter().filter(|port| !ports.contains(port));
+    steps.extend(missing.cloned().map(Step::AddPort));
+    steps.extend(way);
+    Ok(steps)
+}
+
+fn adds_only_uefi(machine: &Machine, current: &NodeSpec) -> bool {
+    let capabilities_of = |spec: &NodeSpec| json(spec)["properties"]["capabilities"].clone();
+    machine.named.is_empty()
+        && capabilities_of(&machine.spec) == "boot_mode:uefi"
+        && capabilities_of(current).is_null()
+}
+
+/// The manifest's spec. A BareMetalHost speaks only of the boot settings among the capabilities, so the node keeps its others.
+pub(super) fn wanted_spec(machine: &Machine, node: &Node) -> NodeSpec {
+    let mut spec = machine.spec.clone();
+    let capabilities_of = |spec: &NodeSpec| {
+        let properties = json(spec)["properties"].as_object().cloned().unwrap_or_default();
+        (capabilities(&properties).unwrap_or_default(), properties.get("capabilities").cloned())
+    };
+    let (wanted, _) = capabilities_of(&spec);
+    let (current, as_stored) = capabilities_of(&node.spec.clone().unwrap_or_default());
+    // Our own kind names its fields, and means the whole value.
+    if wanted.is_empty() || !machine.named.is_empty() {
+        return spec;
+    }
+    let mut merged = current.clone();
+    merged.remove("secure_boot");
+    merged.extend(wanted);
+    let pair = |(name, value): (&String, &Value)| {
+        format!("{name}:{}", value.as_str().map_or_else(|| value.to_string(), str::to_owned))
+    };
+    let text = || merged.iter().map(pair).collect::<Vec<_>>().join(",").into();
+    let value = as_stored.filter(|_| merged == current).unwrap_or_else(text);
+    spec.properties
+        .get_or_insert_default()
+        .fields
+        .insert("capabilities".to_owned(), to_proto(&value));
+    spec
+}
+
+/// From a state to the one that is wanted.
+fn way(machine: &Machine, node: &Node, state: &str) -> Result<Vec<Step>, String> {
+    if machine.usage == Usage::InUse {
+        return Ok(match state {
+            "enroll" | "verifying" | "adopt failed" | "inspect failed" => {
+                vec![Step::Manage, Step::Adopt]
+            }
+            "manageable" => vec![Step::Adopt],
+            _ => Vec::new(),
+        });
+    }
+    let status = node.status.clone().unwrap_or_default();
+    let deploy = || machine.deployment.as_ref().map(|spec| Step::Deploy(what(spec)));
+    let mut steps = match state {
+        "enroll" | "verifying" | "adopt failed" | "inspect failed" | "clean failed" => {
+            vec![Step::Manage, Step::Provide]
+        }
+        "manageable" => vec![Step::Provide],
+        "available" => Vec::new(),
+        "active" | "deploy failed" | "error" => {
+            let held = status.deployment.unwrap_or_default();
+            let rebuild = machine
+                .deployment
+                .as_ref()
+                .filter(|_| state != "active" || !machine.describes(&held.id));
+            let mut steps: Vec<_> =
+                rebuild.map(|spec| Step::Rebuild(what(spec))).into_iter().collect();
+            let is_rebuilt = !steps.is_empty();
+            // What failed may be half written, and is off on purpose.
+            if is_rebuilt || state == "active" {
+                let is_on = is_rebuilt || status.power_state == i32::from(PowerState::On);
+                steps.extend(machine.is_on.filter(|wanted| *wanted != is_on).map(Step::Power));
+            }
+            return Ok(steps);
+        }
+        other => {
+            let last = if status.last_error.is_empty() { "" } else { ": " };
+            let error = &status.last_error;
+            return Err(format!("is `{other}`, which is a person's to end{last}{error}"));
+        }
+    };
+    steps.extend(deploy());
+    // What was deployed is on.
+    steps.extend(machine.is_on.filter(|on| !on && machine.deployment.is_some()).map(Step::Power));
+    Ok(steps)
+}
+
+/// Why the deployment that is wanted failed, if that is what the node had last.
+pub(super) fn failure<'a>(machine: &Machine, node: &'a Node) -> Option<&'a str> {
+    let status = node.status.as_ref().filter(|it| it.provision_state == "deploy failed")?;
+    machine.describes(&status.deployment.as_ref()?.id).then_some(status.last_error.as_str())
+}
+
+/// The paths of what the manifest names and is otherwise, as a field mask has them.
+fn changed(wanted: &NodeSpec, named: &[String], current: &NodeSpec) -> Vec<String> {
+    let object = |spec: &NodeSpec| {
+        let mut spec = spec.clone();
+        // A set: the API tells them in an order of its own.
+        spec.traits.sort_unstable();
+        spec.traits.dedup();
+        // The API tells UUIDs in lower case.
+        spec.parent_node.make_ascii_lowercase();
+        spec.chassis_id.make_ascii_lowercase();
+        match json(&spec) {
+            Value::Object(object) => object,
+            _ => Map::new(),
+        }
+    };
+    let (mut fields, known) = (object(wanted), object(current));
+    // What is false or empty is left out of both.
+    for field in named {
+        fields.entry(field).or_insert(Value::Null);
+    }
+    let mut paths = Vec::new();
+    for (field, value) in fields {
+        let now = known.get(&field).unwrap_or(&Value::Null);
+        let others = match field.as_str() {
+            "target_raid_config" => OtherKeys::Added,
+            _ => OtherKeys::Removed,
+        };
+        match &value {
+            Value::Object(keys) if OBJECTS.contains(&field.as_str()) => {
+                let keys = keys.iter().filter(|(key, value)| !is_so(value, &now[*key], others));
+                paths.extend(keys.map(|(key, _)| format!("spec.{field}.{key}")));
+            }
+            value if !is_so(value, now, others) => paths.push(format!("spec.{field}")),
+            _ => {}
+        }
+    }
+    // Another BMC gets the manifest's secrets, not those of the one before it.
+    if paths.iter().any(|path| DESTINATION.contains(&path.as_str())) {
+        let secrets = masked(current.driver_info.as_ref()).fields;
+        let given = wanted.driver_info.iter().flat_map(|info| info.fields.keys());
+        let given = given.filter(|key| secrets.contains_key(*key));
+        paths.extend(given.map(|key| format!("spec.driver_info.{key}")));
+        paths.sort_unstable();
+        paths.dedup();
+    }
+    paths
+}
+
+/// What it means that an object has keys which the manifest does not name in it.
+#[derive(Debug, Clone, Copy)]
+enum OtherKeys {
+    /// The API adds them.
+    Added,
+    /// The manifest had them once, and they are to go.
+    Removed,
+}
+
+/// Whether a value is as the manifest has it. An empty object or list means none, which the API may leave out.
+fn is_so(wanted: &Value, now: &Value, others: OtherKeys) -> bool {
+    match (wanted, now) {
+        _ if now == MASK => true,
+        (Value::Object(wanted), Value::Object(_) | Value::Null) => {
+            let count = now.as_object().map_or(0, Map::len);
+            let is_whole = match others {
+                OtherKeys::Added => wanted.is_empty() == (count == 0),
+                OtherKeys::Removed => wanted.len() == count,
+            };
+            is_whole && wanted.iter().all(|(key, value)| is_so(value, &now[key], others))
+        }
+        (Value::Array(wanted), Value::Null) => wanted.is_empty(),
+        (Value::Array(wanted), Value::Array(now)) => {
+            wanted.len() == now.len()
+                && wanted.iter().zip(now).all(|(one, now)| is_so(one, now, others))
+        }
+        _ => now == wanted,
+    }
+}
+
+/// A deployment in a word.
+pub(super) fn what(spec: &DeploymentSpec) -> String {
+    match &spec.image {
+        Some(image) => image.source.clone(),
+        None if !spec.boot_iso.is_empty() => spec.boot_iso.clone(),
+        None => format!("by {}", spec.deploy_interface),
+    }
+}
+
+/// The keys of an object that hold a mask somewhere.
+fn masked(object: Option<&Struct>) -> Struct {
+    let fields = object.into_iter().flat_map(|object| &object.fields);
+    let fields = fields.filter(|(_, value)| holds_mask(value));
+    Struct { fields: fields.map(|(key, value)| (key.clone(), value.clone())).collect() }
+}
+
+fn holds_mask(value: &prost_types::Value) -> bool {
+    match &value.kind {
+        Some(Kind::StringValue(text)) => text == MASK,
+        Some(Kind::StructValue(object)) => object.fields.values().any(holds_mask),
+        Some(Kind::ListValue(list)) => list.values.iter().any(holds_mask),
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bessemer_proto::v1::{Deployment, NodeStatus};
+    use prost_types::Struct;
+
+    use super::*;
+    use crate::arguments::to_proto;
+    use crate::files::manifests::deployment_id;
+    use crate::output::from_json;
+
+    fn machine() -> Machine {
+        Machine {
+            name: "m1".to_owned(),
+            spec: NodeSpec { driver: "fake".to_owned(), ..NodeSpec::default() },
+            named: Vec::new(),
+            usage: Usage::Free,
+            legacy_deployment: None,
+            ports: vec!["52:54:00:00:00:01".to_owned()],
+            deployment: Some(DeploymentSpec {
+                boot_iso: "http://a/b".into(),
+                ..Default::default()
+            }),
+            is_on: None,
+        }
+    }
+
+    fn node(state: &str, target: &str) -> Node {
+        Node {
+            spec: Some(machine().spec),
+            status: Some(NodeStatus {
+                provision_state: state.to_owned(),
+                target_provision_state: target.to_owned(),
+                power_state: PowerState::On.into(),
+                ..NodeStatus::default()
+            }),
+            ..Node::default()
+        }
+    }
+
+    fn told(machine: &Machine, node: Option<&Node>) -> Vec<String> {
+        let steps = steps(machine, node, &machine.ports).unwrap();
+        steps.iter().map(Step::to_string).collect()
+    }
+
+    #[test]
+    fn a_machine_goes_all_the_way_from_wherever_it_is() {
+        let all =
+            ["enrol it", "take it under management", "clean and offer it", "deploy http://a/b"];
+        assert_eq!(told(&machine(), None), all);
+        assert_eq!(told(&machine(), Some(&node("enroll", ""))), all[1..]);
+        assert_eq!(told(&machine(), Some(&node("manageable", ""))), all[2..]);
+        let cleaning = told(&machine(), Some(&node("cleaning", "available")));
+        assert_eq!(cleaning, ["wait: it is `cleaning`", "deploy http://a/b"]);
+        let over = ["deploy http://a/b OVER WHAT RUNS ON IT"];
+        assert_eq!(told(&machine(), Some(&node("active", ""))), over);
+        assert_eq!(told(&machine(), Some(&node("deploy failed", ""))), over);
+        steps(&machine(), Some(&node("rescue", "")), &[]).unwrap_err();
+    }
+
+    #[test]
+    fn what_is_so_is_left_alone_and_what_is_not_spoken_of_stays() {
+        let mut machine = machine();
+        let mut node = node("active", "");
+        let id = deployment_id::draw(machine.deployment.as_ref().unwrap()).to_string();
+        node.status.as_mut().unwrap().deployment = Some(Deployment { id, ..Default::default() });
+        node.spec.as_mut().unwrap().description = "by hand".to_owned();
+        assert_eq!(told(&machine, Some(&node)), Vec::<String>::new());
+        machine.is_on = Some(false);
+        assert_eq!(told(&machine, Some(&node)), ["switch it off"]);
+        machine.is_on = None;
+        machine.deployment = None;
+        assert_eq!(told(&machine, Some(&node)), Vec::<String>::new());
+    }
+
+    #[test]
+    fn a_machine_whose_deployment_failed_stays_off_until_it_has_another() {
+        let mut machine = machine();
+        machine.is_on = Some(true);
+        let mut node = node("deploy failed", "");
+        node.status.as_mut().unwrap().power_state = PowerState::Off.into();
+        assert_eq!(told(&machine, Some(&node)), ["deploy http://a/b OVER WHAT RUNS ON IT"]);
+        machine.deployment = None;
+        assert_eq!(told(&machine, Some(&node)), Vec::<String>::new());
+        node.status.as_mut().unwrap().provision_state = "active".to_owned();
+        assert_eq!(told(&machine, Some(&node)), ["switch it on"]);
+    }
+
+    #[test]
+    fn only_the_failure_of_what_is_wanted_is_told() {
+        let machine = machine();
+        let mut node = node("deploy failed", "");
+        node.status.as_mut().unwrap().last_error = "checksum is wrong".to_owned();
+        assert_eq!(failure(&machine, &node), None);
+        let id = deployment_id::draw(machine.deployment.as_ref().unwrap()).to_string();
+        node.status.as_mut().unwrap().deployment = Some(Deployment { id, ..Default::default() });
+        assert_eq!(failure(&machine, &node), Some("checksum is wrong"));
+    }
+
+    #[test]
+    fn only_keys_that_differ_are_changed_and_secrets_cannot_be_told() {
+        let info = |pairs: &[(&str, &str)]| {
+            let fields =
+                pairs.iter().map(|(key, value)| ((*key).to_owned(), to_proto(&(*value).into())));
+            Some(Struct { fields: fields.collect() })
+        };
+        let mut machine = machine();
+        machine.deployment = None;
+        machine.spec.driver_info = info(&[("redfish_password", "x"), ("redfish_address", "b")]);
+        let mut node = node("available", "");
+        let current = info(&[("redfish_password", MASK), ("redfish_address", "a"), ("other", "o")]);
+        node.spec.as_mut().unwrap().driver_info = current;
+        // Another BMC is not sent the password of the one before it.
+        let expected =
+            ["change spec.driver_info.redfish_address, spec.driver_info.redfish_password"];
+        assert_eq!(told(&machine, Some(&node)), expected);
+        machine.spec.driver_info = info(&[("redfish_password", "x"), ("other", "p")]);
+        assert_eq!(told(&machine, Some(&node)), ["change spec.driver_info.other"]);
+    }
+
+    #[test]
+    fn a_key_that_left_an_object_of_the_manifest_is_a_difference() {
+        let spec = |spec: Value| from_json::<NodeSpec>(spec).unwrap();
+        let wanted = spec(serde_json::json!({
+            "extra": {"labels": {"rack": "8"}},
+            "network_data": {"links": [{"id": "a"}]},
+        }));
+        let current = spec(serde_json::json!({
+            "extra": {"labels": {"rack": "8", "pool": "gpu"}, "by": "hand"},
+            "network_data": {"links": [{"id": "a", "mtu": 9000}]},
+        }));
+        assert_eq!(changed(&wanted, &[], &current), ["spec.extra.labels", "spec.network_data"]);
+    }
+
+    #[test]
+    fn what_is_named_as_false_or_empty_is_a_difference_where_it_is_not() {
+        let named = ["owner", "retired", "shard", "traits"].map(str::to_owned);
+        let current = NodeSpec {
+            owner: "ada".to_owned(),
+            retired: true,
+            traits: vec!["CUSTOM_A".to_owned()],
+            protected: true,
+            ..NodeSpec::default()
+        };
+        let wanted = NodeSpec::default();
+        let expected = ["spec.owner", "spec.retired", "spec.traits"];
+        assert_eq!(changed(&wanted, &named, &current), expected);
+        assert_eq!(changed(&wanted, &named, &wanted), Vec::<String>::new());
+    }
+
+    #[test]
+    fn what_the_api_adds_rewords_or_hides_is_no_difference() {
+        let spec = |spec: Value| from_json::<NodeSpec>(spec).unwrap();
+        let wanted = spec(serde_json::json!({
+            "traits": ["CUSTOM_B", "CUSTOM_A"],
+            "chassis_id": "0B5C3A1E-7E0F-4C55-9D0B-6F1F6C1D2E3F",
+            "driver_info": {"snmp": {"token": "t", "port": 161}},
+            "target_raid_config": {
+                "logical_disks": [{"size_gb": "MAX", "raid_level": "1", "physical_disks": []}],
+            },
+        }));
+        let current = spec(serde_json::json!({
+            "traits": ["CUSTOM_A", "CUSTOM_B"],
+            "chassis_id": "0b5c3a1e-7e0f-4c55-9d0b-6f1f6c1d2e3f",
+            "driver_info": {"snmp": {"token": MASK, "port": 161}},
+            "target_raid_config": {
+                "logical_disks": [{"size_gb": "MAX", "raid_level": "1", "controller": "software"}],
+            },
+        }));
+        assert_eq!(changed(&wanted, &[], &current), Vec::<String>::new());
+        let none = spec(serde_json::json!({"target_raid_config": {}}));
+        assert_eq!(changed(&none, &[], &current), ["spec.target_raid_config"]);
+        assert_eq!(changed(&none, &[], &NodeSpec::default()), Vec::<String>::new());
+        let other = spec(serde_json::json!({"driver_info": {"snmp": {"port": 162}}}));
+        assert_eq!(changed(&other, &[], &current), ["spec.driver_info.snmp"]);
+    }
+}

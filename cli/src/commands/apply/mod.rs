@@ -1,0 +1,143 @@
+//! `bessemer apply`: machines and what runs on them as manifests say it, Metal3's or our own. Shows first what would be done; what is
+//! so already is left alone, and nothing is ever taken off a machine because a manifest does not speak of it.
+
+mod confirm;
+mod difference;
+mod work;
+
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use serde::Serialize;
+
+use self::difference::Step;
+use self::work::Applied;
+use crate::arguments::duration;
+use crate::commands::node::fan_out::report;
+use crate::failure::Failure;
+use crate::files::manifests::{Machine, Usage, Wanted, manifest};
+use crate::output::{Format, Table, print};
+use crate::session::Session;
+
+/// `apply`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Apply {
+    /// Manifests in YAML or JSON: BareMetalHost, Metal3Machine, Metal3MachineTemplate and their Secrets, or Bessemer's kind
+    /// Node. Repeatable; `-` reads standard input.
+    #[arg(short, long = "filename", value_name = "FILE", required = true)]
+    files: Vec<PathBuf>,
+    /// Show the plan, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not prompt before disks are erased or overwritten. Without a terminal there is no prompt.
+    #[arg(short, long)]
+    yes: bool,
+    /// Refuse to start if more nodes than this would change.
+    #[arg(long, value_name = "N", default_value_t = 100)]
+    max_nodes: usize,
+    /// Timeout for each state transition, such as 90, 90s, 10m or 2h.
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    timeout: Option<Duration>,
+}
+
+/// What is to be done for one name.
+#[derive(Debug, Serialize)]
+struct Planned {
+    name: String,
+    steps: Vec<String>,
+    /// Whether what runs on the machine is overwritten. It never is where this has not told so.
+    #[serde(skip)]
+    is_rebuild: bool,
+    #[serde(skip)]
+    destroys_data: bool,
+    /// The reason that nothing is done, though the node may differ from its manifest.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    left_alone: Option<&'static str>,
+}
+
+impl Planned {
+    fn new(name: &str, machine: &Machine, steps: &[Step]) -> Self {
+        let destroys = |step: &Step| match step {
+            Step::Provide => machine.spec.automated_clean != Some(false),
+            step => matches!(step, Step::Deploy(_) | Step::Rebuild(_)),
+        };
+        Self {
+            name: name.to_owned(),
+            steps: steps.iter().map(Step::to_string).collect(),
+            is_rebuild: steps.iter().any(|step| matches!(step, Step::Rebuild(_))),
+            destroys_data: steps.iter().any(destroys),
+            left_alone: match machine.usage {
+                Usage::Free => None,
+                Usage::InUse => steps.is_empty().then_some("in use"),
+                Usage::LeftAlone(reason) => Some(reason),
+            },
+        }
+    }
+}
+
+impl Apply {
+    /// Shows what differs, and mends it.
+    pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
+        let wanted = Wanted::read(&manifest::read(&self.files)?)?;
+        let applied = Applied { session, timeout: self.timeout };
+        let mut plan = Vec::new();
+        for machine in &wanted.machines {
+            plan.push(Planned::new(&machine.name, machine, &applied.steps(machine).await?));
+        }
+        for claim in &wanted.claims {
+            plan.push(applied.plan_of(claim, &wanted.machines).await?);
+        }
+        let count = plan.iter().filter(|planned| !planned.steps.is_empty()).count();
+        show(session.format, &plan, self.dry_run)?;
+        // Programs are told of the nodes, also where nothing is to be done.
+        if self.dry_run || (count == 0 && session.format.is_prose()) {
+            return Ok(());
+        }
+        if count > self.max_nodes {
+            let message = format!(
+                "{count} machines are to be changed, more than --max-nodes {}",
+                self.max_nodes
+            );
+            return Err(Failure::refused(message)
+                .hint("nothing was done; raise it if that is what you mean"));
+        }
+        if !self.yes {
+            let names: Vec<_> =
+                plan.iter().filter(|it| it.destroys_data).map(|it| it.name.as_str()).collect();
+            confirm::destruction(&names, self.files.iter().any(|file| file.as_os_str() == "-"))?;
+        }
+        let began = Instant::now();
+        let mut outcomes = applied.machines(&wanted.machines, &plan).await;
+        outcomes.extend(applied.claims(&wanted, &plan).await);
+        report(session, outcomes, began.elapsed())
+    }
+}
+
+fn show(format: Format, plan: &[Planned], is_dry_run: bool) -> Result<(), Failure> {
+    match format {
+        Format::Table | Format::Wide => {}
+        // What is done is told at the end, by the nodes.
+        Format::Json | Format::Yaml | Format::Name if !is_dry_run => return Ok(()),
+        Format::Json | Format::Yaml => return format.data(&plan),
+        Format::Name => {
+            let changed = plan.iter().filter(|planned| !planned.steps.is_empty());
+            return print(&changed.map(|it| format!("{}\n", it.name)).collect::<String>());
+        }
+    }
+    let mut table = Table::new(["NAME", "WHAT"]);
+    for Planned { name, steps, left_alone, .. } in plan {
+        if let Some(reason) = left_alone {
+            table.row(vec![
+                name.clone(),
+                format!("is left alone: its manifest says that it is {reason}"),
+            ]);
+        } else if steps.is_empty() {
+            table.row(vec![name.clone(), "is as it is to be".to_owned()]);
+        }
+        for (place, step) in steps.iter().enumerate() {
+            let name = if place == 0 { name.clone() } else { String::new() };
+            table.row(vec![name, step.clone()]);
+        }
+    }
+    print(&table.render())
+}

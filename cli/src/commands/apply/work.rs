@@ -1,0 +1,363 @@
+//! Doing what differs: one step, then another look, for all machines at once.
+
+use std::time::Duration;
+
+use bessemer_client::{Error, Goal};
+use bessemer_domain::allocation::CANDIDATE_NODES_MAX;
+use bessemer_proto::v1::{
+    Allocation, AllocationSpec, CreateAllocationRequest, CreateNodeRequest, CreatePortRequest,
+    DeleteAllocationRequest, DeployNodeRequest, DeploymentSpec, GetAllocationRequest,
+    GetNodeRequest, ListPortsRequest, Node, NodeFilter, NodeVerbRequest, PortSpec, PowerState,
+    PowerTarget, SetNodePowerRequest, UpdateNodeRequest,
+};
+use prost_types::FieldMask;
+use tonic::Code;
+use uuid::Uuid;
+
+use super::Planned;
+use super::difference::{self, Step};
+use crate::commands::node::fan_out::{Outcomes, Show, poll_interval, together};
+use crate::commands::node::wait::follow;
+use crate::failure::Failure;
+use crate::files::manifests::metal3::RESOURCE_CLASS;
+use crate::files::manifests::{Claim, Machine, Usage, Wanted, deployment_id};
+use crate::output::{escaped, json};
+use crate::session::Session;
+
+/// Ports asked for at once: more than any machine has.
+const PORTS_MAX: u32 = 1000;
+
+/// A run of `apply`.
+pub(super) struct Applied<'a> {
+    pub(super) session: &'a Session,
+    pub(super) timeout: Option<Duration>,
+}
+
+/// None where there is nothing of that name.
+fn found<T>(answer: Result<T, Error>) -> Result<Option<T>, Failure> {
+    match answer {
+        Ok(found) => Ok(Some(found)),
+        Err(Error::Refused(refusal)) if refusal.code == Code::NotFound => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+impl Applied<'_> {
+    /// What is left to be done for a machine.
+    pub(super) async fn steps(&self, machine: &Machine) -> Result<Vec<Step>, Failure> {
+        let (node, steps) = self.look(machine).await?;
+        let Node { metadata, status, .. } = node.unwrap_or_default();
+        let running =
+            status.filter(|it| it.provision_state == "active").and_then(|it| it.deployment);
+        if running.is_some_and(|running| machine.describes_only_as_legacy(&running.id)) {
+            let note = format!(
+                "note: {} is not rebuilt: it matches this manifest as the first release read it (unquoted \
+                 numbers, merge keys or Secrets of one name). To deploy it as it is read now, \
+                 undeploy the node and apply again",
+                metadata.unwrap_or_default().name
+            );
+            eprintln!("{}", escaped(&note));
+        }
+        Ok(steps)
+    }
+
+    async fn look(&self, machine: &Machine) -> Result<(Option<Node>, Vec<Step>), Failure> {
+        let request = GetNodeRequest { node: machine.name.clone(), ..GetNodeRequest::default() };
+        let node = found(self.session.client.get_node(request).await)?;
+        let mut ports = Vec::new();
+        if node.is_some() && !machine.ports.is_empty() {
+            let request = ListPortsRequest {
+                page_size: PORTS_MAX,
+                node: machine.name.clone(),
+                ..ListPortsRequest::default()
+            };
+            let listed = self.session.client.list_ports(request).await?.ports;
+            ports.extend(listed.into_iter().filter_map(|port| Some(port.spec?.address)));
+        }
+        let steps = difference::steps(machine, node.as_ref(), &ports)
+            .map_err(|reason| Failure::refused(format!("node {} {reason}", machine.name)))?;
+        Ok((node, steps))
+    }
+
+    /// What is left to be done for a claim.
+    pub(super) async fn plan_of(
+        &self,
+        claim: &Claim,
+        machines: &[Machine],
+    ) -> Result<Planned, Failure> {
+        if let Some(node) = self.allocated(claim).await? {
+            let machine = self.host_of(claim, node, machines).await?;
+            return Ok(Planned::new(&claim.name, &machine, &self.steps(&machine).await?));
+        }
+        let labels = claim.labels.iter().map(|(name, value)| format!(" with {name}={value}"));
+        let host = format!("take a host{}", labels.collect::<String>());
+        let deploy = format!("deploy {}", difference::what(&claim.deployment));
+        Ok(Planned {
+            name: claim.name.clone(),
+            steps: vec![host, deploy],
+            is_rebuild: false,
+            destroys_data: true,
+            left_alone: None,
+        })
+    }
+
+    /// Brings all machines to where they are wanted. `plan` is what was shown.
+    pub(super) async fn machines(&self, machines: &[Machine], plan: &[Planned]) -> Outcomes {
+        let by_name = |name: &str| machines.iter().find(|machine| machine.name == name);
+        let concerned =
+            machines.iter().filter(|machine| !matches!(machine.usage, Usage::LeftAlone(_)));
+        let names: Vec<_> = concerned.map(|machine| machine.name.clone()).collect();
+        let work = async |name: &str, show: Show<'_>| match by_name(name) {
+            Some(machine) => self.bring(machine, is_rebuild(plan, name), names.len(), show).await,
+            None => Err(Failure::refused(format!("`{name}` is in no manifest"))),
+        };
+        together(&names, work).await
+    }
+
+    /// Finds a host for each claim, and deploys it. `plan` is what was shown.
+    pub(super) async fn claims(&self, wanted: &Wanted, plan: &[Planned]) -> Outcomes {
+        let claims = &wanted.claims;
+        let by_name = |name: &str| claims.iter().find(|claim| claim.name == name);
+        let names: Vec<_> = claims.iter().map(|claim| claim.name.clone()).collect();
+        let work = async |name: &str, show: Show<'_>| match by_name(name) {
+            Some(claim) => {
+                let node = match self.allocated(claim).await? {
+                    Some(node) => node,
+                    None => self.allocate(claim, &wanted.machines).await?,
+                };
+                let machine = self.host_of(claim, node, &wanted.machines).await?;
+                self.bring(&machine, is_rebuild(plan, name), names.len(), show).await
+            }
+            None => Err(Failure::refused(format!("`{name}` is in no manifest"))),
+        };
+        together(&names, work).await
+    }
+
+    /// Does the first step that is left, again and again.
+    async fn bring(
+        &self,
+        machine: &Machine,
+        may_rebuild: bool,
+        count: usize,
+        show: Show<'_>,
+    ) -> Result<Node, Failure> {
+        let mut last = None;
+        loop {
+            let (node, steps) = self.look(machine).await?;
+            let Some(step) = steps.into_iter().next() else {
+                return node
+                    .ok_or_else(|| Failure::failed(format!("node {} is gone", machine.name)));
+            };
+            if matches!(step, Step::Rebuild(_)) && !may_rebuild {
+                if let Some(error) = node.as_ref().and_then(|it| difference::failure(machine, it)) {
+                    let message = format!("node {}: {error}", machine.name);
+                    return Err(Failure::failed(message).hint("apply again to repeat it"));
+                }
+                let message = format!("node {}: `{step}` was not in the plan", machine.name);
+                return Err(Failure::refused(message).hint(
+                    "another caller has deployed it in the meantime; apply again to see the new plan",
+                ));
+            }
+            if last.as_ref() == Some(&step) {
+                let message =
+                    format!("node {}: `{step}` was done, and is still to be done", machine.name);
+                return Err(Failure::failed(message).hint(
+                    "another caller may be changing it; `bessemer node history` shows which",
+                ));
+            }
+            let (node, goal) = Box::pin(self.take(machine, node, &step)).await?;
+            follow(self.session, node, &goal, self.timeout, poll_interval(count), show).await?;
+            last = Some(step);
+        }
+    }
+
+    async fn take(
+        &self,
+        machine: &Machine,
+        node: Option<Node>,
+        step: &Step,
+    ) -> Result<(Node, Goal), Failure> {
+        let client = &self.session.client;
+        let name = machine.name.clone();
+        let command_id = Uuid::now_v7().to_string();
+        let verb =
+            NodeVerbRequest { command_id: command_id.clone(), node: name.clone(), version: 0 };
+        let deploy = || DeployNodeRequest {
+            command_id: machine
+                .deployment
+                .as_ref()
+                .map(deployment_id::draw)
+                .unwrap_or_default()
+                .to_string(),
+            node: name.clone(),
+            version: 0,
+            deployment: machine.deployment.clone(),
+        };
+        Ok(match step {
+            Step::Create => {
+                let request = CreateNodeRequest {
+                    command_id,
+                    name,
+                    spec: Some(machine.spec.clone()),
+                    port_addresses: machine.ports.clone(),
+                    ..CreateNodeRequest::default()
+                };
+                (client.create_node(request).await?, Goal::Rest)
+            }
+            Step::Set(paths) => {
+                let request = UpdateNodeRequest {
+                    command_id,
+                    node: name,
+                    spec: Some(difference::wanted_spec(machine, &node.unwrap_or_default())),
+                    update_mask: Some(FieldMask { paths: paths.clone() }),
+                    ..UpdateNodeRequest::default()
+                };
+                (client.update_node(request).await?, Goal::Rest)
+            }
+            Step::AddPort(address) => {
+                let spec = PortSpec { address: address.clone(), ..PortSpec::default() };
+                let request = CreatePortRequest {
+                    command_id,
+                    node: name,
+                    spec: Some(spec),
+                    ..Default::default()
+                };
+                client.create_port(request).await?;
+                (node.unwrap_or_default(), Goal::Rest)
+            }
+            Step::Wait(_) => (node.unwrap_or_default(), Goal::Rest),
+            Step::Manage => (client.manage_node(verb).await?, Goal::State("manageable")),
+            Step::Adopt => (client.adopt_node(adoption(deploy())).await?, Goal::State("active")),
+            Step::Provide if machine.deployment.is_some() => {
+                (client.provide_and_deploy_node(deploy()).await?, Goal::State("active"))
+            }
+            Step::Provide => (client.provide_node(verb).await?, Goal::State("available")),
+            Step::Deploy(_) => (client.deploy_node(deploy()).await?, Goal::State("active")),
+            Step::Rebuild(_) => (client.rebuild_node(deploy()).await?, Goal::State("active")),
+            Step::Power(on) => {
+                let (target, state) = match on {
+                    true => (PowerTarget::On, PowerState::On),
+                    false => (PowerTarget::Off, PowerState::Off),
+                };
+                let request = SetNodePowerRequest {
+                    command_id,
+                    node: name,
+                    target: target.into(),
+                    ..SetNodePowerRequest::default()
+                };
+                (client.set_node_power(request).await?, Goal::Power(state))
+            }
+        })
+    }
+
+    /// The claim's deployment, as what is wanted of the host that it has.
+    async fn host_of(
+        &self,
+        claim: &Claim,
+        node: String,
+        machines: &[Machine],
+    ) -> Result<Machine, Failure> {
+        let request = GetNodeRequest { node: node.clone(), ..GetNodeRequest::default() };
+        let usage = usage(&self.session.client.get_node(request).await?, machines);
+        Ok(Machine {
+            name: node,
+            deployment: Some(claim.deployment.clone()),
+            legacy_deployment: claim.legacy_deployment.clone(),
+            usage,
+            ..Machine::default()
+        })
+    }
+
+    /// The host that a claim has.
+    async fn allocated(&self, claim: &Claim) -> Result<Option<String>, Failure> {
+        let request = GetAllocationRequest { allocation: claim.name.clone(), ..Default::default() };
+        let known = found(self.session.client.get_allocation(request).await)?;
+        let node = known.and_then(|it| it.status).map(|status| status.node_id);
+        Ok(node.filter(|node| !node.is_empty()))
+    }
+
+    /// Takes one of the hosts that have the claim's labels, but none that is in use according to `machines`.
+    async fn allocate(&self, claim: &Claim, machines: &[Machine]) -> Result<String, Failure> {
+        let client = &self.session.client;
+        // An earlier attempt that found none holds the name.
+        let request =
+            DeleteAllocationRequest { allocation: claim.name.clone(), ..Default::default() };
+        found(client.delete_allocation(request).await)?;
+        let filter =
+            NodeFilter { resource_class: RESOURCE_CLASS.to_owned(), ..NodeFilter::default() };
+        let hosts = self.session.client.all_nodes(&filter).await?;
+        let labelled: Vec<_> = hosts.iter().filter(|host| has_labels(host, claim)).collect();
+        let offered =
+            labelled.iter().filter(|host| is_offered(host) && usage(host, machines) == Usage::Free);
+        let ids = offered.filter_map(|host| Some(host.metadata.as_ref()?.id.clone()));
+        let candidate_nodes: Vec<_> = ids.take(CANDIDATE_NODES_MAX).collect();
+        let none = |reason: &str| {
+            Failure::failed(format!("no host for `{}`: {reason}", claim.name))
+                .hint("`bessemer node list --state available --resource-class baremetal` shows which are available")
+        };
+        if labelled.is_empty() {
+            let count = hosts.len();
+            return Err(none(&format!("none of {count} hosts has the labels of its hostSelector")));
+        }
+        // Without candidates it would get any host.
+        if candidate_nodes.is_empty() {
+            let count = labelled.len();
+            return Err(none(&format!("none of {count} hosts with its labels is available")));
+        }
+        let spec = AllocationSpec {
+            resource_class: RESOURCE_CLASS.to_owned(),
+            candidate_nodes,
+            ..AllocationSpec::default()
+        };
+        let request = CreateAllocationRequest {
+            name: claim.name.clone(),
+            spec: Some(spec),
+            ..CreateAllocationRequest::default()
+        };
+        let Allocation { status, .. } = client.create_allocation(request).await?;
+        let status = status.unwrap_or_default();
+        if status.node_id.is_empty() { Err(none(&status.last_error)) } else { Ok(status.node_id) }
+    }
+}
+
+/// A host without an image was provisioned by others.
+fn adoption(request: DeployNodeRequest) -> DeployNodeRequest {
+    if request.deployment.is_some() {
+        return request;
+    }
+    let deployment =
+        DeploymentSpec { deploy_interface: "noop".to_owned(), ..DeploymentSpec::default() };
+    DeployNodeRequest {
+        command_id: Uuid::now_v7().to_string(),
+        deployment: Some(deployment),
+        ..request
+    }
+}
+
+/// Whether the plan has something overwritten for that name.
+fn is_rebuild(plan: &[Planned], name: &str) -> bool {
+    plan.iter().any(|planned| planned.name == name && planned.is_rebuild)
+}
+
+/// Whether the host is in use, according to its own manifest.
+fn usage(host: &Node, machines: &[Machine]) -> Usage {
+    let name = host.metadata.as_ref().map(|metadata| &metadata.name);
+    machines
+        .iter()
+        .find(|machine| Some(&machine.name) == name)
+        .map_or(Usage::Free, |machine| machine.usage)
+}
+
+/// Whether an allocation may have it.
+fn is_offered(host: &Node) -> bool {
+    host.status.as_ref().is_some_and(|status| {
+        status.provision_state == "available"
+            && !status.maintenance
+            && status.allocation_id.is_empty()
+    })
+}
+
+fn has_labels(host: &Node, claim: &Claim) -> bool {
+    let spec = host.spec.as_ref().map(json).unwrap_or_default();
+    claim.labels.iter().all(|(name, value)| spec["extra"]["labels"][name] == **value)
+}

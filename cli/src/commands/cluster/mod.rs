@@ -1,0 +1,272 @@
+//! `bessemer cluster`: members, conductors, the whole of the fleet, and backups of it.
+
+mod backup;
+mod members;
+pub(crate) mod versions;
+
+pub(crate) use members::promote;
+
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
+
+use bessemer_proto::v1::{
+    AddMemberRequest, ClusterStatus, Conductor, GetStatusRequest, ListConductorsRequest,
+    ListMembersRequest, Member, RemoveMemberRequest, TakeSnapshotRequest, TransferLeaderRequest,
+    Versions,
+};
+use clap::Subcommand;
+use serde_json::json;
+
+use self::members::MEMBERS;
+use crate::arguments::duration;
+use crate::commands::conductor::CONDUCTORS;
+use crate::failure::Failure;
+use crate::output::{Format, fields, json as message_json, print};
+use crate::session::Session;
+
+/// What can be asked of the cluster.
+#[derive(Debug, Subcommand)]
+pub(crate) enum ClusterCommand {
+    /// Show members, leader, conductors, versions, feature level and node counts by state.
+    Status,
+    /// Add a member as a learner, which replicates the log but does not vote.
+    Add {
+        /// The member's `member_id`.
+        #[arg(value_parser = clap::value_parser!(u64).range(1..))]
+        id: u64,
+        /// HOST:PORT of its listener, as the other members reach it
+        address: String,
+    },
+    /// Promote a learner that has caught up to a voter.
+    Promote {
+        /// Id of the entry.
+        #[arg(value_parser = clap::value_parser!(u64).range(1..))]
+        id: u64,
+        /// Wait until the member has caught up.
+        #[arg(long, help_heading = "Waiting")]
+        wait: bool,
+        /// Timeout for --wait, such as 90, 90s, 10m or 2h. Default: none.
+        #[arg(long, value_name = "DURATION", value_parser = duration, requires = "wait",
+              help_heading = "Waiting")]
+        timeout: Option<Duration>,
+    },
+    /// Remove a member permanently. A leader first transfers its leadership.
+    Remove {
+        /// Id of the entry.
+        #[arg(value_parser = clap::value_parser!(u64).range(1..))]
+        id: u64,
+        /// Remove the member even if that loses quorum; the cluster is then unavailable until enough voters return.
+        #[arg(long, help_heading = "Safety")]
+        force: bool,
+    },
+    /// Transfer leadership to another voter.
+    TransferLeader {
+        /// Id of the entry.
+        #[arg(value_parser = clap::value_parser!(u64).range(1..))]
+        id: u64,
+    },
+    /// Take a snapshot on the contacted member, so that it can truncate its log.
+    Snapshot,
+    /// Write the event history and state to a file, and verify it.
+    Backup {
+        /// Output file; an existing backup is replaced atomically.
+        file: PathBuf,
+    },
+    /// Restore a backup into the data directory of a new one-member cluster; the directory must not be in use.
+    Restore(backup::Restore),
+}
+
+impl ClusterCommand {
+    /// Does it.
+    pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
+        match self {
+            Self::Status => status(session).await,
+            Self::Add { id, address } => {
+                let answer = session.client.add_member(AddMemberRequest { id, address }).await?;
+                members::show(session, &answer, || {
+                    format!(
+                        "member {id} is a learner; once it has caught up, `bessemer cluster promote {id}`"
+                    )
+                })
+            }
+            Self::Promote { id, wait, timeout } => {
+                let answer = members::promote(session, id, wait, timeout).await?;
+                members::show(session, &answer, || format!("member {id} votes"))
+            }
+            Self::Remove { id, force } => {
+                let request = RemoveMemberRequest { id, force };
+                let answer = session.client.remove_member(request).await?;
+                members::show(session, &answer, || {
+                    format!("member {id} was removed; its process ends")
+                })
+            }
+            Self::TransferLeader { id } => {
+                let answer = session.client.transfer_leader(TransferLeaderRequest { id }).await?;
+                members::show(session, &answer, || format!("member {id} leads"))
+            }
+            Self::Snapshot => snapshot(session).await,
+            Self::Backup { file } => backup::write(session, &file).await,
+            Self::Restore(restore) => restore.run(session).await,
+        }
+    }
+}
+
+async fn snapshot(session: &Session) -> Result<(), Failure> {
+    let taken = session.client.take_snapshot(TakeSnapshotRequest {}).await?;
+    if session.format.is_data() {
+        return session.format.data(&message_json(&taken));
+    }
+    let (member, index) = (taken.member_id, taken.log_index);
+    print(&format!("member {member} has a snapshot up to log entry {index}\n"))
+}
+
+async fn status(session: &Session) -> Result<(), Failure> {
+    let client = &session.client;
+    let (status, members, conductors, versions) = tokio::try_join!(
+        client.get_status(GetStatusRequest {}),
+        client.list_members(ListMembersRequest {}),
+        client.list_conductors(ListConductorsRequest {}),
+        versions::fetch(client),
+    )?;
+    let (members, conductors) = (members.members, conductors.conductors);
+    match session.format {
+        Format::Json | Format::Yaml => session.format.data(&json!({
+            "status": message_json(&status),
+            "members": members.iter().map(message_json).collect::<Vec<_>>(),
+            "conductors": conductors.iter().map(message_json).collect::<Vec<_>>(),
+            "versions": versions.as_ref().map(message_json),
+        })),
+        Format::Name => session.format.list(&members, &MEMBERS),
+        Format::Table | Format::Wide => {
+            print(&report(&status, &members, &conductors, versions.as_ref(), SystemTime::now()))
+        }
+    }
+}
+
+fn report(
+    status: &ClusterStatus,
+    members: &[Member],
+    conductors: &[Conductor],
+    versions: Option<&Versions>,
+    now: SystemTime,
+) -> String {
+    let leader = match status.leader_id {
+        0 => "none".to_owned(),
+        id => format!("member {id}, term {}", status.term),
+    };
+    let mut states: Vec<_> =
+        status.provision_states.iter().filter(|(_, count)| **count > 0).collect();
+    states.sort();
+    let states: Vec<_> = states.iter().map(|(state, count)| format!("{count} {state}")).collect();
+    let nodes = match status.node_count {
+        0 => "0".to_owned(),
+        count => format!("{count}: {}", states.join(", ")),
+    };
+    let mut summary = vec![
+        ("Cluster", status.cluster_id.clone()),
+        ("Leader", leader),
+        ("Revision", status.revision.to_string()),
+        ("Hash", hex::encode(&status.hash)),
+        (
+            "Log",
+            format!(
+                "{} to {}, applied {}, snapshot {} (member {})",
+                status.first_log_index,
+                status.last_log_index,
+                status.applied_index,
+                status.snapshot_index,
+                status.member_id
+            ),
+        ),
+        ("Version", status.version.clone()),
+        ("Feature level", versions::feature_level(versions)),
+        ("Nodes", nodes),
+    ];
+    if !status.waits_for.is_empty() {
+        summary.push(("Waits for", status.waits_for.clone()));
+    }
+    let summary = fields(&summary);
+    let members = MEMBERS.table(members, false, now).render();
+    let conductors = CONDUCTORS.table(conductors, false, now).render();
+    let mut sections = vec![summary, members, conductors];
+    sections.extend(versions.map(versions::table));
+    sections.join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_report_is_read_from_top_to_bottom() {
+        let status = ClusterStatus {
+            cluster_id: "c0ffee".into(),
+            member_id: 1,
+            leader_id: 2,
+            term: 3,
+            first_log_index: 12,
+            last_log_index: 40,
+            applied_index: 40,
+            snapshot_index: 0,
+            revision: 57,
+            hash: vec![0xab, 0xcd],
+            node_count: 3,
+            provision_states: [("active".into(), 2), ("deploying".into(), 1), ("error".into(), 0)]
+                .into(),
+            version: "0.1.0".into(),
+            waits_for: String::new(),
+            time: None,
+            certificate_expires_at: None,
+        };
+        let member = |id, leader| Member {
+            id,
+            address: format!("10.0.0.{id}:6385"),
+            voter: true,
+            leader,
+            matched_index: leader.then_some(40),
+            lag: leader.then_some(0),
+            up: leader.then_some(true),
+        };
+        let conductor = Conductor {
+            id: "c1".into(),
+            hardware_types: vec!["fake".into()],
+            address: "http://10.0.0.9:6386".into(),
+            online: true,
+            node_count: 3,
+            ..Conductor::default()
+        };
+        let versions = crate::output::from_json(json!({
+            "feature_level": 4,
+            "supported_feature_level": 5,
+            "processes": [
+                {"kind": "member", "name": "1", "version": "0.1.0"},
+                {"kind": "conductor", "name": "c1", "error": "refused"},
+            ],
+        }));
+        let members = [member(1, false), member(2, true)];
+        let text =
+            report(&status, &members, &[conductor], Some(&versions.unwrap()), SystemTime::now());
+        let expected = "\
+Cluster        c0ffee
+Leader         member 2, term 3
+Revision       57
+Hash           abcd
+Log            12 to 40, applied 40, snapshot 0 (member 1)
+Version        0.1.0
+Feature level  4; rises to 5 when all members and conductors are upgraded
+Nodes          3: 2 active, 1 deploying
+
+MEMBER  ADDRESS        ROLE    UP   LOG  LAG
+1       10.0.0.1:6385  voter   -    -    -
+2       10.0.0.2:6385  leader  yes  40   0
+
+CONDUCTOR  STATE   FOR  NODES  GROUP  HARDWARE TYPES  ADDRESS
+c1         online  -    3      -      fake            http://10.0.0.9:6386
+
+PROCESS    NAME  VERSION
+member     1     0.1.0
+conductor  c1    unknown: refused
+";
+        assert_eq!(text, expected);
+    }
+}

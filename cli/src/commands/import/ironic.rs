@@ -1,0 +1,595 @@
+//! `import ironic`: copies what Ironic has, and brings each node to its state without an order to its BMC.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use bessemer_client::{Error, Goal};
+use bessemer_proto::v1;
+use bessemer_wire::mask::MASK;
+use futures::{StreamExt, stream};
+use serde_json::{Map, Value};
+
+use super::ironic_api::Source;
+use crate::commands::node::wait::{POLL_INTERVAL, follow};
+use crate::commands::node::{label, state};
+use crate::failure::Failure;
+use crate::files::input::{self, yaml};
+use crate::files::inventory::node::{self, is_empty, message};
+use crate::output::{escaped, print};
+use crate::session::Session;
+
+/// Nodes that are verified at a time.
+const AT_ONCE: usize = 32;
+
+const PORT: [&str; 12] = [
+    "address",
+    "pxe_enabled",
+    "physical_network",
+    "extra",
+    "name",
+    "description",
+    "portgroup_uuid",
+    "local_link_connection",
+    "is_smartnic",
+    "vendor",
+    "category",
+    "available_for_dynamic_portgroup",
+];
+const PORTGROUP: [&str; 8] = [
+    "name",
+    "address",
+    "mode",
+    "standalone_ports_supported",
+    "properties",
+    "physical_network",
+    "category",
+    "extra",
+];
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Import {
+    #[command(flatten)]
+    source: Source,
+    /// The secrets that Ironic masks: a YAML or JSON map from a node's name or UUID, or "*", to a password or to keys of driver_info
+    #[arg(long, value_name = "FILE")]
+    passwords: Option<PathBuf>,
+    /// List what would be created and what does not carry over, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// Whether something was changed, or why the item is skipped.
+type Outcome = Result<bool, String>;
+
+struct Run<'a> {
+    session: &'a Session,
+    dry_run: bool,
+    passwords: Map<String, Value>,
+    skipped: std::cell::Cell<usize>,
+}
+
+fn text(item: &Value, field: &str) -> String {
+    item[field].as_str().unwrap_or_default().to_owned()
+}
+
+fn has_mask(value: &Value) -> bool {
+    value.to_string().contains(MASK)
+}
+
+impl Import {
+    pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
+        let passwords = self.passwords.as_ref().map(|path| {
+            let parsed = input::file_or_stdin(path, input::MANIFEST_BYTES_MAX)
+                .map_err(|error| error.to_string())
+                .and_then(|text| yaml::parse(&text));
+            parsed.map_err(|reason| {
+                Failure::refused(format!("--passwords {}: {reason}", path.display()))
+            })
+        });
+        let run = Run {
+            session,
+            dry_run: self.dry_run,
+            passwords: passwords.transpose()?.unwrap_or_default(),
+            skipped: 0.into(),
+        };
+        session.client.get_status(v1::GetStatusRequest {}).await?;
+        let ironic = self.source.connect().await?;
+        let mut nodes = ironic.nodes().await?;
+        nodes.sort_by_key(|node| node["parent_node"].is_string());
+        let chassis = ironic.list("chassis/detail", "chassis", 1).await?;
+        let portgroups = ironic.list("portgroups/detail", "portgroups", 23).await?;
+        let ports = ironic.list("ports/detail", "ports", 1).await?;
+        let allocations = ironic.list("allocations", "allocations", 52).await?;
+        let templates = ironic.list("deploy_templates?detail=true", "deploy_templates", 55).await?;
+        let runbooks = ironic.list("runbooks?detail=true", "runbooks", 92).await?;
+        for (path, key, kind) in [
+            ("volume/connectors", "connectors", "volume connector"),
+            ("volume/targets", "targets", "volume target"),
+        ] {
+            for item in ironic.list(path, key, 32).await? {
+                run.lost(kind, &item, "create it with `bessemer volume`")?;
+            }
+        }
+        // Reading them takes an admin's rights.
+        for rule in
+            ironic.list("inspection_rules", "inspection_rules", 96).await.unwrap_or_default()
+        {
+            run.lost("inspection rule", &rule, "create it through the REST API")?;
+        }
+
+        for item in &chassis {
+            run.report("chassis", item, run.chassis(item).await)?;
+        }
+        for (kind, items) in [("deploy_template", &templates), ("runbook", &runbooks)] {
+            for item in items {
+                run.report(&kind.replace('_', " "), item, run.template(kind, item).await)?;
+            }
+        }
+        Box::pin(run.nodes(
+            &nodes,
+            [("port group", &portgroups), ("port", &ports), ("allocation", &allocations)],
+        ))
+        .await?;
+        match run.skipped.get() {
+            0 => Ok(()),
+            count => Err(Failure::failed(format!("{count} items were skipped"))
+                .hint("correct the causes above and repeat the command")),
+        }
+    }
+}
+
+impl Run<'_> {
+    /// Creates the nodes, then what belongs to them, and then brings them to their states.
+    async fn nodes(&self, nodes: &[Value], parts: [(&str, &[Value]); 3]) -> Result<(), Failure> {
+        let mut copied = Vec::new();
+        for item in nodes {
+            let mut lost = Vec::new();
+            match Box::pin(self.node(item, &mut lost)).await {
+                Ok(is_new) => copied.push((item, is_new)),
+                skipped => self.report("node", item, skipped)?,
+            }
+            lost.iter().try_for_each(|what| self.lost("node", item, what))?;
+        }
+        let ids: BTreeSet<_> = copied.iter().map(|(node, _)| text(node, "uuid")).collect();
+        // A node whose allocation is missing must not become available to others.
+        let mut incomplete = BTreeSet::new();
+        for (kind, items) in parts {
+            for item in items {
+                let outcome = match text(item, "node_uuid") {
+                    node if node.is_empty() => {
+                        self.lost(kind, item, "it has no node")?;
+                        continue;
+                    }
+                    node if !ids.contains(&node) => Err("its node is skipped".to_owned()),
+                    node => self
+                        .part_of_node(kind, item, node.clone())
+                        .await
+                        .inspect_err(|_| incomplete.extend([node])),
+                };
+                if outcome == Ok(true) && !is_empty(&item["candidate_nodes"]) {
+                    self.lost(kind, item, "candidate_nodes")?;
+                }
+                self.report(kind, item, outcome)?;
+            }
+        }
+        let finish = async |(item, is_new): (&Value, bool)| {
+            let outcome = if incomplete.contains(&text(item, "uuid")) {
+                Err("one of its ports or its allocation is skipped".to_owned())
+            } else {
+                Box::pin(self.reach_state(item))
+                    .await
+                    .map_err(|failure| failure.message().to_owned())
+            };
+            self.report("node", item, outcome.map(|has_moved| has_moved || is_new))
+        };
+        stream::iter(copied)
+            .map(finish)
+            .buffered(AT_ONCE)
+            .collect::<Vec<_>>()
+            .await
+            .into_iter()
+            .collect()
+    }
+
+    fn name(item: &Value) -> String {
+        let name = ["name", "address", "uuid"]
+            .into_iter()
+            .map(|field| text(item, field))
+            .find(|name| !name.is_empty());
+        escaped(&name.unwrap_or_default()).to_string()
+    }
+
+    fn report(&self, kind: &str, item: &Value, outcome: Outcome) -> Result<(), Failure> {
+        let name = Self::name(item);
+        print(&match outcome {
+            Ok(true) if self.dry_run => format!("would create {kind} {name}\n"),
+            Ok(true) => format!("created {kind} {name}\n"),
+            Ok(false) => format!("unchanged {kind} {name}\n"),
+            Err(reason) => {
+                self.skipped.set(self.skipped.get() + 1);
+                format!("skipped {kind} {name}: {reason}\n")
+            }
+        })
+    }
+
+    #[expect(clippy::unused_self, reason = "it belongs with `report`")]
+    fn lost(&self, kind: &str, item: &Value, what: &str) -> Result<(), Failure> {
+        print(&format!("not carried over: {kind} {}: {what}\n", Self::name(item)))
+    }
+
+    /// Creates an item unless `get` finds it.
+    async fn ensure<T>(
+        &self,
+        get: impl Future<Output = Result<T, Error>>,
+        create: impl Future<Output = Result<T, Error>>,
+    ) -> Outcome {
+        match get.await {
+            Ok(_) => Ok(false),
+            Err(Error::Refused(refusal)) if refusal.code == tonic::Code::NotFound => {
+                if self.dry_run {
+                    Ok(true)
+                } else {
+                    create.await.map(|_| true).map_err(|error| error.to_string())
+                }
+            }
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    async fn chassis(&self, item: &Value) -> Outcome {
+        let (client, id) = (&self.session.client, text(item, "uuid"));
+        let request = v1::CreateChassisRequest {
+            id: id.clone(),
+            spec: Some(message(item, &["description", "extra"])?),
+            ..Default::default()
+        };
+        self.ensure(
+            client.get_chassis(v1::GetChassisRequest { chassis: id, stale_ok: false }),
+            client.create_chassis(request),
+        )
+        .await
+    }
+
+    async fn template(&self, kind: &str, item: &Value) -> Outcome {
+        if has_mask(&item["steps"]) {
+            return Err("Ironic masks secrets in its steps; create it by hand".to_owned());
+        }
+        let mut steps: Vec<_> = item["steps"].as_array().into_iter().flatten().collect();
+        steps.sort_by_key(|step| step["order"].as_u64());
+        let spec = v1::TemplateSpec {
+            kind: kind.to_owned(),
+            defer_checks: true,
+            orders: steps
+                .iter()
+                .filter_map(|step| u32::try_from(step["order"].as_u64()?).ok())
+                .collect(),
+            steps: steps
+                .iter()
+                .map(|step| message(step, &["interface", "step", "args", "priority"]))
+                .collect::<Result<_, _>>()?,
+            ..message(item, &["name", "description", "traits", "owner", "extra", "public"])?
+        };
+        bessemer_wire::template::spec_from_proto(Some(&spec))
+            .map_err(|invalid| invalid.to_string())?;
+        let (client, id) = (&self.session.client, text(item, "uuid"));
+        let request =
+            v1::CreateTemplateRequest { id: id.clone(), spec: Some(spec), ..Default::default() };
+        self.ensure(
+            client.get_template(v1::GetTemplateRequest { template: id, ..Default::default() }),
+            client.create_template(request),
+        )
+        .await
+    }
+
+    async fn part_of_node(&self, kind: &str, item: &Value, node: String) -> Outcome {
+        let (client, id, command_id) = (&self.session.client, text(item, "uuid"), String::new());
+        match kind {
+            "port" => {
+                let get = client.get_port(v1::GetPortRequest { port: id.clone(), stale_ok: false });
+                self.ensure(
+                    get,
+                    client.create_port(v1::CreatePortRequest {
+                        command_id,
+                        id,
+                        node,
+                        spec: Some(message(item, &PORT)?),
+                    }),
+                )
+                .await
+            }
+            "port group" => {
+                let get = client.get_portgroup(v1::GetPortgroupRequest {
+                    portgroup: id.clone(),
+                    stale_ok: false,
+                });
+                self.ensure(
+                    get,
+                    client.create_portgroup(v1::CreatePortgroupRequest {
+                        command_id,
+                        id,
+                        node,
+                        spec: Some(message(item, &PORTGROUP)?),
+                    }),
+                )
+                .await
+            }
+            _ => {
+                let get = client.get_allocation(v1::GetAllocationRequest {
+                    allocation: id.clone(),
+                    stale_ok: false,
+                });
+                let spec = Some(message(item, &["resource_class", "traits", "owner", "extra"])?);
+                self.ensure(
+                    get,
+                    client.create_allocation(v1::CreateAllocationRequest {
+                        command_id,
+                        id,
+                        name: text(item, "name"),
+                        spec,
+                        node,
+                    }),
+                )
+                .await
+            }
+        }
+    }
+
+    /// Creates the node in `enroll`.
+    async fn node(&self, item: &Value, lost: &mut Vec<String>) -> Outcome {
+        let (client, id) = (&self.session.client, text(item, "uuid"));
+        let get = || client.get_node(v1::GetNodeRequest { node: id.clone(), ..Default::default() });
+        if let Ok(node) = get().await {
+            return self.correct_passwords(item, &node).await.map(|()| false);
+        }
+        let state = text(item, "provision_state");
+        if !["enroll", "manageable", "available", "active"].contains(&state.as_str()) {
+            return Err(format!(
+                "it is `{state}`; bring it to enroll, manageable, available or active in Ironic"
+            ));
+        }
+        if let Some((field, name)) =
+            [("network_interface", "neutron"), ("storage_interface", "cinder")]
+                .into_iter()
+                .find(|(field, name)| item[*field] == *name)
+        {
+            return Err(format!(
+                "it needs {field} `{name}`; keep it in Ironic, or set `noop` there"
+            ));
+        }
+        let mut item = item.clone();
+        self.unmask(&mut item)?;
+        if let Some(info) = item["instance_info"].as_object_mut() {
+            lost.extend(
+                info.iter()
+                    .filter(|(_, value)| has_mask(value))
+                    .map(|(key, _)| format!("instance_info.{key}, which Ironic masks")),
+            );
+            info.retain(|_, value| !has_mask(value));
+        }
+        lost.extend(
+            ["raid_config", "last_error"]
+                .into_iter()
+                .filter(|field| !is_empty(&item[*field]))
+                .map(str::to_owned),
+        );
+        lost.extend((item["console_enabled"] == true).then(|| "console_enabled".to_owned()));
+        let spec = v1::NodeSpec {
+            chassis_id: text(&item, "chassis_uuid"),
+            parent_node: text(&item, "parent_node"),
+            ..node::spec(&item, lost)?
+        };
+        let request = v1::CreateNodeRequest {
+            id: id.clone(),
+            name: text(&item, "name"),
+            spec: Some(spec),
+            ..Default::default()
+        };
+        Box::pin(self.ensure(get(), client.create_node(request))).await
+    }
+
+    /// Gives a node whose verification has failed the secrets of this run.
+    async fn correct_passwords(&self, item: &Value, node: &v1::Node) -> Result<(), String> {
+        let mut unmasked = item.clone();
+        let has_failed = state(node) == "enroll"
+            && node.status.as_ref().is_some_and(|status| !status.last_error.is_empty());
+        if self.dry_run
+            || !has_failed
+            || !has_mask(&item["driver_info"])
+            || self.unmask(&mut unmasked).is_err()
+        {
+            return Ok(());
+        }
+        let masked = item["driver_info"]
+            .as_object()
+            .into_iter()
+            .flatten()
+            .filter(|(_, value)| has_mask(value));
+        let update_mask = Some(prost_types::FieldMask {
+            paths: masked.map(|(key, _)| format!("spec.driver_info.{key}")).collect(),
+        });
+        let request = v1::UpdateNodeRequest {
+            node: text(item, "uuid"),
+            spec: Some(message(&unmasked, &["driver_info"])?),
+            update_mask,
+            ..Default::default()
+        };
+        self.session.client.update_node(request).await.map(drop).map_err(|error| error.to_string())
+    }
+
+    fn unmask(&self, node: &mut Value) -> Result<(), String> {
+        let given: Vec<_> = [text(node, "uuid"), text(node, "name"), "*".to_owned()]
+            .iter()
+            .filter_map(|key| self.passwords.get(key))
+            .collect();
+        for (key, value) in node["driver_info"]
+            .as_object_mut()
+            .into_iter()
+            .flatten()
+            .filter(|(_, value)| has_mask(value))
+        {
+            let secret = given.iter().find_map(|entry| {
+                if entry.is_object() {
+                    entry.get(key)
+                } else {
+                    key.ends_with("_password").then_some(*entry)
+                }
+            });
+            *value = match secret
+                .filter(|secret| !secret.is_null())
+                .ok_or_else(|| format!("Ironic masks driver_info.{key}; give it in --passwords"))?
+            {
+                scalar @ (Value::Number(_) | Value::Bool(_)) => scalar.to_string().into(),
+                other => other.clone(),
+            };
+        }
+        Ok(())
+    }
+
+    /// Continues from wherever an earlier run stopped. A node in any later state is left alone.
+    async fn reach_state(&self, item: &Value) -> Result<bool, Failure> {
+        if self.dry_run {
+            return Ok(false);
+        }
+        let (client, id, target) =
+            (&self.session.client, text(item, "uuid"), text(item, "provision_state"));
+        let verb = || v1::NodeVerbRequest { node: id.clone(), ..Default::default() };
+        let until = async |node, state| {
+            follow(self.session, node, &Goal::State(state), None, POLL_INTERVAL * 4, |_| {}).await
+        };
+        let mut node =
+            client.get_node(v1::GetNodeRequest { node: id.clone(), ..Default::default() }).await?;
+        let version = node.version;
+        let is_unfinished = state(&node) == "enroll"
+            || (target == "active" && ["manageable", "adopt failed"].contains(&state(&node)));
+        if state(&node) == "available" && target != "available" {
+            return Err(Failure::failed(format!(
+                "it is `{target}` in Ironic by now, and `available` here; delete it here and repeat"
+            )));
+        }
+        if !is_unfinished && state(&node) == target {
+            return Ok(self.copy_flags(item).await?.version != version);
+        }
+        if !is_unfinished {
+            return Ok(false);
+        }
+        if item["instance_uuid"].is_string() && item["allocation_uuid"].is_null() {
+            self.part_of_node(
+                "allocation",
+                &serde_json::json!({"uuid": item["instance_uuid"]}),
+                id.clone(),
+            )
+            .await
+            .map_err(Failure::failed)?;
+        }
+        if ["manageable", "active"].contains(&target.as_str()) && state(&node) == "enroll" {
+            let stays = |failure: Failure| {
+                Failure::failed(format!(
+                    "it stays in `enroll` here, though it is `{target}` in Ironic: {}",
+                    failure.message()
+                ))
+            };
+            node = until(client.manage_node(verb()).await?, "manageable").await.map_err(stays)?;
+        }
+        if target == "active" {
+            until(self.adopt(item, &node).await?, "active").await?;
+        }
+        node = self.copy_flags(item).await?;
+        if target == "available" {
+            node = client.make_node_available(verb()).await?;
+        }
+        Ok(node.version != version)
+    }
+
+    /// Records what runs on the machine as far as `instance_info` tells, so that a rebuild or a reboot does the same.
+    async fn adopt(&self, item: &Value, node: &v1::Node) -> Result<v1::Node, Failure> {
+        let info = |key: &str| {
+            Some(text(&item["instance_info"], key))
+                .filter(|value| !value.contains(MASK))
+                .unwrap_or_default()
+        };
+        let mut deployment = v1::DeploymentSpec {
+            deploy_interface: text(item, "deploy_interface"),
+            ..Default::default()
+        };
+        let hints = item["instance_info"]["root_device"].as_object().into_iter().flatten();
+        let root_device = hints.map(|(key, value)| {
+            (key.clone(), value.as_str().map_or_else(|| value.to_string(), str::to_owned))
+        });
+        deployment.root_device = root_device.collect();
+        if deployment.deploy_interface == "ramdisk" {
+            (deployment.boot_iso, deployment.kernel, deployment.ramdisk) =
+                (info("boot_iso"), info("kernel"), info("ramdisk"));
+            deployment.kernel_arguments = info("ramdisk_kernel_arguments");
+        } else if info("image_type") != "partition" {
+            let os_hash_value = info("image_os_hash_value");
+            let checksum =
+                if os_hash_value.is_empty() { info("image_checksum") } else { String::new() };
+            deployment.image = Some(v1::ImageSpec {
+                source: info("image_source"),
+                checksum,
+                os_hash_algo: info("image_os_hash_algo"),
+                os_hash_value,
+                ..Default::default()
+            });
+        }
+        let adopt = |deployment| {
+            self.session.client.adopt_node(v1::DeployNodeRequest {
+                node: label(node).to_owned(),
+                deployment: Some(deployment),
+                ..Default::default()
+            })
+        };
+        match adopt(deployment).await {
+            Err(Error::Refused(refusal)) if refusal.code == tonic::Code::InvalidArgument => {
+                self.lost(
+                    "node",
+                    item,
+                    &format!("what runs on it, so a rebuild needs --image: {}", refusal.message),
+                )?;
+                Ok(adopt(v1::DeploymentSpec {
+                    deploy_interface: "noop".to_owned(),
+                    ..Default::default()
+                })
+                .await?)
+            }
+            adopted => Ok(adopted?),
+        }
+    }
+
+    /// Sets what would have refused the verbs before, or what only their states allow.
+    async fn copy_flags(&self, item: &Value) -> Result<v1::Node, Failure> {
+        let (client, id) = (&self.session.client, text(item, "uuid"));
+        let mut node =
+            client.get_node(v1::GetNodeRequest { node: id.clone(), ..Default::default() }).await?;
+        let spec = node.spec.clone().unwrap_or_default();
+        for (flag, is_set) in [("protected", spec.protected), ("retired", spec.retired)] {
+            if item[flag] == true && !is_set {
+                let fields = [flag, &format!("{flag}_reason")];
+                let update_mask = Some(prost_types::FieldMask {
+                    paths: fields.iter().map(|field| format!("spec.{field}")).collect(),
+                });
+                let spec = Some(message(item, &fields).map_err(Failure::failed)?);
+                node = client
+                    .update_node(v1::UpdateNodeRequest {
+                        node: id.clone(),
+                        spec,
+                        update_mask,
+                        ..Default::default()
+                    })
+                    .await?;
+            }
+        }
+        if item["maintenance"] == true
+            && !node.status.as_ref().is_some_and(|status| status.maintenance)
+        {
+            let request = v1::SetNodeMaintenanceRequest {
+                node: id,
+                maintenance: true,
+                reason: text(item, "maintenance_reason"),
+                ..Default::default()
+            };
+            node = client.set_node_maintenance(request).await?;
+        }
+        Ok(node)
+    }
+}

@@ -1,0 +1,167 @@
+//! Reads Ironic's REST API.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use bessemer_runtime::chain;
+use reqwest::{Client, StatusCode};
+use serde_json::Value;
+
+use crate::failure::Failure;
+use crate::files::input;
+
+/// The newest microversion whose fields are known here.
+const VERSION_MAX: u32 = 115;
+
+const PAGE_SIZE: usize = 500;
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Source {
+    /// Ironic's endpoint, such as https://ironic.example:6385
+    #[arg(long)]
+    url: url::Url,
+    /// User name for Ironic's HTTP basic authentication
+    #[arg(long, requires = "password_file")]
+    username: Option<String>,
+    /// File with its password
+    #[arg(long, value_name = "FILE", requires = "username")]
+    password_file: Option<PathBuf>,
+    /// File with a Keystone token of a system-scoped reader: `openstack token issue -f value -c id`
+    #[arg(long, value_name = "FILE", conflicts_with = "username")]
+    ironic_token_file: Option<PathBuf>,
+    /// The CAs of Ironic's certificate, in place of the system's
+    #[arg(long, value_name = "FILE")]
+    ironic_ca_file: Option<PathBuf>,
+    /// HTTP proxy for requests to Ironic. Proxy environment variables are ignored
+    #[arg(long, value_name = "URL")]
+    ironic_proxy: Option<url::Url>,
+}
+
+pub(super) struct Ironic {
+    http: Client,
+    base: String,
+    login: Option<(String, String)>,
+    token: Option<String>,
+    version: u32,
+}
+
+impl Source {
+    /// Agrees on a microversion.
+    pub(super) async fn connect(&self) -> Result<Ironic, Failure> {
+        let unreadable = |path: &PathBuf, error: &dyn std::fmt::Display| {
+            Failure::refused(format!("cannot read {}: {error}", path.display()))
+        };
+        let text = |path: &PathBuf| input::value(path).map_err(|error| unreadable(path, &error));
+        let mut http = bessemer_runtime::http_client()
+            .timeout(Duration::from_secs(120))
+            .redirect(reqwest::redirect::Policy::none());
+        if let Some(url) = &self.ironic_proxy {
+            let invalid = |_| Failure::refused("--ironic-proxy is not the URL of an HTTP proxy");
+            http = http.proxy(reqwest::Proxy::all(url.as_str()).map_err(invalid)?);
+        }
+        if let Some(path) = &self.ironic_ca_file {
+            http = http.tls_backend_preconfigured(
+                bessemer_runtime::tls::trusting(text(path)?.as_bytes())
+                    .map_err(|error| unreadable(path, &error))?,
+            );
+        }
+        let base = self.url.as_str().trim_end_matches('/');
+        let mut ironic = Ironic {
+            http: http.build().map_err(|error| Failure::failed(chain(&error)))?,
+            base: base.strip_suffix("/v1").unwrap_or(base).to_owned(),
+            login: self
+                .username
+                .clone()
+                .zip(self.password_file.as_deref().map(input::password).transpose()?),
+            token: self
+                .ironic_token_file
+                .as_ref()
+                .map(text)
+                .transpose()?
+                .map(|token| token.trim().to_owned()),
+            version: 1,
+        };
+        let root = ironic.get("/").await?;
+        let newest = root["default_version"]["version"]
+            .as_str()
+            .and_then(|version| version.strip_prefix("1.")?.parse::<u32>().ok());
+        ironic.version = newest
+            .ok_or_else(|| Failure::refused("--url is not the root of an Ironic API"))?
+            .min(VERSION_MAX);
+        Ok(ironic)
+    }
+}
+
+impl Ironic {
+    /// Every item of a collection; none if this Ironic is older than microversion `since`.
+    pub(super) async fn list(
+        &self,
+        path: &str,
+        key: &str,
+        since: u32,
+    ) -> Result<Vec<Value>, Failure> {
+        let (mut all, mut marker) = (Vec::new(), String::new());
+        let mut has_more = self.version >= since;
+        while has_more {
+            // The `next` link may name a host that only Ironic's own network knows.
+            let separator = if path.contains('?') { '&' } else { '?' };
+            let mut page =
+                self.get(&format!("/v1/{path}{separator}limit={PAGE_SIZE}{marker}")).await?;
+            let Value::Array(items) = page[key].take() else {
+                return Err(Failure::failed(format!(
+                    "Ironic's answer to /v1/{path} has no list `{key}`"
+                )));
+            };
+            let next = items
+                .last()
+                .and_then(|last| last["uuid"].as_str())
+                .map(|id| format!("&marker={id}"))
+                .filter(|next| *next != marker);
+            has_more = next.is_some() && page["next"].is_string();
+            marker = next.unwrap_or_default();
+            all.extend(items);
+        }
+        Ok(all)
+    }
+
+    /// Ironic leaves child nodes out unless it is asked for them.
+    pub(super) async fn nodes(&self) -> Result<Vec<Value>, Failure> {
+        self.list(
+            if self.version >= 83 { "nodes/detail?include_children=true" } else { "nodes/detail" },
+            "nodes",
+            1,
+        )
+        .await
+    }
+
+    async fn get(&self, path: &str) -> Result<Value, Failure> {
+        let failed = |reason: &dyn std::fmt::Display| {
+            Failure::failed(format!("cannot read {path} from Ironic: {reason}"))
+        };
+        let mut request = self
+            .http
+            .get(format!("{}{path}", self.base))
+            .header("x-openstack-ironic-api-version", format!("1.{}", self.version));
+        if let Some((user, password)) = &self.login {
+            request = request.basic_auth(user, Some(password));
+        }
+        if let Some(token) = &self.token {
+            request = request.header("x-auth-token", token);
+        }
+        let response =
+            request.send().await.map_err(|error| failed(&chain(&error.without_url())))?;
+        match response.status() {
+            StatusCode::OK => {}
+            status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => {
+                return Err(failed(&status)
+                    .hint("give --username and --password-file, or --ironic-token-file"));
+            }
+            status => return Err(failed(&status)),
+        }
+        let body = response.bytes().await.map_err(|error| failed(&chain(&error.without_url())))?;
+        serde_json::from_slice(&body)
+            .ok()
+            .filter(Value::is_object)
+            .ok_or_else(|| failed(&"the answer is not a JSON object"))
+    }
+}

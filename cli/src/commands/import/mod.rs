@@ -1,0 +1,50 @@
+//! Brings nodes and settings over from other systems.
+
+mod ironic;
+mod ironic_api;
+
+use std::path::{Path, PathBuf};
+
+use crate::failure::Failure;
+use crate::files::input;
+use crate::files::ironic_config::{options, translate};
+use crate::output::{escaped, print};
+use crate::session::Session;
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum ImportCommand {
+    /// Copy Ironic's nodes and what belongs to them, with their UUIDs. Only reads from Ironic and from BMCs. Safe to repeat
+    Ironic(ironic::Import),
+    /// Print the settings of an ironic.conf as TOML, and list those that have no counterpart
+    IronicConfig {
+        /// The ironic.conf
+        file: PathBuf,
+    },
+}
+
+impl ImportCommand {
+    pub(crate) async fn run(
+        self,
+        session: impl FnOnce() -> Result<Session, Failure>,
+    ) -> Result<(), Failure> {
+        match self {
+            Self::Ironic(import) => Box::pin(import.run(&session()?)).await,
+            Self::IronicConfig { file } => translate_config(&file),
+        }
+    }
+}
+
+fn translate_config(file: &Path) -> Result<(), Failure> {
+    let refuse =
+        |reason: &dyn std::fmt::Display| Failure::refused(format!("{}: {reason}", file.display()));
+    let text =
+        input::file_or_stdin(file, input::VALUE_BYTES_MAX).map_err(|error| refuse(&error))?;
+    let (files, left_out) = translate(&options(&text).map_err(|reason| refuse(&reason))?);
+    for (name, table) in files {
+        print(&format!("# {name}.toml\n{table}\n"))?;
+    }
+    for line in left_out {
+        eprintln!("not translated: {}", escaped(&line));
+    }
+    Ok(())
+}

@@ -1,0 +1,166 @@
+//! `bessemer node`: machines and what is asked of them.
+
+mod changes;
+pub(crate) mod columns;
+mod console;
+pub(crate) mod deploy;
+mod edit;
+pub(crate) mod enroll;
+pub(crate) mod fan_out;
+mod firmware;
+mod health;
+pub(crate) mod history;
+mod import;
+mod management;
+mod power;
+mod provision;
+pub(crate) mod query;
+mod range;
+mod rescue;
+pub(crate) mod selection;
+mod spec;
+mod stage;
+pub(crate) mod steps;
+mod validate;
+pub(crate) mod wait;
+
+use bessemer_proto::v1::Node;
+use clap::Subcommand;
+
+use crate::failure::Failure;
+use crate::output::{Format, print};
+use crate::session::Session;
+
+/// What can be asked of nodes.
+#[derive(Debug, Subcommand)]
+pub(crate) enum NodeCommand {
+    /// Enrol the machines behind Redfish BMCs and make them `manageable`. Erases nothing
+    Enroll(enroll::Enroll),
+    /// Enrol machines from a spreadsheet (CSV, XLSX), instackenv.json, a Bifrost inventory or a `baremetal create` file
+    Import(self::import::Import),
+    /// Create a node.
+    Create(edit::Create),
+    /// List nodes.
+    List(query::List),
+    /// Show a node's details.
+    Show(query::Show),
+    /// Update node fields.
+    Set(edit::Set),
+    /// Delete nodes.
+    Delete(edit::Delete),
+    /// Make nodes manageable: enroll → manageable; available → manageable.
+    Manage(fan_out::Verb),
+    /// Record the hardware inventory: manageable → inspecting → manageable.
+    Inspect(fan_out::Verb),
+    /// Adopt a running machine without changing it: manageable → active.
+    Adopt(deploy::Adopt),
+    /// Run clean steps: manageable → cleaning → manageable.
+    Clean(provision::Clean),
+    /// Clean nodes and make them available: manageable → available.
+    Provide(fan_out::Verb),
+    /// Write an image ahead of its deployment, without partition tables: available → cleaning → available.
+    Stage(stage::Stage),
+    /// Deploy an image: available → active.
+    Deploy(deploy::Deploy),
+    /// Redeploy a node; without --image, repeat its last deployment.
+    Rebuild(deploy::Rebuild),
+    /// Remove the deployment and clean the node: active → available.
+    Undeploy(fan_out::Verb),
+    /// Abort the current operation.
+    Abort(fan_out::Verb),
+    /// Boot the ramdisk, and let user `rescue` log in: active → rescue
+    Rescue(rescue::Rescue),
+    /// Boot the deployed system again: rescue → active.
+    Unrescue(fan_out::Verb),
+    /// Run service steps and keep the deployment: active → servicing → active.
+    Service(provision::Service),
+    /// Continue after a `hold` step.
+    Unhold(fan_out::Verb),
+    /// Power on, power off, reboot, shut down or send an NMI.
+    Power(power::Power),
+    /// Set the identification LED.
+    Indicator(management::Indicator),
+    /// Insert or eject virtual media.
+    Media(management::Media),
+    /// Change between legacy BIOS and UEFI, without a reboot
+    BootMode(management::BootMode),
+    /// Enable or disable Secure Boot, without a reboot
+    SecureBoot(management::SecureBoot),
+    /// Attach to the serial console.
+    Console(console::Console),
+    /// Turn maintenance mode on or off.
+    Maintenance(power::Maintenance),
+    /// Report the settings that a node lacks for each operation. Changes nothing.
+    Validate(validate::Validate),
+    /// Show a node's event history.
+    History(history::History),
+    /// Show the firmware versions and BIOS settings last read from the BMC.
+    Firmware(firmware::Firmware),
+    /// Read the machine's sensors and event log from its BMC
+    Health(health::Health),
+    /// Show hardware changes between inspections.
+    Changes(changes::Changes),
+}
+
+impl NodeCommand {
+    /// Does it.
+    pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
+        match self {
+            Self::Enroll(enroll) => Box::pin(enroll.run(session)).await,
+            Self::Import(import) => Box::pin(import.run(session)).await,
+            Self::Create(create) => create.run(session).await,
+            Self::List(list) => list.run(session).await,
+            Self::Show(show) => show.run(session).await,
+            Self::Set(set) => set.run(session).await,
+            Self::Delete(delete) => delete.run(session).await,
+            Self::Manage(verb) => Box::pin(verb.manage(session)).await,
+            Self::Inspect(verb) => Box::pin(verb.inspect(session)).await,
+            Self::Adopt(adopt) => Box::pin(adopt.run(session)).await,
+            Self::Clean(clean) => Box::pin(clean.run(session)).await,
+            Self::Provide(verb) => Box::pin(verb.provide(session)).await,
+            Self::Stage(stage) => Box::pin(stage.run(session)).await,
+            Self::Deploy(deploy) => Box::pin(deploy.run(session)).await,
+            Self::Rebuild(rebuild) => Box::pin(rebuild.run(session)).await,
+            Self::Undeploy(verb) => Box::pin(verb.undeploy(session)).await,
+            Self::Abort(verb) => Box::pin(verb.abort(session)).await,
+            Self::Rescue(rescue) => Box::pin(rescue.run(session)).await,
+            Self::Unrescue(verb) => Box::pin(verb.unrescue(session)).await,
+            Self::Service(service) => Box::pin(service.run(session)).await,
+            Self::Unhold(verb) => Box::pin(verb.unhold(session)).await,
+            Self::Power(power) => Box::pin(power.run(session)).await,
+            Self::Indicator(indicator) => Box::pin(indicator.run(session)).await,
+            Self::Media(media) => Box::pin(media.run(session)).await,
+            Self::BootMode(mode) => Box::pin(mode.run(session)).await,
+            Self::SecureBoot(state) => Box::pin(state.run(session)).await,
+            Self::Console(console) => console.run(session).await,
+            Self::Maintenance(maintenance) => maintenance.run(session).await,
+            Self::Validate(validate) => validate.run(session).await,
+            Self::History(history) => history.run(session).await,
+            Self::Firmware(firmware) => firmware.run(session).await,
+            Self::Health(health) => health.run(session).await,
+            Self::Changes(changes) => changes.run(session).await,
+        }
+    }
+}
+
+/// What people call a node: its name, or its id when it has none.
+pub(crate) fn label(node: &Node) -> &str {
+    match &node.metadata {
+        Some(metadata) if metadata.name.is_empty() => &metadata.id,
+        Some(metadata) => &metadata.name,
+        None => "",
+    }
+}
+
+/// The provision state as the API tells it.
+pub(crate) fn state(node: &Node) -> &str {
+    node.status.as_ref().map_or("", |status| &status.provision_state)
+}
+
+/// Prints a node that was changed: in a sentence for people, whole for programs.
+fn answer(format: Format, node: &Node, sentence: &str) -> Result<(), Failure> {
+    match format {
+        Format::Table | Format::Wide => print(&format!("node {} {sentence}\n", label(node))),
+        Format::Json | Format::Yaml | Format::Name => format.show(node, &columns::NODES),
+    }
+}

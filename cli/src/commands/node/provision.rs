@@ -1,0 +1,150 @@
+//! `node manage|inspect|clean|provide|undeploy|abort|unrescue|service|unhold`: verbs that need little but the node.
+
+use bessemer_client::Goal;
+use bessemer_proto::v1::{CleanNodeRequest, NodeVerbRequest, ServiceNodeRequest};
+
+use super::fan_out::{Asked, Verb};
+use crate::commands::step_argument::RequestedSteps;
+use crate::failure::Failure;
+use crate::session::Session;
+
+impl From<Asked> for NodeVerbRequest {
+    fn from(Asked { node, command_id, version }: Asked) -> Self {
+        Self { command_id, node, version }
+    }
+}
+
+impl Verb {
+    pub(super) async fn manage(self, session: &Session) -> Result<(), Failure> {
+        let ask = async |asked: Asked| {
+            let node = session.client.manage_node(asked.into()).await?;
+            Ok((node, Goal::State("manageable")))
+        };
+        self.each(session, ask).await
+    }
+
+    pub(super) async fn inspect(self, session: &Session) -> Result<(), Failure> {
+        let ask = async |asked: Asked| {
+            let node = session.client.inspect_node(asked.into()).await?;
+            Ok((node, Goal::State("manageable")))
+        };
+        self.each(session, ask).await
+    }
+
+    pub(super) async fn provide(self, session: &Session) -> Result<(), Failure> {
+        let ask = async |asked: Asked| {
+            let node = session.client.provide_node(asked.into()).await?;
+            Ok((node, Goal::State("available")))
+        };
+        self.each(session, ask).await
+    }
+
+    pub(super) async fn undeploy(self, session: &Session) -> Result<(), Failure> {
+        let ask = async |asked: Asked| {
+            let node = session.client.undeploy_node(asked.into()).await?;
+            // One that is retired is not offered again.
+            let is_retired = node.spec.as_ref().is_some_and(|spec| spec.retired);
+            let goal = if is_retired { "manageable" } else { "available" };
+            Ok((node, Goal::State(goal)))
+        };
+        self.each(session, ask).await
+    }
+
+    pub(super) async fn unrescue(self, session: &Session) -> Result<(), Failure> {
+        let ask = async |asked: Asked| {
+            let node = session.client.unrescue_node(asked.into()).await?;
+            Ok((node, Goal::State("active")))
+        };
+        self.each(session, ask).await
+    }
+
+    pub(super) async fn unhold(self, session: &Session) -> Result<(), Failure> {
+        let ask = async |asked: Asked| {
+            let node = session.client.unhold_node(asked.into()).await?;
+            let goal = Goal::of(&node);
+            Ok((node, goal))
+        };
+        self.each(session, ask).await
+    }
+
+    pub(super) async fn abort(self, session: &Session) -> Result<(), Failure> {
+        let ask = async |asked: Asked| {
+            let node = session.client.abort_node(asked.into()).await?;
+            // After a service that failed, the machine's own system is booted again.
+            let goal = Goal::of(&node);
+            Ok((node, goal))
+        };
+        self.each(session, ask).await
+    }
+}
+
+/// `node clean`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Clean {
+    #[command(flatten)]
+    verb: Verb,
+    /// `erase_devices_metadata` (partition tables and signatures), `erase_devices` (overwrites the disks), `delete_configuration` or `create_configuration` (software RAID); repeatable
+    #[arg(
+        long = "clean-step",
+        value_name = "STEP",
+        required_unless_present_any = ["plugin_steps", "runbook"]
+    )]
+    clean_steps: Vec<String>,
+    /// Built-in steps and plug-in steps: a list of {step, args, priority, limit_seconds} as JSON, YAML or a file.
+    #[arg(long, value_name = "FILE|JSON")]
+    plugin_steps: Option<RequestedSteps>,
+    /// Name or id of a runbook to run.
+    #[arg(long, conflicts_with_all = ["clean_steps", "plugin_steps"])]
+    runbook: Option<String>,
+}
+
+impl Clean {
+    pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
+        let plugin_steps = self.plugin_steps.unwrap_or_default().0;
+        let runbook = self.runbook.unwrap_or_default();
+        let ask = async |Asked { node, command_id, version }| {
+            let request = CleanNodeRequest {
+                command_id,
+                node,
+                version,
+                clean_steps: self.clean_steps.clone(),
+                plugin_steps: plugin_steps.clone(),
+                runbook: runbook.clone(),
+            };
+            Ok((session.client.clean_node(request).await?, Goal::State("manageable")))
+        };
+        self.verb.each(session, ask).await
+    }
+}
+
+/// `node service`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Service {
+    #[command(flatten)]
+    verb: Verb,
+    /// Built-in steps (`reboot`, `power_on`, `power_off`, `hold`, `wait`) and plug-in steps: a list of {step, args,
+    /// priority, limit_seconds} as JSON, YAML or a file.
+    #[arg(long, value_name = "FILE|JSON", required_unless_present = "runbook")]
+    service_steps: Option<RequestedSteps>,
+    /// Name or id of a runbook to run.
+    #[arg(long, conflicts_with = "service_steps")]
+    runbook: Option<String>,
+}
+
+impl Service {
+    pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
+        let service_steps = self.service_steps.unwrap_or_default().0;
+        let runbook = self.runbook.unwrap_or_default();
+        let ask = async |Asked { node, command_id, version }| {
+            let request = ServiceNodeRequest {
+                command_id,
+                node,
+                version,
+                service_steps: service_steps.clone(),
+                runbook: runbook.clone(),
+            };
+            Ok((session.client.service_node(request).await?, Goal::State("active")))
+        };
+        self.verb.each(session, ask).await
+    }
+}

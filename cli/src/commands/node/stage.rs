@@ -1,0 +1,49 @@
+//! `node stage`.
+
+use bessemer_client::Goal;
+use bessemer_proto::v1::{ImageSpec, StageImageRequest};
+
+use super::deploy::RootDeviceHint;
+use super::fan_out::{Asked, Verb};
+use crate::commands::image_argument::{ImageDigest, image_spec};
+use crate::commands::partition_arguments::PartitionArguments;
+use crate::failure::Failure;
+use crate::session::Session;
+
+/// `node stage`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Stage {
+    /// URL, file, UUID of a Glance image, or name or id of a prepared image. A file that the image cache cannot read is uploaded
+    #[arg(long, value_name = "URL|PATH|NAME|ID", help_heading = "Image")]
+    image: String,
+    #[command(flatten)]
+    digest: ImageDigest,
+    /// Root device hint, as the deployment will give it; repeatable
+    #[arg(long, value_name = "KEY=VALUE")]
+    root_device: Vec<RootDeviceHint>,
+    #[command(flatten)]
+    partitions: PartitionArguments,
+    #[command(flatten)]
+    verb: Verb,
+}
+
+impl Stage {
+    pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
+        let image_type = self.partitions.image_type.clone();
+        let mut image = ImageSpec { image_type, ..image_spec(&self.image, &self.digest)? };
+        if !self.verb.change.selection.is_dry_run() {
+            crate::commands::upload::if_needed(session, &self.image, &mut image).await?;
+        }
+        let template = StageImageRequest {
+            image: Some(image),
+            root_device: self.root_device.into_iter().map(|hint| (hint.0, hint.1)).collect(),
+            partitions: self.partitions.layout(),
+            ..StageImageRequest::default()
+        };
+        let ask = async |Asked { node, command_id, version }| {
+            let request = StageImageRequest { command_id, node, version, ..template.clone() };
+            Ok((session.client.stage_image(request).await?, Goal::Staged))
+        };
+        self.verb.each(session, ask).await
+    }
+}

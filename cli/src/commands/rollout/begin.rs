@@ -1,0 +1,150 @@
+//! `rollout plan` and `rollout apply`.
+
+use std::time::Duration;
+
+use bessemer_proto::v1::health_check::{CallBack, Kind};
+use bessemer_proto::v1::{CreateRolloutRequest, HealthCheck, RolloutSpec};
+
+use super::{follow, label, status, view};
+use crate::arguments::{Mutation, Wait, duration};
+use crate::commands::node::deploy::DeploymentArguments;
+use crate::commands::node::selection::Selection;
+use crate::failure::Failure;
+use crate::output::print;
+use crate::session::Session;
+
+/// A rollout as it is asked for.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Asked {
+    #[command(flatten)]
+    selection: Selection,
+    /// Name of the rollout.
+    #[arg(long, default_value = "", hide_default_value = true)]
+    name: String,
+    /// Rebuild deployed nodes. The data on their disks is lost.
+    #[arg(long)]
+    rebuild: bool,
+    /// URL, file, or name or id of a prepared image. A file that the cache cannot read is uploaded
+    #[arg(long, value_name = "URL|PATH|NAME|ID", help_heading = "Image")]
+    image: Option<String>,
+    #[command(flatten)]
+    details: DeploymentArguments,
+    #[command(flatten)]
+    limits: Limits,
+}
+
+/// How far it goes at once, and when it stops.
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Limits")]
+struct Limits {
+    /// Number of nodes that must succeed before others start; one failure among them stops the rollout.
+    #[arg(long, value_name = "N", default_value_t = 1)]
+    canary: u32,
+    /// Maximum concurrent deployments. After the canary, concurrency grows as nodes succeed.
+    #[arg(long, value_name = "N", default_value_t = 20)]
+    max_in_flight: u32,
+    /// Stop the rollout when more than this percentage of its nodes has failed.
+    #[arg(long, value_name = "PERCENT", default_value_t = 10)]
+    max_failed: u32,
+    /// URL that returns 200 to 299 once the deployed system is healthy, polled by the node's conductor. `{name}` and `{id}`
+    /// are replaced by the node's.
+    #[arg(long, value_name = "URL", group = "health")]
+    health_url: Option<String>,
+    /// Name of a health check command on the node's conductor, which exits with 0 once the deployed system is healthy.
+    #[arg(long, value_name = "NAME", group = "health")]
+    health_command: Option<String>,
+    /// Wait for `rollout report` to report each node's health.
+    #[arg(long, group = "health")]
+    health_call_back: bool,
+    /// Timeout for a node to become healthy. Default: 5 minutes.
+    #[arg(long, value_name = "DURATION", value_parser = duration, requires = "health")]
+    health_limit: Option<Duration>,
+}
+
+impl Limits {
+    fn health_check(&self) -> Option<HealthCheck> {
+        let url = self.health_url.clone().map(Kind::Url);
+        let command = self.health_command.clone().map(Kind::Command);
+        let call_back = self.health_call_back.then_some(Kind::CallBack(CallBack {}));
+        let kind = url.or(command).or(call_back)?;
+        let seconds = |limit: Duration| u32::try_from(limit.as_secs()).unwrap_or(u32::MAX);
+        let limit_seconds = self.health_limit.map(seconds).unwrap_or_default();
+        Some(HealthCheck { kind: Some(kind), limit_seconds })
+    }
+}
+
+/// `rollout apply`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Apply {
+    #[command(flatten)]
+    asked: Asked,
+    /// Refuse to start if the rollout would include more nodes than this.
+    #[arg(long, value_name = "N", default_value_t = 100, help_heading = "Limits")]
+    max_nodes: usize,
+    #[command(flatten)]
+    wait: Wait,
+    #[command(flatten)]
+    mutation: Mutation,
+}
+
+impl Asked {
+    /// The request, without a command id.
+    pub(super) async fn request(&self, session: &Session) -> Result<CreateRolloutRequest, Failure> {
+        let nodes = self.selection.resolve(session).await?.names();
+        let deployment = self.details.spec(self.image.as_deref())?;
+        let limits = &self.limits;
+        Ok(CreateRolloutRequest {
+            name: self.name.clone(),
+            nodes,
+            spec: Some(RolloutSpec {
+                verb: if self.rebuild { "rebuild" } else { "deploy" }.to_owned(),
+                deployment: Some(deployment),
+                canary: limits.canary,
+                max_in_flight: limits.max_in_flight,
+                max_failed_percent: Some(limits.max_failed),
+                health_check: limits.health_check(),
+            }),
+            ..CreateRolloutRequest::default()
+        })
+    }
+}
+
+impl Apply {
+    pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
+        let command_id = self.mutation.command_id();
+        let mut request = CreateRolloutRequest { command_id, ..self.asked.request(session).await? };
+        let plan = session.client.plan_rollout(request.clone()).await?;
+        let is_dry_run = self.asked.selection.is_dry_run();
+        if is_dry_run || session.format.is_prose() {
+            view::show_plan(session.format, &plan)?;
+        }
+        if is_dry_run {
+            return Ok(());
+        }
+        let count = status(&plan).pending_count as usize;
+        if count > self.max_nodes {
+            let message = format!(
+                "{count} machines would take part, more than --max-nodes {}",
+                self.max_nodes
+            );
+            return Err(Failure::refused(message)
+                .hint("nothing was done; raise it if that is what you mean"));
+        }
+        let image = request.spec.as_mut().and_then(|spec| spec.deployment.as_mut()?.image.as_mut());
+        if let Some((argument, image)) = self.asked.image.as_deref().zip(image) {
+            crate::commands::upload::if_needed(session, argument, image).await?;
+        }
+        let begun = session.client.create_rollout(request).await?;
+        let id = begun.metadata.clone().unwrap_or_default().id;
+        if self.wait.wait {
+            return follow::until_ended(session, &id, &self.wait).await;
+        }
+        if !session.format.is_prose() {
+            return session.format.show(&begun, &view::ROLLOUTS);
+        }
+        let name = label(&begun);
+        print(&format!(
+            "\nrollout {name} has begun; `bessemer rollout status {name} --wait` follows it\n"
+        ))
+    }
+}

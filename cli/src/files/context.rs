@@ -1,0 +1,222 @@
+//! Clusters that one person works with: where each is and who one is there, kept under names in a file of that person's.
+
+use std::collections::BTreeMap;
+use std::env;
+use std::io::{ErrorKind, Write};
+use std::path::{Path, PathBuf};
+
+use bessemer_wire::format_version::TextFormat;
+use clap::Subcommand;
+use serde::{Deserialize, Serialize};
+
+use crate::failure::Failure;
+use crate::files::input;
+use crate::output::{Format, Table, Unfinished, print};
+
+/// Names the context of a call that names neither one nor a cluster. No option reads it: it would win over `--api`.
+const NAME_VARIABLE: &str = "BESSEMER_CONTEXT";
+
+/// Names another file than [`DEFAULT_FILE`].
+const FILE_VARIABLE: &str = "BESSEMER_CONTEXTS_FILE";
+
+/// In the directory for configuration of whoever runs the program.
+const DEFAULT_FILE: &str = "bessemer/contexts.toml";
+
+const FORMAT: TextFormat = TextFormat { name: "bessemer-contexts", version: 1 };
+
+/// One cluster, and who one is there.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(deny_unknown_fields, default)]
+pub(crate) struct Context {
+    /// URLs of its members.
+    pub api: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub actor: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ca_file: Option<PathBuf>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub certificate_file: Option<PathBuf>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key_file: Option<PathBuf>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub token_file: Option<PathBuf>,
+}
+
+/// The file.
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields, default)]
+struct Contexts {
+    /// The one that counts where nothing else is said.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    current: Option<String>,
+    contexts: BTreeMap<String, Context>,
+}
+
+/// `bessemer context`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum ContextCommand {
+    /// Save this call's cluster and credentials under a name: `bessemer context save prod --api URL --ca-file FILE`.
+    Save { name: String },
+    /// Set the default context. The flags --context and --api and their environment variables override it.
+    Use { name: String },
+    /// List saved contexts.
+    List,
+    /// Delete an entry.
+    Delete { name: String },
+}
+
+impl ContextCommand {
+    /// Does it. `given` is what the call itself says.
+    pub(crate) fn run(self, given: Context, format: Format) -> Result<(), Failure> {
+        let file = file()?;
+        let mut all = Contexts::read(&file)?;
+        match self {
+            Self::List => return all.list(format),
+            Self::Save { name } => {
+                if given.api.is_empty() {
+                    return Err(Failure::refused("--api is missing: it says where the cluster is"));
+                }
+                all.current.get_or_insert_with(|| name.clone());
+                all.contexts.insert(name, given.with_whole_paths()?);
+            }
+            Self::Use { name } => {
+                all.find(&name, &file)?;
+                all.current = Some(name);
+            }
+            Self::Delete { name } => {
+                all.find(&name, &file)?;
+                all.contexts.remove(&name);
+                all.current = all.current.filter(|current| *current != name);
+            }
+        }
+        all.write(&file)
+    }
+}
+
+/// The context of a name, or else that of the environment or the current one; none where none is kept.
+pub(crate) fn find(name: Option<&str>) -> Result<Option<Context>, Failure> {
+    let exported = env::var_os(NAME_VARIABLE).filter(|name| !name.is_empty());
+    let exported = exported.map(|name| name.to_string_lossy().into_owned());
+    let name = name.or(exported.as_deref());
+    let file = match (file(), name) {
+        (Ok(file), _) => file,
+        (Err(_), None) => return Ok(None),
+        (Err(failure), Some(_)) => return Err(failure),
+    };
+    let all = Contexts::read(&file)?;
+    let Some(name) = name.or(all.current.as_deref()) else { return Ok(None) };
+    all.find(name, &file).cloned().map(Some)
+}
+
+/// Saves a context and makes it the current one. Another site's context of that name is kept, and this one gets a number.
+pub(crate) fn make_current(name: &str, context: Context) -> Result<(), Failure> {
+    let file = file()?;
+    let mut all = Contexts::read(&file)?;
+    let mut names =
+        std::iter::once(name.to_owned()).chain((2..).map(|number| format!("{name}-{number}")));
+    let name = names
+        .find(|name| all.contexts.get(name).is_none_or(|other| other.ca_file == context.ca_file))
+        .unwrap_or_default();
+    if all.current.as_ref() == Some(&name) && all.contexts.get(&name) == Some(&context) {
+        return Ok(());
+    }
+    all.contexts.insert(name.clone(), context);
+    all.current = Some(name);
+    all.write(&file)
+}
+
+impl Context {
+    /// The same wherever it is used from.
+    fn with_whole_paths(mut self) -> Result<Self, Failure> {
+        let files = [
+            &mut self.ca_file,
+            &mut self.certificate_file,
+            &mut self.key_file,
+            &mut self.token_file,
+        ];
+        for file in files.into_iter().flatten() {
+            *file = std::path::absolute(&*file).map_err(|error| {
+                Failure::refused(format!("no path to {}: {error}", file.display()))
+            })?;
+        }
+        Ok(self)
+    }
+}
+
+impl Contexts {
+    fn read(file: &Path) -> Result<Self, Failure> {
+        let wrong = |error: &dyn std::fmt::Display| {
+            Failure::refused(format!("cannot read {}: {error}", file.display()))
+        };
+        match input::value(file) {
+            Ok(text) => {
+                FORMAT.check(&text).map_err(|reason| wrong(&format!("it {reason}")))?;
+                toml::from_str(&text).map_err(|error| {
+                    let before =
+                        error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
+                    wrong(&format!(
+                        "line {}: {}",
+                        before.matches('\n').count() + 1,
+                        input::without_value(&error.message())
+                    ))
+                })
+            }
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Self::default()),
+            Err(error) => Err(wrong(&error)),
+        }
+    }
+
+    fn write(&self, file: &Path) -> Result<(), Failure> {
+        let failed = |error: &dyn std::fmt::Display| {
+            Failure::failed(format!("cannot write {}: {error}", file.display()))
+        };
+        let text = FORMAT.marker() + &toml::to_string(self).map_err(|error| failed(&error))?;
+        if let Some(directory) = file.parent() {
+            std::fs::create_dir_all(directory).map_err(|error| failed(&error))?;
+        }
+        let unfinished = Unfinished::beside(file)?;
+        let mut out = unfinished.create()?;
+        out.write_all(text.as_bytes()).and_then(|()| out.sync_all()).map_err(|it| failed(&it))?;
+        unfinished.finish()
+    }
+
+    fn find(&self, name: &str, file: &Path) -> Result<&Context, Failure> {
+        self.contexts.get(name).ok_or_else(|| {
+            let known: Vec<_> = self.contexts.keys().map(String::as_str).collect();
+            let known = if known.is_empty() { "nothing".to_owned() } else { known.join(", ") };
+            Failure::refused(format!("no context `{name}`; {} has {known}", file.display()))
+                .hint("`bessemer --api URL context save NAME` keeps one")
+        })
+    }
+
+    fn list(&self, format: Format) -> Result<(), Failure> {
+        match format {
+            Format::Json | Format::Yaml => format.data(self),
+            Format::Name => {
+                print(&self.contexts.keys().map(|it| format!("{it}\n")).collect::<String>())
+            }
+            Format::Table | Format::Wide => {
+                let mut table = Table::new(["CURRENT", "NAME", "API"]);
+                for (name, context) in &self.contexts {
+                    let is_current = self.current.as_ref() == Some(name);
+                    let mark = if is_current { "*" } else { "" };
+                    table.row(vec![mark.to_owned(), name.clone(), context.api.join(",")]);
+                }
+                print(&table.render())
+            }
+        }
+    }
+}
+
+/// Where contexts are kept (XDG Base Directory Specification).
+fn file() -> Result<PathBuf, Failure> {
+    let path = |name: &str| env::var_os(name).filter(|it| !it.is_empty()).map(PathBuf::from);
+    path(FILE_VARIABLE)
+        .or_else(|| path("XDG_CONFIG_HOME").map(|directory| directory.join(DEFAULT_FILE)))
+        .or_else(|| path("HOME").map(|home| home.join(".config").join(DEFAULT_FILE)))
+        .ok_or_else(|| {
+            Failure::refused(format!(
+                "neither {FILE_VARIABLE} nor HOME says where contexts are kept"
+            ))
+        })
+}

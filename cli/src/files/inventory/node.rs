@@ -1,0 +1,87 @@
+//! A node in the form of Ironic's API, which its inventory files share. Pure.
+
+use bessemer_domain::node::{HardwareType, implementations};
+use bessemer_proto::v1::NodeSpec;
+use prost::{Message, Name};
+use serde_json::{Map, Value, json};
+
+use crate::output::from_json;
+
+/// Fields that have the same name and meaning here.
+pub(crate) const SAME: [&str; 13] = [
+    "driver_info",
+    "properties",
+    "resource_class",
+    "conductor_group",
+    "automated_clean",
+    "description",
+    "owner",
+    "lessee",
+    "extra",
+    "shard",
+    "traits",
+    "instance_name",
+    "disable_power_off",
+];
+
+/// Fields that are kept if their value is possible here.
+pub(crate) const OPTIONAL: [&str; 5] =
+    ["deploy_interface", "boot_interface", "instance_info", "target_raid_config", "network_data"];
+
+pub(crate) fn is_empty(value: &Value) -> bool {
+    value.is_null() || *value == json!({}) || *value == json!([]) || *value == ""
+}
+
+/// A message from those of `fields` that the item has. `NAME_uuid` becomes `NAME_id`.
+pub(crate) fn message<M: Message + Name + Default>(
+    item: &Value,
+    fields: &[&str],
+) -> Result<M, String> {
+    let given = fields
+        .iter()
+        .filter(|field| !is_empty(&item[**field]))
+        .map(|field| (field.replace("_uuid", "_id"), item[*field].clone()));
+    from_json(Value::Object(given.collect::<Map<_, _>>()))
+        .map_err(|error| crate::files::input::without_value(&error))
+}
+
+/// The node's spec. What does not carry over is added to `lost`.
+pub(crate) fn spec(node: &Value, lost: &mut Vec<String>) -> Result<NodeSpec, String> {
+    let driver = node["driver"].as_str().unwrap_or_default();
+    let Some(driver) = HardwareType::named_in_ironic(driver).map(HardwareType::as_str) else {
+        let names: Vec<_> = HardwareType::ALL.iter().map(|it| it.as_str()).collect();
+        return Err(format!("driver `{driver}` is not one of: {}", names.join(", ")));
+    };
+    let checked = |fields: &[&str]| {
+        let spec = NodeSpec { driver: driver.to_owned(), ..message(node, fields)? };
+        bessemer_wire::spec::from_proto(Some(&spec))
+            .map_err(|invalid| bessemer_wire::redact::text(&invalid.to_string()))?;
+        Ok::<_, String>(spec)
+    };
+    let (mut fields, mut spec) = (SAME.to_vec(), checked(&SAME)?);
+    for field in OPTIONAL {
+        match checked(&[fields.as_slice(), &[field]].concat()) {
+            Ok(with) => {
+                fields.push(field);
+                spec = with;
+            }
+            Err(reason) => lost.push(reason),
+        }
+    }
+    for (field, name) in node
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter(|(field, _)| !OPTIONAL.contains(&field.as_str()))
+    {
+        let Some((kind, name)) = field.strip_suffix("_interface").zip(name.as_str()) else {
+            continue;
+        };
+        if implementations(driver, kind).any(|known| known == name) {
+            spec.interfaces.insert(kind.to_owned(), name.to_owned());
+        } else {
+            lost.push(format!("{field} `{name}`"));
+        }
+    }
+    Ok(spec)
+}

@@ -1,0 +1,174 @@
+//! Translates ironic.conf by the table in `ironic_options.tsv`.
+
+use std::collections::BTreeMap;
+
+use bessemer_runtime::text::entries;
+use toml::{Table, Value};
+
+use crate::files::input;
+
+const OPTIONS: &str = include_str!("ironic_options.tsv");
+
+/// The values by section and option, as oslo.config reads them: the last one counts, and an indented line continues it.
+pub(crate) fn options(text: &str) -> Result<BTreeMap<(String, String), String>, String> {
+    let (mut found, mut section, mut last) = (BTreeMap::<_, String>::new(), None, None);
+    for (line, number) in text.lines().zip(1..) {
+        let content = line.trim();
+        if content.is_empty() || content.starts_with(['#', ';']) {
+            continue;
+        }
+        if let Some(value) = last
+            .as_ref()
+            .filter(|_| line.starts_with([' ', '\t']))
+            .and_then(|key| found.get_mut(key))
+        {
+            value.push_str(content);
+        } else if let Some(name) = content.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'))
+        {
+            (section, last) =
+                (Some(if name == "DEFAULT" { name.to_owned() } else { name.to_lowercase() }), None);
+        } else {
+            let ((option, value), section) = content
+                .split_once(['=', ':'])
+                .zip(section.clone())
+                .ok_or_else(|| format!("line {number} is not an option of a [section]"))?;
+            let key = (section, option.trim().to_owned());
+            found.insert(key.clone(), value.trim().trim_matches(['"', '\'']).to_owned());
+            last = Some(key);
+        }
+    }
+    Ok(found)
+}
+
+/// The tables by file, and what was left out. Values are not quoted there: some are passwords.
+pub(crate) fn translate(
+    options: &BTreeMap<(String, String), String>,
+) -> (BTreeMap<&'static str, Table>, Vec<String>) {
+    let rows: Vec<Vec<_>> = entries(OPTIONS).map(|(_, line)| line.split('\t').collect()).collect();
+    let (mut files, mut left_out) = (BTreeMap::<_, Table>::new(), Vec::new());
+    for ((section, option), value) in options.iter().filter(|(_, value)| !value.is_empty()) {
+        let row = [option.as_str(), "*"]
+            .into_iter()
+            .find_map(|option| rows.iter().find(|row| row[..2] == [section.as_str(), option]));
+        let translated = match row.map(Vec::as_slice) {
+            Some([_, _, "-", .., note]) => Err((*note).to_owned()),
+            Some([_, _, names, key, conversion, ..]) => converted(value, conversion)
+                .and_then(|value| accepted(key, value))
+                .map(|value| (*names, *key, value)),
+            _ => Err("it has no counterpart".to_owned()),
+        };
+        match translated {
+            Ok((names, key, value)) => names
+                .split(',')
+                .for_each(|name| insert(files.entry(name).or_default(), key, value.clone())),
+            Err(reason) => left_out.push(format!("[{section}] {option}: {reason}")),
+        }
+    }
+    (files, left_out)
+}
+
+fn converted(text: &str, conversion: &str) -> Result<Value, String> {
+    if text.contains('$') {
+        return Err("its value refers to another option".to_owned());
+    }
+    match conversion {
+        "integer" => text
+            .parse()
+            .map(Value::Integer)
+            .map_err(|_| "its value is not a whole number".to_owned()),
+        "boolean" => {
+            let word = match text {
+                "1" => "true",
+                "0" => "false",
+                word => word,
+            };
+            input::boolean(&word.into())
+                .map(Value::Boolean)
+                .ok_or_else(|| "its value is neither true nor false".to_owned())
+        }
+        "list" => Ok(text
+            .split(',')
+            .map(str::trim)
+            .filter(|item| !item.is_empty())
+            .collect::<Vec<_>>()
+            .into()),
+        _ => Ok(text.into()),
+    }
+}
+
+/// Refuses the values that the same key does not take here.
+fn accepted(key: &str, value: Value) -> Result<Value, String> {
+    if key == "power_sync.tries" && value.as_integer() < Some(1) {
+        return Err("power_sync.tries must be at least 1".to_owned());
+    }
+    let names = value
+        .as_array()
+        .filter(|_| key == "enabled_deploy_interfaces")
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str);
+    let unknown = names
+        .into_iter()
+        .find(|name| name.parse::<bessemer_domain::node::DeployInterface>().is_err())
+        .map(str::to_owned);
+    unknown.map_or(Ok(value), |name| Err(format!("there is no deploy interface `{name}`")))
+}
+
+fn insert(table: &mut Table, key: &str, value: Value) {
+    match key.split_once('.') {
+        Some((name, rest)) => table
+            .entry(name)
+            .or_insert_with(|| Table::new().into())
+            .as_table_mut()
+            .into_iter()
+            .for_each(|inner| insert(inner, rest, value.clone())),
+        None => drop(table.insert(key.to_owned(), value)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_are_translated_or_listed_without_their_values() {
+        let text = "[DEFAULT]\n; note\nenabled_deploy_interfaces = direct,\n  ramdisk\n[agent]\nimage_download_source: http\n[database]\nconnection = mysql://u:hunter2@db\n";
+        let (files, left_out) = translate(&options(text).unwrap());
+        let expected: Table = "enabled_deploy_interfaces = ['direct', 'ramdisk']\nagent.image_download_source = 'http'".parse().unwrap();
+        assert_eq!(files["api"], expected);
+        assert!(
+            matches!(&left_out[..], [only] if only.starts_with("[database] connection: ") && !only.contains("hunter2")),
+            "{left_out:?}"
+        );
+        assert_eq!(options("a = 1").unwrap_err(), "line 1 is not an option of a [section]");
+    }
+
+    #[test]
+    fn every_key_of_the_table_exists() {
+        for row in entries(OPTIONS)
+            .map(|(_, line)| line.split('\t').collect::<Vec<_>>())
+            .filter(|row| row[2] != "-")
+        {
+            for file in row[2].split(',') {
+                let required = match file {
+                    "api" => "member_id = 1\ndata_dir = 'd'\nmembers = []",
+                    "conductor" => "id = 'c'\napi_urls = []\nimage_caches = []",
+                    _ => "data_dir = 'd'",
+                };
+                let sample = match row[4] {
+                    "string" => "http",
+                    "list" => "direct",
+                    _ => "1",
+                };
+                let mut table: Table = required.parse().unwrap();
+                insert(&mut table, row[3], converted(sample, row[4]).unwrap());
+                let error = match file {
+                    "api" => table.try_into::<bessemer_api::Config>().err(),
+                    "conductor" => table.try_into::<bessemer_conductor::Config>().err(),
+                    _ => table.try_into::<bessemer_image_cache::Config>().err(),
+                };
+                assert!(error.is_none(), "{row:?}: {error:?}");
+            }
+        }
+    }
+}

@@ -1,0 +1,198 @@
+//! Manifests as Kubernetes has them: documents with a kind, a name and what else the kind has.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use serde::de::{DeserializeOwned, Error};
+use serde::{Deserialize, Deserializer};
+use serde_json::{Map, Value};
+
+use crate::failure::Failure;
+use crate::files::input::{self, MANIFEST_BYTES_MAX, without_value, yaml};
+
+/// A document.
+#[derive(Debug, Clone)]
+pub(crate) struct Manifest {
+    /// The file that it is in, and which of its documents it is.
+    place: String,
+    pub(super) kind: String,
+    pub(super) name: String,
+    /// Empty if it names none.
+    pub(super) namespace: String,
+    pub(super) labels: BTreeMap<String, String>,
+    /// All of it.
+    pub(super) body: Map<String, Value>,
+    /// The document as the first release parsed it; null if it could not.
+    legacy_body: Value,
+    /// Whether `body` is that legacy reading.
+    pub(super) is_legacy: bool,
+}
+
+#[derive(Deserialize)]
+struct Head {
+    kind: String,
+    metadata: Metadata,
+}
+
+#[derive(Deserialize)]
+struct Metadata {
+    name: String,
+    #[serde(default)]
+    namespace: Option<String>,
+    #[serde(default, deserialize_with = "texts")]
+    labels: BTreeMap<String, String>,
+}
+
+/// A map of texts, of which numbers and booleans may be written without quotes.
+pub(super) fn texts<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<BTreeMap<String, String>, D::Error> {
+    let text = |(key, value)| match value {
+        Value::String(text) => Ok((key, text)),
+        Value::Null => Ok((key, String::new())),
+        Value::Number(_) | Value::Bool(_) => Ok((key, value.to_string())),
+        Value::Array(_) | Value::Object(_) => Err(D::Error::custom(format!("{key} is not text"))),
+    };
+    Option::<Map<String, Value>>::deserialize(deserializer)?
+        .into_iter()
+        .flatten()
+        .map(text)
+        .collect()
+}
+
+impl Manifest {
+    fn read(place: String, body: Value, legacy_body: Value) -> Result<Self, Failure> {
+        let head: Head = Head::deserialize(&body).map_err(|error| {
+            Failure::refused(format!("{place} is not a manifest: {}", without_value(&error)))
+        })?;
+        let Value::Object(body) = body else {
+            return Err(Failure::refused(format!(
+                "{place} is not a manifest: it is not an object"
+            )));
+        };
+        let Head { kind, metadata: Metadata { name, namespace, labels } } = head;
+        let namespace = namespace.unwrap_or_default();
+        Ok(Self { place, kind, name, namespace, labels, body, legacy_body, is_legacy: false })
+    }
+
+    /// The manifest as the first release read it, if it could.
+    pub(super) fn to_legacy(&self) -> Option<Self> {
+        let legacy = Self::read(self.place.clone(), self.legacy_body.clone(), Value::Null).ok()?;
+        Some(Self { is_legacy: true, ..legacy })
+    }
+
+    /// A part of it, of which nothing may be unknown: what is not understood would silently not be done.
+    pub(super) fn part<T: DeserializeOwned>(&self, key: &str) -> Result<T, Failure> {
+        let part = self.body.get(key).cloned().unwrap_or_else(|| Value::Object(Map::new()));
+        serde_json::from_value(part)
+            .map_err(|error| self.refused(&format!("{key}: {}", without_value(&error))))
+    }
+
+    /// The failure for something in it that cannot be.
+    pub(super) fn refused(&self, reason: &str) -> Failure {
+        Failure::refused(format!("{} `{}` ({}): {reason}", self.kind, self.name, self.place))
+    }
+}
+
+/// Whether a document is Kubernetes' or another controller's. An unknown kind of ours or of Metal3's hosts may be a misspelling, or ask
+/// for work on a machine.
+fn is_unrelated(body: &Value) -> bool {
+    let kind = body["kind"].as_str().unwrap_or_default();
+    let is_known =
+        ["", "Node", "Secret", "BareMetalHost", "Metal3Machine", "Metal3MachineTemplate"]
+            .contains(&kind)
+            || kind.ends_with("List");
+    !is_known
+        && body["apiVersion"].as_str().map_or(kind == "Kustomization", |version| {
+            !version.starts_with("metal3.io/") && !version.contains("bessemer")
+        })
+}
+
+/// All documents of all files.
+pub(crate) fn read(files: &[PathBuf]) -> Result<Vec<Manifest>, Failure> {
+    let mut manifests = Vec::new();
+    for file in files {
+        let shown = file.display().to_string();
+        let text = input::file_or_stdin(file, MANIFEST_BYTES_MAX)
+            .map_err(|error| Failure::refused(format!("cannot read {shown}: {error}")))?;
+        documents(&shown, &text, &mut manifests)?;
+    }
+    if manifests.is_empty() {
+        return Err(Failure::refused("there is no manifest in what was given"));
+    }
+    Ok(manifests)
+}
+
+fn documents(file: &str, text: &str, into: &mut Vec<Manifest>) -> Result<(), Failure> {
+    let first = bessemer_runtime::text::entries(text).next().map_or("", |(_, line)| line);
+    if first.contains([',', ';', '\t'])
+        && !first.contains([':', '{', '['])
+        && !first.starts_with("---")
+    {
+        return Err(Failure::refused(format!(
+            "{file} is a CSV table, and apply takes YAML or JSON manifests"
+        ))
+        .hint(format!("bessemer node import {file}")));
+    }
+    let bodies = yaml::documents(text).map_err(|(number, reason)| {
+        Failure::refused(format!("{file}, document {number} is not valid YAML: {reason}"))
+    })?;
+    let mut legacy_bodies = yaml::legacy_documents(text).into_iter();
+    for (body, number) in bodies.into_iter().zip(1..) {
+        let legacy = legacy_bodies.next().unwrap_or_default();
+        let place = format!("{file}, document {number}");
+        match body.get("items").and_then(Value::as_array) {
+            _ if body.is_null() => {}
+            _ if is_unrelated(&body) => {
+                let kind = body["kind"].as_str().unwrap_or_default();
+                eprintln!(
+                    "{}",
+                    crate::output::escaped(&format!(
+                        "note: {place} is skipped: a {kind} describes no machine"
+                    ))
+                );
+            }
+            // What `kubectl get -o yaml` prints of several.
+            Some(items) if body["kind"].as_str().is_some_and(|kind| kind.ends_with("List")) => {
+                for (index, item) in items.iter().enumerate().filter(|(_, it)| !is_unrelated(it)) {
+                    let legacy = legacy["items"][index].clone();
+                    into.push(Manifest::read(place.clone(), item.clone(), legacy)?);
+                }
+            }
+            Some(_) | None => into.push(Manifest::read(place, body, legacy)?),
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+pub(super) fn of(text: &str) -> Vec<Manifest> {
+    let mut manifests = Vec::new();
+    documents("m.yaml", text, &mut manifests).unwrap();
+    manifests
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_has_several_documents_and_lists_have_items() {
+        let text = "---\nkind: Node\nmetadata: {name: a}\n---\n# nothing\n---\n\
+                    kind: List\nitems:\n- kind: Node\n  metadata: {name: b, labels: {rack: '7'}}\n";
+        let found = of(text);
+        let names: Vec<_> = found.iter().map(|it| it.name.as_str()).collect();
+        assert_eq!(names, ["a", "b"]);
+        assert_eq!(found[1].labels["rack"], "7");
+    }
+
+    #[test]
+    fn what_is_no_manifest_is_told_with_its_place() {
+        for (text, said) in
+            [("a: [", "is not valid YAML"), ("kind: Node", "`metadata`"), ("7", "not a manifest")]
+        {
+            let error = documents("m.yaml", text, &mut Vec::new()).unwrap_err().to_string();
+            assert!(error.contains("m.yaml, document 1") && error.contains(said), "{error}");
+        }
+    }
+}

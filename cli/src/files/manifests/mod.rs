@@ -1,0 +1,124 @@
+//! Manifests, ours and Metal3's: the machines and claims that they describe.
+
+pub(crate) mod deployment_id;
+mod legacy;
+pub(crate) mod manifest;
+pub(crate) mod metal3;
+mod native;
+mod secrets;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bessemer_proto::v1::{DeploymentSpec, NodeSpec};
+
+use self::manifest::Manifest;
+use crate::failure::Failure;
+
+/// A machine as a manifest wants it.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub(crate) struct Machine {
+    /// Its name.
+    pub(crate) name: String,
+    /// What the manifest names; the rest stays as it is.
+    pub(crate) spec: NodeSpec,
+    /// The fields of `spec` that the manifest names, of which `spec` does not tell those that are to be false or empty.
+    pub(crate) named: Vec<String>,
+    /// MAC addresses that it has.
+    pub(crate) ports: Vec<String>,
+    /// What is to run on it, if the manifest says.
+    pub(crate) deployment: Option<DeploymentSpec>,
+    /// The deployment as the first release read it; see [`legacy`].
+    pub(crate) legacy_deployment: Option<DeploymentSpec>,
+    /// Whether it is to be on once something runs on it, if the manifest says.
+    pub(crate) is_on: Option<bool>,
+    pub(crate) usage: Usage,
+}
+
+impl Machine {
+    /// Whether the deployment with this id came from the same manifest.
+    pub(crate) fn describes(&self, id: &str) -> bool {
+        self.deployment.as_ref().is_some_and(|spec| deployment_id::is_of(id, spec))
+            || self.describes_only_as_legacy(id)
+    }
+
+    /// Whether it did, but an older version read the manifest differently.
+    pub(crate) fn describes_only_as_legacy(&self, id: &str) -> bool {
+        deployment_id::is_legacy(id)
+            && self.legacy_deployment != self.deployment
+            && self.legacy_deployment.as_ref().is_some_and(|spec| deployment_id::is_of(id, spec))
+    }
+}
+
+/// Whether a manifest says that its machine is in use.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum Usage {
+    #[default]
+    Free,
+    /// Something runs on it. It is adopted, and never cleaned, deployed or powered.
+    InUse,
+    /// It has this annotation, and nothing is done for it.
+    LeftAlone(&'static str),
+}
+
+/// A deployment for whichever machine fits.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Claim {
+    /// Its name, which the allocation gets.
+    pub(crate) name: String,
+    /// Labels that the machine has to have.
+    pub(crate) labels: BTreeMap<String, String>,
+    pub(crate) deployment: DeploymentSpec,
+    /// The deployment as the first release read it; see [`legacy`].
+    pub(crate) legacy_deployment: Option<DeploymentSpec>,
+}
+
+/// What the manifests want, in all.
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct Wanted {
+    pub(crate) machines: Vec<Machine>,
+    pub(crate) claims: Vec<Claim>,
+}
+
+impl Wanted {
+    pub(crate) fn read(manifests: &[Manifest]) -> Result<Self, Failure> {
+        let secrets = secrets::Secrets::read(manifests)?;
+        let mut wanted = Self::default();
+        for manifest in manifests {
+            match manifest.kind.as_str() {
+                "Secret" => {}
+                "Node" => wanted.machines.push(native::machine(manifest)?),
+                "BareMetalHost" => wanted.machines.push(metal3::host(manifest, &secrets)?),
+                "Metal3Machine" => wanted.claims.push(metal3::machine(manifest, &secrets)?),
+                "Metal3MachineTemplate" => {
+                    wanted.claims.push(metal3::template(manifest, &secrets)?)
+                }
+                other => {
+                    let known = "Node, BareMetalHost, Metal3Machine, Metal3MachineTemplate, Secret";
+                    return Err(manifest.refused(&format!("kind `{other}` is not one of: {known}")));
+                }
+            }
+        }
+        let names = wanted.machines.iter().map(|it| &it.name);
+        let mut seen = BTreeSet::new();
+        if let Some(twice) =
+            names.chain(wanted.claims.iter().map(|it| &it.name)).find(|name| !seen.insert(*name))
+        {
+            return Err(Failure::refused(format!("`{twice}` is there twice")));
+        }
+        let mut owners = BTreeMap::new();
+        for machine in &wanted.machines {
+            for address in &machine.ports {
+                if let Some(other) =
+                    owners.insert(address, &machine.name).filter(|other| **other != machine.name)
+                {
+                    return Err(Failure::refused(format!(
+                        "`{other}` and `{}` both have MAC address {address}",
+                        machine.name
+                    )));
+                }
+            }
+        }
+        legacy::add_deployments(&mut wanted, manifests);
+        Ok(wanted)
+    }
+}

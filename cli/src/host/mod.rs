@@ -1,0 +1,8 @@
+//! Running Bessemer on this host: a site, a development cluster, and their credentials.
+
+pub(crate) mod demo;
+pub(crate) mod dev;
+pub(crate) mod machines;
+pub(crate) mod pki;
+pub(crate) mod site;
+pub(crate) mod token;
