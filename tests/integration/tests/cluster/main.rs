@@ -44,6 +44,7 @@ mod restart;
 mod rollout;
 mod safety;
 mod secrets;
+mod server_rules;
 mod shares;
 mod stale_reads;
 mod standby;

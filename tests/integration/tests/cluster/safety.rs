@@ -13,13 +13,13 @@ const DATA: &[u8] = b"somebody's data";
 const UUID: &str = "4c4c4544-0042-3510-8052-b4c04f564433";
 const OTHER_UUID: &str = "37383638-3330-4d32-3237-333530333536";
 
-fn write_data(disk: &Path) {
+pub(crate) fn write_data(disk: &Path) {
     let file = fs::File::create(disk).unwrap();
     file.set_len(LARGE_DISK_BYTES).unwrap();
     file.write_all_at(DATA, 0).unwrap();
 }
 
-fn has_data(disk: &Path) -> bool {
+pub(crate) fn has_data(disk: &Path) -> bool {
     let mut start = [0; DATA.len()];
     fs::File::open(disk).unwrap().read_exact_at(&mut start, 0).unwrap();
     start == DATA
