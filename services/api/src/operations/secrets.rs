@@ -20,10 +20,14 @@ impl Api {
         requester: &Requester,
         _request: v1::RotateSecretsRequest,
     ) -> Result<v1::RotateSecretsResponse, Failure> {
-        let Some(keys) = &self.keys else {
+        let Some(path) = &self.config.secret_keys_file else {
             let reason = "is not set in this member's configuration, so nothing can be sealed";
             return Err(Invalid::new("secret_keys_file", "", reason).into());
         };
+        // The member's own copy can be stale, and stays so if the file has become invalid.
+        let keys = &KeyRing::open(path).map_err(|error| {
+            Invalid::new("secret_keys_file", "", format!("is unusable: {error}"))
+        })?;
         let state = self.state(Freshness::Latest).await?;
         let mut response = v1::RotateSecretsResponse::default();
         let mut nodes = Vec::new();
@@ -75,8 +79,10 @@ impl Api {
         keys: &KeyRing,
         body: &CommandBody,
     ) -> Result<(), Failure> {
-        if !is_sealed(keys, body) {
-            self.submit(Caller::once(requester.who.actor()), body.clone()).await?;
+        let mut sealed = body.clone();
+        keys.seal(&mut sealed)?;
+        if sealed != *body {
+            self.submit(Caller::once(requester.who.actor()), sealed).await?;
         }
         Ok(())
     }

@@ -180,6 +180,15 @@ async fn arguments_of_steps_reach_the_plug_in_alone() {
     assert_eq!(fs::read_to_string(out).unwrap().trim(), LICENSE);
     assert!(!format!("{node:?}").contains(LICENSE), "{node:?}");
     assert_eq!(holders(cluster.home(), LICENSE), Vec::<PathBuf>::new());
+
+    let rotate = async || cluster.client.rotate_secrets(Default::default()).await;
+    assert_eq!(rotate().await.unwrap().nodes_with_old_steps, [""; 0]);
+    let file = cluster.home().join("secret-keys");
+    let keys = run(&cluster, &["secrets", "key"]) + &fs::read_to_string(&file).unwrap();
+    fs::write(&file, keys).unwrap();
+    assert_eq!(rotate().await.unwrap().nodes_with_old_steps, ["licensed"]);
+    fs::write(&file, "not a key").unwrap();
+    assert!(rotate().await.unwrap_err().to_string().contains("secret_keys_file"));
 }
 
 /// A new key seals from then on and for what there is; the old one can go.
