@@ -184,6 +184,7 @@ impl From<Error> for Failure {
 fn hint(refusal: &Refusal) -> Option<&'static str> {
     let is_of = |kind: &str| refusal.metadata.get("kind").is_some_and(|of| of == kind);
     Some(match refusal.reason.as_str() {
+        _ if refusal.code == Code::Unimplemented => "the member is older than this CLI; upgrade it",
         "UNAUTHENTICATED" => {
             "authenticate with --token-file, BESSEMER_TOKEN, or --certificate-file and --key-file"
         }

@@ -133,6 +133,11 @@ impl Api {
     ) -> Result<RolloutId, Failure> {
         let new = RolloutId::new(new_id(&request.id)?);
         let state = self.state(Freshness::Latest).await?;
+        // A retry has the first outcome, whatever its names mean by now.
+        let first = self.ledger.look(|it| it.first_outcome(caller.command_id, caller.fingerprint));
+        if let Some(Subject::Rollout(first)) = first.transpose()?.and_then(|it| it.subject) {
+            return Ok(first);
+        }
         let Asked { spec, nodes, image_bytes } = self.asked(requester, &state, request).await?;
         let spec = Box::new(spec);
         let body = CommandBody::CreateRollout { rollout: new, spec, nodes, image_bytes };

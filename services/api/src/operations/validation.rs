@@ -101,7 +101,7 @@ impl Api {
         let spec = self.accepted(state, node, &resolved.spec).map_err(|it| it.to_string())?;
         let image = match resolved.image {
             Some(image) => Some(image),
-            None => self.find_prepared(&spec).await,
+            None => self.find_prepared(&spec).await.filter(|image| image.boot.is_some()),
         };
         match self.preflight(state, node, &spec, image.as_ref()).map_err(|it| it.message) {
             // Reported for the boot interface.

@@ -37,6 +37,7 @@ impl Api {
     ) -> Result<Resolved, Failure> {
         if let Some(drive) = given.config_drive.as_mut().filter(|_| !requester.expects_ironic) {
             config_drive::check(drive).await.map_err(|it| it.under("deployment.config_drive"))?;
+            config_drive::share_keys_with_bootc(&mut given);
         }
         self.resolve_image(requester, given).await
     }
@@ -147,7 +148,6 @@ impl Api {
         node: Option<&Node>,
     ) -> v1::DeploymentSpec {
         let mut given = given.clone();
-        config_drive::share_keys_with_bootc(&mut given);
         if given.image_download_source.is_empty() {
             let of_node =
                 node.and_then(|node| node.spec.driver_info.get("image_download_source")?.as_str());
