@@ -16,6 +16,8 @@ const NON_EXHAUSTIVE: &[&str] = &[
     "BmcSystem",
     "Diagnosis",
     "Finding",
+    "FindRootDeviceReport",
+    "FindRootDeviceTask",
     "GetDiagnosisRequest",
     "EnrolledMachine",
     "EnrollMachinesRequest",

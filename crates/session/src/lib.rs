@@ -323,7 +323,7 @@ pub fn step_of(task: Option<&Task>) -> String {
         Some(Task::CreateRaid(_)) => "raid.create_configuration",
         Some(Task::DeleteRaid(_)) => "raid.delete_configuration",
         Some(Task::WriteConfigDrive(_)) => "deploy.write_configdrive",
-        Some(Task::WaitForDisks(_)) => "deploy.prepare_cleaning",
+        Some(Task::WaitForDisks(_) | Task::FindRootDevice(_)) => "deploy.prepare_cleaning",
         Some(Task::Sync(_)) => "deploy.tear_down_agent",
         Some(Task::Rescue(_)) => "rescue.rescue",
         Some(Task::BootcInstall(_)) => "deploy.execute_bootc_install",

@@ -17,7 +17,7 @@ pub fn disk_policy_to_proto(policy: DiskPolicy) -> v1::DiskPolicy {
     }
 }
 
-/// The place of the disk policy in a task; `None` for a task that writes to no disk.
+/// The place of the disk policy in a task; `None` for a task that chooses no disk.
 pub const fn disk_policy_of(task: &mut Task) -> Option<&mut Option<v1::DiskPolicy>> {
     match task {
         Task::WriteImage(task) => Some(&mut task.disk_policy),
@@ -28,6 +28,7 @@ pub const fn disk_policy_of(task: &mut Task) -> Option<&mut Option<v1::DiskPolic
         Task::BootcInstall(task) => Some(&mut task.disk_policy),
         Task::CreateRaid(task) => Some(&mut task.disk_policy),
         Task::DeleteRaid(task) => Some(&mut task.disk_policy),
+        Task::FindRootDevice(task) => Some(&mut task.disk_policy),
         Task::Sync(_) | Task::Rescue(_) | Task::WaitForDisks(_) => None,
     }
 }

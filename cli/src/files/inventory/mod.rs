@@ -7,7 +7,6 @@ use bessemer_domain::node::HardwareType;
 use bessemer_domain::port::MacAddress;
 use bessemer_proto::v1::CreateNodeRequest;
 use bessemer_wire::spec::node_name_for;
-use futures::StreamExt;
 use serde_json::{Map, Value, json};
 
 use self::node::is_empty;

@@ -1,15 +1,15 @@
 //! Checks that a deployment's image can boot on its machine, and chooses the boot mode for it.
 
+use bessemer_domain::Reason;
 use bessemer_domain::node::{
-    BootChangeCause, BootMode, BootRequest, Deployment, Disk, DiskHints, ImageBoot, Inventory,
-    MachineFact, Node, PlannedStep, SKIP_BOOT_CHECK, Step, Unbootable,
+    BootChangeCause, BootMode, BootRequest, Disk, ImageBoot, MachineFact, Node, SKIP_BOOT_CHECK,
+    Unbootable,
 };
 use bessemer_domain::readiness::image::{architecture, check_layout, choose_mode, written_disk};
-use bessemer_domain::{Reason, readiness};
 use bessemer_proto::v1;
 use bessemer_wire::machine::image_boot_from_proto;
 
-use super::context::{Context, deploy_plan, deployment_of, node_of};
+use super::context::{Context, deployment_of, node_of};
 use super::image_request::{image_of, prepare_request};
 use super::job::{Failure, Job};
 use super::machine;
@@ -39,38 +39,6 @@ pub(super) async fn prepared_disk(
     let image =
         job.persist(async || context.images.prepare(job.trace(), &request, &|_| {}).await).await?;
     disk_of(&node, image.boot)
-}
-
-/// Checks a deployment that follows this cleaning against the disks that the agent found.
-pub(super) async fn before_erase(
-    context: &Context,
-    job: &Job,
-    inventory: &Inventory,
-) -> Result<(), Failure> {
-    let node = node_of(context, job)?;
-    let Some(Deployment { spec, image, .. }) = node.pending_deployment() else { return Ok(()) };
-    let writes = |it: &PlannedStep| matches!(it.step, Step::WriteImage | Step::ExecuteBootcInstall);
-    let hints = DiskHints::parse("root_device", &spec.root_device)?;
-    let disks = inventory.seen_disks();
-    let is_agent_writing = deploy_plan(&node).is_some_and(|plan| plan.steps.iter().any(writes));
-    // The members of an array that cleaning dissolves are not listed yet.
-    let is_complete = !disks.is_empty() && !disks.iter().any(|it| it.name.starts_with("/dev/md"));
-    let mut candidates = inventory.clone();
-    if is_agent_writing && is_complete {
-        candidates.disks.retain(|disk| hints.matches(disk));
-        if candidates.disks.is_empty() {
-            let names: Vec<_> = disks.iter().map(|disk| disk.name.as_str()).collect();
-            let message = format!(
-                "the root device hints {:?} match none of the disks: {}",
-                spec.root_device,
-                names.join(", ")
-            );
-            return Err(Failure::new(Reason::NoRootDevice, message));
-        }
-    }
-    let size_bytes = image.as_ref().map_or(0, |image| image.raw_size_bytes);
-    let disk = prepared_disk(context, job).await?;
-    Ok(readiness::image::check(&node, Some(&candidates), spec, size_bytes, disk)?)
 }
 
 /// Checks the deployment against what the agent found, before anything is written. Some BMCs accept a boot mode and ignore it.

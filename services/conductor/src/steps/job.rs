@@ -21,6 +21,8 @@ pub(crate) struct Job {
     pub(crate) plan: PlanId,
     pub(crate) index: usize,
     pub(crate) step: Step,
+    /// Distinguishes a step's second task, which the agent would otherwise take for the first.
+    pub(super) task_suffix: &'static str,
     /// What went wrong last and is being tried again.
     trouble: Arc<Mutex<Option<String>>>,
     /// Set once the latest `restart` checkpoint can no longer be a predecessor's unfinished one.
@@ -64,6 +66,7 @@ impl Job {
             plan,
             index,
             step,
+            task_suffix: "",
             trouble: Arc::default(),
             is_restart_own: Arc::default(),
         }
@@ -71,7 +74,7 @@ impl Job {
 
     /// Names the step's task to the agent: the same for every conductor that drives it.
     pub(super) fn task_id(&self) -> String {
-        task_id(self.plan, self.index)
+        task_id(self.plan, self.index) + self.task_suffix
     }
 
     /// The trace of its plan.

@@ -3,6 +3,7 @@
 //! A conductor that takes over runs the same step anew; nothing is known to it but the state.
 
 mod agent_task;
+mod before_erase;
 mod boot_agent;
 mod boot_check;
 mod boot_settings;

@@ -31,15 +31,8 @@ const SHOWN_CHARACTERS_MAX: usize = 400;
 
 /// Runs the node's playbook against the machine to its end.
 pub(super) async fn run(context: &Context, job: &Job) -> Result<StepResult, Failure> {
-    let Some(ansible) = &context.settings.ansible else {
-        let message = format!(
-            "conductor {} runs no playbooks: its configuration has no [ansible]",
-            context.cluster.own.id
-        );
-        return Err(Failure::new(Reason::AnsibleNotConfigured, message));
-    };
     let node = node_of(context, job)?;
-    let playbook = playbook(ansible, &node)?;
+    let (ansible, playbook) = configured(context, &node)?;
     let image = image(context, job, &node).await?;
     job.persist(async || {
         let session =
@@ -57,6 +50,21 @@ pub(super) async fn run(context: &Context, job: &Job) -> Result<StepResult, Fail
     })
     .await?;
     Ok(StepResult::Done)
+}
+
+/// The conductor's settings for Ansible, and the node's playbook.
+pub(super) fn configured<'a>(
+    context: &'a Context,
+    node: &Node,
+) -> Result<(&'a AnsibleConfig, PathBuf), Failure> {
+    let Some(ansible) = &context.settings.ansible else {
+        let message = format!(
+            "conductor {} runs no playbooks: its configuration has no [ansible]",
+            context.cluster.own.id
+        );
+        return Err(Failure::new(Reason::AnsibleNotConfigured, message));
+    };
+    Ok((ansible, playbook(ansible, node)?))
 }
 
 /// The playbook that the node names, or the usual one. Only those in the directory may be named: whoever may change a

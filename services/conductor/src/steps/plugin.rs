@@ -49,6 +49,18 @@ pub(super) async fn add_agent_steps(
     if !node.deployment.as_ref().is_some_and(|deployment| deployment.spec.runs_agent_steps()) {
         return Ok(());
     }
+    let steps = agent_steps(session)?;
+    let extend =
+        CommandBody::ExtendPlan { node: job.node, epoch: job.epoch.0, plan: job.plan, steps };
+    context
+        .cluster
+        .propose(extend)
+        .await
+        .map_err(|rejection| Failure::new(Reason::StepsRefused, rejection.to_string()))
+}
+
+/// The agent's own deploy steps, of which there must be one.
+pub(super) fn agent_steps(session: &Session) -> Result<Vec<RequestedStep>, Failure> {
     let own = session.steps.iter().filter(|step| AGENT_PRIORITIES.contains(&step.priority));
     let steps: Vec<_> = own
         .map(|step| RequestedStep {
@@ -69,13 +81,7 @@ pub(super) async fn add_agent_steps(
     }
     check_offered(&steps, &session.steps)
         .map_err(|NotOffered { reason, message }| Failure::relayed(reason, message))?;
-    let extend =
-        CommandBody::ExtendPlan { node: job.node, epoch: job.epoch.0, plan: job.plan, steps };
-    context
-        .cluster
-        .propose(extend)
-        .await
-        .map_err(|rejection| Failure::new(Reason::StepsRefused, rejection.to_string()))
+    Ok(steps)
 }
 
 /// Has the agent do the step, whatever becomes of sessions meanwhile. It does so once: what came of it is kept on the

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::context::{Context, deploy_plan, node_of};
 use super::job::{Failure, Job};
-use super::{image, machine, ramdisk};
+use super::{image, machine, playbook, ramdisk};
 
 /// Long enough for a cache to fetch a kernel, a ramdisk or an ISO of several GiB.
 const SOURCES_TIMEOUT: Duration = Duration::from_secs(600);
@@ -54,6 +54,9 @@ async fn check_sources(context: &Context, job: &Job, node: &Node) -> Result<(), 
         return Ok(());
     };
     let has = |step: Step| plan.steps.iter().any(|planned| planned.step == step);
+    if has(Step::RunPlaybook) {
+        playbook::configured(context, node)?;
+    }
     if has(Step::BootRamdisk) {
         ramdisk::prepare(context, job).await?;
     }

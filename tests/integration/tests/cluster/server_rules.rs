@@ -106,6 +106,12 @@ async fn provide_and_deploy_erases_only_for_a_deployment_that_can_work() {
         let node = client.provide_and_deploy_node(request(deployment)).await.unwrap();
         client.wait_for(node, &Goal::State("active"), WaitOptions::default(), |_| {}).await
     };
+    let second = site.file(0, "b.img");
+    fs::File::create(&second).unwrap().set_len(1 << 20).unwrap();
+    let by = |interface: &str| v1::DeploymentSpec {
+        deploy_interface: interface.to_owned(),
+        ..deployment("good")
+    };
     let mut wrong_checksum = deployment(&tableless);
     wrong_checksum.image.as_mut().unwrap().checksum = "ab".repeat(32);
     let step =
@@ -114,6 +120,9 @@ async fn provide_and_deploy_erases_only_for_a_deployment_that_can_work() {
         (deployment(&tableless), "IMAGE_NO_PARTITION_TABLE"),
         (wrong_checksum, "IMAGE_CHECKSUM_MISMATCH"),
         (with_hint("serial", "absent"), "NO_ROOT_DEVICE"),
+        (with_hint("name", second.to_str().unwrap()), "IMAGE_LARGER_THAN_DISK"),
+        (by("ansible"), "ANSIBLE_NOT_CONFIGURED"),
+        (by("custom-agent"), "NO_DEPLOY_STEPS"),
         (v1::DeploymentSpec { deploy_steps: vec![step], ..deployment("good") }, "STEP_NOT_OFFERED"),
     ] {
         let Err(WaitError::Failed { node, .. }) = run(deployment).await else { panic!("{reason}") };
@@ -121,6 +130,7 @@ async fn provide_and_deploy_erases_only_for_a_deployment_that_can_work() {
         assert_eq!([status.provision_state, status.failure_reason], ["manageable", reason]);
         assert!(!status.failure_remedy.is_empty() && has_data(&site.file(0, "a.img")), "{reason}");
     }
+    fs::remove_file(second).unwrap();
     let status = run(with_drive("#!/bin/sh\r\nid\r\n", KEY)).await.unwrap().status.unwrap();
     assert_eq!(status.failure_reason, "");
     assert!(!has_data(&site.file(0, "a.img")));

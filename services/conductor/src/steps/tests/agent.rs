@@ -47,6 +47,7 @@ pub(super) async fn run(world: &World, medium: &str, writes: Writes) {
         inventory: Some(inventory()),
         steps: vec![v1::OfferedStep { name: "burn_in".to_owned(), ..Default::default() }],
         can_stage: true,
+        can_find_root_device: true,
         can_wait_for_disks: true,
         installs_cached_containers: true,
         ..AgentHello::default()
@@ -98,7 +99,10 @@ impl bessemer_session::Agent for Agent {
 
     fn begin(&mut self, wanted: Wanted) -> Running {
         let mut ends_at = Instant::now();
-        if !matches!(wanted.task, Some(Task::Sync(_) | Task::WaitForDisks(_))) {
+        if !matches!(
+            wanted.task,
+            Some(Task::Sync(_) | Task::WaitForDisks(_) | Task::FindRootDevice(_))
+        ) {
             self.0.lock().unwrap().push(step_of(wanted.task.as_ref()));
             ends_at += WRITE_TIME;
         }
@@ -139,6 +143,11 @@ impl RunningTask for Running {
             }
             Task::CreateRaid(_) | Task::DeleteRaid(_) => Report::Raid(Default::default()),
             Task::WriteConfigDrive(_) => Report::ConfigDrive(Default::default()),
+            Task::FindRootDevice(_) => {
+                let mut found = v1::FindRootDeviceReport::default();
+                found.size_bytes = 1 << 40;
+                Report::RootDevice(found)
+            }
             Task::Sync(_) => Report::Sync(Default::default()),
             Task::Rescue(_) => Report::Rescue(Default::default()),
             Task::BootcInstall(_) => Report::BootcInstall(Default::default()),

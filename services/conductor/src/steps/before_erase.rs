@@ -1,0 +1,58 @@
+//! Checks a deployment that follows a cleaning against what the cleaning's agent has found.
+
+use bessemer_domain::node::{DeploymentSpec, Disk, Inventory, PlannedStep, Step};
+use bessemer_domain::readiness;
+use bessemer_proto::v1::FindRootDeviceTask;
+use bessemer_proto::v1::start_task::Task;
+use bessemer_proto::v1::task_succeeded::Result as TaskResult;
+
+use super::context::{Context, deploy_plan, node_of};
+use super::job::{Failure, Job};
+use super::{agent_task, boot_check, plugin};
+use crate::agent::sessions::Session;
+
+pub(super) async fn check(
+    context: &Context,
+    job: &Job,
+    session: &Session,
+    inventory: &Inventory,
+) -> Result<(), Failure> {
+    let mut node = node_of(context, job)?;
+    node.inventory = Some(Box::new(inventory.clone()));
+    let Some(pending) = node.pending_deployment() else { return Ok(()) };
+    let spec = &pending.spec;
+    node.check_deployment(spec).map_err(|invalid| invalid.under("deployment"))?;
+    readiness::check_deployment(&node, Some(spec))?;
+    if spec.runs_agent_steps() {
+        plugin::agent_steps(session)?;
+    }
+
+    let uses_root = |it: &PlannedStep| {
+        matches!(it.step, Step::WriteImage | Step::ExecuteBootcInstall | Step::WriteConfigdrive)
+    };
+    let needs_root = deploy_plan(&node).is_some_and(|plan| plan.steps.iter().any(uses_root));
+    let disk = boot_check::prepared_disk(context, job).await?;
+    let mut candidates = inventory.clone();
+    if needs_root && session.can_find_root_device {
+        candidates.disks = vec![root_device(context, job, spec).await?];
+        disk.iter().try_for_each(|disk| disk.check_layout(&candidates.disks))?;
+    }
+    let size_bytes = pending.image.as_ref().map_or(0, |image| image.raw_size_bytes);
+    Ok(readiness::image::check(&node, Some(&candidates), spec, size_bytes, disk)?)
+}
+
+async fn root_device(context: &Context, job: &Job, spec: &DeploymentSpec) -> Result<Disk, Failure> {
+    let mut job = job.clone();
+    job.task_suffix = "-root-device";
+    let mut task = FindRootDeviceTask::default();
+    task.root_device.extend(spec.root_device.clone());
+    match agent_task::perform(context, &job, false, Task::FindRootDevice(task)).await? {
+        Some(TaskResult::RootDevice(found)) => Ok(Disk {
+            name: found.device,
+            size_bytes: found.size_bytes,
+            logical_sector_bytes: found.logical_sector_bytes,
+            ..Disk::default()
+        }),
+        other => Err(agent_task::unexpected(&job, other.as_ref())),
+    }
+}
