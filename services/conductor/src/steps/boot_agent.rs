@@ -59,9 +59,13 @@ pub(super) async fn boot(context: &Context, job: &Job) -> Result<bool, Failure> 
     if !is_inherited {
         Box::pin(power_cycle(context, job)).await?;
     }
-    if node_of(context, job)?.spec.disable_power_off {
+    let done = vec!["agent_reset".to_owned()];
+    if node_of(context, job)?.spec.disable_power_off
+        && checkpoint::find(context, job, checkpoint::RESTART).as_ref() != Some(&done)
+    {
         tokio::time::sleep(RESET_DELAY).await;
         forget_agent(context, job).await?;
+        checkpoint::record(context, job, checkpoint::RESTART, done).await?;
     }
     Ok(is_inherited)
 }

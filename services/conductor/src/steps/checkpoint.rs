@@ -33,7 +33,7 @@ pub(super) fn find(context: &Context, job: &Job, name: &str) -> Option<Vec<Strin
     all(context, job)?.into_iter().find(|it| it.name == name).map(|it| it.values)
 }
 
-async fn record(
+pub(super) async fn record(
     context: &Context,
     job: &Job,
     name: &str,

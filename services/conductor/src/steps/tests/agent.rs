@@ -54,15 +54,16 @@ pub(super) async fn run(world: &World, medium: &str, writes: Writes) {
     };
     let token_digest = digest(&hello.token);
     let mut sessions = Sessions::new(Agent(writes), 0);
-    loop {
-        let bind = CommandBody::BindAgent {
+    // Only once, as ironic-python-agent does it.
+    world
+        .apply(CommandBody::BindAgent {
             node: NODE,
             token_digest: token_digest.clone(),
             held_digest: None,
-        };
-        if world.node().agent.is_some_and(|it| it.token_digest == token_digest)
-            || world.apply(bind).is_ok()
-        {
+        })
+        .unwrap();
+    loop {
+        if world.node().agent.is_some_and(|it| it.token_digest == token_digest) {
             let open = async |messages: ReceiverStream<_>| {
                 Ok(world.sessions().open(Some([192, 0, 2, 1].into()), messages.map(Ok)).await?)
             };
