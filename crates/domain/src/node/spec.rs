@@ -234,7 +234,7 @@ pub enum FieldChange {
 
 impl FieldChange {
     /// Applies the change.
-    pub(crate) fn apply(&self, name: &mut Option<NodeName>, spec: &mut NodeSpec) {
+    pub fn apply(&self, name: &mut Option<NodeName>, spec: &mut NodeSpec) {
         match self {
             Self::Name(to) => name.clone_from(to),
             Self::Driver(to) => spec.driver.clone_from(to),

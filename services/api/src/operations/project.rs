@@ -3,7 +3,7 @@
 //! they are well, and does not change what they are.
 
 use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::{FieldChange, Node};
+use bessemer_domain::node::{FieldChange, Node, NodeSpec};
 use bessemer_domain::{CommandBody, State};
 use bessemer_wire::Failure;
 
@@ -48,6 +48,9 @@ pub(crate) fn check_change(
             if changes.iter().any(|change| matches!(change, FieldChange::Owner(_))) {
                 return Err(denied("change the owner of", "that requires access to all nodes"));
             }
+            if takes_another_bmc(state, known, changes) {
+                return Err(denied("set this BMC for", "another node has it"));
+            }
             Ok(())
         }
         CommandBody::UpdateNode { changes, .. } if changes.iter().all(is_of_instance) => Ok(()),
@@ -59,6 +62,14 @@ pub(crate) fn check_change(
         }
         _ => Err(denied(body.name(), "that requires access to all nodes")),
     }
+}
+
+/// A duplicate blocks both nodes, so a project must not be able to create one.
+fn takes_another_bmc(state: &State, node: &Node, changes: &[FieldChange]) -> bool {
+    let mut spec = NodeSpec::clone(&node.spec);
+    changes.iter().for_each(|change| change.apply(&mut None, &mut spec));
+    let before = state.nodes_on_bmc_of(&node.spec);
+    state.nodes_on_bmc_of(&spec).iter().any(|other| before.iter().all(|it| it.id != other.id))
 }
 
 const fn is_of_instance(change: &FieldChange) -> bool {

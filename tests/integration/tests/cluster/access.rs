@@ -298,6 +298,37 @@ async fn people_come_with_tokens_for_as_long_as_their_lines_are_there() {
     assert!(text.contains("reader rita may not call DELETE /v1/nodes/{node}"), "{text}");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn owner_cannot_point_its_node_at_the_bmc_of_another() {
+    let cluster = Cluster::start(&Options { conductors: 1, ..alone() }).await.unwrap();
+    let spec = |address| {
+        Some(bessemer_proto::v1::NodeSpec {
+            driver: "redfish".into(),
+            driver_info: Some(bessemer_testkit::prost_struct([("redfish_address", address)])),
+            ..Default::default()
+        })
+    };
+    for (name, address) in [("team-a", "127.0.0.1:1"), ("team-b", "127.0.0.1:2")] {
+        let spec =
+            spec(address).map(|it| bessemer_proto::v1::NodeSpec { owner: name.into(), ..it });
+        let request =
+            bessemer_proto::v1::CreateNodeRequest { name: name.into(), spec, ..Default::default() };
+        cluster.client.create_node(request).await.unwrap();
+    }
+    let config =
+        cluster.pki.as_ref().unwrap().issue("operator", "owner", &["--project", "team-a"]).unwrap();
+    let owner = Client::over(&config.client(None).unwrap(), cluster.api_urls()).unwrap();
+    let set = |address| UpdateNodeRequest {
+        node: "team-a".into(),
+        update_mask: Some(prost_types::FieldMask { paths: vec!["spec.driver_info".into()] }),
+        spec: spec(address),
+        ..Default::default()
+    };
+    let error = owner.update_node(set("127.0.0.1:2")).await.unwrap_err();
+    assert!(error.to_string().contains("another node has it"), "{error}");
+    owner.update_node(set("127.0.0.1:3")).await.unwrap();
+}
+
 /// An owner works with its nodes, a lessee uses them, and neither sees those of others.
 #[tokio::test(flavor = "multi_thread")]
 async fn people_of_a_project_see_its_nodes_alone() {
