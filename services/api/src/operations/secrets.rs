@@ -82,7 +82,7 @@ impl Api {
         let mut sealed = body.clone();
         keys.seal(&mut sealed)?;
         if sealed != *body {
-            self.submit(Caller::once(requester.who.actor()), sealed).await?;
+            self.commit(vec![Caller::once(requester.who.actor()).command(sealed)]).await?;
         }
         Ok(())
     }
