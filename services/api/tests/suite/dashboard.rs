@@ -219,7 +219,7 @@ async fn a_rollout_is_followed_and_steered_on_its_page() {
 }
 
 #[tokio::test]
-async fn a_deployment_without_what_it_needs_is_refused_in_the_words_of_the_api() {
+async fn incomplete_deployment_is_refused_with_the_labels_of_the_form() {
     let dir = tempfile::tempdir().unwrap();
     let running = Running::with_conductor(dir.path()).await;
     running.create("m1").await;
@@ -229,9 +229,9 @@ async fn a_deployment_without_what_it_needs_is_refused_in_the_words_of_the_api()
         (answer.status().as_u16(), answer.text().await.unwrap())
     };
     let (status, page) = deploy(&[("image", "http://h/a.qcow2")]).await;
-    assert!(status == 400 && page.contains("checksum"), "{status} {page}");
+    assert!(status == 400 && page.contains("Checksum is required"), "{status} {page}");
     let (status, page) = deploy(&[("image", "debian-12")]).await;
-    assert!(status == 503 && page.contains("NO_IMAGE_CACHE"), "{status} {page}");
+    assert!(status == 400 && page.contains("Image `debian-12` is neither"), "{status} {page}");
     let (status, page) = deploy(&[]).await;
     assert!(status == 400 && page.contains("is required"), "{status} {page}");
     let (status, _) = deploy(&[("image", "http://h/a.qcow2"), ("checksm", "1")]).await;
@@ -405,10 +405,10 @@ async fn a_selection_is_acted_on_and_the_table_is_sorted_and_paged() {
     }
 
     running.make_available("m000").await;
-    let chosen = [("action", "provide"), ("node", "m000"), ("node", "m001")];
+    let chosen = [("action", "deploy"), ("node", "m000"), ("node", "m001")];
     let asked =
         running.submit("/selection", &running.dashboard, &chosen).await.text().await.unwrap();
-    assert!(asked.contains("Provide 2 nodes?") && asked.contains("m000, m001"), "{asked}");
+    assert!(asked.contains("Deploy 1 node?") && asked.contains("m001 (enroll)"), "{asked}");
     let fields =
         [("nodes", "m000,m001"), ("image", "http://h/a.raw"), ("checksum", &"0".repeat(64))];
     let done = running

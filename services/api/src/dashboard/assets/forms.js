@@ -2,9 +2,26 @@
 "use strict";
 (() => {
   const KEYS = "ssh-keys";
+  const DEBIAN = "https://cloud.debian.org/images/cloud";
+  const UBUNTU = "https://cloud-images.ubuntu.com/releases";
+  // Name, image, and the checksum file beside it.
+  const SYSTEMS = [
+    ["Debian 13", `${DEBIAN}/trixie/latest/debian-13-generic-ARCH.qcow2`, "SHA512SUMS"],
+    ["Debian 12", `${DEBIAN}/bookworm/latest/debian-12-generic-ARCH.qcow2`, "SHA512SUMS"],
+    ["Ubuntu 24.04", `${UBUNTU}/noble/release/ubuntu-24.04-server-cloudimg-ARCH.img`, "SHA256SUMS"],
+  ];
 
   function suggestSystems(select) {
     const { image, checksum } = select.form.elements;
+    for (const [name, template, checksums] of SYSTEMS) {
+      for (const architecture of ["amd64", "arm64"]) {
+        const url = template.replace("ARCH", architecture);
+        const option = new Option(`${name} (${architecture})`, url, false, url === image.value);
+        option.dataset.checksum = new URL(checksums, url);
+        select.add(option);
+      }
+    }
+    image.addEventListener("input", () => { select.value = ""; });
     select.closest("label").hidden = false;
     select.addEventListener("change", () => {
       image.value = select.value;

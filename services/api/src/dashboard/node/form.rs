@@ -15,28 +15,6 @@ use crate::dashboard::layout::{Page, Tab, input};
 use crate::dashboard::problem::Problem;
 use crate::dashboard::{Dashboard, Shared};
 
-/// Suggested cloud images: name, directory, image and checksum file.
-const SYSTEMS: [(&str, &str, &str, &str); 3] = [
-    (
-        "Debian 13",
-        "https://cloud.debian.org/images/cloud/trixie/latest",
-        "debian-13-generic-ARCH.qcow2",
-        "SHA512SUMS",
-    ),
-    (
-        "Debian 12",
-        "https://cloud.debian.org/images/cloud/bookworm/latest",
-        "debian-12-generic-ARCH.qcow2",
-        "SHA512SUMS",
-    ),
-    (
-        "Ubuntu 24.04 LTS",
-        "https://cloud-images.ubuntu.com/releases/noble/release",
-        "ubuntu-24.04-server-cloudimg-ARCH.img",
-        "SHA256SUMS",
-    ),
-];
-
 /// All fields that any form has; those that a form has not are empty.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -157,16 +135,10 @@ async fn deployment(
         "URL, or the name of a prepared image; empty repeats the last deployment"
     };
     html! {
-        label.field hidden { "Operating system" select #system {
-            option value="" { "Another image" }
-            @for (name, directory, image, checksums) in SYSTEMS {
-                @for architecture in ["amd64", "arm64"] {
-                    @let url = format!("{directory}/{}", image.replace("ARCH", architecture));
-                    option value=(url) data-checksum={ (directory) "/" (checksums) }
-                        selected[url == values.image] { (name) " (" (architecture) ")" }
-                }
-            }
-        } }
+        label.field hidden {
+            "Operating system"
+            select #system { option value="" { "Another image" } }
+        }
         label.field {
             "Image"
             input name="image" value=(values.image) required[is_required] list="images"
