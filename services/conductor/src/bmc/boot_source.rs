@@ -6,7 +6,7 @@ use bessemer_domain::node::{
 use bessemer_hardware::{BootDevice, HardwareError, NetworkProtocol};
 
 use super::gate::Bmc;
-use crate::http::boot_media::Part;
+use crate::http::boot_part::Part;
 use crate::http::config_drives;
 
 pub(crate) const NETWORK: BootDevice =

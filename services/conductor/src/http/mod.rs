@@ -1,6 +1,7 @@
 //! What firmware, BMCs and installers fetch, and the reports of deployed systems.
 
 pub(crate) mod boot_media;
+pub(crate) mod boot_part;
 pub(crate) mod boot_report;
 pub(crate) mod config_drives;
 pub(crate) mod kickstart;

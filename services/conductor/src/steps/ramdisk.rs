@@ -9,7 +9,8 @@ use super::context::{Context, bmc, deployment_of, node_of};
 use super::hardware::power_off;
 use super::job::{Failure, Job};
 use crate::bmc::boot_source::{NETWORK, media};
-use crate::http::boot_media::{Boot, Part};
+use crate::http::boot_media::Boot;
+use crate::http::boot_part::Part;
 
 /// Has the image caches fetch the files that this conductor will serve.
 pub(super) async fn prepare(context: &Context, job: &Job) -> Result<(), Failure> {

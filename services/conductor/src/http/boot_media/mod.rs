@@ -12,14 +12,15 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use bessemer_domain::Reason;
-use bessemer_domain::ids::{CommandId, NodeId};
-use bessemer_domain::node::{Architecture, BootInterface, Deployment, DeploymentSpec};
+use bessemer_domain::ids::CommandId;
+use bessemer_domain::node::{Architecture, Deployment};
 use bessemer_image::format::VERBATIM;
 use bessemer_proto::v1::{Image, ImageSpec, PrepareImageRequest};
 use bessemer_runtime::trace::Trace;
 use iso::Layout;
 pub(crate) use serve::{client, router};
 
+use crate::http::boot_part::Part;
 use crate::http::network_boot::DeployRamdisk;
 use crate::images::{Images, PrepareError};
 
@@ -28,55 +29,6 @@ const LOADERS: &str = "loaders";
 
 /// A medium keeps its contents while it is read at least this often, even if its sources change.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(3600);
-
-/// A file that a machine boots.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) enum Part {
-    Kernel,
-    Ramdisk,
-    Iso,
-}
-
-impl Part {
-    const ALL: [Self; 3] = [Self::Kernel, Self::Ramdisk, Self::Iso];
-
-    const fn name(self) -> &'static str {
-        match self {
-            Self::Kernel => "kernel",
-            Self::Ramdisk => "ramdisk",
-            Self::Iso => "boot.iso",
-        }
-    }
-
-    /// The URL that the deployment gives for this file.
-    pub(crate) fn source(self, spec: &DeploymentSpec) -> Option<&str> {
-        match self {
-            Self::Kernel => Some(&spec.network_boot.as_ref()?.kernel),
-            Self::Ramdisk => Some(&spec.network_boot.as_ref()?.ramdisk),
-            Self::Iso => spec.boot_iso.as_deref(),
-        }
-    }
-
-    /// The files that a conductor serves for this deployment to a machine with this boot interface.
-    pub(crate) fn served(spec: &DeploymentSpec, boot: BootInterface) -> Vec<Self> {
-        if boot == BootInterface::RedfishVirtualMedia && spec.network_boot.is_some() {
-            return vec![Self::Iso];
-        }
-        Self::ALL.into_iter().filter(|part| part.source(spec).is_some_and(is_local)).collect()
-    }
-
-    /// The URL from which a machine gets this file: its source, or a path below `base`, the URL of a conductor.
-    pub(crate) fn url(self, base: &str, node: NodeId, deployment: &Deployment) -> String {
-        match self.source(&deployment.spec).filter(|source| !is_local(source)) {
-            Some(source) => source.to_owned(),
-            None => format!("{base}/v1/boot-media/{node}/{}/{}", deployment.id, self.name()),
-        }
-    }
-}
-
-fn is_local(source: &str) -> bool {
-    source.starts_with("file://")
-}
 
 /// A deployment, and the architecture of its machine.
 #[derive(Debug)]

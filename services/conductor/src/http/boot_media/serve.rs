@@ -20,8 +20,9 @@ use futures::stream::try_unfold;
 use http::{HeaderMap, StatusCode, header};
 use reqwest::Client;
 
-use super::{Boot, BootMedia, Medium, Part, size_of};
+use super::{Boot, BootMedia, Medium, size_of};
 use crate::cluster::Directory;
+use crate::http::boot_part::Part;
 use crate::http::ranges;
 
 /// Bytes that are read from a cache in one request.

@@ -23,7 +23,7 @@ use http::header;
 use tower_http::services::ServeDir;
 
 use crate::cluster::Directory;
-use crate::http::boot_media::Part;
+use crate::http::boot_part::Part;
 use crate::http::kickstart;
 use script::Script;
 

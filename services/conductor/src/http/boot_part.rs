@@ -1,0 +1,53 @@
+//! The files of a `ramdisk` deployment, and the URLs from which a machine gets them.
+
+use bessemer_domain::ids::NodeId;
+use bessemer_domain::node::{BootInterface, Deployment, DeploymentSpec};
+
+/// A file that a machine boots.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Part {
+    Kernel,
+    Ramdisk,
+    Iso,
+}
+
+impl Part {
+    pub(super) const ALL: [Self; 3] = [Self::Kernel, Self::Ramdisk, Self::Iso];
+
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Kernel => "kernel",
+            Self::Ramdisk => "ramdisk",
+            Self::Iso => "boot.iso",
+        }
+    }
+
+    /// The URL that the deployment gives for this file.
+    pub(crate) fn source(self, spec: &DeploymentSpec) -> Option<&str> {
+        match self {
+            Self::Kernel => Some(&spec.network_boot.as_ref()?.kernel),
+            Self::Ramdisk => Some(&spec.network_boot.as_ref()?.ramdisk),
+            Self::Iso => spec.boot_iso.as_deref(),
+        }
+    }
+
+    /// The files that a conductor serves for this deployment to a machine with this boot interface.
+    pub(crate) fn served(spec: &DeploymentSpec, boot: BootInterface) -> Vec<Self> {
+        if boot == BootInterface::RedfishVirtualMedia && spec.network_boot.is_some() {
+            return vec![Self::Iso];
+        }
+        Self::ALL.into_iter().filter(|part| part.source(spec).is_some_and(is_local)).collect()
+    }
+
+    /// The URL from which a machine gets this file: its source, or a path below `base`, the URL of a conductor.
+    pub(crate) fn url(self, base: &str, node: NodeId, deployment: &Deployment) -> String {
+        match self.source(&deployment.spec).filter(|source| !is_local(source)) {
+            Some(source) => source.to_owned(),
+            None => format!("{base}/v1/boot-media/{node}/{}/{}", deployment.id, self.name()),
+        }
+    }
+}
+
+fn is_local(source: &str) -> bool {
+    source.starts_with("file://")
+}
