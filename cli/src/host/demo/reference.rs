@@ -7,7 +7,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use bessemer_proto::v1::Image;
-use bessemer_runtime::chain;
+use bessemer_runtime::{chain, http_client};
 use futures::StreamExt;
 use sha2::{Digest, Sha256, Sha512};
 
@@ -19,7 +19,7 @@ pub(super) async fn download(image: &Image, directory: &Path) -> Result<PathBuf,
     let base = image.urls.first().ok_or_else(|| Failure::failed("no cache serves the image"))?;
     let url = format!("{base}/raw");
     let resolved = image.resolved.clone().unwrap_or_default();
-    let response = reqwest::get(&url)
+    let response = async { http_client().build()?.get(&url).send().await }
         .await
         .and_then(reqwest::Response::error_for_status)
         .map_err(|error| Failure::failed(chain(&error)))?;
