@@ -167,7 +167,7 @@ impl ImageCommand {
     /// Does it.
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         match self {
-            Self::Sample { file } => crate::host::demo::sample::save(&file).map_err(|error| {
+            Self::Sample { file } => crate::files::sample::save(&file).map_err(|error| {
                 Failure::refused(format!("cannot write {}: {error}", file.display()))
             }),
             Self::Prepare(prepare) => prepare.run(session, false).await,

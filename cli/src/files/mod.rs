@@ -1,4 +1,4 @@
-//! The files that users write: manifests, inventories, config drives and contexts.
+//! Users' files: manifests, inventories, config drives, contexts and the sample image.
 
 pub(crate) mod config_drive;
 pub(crate) mod context;
@@ -6,3 +6,4 @@ pub(crate) mod input;
 pub(crate) mod inventory;
 pub(crate) mod ironic_config;
 pub(crate) mod manifests;
+pub(crate) mod sample;

@@ -4,7 +4,7 @@ mod compare;
 mod fleet;
 mod reference;
 mod report;
-pub(crate) mod sample;
+
 mod story;
 
 use std::path::{Path, PathBuf};
@@ -30,6 +30,7 @@ use crate::commands::event::verify;
 use crate::commands::image_argument::{ImageDigest, source_url};
 use crate::commands::node::history;
 use crate::failure::Failure;
+use crate::files::sample;
 use crate::host::dev::{Cluster, ClusterConfig};
 use crate::host::machines;
 use crate::output::{print, quantity};
