@@ -122,7 +122,8 @@ impl Client {
         loop {
             let place = self.endpoints.current();
             let channel = self.endpoints.member(place).channel.clone();
-            let answer = call(channel, attempts.marked(self.request(message.clone())));
+            // Boxed, because it would add kilobytes to the future of every caller.
+            let answer = Box::pin(call(channel, attempts.marked(self.request(message.clone()))));
             let status = match timeout(limit, answer).await {
                 Ok(Ok(response)) => return Ok(response.into_inner()),
                 Ok(Err(status)) => status,

@@ -44,8 +44,8 @@ impl State {
         Some(checkpoints)
     }
 
-    /// The name of the [`Reason`](crate::Reason) for which the node's last plan failed. `None` if it
-    /// did not, or failed below feature level 6.
+    /// The name of the [`Reason`](crate::Reason) for which the node's last plan failed. `None` if
+    /// it did not, or failed below feature level 6.
     #[must_use]
     pub fn failure_reason(&self, node: NodeId) -> Option<&str> {
         let Some(StepProgress::Failed(reason)) = self.step_progress.get(&node) else { return None };

@@ -14,7 +14,7 @@ use crate::session::Session;
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum ImportCommand {
     /// Copy Ironic's nodes and what belongs to them, with their UUIDs. Only reads from Ironic and from BMCs. Safe to repeat
-    Ironic(ironic::Import),
+    Ironic(Box<ironic::Import>),
     /// Print the settings of an ironic.conf as TOML, and list those that have no counterpart
     IronicConfig {
         /// The ironic.conf

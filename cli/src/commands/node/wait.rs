@@ -69,12 +69,14 @@ pub(crate) async fn follow(
     let mut options = WaitOptions::default();
     options.interval = interval;
     options.timeout = timeout;
-    session.client.wait_for(node, goal, options, show).await.map_err(|error| match error {
-        WaitError::Failed { node, message } => failed(&node, goal, &message),
-        WaitError::TimedOut(node) => timed_out(&node, timeout.unwrap_or_default()),
-        WaitError::Call(error) => error.into(),
-        error => Failure::failed(error.to_string()),
-    })
+    Box::pin(session.client.wait_for(node, goal, options, show)).await.map_err(
+        |error| match error {
+            WaitError::Failed { node, message } => failed(&node, goal, &message),
+            WaitError::TimedOut(node) => timed_out(&node, timeout.unwrap_or_default()),
+            WaitError::Call(error) => error.into(),
+            error => Failure::failed(error.to_string()),
+        },
+    )
 }
 
 fn failed(node: &Node, goal: &Goal, message: &str) -> Failure {

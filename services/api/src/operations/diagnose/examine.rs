@@ -59,7 +59,7 @@ impl SeenMember {
 /// A member's answer.
 pub(super) struct Said {
     pub(super) status: ClusterStatus,
-    /// How far its clock is from the examining member's, either way; the time that the answer took is taken off.
+    /// The absolute offset of its clock from the examining member's, less the response time.
     pub(super) skew: Duration,
 }
 
