@@ -9,7 +9,7 @@ from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect, sync_playwright
 
 from fleet import LIMIT_SECONDS, MBR, Fleet, SlowImage
-from workflows import deploy_a_selection, enroll_and_delete
+from test_workflows import deploy_a_selection, enroll_and_delete
 
 PAGES = ["/", "/stuck", "/rollouts", "/images", "/cluster", "/events", "/doctor"]
 expect.set_options(timeout=LIMIT_SECONDS * 1000)
