@@ -32,7 +32,8 @@ class Fleet:
             self.cli("node", *verb.split(), name, "--wait")
 
     def ipmi_node(self, name: str) -> None:
-        info = {"address": "127.0.0.1", "port": 27949, "username": name, "password": PASSWORDS[name]}
+        port = 27949 + list(PASSWORDS).index(name)
+        info = {"address": "127.0.0.1", "port": port, "username": name, "password": PASSWORDS[name]}
         options = [f"--driver-info=ipmi_{key}={value}" for key, value in info.items()]
         self.cli("node", "create", "--name", name, "--driver", "ipmi", *options)
         self.cli("node", "manage", name, "--wait")

@@ -69,7 +69,7 @@ metadata: {name: host-numbers, namespace: a}
 spec:
   bootMACAddress: '52:54:00:00:03:f0'
   automatedCleaningMode: disabled
-  bmc: {address: 'ipmi://127.0.0.1:27949', credentialsName: bmc-numbers}
+  bmc: {address: 'ipmi://127.0.0.1:27961', credentialsName: bmc-numbers}
   image: {url: 'http://127.0.0.1:27905/tiny.raw', checksum: '$IMAGE_SHA256'}
   metaData: {name: numbers}
 ---
@@ -86,7 +86,7 @@ metadata: {name: host-text-keys, namespace: a}
 spec:
   bootMACAddress: '52:54:00:00:03:f1'
   automatedCleaningMode: disabled
-  bmc: {address: 'ipmi://127.0.0.1:27949', credentialsName: bmc-text-keys}
+  bmc: {address: 'ipmi://127.0.0.1:27962', credentialsName: bmc-text-keys}
   image: {url: 'http://127.0.0.1:27905/tiny.raw', checksum: '$IMAGE_SHA256'}
   metaData: {name: text-keys}
 ---
@@ -103,7 +103,7 @@ metadata: {name: host-merge, namespace: a}
 spec:
   bootMACAddress: '52:54:00:00:03:f2'
   automatedCleaningMode: disabled
-  bmc: {address: 'ipmi://127.0.0.1:27949', credentialsName: bmc-merge}
+  bmc: {address: 'ipmi://127.0.0.1:27963', credentialsName: bmc-merge}
   image: {url: 'http://127.0.0.1:27905/tiny.raw', checksum: '$IMAGE_SHA256'}
   metaData: {name: merge}
 ---
@@ -120,7 +120,7 @@ metadata: {name: host-network, namespace: a}
 spec:
   bootMACAddress: '52:54:00:00:03:f3'
   automatedCleaningMode: disabled
-  bmc: {address: 'ipmi://127.0.0.1:27949', credentialsName: bmc-network}
+  bmc: {address: 'ipmi://127.0.0.1:27964', credentialsName: bmc-network}
   image: {url: 'http://127.0.0.1:27905/tiny.raw', checksum: '$IMAGE_SHA256'}
   networkData: {name: network}
 ---
@@ -137,7 +137,7 @@ metadata: {name: host-namespace-a, namespace: a}
 spec:
   bootMACAddress: '52:54:00:00:03:f4'
   automatedCleaningMode: disabled
-  bmc: {address: 'ipmi://127.0.0.1:27949', credentialsName: bmc-namespace-a}
+  bmc: {address: 'ipmi://127.0.0.1:27965', credentialsName: bmc-namespace-a}
   image: {url: 'http://127.0.0.1:27905/tiny.raw', checksum: '$IMAGE_SHA256'}
   userData: {name: twice}
 ---
@@ -154,7 +154,7 @@ metadata: {name: host-namespace-b, namespace: b}
 spec:
   bootMACAddress: '52:54:00:00:03:f5'
   automatedCleaningMode: disabled
-  bmc: {address: 'ipmi://127.0.0.1:27949', credentialsName: bmc-namespace-b}
+  bmc: {address: 'ipmi://127.0.0.1:27966', credentialsName: bmc-namespace-b}
   image: {url: 'http://127.0.0.1:27905/tiny.raw', checksum: '$IMAGE_SHA256'}
   userData: {name: twice}
 ---

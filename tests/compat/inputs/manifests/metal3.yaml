@@ -30,7 +30,7 @@ spec:
   bootMACAddress: '52:54:00:00:01:f0'
   bootMode: UEFI
   automatedCleaningMode: disabled
-  bmc: {address: 'ipmi://127.0.0.1:27949', credentialsName: bmc}
+  bmc: {address: 'ipmi://127.0.0.1:27967', credentialsName: bmc}
   rootDeviceHints: {minSizeGigabytes: 1}
   image: {url: 'http://127.0.0.1:27905/tiny.raw', checksum: 'http://127.0.0.1:27905/SHA256SUMS', checksumType: sha256, format: raw}
   userData: {name: first-boot, namespace: metal3}
@@ -74,7 +74,7 @@ spec:
   disablePowerOff: true
   inspectionMode: disabled
   taints: []
-  bmc: {address: 'ipmi://127.0.0.1:27949', credentialsName: adopted}
+  bmc: {address: 'ipmi://127.0.0.1:27968', credentialsName: adopted}
   rootDeviceHints: {wwnWithExtension: '0x5000c500a1b2c3d4e5', wwnVendorExtension: '0xe5'}
   preprovisioningNetworkDataName: first-boot
   image: {url: 'oci://127.0.0.1:27905/disk:latest'}
@@ -86,4 +86,4 @@ metadata:
   name: metal3-detached
   annotations: {baremetalhost.metal3.io/detached: ''}
 spec:
-  bmc: {address: 'ipmi://127.0.0.1:27949', credentialsName: bmc}
+  bmc: {address: 'ipmi://127.0.0.1:27969', credentialsName: bmc}

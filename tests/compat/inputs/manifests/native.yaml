@@ -96,7 +96,7 @@ kind: Node
 metadata: {name: ramdisk-kernel}
 spec:
   driver: ipmi
-  driver_info: {ipmi_address: 127.0.0.1, ipmi_port: 27949, ipmi_username: ramdisk-kernel, ipmi_password: sample}
+  driver_info: {ipmi_address: 127.0.0.1, ipmi_port: 27970, ipmi_username: ramdisk-kernel, ipmi_password: sample}
   automated_clean: false
 ports: ['52:54:00:00:01:07']
 deployment:
@@ -139,7 +139,7 @@ kind: Node
 metadata: {name: anaconda}
 spec:
   driver: ipmi
-  driver_info: {ipmi_address: 127.0.0.1, ipmi_port: 27949, ipmi_username: anaconda, ipmi_password: sample}
+  driver_info: {ipmi_address: 127.0.0.1, ipmi_port: 27971, ipmi_username: anaconda, ipmi_password: sample}
   automated_clean: false
 ports: ['52:54:00:00:01:0a']
 deployment:
