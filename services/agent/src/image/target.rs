@@ -82,13 +82,7 @@ impl Target {
 
     /// The root partition of a disk with this layout.
     pub(super) fn divided(disk: OpenDisk, asked: &PartitionLayout) -> Result<Self, TaskError> {
-        let layout = Layout::plan(disk.size_bytes(), asked).map_err(|no_room| {
-            TaskError::PartitionsLargerThanDisk {
-                needed_bytes: no_room.needed_bytes,
-                disk: disk.name(),
-                disk_bytes: disk.size_bytes(),
-            }
-        })?;
+        let layout = plan_layout(&disk.name(), disk.size_bytes(), asked)?;
         let preserved = asked.ephemeral.as_ref().is_some_and(|ephemeral| ephemeral.preserve);
         if let Some(extent) = layout.ephemeral.filter(|_| preserved) {
             check_ephemeral(&disk, extent)?;
@@ -310,4 +304,16 @@ fn check_is_file_system(start: &[u8], sector_bytes: u64) -> Result<(), TaskError
         return Err(TaskError::ImageType { content, image_type: "whole-disk" });
     }
     Ok(())
+}
+
+pub(super) fn plan_layout(
+    disk: &str,
+    disk_bytes: u64,
+    requested: &PartitionLayout,
+) -> Result<Layout, TaskError> {
+    Layout::plan(disk_bytes, requested).map_err(|no_room| TaskError::PartitionsLargerThanDisk {
+        needed_bytes: no_room.needed_bytes,
+        disk: disk.to_owned(),
+        disk_bytes,
+    })
 }

@@ -14,8 +14,7 @@ use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::task_update::Update;
 use bessemer_proto::v1::write_image_task::Source;
 use bessemer_proto::v1::{
-    FindRootDeviceReport, PackSource, Progress, RescueReport, SyncReport, TaskFailed,
-    TaskSucceeded, WriteImageTask,
+    PackSource, Progress, RescueReport, SyncReport, TaskFailed, TaskSucceeded, WriteImageTask,
 };
 use bessemer_runtime::trace::{self, Trace};
 use bessemer_runtime::{chain, telemetry};
@@ -152,12 +151,9 @@ async fn perform(
     let machine = machine.with_disk_policy(policy.unwrap_or_default());
     match task {
         Some(Task::FindRootDevice(task)) => {
-            let disk = blocking(move || machine.root_device(&task.root_device)).await?.disk;
-            let mut report = FindRootDeviceReport::default();
-            report.device = disk.name;
-            report.size_bytes = disk.size_bytes;
-            report.logical_sector_bytes = disk.logical_sector_bytes;
-            Ok(TaskResult::RootDevice(report))
+            blocking(move || crate::image::find_root_device(&machine, &task))
+                .await
+                .map(TaskResult::RootDevice)
         }
         Some(Task::WaitForDisks(task)) => {
             wait_for_disks::run(&machine, &task, &meter, &stop).await.map(TaskResult::Disks)

@@ -5,6 +5,7 @@ use bessemer_domain::readiness;
 use bessemer_proto::v1::FindRootDeviceTask;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
+use bessemer_wire::deployment::partitions_to_proto;
 
 use super::context::{Context, deploy_plan, node_of};
 use super::job::{Failure, Job};
@@ -32,20 +33,27 @@ pub(super) async fn check(
     };
     let needs_root = deploy_plan(&node).is_some_and(|plan| plan.steps.iter().any(uses_root));
     let disk = boot_check::prepared_disk(context, job).await?;
+    let size_bytes = pending.image.as_ref().map_or(0, |image| image.raw_size_bytes);
     let mut candidates = inventory.clone();
     if needs_root && session.can_find_root_device {
-        candidates.disks = vec![root_device(context, job, spec).await?];
+        candidates.disks = vec![root_device(context, job, spec, size_bytes).await?];
         disk.iter().try_for_each(|disk| disk.check_layout(&candidates.disks))?;
     }
-    let size_bytes = pending.image.as_ref().map_or(0, |image| image.raw_size_bytes);
     Ok(readiness::image::check(&node, Some(&candidates), spec, size_bytes, disk)?)
 }
 
-async fn root_device(context: &Context, job: &Job, spec: &DeploymentSpec) -> Result<Disk, Failure> {
+async fn root_device(
+    context: &Context,
+    job: &Job,
+    spec: &DeploymentSpec,
+    image_bytes: u64,
+) -> Result<Disk, Failure> {
     let mut job = job.clone();
     job.task_suffix = "-root-device";
     let mut task = FindRootDeviceTask::default();
     task.root_device.extend(spec.root_device.clone());
+    task.partitions = spec.partitions.as_ref().map(partitions_to_proto);
+    task.image_bytes = image_bytes;
     match agent_task::perform(context, &job, false, Task::FindRootDevice(task)).await? {
         Some(TaskResult::RootDevice(found)) => Ok(Disk {
             name: found.device,

@@ -112,6 +112,15 @@ async fn provide_and_deploy_erases_only_for_a_deployment_that_can_work() {
         deploy_interface: interface.to_owned(),
         ..deployment("good")
     };
+    let partitioned = |ephemeral_gb, preserve_ephemeral| {
+        let mut spec = deployment("tableless");
+        spec.image.as_mut().unwrap().image_type = "partition".to_owned();
+        spec.partitions =
+            Some(v1::PartitionLayout { ephemeral_gb, preserve_ephemeral, ..Default::default() });
+        spec
+    };
+    let refusal = client.provide_and_deploy_node(request(partitioned(1, true))).await.unwrap_err();
+    assert!(refusal.to_string().contains("conflicts with cleaning"), "{refusal}");
     let mut wrong_checksum = deployment(&tableless);
     wrong_checksum.image.as_mut().unwrap().checksum = "ab".repeat(32);
     let step =
@@ -121,6 +130,7 @@ async fn provide_and_deploy_erases_only_for_a_deployment_that_can_work() {
         (wrong_checksum, "IMAGE_CHECKSUM_MISMATCH"),
         (with_hint("serial", "absent"), "NO_ROOT_DEVICE"),
         (with_hint("name", second.to_str().unwrap()), "IMAGE_LARGER_THAN_DISK"),
+        (partitioned(5000, false), "PARTITIONS_LARGER_THAN_DISK"),
         (by("ansible"), "ANSIBLE_NOT_CONFIGURED"),
         (by("custom-agent"), "NO_DEPLOY_STEPS"),
         (v1::DeploymentSpec { deploy_steps: vec![step], ..deployment("good") }, "STEP_NOT_OFFERED"),

@@ -135,6 +135,12 @@ fn command(
         (Intent::ProvideAndDeploy, Some(spec))
             if node.provision.state == ProvisionState::Manageable =>
         {
+            let ephemeral = spec.partitions.as_ref().and_then(|layout| layout.ephemeral.as_ref());
+            if ephemeral.is_some_and(|it| it.preserve) && node.spec.automated_clean != Some(false) {
+                let field = "deployment.partitions.preserve_ephemeral";
+                let reason = "conflicts with cleaning; omit it, or disable automated_clean";
+                return Err(Invalid::new(field, "true", reason));
+            }
             return Ok(CommandBody::ProvideAndDeploy { node: node.id, expected_version, spec });
         }
         (Intent::Deploy | Intent::ProvideAndDeploy, Some(spec)) => ProvisionVerb::Deploy(spec),

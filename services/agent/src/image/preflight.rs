@@ -1,0 +1,32 @@
+//! Finds the place for an image without opening or changing a disk.
+
+use bessemer_proto::v1::{FindRootDeviceReport, FindRootDeviceTask};
+use bessemer_wire::deployment::partitions_from_proto;
+
+use super::target::plan_layout;
+use crate::machine::Machine;
+use crate::task::TaskError;
+
+pub(crate) fn find_root_device(
+    machine: &Machine,
+    task: &FindRootDeviceTask,
+) -> Result<FindRootDeviceReport, TaskError> {
+    let disk = machine.root_device(&task.root_device)?.disk;
+    if let Some(requested) = &task.partitions {
+        let requested = partitions_from_proto(requested)
+            .map_err(|invalid| TaskError::invalid("partitions", "", invalid.to_string()))?;
+        let root = plan_layout(&disk.name, disk.size_bytes, &requested)?.root;
+        if task.image_bytes > root.size_bytes {
+            return Err(TaskError::ImageLargerThanDisk {
+                image_bytes: task.image_bytes,
+                place: format!("the root partition of disk {}", disk.name),
+                place_bytes: root.size_bytes,
+            });
+        }
+    }
+    let mut report = FindRootDeviceReport::default();
+    report.device = disk.name;
+    report.size_bytes = disk.size_bytes;
+    report.logical_sector_bytes = disk.logical_sector_bytes;
+    Ok(report)
+}
