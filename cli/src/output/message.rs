@@ -33,8 +33,12 @@ pub(crate) fn from_json<M: Message + Name + Default>(mut value: Value) -> Result
         .get_message_by_name(&M::full_name())
         .expect("the descriptors hold every message of the build");
     fit(&mut value, &descriptor);
-    let dynamic =
-        DynamicMessage::deserialize(descriptor, value).map_err(|error| error.to_string())?;
+    let mut track = serde_path_to_error::Track::new();
+    let tracked = serde_path_to_error::Deserializer::new(value, &mut track);
+    let dynamic = DynamicMessage::deserialize(descriptor, tracked).map_err(|error| {
+        let path = track.path();
+        if path.iter().len() == 0 { error.to_string() } else { format!("{error} (in {path})") }
+    })?;
     dynamic.transcode_to().map_err(|error| error.to_string())
 }
 
