@@ -82,7 +82,11 @@ impl Apply {
         let applied = Applied { session, timeout: self.timeout };
         let mut plan = Vec::new();
         for machine in &wanted.machines {
-            plan.push(Planned::new(&machine.name, machine, &applied.steps(machine).await?));
+            let steps = applied.steps(machine).await?;
+            if self.dry_run {
+                applied.validate(machine, &steps).await?;
+            }
+            plan.push(Planned::new(&machine.name, machine, &steps));
         }
         for claim in &wanted.claims {
             plan.push(applied.plan_of(claim, &wanted.machines).await?);

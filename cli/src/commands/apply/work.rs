@@ -8,7 +8,7 @@ use bessemer_proto::v1::{
     Allocation, AllocationSpec, CreateAllocationRequest, CreateNodeRequest, CreatePortRequest,
     DeleteAllocationRequest, DeployNodeRequest, DeploymentSpec, GetAllocationRequest,
     GetNodeRequest, ListPortsRequest, Node, NodeFilter, NodeVerbRequest, PortSpec, PowerState,
-    PowerTarget, SetNodePowerRequest, UpdateNodeRequest,
+    PowerTarget, SetNodePowerRequest, UpdateNodeRequest, ValidateNodeRequest,
 };
 use prost_types::FieldMask;
 use tonic::Code;
@@ -59,6 +59,25 @@ impl Applied<'_> {
             eprintln!("{}", escaped(&note));
         }
         Ok(steps)
+    }
+
+    /// Warns if the cluster would refuse the deployment among `steps`.
+    pub(super) async fn validate(&self, machine: &Machine, steps: &[Step]) -> Result<(), Failure> {
+        // After any other step, the node differs from the one that the cluster can validate now.
+        let next = steps.iter().find(|step| !matches!(step, Step::Provide));
+        if !matches!(next, Some(Step::Deploy(_) | Step::Rebuild(_))) {
+            return Ok(());
+        }
+        let request = ValidateNodeRequest {
+            node: machine.name.clone(),
+            deployment: machine.deployment.clone(),
+        };
+        let verdicts = self.session.client.validate_node(request).await?.interfaces;
+        for verdict in verdicts.iter().filter(|it| !it.result && it.interface == "deploy") {
+            let warning = format!("{} cannot be deployed: {}", machine.name, verdict.reason);
+            eprintln!("warning: {}", escaped(&warning));
+        }
+        Ok(())
     }
 
     async fn look(&self, machine: &Machine) -> Result<(Option<Node>, Vec<Step>), Failure> {

@@ -194,3 +194,20 @@ async fn enrolling_is_idempotent_and_a_duplicate_cannot_erase() {
     );
     site.fails("secrets rotate", &["secret_keys_file"]).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dry_run_of_apply_reports_a_deployment_that_would_be_refused() {
+    let (site, ..) = site().await;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let command = |deployment: &str| {
+        let head = "kind: Node\nmetadata: {name: n}\nspec: {driver: redfish}";
+        fs::write(file.path(), format!("{head}\ndeployment: {deployment}")).unwrap();
+        format!("apply --dry-run -f {}", file.path().display())
+    };
+    for (image, is_refused) in [("good", false), ("missing", true), ("tableless", true)] {
+        let output = site.succeeds(&command(&format!("{{image: {{source: {image}}}}}"))).await;
+        assert_eq!(output.contains("n cannot be deployed"), is_refused, "{output}");
+    }
+    let plain_text = command("{config_drive: {user_data: '#cloud-config'}}");
+    site.fails(&plain_text, &["base64", "config_drive.user_data"]).await;
+}
