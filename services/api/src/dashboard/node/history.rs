@@ -52,7 +52,7 @@ pub(super) fn history(events: &[Read<'_>], known: &Known) -> Markup {
                                 }
                             }
                             td { (record.actor) }
-                            td { code title=(record.command_id) { (layout::short_id(record.command_id)) } }
+                            td.nowrap { code title=(record.command_id) { (layout::short_id(record.command_id)) } }
                             td.right { (record.revision) }
                         }
                     }

@@ -35,7 +35,7 @@ pub(super) fn head(known: &Known, may_act: bool) -> Markup {
             div.panel.problem {
                 p { b { "Last error: " } (status.last_error) }
                 @if !status.failure_reason.is_empty() {
-                    p { code { (status.failure_reason) } " " (with_code(&status.failure_remedy)) }
+                    p { code { (status.failure_reason) } ": " (with_code(&status.failure_remedy)) }
                 }
             }
         }
