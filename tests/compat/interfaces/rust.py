@@ -120,7 +120,8 @@ class Crate:
         output = syntax.type(function["sig"]["output"])
         if function["header"]["is_async"]:
             # Whether a generic future can be spawned depends on its parameters.
-            output = f"impl Future<Output = {output}>" + ("" if generics else " + Send")
+            is_generic = generics or function["generics"]["params"]
+            output = f"impl Future<Output = {output}>" + ("" if is_generic else " + Send")
         keyword = "const fn" if function["header"]["is_const"] else "fn"
         return f"{keyword} call{generics}({parameters}) -> {output}{where} {{ {path}({', '.join(inputs)}) }}"
 

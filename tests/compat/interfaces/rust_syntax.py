@@ -8,7 +8,7 @@ from typing import Any
 # rustdoc names an item by the module that defines it, which may be private.
 PUBLIC_PATHS = (
     (r"^(core|alloc)::", "std::"),
-    (r"^std::(collections|future|ops|panic|task)::.*::", r"std::\1::"),
+    (r"^std::(collections|future|io|ops|panic|task)::.*::", r"std::\1::"),
     (r"^(bessemer_client|bessemer_runtime::tls|prost_types)::.*::", r"\1::"),
     (r"^prost::(error|message|name)::", "prost::"),
     (r"^bytes::bytes::", "prost::bytes::"),
@@ -43,6 +43,9 @@ class Syntax:
         return name
 
     def path(self, path: Any, constraints: Iterable[str] = ()) -> str:
+        if signature := (path["args"] or {}).get("parenthesized"):
+            inputs = ", ".join(map(self.type, signature["inputs"]))
+            return f"{self.name(path['id'])}({inputs}) -> {self.type(signature['output'])}"
         arguments = path["args"]["angle_bracketed"] if path["args"] else {"args": [], "constraints": []}
         parts = [argument.get("lifetime") or self.type(argument["type"]) for argument in arguments["args"]]
         for constraint in arguments["constraints"]:
