@@ -2,7 +2,7 @@
 //! however it ends. Used by the agent for its plug-ins, and by the conductor for playbooks and health
 //! commands.
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::io;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
@@ -41,14 +41,19 @@ work=$!
     while [ "$(timeout --foreground 3 head -c 1 <&3 | wc -c)" -eq 1 ]; do :; done
     # First, so that it does not pass on what the others' end leads to.
     kill -s KILL $$
-    for environ in $(grep -lF "BESSEMER_RUN=$BESSEMER_RUN" /proc/[0-9]*/environ); do
-        process=${environ%/environ}
-        group=$(sed 's/.*) //' "$process/stat" 2>/dev/null | cut -d ' ' -f 3)
-        if [ "$group" != $$ ]; then
-            kill -s KILL "${process#/proc/}"
-        fi
-    done
-    kill -s KILL 0
+    # A process can fork between a scan and its death, so scan until none is left. The new shell
+    # has no mark, and does not find itself.
+    mark=BESSEMER_RUN=$BESSEMER_RUN
+    unset BESSEMER_RUN
+    exec /bin/sh -c '
+        scans=0
+        while [ $((scans += 1)) -le 20 ]; do
+            found=$(grep -lF "$1" /proc/[0-9]*/environ | cut -d / -f 3)
+            [ -n "$found" ] || break
+            kill -s KILL $found
+        done
+        kill -s KILL 0
+    ' sh "$mark"
 ) 2>/dev/null &
 watch=$!
 exec 3<&-
@@ -84,14 +89,23 @@ impl Group {
     /// Kills the group, and those of its processes that have made groups of their own: Ansible's workers do.
     fn kill(&self) {
         self.signal(Signal::KILL);
-        for entry in std::fs::read_dir("/proc").into_iter().flatten().flatten() {
-            let pid = entry.file_name().to_str().and_then(|name| name.parse().ok());
-            let environment = std::fs::read(entry.path().join("environ")).unwrap_or_default();
-            let is_ours = environment.split(|byte| *byte == 0).any(|it| it == self.mark.as_bytes());
-            if let Some(pid) = pid.and_then(Pid::from_raw).filter(|_| is_ours) {
-                kill_process(pid, Signal::KILL).ok();
+        // A process can fork between a scan and its death.
+        let mut killed = HashSet::new();
+        loop {
+            let count = killed.len();
+            killed.extend(self.marked().filter(|pid| kill_process(*pid, Signal::KILL).is_ok()));
+            if killed.len() == count {
+                return;
             }
         }
+    }
+
+    fn marked(&self) -> impl Iterator<Item = Pid> {
+        std::fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(|entry| {
+            let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
+            let environment = std::fs::read(entry.path().join("environ")).ok()?;
+            environment.split(|byte| *byte == 0).any(|it| it == self.mark.as_bytes()).then_some(pid)
+        })
     }
 }
 
@@ -414,6 +428,23 @@ mod tests {
         // As when this process is killed: nothing is sent, the pipe just ends.
         drop(process.child.stdin.take());
         until_gone(&pid).await;
+    }
+
+    #[tokio::test]
+    async fn watchdog_kills_workers_that_start_while_it_scans() {
+        let mut command = Command::new("/bin/sh");
+        command.args([
+            "-c",
+            "for i in $(seq 200); do setsid sleep 1000 & echo $!; sleep 0.002; done; wait",
+        ]);
+        let mut process = Process::spawn_watched(command).unwrap();
+        let mut lines = BufReader::new(process.child.stdout.take().unwrap()).lines();
+        let first = lines.next_line().await.unwrap().unwrap();
+        drop(process.child.stdin.take());
+        until_gone(&first).await;
+        // The output ends when the last worker is gone.
+        let drained = async { while lines.next_line().await.unwrap().is_some() {} };
+        tokio::time::timeout(LONG, drained).await.expect("a worker survived");
     }
 
     #[tokio::test]
