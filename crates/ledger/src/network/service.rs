@@ -341,7 +341,8 @@ impl pb::raft_service_server::RaftService for PeerService {
             .membership_config
             .log_id()
             .map(|id| id.index);
-        if known < Some(removed_at) {
+        // A member without a log has replaced the one that a late notice is meant for.
+        if known.is_some_and(|known| known < removed_at) {
             self.seat.refuse(removed(self.route.member_id));
         }
         to_message(&()).map(Response::new)

@@ -9,6 +9,8 @@ use crate::fixture::{
 };
 use bessemer_domain::Revision;
 use bessemer_ledger::{Change, ChangeError, Changed, Ledger, MemberId};
+use bessemer_proto::raft::v1::RaftMessage;
+use bessemer_proto::raft::v1::raft_service_client::RaftServiceClient;
 use tokio::task::JoinHandle;
 
 fn add(cluster: &Cluster, id: u64) -> Change {
@@ -287,6 +289,21 @@ async fn a_voter_that_lost_its_disk_is_not_let_in_and_forms_nothing() {
     cluster.level(&ledger).await;
     assert!(cluster.ledger(1).state().node(node_id(1)).is_some());
     assert_eq!(cluster.ledger(1).state().cluster_id(), ledger.state().cluster_id());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn late_removal_notice_does_not_stop_the_replacement() {
+    let mut cluster = Cluster::start(1, |_| ()).await;
+    let ledger = cluster.ledger(1);
+    ledger.propose(vec![register_conductor()]).await.unwrap();
+    cluster.join(2).await;
+    let url = format!("http://{}", cluster.address(2));
+    let channel = tonic::transport::Endpoint::new(url).unwrap().connect().await.unwrap();
+    let notice = RaftMessage { payload: "1".into() };
+    RaftServiceClient::new(channel).notice_removal(notice).await.unwrap();
+    assert_eq!(cluster.ledger(2).status().failure, None);
+    ledger.change(&add(&cluster, 2)).await.unwrap();
+    cluster.level(&ledger).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
