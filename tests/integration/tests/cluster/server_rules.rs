@@ -114,6 +114,7 @@ async fn provide_and_deploy_erases_only_for_a_deployment_that_can_work() {
     };
     let partitioned = |ephemeral_gb, preserve_ephemeral| {
         let mut spec = deployment("tableless");
+        spec.root_device.insert("name".to_owned(), site.file(0, "a.img").display().to_string());
         spec.image.as_mut().unwrap().image_type = "partition".to_owned();
         spec.partitions =
             Some(v1::PartitionLayout { ephemeral_gb, preserve_ephemeral, ..Default::default() });
