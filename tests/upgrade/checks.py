@@ -1,5 +1,6 @@
-"""Checks of the stored state after the upgrade."""
+"""Checks of the stored state during and after the upgrade."""
 
+import base64
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -37,3 +38,20 @@ def verify_history(cluster: RollingCluster, earlier_tip: str) -> str:
     ]
     check(len(set(tips)) == 1, f"the members have different chain tips: {tips}")
     return tips[0]
+
+
+def verify_new_cli_with_old_members(cluster: RollingCluster) -> None:
+    """Checks that options which newer members interpret also take effect with older ones."""
+    key = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAABAgMEBQYHCAkKCwwNDg8QERITFBUWFxgZGhscHR4f me\n"
+    key_file = cluster.images / "key.pub"
+    key_file.write_text(key)
+    user_data = cluster.images / "user-data"
+    user_data.write_bytes(b"#!/bin/sh\r\nid\r\n")
+    cluster.cli("node", "create", "--name=adopted", "--driver=fake")
+    cluster.cli("node", "manage", "adopted", "--wait")
+    options = ["--deploy-interface=bootc", "--image=oci://registry.test/os:1", "--wait"]
+    options += [f"--ssh-key={key_file}", f"--user-data={user_data}"]
+    spec = cluster.json("node", "adopt", "adopted", *options, programs=cluster.new)["status"]["deployment"]["spec"]
+    check(spec.get("bootc", {}).get("authorized_keys") == key, f"bootc did not get the SSH key: {spec}")
+    stored = base64.b64decode(spec["config_drive"]["user_data"])
+    check(stored == b"#!/bin/sh\nid\n", f"the user data was not normalized: {stored!r}")

@@ -18,6 +18,7 @@ use super::Planned;
 use super::difference::{self, Step};
 use crate::commands::node::fan_out::{Outcomes, Show, poll_interval, together};
 use crate::commands::node::wait::follow;
+use crate::commands::older_members;
 use crate::failure::Failure;
 use crate::files::manifests::metal3::RESOURCE_CLASS;
 use crate::files::manifests::{Claim, Machine, Usage, Wanted, deployment_id};
@@ -201,6 +202,12 @@ impl Applied<'_> {
         let command_id = Uuid::now_v7().to_string();
         let verb =
             NodeVerbRequest { command_id: command_id.clone(), node: name.clone(), version: 0 };
+        let mut deployment = machine.deployment.clone();
+        if let Some(spec) = &mut deployment
+            && matches!(step, Step::Deploy(_) | Step::Rebuild(_))
+        {
+            older_members::complete_deployment(client, spec).await?;
+        }
         let deploy = || DeployNodeRequest {
             command_id: machine
                 .deployment
@@ -210,7 +217,7 @@ impl Applied<'_> {
                 .to_string(),
             node: name.clone(),
             version: 0,
-            deployment: machine.deployment.clone(),
+            deployment,
         };
         Ok(match step {
             Step::Create => {

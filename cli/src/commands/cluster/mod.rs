@@ -217,6 +217,7 @@ mod tests {
             waits_for: String::new(),
             time: None,
             certificate_expires_at: None,
+            feature_level: 4,
         };
         let member = |id, leader| Member {
             id,

@@ -10,6 +10,7 @@ use bessemer_proto::v1::{
 use super::fan_out::{Asked, Verb};
 use crate::arguments::KeyValue;
 use crate::commands::image_argument::{ImageDigest, image_spec};
+use crate::commands::older_members;
 use crate::commands::partition_arguments::PartitionArguments;
 use crate::commands::step_argument::RequestedSteps;
 use crate::failure::Failure;
@@ -188,7 +189,7 @@ impl Adopt {
         if self.details.wait_for_boot {
             return Err(Failure::refused("--wait-for-boot does not apply: adoption boots nothing"));
         }
-        let spec = Some(self.details.spec(self.image.as_deref())?);
+        let spec = Some(self.details.spec(session, self.image.as_deref()).await?);
         let ask = async |asked: Asked| {
             let node = session.client.adopt_node(request(asked, spec.clone())).await?;
             Ok((node, Goal::State("active")))
@@ -230,7 +231,7 @@ impl DeploymentArguments {
         verb: &mut Verb,
     ) -> Result<DeploymentSpec, Failure> {
         verb.wait.wait |= self.wait_for_boot;
-        let mut spec = self.spec(image)?;
+        let mut spec = self.spec(session, image).await?;
         if let Some((argument, image)) =
             image.zip(spec.image.as_mut()).filter(|_| !verb.change.selection.is_dry_run())
         {
@@ -240,7 +241,11 @@ impl DeploymentArguments {
     }
 
     /// The request, with that image.
-    pub(crate) fn spec(&self, image: Option<&str>) -> Result<DeploymentSpec, Failure> {
+    pub(crate) async fn spec(
+        &self,
+        session: &Session,
+        image: Option<&str>,
+    ) -> Result<DeploymentSpec, Failure> {
         let hints = self.root_device.iter().map(|hint| (hint.0.clone(), hint.1.clone()));
         let image = match image {
             Some(image) => Some(ImageSpec {
@@ -254,7 +259,7 @@ impl DeploymentArguments {
                 ));
             }
         };
-        Ok(DeploymentSpec {
+        let mut spec = DeploymentSpec {
             image,
             deploy_interface: self.deploy_interface.clone(),
             image_download_source: self.image_download_source.clone(),
@@ -274,7 +279,9 @@ impl DeploymentArguments {
             } else {
                 0
             },
-        })
+        };
+        older_members::complete_deployment(&session.client, &mut spec).await?;
+        Ok(spec)
     }
 
     fn anaconda(&self) -> Result<Option<AnacondaOptions>, Failure> {

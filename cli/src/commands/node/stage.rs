@@ -6,6 +6,7 @@ use bessemer_proto::v1::{ImageSpec, StageImageRequest};
 use super::deploy::RootDeviceHint;
 use super::fan_out::{Asked, Verb};
 use crate::commands::image_argument::{ImageDigest, image_spec};
+use crate::commands::older_members;
 use crate::commands::partition_arguments::PartitionArguments;
 use crate::failure::Failure;
 use crate::session::Session;
@@ -31,6 +32,7 @@ impl Stage {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let image_type = self.partitions.image_type.clone();
         let mut image = ImageSpec { image_type, ..image_spec(&self.image, &self.digest)? };
+        older_members::complete_image(&session.client, &mut image).await?;
         if !self.verb.change.selection.is_dry_run() {
             crate::commands::upload::if_needed(session, &self.image, &mut image).await?;
         }

@@ -91,7 +91,7 @@ impl Asked {
     /// The request, without a command id.
     pub(super) async fn request(&self, session: &Session) -> Result<CreateRolloutRequest, Failure> {
         let nodes = self.selection.resolve(session).await?.names();
-        let deployment = self.details.spec(self.image.as_deref())?;
+        let deployment = self.details.spec(session, self.image.as_deref()).await?;
         let limits = &self.limits;
         Ok(CreateRolloutRequest {
             name: self.name.clone(),

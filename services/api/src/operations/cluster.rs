@@ -43,6 +43,7 @@ impl Api {
             waits_for: status.waits_for.unwrap_or_default(),
             time: Some(SystemTime::now().into()),
             certificate_expires_at: self.transport.certificate_expires_at().map(Into::into),
+            feature_level: state.feature_level().0,
         })
     }
 

@@ -1,7 +1,7 @@
 //! The user data and the SSH keys of a requested config drive.
 
 use bessemer_domain::Invalid;
-use bessemer_domain::node::{CONFIG_DRIVE_BYTES_MAX, DeployInterface, JsonMap};
+use bessemer_domain::node::{CONFIG_DRIVE_BYTES_MAX, JsonMap};
 use bessemer_proto::v1;
 use bessemer_text::user_data;
 use bessemer_wire::{json, ssh_key};
@@ -49,22 +49,5 @@ fn texts(value: &prost_types::Value) -> Vec<&str> {
         Some(Kind::StructValue(map)) => map.fields.values().flat_map(texts).collect(),
         Some(Kind::ListValue(list)) => list.values.iter().flat_map(texts).collect(),
         _ => Vec::new(),
-    }
-}
-
-/// Gives root the keys named `ssh-key-N`, because most bootc images have no cloud-init.
-pub(super) fn share_keys_with_bootc(given: &mut v1::DeploymentSpec) {
-    let has_own = given.bootc.as_ref().is_some_and(|options| !options.authorized_keys.is_empty());
-    if given.deploy_interface != DeployInterface::Bootc.as_str() || has_own {
-        return;
-    }
-    let meta_data = given.config_drive.as_ref().and_then(|drive| drive.meta_data.as_ref());
-    let Some(Kind::StructValue(keys)) = meta_data.and_then(|it| it.fields.get(KEYS)?.kind.as_ref())
-    else {
-        return;
-    };
-    let own = keys.fields.iter().filter(|(name, _)| name.starts_with("ssh-key-"));
-    for key in own.flat_map(|(_, key)| texts(key)) {
-        given.bootc.get_or_insert_default().authorized_keys.extend([key, "\n"]);
     }
 }

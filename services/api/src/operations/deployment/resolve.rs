@@ -5,7 +5,7 @@ use bessemer_domain::node::{
 };
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
-use bessemer_wire::{Failure, deployment};
+use bessemer_wire::{Failure, deployment, ssh_key};
 
 use super::config_drive;
 use crate::operations::api::Api;
@@ -37,7 +37,7 @@ impl Api {
     ) -> Result<Resolved, Failure> {
         if let Some(drive) = given.config_drive.as_mut().filter(|_| !requester.expects_ironic) {
             config_drive::check(drive).await.map_err(|it| it.under("deployment.config_drive"))?;
-            config_drive::share_keys_with_bootc(&mut given);
+            ssh_key::share_with_bootc(&mut given);
         }
         self.resolve_image(requester, given).await
     }

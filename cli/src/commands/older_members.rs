@@ -1,0 +1,62 @@
+//! Completes requests during an upgrade. A member of version 0.1.0 expects its client to resolve
+//! image names, to normalize user data, and to pass SSH keys to bootc.
+
+use bessemer_client::{Client, Error};
+use bessemer_domain::node::glance_image;
+use bessemer_proto::v1::{DeploymentSpec, GetImageRequest, GetStatusRequest, ImageSpec};
+use bessemer_text::user_data;
+use bessemer_wire::ssh_key;
+
+use crate::failure::Failure;
+
+/// From this feature level on, every member completes requests itself.
+const MEMBERS_COMPLETE_REQUESTS: u32 = 6;
+
+pub(crate) async fn complete_deployment(
+    client: &Client,
+    spec: &mut DeploymentSpec,
+) -> Result<(), Failure> {
+    if !may_be_present(client).await? {
+        return Ok(());
+    }
+    if let Some(drive) = &mut spec.config_drive {
+        drive.user_data = user_data::checked(std::mem::take(&mut drive.user_data))
+            .map_err(|error| Failure::refused(format!("the user data {error}")))?;
+    }
+    ssh_key::share_with_bootc(spec);
+    match &mut spec.image {
+        Some(image) => replace_name(client, image).await,
+        None => Ok(()),
+    }
+}
+
+pub(crate) async fn complete_image(client: &Client, image: &mut ImageSpec) -> Result<(), Failure> {
+    if may_be_present(client).await? { replace_name(client, image).await } else { Ok(()) }
+}
+
+async fn may_be_present(client: &Client) -> Result<bool, Error> {
+    match client.get_status(GetStatusRequest::default()).await {
+        // A project may not read the status. Every member accepts a completed request.
+        Err(Error::Refused(_)) => Ok(true),
+        status => Ok(status?.feature_level < MEMBERS_COMPLETE_REQUESTS),
+    }
+}
+
+async fn replace_name(client: &Client, image: &mut ImageSpec) -> Result<(), Failure> {
+    // Every member refuses a name that comes with a checksum or a format.
+    let details = [&image.checksum, &image.os_hash_algo, &image.os_hash_value, &image.disk_format];
+    if image.source.contains("://") || details.iter().any(|it| !it.is_empty()) {
+        return Ok(());
+    }
+    let found = client.get_image(GetImageRequest { image: image.source.clone() }).await;
+    let prepared = if glance_image(&image.source).is_some() {
+        // A prepared image from another source may have a UUID as its name.
+        found.ok().and_then(|it| it.spec).filter(|spec| glance_image(&spec.source).is_none())
+    } else {
+        found?.spec
+    };
+    if let Some(prepared) = prepared {
+        *image = ImageSpec { image_type: std::mem::take(&mut image.image_type), ..prepared };
+    }
+    Ok(())
+}
