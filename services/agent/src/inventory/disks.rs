@@ -35,7 +35,8 @@ pub(crate) fn disks() -> Vec<FoundDisk> {
     disks
 }
 
-/// The disk at `path`: a block device or a regular file.
+/// The disk at `path`: a block device or a regular file. A file takes its model, serial number and
+/// WWN from the udev record in `PATH.udev`, if there is one.
 pub(crate) fn disk_at(path: &Path) -> FoundDisk {
     let name = path.display().to_string();
     let Ok(metadata) = std::fs::metadata(path) else {
@@ -46,10 +47,14 @@ pub(crate) fn disk_at(path: &Path) -> FoundDisk {
         let found = block_device(&sysfs);
         return FoundDisk { path: path.to_owned(), disk: Disk { name, ..found.disk } };
     }
+    let mut udev = properties(&attribute(Path::new(&format!("{name}.udev"))));
     let disk = Disk {
         name,
         size_bytes: metadata.len(),
         logical_sector_bytes: FILE_SECTOR_BYTES,
+        model: udev.remove("ID_MODEL").unwrap_or_default(),
+        serial: udev.remove("ID_SERIAL_SHORT").unwrap_or_default(),
+        wwn: udev.remove("ID_WWN").unwrap_or_default(),
         ..Disk::default()
     };
     FoundDisk { path: path.to_owned(), disk }
