@@ -1,0 +1,76 @@
+"""The table of actions, with the values of their options. An empty value is the default."""
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from . import administration, events, orders, rollouts
+from .steps import Step
+from .world import World
+
+Options = dict[str, list[str]]
+Perform = Callable[[World, Step], None]
+
+
+@dataclass(frozen=True)
+class Action:
+    perform: Perform
+    options: Options = field(default_factory=dict)
+
+
+def _event(change: Perform, options: Options | None = None) -> Action:
+    def perform(world: World, step: Step) -> None:
+        change(world, step)
+        world.tally[step.action, "succeeded"] += 1
+
+    return Action(perform, options or {})
+
+
+def _reset(world: World, step: Step) -> None:
+    orders.give(world, Step("rebuild", {"reset": "root-disk"} | step.options))
+
+
+# Repeated values are drawn more often. Most steps concern one node, so that they interact.
+NODE = {"node": ["", "", "", "", "", "b"]}
+ORDER = NODE | {"via": ["", "", "rest"], "blind": [""] * 9 + ["yes"]}
+IMAGE = {"image": ["", "", "url", "id", "name"]}
+ROOT = {"root": [""] * 5 + ["large", "large", "large", "sdb", "small", "data"]}
+DRIVE = {"drive": ["", "new"]}
+DISK = NODE | {"disk": ["", "large", "data"]}
+
+ACTIONS = {
+    **dict.fromkeys(["manage", "inspect", "provide", "clean", "adopt", "undeploy"], Action(orders.give, ORDER)),
+    **dict.fromkeys(["rescue", "unrescue", "service", "abort"], Action(orders.give, ORDER)),
+    **dict.fromkeys(["power-on", "power-off", "power-reboot"], Action(orders.give, ORDER)),
+    "deploy": Action(orders.give, ORDER | IMAGE | ROOT | DRIVE),
+    "rebuild": Action(orders.give, ORDER | IMAGE | DRIVE | {"root": [""] * 6 + ["large", "small"]}),
+    "reset": Action(_reset, NODE | IMAGE | {"reset": ["", "config-drive"]}),
+    "stage": Action(orders.give, NODE | IMAGE | ROOT),
+    "prepare": Action(orders.prepare),
+    "preview": Action(orders.preview, NODE | IMAGE | {"verb": ["", "deploy", "undeploy", "provide", "clean", "stage"]}),
+    "confirm": Action(orders.confirm),
+    "release": Action(orders.release, {"keep": ["", "available"]}),
+    "rollout": Action(rollouts.start, IMAGE | DRIVE | {"verb": ["", "deploy"]}),
+    "pause": Action(rollouts.pause),
+    "resume": Action(rollouts.resume),
+    "protect": Action(administration.protect, NODE),
+    "protect-disk": Action(administration.protect_disk, DISK | {"by": ["", "wwn"]}),
+    "fast-track": Action(administration.fast_track, NODE),
+    "lease": Action(administration.lease, NODE | {"field": ["", "owner"]}),
+    "allocate": Action(administration.allocate, NODE),
+    "swap-addresses": Action(administration.swap_addresses),
+    "accept-machine": Action(administration.accept_machine, NODE),
+    "revert": Action(administration.revert, NODE),
+    "backup": Action(administration.backup),
+    "restore": Action(administration.restore),
+    "swap-bmcs": _event(events.swap_bmcs),
+    "replace-board": _event(events.replace_board, NODE),
+    "replace-disk": _event(events.replace_disk, DISK),
+    "add-disk": _event(events.add_disk, NODE),
+    "reorder-disks": _event(events.reorder_disks, NODE),
+    "press-button": _event(events.press_button, NODE),
+    "publish": _event(events.publish),
+    "withdraw": _event(events.withdraw),
+    "wait": _event(events.wait),
+    "kill": _event(events.kill, {"process": ["", "conductor-1", "conductor-2", "api", "image-cache"]}),
+    "proceed": _event(events.proceed),
+}

@@ -1,0 +1,101 @@
+"""Requests that change the cluster's records, and must not touch a machine."""
+
+import json
+import time
+from copy import deepcopy
+
+from .oracle import Rule, Violation
+from .orders import reach
+from .steps import Step
+from .world import World
+
+
+def protect(world: World, step: Step) -> None:
+    node = world.node(step)
+    if reach(world, node, ("active",)) and _set(world, step, "--protected=true"):
+        node.is_protected = True
+
+
+def protect_disk(world: World, step: Step) -> None:
+    node = world.node(step)
+    reach(world, node, ())
+    disk = world.machine(node).disks[step["disk"] or "small"]
+    entry = {"wwn": disk.wwn} if step["by"] else {"serial": disk.serial}
+    if _set(world, step, f"--property=skip_block_devices={json.dumps([entry])}"):
+        node.protected_disk = disk.serial
+
+
+def fast_track(world: World, step: Step) -> None:
+    _set(world, step, "--driver-info=fast_track=true")
+
+
+def lease(world: World, step: Step) -> None:
+    number = next(world.numbers)
+    if _set(world, step, f"--{step['field'] or 'lessee'}=project-{number}"):
+        world.node(step).occupant = number
+
+
+def allocate(world: World, step: Step) -> None:
+    node = world.node(step)
+    if reach(world, node, ("available",)):
+        reply = world.services.command(
+            "allocation", "create", "--resource-class=model", f"--candidate-node={node.name}"
+        )
+        if world.record("allocate", reply, False):
+            node.occupant = next(world.numbers)
+
+
+def swap_addresses(world: World, _step: Step) -> None:
+    """Exchanges the nodes' BMC addresses: the remedy after `swap-bmcs`, and otherwise a mistake."""
+    first, second = world.records.nodes.values()
+    if reach(world, first, ()) and reach(world, second, ()):
+        first.address, second.address = second.address, first.address
+        for node in first, second:
+            option = f"--driver-info=redfish_address={world.addresses[node.address].url}"
+            world.record("swap-addresses", world.services.command("node", "set", node.name, option), True)
+            node.is_uncertain = True
+
+
+def accept_machine(world: World, step: Step) -> None:
+    node = world.node(step)
+    if reach(world, node, ()):
+        board = world.addresses[node.address].machine.board
+        is_new = all(other.board != board for other in world.records.nodes.values())
+        reply = world.services.command("node", "accept-machine", node.name)
+        if world.record("accept-machine", reply, is_new) and is_new:
+            node.board = board
+        world.services.wait_until(lambda: not world.services.status(node.name).is_busy, "the node to rest")
+
+
+def revert(world: World, step: Step) -> None:
+    node = world.node(step)
+    if reach(world, node, ()) and world.record("revert", world.services.command("node", "revert", node.name), False):
+        # A restore cancels rebuilds whose end the model has not seen.
+        if not node.earlier and not world.backup:
+            raise Violation(Rule.DEPLOYED, "an overwritten deployment is active again", f"node {node.name}")
+        node.deployment, node.earlier = node.earlier or node.deployment, None
+
+
+def backup(world: World, _step: Step) -> None:
+    world.record("backup", world.services.command("cluster", "backup", "backup"), True)
+    world.backup = deepcopy(world.records)
+
+
+def restore(world: World, _step: Step) -> None:
+    if not world.backup:
+        return
+    world.services.crash(*world.services.conductors, "api")
+    world.judge()
+    world.records, world.orders, world.preview = deepcopy(world.backup), [], None
+    for node in world.records.nodes.values():
+        node.is_held = node.is_uncertain = True
+        node.is_described = False
+    world.services.restore("backup")
+    world.proceed()
+    # Gives stale orders the time to act.
+    time.sleep(2)
+    world.tally["restore", "succeeded"] += 1
+
+
+def _set(world: World, step: Step, option: str) -> bool:
+    return world.record(step.action, world.services.command("node", "set", world.node(step).name, option), False)

@@ -1,0 +1,95 @@
+"""Marked images, and sparse files as disks."""
+
+import errno
+import os
+import re
+import struct
+import zlib
+from pathlib import Path
+
+SECTOR = 512
+BLOCK = 1 << 16
+MIB = 1 << 20
+GIB = 1 << 30
+IMAGE_BYTES = 3 * MIB
+PARTITION_TABLE = 446
+BOOT_SIGNATURE = b"\x55\xaa"
+
+
+def image(build: int) -> bytes:
+    """Returns a BIOS-bootable image with one partition, marked in each of its MiB."""
+    data = bytearray(IMAGE_BYTES)
+    data[:440] = b"\xeb\x63".ljust(440, b"\x90")
+    struct.pack_into("<B3xB3xII", data, PARTITION_TABLE, 0x80, 0x83, MIB // SECTOR, 2 * MIB // SECTOR)
+    data[510:SECTOR] = BOOT_SIGNATURE
+    for offset in range(BLOCK, IMAGE_BYTES, MIB):
+        data[offset : offset + SECTOR] = f"build-{build}".encode().ljust(SECTOR)
+    return bytes(data)
+
+
+class Disk:
+    """A disk that starts with an earlier owner's system and data."""
+
+    def __init__(self, directory: Path, serial: str, size: int) -> None:
+        self.path, self.serial, self.size = directory / f"{serial}.img", serial, size
+        self.wwn = f"0x5000c500{zlib.crc32(serial.encode()):08x}"
+        self.path.write_bytes(image(0)[: 2 * BLOCK])
+        os.truncate(self.path, size)
+        self.write_user_data()
+
+    def attach(self, slot: Path) -> None:
+        slot.symlink_to(self.path)
+        record = f"E:ID_SERIAL_SHORT={self.serial}\nE:ID_WWN={self.wwn}\nE:ID_MODEL=Simulated\n"
+        slot.with_suffix(".udev").write_text(record)
+
+    def write_user_data(self) -> None:
+        """Makes the disk differ from every image, so that a repeated write is visible."""
+        with self.path.open("r+b") as file:
+            file.seek(MIB + BLOCK)
+            file.write(f"user data on {self.serial}".encode())
+        self._seen = self._checksums()
+
+    def take_change(self) -> bool:
+        """Returns whether the content has changed since the last call."""
+        before, self._seen = self._seen, self._checksums()
+        return before != self._seen
+
+    def is_bootable(self) -> bool:
+        return self._read(510, 2) == BOOT_SIGNATURE
+
+    def build(self) -> int | None:
+        """Returns the build of which the disk holds an exact copy, apart from added partitions."""
+        data = self._read(0, IMAGE_BYTES)
+        if not (mark := re.match(rb"build-(\d+)", data[BLOCK:])):
+            return None
+        expected, added = image(int(mark[1])), PARTITION_TABLE + 16
+        return int(mark[1]) if (data[:added], data[510:]) == (expected[:added], expected[510:]) else None
+
+    def config_drive(self) -> str:
+        """Returns the marks in the user data of the disk's config drives."""
+        marks = []
+        for start, sectors in struct.iter_unpack("<8xII", self._read(PARTITION_TABLE, 64)):
+            data = self._read(start * SECTOR, min(sectors * SECTOR, MIB))
+            if b"config-2" in data and (mark := re.search(rb"drive-\d+", data)):
+                marks.append(mark[0].decode())
+        return ",".join(marks)
+
+    def _read(self, offset: int, length: int) -> bytes:
+        with self.path.open("rb") as file:
+            return os.pread(file.fileno(), length, offset)
+
+    def _checksums(self) -> dict[int, int]:
+        """Returns the checksum of each block that is not zero, by offset."""
+        checksums: dict[int, int] = {}
+        offset, zero = 0, bytes(BLOCK)
+        with self.path.open("rb") as file:
+            while True:
+                try:
+                    offset = os.lseek(file.fileno(), offset, os.SEEK_DATA) // BLOCK * BLOCK
+                except OSError as error:
+                    if error.errno == errno.ENXIO:
+                        return checksums
+                    raise
+                if (block := os.pread(file.fileno(), BLOCK, offset)) != zero:
+                    checksums[offset] = zlib.crc32(block)
+                offset += BLOCK

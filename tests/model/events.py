@@ -1,0 +1,106 @@
+"""Changes of the world, of which the cluster is not told."""
+
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+
+from .disks import GIB, MIB
+from .machine import Machine, Running
+from .oracle import choose_root
+from .services import IDLE_SECONDS
+from .steps import Step
+from .world import World
+
+
+def swap_bmcs(world: World, _step: Step) -> None:
+    first, second = world.addresses.values()
+    first.machine, second.machine = second.machine, first.machine
+    for order in world.orders:
+        order.must_succeed = False
+    for node in world.records.nodes.values():
+        node.is_uncertain = True
+
+
+def replace_board(world: World, step: Step) -> None:
+    with _repair(world, step) as machine:
+        machine.install_board()
+
+
+def replace_disk(world: World, step: Step) -> None:
+    with _repair(world, step) as machine:
+        role = step["disk"] or "small"
+        machine.install_disk(role, machine.disks[role].size)
+
+
+def add_disk(world: World, step: Step) -> None:
+    """Adds a disk that becomes the default root disk."""
+    with _repair(world, step) as machine:
+        machine.install_disk(f"extra{len(machine.disks)}", 5 * GIB - len(machine.disks) * MIB)
+
+
+def reorder_disks(world: World, step: Step) -> None:
+    with _repair(world, step) as machine:
+        first = next(iter(machine.disks))
+        machine.disks[first] = machine.disks.pop(first)
+
+
+def press_button(world: World, step: Step) -> None:
+    node = world.node(step)
+    machine = world.machine(node)
+    with machine.lock:
+        if machine.running == Running.OFF:
+            machine.power_on()
+            # A machine without an occupant may still be powered off by its idle limit.
+            machine.is_in_use &= node.deployment is not None
+        else:
+            machine.power_off()
+    node.is_uncertain = True
+    for order in world.orders:
+        order.must_succeed &= world.machine(order.node) is not machine
+
+
+def publish(world: World, _step: Step) -> None:
+    world.origin.publish()
+    for order in world.orders:
+        if order.follows_origin and order.writes and order.writes.builds:
+            order.writes = replace(order.writes, builds=order.writes.builds | {world.origin.build})
+            order.must_succeed = False
+
+
+def withdraw(world: World, _step: Step) -> None:
+    world.origin.is_missing = True
+    for order in world.orders:
+        order.must_succeed &= not order.follows_origin
+
+
+def wait(_world: World, _step: Step) -> None:
+    time.sleep(IDLE_SECONDS + 1)
+
+
+def kill(world: World, step: Step) -> None:
+    services = [step["process"]] if step["process"] else world.services.conductors
+    world.services.crash(*services)
+    world.services.revive(*services)
+
+
+def proceed(world: World, _step: Step) -> None:
+    world.proceed()
+
+
+@contextmanager
+def _repair(world: World, step: Step) -> Iterator[Machine]:
+    """Opens a machine. An agent does not survive that; a system or a stalled boot starts again."""
+    machine = world.machine(world.node(step))
+    orders = [order for order in world.orders if world.machine(order.node) is machine]
+    with machine.lock:
+        if machine.running == Running.AGENT:
+            machine.power_off()
+        world.judge()
+        yield machine
+    machine.has_changed_disks |= "disk" in step.action
+    for order in orders:
+        order.must_succeed = False
+        if order.hint is not None and order.writes and order.writes.roots is not None:
+            roots = order.writes.roots | choose_root(machine, order.node, order.hint)
+            order.writes = replace(order.writes, roots=roots)

@@ -1,0 +1,88 @@
+"""Generates sequences with Hypothesis.
+
+Uniformly random steps rarely interact, and leave the world broken for good. So a sequence consists
+of episodes, which put random steps between an order and its execution, or a fault and its repair.
+"""
+
+from collections.abc import Collection
+
+from hypothesis import HealthCheck, Phase, given, seed, settings
+from hypothesis import strategies as st
+
+from .actions import ACTIONS
+from .steps import Step, parse
+from .verbs import VERBS
+
+EPISODES_PER_SEQUENCE = 3
+
+WRITE = "deploy; rebuild; rebuild; rebuild; reset; stage"
+ORDER = "; ".join([WRITE, *VERBS])
+HANDOVER = "lease; allocate; deploy; rebuild; undeploy; adopt; protect"
+DISKS = "replace-disk; add-disk; reorder-disks; protect-disk"
+SOURCE = "publish; publish; withdraw"
+CHANGE = f"{DISKS}; {SOURCE}; swap-bmcs; replace-board; press-button; kill; kill"
+IDLE = "inspect; clean; provide; stage"
+STALLED = "; ".join(
+    [f"{verb} stall=boot" for verb in ("deploy", "rebuild", "undeploy", "provide", "stage", "inspect", "rescue")]
+    + [f"{verb} stall=origin" for verb in ("deploy", "rebuild", "rebuild", "stage")]
+)
+ANY = "; ".join(ACTIONS)
+
+# Each entry of an episode lists the alternatives for one step. A leading `?` makes it optional.
+EPISODES = [
+    [ORDER, ANY, ANY, ORDER],
+    ["deploy", f"?{DISKS}", f"?{CHANGE}", "rebuild", f"?{ORDER}"],
+    [f"?{ORDER}", DISKS, ORDER, "protect-disk disk=data"],
+    ["prepare", SOURCE, "?prepare", WRITE, "publish", WRITE],
+    [f"?{ORDER}", "swap-bmcs; swap-addresses", ORDER, f"?{ANY}", "swap-bmcs; swap-addresses", ORDER],
+    [f"?{ORDER}", "replace-board", ORDER, "accept-machine", ORDER],
+    [STALLED, CHANGE, f"?{ANY}", "proceed"],
+    [STALLED, "kill; abort; lease; undeploy blind=yes; power-off blind=yes", "proceed", ORDER],
+    ["rebuild stall=origin", "abort; withdraw", "revert", "rebuild", "publish"],
+    ["rollout", "?pause", HANDOVER, f"?{ANY}", "resume"],
+    ["rollout", "?pause", f"{SOURCE}; {CHANGE}", "resume"],
+    [f"rollout; rollout; {STALLED}", "backup", "resume", ORDER, "restore", f"?{ANY}", "release"],
+    ["fast-track", IDLE, "backup", HANDOVER, "restore", "?release", "wait"],
+    ["fast-track", IDLE, f"?{CHANGE}", "adopt; power-on; power-reboot; deploy", "?wait"],
+    ["preview", f"?{HANDOVER}; {CHANGE}", "confirm"],
+]
+
+
+def sequence(number: int, actions: Collection[str]) -> list[Step]:
+    """Returns the sequence of a seed."""
+    episode = st.one_of([st.tuples(*(_entry(entry, actions) for entry in entries)) for entries in EPISODES])
+    examples: list[list[Step]] = []
+
+    def collect(episodes: tuple[tuple[Step | None, ...], ...]) -> None:
+        examples.append([step for steps in episodes for step in steps if step])
+
+    generate = given(st.tuples(*[episode] * EPISODES_PER_SEQUENCE))(collect)
+    configure = settings(
+        max_examples=8,
+        phases=[Phase.generate],
+        database=None,
+        deadline=None,
+        derandomize=False,
+        suppress_health_check=list(HealthCheck),
+    )
+    seed(number)(configure(generate))()
+    # The first examples are deliberately trivial.
+    return examples[-1]
+
+
+def _entry(entry: str, actions: Collection[str]) -> st.SearchStrategy[Step | None]:
+    alternatives = [_step(step) for step in parse(entry.removeprefix("?")) if step.action in actions]
+    if not alternatives:
+        return st.none()
+    step = st.one_of(alternatives)
+    return st.booleans().flatmap(lambda is_taken: step if is_taken else st.none()) if entry[0] == "?" else step
+
+
+def _step(template: Step) -> st.SearchStrategy[Step]:
+    options = ACTIONS[template.action].options
+
+    def build(values: tuple[str, ...]) -> Step:
+        drawn = {key: value for key, value in zip(options, values, strict=True) if value}
+        return Step(template.action, drawn | template.options)
+
+    return st.tuples(*map(st.sampled_from, options.values())).map(build)

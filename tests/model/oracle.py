@@ -1,0 +1,135 @@
+"""What users have ordered, and the rules that compare it with disks and power."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from enum import Enum
+
+from .disks import Disk
+from .machine import Board, Machine, Running
+
+
+class Rule(Enum):
+    ORDERED = "a disk changes, or a running system loses power, only by an order for that machine and occupant"
+    PROTECTED = "a protected disk never changes, and a refused request changes nothing"
+    DEPLOYED = "`active` means the ordered content on the ordered disk, with its config drive, and no agent"
+    SUCCEEDS = "a valid order in an unchanged world succeeds"
+
+
+class Violation(Exception):
+    def __init__(self, rule: Rule, symptom: str, detail: str) -> None:
+        super().__init__(f"{symptom}: {detail}\nrule: {rule.value}")
+        self.kind = rule, symptom
+
+
+@dataclass(frozen=True)
+class Deployment:
+    """The acceptable builds, root disks and config drives. None accepts any."""
+
+    builds: frozenset[int] | None = None
+    roots: frozenset[str] | None = None
+    drives: frozenset[str] = frozenset([""])
+
+
+@dataclass
+class Node:
+    """What users have told the cluster about a node. A restore takes it back in time."""
+
+    name: str
+    address: str
+    board: Board
+    protected_disk: str
+    deployment: Deployment | None = None
+    # The deployment before a failed rebuild that left the disks alone.
+    earlier: Deployment | None = None
+    occupant: int = 0
+    is_protected: bool = False
+    is_held: bool = False
+    # Whether `instance_info` describes the deployment.
+    is_described: bool = False
+    # After a failure or a restore, the cluster may not know what the machine runs.
+    is_uncertain: bool = False
+
+
+@dataclass
+class Order:
+    """A request: what it permits until its node is at rest, and what it promises."""
+
+    verb: str
+    node: Node
+    must_succeed: bool
+    may_cut_power: bool = False
+    may_erase: bool = False
+    writes: Deployment | None = None
+    # The request's root device hint, or None if it keeps the root disk.
+    hint: dict[str, str] | None = None
+    follows_origin: bool = False
+    # The cluster must not act on a void order, even if it accepts the request.
+    is_void: bool = False
+    is_superseded: bool = False
+    replaces: Deployment | None = None
+    written: set[str] = field(default_factory=set)
+
+    def may_write(self, machine: Machine, disk: Disk) -> bool:
+        if self.node.protected_disk not in serials(machine):
+            return False
+        return self.may_erase or bool(self.writes and (self.writes.roots is None or disk.serial in self.writes.roots))
+
+
+def serials(machine: Machine) -> set[str]:
+    return {disk.serial for disk in machine.disks.values()}
+
+
+def choose_root(machine: Machine, node: Node, hint: dict[str, str]) -> frozenset[str]:
+    """Returns the smallest unprotected disk that matches the hint, if there is one."""
+    matches = [
+        (disk.size, disk.serial)
+        for index, disk in enumerate(machine.disks.values())
+        if disk.serial != node.protected_disk
+        and hint.items() <= {"serial": disk.serial, "name": str(machine.slot(index))}.items()
+    ]
+    return frozenset(serial for _, serial in sorted(matches)[:1])
+
+
+def check_changes(machine: Machine, nodes: Iterable[Node], orders: list[Order], rule: Rule) -> None:
+    """Requires an order for everything that has happened to the machine since the last call."""
+    protected = {node.protected_disk for node in nodes if node.board == machine.board}
+    orders = [order for order in orders if order.node.board == machine.board and not order.is_void]
+    for disk in machine.disks.values():
+        if disk.take_change():
+            if disk.serial in protected:
+                raise Violation(Rule.PROTECTED, "a protected disk changed", disk.serial)
+            if not any(order.may_write(machine, disk) for order in orders):
+                raise Violation(rule, "the wrong disk changed" if orders else "a disk changed", disk.serial)
+            for order in orders:
+                order.written.add(disk.serial)
+    while machine.power_cuts:
+        running = machine.power_cuts.pop()
+        if not any(order.may_cut_power or running != Running.SYSTEM for order in orders):
+            raise Violation(rule, "power was cut", f"machine {machine.name} ran {running.value}")
+
+
+def check_deployment(machine: Machine, order: Order, expected: Deployment) -> Deployment:
+    """Checks a deployment that has become `active`, starts to use it, and returns what it is."""
+    for disk in machine.disks.values():
+        if disk.serial in order.written and (build := disk.build()) is not None:
+            break
+    else:
+        raise Violation(Rule.DEPLOYED, "no image was written", f"machine {machine.name}")
+    if expected.builds is not None and build not in expected.builds:
+        raise Violation(Rule.DEPLOYED, "wrong content", f"{disk.serial} has build {build}, not {set(expected.builds)}")
+    if (drive := disk.config_drive()) not in expected.drives:
+        raise Violation(Rule.DEPLOYED, "wrong config drive", f"{disk.serial} has {drive!r}, not {set(expected.drives)}")
+    check_running(machine, Rule.DEPLOYED, {Running.SYSTEM})
+    disk.write_user_data()
+    return Deployment(frozenset([build]), frozenset([disk.serial]), frozenset([drive]))
+
+
+def check_erased(machine: Machine, node: Node) -> None:
+    for disk in machine.disks.values():
+        if disk.serial != node.protected_disk and disk.is_bootable():
+            raise Violation(Rule.SUCCEEDS, "a disk was not erased", disk.serial)
+
+
+def check_running(machine: Machine, rule: Rule, expected: set[Running]) -> None:
+    if machine.running not in expected:
+        raise Violation(rule, f"the machine runs {machine.running.value}", f"machine {machine.name}")

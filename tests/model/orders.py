@@ -1,0 +1,202 @@
+"""Gives orders for one node, by the CLI (gRPC) or by Ironic's REST API."""
+
+from dataclasses import replace
+
+from .oracle import Deployment, Node, Order, choose_root, serials
+from .services import Reply
+from .steps import Step
+from .verbs import VERBS, next_verb
+from .world import Preview, Request, World
+
+IMAGE_NAME = "golden"
+WRITING_VERBS = "deploy", "rebuild", "stage"
+
+
+def give(world: World, step: Step) -> None:
+    """Brings the node into a state that allows the verb, unless `blind` is set, and orders it."""
+    node = world.node(step)
+    if not world.origin.gate.is_set() and step.action in (*WRITING_VERBS, "adopt"):
+        world.proceed()
+    if not step["blind"] and step.action != "abort" and not reach(world, node, VERBS[step.action].sources):
+        return
+    if step["stall"] == "origin" and not world.orders:
+        # Only a build that the cache lacks is downloaded.
+        step = Step(step.action, step.options | {"image": "url"})
+        world.origin.publish()
+        world.origin.gate.clear()
+    request = build_request(world, step)
+    order = expect(world, step.action, node, request)
+    if step["stall"] == "boot":
+        world.machine(node).stalls = True
+    _submit(world, step, request, order)
+
+
+def reach(world: World, node: Node, states: tuple[str, ...]) -> bool:
+    """Tries to bring the node to rest in one of the states, by orders that are judged as usual."""
+    if world.orders_of(node):
+        world.proceed()
+    if node.is_held and "release" in world.actions:
+        release(world, Step("release"))
+    tried = set()
+    while states and not node.is_held and (state := world.services.status(node.name).state) not in states:
+        if (verb := next_verb(state, states[0])) in tried:
+            return False
+        tried.add(verb)
+        if node.is_protected:
+            node.is_protected = not world.services.command("node", "set", node.name, "--protected=false").is_accepted
+        give(world, Step(verb, {"node": node.name, "blind": "yes", "drive": "new"}))
+    return not node.is_held
+
+
+def release(world: World, step: Step) -> None:
+    nodes = world.records.nodes.values()
+    if any(node.is_held for node in nodes):
+        options = ["--keep-available"] if step["keep"] else []
+        world.record("release", world.services.command("cluster", "release", "--all", *options), True)
+        for node in nodes:
+            node.is_held = False
+
+
+def prepare(world: World, _step: Step) -> None:
+    if not world.origin.gate.is_set():
+        world.proceed()
+    url, checksum = world.origin.source()
+    reply = world.services.command("image", "prepare", url, f"--checksum={checksum}", f"--name={IMAGE_NAME}")
+    if world.record("prepare", reply, not world.origin.is_missing):
+        world.images.append((reply.json()["resolved"]["id"], world.origin.build))
+
+
+def preview(world: World, step: Step) -> None:
+    step = Step(step["verb"] or "rebuild", step.options)
+    node = world.node(step)
+    world.proceed()
+    if reach(world, node, VERBS[step.action].sources):
+        request = build_request(world, step)
+        is_valid = expect(world, step.action, node, request).must_succeed
+        reply = _by_cli(world, step, replace(request, cli_options=(*request.cli_options, "--dry-run")))
+        if world.record("preview", reply, is_valid):
+            world.preview = Preview(step, request, replace(node), reply.json()[0]["facts"], world.position)
+
+
+def confirm(world: World, _step: Step) -> None:
+    """Gives the previewed order, on the condition that the preview's facts still hold."""
+    seen, world.preview = world.preview, None
+    if not seen:
+        return
+    world.proceed()
+    node, request = world.node(seen.step), seen.request
+    if request.builds is None and request.image == "url":
+        return
+    order = expect(world, seen.step.action, node, request)
+    order.is_void |= (node.occupant, node.board) != (seen.node.occupant, seen.node.board)
+    order.must_succeed &= world.position == seen.position + 1
+    request = replace(request, cli_options=(*request.cli_options, f"--expect={seen.facts}"))
+    world.tally["confirm", "succeeded" if _submit(world, seen.step, request, order) else "refused"] += 1
+
+
+def build_request(world: World, step: Step) -> Request:
+    """Turns the step's `image`, `root` and `drive` into options."""
+    if step.action not in (*WRITING_VERBS, "adopt"):
+        return Request()
+    is_rebuild, is_rest = step.action == "rebuild", step["via"] == "rest"
+    image = step["image"] or ("" if is_rebuild else "url")
+    if is_rest and (image or step["root"]):
+        image = "url"
+    if image in ("id", "name") and not world.images:
+        prepare(world, step)
+    options, builds = [], None
+    if image in ("id", "name") and world.images:
+        image_id, build = world.images[0 if image == "id" else -1]
+        options, builds = [f"--image={image_id if image == 'id' else IMAGE_NAME}"], frozenset([build])
+    elif image:
+        url, checksum = world.origin.source()
+        image, options = "url", [f"--image={url}", f"--checksum={checksum}"]
+        builds = None if world.origin.is_missing else frozenset([world.origin.build])
+
+    machine = world.machine(world.node(step))
+    hint: dict[str, str] | None = None if is_rebuild else {}
+    if step["root"] in machine.disks:
+        hint = {"serial": machine.disks[step["root"]].serial}
+    elif step["root"] == "sdb" and not is_rebuild:
+        hint = {"name": str(machine.slot(1))}
+    options += [f"--root-device={key}={value}" for key, value in (hint or {}).items()]
+
+    drive = None if is_rebuild else ""
+    if step["drive"]:
+        drive = f"drive-{next(world.numbers)}"
+        options.append(f"--user-data={world.services.write(drive, _user_data(drive))}")
+    if step["reset"]:
+        options.append(f"--reset={step['reset']}")
+        hint, drive = ({}, drive) if step["reset"] == "root-disk" else (hint, "")
+    return Request(tuple(options), image, builds, hint, drive)
+
+
+def expect(world: World, name: str, node: Node, request: Request) -> Order:
+    """Returns what an order would permit and promise if it were given now."""
+    verb, machine, state = VERBS[name], world.machine(node), world.services.status(node.name).state
+    is_valid = world.is_reachable(node) and not world.orders_of(node) and not node.is_held
+    is_valid &= state in verb.sources if verb.sources else name != "abort"
+    cuts_power = verb.cuts_power or (name, state) == ("abort", "service failed")
+    order = Order(name, node, is_valid, cuts_power, verb.erases, follows_origin=request.image == "url")
+    order.is_void = (node.is_held and bool(verb.sources)) or (node.is_protected and name in ("rebuild", "undeploy"))
+    if name in WRITING_VERBS:
+        last = node.deployment or Deployment()
+        builds = request.builds if request.image else last.builds
+        roots = last.roots if request.hint is None else choose_root(machine, node, request.hint)
+        drives = last.drives if request.drive is None else frozenset([request.drive])
+        order.writes, order.hint = Deployment(builds, roots, drives), request.hint
+        order.must_succeed &= bool(builds and roots and roots <= serials(machine) - {node.protected_disk})
+        # A hint may be checked against the last inventory.
+        order.must_succeed &= not (request.hint and machine.has_changed_disks)
+    if order.writes or verb.erases:
+        order.must_succeed &= node.protected_disk in serials(machine)
+    order.must_succeed &= not order.is_void and not (order.follows_origin and world.origin.is_missing)
+    return order
+
+
+def _submit(world: World, step: Step, request: Request, order: Order) -> bool:
+    send = _by_rest if step["via"] == "rest" else _by_cli
+    reply = send(world, step, request)
+    if not reply.is_accepted and order.must_succeed:
+        # The idle limit's power-off can lock the node at any moment.
+        world.services.wait_until(lambda: not world.services.status(order.node.name).is_busy, "the node to rest")
+        reply = send(world, step, request)
+    if step.action in ("deploy", "rebuild", "adopt", "undeploy"):
+        is_described = order.node.is_described or bool(request.image)
+        order.node.is_described = is_described and reply.is_accepted and send is _by_rest
+    if reply.is_accepted:
+        world.begin(order)
+        world.settle(order.node)
+    else:
+        world.record(step.action, reply, order.must_succeed)
+        if not world.orders_of(order.node):
+            world.machine(order.node).proceed()
+    return reply.is_accepted
+
+
+def _by_cli(world: World, step: Step, request: Request) -> Reply:
+    options = VERBS[step.action].cli_options + request.cli_options
+    return world.services.command("node", *step.action.split("-"), world.node(step).name, *options)
+
+
+def _by_rest(world: World, step: Step, request: Request) -> Reply:
+    node, verb = world.node(step), VERBS[step.action]
+    path, body = f"/v1/nodes/{node.name}", {"target": verb.rest_target, **verb.rest_fields}
+    if step.action in ("deploy", "rebuild", "adopt"):
+        changes: dict[str, object] = {} if step.action == "rebuild" and node.is_described else {"": {}}
+        if request.image:
+            # An unchanged URL would ask for the same bytes again.
+            changes["/image_source"], changes["/image_checksum"] = world.origin.source(f"v{next(world.numbers)}")
+        if request.hint:
+            changes["/root_device"] = request.hint
+        patch = [{"op": "add", "path": f"/instance_info{key}", "value": value} for key, value in changes.items()]
+        if patch and not (reply := world.services.request("PATCH", path, patch)).is_accepted:
+            return reply
+    if request.drive:
+        body["configdrive"] = {"user_data": _user_data(request.drive)}
+    kind = "power" if step.action.startswith("power") else "provision"
+    return world.services.request("PUT", f"{path}/states/{kind}", body)
+
+
+def _user_data(mark: str) -> str:
+    return f"#cloud-config\nhostname: {mark}\n"
