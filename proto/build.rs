@@ -28,6 +28,9 @@ const NON_EXHAUSTIVE: &[&str] = &[
     "ProcessVersion",
     "RotateSecretsRequest",
     "RotateSecretsResponse",
+    "AcceptMachineRequest",
+    "IdentifyRequest",
+    "IdentifyResponse",
     "Versions",
 ];
 

@@ -6,6 +6,7 @@ use crate::allocation::AllocationSpec;
 use crate::chassis::ChassisSpec;
 use crate::cleaning::CleaningPolicy;
 use crate::conductor::Registration;
+use crate::facts::Observation;
 use crate::ids::{
     AllocationId, ClusterId, CommandId, ConductorId, Incarnation, InspectionRuleId, NodeId,
     NodeName, PlanId, PortId, RolloutId, TemplateId,
@@ -14,7 +15,7 @@ use crate::inspection::InspectionRuleSpec;
 use crate::node::{
     BootOnce, DeploymentSpec, FieldChange, InstallerStatus, JsonMap, MachineFact, MachineHealth,
     ManagementChange, ManagementRequest, NodeSpec, PowerState, PowerTarget, RequestedStep, Step,
-    StepReport,
+    StepReport, SystemIdentity,
 };
 use crate::port::{MacAddress, PortChange, PortSpec};
 use crate::portgroup::PortgroupSpec;
@@ -508,6 +509,28 @@ pub enum CommandBody {
         /// The deployment.
         spec: Box<DeploymentSpec>,
     },
+    /// Records what was seen of a machine.
+    Observe {
+        /// The node.
+        node: NodeId,
+        /// The epoch of its claim.
+        epoch: u64,
+        /// What was seen.
+        observation: Box<Observation>,
+    },
+    /// Accepts another machine or board for a node.
+    AcceptMachine {
+        /// The node.
+        node: NodeId,
+        /// The version that the caller read.
+        expected_version: Option<u64>,
+        /// The identity that the BMC reports now.
+        identity: SystemIdentity,
+        /// If not empty, these replace the node's ports.
+        ports: Vec<(PortId, MacAddress)>,
+        /// Whether another node may have the same identity.
+        force: bool,
+    },
 }
 
 impl CommandBody {
@@ -568,6 +591,8 @@ impl CommandBody {
             Self::ResetAgent { .. } => "reset_agent",
             Self::RecordMachine { .. } => "record_machine",
             Self::RecordLookupConflict { .. } => "record_lookup_conflict",
+            Self::Observe { .. } => "observe",
+            Self::AcceptMachine { .. } => "accept_machine",
             Self::BindAgent { .. } => "bind_agent",
             Self::ReportInstaller { .. } => "report_installer",
         }

@@ -16,6 +16,7 @@ use crate::allocation::{AllocationOutcome, AllocationSpec};
 use crate::chassis::ChassisSpec;
 use crate::cleaning::CleaningPolicy;
 use crate::conductor::Registration;
+use crate::facts::Topic;
 use crate::ids::{
     AllocationId, ClusterId, ConductorId, Incarnation, NodeId, NodeName, RestorationId,
 };
@@ -536,6 +537,26 @@ pub enum Event {
         /// The part.
         checkpoint: Checkpoint,
     },
+    /// A warning about the node was raised or cleared.
+    #[serde(rename = "node.warning_changed")]
+    WarningChanged {
+        /// What it is about.
+        topic: Topic,
+        /// The warning, or null if it is cleared.
+        message: Option<String>,
+    },
+    /// The agent reported the identity in the machine's firmware.
+    #[serde(rename = "node.agent_identified")]
+    AgentIdentified {
+        /// The identity.
+        identity: SystemIdentity,
+    },
+    /// An operator accepted another machine or board for the node.
+    #[serde(rename = "node.machine_accepted")]
+    MachineAccepted {
+        /// The identity that its BMC reports.
+        identity: SystemIdentity,
+    },
 }
 
 impl Event {
@@ -621,6 +642,9 @@ impl Event {
             Self::NodeAllocated { .. } => "node.allocated",
             Self::NodeReturned {} => "node.returned",
             Self::ConductorRegistered { .. } => "conductor.registered",
+            Self::WarningChanged { .. } => "node.warning_changed",
+            Self::AgentIdentified { .. } => "node.agent_identified",
+            Self::MachineAccepted { .. } => "node.machine_accepted",
             Self::ConductorLost {} => "conductor.lost",
             Self::ConductorUnregistered {} => "conductor.unregistered",
             Self::ConductorDrainStarted {} => "conductor.drain_started",

@@ -68,6 +68,8 @@ impl FeatureLevel {
 
     /// From here on a plan fails at its start if another node has the same BMC.
     pub(crate) const REFUSES_SHARED_BMCS: Self = Self(6);
+    /// From here on orders are bound to their machine, occupant, disks and content.
+    pub const BINDS_ORDERS: Self = Self(6);
 
     /// Whether it is that of clusters from before there were levels.
     pub(crate) const fn is_first(&self) -> bool {
@@ -254,6 +256,7 @@ impl CommandBody {
             {
                 return FeatureLevel::SAVES_BOOTS;
             }
+            Self::Observe { .. } | Self::AcceptMachine { .. } => return FeatureLevel::BINDS_ORDERS,
             Self::RecordCheckpoint { .. } => return FeatureLevel::RECORDS_PROGRESS,
             Self::ProvideAndDeploy { .. } => return FeatureLevel::CHAINS_DEPLOYMENTS,
             Self::ConfigureCleaning { .. } => return FeatureLevel::CONFIGURES_CLEANING,

@@ -19,6 +19,7 @@ pub mod decide;
 pub mod effects;
 pub mod event;
 mod evolve;
+pub mod facts;
 mod feature;
 pub mod ids;
 mod indexes;

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use crate::State;
+use crate::facts::machine::{describe_change, differs};
 use crate::ids::NodeId;
 use crate::node::{BootInterface, Node, SystemIdentity};
 use crate::port::{LinkKey, MacAddress};
@@ -49,12 +50,46 @@ pub enum Lookup<'a> {
 /// Finds the node that the evidence establishes.
 #[must_use]
 pub fn find<'a>(state: &'a State, evidence: &Evidence) -> Lookup<'a> {
-    if let Some((id, digest)) = &evidence.boot_token
-        && let Some(node) = state.node(*id)
-        && node.machine.boot_token_digest.as_ref() == Some(digest)
-    {
-        return Lookup::Found(node);
+    let by_hardware = by_hardware(state, evidence);
+    let node = match (by_boot_token(state, evidence), by_hardware) {
+        // A token only proves that the BMC at the node's address got the ISO.
+        (Some(node), Lookup::Found(other))
+            if other.id != node.id && !is_confirmed(state, node, evidence) =>
+        {
+            let message = format!(
+                "the machine that booted has a MAC address or the UUID of node {}; correct the \
+                 BMC addresses, or that node's ports",
+                other.label_for(node)
+            );
+            return Lookup::Conflict { nodes: vec![node], message };
+        }
+        (Some(node), _) | (None, Lookup::Found(node)) => node,
+        (None, other) => return other,
+    };
+    let seen = &evidence.identity;
+    match &state.facts(node.id).agent_identity {
+        // ironic-python-agent reports no identity.
+        Some(recorded) if *seen != SystemIdentity::default() && differs(recorded, seen) => {
+            let message = describe_change(state, node, "agent", recorded, seen);
+            Lookup::Conflict { nodes: vec![node], message }
+        }
+        Some(_) | None => Lookup::Found(node),
     }
+}
+
+/// The node whose current virtual media the machine has booted.
+#[must_use]
+pub fn by_boot_token<'a>(state: &'a State, evidence: &Evidence) -> Option<&'a Node> {
+    let (id, digest) = evidence.boot_token.as_ref()?;
+    state.node(*id).filter(|node| node.machine.boot_token_digest.as_ref() == Some(digest))
+}
+
+fn is_confirmed(state: &State, node: &Node, evidence: &Evidence) -> bool {
+    let known = state.facts(node.id).agent_identity.clone().unwrap_or_else(|| node.identity());
+    known != SystemIdentity::default() && !differs(&known, &evidence.identity)
+}
+
+fn by_hardware<'a>(state: &'a State, evidence: &Evidence) -> Lookup<'a> {
     let addresses = evidence.addresses.iter().filter(|address| identifies(address));
     let ports = addresses.filter_map(|address| state.ports().find(&LinkKey::Address(*address)));
     let by_address = distinct(ports.filter_map(|port| state.node(port.spec.node)));
@@ -85,9 +120,9 @@ pub fn find<'a>(state: &'a State, evidence: &Evidence) -> Lookup<'a> {
                 "a machine with {} has a MAC address or the system UUID of node {}, which has {}. If it is this node's \
                  machine, set properties.system_uuid or properties.system_serial to its value; otherwise delete the \
                  port, if the node has one with its address",
-                describe(&evidence.identity),
+                evidence.identity,
                 node.label(),
-                describe(&node.identity()),
+                node.identity(),
             ),
             nodes: contradicted,
         },
@@ -123,12 +158,6 @@ fn contradicts(node: &Node, machine: &SystemIdentity) -> bool {
 
 fn distinct<'a>(nodes: impl Iterator<Item = &'a Node>) -> Vec<&'a Node> {
     nodes.map(|node| (node.id, node)).collect::<BTreeMap<_, _>>().into_values().collect()
-}
-
-fn describe(identity: &SystemIdentity) -> String {
-    let uuid = identity.uuid.iter().map(|uuid| format!("system UUID {uuid}"));
-    let serials = identity.serials.iter().map(|serial| format!("serial number {serial}"));
-    uuid.chain(serials).collect::<Vec<_>>().join(", ")
 }
 
 /// The node that has a port with one of the addresses, trying them in order. Text that is no MAC address is skipped.

@@ -282,6 +282,10 @@ reasons! {
     /// The conductor cannot run `ksvalidator`, or it timed out.
     KsvalidatorFailed = "KSVALIDATOR_FAILED",
         "Install pykickstart on the conductor's host, or correct or unset `anaconda.ksvalidator`.";
+    /// The BMC or the agent reports another machine than the recorded one.
+    MachineChanged = "MACHINE_CHANGED",
+        "Correct the BMC's address. If the board was replaced, run `bessemer node \
+         accept-machine`.";
     /// The conductor no longer has the node that the step belongs to.
     NodeNotFound = "NODE_NOT_FOUND",
         "Check with `bessemer node show` that the node exists, and retry if it does.";

@@ -247,6 +247,7 @@ impl State {
             }
             Subject::Node(id) => {
                 copy_entry(&mut self.nodes, &source.nodes, id);
+                copy_entry(&mut self.facts, &source.facts, id);
                 copy_entry(&mut self.step_progress, &source.step_progress, id);
                 copy_entry(&mut self.deleted_nodes, &source.deleted_nodes, id);
             }

@@ -12,6 +12,7 @@ use crate::cleaning::CleaningPolicy;
 use crate::conductor::Conductor;
 use crate::decide::{self, decide};
 use crate::event::{Event, EventHash, EventRecord, Revision, SealedEvent, Subject};
+use crate::facts::Facts;
 use crate::ids::{
     AllocationId, ClusterId, CommandId, ConductorId, NodeId, NodeName, RestorationId, RolloutId,
 };
@@ -63,6 +64,8 @@ pub struct State {
     /// Nodes that are no more, and their last sequence: an id is not used twice, or its history would be two.
     pub(crate) deleted_nodes: OrdMap<NodeId, u64>,
     pub(crate) step_progress: OrdMap<NodeId, StepProgress>,
+    /// The facts of the nodes that have any.
+    pub(crate) facts: OrdMap<NodeId, Arc<Facts>>,
     pub(crate) ports: Resources<PortSpec>,
     pub(crate) portgroups: Resources<PortgroupSpec>,
     pub(crate) volume_targets: Resources<VolumeTargetSpec>,

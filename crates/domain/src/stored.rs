@@ -9,6 +9,7 @@ use crate::allocation::Allocation;
 use crate::chassis::Chassis;
 use crate::cleaning::CleaningPolicy;
 use crate::conductor::Conductor;
+use crate::facts::Facts;
 use crate::ids::{
     AllocationId, ChassisId, ClusterId, ConductorId, InspectionRuleId, NodeId, PortId, PortgroupId,
     RolloutId, TemplateId, VolumeConnectorId, VolumeTargetId,
@@ -44,6 +45,8 @@ pub(crate) struct Stored {
     deleted_nodes: OrdMap<NodeId, u64>,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     step_progress: OrdMap<NodeId, StepProgress>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    facts: OrdMap<NodeId, Arc<Facts>>,
     ports: OrdMap<PortId, Port>,
     deleted_ports: OrdMap<PortId, u64>,
     conductors: OrdMap<ConductorId, Conductor>,
@@ -97,6 +100,7 @@ impl From<State> for Stored {
             nodes: state.nodes,
             deleted_nodes: state.deleted_nodes,
             step_progress: state.step_progress,
+            facts: state.facts,
             ports: state.ports.known,
             deleted_ports: state.ports.deleted,
             conductors: state.conductors,
@@ -135,6 +139,7 @@ impl From<Stored> for State {
             nodes: stored.nodes,
             deleted_nodes: stored.deleted_nodes,
             step_progress: stored.step_progress,
+            facts: stored.facts,
             ports: Resources::new(stored.ports, stored.deleted_ports),
             portgroups: Resources::new(stored.portgroups, stored.deleted_portgroups),
             volume_targets: Resources::new(stored.volume_targets, stored.deleted_volume_targets),

@@ -275,4 +275,9 @@ pub trait Bmc: Debug + Send + Sync {
     ) -> Outcome<'a, serde_json::Value> {
         unsupported("manage event subscriptions")
     }
+
+    /// The cheapest part of [`Self::system_info`] that identifies the machine.
+    fn identity(&self) -> Outcome<'_, SystemInfo> {
+        self.system_info()
+    }
 }

@@ -124,6 +124,7 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
         serial_numbers: identity.serials,
         lookup_conflict: node.machine.lookup_conflict.clone().unwrap_or_default(),
         problems: Vec::new(),
+        warnings: state.facts(node.id).warnings.values().cloned().collect(),
         has_unsealed_secrets: false,
         health: node.machine.health.map_or("", |health| health.as_str()).to_owned(),
         vendor: model.vendor,

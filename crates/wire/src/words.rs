@@ -78,6 +78,12 @@ pub fn describe(kind: &str, data: &Value) -> String {
         "node.step_failed" => {
             format!("{} failed: {} ({})", text("step"), text("message"), text("reason"))
         }
+        "node.warning_changed" => match data["message"].as_str() {
+            Some(message) => format!("warning: {message}"),
+            None => format!("warning cleared: {}", text("topic")),
+        },
+        "node.agent_identified" => "the agent reported the machine's identity".to_owned(),
+        "node.machine_accepted" => "another machine was accepted".to_owned(),
         "node.agent_bound" => "agent called in".to_owned(),
         "node.agent_reset" => "rebooting; the previous agent is no longer trusted".to_owned(),
         "node.installer_reported" => match text("status").as_str() {

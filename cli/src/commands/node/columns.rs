@@ -128,6 +128,7 @@ fn details(node: &Node, now: SystemTime) -> Vec<(&'static str, String)> {
         ("System UUID", status.system_uuid.clone()),
         ("Serial numbers", status.serial_numbers.join(", ")),
         ("Lookup conflict", status.lookup_conflict.clone()),
+        ("Warning", status.warnings.join("\n")),
         ("Indicator", management.indicator),
         ("Virtual CD", management.virtual_media_url),
         ("BMC's last error", management.last_error),

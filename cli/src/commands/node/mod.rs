@@ -1,5 +1,6 @@
 //! `bessemer node`: machines and what is asked of them.
 
+mod accept;
 mod changes;
 pub(crate) mod columns;
 mod console;
@@ -76,6 +77,8 @@ pub(crate) enum NodeCommand {
     Service(provision::Service),
     /// Continue after a `hold` step.
     Unhold(fan_out::Verb),
+    /// Accept the machine that the node's BMC reports now, after its board was replaced.
+    AcceptMachine(accept::AcceptMachine),
     /// Power on, power off, reboot, shut down or send an NMI.
     Power(power::Power),
     /// Set the identification LED.
@@ -127,6 +130,7 @@ impl NodeCommand {
             Self::Unrescue(verb) => Box::pin(verb.unrescue(session)).await,
             Self::Service(service) => Box::pin(service.run(session)).await,
             Self::Unhold(verb) => Box::pin(verb.unhold(session)).await,
+            Self::AcceptMachine(accept) => Box::pin(accept.run(session)).await,
             Self::Power(power) => Box::pin(power.run(session)).await,
             Self::Indicator(indicator) => Box::pin(indicator.run(session)).await,
             Self::Media(media) => Box::pin(media.run(session)).await,

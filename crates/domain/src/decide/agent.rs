@@ -2,12 +2,22 @@
 
 use super::Decision;
 use crate::event::{Event, Subject};
+use crate::facts::machine::TOKEN_REVOKED;
 use crate::node::Node;
-use crate::{Rejection, State, Timestamp};
+use crate::{Invalid, Rejection, State, Timestamp};
 
 /// The first agent after a boot gets the node's token. A later one must show the token it replaces: whoever else is on
 /// the provisioning network gets nothing.
-pub(super) fn bind(node: &Node, token_digest: &str, held_digest: Option<&str>) -> Decision {
+pub(super) fn bind(
+    state: &State,
+    node: &Node,
+    token_digest: &str,
+    held_digest: Option<&str>,
+) -> Decision {
+    let revoked = &state.facts(node.id).revoked_tokens;
+    if revoked.iter().any(|it| it == token_digest || Some(it.as_str()) == held_digest) {
+        return Err(Invalid::new("token", "", TOKEN_REVOKED).into());
+    }
     if !node.expects_agent() {
         return Err(Rejection::AgentNotExpected {
             node: node.label(),

@@ -9,6 +9,7 @@ mod installer;
 mod machine;
 mod management;
 mod node;
+mod observation;
 mod port;
 mod portgroup;
 mod power;
@@ -163,13 +164,22 @@ pub(crate) fn decide(state: &State, command: &Command) -> Decision {
         }
         Body::ResetAgent { node, epoch } => Ok(agent::reset(claimed(state, *node, *epoch)?)),
         Body::RecordMachine { node, epoch, facts } => {
-            Ok(machine::record(claimed(state, *node, *epoch)?, facts))
+            let node = claimed(state, *node, *epoch)?;
+            machine::check_identity(state, node, facts)?;
+            Ok(machine::record(node, facts))
         }
         Body::RecordLookupConflict { nodes, message } => {
             Ok(machine::lookup_conflict(state, nodes, message))
         }
+        Body::Observe { node, epoch, observation } => {
+            Ok(observation::record(state, claimed(state, *node, *epoch)?, observation))
+        }
+        Body::AcceptMachine { node, expected_version, identity, ports, force } => {
+            let node = versioned(state, *node, *expected_version)?;
+            machine::accept(state, node, identity, ports, *force)
+        }
         Body::BindAgent { node, token_digest, held_digest } => {
-            agent::bind(known(state, *node)?, token_digest, held_digest.as_deref())
+            agent::bind(state, known(state, *node)?, token_digest, held_digest.as_deref())
         }
         Body::ReportInstaller { node, token_digest, status, message } => {
             installer::report(known(state, *node)?, token_digest, *status, message)

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use super::Decision;
 use crate::event::{Event, Subject};
+use crate::facts::machine;
 use crate::node::POWER_CHANGE_LIMIT;
 use crate::node::{
     BootOnce, Fault, Node, NodeSpec, PowerCause, PowerRequest, PowerState, PowerTarget,
 };
 use crate::power_sync::{is_news, is_watched};
-use crate::{Invalid, Rejection, State, Timestamp};
+use crate::{FeatureLevel, Invalid, Rejection, State, Timestamp};
 
 /// Longest limit of a power change that may be asked for: a day.
 const LIMIT_SECONDS_MAX: u32 = 24 * 60 * 60;
@@ -23,6 +24,13 @@ pub(super) fn request(
     boot_device: Option<BootOnce>,
 ) -> Decision {
     super::check_idle(node, format_args!("power {target}"))?;
+    if state.feature_level >= FeatureLevel::BINDS_ORDERS
+        && let Some(message) = machine::duplicate(state, node)
+    {
+        return Err(
+            Invalid::new("node", &node.label(), format!("is a duplicate: {message}")).into()
+        );
+    }
     if node.spec.disable_power_off && target.state() == PowerState::Off {
         return Err(Invalid::new(
             "spec.disable_power_off",

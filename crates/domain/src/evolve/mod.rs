@@ -7,6 +7,7 @@ use std::sync::Arc;
 use crate::allocation::Allocation;
 use crate::conductor::{Conductor, Registration};
 use crate::event::{Event, EventRecord, Subject};
+use crate::facts::Facts;
 use crate::ids::{AllocationId, ConductorId, NodeId, NodeName};
 use crate::node::{
     EarlyBoot, Machine, Management, Node, NodeSpec, Power, Provision, ProvisionState,
@@ -116,6 +117,7 @@ impl State {
             }
             indexes.offer(id, None);
             self.deleted_nodes.insert(id, record.sequence);
+            self.facts.remove(&id);
             return;
         }
         let node = nodes.get_mut(&id).expect("a node's first event creates it");
@@ -131,10 +133,22 @@ impl State {
                 node.machine.early_boot = Some(EarlyBoot::Allowed);
             }
         }
-        let may_change_uuid =
-            matches!(record.event, Event::NodeUpdated { .. } | Event::IdentityRecorded { .. });
+        let may_change_uuid = matches!(
+            record.event,
+            Event::NodeUpdated { .. }
+                | Event::IdentityRecorded { .. }
+                | Event::MachineAccepted { .. }
+        );
         let old_uuid = may_change_uuid.then(|| node.system_uuid());
-        node.fold(&record.event, record.at);
+        if self.feature_level >= FeatureLevel::BINDS_ORDERS {
+            let facts = Arc::make_mut(self.facts.entry(id).or_default());
+            facts.fold(node, &record.event, record.at);
+            if *facts == Facts::default() {
+                self.facts.remove(&id);
+            }
+        } else {
+            node.fold(&record.event, record.at);
+        }
         if let Some(old_uuid) = old_uuid {
             indexes.identify(id, old_uuid, node.system_uuid());
         }

@@ -13,7 +13,7 @@ use crate::node::{
 
 impl Node {
     #[expect(clippy::too_many_lines, reason = "names every kind of event")]
-    pub(super) fn fold(&mut self, event: &Event, at: Timestamp) {
+    pub(crate) fn fold(&mut self, event: &Event, at: Timestamp) {
         match event {
             Event::NodeUpdated { name, spec } => {
                 self.check_idle_agent_for_spec(spec);
@@ -101,6 +101,9 @@ impl Node {
             }
             Event::FirmwareRecorded { .. }
             | Event::CheckpointReached { .. }
+            | Event::WarningChanged { .. }
+            | Event::AgentIdentified { .. }
+            | Event::MachineAccepted { .. }
             | Event::NodeCreated { .. }
             | Event::NodeDeleted {}
             | Event::ClusterInitialised { .. }

@@ -1,5 +1,7 @@
 //! The values that identify a machine, and the placeholders that only look as if they did.
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -115,6 +117,15 @@ fn real_serial(text: &str) -> Option<String> {
         && !PLACEHOLDER_SERIALS.contains(&letters.as_str())
         && serial.len() <= VALUE_BYTES_MAX;
     is_real.then_some(serial)
+}
+
+impl fmt::Display for SystemIdentity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let uuid = self.uuid.iter().map(|uuid| format!("system UUID {uuid}"));
+        let serials = self.serials.iter().map(|serial| format!("serial number {serial}"));
+        let values = uuid.chain(serials).collect::<Vec<_>>().join(", ");
+        f.write_str(if values.is_empty() { "no UUID or serial number" } else { &values })
+    }
 }
 
 #[cfg(test)]

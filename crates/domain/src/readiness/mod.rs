@@ -6,6 +6,7 @@ pub mod image;
 
 use uuid::Uuid;
 
+use crate::facts::machine;
 use crate::ids::PlanId;
 use crate::node::{
     Architecture, BootInterface, BootRequest, DeployInterface, DeploymentSpec, Disk, DiskHints,
@@ -99,7 +100,8 @@ pub fn check_agent(state: &State, node: &Node, ramdisks: Option<Ramdisks>) -> Re
 /// # Errors
 /// A [`Problem`] that names the other node.
 pub fn check_bmc(state: &State, node: &Node) -> Result<(), Problem> {
-    check_bmc_among(node, state.nodes_on_bmc_of(&node.spec))
+    check_bmc_among(node, state.nodes_on_bmc_of(&node.spec))?;
+    check_own_machine(state, node)
 }
 
 /// [`check_bmc`] for a plan. A duplicate that was never managed cannot start work of its own, and
@@ -108,16 +110,19 @@ pub(crate) fn check_bmc_for(state: &State, node: &Node, plan: &Plan) -> Result<(
     let mut others = state.nodes_on_bmc_of(&node.spec);
     others
         .retain(|other| plan.touches_machine() && other.provision.state != ProvisionState::Enroll);
-    check_bmc_among(node, others)
+    check_bmc_among(node, others)?;
+    if plan.touches_machine() { check_own_machine(state, node) } else { Ok(()) }
+}
+
+fn check_own_machine(state: &State, node: &Node) -> Result<(), Problem> {
+    machine::duplicate(state, node)
+        .map_or(Ok(()), |message| Err(Problem { reason: Reason::BmcShared.as_str(), message }))
 }
 
 fn check_bmc_among(node: &Node, others: Vec<&Node>) -> Result<(), Problem> {
     let Some(other) = others.into_iter().find(|other| other.id != node.id) else { return Ok(()) };
     // The node's owner and lessee read this, and may not know the names of other projects' nodes.
-    let sees = |own: &String, others: &String| own.is_empty() || own == others;
-    let is_visible =
-        sees(&node.spec.owner, &other.spec.owner) && sees(&node.spec.lessee, &other.spec.lessee);
-    let name = if is_visible { other.label() } else { other.id.to_string() };
+    let name = other.label_for(node);
     let message = format!(
         "node {name} has the same BMC and system, so both would control one machine; delete one of \
          them, or correct its driver_info"

@@ -304,6 +304,10 @@ impl Bmc for Machine {
             .boxed()
     }
 
+    fn identity(&self) -> Outcome<'_, SystemInfo> {
+        async { Ok(system::identity(&self.system().await?)) }.boxed()
+    }
+
     fn system_info(&self) -> BoxFuture<'_, Result<SystemInfo, HardwareError>> {
         self.read_system_info().boxed()
     }

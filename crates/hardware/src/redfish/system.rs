@@ -14,17 +14,12 @@ const SYSTEMS_USUAL: &str = "/redfish/v1/Systems";
 impl Machine {
     pub(super) async fn read_system_info(&self) -> Result<SystemInfo, HardwareError> {
         let system = self.system().await?;
-        let text = |key: &str| system.body.get(key).and_then(Value::as_str).map(str::to_owned);
-        // Dell reports the board's number as `SerialNumber`, and the service tag, which its firmware reports, as `SKU`.
-        let is_dell = text("Manufacturer").is_some_and(|name| name.starts_with("Dell"));
-        let serials = text("SerialNumber").into_iter().chain(text("SKU").filter(|_| is_dell));
+
         let secure_boot = match firmware::secure_boot(&self.service, &system).await {
             Err(error) if !error.is_retryable() => None,
             read => read?,
         };
         Ok(SystemInfo {
-            uuid: text("UUID").unwrap_or_default(),
-            serials: serials.collect(),
             boot_mode: boot::mode(&self.service, &system).await?,
             secure_boot,
             is_os_running: system
@@ -32,6 +27,7 @@ impl Machine {
                 .get("BootProgress")
                 .and_then(|it| it["LastState"].as_str())
                 .map(|state| state == "OSRunning"),
+            ..identity(&system)
         })
     }
 
@@ -96,5 +92,17 @@ impl Machine {
             (None, _) => Err(request.failed(format!("there are several systems, and driver_info.redfish_system_id names none: {listed}"), false)),
             (Some(named), _) => Err(request.failed(format!("there is no system {named} as in driver_info.redfish_system_id, only: {listed}"), false)),
         }
+    }
+}
+
+pub(super) fn identity(system: &Resource) -> SystemInfo {
+    let text = |key: &str| system.body.get(key).and_then(Value::as_str).map(str::to_owned);
+    // Dell reports the board's number as `SerialNumber`, and the service tag, which its firmware reports, as `SKU`.
+    let is_dell = text("Manufacturer").is_some_and(|name| name.starts_with("Dell"));
+    let serials = text("SerialNumber").into_iter().chain(text("SKU").filter(|_| is_dell));
+    SystemInfo {
+        uuid: text("UUID").unwrap_or_default(),
+        serials: serials.collect(),
+        ..SystemInfo::default()
     }
 }

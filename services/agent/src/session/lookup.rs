@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bessemer_domain::facts::machine::TOKEN_REVOKED;
 use bessemer_proto::v1::agent_lookup_service_client::AgentLookupServiceClient;
 use bessemer_proto::v1::{LookupRequest, LookupResponse};
 use bessemer_runtime::tls::{InvalidUrl, Transport};
@@ -17,20 +18,23 @@ const PAUSE_FIRST: Duration = Duration::from_millis(100);
 /// the machine anew.
 const PAUSE_LONGEST: Duration = Duration::from_secs(2);
 
-/// Asks the members of the API in turn, for ever; every time with what the machine looks like then: a network
-/// interface may appear while we ask.
+/// Asks the members in turn until one answers. Returns `None` if this agent was given up.
+/// The request is built for each attempt, because a network interface may appear meanwhile.
 pub(super) async fn lookup(
     api_urls: &[String],
     transport: &Transport,
     request: impl Fn() -> LookupRequest,
-) -> LookupResponse {
+) -> Option<LookupResponse> {
     let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_LONGEST);
     // A machine may ask for days: what is logged already is not logged again.
     let mut logged = vec![String::new(); api_urls.len()];
     loop {
         for (url, logged) in api_urls.iter().zip(&mut logged) {
             match ask(transport, url, request()).await {
-                Ok(found) => return found,
+                Ok(found) => return Some(found),
+                Err(LookupError::Refused(status)) if status.message().contains(TOKEN_REVOKED) => {
+                    return None;
+                }
                 Err(error) => {
                     let error = chain(&error);
                     if *logged != error {

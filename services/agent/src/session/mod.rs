@@ -45,7 +45,7 @@ impl Agent for OnMachine {
     }
 }
 
-/// Serves whichever conductor drives the machine, for ever.
+/// Serves whichever conductor drives the machine, until the cluster gives this agent up.
 pub(crate) async fn serve(machine: Arc<Machine>, identity: Identity, api_urls: &[String]) {
     let epoch = identity.epoch();
     let mut sessions = Sessions::new(OnMachine { machine: Arc::clone(&machine), identity }, epoch);
@@ -59,7 +59,12 @@ pub(crate) async fn serve(machine: Arc<Machine>, identity: Identity, api_urls: &
             token: sessions.agent().identity.token().to_owned(),
             agent_version: AGENT_VERSION.to_owned(),
         };
-        let found = lookup::lookup(api_urls, machine.transport(), request).await;
+        let Some(found) = lookup::lookup(api_urls, machine.transport(), request).await else {
+            tracing::warn!("the cluster has given this agent up; exiting");
+            // Tells the ramdisk not to restart the agent, which would be refused again.
+            std::fs::write(machine.state_dir().join("revoked"), "").ok();
+            return;
+        };
         let (address, hello) = (found.conductor_address.clone(), hello(&machine, found));
         let node_id = hello.node_id.clone();
         let mut was_welcome = false;

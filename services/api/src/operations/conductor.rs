@@ -137,6 +137,7 @@ impl Api {
             | CommandBody::RecordMachine { .. }
             | CommandBody::ExtendPlan { .. }
             | CommandBody::RecordCheckpoint { .. }
+            | CommandBody::Observe { .. }
             | CommandBody::ReportBoot { .. }
             | CommandBody::ReportInstaller { .. } => Ok(()),
             other => Err(self.denied(caller, &format!("the command {}", other.name()))),

@@ -1,9 +1,10 @@
 //! How an agent finds its node and the conductor that drives it.
 
+use bessemer_domain::facts::Observation;
 use bessemer_domain::lookup::{self, Evidence, Lookup};
-use bessemer_domain::node::{Node, SystemIdentity};
+use bessemer_domain::node::{Node, StepReport, StepStatus, SystemIdentity};
 use bessemer_domain::port::MacAddress;
-use bessemer_domain::{CommandBody, Invalid, State};
+use bessemer_domain::{CommandBody, Invalid, Reason, State};
 use bessemer_proto::v1;
 use bessemer_wire::Failure;
 use sha2::{Digest, Sha256};
@@ -27,6 +28,7 @@ impl Api {
         let (state, node) = self.node_of_machine(&request).await?;
         let conductor_address = conductor_address(&state, &node)?;
         let token = self.bind(&state, &node, &request.token).await?;
+        self.learn_identity(&state, &node, evidence(&request)?.identity).await?;
         Ok(v1::LookupResponse {
             node_id: node.id.to_string(),
             node_name: node.name.as_ref().map(ToString::to_string).unwrap_or_default(),
@@ -55,6 +57,9 @@ impl Api {
             Lookup::Unknown => Err(Failure::not_found("node", &described())),
             Lookup::Conflict { nodes, message } => {
                 self.record_conflict(&state, &nodes, &message).await;
+                if let Some(node) = lookup::by_boot_token(&state, &evidence) {
+                    self.fail_step(node, &message).await?;
+                }
                 Err(Invalid::new(
                     "mac_addresses",
                     &described(),
@@ -102,6 +107,44 @@ impl Api {
         state.check(&caller.clone().command(body.clone()))?;
         self.submit(caller, body).await?;
         Ok(token)
+    }
+
+    async fn learn_identity(
+        &self,
+        state: &State,
+        node: &Node,
+        identity: SystemIdentity,
+    ) -> Result<(), Failure> {
+        let is_new =
+            identity != SystemIdentity::default() && state.facts(node.id).agent_identity.is_none();
+        let observation = Box::new(Observation::AgentIdentity(identity));
+        let body = CommandBody::Observe { node: node.id, epoch: node.epoch(), observation };
+        if is_new && state.feature_level() >= body.feature_level() {
+            self.submit(Caller::once(format!("agent/{}", node.id)), body).await?;
+        }
+        Ok(())
+    }
+
+    /// Ends the wait for an agent: the node's BMC has booted another machine, and would again.
+    async fn fail_step(&self, node: &Node, message: &str) -> Result<(), Failure> {
+        let waiting = node.current_step().filter(|(.., planned)| {
+            node.agent.is_none()
+                && planned.step.waits_for_agent()
+                && planned.status != StepStatus::Pending
+        });
+        let Some((plan, index, _)) = waiting else { return Ok(()) };
+        let report = StepReport::Failed {
+            reason: Reason::MachineChanged.as_str().to_owned(),
+            message: message.to_owned(),
+        };
+        let body = CommandBody::ReportStep {
+            node: node.id,
+            epoch: node.epoch(),
+            plan: plan.id,
+            index,
+            report,
+        };
+        self.submit(Caller::once("lookup".to_owned()), body).await.map(drop)
     }
 }
 

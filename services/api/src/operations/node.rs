@@ -1,5 +1,6 @@
 //! Nodes: reading them, and putting commands about them to the ledger.
 
+mod accept;
 mod deploy;
 mod firmware;
 mod list;

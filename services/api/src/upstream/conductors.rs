@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use bessemer_domain::Invalid;
+use bessemer_domain::node::{Node, SystemIdentity};
 use bessemer_proto::v1::conductor_bmc_service_client::ConductorBmcServiceClient;
 use bessemer_proto::v1::conductor_console_service_client::ConductorConsoleServiceClient;
 use bessemer_proto::v1::python_agent_relay_service_client::PythonAgentRelayServiceClient;
 use bessemer_proto::v1::{
-    CallVendorMethodRequest, ConsoleRequest, ConsoleResponse, GetNodeHealthRequest, NodeHealth,
-    ProbeBmcRequest, ProbeBmcResponse, RelayHeartbeatRequest, RelayInventoryRequest,
+    CallVendorMethodRequest, ConsoleRequest, ConsoleResponse, GetNodeHealthRequest,
+    IdentifyRequest, NodeHealth, ProbeBmcRequest, ProbeBmcResponse, RelayHeartbeatRequest,
+    RelayInventoryRequest,
 };
 use bessemer_runtime::chain;
 use bessemer_runtime::tls::Transport;
@@ -154,4 +156,24 @@ pub(crate) async fn probe(
         }
         _ => Err(unreachable(&status, address)),
     })
+}
+
+/// The identity that the node's BMC reports now.
+pub(crate) async fn identify(
+    transport: &Transport,
+    address: &str,
+    node: &Node,
+) -> Result<SystemIdentity, Failure> {
+    let mut request = IdentifyRequest::default();
+    request.node_id = node.id.to_string();
+    let relay =
+        |channel| async move { ConductorBmcServiceClient::new(channel).identify(request).await };
+    match call(transport, address, VENDOR_TIMEOUT, relay).await {
+        Ok(found) => Ok(SystemIdentity::new(&found.system_uuid, &found.serial_numbers)),
+        Err(status) if status.code() == Code::InvalidArgument => {
+            let reason = format!("cannot be identified: {}", status.message());
+            Err(Invalid::new("node", &node.label(), reason).into())
+        }
+        Err(status) => Err(unreachable(&status, address)),
+    }
 }

@@ -252,6 +252,10 @@ impl Sessions {
                 Ok(Ok(Some(AgentMessage { message: Some(FromAgent::TaskUpdate(update)) }))) => {
                     updates.send_replace(Some(update));
                 }
+                // An agent that was given up learns that from its next lookup.
+                Ok(Ok(Some(_))) if self.get(node).is_some_and(|it| !self.is_bound(node, &it)) => {
+                    break;
+                }
                 Ok(Ok(Some(_))) => {}
                 Ok(Ok(None) | Err(_)) | Err(_) => break,
             }

@@ -3,9 +3,10 @@
 use bessemer_domain::node::{
     BootInterface, BootOnce, DeployInterface, Deployment, Node, ProvisionState,
 };
-use bessemer_hardware::{BootDevice, HardwareError, NetworkProtocol};
+use bessemer_hardware::{BootDevice, NetworkProtocol};
 
 use super::gate::Bmc;
+use super::identity::BmcError;
 use crate::http::boot_part::Part;
 use crate::http::config_drives;
 
@@ -43,7 +44,7 @@ pub(crate) fn media(
 pub(crate) async fn renew_boot_source(
     http_url: Option<&str>,
     bmc: &Bmc<'_>,
-) -> Result<(), HardwareError> {
+) -> Result<(), BmcError> {
     let Some(node) = bmc.node() else { return Ok(()) };
     let runs_instance = [ProvisionState::Active, ProvisionState::Servicing]
         .contains(&node.provision.state)

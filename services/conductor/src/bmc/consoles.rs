@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use bessemer_domain::State;
 use bessemer_domain::ids::NodeId;
-use bessemer_hardware::{HardwareError, SerialConsole};
+use bessemer_hardware::SerialConsole;
 use bessemer_proto::v1::conductor_console_service_server::ConductorConsoleService;
 use bessemer_proto::v1::console_request::Request as Asked;
 use bessemer_proto::v1::console_response::Response as Told;
@@ -26,6 +26,7 @@ use tokio_util::task::TaskTracker;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::gate::Gate;
+use super::identity::BmcError;
 use crate::cluster::epoch::Epoch;
 
 /// A console at which nothing is typed or printed for so long ends, as by Ironic's `[console] terminal_timeout`.
@@ -192,7 +193,7 @@ impl Consoles {
         reason
     }
 
-    async fn open(&self, node: NodeId, take_over: bool) -> Result<SerialConsole, HardwareError> {
+    async fn open(&self, node: NodeId, take_over: bool) -> Result<SerialConsole, BmcError> {
         let epoch = self.gate.cluster.replica.state().node(node).map_or(0, |node| node.epoch());
         self.gate.bmc(node, Epoch(epoch))?.serial_console(take_over).await
     }

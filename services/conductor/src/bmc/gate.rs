@@ -10,9 +10,8 @@ use bessemer_hardware::{
     HealthReport, Indicator, SerialConsole, StagedTask, Subscriptions, Summary, SystemInfo, Update,
     Upkeep, Volume, WantedVolume,
 };
-use futures::FutureExt;
-use futures::future::BoxFuture;
 
+use super::identity::{self, BmcError, Permit};
 use crate::cluster::Cluster;
 use crate::cluster::epoch::Epoch;
 
@@ -68,8 +67,14 @@ impl Bmc<'_> {
             .look(|state| state.node(self.node).is_some_and(|node| test(&node.spec)))
     }
 
-    fn entitled(&self) -> BoxFuture<'_, ()> {
-        self.cluster.entitled(self.node, self.epoch).boxed()
+    /// Fails unless the BMC reports the node's machine.
+    pub(crate) async fn confirm(&self) -> Result<(), BmcError> {
+        Box::pin(identity::confirm(self.cluster, self.node, self.epoch, &*self.machine)).await
+    }
+
+    /// Made for each call, because an address can move between two attempts.
+    async fn permit(&self) -> Result<Permit<'_>, BmcError> {
+        Box::pin(Permit::new(self.cluster, self.node, self.epoch, &*self.machine)).await
     }
 
     /// Whether the operator has set the boot order. With virtual media, setting the boot device also attaches and ejects them.
@@ -85,11 +90,12 @@ impl Bmc<'_> {
     }
 
     /// Boots the machine after [`Self::power_off`] or [`Self::shut_down`]: by a reset, if those left it running.
-    pub(crate) async fn start(&self, gracefully: bool) -> Result<(), HardwareError> {
+    pub(crate) async fn start(&self, gracefully: bool) -> Result<(), BmcError> {
         if !self.stays_on() || !self.is_on().await? {
             return self.power_on().await;
         }
-        self.machine.reset(gracefully, &|| self.entitled()).await
+        let permit = self.permit().await?;
+        Ok(self.machine.reset(gracefully, &|| permit.entitled()).await?)
     }
 
     pub(crate) async fn bios_registry(&self) -> Result<JsonMap, HardwareError> {
@@ -101,11 +107,12 @@ impl Bmc<'_> {
         self.machine.is_on().await
     }
 
-    pub(crate) async fn set_boot_device(&self, device: BootDevice) -> Result<(), HardwareError> {
+    pub(crate) async fn set_boot_device(&self, device: BootDevice) -> Result<(), BmcError> {
         if self.leaves_boot_order() {
             return Ok(());
         }
-        self.machine.set_boot_device(device, &|| self.entitled()).await
+        let permit = self.permit().await?;
+        Ok(self.machine.set_boot_device(device, &|| permit.entitled()).await?)
     }
 
     /// The machine's identity and boot settings. Changes nothing.
@@ -113,8 +120,9 @@ impl Bmc<'_> {
         self.machine.system_info().await
     }
 
-    pub(crate) async fn set_boot_mode(&self, mode: BootMode) -> Result<(), HardwareError> {
-        self.machine.set_boot_mode(boot_mode_to_hardware(mode), &|| self.entitled()).await
+    pub(crate) async fn set_boot_mode(&self, mode: BootMode) -> Result<(), BmcError> {
+        let permit = self.permit().await?;
+        Ok(self.machine.set_boot_mode(boot_mode_to_hardware(mode), &|| permit.entitled()).await?)
     }
 
     pub(crate) async fn set_boot_iso(
@@ -122,38 +130,45 @@ impl Bmc<'_> {
         iso: &str,
         config_drive: Option<&str>,
         lasting: bool,
-    ) -> Result<(), HardwareError> {
-        self.machine.set_boot_iso(iso, config_drive, lasting, &|| self.entitled()).await
+    ) -> Result<(), BmcError> {
+        let permit = self.permit().await?;
+        Ok(self.machine.set_boot_iso(iso, config_drive, lasting, &|| permit.entitled()).await?)
     }
 
-    pub(crate) async fn set_virtual_media(&self, image: Option<&str>) -> Result<(), HardwareError> {
-        self.machine.set_virtual_media(image, &|| self.entitled()).await
+    pub(crate) async fn set_virtual_media(&self, image: Option<&str>) -> Result<(), BmcError> {
+        let permit = self.permit().await?;
+        Ok(self.machine.set_virtual_media(image, &|| permit.entitled()).await?)
     }
 
-    pub(crate) async fn set_indicator(&self, indicator: Indicator) -> Result<(), HardwareError> {
-        self.machine.set_indicator(indicator, &|| self.entitled()).await
+    pub(crate) async fn set_indicator(&self, indicator: Indicator) -> Result<(), BmcError> {
+        let permit = self.permit().await?;
+        Ok(self.machine.set_indicator(indicator, &|| permit.entitled()).await?)
     }
 
-    pub(crate) async fn power_on(&self) -> Result<(), HardwareError> {
-        self.machine.power_on(&|| self.entitled()).await
+    pub(crate) async fn power_on(&self) -> Result<(), BmcError> {
+        let permit = self.permit().await?;
+        Ok(self.machine.power_on(&|| permit.entitled()).await?)
     }
 
-    pub(crate) async fn power_off(&self) -> Result<(), HardwareError> {
+    pub(crate) async fn power_off(&self) -> Result<(), BmcError> {
         if self.stays_on() {
             return Ok(());
         }
-        self.machine.power_off(&|| self.entitled()).await
+        let permit = self.permit().await?;
+        Ok(self.machine.power_off(&|| permit.entitled()).await?)
     }
 
-    pub(crate) async fn shut_down(&self) -> Result<(), HardwareError> {
+    pub(crate) async fn shut_down(&self) -> Result<(), BmcError> {
         if self.stays_on() {
             return Ok(());
         }
-        self.machine.shut_down(&|| self.entitled()).await
+        let permit = self.permit().await?;
+        Ok(self.machine.shut_down(&|| permit.entitled()).await?)
     }
 
-    pub(crate) async fn inject_nmi(&self) -> Result<(), HardwareError> {
-        self.machine.inject_nmi(&|| self.entitled()).await
+    pub(crate) async fn inject_nmi(&self) -> Result<(), BmcError> {
+        let permit = self.permit().await?;
+        Ok(self.machine.inject_nmi(&|| permit.entitled()).await?)
     }
 
     /// What there is to tell of the machine's firmware. Changes nothing, so anybody may ask.
@@ -161,27 +176,27 @@ impl Bmc<'_> {
         self.machine.firmware().await
     }
 
-    pub(crate) async fn change_firmware(
-        &self,
-        change: FirmwareChange<'_>,
-    ) -> Result<(), HardwareError> {
-        self.machine.change_firmware(change, &|| self.entitled()).await
+    pub(crate) async fn change_firmware(&self, change: FirmwareChange<'_>) -> Result<(), BmcError> {
+        let permit = self.permit().await?;
+        Ok(self.machine.change_firmware(change, &|| permit.entitled()).await?)
     }
 
     /// See [`hardware::Bmc::boot_installed_system`].
-    pub(crate) async fn boot_installed_system(&self) -> Result<(), HardwareError> {
+    pub(crate) async fn boot_installed_system(&self) -> Result<(), BmcError> {
         if self.leaves_boot_order() {
             return Ok(());
         }
-        self.machine.boot_installed_system(&|| self.entitled()).await
+        let permit = self.permit().await?;
+        Ok(self.machine.boot_installed_system(&|| permit.entitled()).await?)
     }
 
     pub(crate) async fn renew_boot_iso(
         &self,
         iso: &str,
         config_drive: Option<&str>,
-    ) -> Result<(), HardwareError> {
-        self.machine.renew_boot_iso(iso, config_drive, &|| self.entitled()).await
+    ) -> Result<(), BmcError> {
+        let permit = self.permit().await?;
+        Ok(self.machine.renew_boot_iso(iso, config_drive, &|| permit.entitled()).await?)
     }
 
     pub(crate) async fn summary(&self) -> Result<Summary, HardwareError> {
@@ -200,16 +215,18 @@ impl Bmc<'_> {
         &self,
         component: &str,
         url: &str,
-    ) -> Result<Update, HardwareError> {
-        self.machine.update_firmware(component, url, &|| self.entitled()).await
+    ) -> Result<Update, BmcError> {
+        let permit = self.permit().await?;
+        Ok(self.machine.update_firmware(component, url, &|| permit.entitled()).await?)
     }
 
     pub(crate) async fn upload_firmware(
         &self,
         component: &str,
         file: FirmwareFile,
-    ) -> Result<Option<StagedTask>, HardwareError> {
-        self.machine.upload_firmware(component, file, &|| self.entitled()).await
+    ) -> Result<Option<StagedTask>, BmcError> {
+        let permit = self.permit().await?;
+        Ok(self.machine.upload_firmware(component, file, &|| permit.entitled()).await?)
     }
 
     pub(crate) async fn wait_for(&self, task: &StagedTask) -> Result<(), HardwareError> {
@@ -230,34 +247,36 @@ impl Bmc<'_> {
     pub(crate) async fn create_volumes(
         &self,
         wanted: &[WantedVolume],
-    ) -> Result<Vec<StagedTask>, HardwareError> {
-        self.machine.create_volumes(wanted, &|| self.entitled()).await
+    ) -> Result<Vec<StagedTask>, BmcError> {
+        let permit = self.permit().await?;
+        Ok(self.machine.create_volumes(wanted, &|| permit.entitled()).await?)
     }
 
     pub(crate) async fn delete_volumes(
         &self,
         keep: &[String],
-    ) -> Result<Vec<StagedTask>, HardwareError> {
-        self.machine.delete_volumes(keep, &|| self.entitled()).await
+    ) -> Result<Vec<StagedTask>, BmcError> {
+        let permit = self.permit().await?;
+        Ok(self.machine.delete_volumes(keep, &|| permit.entitled()).await?)
     }
 
-    pub(crate) async fn maintain(&self, upkeep: Upkeep) -> Result<(), HardwareError> {
-        self.machine.maintain(upkeep, &|| self.entitled()).await
+    pub(crate) async fn maintain(&self, upkeep: Upkeep) -> Result<(), BmcError> {
+        let permit = self.permit().await?;
+        Ok(self.machine.maintain(upkeep, &|| permit.entitled()).await?)
     }
 
     pub(crate) async fn subscriptions(
         &self,
         operation: Subscriptions<'_>,
-    ) -> Result<serde_json::Value, HardwareError> {
-        self.machine.subscriptions(operation).await
+    ) -> Result<serde_json::Value, BmcError> {
+        self.confirm().await?;
+        Ok(self.machine.subscriptions(operation).await?)
     }
 
     /// Opens the machine's serial console. Changes nothing, so anybody may ask.
-    pub(crate) async fn serial_console(
-        &self,
-        take_over: bool,
-    ) -> Result<SerialConsole, HardwareError> {
-        self.machine.serial_console(take_over).await
+    pub(crate) async fn serial_console(&self, take_over: bool) -> Result<SerialConsole, BmcError> {
+        self.confirm().await?;
+        Ok(self.machine.serial_console(take_over).await?)
     }
 }
 

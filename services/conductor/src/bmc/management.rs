@@ -5,11 +5,12 @@ use std::time::SystemTime;
 use bessemer_domain::Timestamp;
 use bessemer_domain::ids::NodeId;
 use bessemer_domain::node::{IndicatorState, ManagementChange, ManagementRequest};
-use bessemer_hardware::{FirmwareChange, HardwareError, Indicator};
+use bessemer_hardware::{FirmwareChange, Indicator};
 use bessemer_image::permit::masked;
 use bessemer_runtime::chain;
 
 use super::gate::Gate;
+use super::identity::BmcError;
 use crate::cluster::epoch::Epoch;
 use crate::retry;
 
@@ -40,7 +41,7 @@ async fn order(
     node: NodeId,
     epoch: Epoch,
     change: &ManagementChange,
-) -> Result<(), HardwareError> {
+) -> Result<(), BmcError> {
     let bmc = gate.bmc(node, epoch)?;
     match change {
         ManagementChange::Indicator(state) => {

@@ -9,10 +9,11 @@ use bessemer_domain::ids::NodeId;
 use bessemer_domain::node::{
     BootOnce, DeployInterface, PowerState, PowerTarget, ProvisionState, StepStatus,
 };
-use bessemer_hardware::{BootDevice, HardwareError};
+use bessemer_hardware::BootDevice;
 use bessemer_runtime::chain;
 
 use super::gate::Gate;
+use super::identity::BmcError;
 use crate::agent::sessions::Agents;
 use crate::bmc::boot_source::{once, renew_boot_source};
 use crate::cluster::epoch::Epoch;
@@ -160,7 +161,7 @@ async fn change_power(
     epoch: Epoch,
     target: PowerTarget,
     boot_device: Option<BootOnce>,
-) -> Result<PowerState, HardwareError> {
+) -> Result<PowerState, BmcError> {
     let bmc = control.gate.bmc(node, epoch)?;
     match target {
         PowerTarget::On => {}

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bessemer_domain::command::CommandBody;
 use bessemer_domain::ids::NodeId;
 use bessemer_domain::node::{Node, PowerState};
-use bessemer_domain::power_sync::Rounds;
+use bessemer_domain::power_sync::{Rounds, is_news};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -97,7 +97,12 @@ impl Watch {
     async fn look(&self, id: NodeId) {
         let cluster = &self.gate.cluster;
         let Some(node) = cluster.replica.state().node(id).cloned() else { return };
-        let seen = power_of(self, &node).await;
+        let mut seen = power_of(self, &node).await;
+        if seen.is_ok() && is_news(&node, &seen) {
+            // The power state of another machine is not recorded.
+            let confirmed = async { self.gate.bmc(id, Epoch(node.epoch()))?.confirm().await };
+            seen = confirmed.await.map_err(|error| error.to_string()).and(seen);
+        }
         self.metrics.power_look(seen.is_ok());
         if let Err(error) = &seen {
             tracing::info!(node.id = %id, error, "cannot read the power state");

@@ -7,8 +7,8 @@ use bessemer_hardware::Subscriptions;
 use bessemer_hardware::redfish::{Redfish, Timeouts};
 use bessemer_proto::v1::conductor_bmc_service_server::ConductorBmcService;
 use bessemer_proto::v1::{
-    CallVendorMethodRequest, CallVendorMethodResponse, GetNodeHealthRequest, NodeHealth,
-    ProbeBmcRequest, ProbeBmcResponse,
+    CallVendorMethodRequest, CallVendorMethodResponse, GetNodeHealthRequest, IdentifyRequest,
+    IdentifyResponse, NodeHealth, ProbeBmcRequest, ProbeBmcResponse,
 };
 use bessemer_runtime::chain;
 use bessemer_wire::{Failure, json};
@@ -93,6 +93,19 @@ impl ConductorBmcService for BmcRequests {
             Err(error) if error.is_retryable() => Err(Status::unavailable(chain(&error))),
             Err(error) => Err(Status::invalid_argument(chain(&error))),
         }
+    }
+
+    async fn identify(
+        &self,
+        request: Request<IdentifyRequest>,
+    ) -> Result<Response<IdentifyResponse>, Status> {
+        let node = self.node(&request.get_ref().node_id)?;
+        let read = async { self.gate.bmc(node.id, Epoch(node.epoch()))?.system_info().await };
+        let info = read.await.map_err(|error| Status::invalid_argument(chain(&error)))?;
+        let mut response = IdentifyResponse::default();
+        response.system_uuid = info.uuid;
+        response.serial_numbers = info.serials;
+        Ok(Response::new(response))
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
+use bessemer_domain::facts::Observation;
 use bessemer_domain::ids::{ConductorId, Incarnation, NodeId};
 use bessemer_domain::lease::OwnLease;
 use bessemer_domain::{CommandBody, Outcome, Rejection, Timestamp};
@@ -68,5 +69,20 @@ impl Cluster {
         if !is_held {
             std::future::pending::<()>().await;
         }
+    }
+
+    /// Records an observation, unless a member is too old to store it.
+    pub(crate) async fn observe(
+        &self,
+        node: NodeId,
+        epoch: Epoch,
+        observation: Observation,
+    ) -> Result<(), Rejection> {
+        let body =
+            CommandBody::Observe { node, epoch: epoch.0, observation: Box::new(observation) };
+        if self.replica.look(|state| state.feature_level() < body.feature_level()) {
+            return Ok(());
+        }
+        self.propose(body).await
     }
 }

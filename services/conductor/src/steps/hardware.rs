@@ -9,6 +9,7 @@ use super::boot_settings::{self, Booting};
 use super::checkpoint;
 use super::context::{Context, bmc};
 use super::job::{Failure, Job, Trouble};
+use crate::bmc::identity::BmcError;
 
 impl From<HardwareError> for Trouble {
     fn from(error: HardwareError) -> Self {
@@ -17,6 +18,17 @@ impl From<HardwareError> for Trouble {
             Self::Passing(message)
         } else {
             Self::Final(Failure::new(Reason::Hardware, message))
+        }
+    }
+}
+
+impl From<BmcError> for Trouble {
+    fn from(error: BmcError) -> Self {
+        match error {
+            BmcError::Hardware(error) => error.into(),
+            BmcError::MachineChanged(message) => {
+                Failure::new(Reason::MachineChanged, message).into()
+            }
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Reads a machine's identity and boot settings from its BMC, and records facts about the machine.
 
 use bessemer_domain::command::CommandBody;
-use bessemer_domain::node::{BootChangeCause, MachineFact, MachineModel, Node, SystemIdentity};
+use bessemer_domain::facts::machine::completed;
+use bessemer_domain::node::{BootChangeCause, MachineFact, MachineModel, Node};
 use bessemer_domain::{FeatureLevel, Reason};
 use bessemer_hardware::{Summary, SystemInfo};
 use bessemer_runtime::chain;
@@ -9,6 +10,7 @@ use bessemer_runtime::chain;
 use super::context::{Context, node_of};
 use super::job::{Failure, Job};
 use crate::bmc::gate::boot_mode_from_hardware;
+use crate::bmc::identity::{compare, identity_in};
 use crate::retry::RETRY_PAUSE;
 
 /// Attempts to read the BMC's report. Work goes on without it, with the facts that were recorded before.
@@ -28,7 +30,10 @@ pub(super) fn can_record(context: &Context) -> bool {
 pub(super) async fn observe(context: &Context, job: &Job) -> Result<Option<SystemInfo>, Failure> {
     let Some(info) = read(context, job).await else { return Ok(None) };
     let cause = BootChangeCause::Observed;
-    let mut facts = vec![MachineFact::Identity(SystemIdentity::new(&info.uuid, &info.serials))];
+    let seen = identity_in(&info);
+    job.persist(|| compare(&context.cluster, job.node, job.epoch, seen.clone())).await?;
+    let identity = completed(&node_of(context, job)?.machine.identity, seen);
+    let mut facts = vec![MachineFact::Identity(identity)];
     facts.extend(
         info.boot_mode.map(|mode| MachineFact::BootMode(boot_mode_from_hardware(mode), cause)),
     );

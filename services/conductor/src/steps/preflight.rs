@@ -9,7 +9,7 @@ use bessemer_domain::node::{
 use bessemer_domain::readiness::{self, Problem};
 use tokio::time::timeout;
 
-use super::context::{Context, deploy_plan, node_of};
+use super::context::{Context, bmc, deploy_plan, node_of};
 use super::job::{Failure, Job};
 use super::{image, machine, playbook, ramdisk};
 
@@ -88,4 +88,23 @@ async fn check_secure_boot(context: &Context, job: &Job, node: &Node) -> Result<
         )),
         Some(_) | None => Ok(()),
     }
+}
+
+/// Confirms the machine before the first step that touches it. That step may reuse an agent, and
+/// then sends no BMC request that the gate could refuse.
+pub(super) async fn check_machine(context: &Context, job: &Job) -> Result<(), Failure> {
+    let Ok(node) = node_of(context, job) else { return Ok(()) };
+    let is_first_touch = node.current_step().is_some_and(|(plan, index, planned)| {
+        planned.status == StepStatus::Pending
+            && plan.steps.iter().position(|it| it.step.touches_machine()) == Some(index)
+    });
+    if !is_first_touch {
+        return Ok(());
+    }
+    let bmc = bmc(context, job)?;
+    let confirmed = job.persist(|| bmc.confirm());
+    timeout(job.step.limit(), confirmed).await.unwrap_or_else(|_| {
+        let last = job.trouble().unwrap_or_default();
+        Err(Failure::new(Reason::TimedOut, format!("cannot read the machine's identity: {last}")))
+    })
 }

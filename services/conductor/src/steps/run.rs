@@ -30,7 +30,11 @@ pub(crate) async fn run(context: &Context, job: &Job) {
 /// goes on.
 async fn from_report_to_report(context: &Context, job: &Job) {
     // Reported before the step starts, so that the failure does not power the machine off.
-    if let Err(Failure { reason, message }) = preflight::check(context, job).await {
+    let checks = async {
+        preflight::check(context, job).await?;
+        preflight::check_machine(context, job).await
+    };
+    if let Err(Failure { reason, message }) = Box::pin(checks).await {
         return finish(context, job, StepReport::Failed { reason, message }).await;
     }
     if let Err(rejection) = report(context, job, StepReport::Started).await {

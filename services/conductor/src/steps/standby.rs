@@ -111,3 +111,21 @@ pub(super) async fn reuse(context: &Context, job: &Job) -> Result<Option<Session
     let booted_in = session.boot_mode.filter(|_| !machine::is_simulated(&node)).or(recorded);
     Ok(boot_settings::hold(context, job, booted_in).await?.then_some(session))
 }
+
+/// Ends an idle agent for a plan that leads to `active` without a boot. A machine whose agent does
+/// not answer is left on: somebody has booted another system.
+pub(super) async fn end_idle_agent(context: &Context, job: &Job) -> Result<(), Failure> {
+    let node = node_of(context, job)?;
+    if node.machine.idle.is_none() {
+        return Ok(());
+    }
+    // An open session may have outlived its machine.
+    context.agents.end(job.node);
+    if node.has_idle_agent()
+        && timeout(RETURN_LIMIT, context.agents.connected(job.node)).await.is_err()
+    {
+        return Ok(());
+    }
+    hardware::power_off(context, job).await?;
+    hardware::boot_instance(context, job).await.map(drop)
+}

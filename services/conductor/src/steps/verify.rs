@@ -7,12 +7,13 @@ use tokio::time::{Instant, timeout_at};
 
 use super::context::{Context, begun_here, bmc, node_of};
 use super::job::{Failure, Job};
-use super::{firmware, machine};
+use super::{firmware, machine, standby};
 
 /// The time that is kept free to report the end of a step.
 const REPORT_MARGIN: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(context: &Context, job: &Job) -> Result<StepResult, Failure> {
+    Box::pin(standby::end_idle_agent(context, job)).await?;
     let bmc = bmc(context, job)?;
     let on = job.persist(async || bmc.is_on().await).await?;
     let power = if on { PowerState::On } else { PowerState::Off };

@@ -22,6 +22,10 @@ pub(super) fn findings(nodes: &[Node]) -> Vec<Finding> {
         let message = format!("an agent was refused for {}: {conflict}", examples(&labels));
         findings.push(finding(Severity::Problem, "identity", message, ""));
     }
+    for (warning, labels) in grouped(nodes, |status| &status.warnings).iter().take(PROBLEMS_MAX) {
+        let message = format!("{}: {warning}", examples(labels));
+        findings.push(finding(Severity::Warning, "nodes", message, ""));
+    }
     let problems = grouped(nodes, |status| &status.problems);
     for (problem, labels) in problems.iter().take(PROBLEMS_MAX) {
         findings.push(finding(

@@ -1,0 +1,39 @@
+//! Records what is new in an observation.
+
+use crate::State;
+use crate::event::{Event, Subject};
+use crate::facts::machine::{completed, describe_change, differs};
+use crate::facts::{Observation, Topic};
+use crate::node::Node;
+
+pub(super) fn record(
+    state: &State,
+    node: &Node,
+    observation: &Observation,
+) -> Vec<(Subject, Event)> {
+    let facts = state.facts(node.id);
+    let warn = |topic, message: Option<String>| {
+        let is_new = facts.warnings.get(&topic) != message.as_ref();
+        is_new.then_some(Event::WarningChanged { topic, message })
+    };
+    let mut events = Vec::new();
+    match observation {
+        Observation::BmcIdentity(seen) if differs(&node.machine.identity, seen) => {
+            let message = describe_change(state, node, "BMC", &node.machine.identity, seen);
+            events.extend(warn(Topic::Machine, Some(message)));
+        }
+        Observation::BmcIdentity(seen) => {
+            let identity = completed(&node.machine.identity, seen.clone());
+            if identity != node.machine.identity {
+                events.push(Event::IdentityRecorded { identity });
+            }
+            events.extend(warn(Topic::Machine, None));
+        }
+        Observation::AgentIdentity(identity) => {
+            if facts.agent_identity.is_none() {
+                events.push(Event::AgentIdentified { identity: identity.clone() });
+            }
+        }
+    }
+    events.into_iter().map(|event| (Subject::Node(node.id), event)).collect()
+}

@@ -1,0 +1,54 @@
+//! Folds a node's events from feature level 6 on: into the node, and into its facts.
+
+use super::{Facts, Topic};
+use crate::Timestamp;
+use crate::event::Event;
+use crate::node::{Node, PlanKind, ProvisionState};
+
+const REVOKED_TOKENS_MAX: usize = 4;
+
+impl Facts {
+    pub(crate) fn fold(&mut self, node: &mut Node, event: &Event, at: Timestamp) {
+        let agent = node.agent.clone();
+        let idle = node.machine.idle.clone();
+        node.fold(event, at);
+        self.fold_machine(node, event);
+
+        if let Event::PlanStarted { plan } = event
+            && idle.is_some()
+            && [PlanKind::Adopt, PlanKind::Deploy].contains(&plan.kind)
+            && !plan.touches_machine()
+        {
+            // The plan boots nothing, so its step has to end the idle agent.
+            node.agent = agent;
+            node.machine.idle = idle;
+            return;
+        }
+        if node.provision.state == ProvisionState::Active {
+            node.end_idle();
+        }
+        // At other times the machine is off before its agent is unbound.
+        let may_run =
+            idle.is_some() || matches!(event, Event::StepFailed { .. } | Event::PlanAborted { .. });
+        if let Some(agent) = agent.filter(|_| may_run && node.agent.is_none()) {
+            self.revoked_tokens.insert(0, agent.token_digest);
+            self.revoked_tokens.truncate(REVOKED_TOKENS_MAX);
+        }
+    }
+
+    fn fold_machine(&mut self, node: &mut Node, event: &Event) {
+        if let Event::WarningChanged { topic, message } = event {
+            self.warnings.remove(topic);
+            self.warnings.extend(message.clone().map(|message| (*topic, message)));
+        } else if let Event::AgentIdentified { identity } = event {
+            self.agent_identity = Some(identity.clone());
+        } else if let Event::MachineAccepted { identity } = event {
+            self.agent_identity = None;
+            self.warnings.remove(&Topic::Machine);
+            node.end_idle();
+            node.machine.identity = identity.clone();
+            node.machine.boot_token_digest = None;
+            node.machine.lookup_conflict = None;
+        }
+    }
+}

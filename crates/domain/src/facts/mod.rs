@@ -1,0 +1,61 @@
+//! The facts that an order is bound to: its machine, occupant, disks and content.
+//!
+//! Each is resolved once, recorded here, and compared again before a step acts.
+
+mod fold;
+pub mod machine;
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use serde::{Deserialize, Serialize};
+
+use crate::State;
+use crate::ids::NodeId;
+use crate::node::SystemIdentity;
+
+/// What is recorded about a node from feature level 6 on.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Facts {
+    /// The identity in the machine's firmware, which can differ from the one that its BMC reports.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub agent_identity: Option<SystemIdentity>,
+    /// SHA-256 of the tokens of the last agents that were given up.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) revoked_tokens: Vec<String>,
+    /// What an operator should know.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub warnings: BTreeMap<Topic, String>,
+}
+
+/// What a warning is about. A node has at most one warning for each. The names are stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Topic {
+    /// The BMC reports another machine.
+    Machine,
+}
+
+/// What a conductor or a lookup has seen of a machine. The names are stored.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "type", content = "data", rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Observation {
+    /// The identity that the BMC reports.
+    BmcIdentity(SystemIdentity),
+    /// The identity that the bound agent reports.
+    AgentIdentity(SystemIdentity),
+}
+
+impl State {
+    /// The recorded facts of a node.
+    #[must_use]
+    pub fn facts(&self, node: NodeId) -> &Facts {
+        static NONE: LazyLock<Facts> = LazyLock::new(Facts::default);
+        self.facts.get(&node).map_or(&NONE, |facts| facts)
+    }
+}

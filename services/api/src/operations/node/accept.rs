@@ -1,0 +1,33 @@
+//! Accepts a replaced board.
+
+use bessemer_domain::CommandBody;
+use bessemer_proto::v1;
+use bessemer_wire::Failure;
+
+use super::{Api, Freshness, NodeReference, Requester, judged_version, ports};
+use crate::operations::lookup::conductor_address;
+use crate::upstream::conductors;
+
+impl Api {
+    pub(crate) async fn accept_machine(
+        &self,
+        requester: &Requester,
+        request: v1::AcceptMachineRequest,
+    ) -> Result<v1::Node, Failure> {
+        let (caller, request) = requester.identify("accept_machine", request)?;
+        let ports = ports(&request.port_addresses)?;
+        let state = self.state(Freshness::Latest).await?;
+        let node = request.node.parse::<NodeReference>()?.find(&state)?;
+        let address = conductor_address(&state, node)?;
+        let body = CommandBody::AcceptMachine {
+            node: node.id,
+            // The BMC's address must not change while it is read.
+            expected_version: Some(judged_version(node, request.version)?),
+            identity: conductors::identify(&self.transport, &address, node).await?,
+            ports,
+            force: request.force,
+        };
+        self.submit(caller, body).await?;
+        self.committed_node(node.id)
+    }
+}

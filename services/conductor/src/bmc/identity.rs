@@ -1,0 +1,100 @@
+//! Confirms that a BMC still reports the node's machine.
+
+use bessemer_domain::facts::machine::{completed, describe_change, differs};
+use bessemer_domain::facts::{Observation, Topic};
+use bessemer_domain::ids::NodeId;
+use bessemer_domain::node::SystemIdentity;
+use bessemer_hardware::{Bmc, HardwareError, SystemInfo};
+use futures::future::BoxFuture;
+
+use crate::cluster::Cluster;
+use crate::cluster::epoch::Epoch;
+
+/// Why a BMC request was not sent, or failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum BmcError {
+    #[error(transparent)]
+    Hardware(#[from] HardwareError),
+    #[error("{0}")]
+    MachineChanged(String),
+}
+
+impl BmcError {
+    pub(crate) fn is_retryable(&self) -> bool {
+        matches!(self, Self::Hardware(error) if error.is_retryable())
+    }
+}
+
+/// The right to change a machine that was just confirmed. Every changing driver call takes one.
+pub(super) struct Permit<'a> {
+    cluster: &'a Cluster,
+    node: NodeId,
+    epoch: Epoch,
+}
+
+impl<'a> Permit<'a> {
+    pub(super) async fn new(
+        cluster: &'a Cluster,
+        node: NodeId,
+        epoch: Epoch,
+        bmc: &dyn Bmc,
+    ) -> Result<Self, BmcError> {
+        cluster.entitled(node, epoch).await;
+        confirm(cluster, node, epoch, bmc).await?;
+        Ok(Self { cluster, node, epoch })
+    }
+
+    /// Awaited before each request of the call.
+    pub(super) fn entitled(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.cluster.entitled(self.node, self.epoch))
+    }
+}
+
+pub(crate) fn identity_in(info: &SystemInfo) -> SystemIdentity {
+    SystemIdentity::new(&info.uuid, &info.serials)
+}
+
+pub(super) async fn confirm(
+    cluster: &Cluster,
+    node: NodeId,
+    epoch: Epoch,
+    bmc: &dyn Bmc,
+) -> Result<(), BmcError> {
+    let recorded = cluster.replica.look(|state| Some(state.node(node)?.machine.identity.clone()));
+    let recorded = recorded.unwrap_or_default();
+    let mut seen = match bmc.identity().await {
+        Ok(info) => identity_in(&info),
+        Err(_) if recorded == SystemIdentity::default() => return Ok(()),
+        Err(error) => return Err(error.into()),
+    };
+    if differs(&recorded, &seen) {
+        seen = identity_in(&bmc.system_info().await?);
+    }
+    compare(cluster, node, epoch, seen).await
+}
+
+/// Fails if `seen` is another machine. Records the difference, its end, or a first identity.
+pub(crate) async fn compare(
+    cluster: &Cluster,
+    id: NodeId,
+    epoch: Epoch,
+    seen: SystemIdentity,
+) -> Result<(), BmcError> {
+    let state = cluster.replica.state();
+    let Some(node) = state.node(id) else { return Ok(()) };
+    let recorded = &node.machine.identity;
+    let warning =
+        || cluster.replica.look(|state| state.facts(id).warnings.get(&Topic::Machine).cloned());
+    let is_other = differs(recorded, &seen);
+    if is_other || warning().is_some() || completed(recorded, seen.clone()) != *recorded {
+        // A conductor that has lost its claim sends no request anyway.
+        cluster.observe(id, epoch, Observation::BmcIdentity(seen.clone())).await.ok();
+    }
+    if !is_other {
+        return Ok(());
+    }
+    // The ledger's text can name a node outside of this conductor's share.
+    let message =
+        warning().unwrap_or_else(|| describe_change(&state, node, "BMC", recorded, &seen));
+    Err(BmcError::MachineChanged(message))
+}
