@@ -31,6 +31,10 @@ const NON_EXHAUSTIVE: &[&str] = &[
     "AcceptMachineRequest",
     "IdentifyRequest",
     "IdentifyResponse",
+    "ListHoldsRequest",
+    "ReleaseHoldsRequest",
+    "Holds",
+    "Hold",
     "Versions",
 ];
 

@@ -531,6 +531,15 @@ pub enum CommandBody {
         /// Whether another node may have the same identity.
         force: bool,
     },
+    /// Releases nodes after a restore.
+    ReleaseHolds {
+        /// The nodes.
+        nodes: Vec<NodeId>,
+        /// Whether their pending work continues. Otherwise that is cancelled.
+        resume: bool,
+        /// Whether unused nodes stay `available`. Otherwise they become `manageable`.
+        keep_available: bool,
+    },
 }
 
 impl CommandBody {
@@ -593,6 +602,7 @@ impl CommandBody {
             Self::RecordLookupConflict { .. } => "record_lookup_conflict",
             Self::Observe { .. } => "observe",
             Self::AcceptMachine { .. } => "accept_machine",
+            Self::ReleaseHolds { .. } => "release_holds",
             Self::BindAgent { .. } => "bind_agent",
             Self::ReportInstaller { .. } => "report_installer",
         }

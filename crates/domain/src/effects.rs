@@ -65,7 +65,7 @@ pub fn effect(
     conductor: &ConductorId,
     incarnation: Incarnation,
 ) -> Option<Effect> {
-    let work = work(node)?;
+    let work = work(state, node)?;
     let is_owner = state.owner(node) == Some(conductor);
     let held = node.claim.as_ref().filter(|claim| claim.is_held_by(conductor, incarnation));
     match held {
@@ -77,8 +77,9 @@ pub fn effect(
 }
 
 /// What must be happening for a node, whoever does it. In maintenance that is only what an operator asks of its BMC.
-fn work(node: &Node) -> Option<Effect> {
-    wanted(node).filter(|work| !is_held_up(node, work))
+fn work(state: &State, node: &Node) -> Option<Effect> {
+    let hold = state.facts(node.id).hold.as_ref();
+    wanted(node).filter(|work| !is_held_up(node, work) && !hold.is_some_and(|it| it.blocks(work)))
 }
 
 fn is_held_up(node: &Node, work: &Effect) -> bool {
@@ -118,7 +119,7 @@ pub(crate) fn has_work(node: &Node) -> bool {
 /// The conductor that has to let go of the node, because another one is to go on with its work, or nobody.
 #[must_use]
 pub fn must_let_go<'a>(state: &'a State, node: &Node) -> Option<&'a ConductorId> {
-    work(node)?;
+    work(state, node)?;
     state.claimant(node).filter(|claimant| state.owner(node) != Some(claimant))
 }
 
@@ -138,6 +139,10 @@ pub struct WaitingOn {
 pub fn waiting_on(state: &State, node: &Node) -> Option<WaitingOn> {
     let work = wanted(node).filter(|work| !matches!(work, Effect::Idle { .. }))?;
     let since = node.provision.since;
+    if state.facts(node.id).hold.as_ref().is_some_and(|hold| hold.blocks(&work)) {
+        let what = "`bessemer cluster release`: it is held since a restore".to_owned();
+        return Some(WaitingOn { what, since, until: None });
+    }
     if let Some(maintenance) = node.maintenance.as_ref().filter(|_| is_held_up(node, &work)) {
         let what = format!("the end of maintenance ({})", maintenance.reason);
         return Some(WaitingOn { what, since: maintenance.since, until: None });

@@ -557,6 +557,29 @@ pub enum Event {
         /// The identity that its BMC reports.
         identity: SystemIdentity,
     },
+    /// The idle timeout will not power the machine off.
+    #[serde(rename = "node.idle_timeout_cancelled")]
+    IdleTimeoutCancelled {
+        /// Why.
+        reason: String,
+    },
+    /// A machine that a backup has as unused was found off, with empty disks.
+    #[serde(rename = "node.vacancy_confirmed")]
+    VacancyConfirmed {},
+    /// An operator released the node after a restore.
+    #[serde(rename = "node.hold_released")]
+    HoldReleased {
+        /// Whether its pending work continues. Otherwise that is cancelled.
+        resume: bool,
+    },
+    /// A node changed hands before its turn, and is not deployed.
+    #[serde(rename = "rollout.node_skipped")]
+    RolloutNodeSkipped {
+        /// The node.
+        node: NodeId,
+        /// What changed.
+        reason: String,
+    },
 }
 
 impl Event {
@@ -645,6 +668,10 @@ impl Event {
             Self::WarningChanged { .. } => "node.warning_changed",
             Self::AgentIdentified { .. } => "node.agent_identified",
             Self::MachineAccepted { .. } => "node.machine_accepted",
+            Self::IdleTimeoutCancelled { .. } => "node.idle_timeout_cancelled",
+            Self::VacancyConfirmed {} => "node.vacancy_confirmed",
+            Self::HoldReleased { .. } => "node.hold_released",
+            Self::RolloutNodeSkipped { .. } => "rollout.node_skipped",
             Self::ConductorLost {} => "conductor.lost",
             Self::ConductorUnregistered {} => "conductor.unregistered",
             Self::ConductorDrainStarted {} => "conductor.drain_started",

@@ -256,7 +256,9 @@ impl CommandBody {
             {
                 return FeatureLevel::SAVES_BOOTS;
             }
-            Self::Observe { .. } | Self::AcceptMachine { .. } => return FeatureLevel::BINDS_ORDERS,
+            Self::Observe { .. } | Self::ReleaseHolds { .. } | Self::AcceptMachine { .. } => {
+                return FeatureLevel::BINDS_ORDERS;
+            }
             Self::RecordCheckpoint { .. } => return FeatureLevel::RECORDS_PROGRESS,
             Self::ProvideAndDeploy { .. } => return FeatureLevel::CHAINS_DEPLOYMENTS,
             Self::ConfigureCleaning { .. } => return FeatureLevel::CONFIGURES_CLEANING,

@@ -384,6 +384,10 @@ reasons! {
     /// The node has no rescue password.
     RescuePasswordMissing = "RESCUE_PASSWORD_MISSING",
         "Run `bessemer node rescue` again with `--password-file`.";
+    /// A backup has the machine as unused, but it is on, has data, or cannot be checked.
+    RestoreHold = "RESTORE_HOLD",
+        "Check what the machine holds. Run `bessemer cluster release`, and then `bessemer node \
+         adopt` to keep it or `bessemer node provide` to erase it.";
     /// The cluster rejected the step's result as invalid.
     ResultRefused = "RESULT_REFUSED",
         "Correct the source of the value named in the message, such as an inspection rule, and \

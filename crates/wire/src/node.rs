@@ -1,5 +1,6 @@
 //! Nodes as callers see them.
 
+use bessemer_domain::facts::hold;
 use bessemer_domain::node::{
     BootMode, BootOnce, Claim, IndicatorState, Management, Node, NodeSpec, PowerState, PowerTarget,
     RaidArray, RaidVolume,
@@ -124,7 +125,13 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
         serial_numbers: identity.serials,
         lookup_conflict: node.machine.lookup_conflict.clone().unwrap_or_default(),
         problems: Vec::new(),
-        warnings: state.facts(node.id).warnings.values().cloned().collect(),
+        warnings: state
+            .facts(node.id)
+            .warnings
+            .values()
+            .cloned()
+            .chain(state.is_held(node.id).then(|| format!("the node {}", hold::WARNING)))
+            .collect(),
         has_unsealed_secrets: false,
         health: node.machine.health.map_or("", |health| health.as_str()).to_owned(),
         vendor: model.vendor,
@@ -133,7 +140,7 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
             .architecture()
             .map_or("", |architecture| architecture.as_str())
             .to_owned(),
-        idle_until: node.machine.idle.as_ref().map(|idle| time::to_proto(idle.until)),
+        idle_until: node.idle_timeout().map(time::to_proto),
         staged_image: node.machine.staged.as_deref().map(|staged| v1::StagedImage {
             source: staged.source.clone(),
             image_id: staged.image_id.clone(),

@@ -84,6 +84,10 @@ pub fn describe(kind: &str, data: &Value) -> String {
         },
         "node.agent_identified" => "the agent reported the machine's identity".to_owned(),
         "node.machine_accepted" => "another machine was accepted".to_owned(),
+        "node.idle_timeout_cancelled" => format!("idle timeout cancelled: {}", text("reason")),
+        "node.vacancy_confirmed" => "the machine is unused, as in the backup".to_owned(),
+        "node.hold_released" => "released after the restore".to_owned(),
+        "rollout.node_skipped" => format!("node {} skipped: {}", text("node"), text("reason")),
         "node.agent_bound" => "agent called in".to_owned(),
         "node.agent_reset" => "rebooting; the previous agent is no longer trusted".to_owned(),
         "node.installer_reported" => match text("status").as_str() {

@@ -6,8 +6,10 @@ use bessemer_proto::v1::{DisksReport, WaitForDisksTask};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::machine::Machine;
-use crate::task::{Meter, TaskError};
+use crate::disk::OpenDisk;
+use crate::machine::{FoundDisk, Machine};
+use crate::task::{Meter, TaskError, blocking};
+use crate::{filesystem, partition};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -40,7 +42,15 @@ pub(crate) async fn run(
             .await
             .ok_or(TaskError::Cancelled)?;
     }
-    Ok(DisksReport { count, inventory: Some(machine.inventory()) })
+    let disks = if task.examines { machine.all_disks() } else { Vec::new() };
+    let used = disks.into_iter().filter(|found| is_used(found).unwrap_or(true));
+    let used_disks = blocking(move || Ok(used.map(|found| found.disk.name).collect())).await?;
+    Ok(DisksReport { count, used_disks, inventory: Some(machine.inventory()) })
+}
+
+fn is_used(found: &FoundDisk) -> Result<bool, TaskError> {
+    let disk = OpenDisk::open(&found.path)?;
+    Ok(partition::read(&disk)?.is_some() || filesystem::probe(&disk)?.is_some())
 }
 
 #[cfg(test)]

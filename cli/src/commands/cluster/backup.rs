@@ -146,7 +146,9 @@ Next:
   2. Start member {member_id} on {dir}; it leads alone.
   3. Start the other members with empty directories; for each, `bessemer cluster add ID ADDRESS`, then
      `bessemer cluster promote ID --wait`.
-  4. Delete the events' stream in NATS, if there is one, and start the conductors; they register again and go on.
+  4. Delete the events' stream in NATS, if there is one, and start the conductors; they register again.
+5. Every node is held: no order from the backup acts on a machine. Review `bessemer cluster holds`, then run
+   `bessemer cluster release`.
 "
     )
 }

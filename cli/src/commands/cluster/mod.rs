@@ -1,6 +1,7 @@
 //! `bessemer cluster`: members, conductors, the whole of the fleet, and backups of it.
 
 mod backup;
+mod holds;
 mod members;
 pub(crate) mod versions;
 
@@ -74,6 +75,10 @@ pub(crate) enum ClusterCommand {
     },
     /// Restore a backup into the data directory of a new one-member cluster; the directory must not be in use.
     Restore(backup::Restore),
+    /// List the nodes that are held since a restore, and what would happen to them.
+    Holds,
+    /// Release held nodes. Their pending work is cancelled, and no machine is touched.
+    Release(holds::Release),
 }
 
 impl ClusterCommand {
@@ -104,6 +109,8 @@ impl ClusterCommand {
                 let answer = session.client.transfer_leader(TransferLeaderRequest { id }).await?;
                 members::show(session, &answer, || format!("member {id} leads"))
             }
+            Self::Holds => holds::list(session).await,
+            Self::Release(release) => release.run(session).await,
             Self::Snapshot => snapshot(session).await,
             Self::Backup { file } => backup::write(session, &file).await,
             Self::Restore(restore) => restore.run(session).await,

@@ -145,18 +145,19 @@ fn choose<'a>(state: &'a State, spec: &'a AllocationSpec) -> Result<Option<&'a N
     let named = spec.name.as_ref().and_then(|name| state.node_by_name(name));
     if spec.candidate_nodes.is_empty() {
         let others = state.offered(&spec.resource_class);
-        return Ok(named.into_iter().chain(others).find(|node| fits(node, spec)));
+        return Ok(named.into_iter().chain(others).find(|node| fits(state, node, spec)));
     }
     let mut candidates = Vec::new();
     for id in &spec.candidate_nodes {
         candidates.push(known(state, *id)?);
     }
     candidates.sort_by_key(|node| Some(node.id) != named.map(|named| named.id));
-    Ok(candidates.into_iter().find(|node| fits(node, spec)))
+    Ok(candidates.into_iter().find(|node| fits(state, node, spec)))
 }
 
-fn fits(node: &Node, spec: &AllocationSpec) -> bool {
+fn fits(state: &State, node: &Node, spec: &AllocationSpec) -> bool {
     node.is_offered()
+        && !state.is_held(node.id)
         && node.spec.resource_class == spec.resource_class
         && spec.traits.is_subset(&node.spec.traits)
         && is_free_for(node, &spec.owner)
@@ -171,6 +172,10 @@ fn is_free_for(node: &Node, owner: &str) -> bool {
 
 /// What is missing, so that somebody can see to it.
 fn why_none(state: &State, spec: &AllocationSpec) -> String {
+    if state.offered(&spec.resource_class).any(|node| state.is_held(node.id)) {
+        return "no node fits; some are held since a restore, see `bessemer cluster holds`"
+            .to_owned();
+    }
     let offered = state.offered(&spec.resource_class).count();
     let among = match spec.candidate_nodes.len() {
         0 => String::new(),

@@ -4,12 +4,14 @@ mod agent;
 mod allocation;
 mod chassis;
 mod conductor;
+mod hold;
 mod inspection_rule;
 mod installer;
 mod machine;
 mod management;
 mod node;
 mod observation;
+mod occupant;
 mod port;
 mod portgroup;
 mod power;
@@ -33,9 +35,18 @@ use crate::{Command, CommandBody as Body, FeatureLevel, Rejection, State};
 pub(crate) type Decision = Result<Vec<(Subject, Event)>, Rejection>;
 
 /// Decides a command against a state. Does not change it.
-#[expect(clippy::too_many_lines, reason = "an arm for each kind of command")]
 pub(crate) fn decide(state: &State, command: &Command) -> Decision {
     command.body.check_level(state.feature_level)?;
+    hold::check(state, &command.body)?;
+    let mut events = dispatch(state, command)?;
+    if state.feature_level >= FeatureLevel::BINDS_ORDERS {
+        events.extend(occupant::cancel_deferred_orders(state, &events));
+    }
+    Ok(events)
+}
+
+#[expect(clippy::too_many_lines, reason = "an arm for each kind of command")]
+fn dispatch(state: &State, command: &Command) -> Decision {
     match &command.body {
         Body::InitialiseCluster { cluster_id, feature_level } => {
             initialise(state, *cluster_id, *feature_level)
@@ -177,6 +188,9 @@ pub(crate) fn decide(state: &State, command: &Command) -> Decision {
         Body::AcceptMachine { node, expected_version, identity, ports, force } => {
             let node = versioned(state, *node, *expected_version)?;
             machine::accept(state, node, identity, ports, *force)
+        }
+        Body::ReleaseHolds { nodes, resume, keep_available } => {
+            hold::release(state, nodes, *resume, *keep_available)
         }
         Body::BindAgent { node, token_digest, held_digest } => {
             agent::bind(state, known(state, *node)?, token_digest, held_digest.as_deref())

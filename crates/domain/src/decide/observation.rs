@@ -29,6 +29,13 @@ pub(super) fn record(
             }
             events.extend(warn(Topic::Machine, None));
         }
+        Observation::IdleAgentLost => {
+            let reason = "its agent does not answer, so it may run another system".to_owned();
+            events.extend(node.idle_timeout().map(|_| Event::IdleTimeoutCancelled { reason }));
+        }
+        Observation::Vacant => {
+            events.extend(state.is_unverified(node.id).then_some(Event::VacancyConfirmed {}));
+        }
         Observation::AgentIdentity(identity) => {
             if facts.agent_identity.is_none() {
                 events.push(Event::AgentIdentified { identity: identity.clone() });

@@ -127,6 +127,7 @@ pub(super) fn sync(
     if !is_watched(node) || !is_news(node, seen) {
         return Vec::new();
     }
+    let force = force && !state.is_held(node.id);
     let mut events = Vec::new();
     match seen {
         Err(reason) => {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Decision, conductor, known, provision};
+use super::{Decision, conductor, known, occupant, provision};
 use crate::event::{Event, Subject};
 use crate::ids::{ConductorId, Incarnation, NodeId, RolloutId};
 use crate::node::Node;
@@ -10,7 +10,7 @@ use crate::rollout::{
     HealthCheckKind, NODES_MAX, Next, NotDeployed, Rollout, RolloutPlan, RolloutSpec, RolloutVerb,
     Stage, Standing,
 };
-use crate::{Invalid, Rejection, State};
+use crate::{FeatureLevel, Invalid, Rejection, State};
 
 /// Rollouts that are kept after their end. History keeps all.
 const ENDED_MAX: usize = 20;
@@ -79,6 +79,9 @@ pub(crate) fn plan(
     let judge = |node: &Node| -> Result<(), String> {
         if let Some(other) = elsewhere.get(&node.id) {
             return Err(format!("is part of rollout {}, which has not ended", other.label()));
+        }
+        if state.is_held(node.id) {
+            return Err("is held since a restore".to_owned());
         }
         let inventory = node.inventory.as_deref();
         match inventory.and_then(|inventory| inventory.too_small_for(image_bytes?)) {
@@ -194,6 +197,19 @@ pub(crate) fn follow(
 
 /// A machine's turn: it is asked for its deployment, by the rules that hold for everybody who asks for one.
 fn begin(state: &State, rollout: &Rollout, id: NodeId) -> Vec<(Subject, Event)> {
+    // Below feature level 6, a change of hands did not take the node out of the rollout.
+    let is_taken = |node: &&Node| {
+        !node.is_staging()
+            && node.deployment.as_ref().is_some_and(|it| it.requested_at > rollout.created_at)
+    };
+    if state.feature_level >= FeatureLevel::BINDS_ORDERS
+        && let Some(node) = state.node(id).filter(is_taken)
+    {
+        return vec![(
+            Subject::Rollout(rollout.id),
+            occupant::skipped(node, "it was given another deployment"),
+        )];
+    }
     let RolloutSpec { verb, deployment, .. } = &*rollout.spec;
     let mut events = vec![(Subject::Rollout(rollout.id), Event::RolloutNodeBegun { node: id })];
     let asked = known(state, id).and_then(|node| {

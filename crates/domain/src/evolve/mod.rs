@@ -91,6 +91,9 @@ impl State {
         }
         if let Event::ClusterRestored { restoration, from_revision } = &record.event {
             self.restored = Some(Restored { id: *restoration, from_revision: *from_revision });
+            if self.feature_level >= FeatureLevel::BINDS_ORDERS {
+                self.hold_all();
+            }
         }
         self.cluster_version = record.sequence;
     }

@@ -104,6 +104,10 @@ impl Node {
             | Event::WarningChanged { .. }
             | Event::AgentIdentified { .. }
             | Event::MachineAccepted { .. }
+            | Event::IdleTimeoutCancelled { .. }
+            | Event::VacancyConfirmed {}
+            | Event::HoldReleased { .. }
+            | Event::RolloutNodeSkipped { .. }
             | Event::NodeCreated { .. }
             | Event::NodeDeleted {}
             | Event::ClusterInitialised { .. }

@@ -13,6 +13,7 @@ impl Facts {
         let idle = node.machine.idle.clone();
         node.fold(event, at);
         self.fold_machine(node, event);
+        self.fold_occupant(node, event);
 
         if let Event::PlanStarted { plan } = event
             && idle.is_some()
@@ -49,6 +50,31 @@ impl Facts {
             node.machine.identity = identity.clone();
             node.machine.boot_token_digest = None;
             node.machine.lookup_conflict = None;
+        }
+    }
+
+    fn fold_occupant(&mut self, node: &mut Node, event: &Event) {
+        if let Event::IdleTimeoutCancelled { reason } = event {
+            node.cancel_idle_timeout();
+            let message = format!("the idle timeout will not power the machine off: {reason}");
+            self.warnings.insert(Topic::IdleTimeout, message);
+        } else if let Event::HoldReleased { resume } = event {
+            if let Some(hold) = self.hold.take().filter(|_| !resume) {
+                if hold.has_work {
+                    node.power.request = None;
+                    node.management.requests.clear();
+                }
+                if node.machine.idle.as_ref().map(|idle| idle.until) == hold.idle_until {
+                    node.end_idle();
+                }
+            }
+        } else if matches!(event, Event::VacancyConfirmed {})
+            || node.provision.state == ProvisionState::Active
+        {
+            self.hold.iter_mut().for_each(|hold| hold.is_unverified = false);
+        }
+        if node.machine.idle.is_none() {
+            self.warnings.remove(&Topic::IdleTimeout);
         }
     }
 }

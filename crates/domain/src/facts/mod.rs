@@ -3,6 +3,7 @@
 //! Each is resolved once, recorded here, and compared again before a step acts.
 
 mod fold;
+pub mod hold;
 pub mod machine;
 
 use std::collections::BTreeMap;
@@ -28,6 +29,9 @@ pub struct Facts {
     /// What an operator should know.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub warnings: BTreeMap<Topic, String>,
+    /// Set by a restore, until an operator releases the node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hold: Option<hold::Hold>,
 }
 
 /// What a warning is about. A node has at most one warning for each. The names are stored.
@@ -38,6 +42,8 @@ pub struct Facts {
 pub enum Topic {
     /// The BMC reports another machine.
     Machine,
+    /// The idle timeout will not power the machine off.
+    IdleTimeout,
 }
 
 /// What a conductor or a lookup has seen of a machine. The names are stored.
@@ -49,6 +55,10 @@ pub enum Observation {
     BmcIdentity(SystemIdentity),
     /// The identity that the bound agent reports.
     AgentIdentity(SystemIdentity),
+    /// The idle agent does not answer at its timeout, so the machine may run something else.
+    IdleAgentLost,
+    /// A machine that a backup has as unused was off, and its disks are empty.
+    Vacant,
 }
 
 impl State {

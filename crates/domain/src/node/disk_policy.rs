@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::boot::{parse_bool, text_of};
-use super::{DiskHints, Node, NodeSpec};
+use super::{Disk, DiskHints, Node, NodeSpec};
 use crate::Invalid;
 
 const SKIP: &str = "properties.skip_block_devices";
@@ -104,6 +104,12 @@ impl DiskPolicy {
         });
         let known = u32::try_from(physical.sum::<usize>()).unwrap_or(u32::MAX);
         self.expected_disks.unwrap_or_else(|| known.max(1))
+    }
+
+    /// Whether one of the hints protects the disk.
+    #[must_use]
+    pub fn skips(&self, disk: &Disk) -> bool {
+        self.skip.iter().any(|hints| DiskHints::parse(SKIP, hints).is_ok_and(|it| it.matches(disk)))
     }
 }
 

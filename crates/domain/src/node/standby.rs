@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 use super::{Node, NodeSpec, Plan, PlanKind, Step, boot};
 use crate::{Invalid, Timestamp};
 
+/// The last second of the year 9999, which stands for no timeout.
+const NEVER: Timestamp = Timestamp::from_micros(253_402_300_799_000_000);
+
 /// A machine that a plan has left on, with its agent running.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IdleAgent {
@@ -115,5 +118,19 @@ impl Node {
         } else if plan.touches_machine() {
             self.distrust_idle_agent();
         }
+    }
+
+    /// The time at which its idle machine is powered off, if it will be.
+    #[must_use]
+    pub fn idle_timeout(&self) -> Option<Timestamp> {
+        self.machine.idle.as_ref().map(|idle| idle.until).filter(|until| *until != NEVER)
+    }
+
+    pub(crate) fn cancel_idle_timeout(&mut self) {
+        self.machine.idle.iter_mut().for_each(|idle| idle.until = NEVER);
+    }
+
+    pub(crate) fn is_staging(&self) -> bool {
+        self.current_step().is_some_and(|(plan, ..)| plan.kind == PlanKind::Stage)
     }
 }

@@ -9,7 +9,7 @@ use uuid::Uuid;
 use crate::facts::machine;
 use crate::ids::PlanId;
 use crate::node::{
-    Architecture, BootInterface, BootRequest, DeployInterface, DeploymentSpec, Disk, DiskHints,
+    Architecture, BootInterface, BootRequest, DeployInterface, DeploymentSpec, DiskHints,
     DiskPolicy, HardwareType, Node, Plan, PlanKind, ProvisionState, Step, VolumeRequest,
 };
 use crate::{FeatureLevel, Invalid, Reason, State, lookup};
@@ -164,14 +164,9 @@ fn check_protected_disks(
     hints: &DiskHints,
 ) -> Result<(), Problem> {
     let policy = DiskPolicy::of(&node.spec)?;
-    let is_skipped = |disk: &Disk| {
-        policy
-            .skip
-            .iter()
-            .any(|skip| DiskHints::parse("", skip).is_ok_and(|skip| skip.matches(disk)))
-    };
+
     let mut disks = node.inventory.iter().flat_map(|inventory| &inventory.disks);
-    let names_protected = disks.any(|disk| hints.matches(disk) && is_skipped(disk));
+    let names_protected = disks.any(|disk| hints.matches(disk) && policy.skips(disk));
     if !policy.protects_disks() || (hints.name_one_disk() && !names_protected) {
         return Ok(());
     }

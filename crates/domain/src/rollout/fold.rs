@@ -1,5 +1,7 @@
 //! Folding the events of rollouts. Holds no rules.
 
+use std::sync::Arc;
+
 use super::{NotDeployed, Rollout, Standing};
 use crate::event::{Event, EventRecord};
 use crate::ids::RolloutId;
@@ -41,6 +43,11 @@ impl Rollout {
             self.in_flight.remove(node);
             let failure = failure.clone().map(|reason| NotDeployed { node: *node, reason });
             self.failures.extend(failure);
+        }
+        if let Event::RolloutNodeSkipped { node, reason } = event {
+            let plan = Arc::make_mut(&mut self.plan);
+            plan.nodes.retain(|other| other != node);
+            plan.skipped.push(NotDeployed { node: *node, reason: reason.clone() });
         }
         if let Event::RolloutStateChanged { standing } = event {
             if *standing == Standing::Running {

@@ -2,7 +2,7 @@
 
 use crate::State;
 use crate::decide;
-use crate::event::{SealedEvent, Subject};
+use crate::event::{Event, SealedEvent, Subject};
 use crate::ids::{CommandId, NodeId, RolloutId};
 
 impl State {
@@ -14,7 +14,10 @@ impl State {
         let mut seen = 0;
         while let Some(event) = events.get(seen) {
             seen += 1;
-            let (node, concerned) = self.concerned(&event.record.subject);
+            let (node, mut concerned) = self.concerned(&event.record.subject);
+            if matches!(event.record.event, Event::HoldReleased { .. }) {
+                concerned = self.rollouts.keys().copied().collect();
+            }
             for id in concerned {
                 while let Some(rollout) = self.rollouts.get(&id) {
                     let next = decide::rollout::follow(self, rollout, node);

@@ -246,7 +246,7 @@ impl Rollout {
             }
             (Standing::Running, Some(node)) => match self.too_much_failed(state) {
                 Some(reason) => Next::Stop(reason),
-                None if self.room() > 0 => Next::Begin(*node),
+                None if self.room() > 0 && !state.is_held(*node) => Next::Begin(*node),
                 None => Next::Wait,
             },
             (_, _) => Next::Wait,
@@ -322,7 +322,11 @@ impl Rollout {
     #[must_use]
     pub fn waiting_on(&self, state: &State) -> Option<WaitingOn> {
         let Some(node) = self.in_flight.iter().find_map(|id| state.node(*id)) else {
-            let what = format!("somebody to resume or abort it: it is {}", self.standing.as_str());
+            let what = if self.standing == Standing::Running {
+                "the release of its nodes after a restore".to_owned()
+            } else {
+                format!("somebody to resume or abort it: it is {}", self.standing.as_str())
+            };
             let waits = WaitingOn { what, since: self.since, until: None };
             return (!self.standing.is_final()).then_some(waits);
         };
@@ -339,5 +343,10 @@ impl Rollout {
         };
         let what = format!("node {}, which waits for {what}{others}", node.label());
         Some(WaitingOn { what, since, until })
+    }
+
+    /// Whether the node's turn is still to come.
+    pub(crate) fn is_pending(&self, node: NodeId) -> bool {
+        !self.standing.is_final() && self.plan.nodes[self.begun..].contains(&node)
     }
 }

@@ -153,8 +153,7 @@ fn fill(
     let (header, mut state) =
         read(backup, |events| store.add_received(&events).map_err(RestoreError::from))?;
     let restoration = RestorationId::new(Uuid::new_v4());
-    let event = state.mark_restored(restoration, now(), actor);
-    store.add(vec![event])?;
+    store.add(state.restore(restoration, now(), actor))?;
     let log_id = LogId::new(LOG_TERM.into(), LOG_INDEX);
     let address = MemberAddress { address: member.address.to_owned() };
     let membership = Membership::from(BTreeMap::from([(member.id, address)]));

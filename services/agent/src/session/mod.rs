@@ -91,6 +91,7 @@ fn hello(machine: &Machine, found: LookupResponse) -> AgentHello {
         installs_cached_containers: true,
         can_wait_for_disks: true,
         can_stage: true,
+        examines_disks: true,
         can_find_root_device: true,
         boot_mode: machine.boot_mode().to_owned(),
     }

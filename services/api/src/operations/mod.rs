@@ -17,6 +17,7 @@ pub(crate) mod discovery;
 mod enroll;
 pub(crate) mod event;
 pub(crate) mod heard;
+mod hold;
 pub(crate) mod image;
 pub(crate) mod inspection_rule;
 pub(crate) mod instance_info;

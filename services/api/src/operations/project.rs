@@ -33,6 +33,10 @@ pub(crate) fn check_change(
         what: what.to_owned(),
         message: format!("project {project} may not {what} node {}: {needed}", known.label()),
     };
+    if state.is_held(node) {
+        // The node may have gone to another project since the backup.
+        return Err(denied("change", "an operator has not released it since a restore"));
+    }
     let is_owner = known.spec.owner == project;
     match body {
         CommandBody::Provision { .. }

@@ -97,6 +97,7 @@ pub(crate) struct Session {
     pub(crate) can_wait_for_disks: bool,
     pub(crate) installs_cached_containers: bool,
     pub(crate) can_stage: bool,
+    pub(crate) examines_disks: bool,
     pub(crate) can_find_root_device: bool,
     token_digest: String,
     /// Weak, so that a step which still holds an ended session does not keep its stream open.
@@ -216,6 +217,7 @@ impl Sessions {
             boot_mode: hello.boot_mode.parse().ok(),
             installs_cached_containers: hello.installs_cached_containers,
             can_stage: hello.can_stage,
+            examines_disks: hello.examines_disks,
             can_find_root_device: hello.can_find_root_device,
             token_digest,
             honours_disk_policy: hello.honours_disk_policy,

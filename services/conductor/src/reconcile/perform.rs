@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use bessemer_domain::command::CommandBody;
 use bessemer_domain::effects::Effect;
+use bessemer_domain::facts::Observation;
 use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::PowerTarget;
+use bessemer_domain::node::{Node, PowerTarget};
 
 use crate::bmc::management;
 use crate::bmc::power::{self, PowerControl};
@@ -44,6 +45,10 @@ pub(super) async fn perform(workers: &Workers, node: NodeId, effect: Effect) {
         }
         Effect::Idle { epoch, until } => {
             tokio::time::sleep(until.since(cluster.now())).await;
+            if is_idle_agent_lost(&workers.steps, node).await {
+                // The timeout is cancelled, so the command below changes nothing.
+                cluster.observe(node, Epoch(epoch), Observation::IdleAgentLost).await.ok();
+            }
             tell(cluster, node, CommandBody::ExpireIdleAgent { node, epoch, until }).await;
         }
         Effect::SetManagement { epoch, request } => {
@@ -75,4 +80,15 @@ async fn claim(cluster: &Cluster, node: NodeId) {
 async fn release(cluster: &Cluster, node: NodeId, epoch: Epoch) {
     tokio::time::sleep(ORDER_LIMIT).await;
     tell(cluster, node, CommandBody::ReleaseNode { node, epoch: epoch.0 }).await;
+}
+
+/// Whether the idle agent fails to reconnect. Its open session may have outlived it.
+async fn is_idle_agent_lost(context: &steps::Context, node: NodeId) -> bool {
+    if !context.cluster.replica.look(|state| state.node(node).is_some_and(Node::has_idle_agent)) {
+        return false;
+    }
+    context.agents.end(node);
+    tokio::time::timeout(context.settings.limits.silence(), context.agents.connected(node))
+        .await
+        .is_err()
 }

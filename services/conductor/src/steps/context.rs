@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bessemer_domain::Reason;
 use bessemer_domain::effects::{Begun, begun};
+use bessemer_domain::facts::Observation;
 use bessemer_domain::node::{Deployment, Node, Plan, PlanKind};
 use bessemer_domain::readiness::Ramdisks;
 use bessemer_runtime::chain;
@@ -84,4 +85,13 @@ pub(super) fn deploy_plan(node: &Node) -> Option<Plan> {
         Some(pending) => Some(Plan::deploy(pending.id, &pending.spec)),
         None => node.plan.clone().filter(|plan| plan.kind == PlanKind::Deploy),
     }
+}
+
+pub(super) async fn observe(
+    context: &Context,
+    job: &Job,
+    observation: Observation,
+) -> Result<(), Failure> {
+    let recorded = context.cluster.observe(job.node, job.epoch, observation).await;
+    recorded.map_err(|rejection| Failure::new(Reason::ClaimLost, rejection.to_string()))
 }

@@ -87,6 +87,7 @@ async fn find_disks(
         count,
         limit: limit.try_into().ok(),
         waits_for_neighbours,
+        examines: false,
     });
     match agent_task::perform(context, job, false, task).await? {
         Some(TaskResult::Disks(report)) => {

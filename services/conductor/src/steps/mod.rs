@@ -36,6 +36,7 @@ mod standby;
 mod tests;
 mod universal;
 mod update;
+mod vacancy;
 mod verify;
 mod volumes;
 

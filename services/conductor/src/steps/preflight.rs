@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::context::{Context, bmc, deploy_plan, node_of};
 use super::job::{Failure, Job};
-use super::{image, machine, playbook, ramdisk};
+use super::{image, machine, playbook, ramdisk, vacancy};
 
 /// Long enough for a cache to fetch a kernel, a ramdisk or an ISO of several GiB.
 const SOURCES_TIMEOUT: Duration = Duration::from_secs(600);
@@ -102,7 +102,10 @@ pub(super) async fn check_machine(context: &Context, job: &Job) -> Result<(), Fa
         return Ok(());
     }
     let bmc = bmc(context, job)?;
-    let confirmed = job.persist(|| bmc.confirm());
+    let confirmed = async {
+        job.persist(|| bmc.confirm()).await?;
+        vacancy::check_power(context, job).await
+    };
     timeout(job.step.limit(), confirmed).await.unwrap_or_else(|_| {
         let last = job.trouble().unwrap_or_default();
         Err(Failure::new(Reason::TimedOut, format!("cannot read the machine's identity: {last}")))

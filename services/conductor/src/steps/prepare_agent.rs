@@ -5,7 +5,7 @@ use bessemer_domain::node::{BootChangeCause, MachineFact, Step, StepResult};
 use super::boot_agent::{RETURN_LIMIT, booted, connected};
 use super::context::{Context, node_of};
 use super::job::{Failure, Job};
-use super::{before_erase, boot_check, checkpoint, disks, machine, plugin, standby};
+use super::{before_erase, boot_check, checkpoint, disks, machine, plugin, standby, vacancy};
 
 /// Boots the agent, unless one is on standby or returns after a takeover. One that lacks a step of the plan ends it here, before
 /// anything is written.
@@ -31,6 +31,7 @@ pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<St
             .await?;
     }
     let inventory = disks::inventory(context, job, session.clone()).await?;
+    Box::pin(vacancy::check_disks(context, job, &session)).await?;
     Box::pin(before_erase::check(context, job, &session, &inventory)).await?;
     Ok(StepResult::Agent(inventory))
 }

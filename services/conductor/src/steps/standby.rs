@@ -11,7 +11,7 @@ use super::boot_agent::{self, RETURN_LIMIT};
 use super::context::{Context, bmc, node_of};
 use super::hardware::{self};
 use super::job::{Failure, Job};
-use super::{boot_settings, machine};
+use super::{boot_settings, machine, vacancy};
 use crate::agent::sessions::Session;
 
 /// A cached image or a wrong URL is known within this time, and then needs no early boot.
@@ -46,7 +46,10 @@ pub(super) async fn boot_during<T>(
     prepare: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
     let node = node_of(context, job)?;
-    if node.machine.early_boot.is_none() || node.has_standby_agent() {
+    if node.machine.early_boot.is_none()
+        || node.has_standby_agent()
+        || vacancy::is_unverified(context, job)
+    {
         return prepare.await;
     }
     let mut prepare = pin!(prepare);
@@ -121,9 +124,9 @@ pub(super) async fn end_idle_agent(context: &Context, job: &Job) -> Result<(), F
     }
     // An open session may have outlived its machine.
     context.agents.end(job.node);
-    if node.has_idle_agent()
-        && timeout(RETURN_LIMIT, context.agents.connected(job.node)).await.is_err()
-    {
+    let needs_proof =
+        node.has_idle_agent() || context.cluster.replica.look(|state| state.is_held(job.node));
+    if needs_proof && timeout(RETURN_LIMIT, context.agents.connected(job.node)).await.is_err() {
         return Ok(());
     }
     hardware::power_off(context, job).await?;

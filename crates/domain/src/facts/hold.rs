@@ -1,0 +1,101 @@
+//! The hold that a restore puts on every node: machines have changed since the backup.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::effects::Effect;
+use crate::event::{Event, SealedEvent, Subject};
+use crate::ids::{CommandId, NodeId, RestorationId};
+use crate::node::{Node, ProvisionState};
+use crate::{FeatureLevel, State, Timestamp};
+
+/// The warning on a held node.
+pub const WARNING: &str = "is held since a restore; review `bessemer cluster holds`, then run \
+                           `bessemer cluster release`";
+
+/// What is held of a node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Hold {
+    /// Whether the backup has a running plan or a pending BMC request.
+    pub has_work: bool,
+    /// The idle timeout in the backup.
+    pub idle_until: Option<Timestamp>,
+    /// Whether only the backup says that the machine is unused.
+    pub is_unverified: bool,
+}
+
+impl Hold {
+    pub(crate) fn blocks(&self, effect: &Effect) -> bool {
+        self.has_work
+            || matches!(effect, Effect::Idle { until, .. } if Some(*until) == self.idle_until)
+    }
+}
+
+impl State {
+    /// Records that this state comes from a backup, and holds all nodes. Raises the feature level
+    /// first, so that no version that would ignore the holds can run the cluster.
+    pub fn restore(
+        &mut self,
+        restoration: RestorationId,
+        at: Timestamp,
+        actor: &str,
+    ) -> Vec<SealedEvent> {
+        self.now = self.now.max(at);
+        let to = FeatureLevel::BINDS_ORDERS;
+        let raised = (self.feature_level < to).then_some(Event::FeatureLevelRaised { to });
+        let restored = Event::ClusterRestored { restoration, from_revision: self.tip.revision };
+        let command = CommandId::new(restoration.as_uuid());
+        let events = raised.into_iter().chain([restored]);
+        events.map(|event| self.seal(actor, command, Subject::Cluster, event)).collect()
+    }
+
+    pub(crate) fn hold_all(&mut self) {
+        for node in self.nodes.values() {
+            let is_unverified = self.is_unverified(node.id)
+                || node.provision.state == ProvisionState::Available
+                || node.is_staging();
+            let hold = Hold {
+                has_work: !pending_work(node).is_empty(),
+                idle_until: node.machine.idle.as_ref().map(|idle| idle.until),
+                is_unverified,
+            };
+            Arc::make_mut(self.facts.entry(node.id).or_default()).hold = Some(hold);
+        }
+    }
+
+    /// Whether the node has not been released since a restore.
+    #[must_use]
+    pub fn is_held(&self, node: NodeId) -> bool {
+        self.facts(node).hold.is_some()
+    }
+
+    /// Whether only a backup says that the node's machine is unused.
+    #[must_use]
+    pub fn is_unverified(&self, node: NodeId) -> bool {
+        self.facts(node).hold.as_ref().is_some_and(|hold| hold.is_unverified)
+    }
+
+    /// What would happen to the node's machine without its hold.
+    #[must_use]
+    pub fn held_actions(&self, node: &Node) -> Vec<String> {
+        let Some(hold) = &self.facts(node.id).hold else { return Vec::new() };
+        let mut actions = if hold.has_work { pending_work(node) } else { Vec::new() };
+        if node.idle_timeout().is_some_and(|until| Some(until) == hold.idle_until) {
+            actions.push("power off at the idle timeout".to_owned());
+        }
+        let rollouts = self.rollouts().filter(|rollout| rollout.is_pending(node.id));
+        actions.extend(rollouts.map(|it| format!("{} by rollout {}", it.spec.verb, it.label())));
+        actions.extend(hold.is_unverified.then(|| "offer it as unused".to_owned()));
+        actions
+    }
+}
+
+fn pending_work(node: &Node) -> Vec<String> {
+    let plan =
+        node.current_step().map(|(plan, _, it)| format!("{} from step {}", plan.kind, it.step));
+    let power = node.power.request.iter().map(|request| format!("power {}", request.target));
+    let management = node.management.requests.iter().map(|request| request.change.to_string());
+    plan.into_iter().chain(power).chain(management).collect()
+}

@@ -1,0 +1,64 @@
+//! After a restore, checks that a machine is unused before a deployment takes it.
+
+use bessemer_domain::Reason;
+use bessemer_domain::facts::Observation;
+use bessemer_domain::node::{DiskPolicy, Step};
+use bessemer_proto::v1::WaitForDisksTask;
+use bessemer_proto::v1::start_task::Task;
+use bessemer_proto::v1::task_succeeded::Result as TaskResult;
+
+use super::agent_task;
+use super::context::{Context, bmc, node_of, observe};
+use super::job::{Failure, Job};
+use crate::agent::sessions::Session;
+
+pub(super) fn is_unverified(context: &Context, job: &Job) -> bool {
+    context.cluster.replica.look(|state| state.is_unverified(job.node))
+}
+
+fn refusal(finding: &str) -> Failure {
+    let message = format!("the restored backup has this machine as unused, but {finding}");
+    Failure::new(Reason::RestoreHold, message)
+}
+
+/// Before the first step that touches the machine.
+pub(super) async fn check_power(context: &Context, job: &Job) -> Result<(), Failure> {
+    if !is_unverified(context, job) {
+        return Ok(());
+    }
+    let bmc = bmc(context, job)?;
+    if job.persist(|| bmc.is_on()).await? {
+        return Err(refusal("it is powered on"));
+    }
+    if !job.step.boots_agent() && job.step != Step::BootRamdisk {
+        return Err(refusal(&format!("{} would run before its disks are checked", job.step)));
+    }
+    Ok(())
+}
+
+/// When its agent has called back.
+pub(super) async fn check_disks(
+    context: &Context,
+    job: &Job,
+    session: &Session,
+) -> Result<(), Failure> {
+    if !is_unverified(context, job) {
+        return Ok(());
+    }
+    if !session.examines_disks {
+        return Err(refusal("this agent cannot check its disks"));
+    }
+    let mut job = job.clone();
+    job.task_suffix = "-vacancy";
+    let task = Task::WaitForDisks(WaitForDisksTask { examines: true, ..Default::default() });
+    let report = match agent_task::perform(context, &job, false, task).await? {
+        Some(TaskResult::Disks(report)) => report,
+        other => return Err(agent_task::unexpected(&job, other.as_ref())),
+    };
+    let policy = DiskPolicy::of(&node_of(context, &job)?.spec)?;
+    let disks = bessemer_wire::inventory::from_proto(report.inventory.unwrap_or_default()).disks;
+    match disks.iter().find(|it| report.used_disks.contains(&it.name) && !policy.skips(it)) {
+        Some(disk) => Err(refusal(&format!("disk {} is not empty", disk.name))),
+        None => observe(context, &job, Observation::Vacant).await,
+    }
+}
