@@ -35,6 +35,7 @@ const NON_EXHAUSTIVE: &[&str] = &[
     "ReleaseHoldsRequest",
     "Holds",
     "Hold",
+    "NodeOrder",
     "Versions",
 ];
 
@@ -61,6 +62,7 @@ fn main() -> Result<()> {
     let mut config = tonic_prost_build::Config::new();
     // With its full name, a message's descriptor can be found.
     config.enable_type_names();
+    config.enum_attribute(".bessemer.v1.NodeOrder.action", "#[non_exhaustive]");
     for message in NON_EXHAUSTIVE {
         config.message_attribute(format!(".bessemer.v1.{message}"), "#[non_exhaustive]");
     }

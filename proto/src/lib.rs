@@ -38,3 +38,23 @@ pub trait Mutation: prost::Message + Clone + 'static {
 }
 
 include!(concat!(env!("OUT_DIR"), "/rpcs.rs"));
+
+impl v1::NodeOrder {
+    /// An order for the action, which gives it its command id.
+    #[must_use]
+    pub fn new(mut action: v1::node_order::Action, reset: &[String]) -> Self {
+        use v1::node_order::Action;
+        let command_id = std::mem::take(match &mut action {
+            Action::Deploy(it) | Action::ProvideAndDeploy(it) | Action::Rebuild(it) => {
+                &mut it.command_id
+            }
+            Action::Undeploy(it) | Action::Provide(it) | Action::Inspect(it) => &mut it.command_id,
+            Action::Stage(it) => &mut it.command_id,
+            Action::Clean(it) => &mut it.command_id,
+            Action::Service(it) => &mut it.command_id,
+            Action::Rescue(it) => &mut it.command_id,
+            Action::Power(it) => &mut it.command_id,
+        });
+        Self { command_id, reset: reset.to_vec(), action: Some(action) }
+    }
+}

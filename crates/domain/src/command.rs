@@ -7,6 +7,7 @@ use crate::chassis::ChassisSpec;
 use crate::cleaning::CleaningPolicy;
 use crate::conductor::Registration;
 use crate::facts::Observation;
+use crate::facts::terms::Terms;
 use crate::ids::{
     AllocationId, ClusterId, CommandId, ConductorId, Incarnation, InspectionRuleId, NodeId,
     NodeName, PlanId, PortId, RolloutId, TemplateId,
@@ -540,6 +541,13 @@ pub enum CommandBody {
         /// Whether unused nodes stay `available`. Otherwise they become `manageable`.
         keep_available: bool,
     },
+    /// An order for a machine, or a rollout, with its terms.
+    WithTerms {
+        /// The order.
+        order: Box<Self>,
+        /// Its terms.
+        terms: Box<Terms>,
+    },
 }
 
 impl CommandBody {
@@ -603,9 +611,25 @@ impl CommandBody {
             Self::Observe { .. } => "observe",
             Self::AcceptMachine { .. } => "accept_machine",
             Self::ReleaseHolds { .. } => "release_holds",
+            Self::WithTerms { order, .. } => order.name(),
             Self::BindAgent { .. } => "bind_agent",
             Self::ReportInstaller { .. } => "report_installer",
         }
+    }
+
+    /// The command without its terms.
+    #[must_use]
+    pub fn order(&self) -> &Self {
+        if let Self::WithTerms { order, .. } = self { order } else { self }
+    }
+
+    /// The command with these terms, unless they are empty or `level` has none.
+    #[must_use]
+    pub fn with_terms(self, terms: Terms, level: FeatureLevel) -> Self {
+        if terms == Terms::default() || level < FeatureLevel::BINDS_ORDERS {
+            return self;
+        }
+        Self::WithTerms { order: Box::new(self), terms: Box::new(terms) }
     }
 }
 

@@ -17,14 +17,15 @@ use crate::chassis::ChassisSpec;
 use crate::cleaning::CleaningPolicy;
 use crate::conductor::Registration;
 use crate::facts::Topic;
+use crate::facts::terms::Terms;
 use crate::ids::{
     AllocationId, ClusterId, ConductorId, Incarnation, NodeId, NodeName, RestorationId,
 };
 use crate::inspection::InspectionRuleSpec;
 use crate::node::{
-    BootChangeCause, BootMode, BootOnce, Deployment, EarlyBoot, Fault, Firmware, InstallerStatus,
-    Inventory, MachineHealth, MachineModel, ManagementChange, NodeSpec, Plan, PowerCause,
-    PowerState, PowerTarget, ProvisionState, RequestedStep, StagedImage, StepResult,
+    BootChangeCause, BootMode, BootOnce, Deployment, Disk, EarlyBoot, Fault, Firmware,
+    InstallerStatus, Inventory, MachineHealth, MachineModel, ManagementChange, NodeSpec, Plan,
+    PowerCause, PowerState, PowerTarget, ProvisionState, RequestedStep, StagedImage, StepResult,
     SystemIdentity, Trigger,
 };
 use crate::port::PortSpec;
@@ -580,6 +581,20 @@ pub enum Event {
         /// What changed.
         reason: String,
     },
+    /// The deployment writes to this disk and to no other.
+    #[serde(rename = "node.root_disk_chosen")]
+    RootDiskChosen {
+        /// The disk.
+        disk: Box<Disk>,
+        /// Whether it is that of the previous deployment.
+        is_kept: bool,
+    },
+    /// The terms of all of the rollout's deployments were recorded.
+    #[serde(rename = "rollout.terms_recorded")]
+    RolloutTermsRecorded {
+        /// The terms.
+        terms: Box<Terms>,
+    },
 }
 
 impl Event {
@@ -672,6 +687,8 @@ impl Event {
             Self::VacancyConfirmed {} => "node.vacancy_confirmed",
             Self::HoldReleased { .. } => "node.hold_released",
             Self::RolloutNodeSkipped { .. } => "rollout.node_skipped",
+            Self::RootDiskChosen { .. } => "node.root_disk_chosen",
+            Self::RolloutTermsRecorded { .. } => "rollout.terms_recorded",
             Self::ConductorLost {} => "conductor.lost",
             Self::ConductorUnregistered {} => "conductor.unregistered",
             Self::ConductorDrainStarted {} => "conductor.drain_started",

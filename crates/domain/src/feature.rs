@@ -256,7 +256,10 @@ impl CommandBody {
             {
                 return FeatureLevel::SAVES_BOOTS;
             }
-            Self::Observe { .. } | Self::ReleaseHolds { .. } | Self::AcceptMachine { .. } => {
+            Self::Observe { .. }
+            | Self::WithTerms { .. }
+            | Self::ReleaseHolds { .. }
+            | Self::AcceptMachine { .. } => {
                 return FeatureLevel::BINDS_ORDERS;
             }
             Self::RecordCheckpoint { .. } => return FeatureLevel::RECORDS_PROGRESS,

@@ -369,6 +369,10 @@ reasons! {
     ProtectedDiskAtRisk = "PROTECTED_DISK_AT_RISK",
         "For `anaconda` or `ansible`, give root device hints that name one unprotected disk. For \
          controller RAID, protect volumes by `volume_name` only.";
+    /// An entry of `skip_block_devices` names one disk or volume, and matches none.
+    ProtectedDiskMissing = "PROTECTED_DISK_MISSING",
+        "Name the disk by its `serial` or `wwn` in `properties.skip_block_devices`, or remove the \
+         entry if the disk is gone.";
     /// An operation on a software RAID array failed.
     RaidFailed = "RAID_FAILED",
         "Check the member disks, and that the ramdisk has `mdadm`. The message ends with the \
@@ -392,6 +396,10 @@ reasons! {
     ResultRefused = "RESULT_REFUSED",
         "Correct the source of the value named in the message, such as an inspection rule, and \
          retry.";
+    /// The disk that holds the system is not in the machine any more.
+    RootDiskChanged = "ROOT_DISK_CHANGED",
+        "Check the disk. If it was replaced, run `bessemer node rebuild` with `--reset root-disk` \
+         and a `--root-device` hint for the new one.";
     /// The conductor cannot unseal a pull secret or a secret step argument.
     SecretNotOpened = "SECRET_NOT_OPENED",
         "Give the conductor the same `secret_keys_file` as the members. If the key is lost, set \
@@ -399,6 +407,10 @@ reasons! {
     /// The node requests Secure Boot, but its BMC cannot control it.
     SecureBootUnsupported = "SECURE_BOOT_UNSUPPORTED",
         "Remove the capability `secure_boot`, and enable Secure Boot in the firmware's menus.";
+    /// A disk has a cluster file system, which other machines may be using.
+    SharedFileSystem = "SHARED_FILE_SYSTEM",
+        "Protect the disk with `properties.skip_block_devices`, or set \
+         `properties.erase_shared_file_systems=true`.";
     /// The agent received invalid or inconsistent data from a download source.
     SourceCorrupt = "SOURCE_CORRUPT",
         "Check the file and server at the URL in the message, and retry. For a cached image, run \

@@ -257,6 +257,7 @@ impl State {
             }
             Subject::Rollout(id) => {
                 copy_entry(&mut self.rollouts, &source.rollouts, id);
+                copy_entry(&mut self.rollout_terms, &source.rollout_terms, id);
                 copy_entry(&mut self.forgotten_rollouts, &source.forgotten_rollouts, id);
             }
             Subject::Conductor(id) => copy_entry(&mut self.conductors, &source.conductors, id),

@@ -13,6 +13,7 @@ use crate::conductor::Conductor;
 use crate::decide::{self, decide};
 use crate::event::{Event, EventHash, EventRecord, Revision, SealedEvent, Subject};
 use crate::facts::Facts;
+use crate::facts::terms::Terms;
 use crate::ids::{
     AllocationId, ClusterId, CommandId, ConductorId, NodeId, NodeName, RestorationId, RolloutId,
 };
@@ -64,6 +65,8 @@ pub struct State {
     /// Nodes that are no more, and their last sequence: an id is not used twice, or its history would be two.
     pub(crate) deleted_nodes: OrdMap<NodeId, u64>,
     pub(crate) step_progress: OrdMap<NodeId, StepProgress>,
+    /// The terms of the rollouts that have any.
+    pub(crate) rollout_terms: OrdMap<RolloutId, Terms>,
     /// The facts of the nodes that have any.
     pub(crate) facts: OrdMap<NodeId, Arc<Facts>>,
     pub(crate) ports: Resources<PortSpec>,

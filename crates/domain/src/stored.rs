@@ -10,6 +10,7 @@ use crate::chassis::Chassis;
 use crate::cleaning::CleaningPolicy;
 use crate::conductor::Conductor;
 use crate::facts::Facts;
+use crate::facts::terms::Terms;
 use crate::ids::{
     AllocationId, ChassisId, ClusterId, ConductorId, InspectionRuleId, NodeId, PortId, PortgroupId,
     RolloutId, TemplateId, VolumeConnectorId, VolumeTargetId,
@@ -45,6 +46,8 @@ pub(crate) struct Stored {
     deleted_nodes: OrdMap<NodeId, u64>,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     step_progress: OrdMap<NodeId, StepProgress>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    rollout_terms: OrdMap<RolloutId, Terms>,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     facts: OrdMap<NodeId, Arc<Facts>>,
     ports: OrdMap<PortId, Port>,
@@ -100,6 +103,7 @@ impl From<State> for Stored {
             nodes: state.nodes,
             deleted_nodes: state.deleted_nodes,
             step_progress: state.step_progress,
+            rollout_terms: state.rollout_terms,
             facts: state.facts,
             ports: state.ports.known,
             deleted_ports: state.ports.deleted,
@@ -139,6 +143,7 @@ impl From<Stored> for State {
             nodes: stored.nodes,
             deleted_nodes: stored.deleted_nodes,
             step_progress: stored.step_progress,
+            rollout_terms: stored.rollout_terms,
             facts: stored.facts,
             ports: Resources::new(stored.ports, stored.deleted_ports),
             portgroups: Resources::new(stored.portgroups, stored.deleted_portgroups),

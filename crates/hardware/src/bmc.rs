@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use futures::future::BoxFuture;
 
 use crate::{
-    BootMode, Firmware, FirmwareChange, FirmwareFile, HardwareError, HealthReport, Inventory,
+    BootMode, Disk, Firmware, FirmwareChange, FirmwareFile, HardwareError, HealthReport, Inventory,
     SerialConsole, StagedTask, Subscriptions, Summary, SystemInfo, Update, Upkeep, Volume,
     WantedVolume,
 };
@@ -279,5 +279,24 @@ pub trait Bmc: Debug + Send + Sync {
     /// The cheapest part of [`Self::system_info`] that identifies the machine.
     fn identity(&self) -> Outcome<'_, SystemInfo> {
         self.system_info()
+    }
+
+    /// The drives of all RAID controllers, each with its controller's id.
+    fn drives(&self) -> Outcome<'_, Vec<(String, Disk)>> {
+        unsupported("configure RAID controllers")
+    }
+
+    /// As [`Self::create_volumes`], without using these of [`Self::drives`].
+    fn create_volumes_except<'a>(
+        &'a self,
+        wanted: &'a [WantedVolume],
+        kept: &'a [(String, Disk)],
+        entitled: Entitled<'a>,
+    ) -> Outcome<'a, Vec<StagedTask>> {
+        if kept.is_empty() {
+            self.create_volumes(wanted, entitled)
+        } else {
+            unsupported("protect drives")
+        }
     }
 }

@@ -102,6 +102,7 @@ impl KeyRing {
                 }
                 _ => Ok(()),
             },
+            CommandBody::WithTerms { order, .. } => self.seal(order),
             CommandBody::ProvideAndDeploy { node, spec, .. } => {
                 self.seal_steps(*node, &mut spec.deploy_steps)
             }

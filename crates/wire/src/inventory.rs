@@ -72,7 +72,9 @@ same_fields!(InventoryDetails, details_to_proto, details_from_proto:
     pci_devices by pci_to_proto, pci_from_proto as each,
     numa_nodes by numa_to_proto, numa_from_proto as each);
 
-fn disk_to_proto(disk: &Disk) -> v1::Disk {
+/// A disk as a message.
+#[must_use]
+pub fn disk_to_proto(disk: &Disk) -> v1::Disk {
     v1::Disk {
         name: disk.name.clone(),
         size_bytes: disk.size_bytes,

@@ -14,6 +14,7 @@ pub fn disk_policy_to_proto(policy: DiskPolicy) -> v1::DiskPolicy {
         skip: skip.collect(),
         skip_volumes: policy.skip_volumes,
         erase_remote_devices: policy.erase_remote_devices,
+        ..Default::default()
     }
 }
 

@@ -88,6 +88,12 @@ pub fn describe(kind: &str, data: &Value) -> String {
         "node.vacancy_confirmed" => "the machine is unused, as in the backup".to_owned(),
         "node.hold_released" => "released after the restore".to_owned(),
         "rollout.node_skipped" => format!("node {} skipped: {}", text("node"), text("reason")),
+        "node.root_disk_chosen" => format!(
+            "root disk: {} {}",
+            data["disk"]["name"].as_str().unwrap_or_default(),
+            data["disk"]["serial"].as_str().unwrap_or_default()
+        ),
+        "rollout.terms_recorded" => "content and options recorded".to_owned(),
         "node.agent_bound" => "agent called in".to_owned(),
         "node.agent_reset" => "rebooting; the previous agent is no longer trusted".to_owned(),
         "node.installer_reported" => match text("status").as_str() {

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
+use std::path::Path;
 
 use bessemer_configdrive::{LABEL, MAX_SIZE_BYTES, read_files};
 use bessemer_image::partition::{CannotAdd, Extent, LogicalPartition, Mbr, Table};
@@ -206,6 +207,17 @@ fn add(disk: &OpenDisk, table: Table, extent: Extent) -> Result<(), AddError> {
         }
     }
     .map_err(|error| AddError::Task(error.into()))
+}
+
+/// Whether the disk is a config drive, or has one as a partition.
+pub(crate) fn is_on(path: &Path) -> Result<bool, TaskError> {
+    let disk = OpenDisk::open(path)?;
+    match partition::read(&disk)? {
+        Some(table) => Ok(!existing(&disk, &table)?.is_empty()),
+        None => {
+            holds_config_drive(&disk, Extent { offset_bytes: 0, size_bytes: disk.size_bytes() })
+        }
+    }
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use bessemer_image::partition::Extent;
 use bessemer_proto::v1::DiskPolicy;
 
 use crate::disk::OpenDisk;
+use crate::filesystem::shared;
 use crate::inventory::{self, Attachment};
 use crate::machine::FoundDisk;
 use crate::task::TaskError;
@@ -60,6 +61,7 @@ fn with_members(found: &FoundDisk) -> Vec<FoundDisk> {
 }
 
 fn unprotected(policy: &DiskPolicy, disks: Vec<FoundDisk>) -> Result<Vec<FoundDisk>, TaskError> {
+    check_entries(policy, &disks)?;
     let parse = |hints| root_device::parse_hints("skip_block_devices", hints, &disks);
     let skip: Vec<_> = policy.skip.iter().map(|it| parse(&it.hints)).collect::<Result<_, _>>()?;
     let mut allowed = Vec::new();
@@ -105,6 +107,36 @@ fn holds_volume(found: &FoundDisk, names: &[String]) -> Result<bool, TaskError> 
         }
     }
     Ok(false)
+}
+
+/// Refuses an entry that names one disk and matches none: the disk may be here under another name.
+fn check_entries(policy: &DiskPolicy, disks: &[FoundDisk]) -> Result<(), TaskError> {
+    let all: Vec<_> = disks.iter().flat_map(with_members).collect();
+    let missing =
+        |entry| TaskError::ProtectedDiskMissing { entry, found: root_device::described(&all) };
+    for entry in &policy.skip {
+        let hints = root_device::parse_hints("skip_block_devices", &entry.hints, disks)?;
+        if hints.name_one_disk() && !all.iter().any(|disk| disk.matches(&hints)) {
+            return Err(missing(serde_json::json!(entry.hints).to_string()));
+        }
+    }
+    for name in &policy.required_volumes {
+        if !all.iter().any(|disk| holds_volume(disk, std::slice::from_ref(name)).unwrap_or(false)) {
+            return Err(missing(format!("volume `{name}`")));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a disk with a cluster file system. One that cannot be read is left to the task, which
+/// may have to unlock it first.
+pub(crate) fn check_not_shared(policy: &DiskPolicy, found: &FoundDisk) -> Result<(), TaskError> {
+    match OpenDisk::open(&found.path).and_then(|disk| shared::find(&disk)) {
+        Ok(Some(name)) if !policy.erase_shared_file_systems => {
+            Err(TaskError::SharedFileSystem { disk: root_device::described([found]), name })
+        }
+        Ok(_) | Err(_) => Ok(()),
+    }
 }
 
 #[cfg(test)]

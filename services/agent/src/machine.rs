@@ -35,7 +35,7 @@ pub(crate) struct FoundDisk {
 impl FoundDisk {
     /// Whether the hints match it by any of its paths.
     pub(crate) fn matches(&self, hints: &DiskHints) -> bool {
-        inventory::aliases(self).into_iter().any(|disk| hints.matches(&disk_from_proto(disk)))
+        inventory::aliases(self).into_iter().any(|disk| hints.selects(&disk_from_proto(disk)))
     }
 }
 
@@ -177,6 +177,11 @@ impl Machine {
         disk_policy::erasable(&self.disk_policy, self.all_disks())
     }
 
+    /// Refuses to destroy a cluster file system, unless the task's policy allows it.
+    pub(crate) fn check_not_shared(&self, found: &FoundDisk) -> Result<(), TaskError> {
+        disk_policy::check_not_shared(&self.disk_policy, found)
+    }
+
     /// The disk that the hints mean, among those that the task may write to.
     pub(crate) fn root_device(
         &self,
@@ -197,6 +202,7 @@ impl Machine {
         let mut devices = self.disks()?;
         let mut boot_partitions = std::collections::BTreeSet::new();
         for found in &devices {
+            self.check_not_shared(found)?;
             boot_partitions.extend(
                 raid::shared::boot_partitions(&found.path)?.into_iter().map(|(device, _)| device),
             );

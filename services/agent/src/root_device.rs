@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use bessemer_domain::node::DiskHints;
+use bessemer_wire::inventory::disk_from_proto;
 
 use crate::machine::FoundDisk;
 use crate::task::TaskError;
@@ -109,14 +110,9 @@ fn none(disks: &[FoundDisk], hints: &HashMap<String, String>) -> TaskError {
     TaskError::NoRootDevice { hints, found }
 }
 
-fn described<'a>(disks: impl IntoIterator<Item = &'a FoundDisk>) -> String {
-    let one = |FoundDisk { disk, .. }: &FoundDisk| {
-        let known = [("model", &disk.model), ("serial", &disk.serial), ("wwn", &disk.wwn)];
-        let details = known.iter().filter(|(_, value)| !value.is_empty());
-        let details: String = details.map(|(name, value)| format!(", {name} {value}")).collect();
-        format!("{} ({} bytes{details})", disk.name, disk.size_bytes)
-    };
-    disks.into_iter().map(one).collect::<Vec<_>>().join(", ")
+pub(crate) fn described<'a>(disks: impl IntoIterator<Item = &'a FoundDisk>) -> String {
+    let disks = disks.into_iter().map(|found| disk_from_proto(found.disk.clone()).to_string());
+    disks.collect::<Vec<_>>().join(", ")
 }
 
 #[cfg(test)]

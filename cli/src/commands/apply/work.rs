@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bessemer_client::{Error, Goal};
 use bessemer_domain::allocation::CANDIDATE_NODES_MAX;
+use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::v1::{
     Allocation, AllocationSpec, CreateAllocationRequest, CreateNodeRequest, CreatePortRequest,
     DeleteAllocationRequest, DeployNodeRequest, DeploymentSpec, GetAllocationRequest,
@@ -17,6 +18,7 @@ use uuid::Uuid;
 use super::Planned;
 use super::difference::{self, Step};
 use crate::commands::node::fan_out::{Outcomes, Show, poll_interval, together};
+use crate::commands::node::order;
 use crate::commands::node::wait::follow;
 use crate::commands::older_members;
 use crate::failure::Failure;
@@ -259,7 +261,10 @@ impl Applied<'_> {
             }
             Step::Provide => (client.provide_node(verb).await?, Goal::State("available")),
             Step::Deploy(_) => (client.deploy_node(deploy()).await?, Goal::State("active")),
-            Step::Rebuild(_) => (client.rebuild_node(deploy()).await?, Goal::State("active")),
+            Step::Rebuild(_) => (
+                Box::pin(self.rebuild(deploy(), node.unwrap_or_default())).await?,
+                Goal::State("active"),
+            ),
             Step::Power(on) => {
                 let (target, state) = match on {
                     true => (PowerTarget::On, PowerState::On),
@@ -343,6 +348,29 @@ impl Applied<'_> {
         let Allocation { status, .. } = client.create_allocation(request).await?;
         let status = status.unwrap_or_default();
         if status.node_id.is_empty() { Err(none(&status.last_error)) } else { Ok(status.node_id) }
+    }
+
+    /// A manifest describes the whole deployment. The root disk stays, and so does a config drive that
+    /// no manifest has given or replaces.
+    async fn rebuild(&self, request: DeployNodeRequest, node: Node) -> Result<Node, Error> {
+        let client = &self.session.client;
+        let id = node.status.and_then(|it| it.deployment?.id.parse::<Uuid>().ok());
+        let mut reset =
+            ["deploy-steps", "partitions", "boot-wait", "options"].map(str::to_owned).to_vec();
+        if id.is_some_and(|id| id.get_version_num() == 8)
+            || request.deployment.as_ref().is_some_and(|it| it.config_drive.is_some())
+        {
+            reset.push("config-drive".to_owned());
+        }
+        match order::send(client, Action::Rebuild(request.clone()), &reset).await {
+            // A member of version 0.1.0 does not know the RPC, and keeps nothing.
+            Err(Error::Refused(refusal))
+                if [Code::Unimplemented, Code::PermissionDenied].contains(&refusal.code) =>
+            {
+                client.rebuild_node(request).await
+            }
+            result => result,
+        }
     }
 }
 

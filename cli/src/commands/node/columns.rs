@@ -3,6 +3,7 @@
 use std::time::SystemTime;
 
 use bessemer_proto::v1::{Claim, Node, NodeSpec, NodeStatus, PowerState};
+use bessemer_wire::inventory::disk_from_proto;
 use serde_json::Value;
 
 use super::steps;
@@ -128,6 +129,10 @@ fn details(node: &Node, now: SystemTime) -> Vec<(&'static str, String)> {
         ("System UUID", status.system_uuid.clone()),
         ("Serial numbers", status.serial_numbers.join(", ")),
         ("Lookup conflict", status.lookup_conflict.clone()),
+        (
+            "Root disk",
+            status.root_disk.clone().map(|it| disk_from_proto(it).to_string()).unwrap_or_default(),
+        ),
         ("Warning", status.warnings.join("\n")),
         ("Indicator", management.indicator),
         ("Virtual CD", management.virtual_media_url),

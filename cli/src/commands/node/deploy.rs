@@ -3,11 +3,13 @@
 use std::path::Path;
 
 use bessemer_client::Goal;
+use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::v1::{
     AnacondaOptions, BootcOptions, DeployNodeRequest, DeploymentSpec, ImageSpec,
 };
 
 use super::fan_out::{Asked, Verb};
+use super::order;
 use crate::arguments::KeyValue;
 use crate::commands::image_argument::{ImageDigest, image_spec};
 use crate::commands::older_members;
@@ -35,13 +37,24 @@ pub(crate) struct Deploy {
 /// `node rebuild`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Rebuild {
-    /// URL, path, or name or id of a prepared image. Without any option, the last deployment is repeated.
+    /// URL, path, or name or id of a prepared image. Default: the same bytes as before.
     #[arg(long, value_name = "URL|PATH|NAME|ID", help_heading = "Image")]
     image: Option<String>,
     #[command(flatten)]
     details: DeploymentArguments,
     #[command(flatten)]
     verb: Verb,
+    #[command(flatten)]
+    reset: Reset,
+}
+
+/// What a rebuild does not keep.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Reset {
+    /// Do not keep this part of the previous deployment: `root-disk`, `config-drive`,
+    /// `deploy-steps`, `partitions`, `boot-wait`, `options` or `content`; repeatable
+    #[arg(long, value_name = "PART", value_delimiter = ',')]
+    pub(crate) reset: Vec<String>,
 }
 
 /// `node adopt`.
@@ -201,12 +214,6 @@ impl Adopt {
 impl Rebuild {
     /// Asks for it, and waits if told to.
     pub(super) async fn run(mut self, session: &Session) -> Result<(), Failure> {
-        if self.details.wait_for_boot
-            && self.image.is_none()
-            && self.details.deploy_interface.is_empty()
-        {
-            return Err(Failure::refused("--wait-for-boot needs --image").hint("without options, a rebuild repeats the last deployment, and its wait if it had one"));
-        }
         let is_repeat = self.image.is_none() && self.details.is_bare();
         let spec = match is_repeat {
             true => None,
@@ -215,7 +222,12 @@ impl Rebuild {
             }
         };
         let ask = async |asked: Asked| {
-            let node = session.client.rebuild_node(request(asked, spec.clone())).await?;
+            let node = order::send(
+                &session.client,
+                Action::Rebuild(request(asked, spec.clone())),
+                &self.reset.reset,
+            )
+            .await?;
             Ok((node, Goal::State("active")))
         };
         self.verb.each(session, ask).await
@@ -252,10 +264,10 @@ impl DeploymentArguments {
                 image_type: self.partitions.image_type.clone(),
                 ..image_spec(image, &self.digest)?
             }),
-            None if self.digest.is_empty() => None,
+            None if self.digest.is_empty() && self.partitions.image_type.is_empty() => None,
             None => {
                 return Err(Failure::refused(
-                    "a checksum and a format are of an image: give --image",
+                    "a checksum, a format and a type are of an image: give --image",
                 ));
             }
         };

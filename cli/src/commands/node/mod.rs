@@ -13,6 +13,7 @@ mod health;
 pub(crate) mod history;
 mod import;
 mod management;
+pub(crate) mod order;
 mod power;
 mod provision;
 pub(crate) mod query;

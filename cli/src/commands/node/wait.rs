@@ -8,7 +8,7 @@ use bessemer_proto::v1::Node;
 use super::steps;
 use crate::arguments::Wait;
 use crate::failure::{Exit, Failure};
-use crate::output::quantity;
+use crate::output::{escaped, quantity};
 use crate::progress::Screen;
 use crate::session::Session;
 
@@ -38,6 +38,7 @@ pub(super) async fn settle(
         screen.draw(&steps::live(node, SystemTime::now()), &[steps::plain(node)]);
     };
     let node = follow(session, node, goal, wait.timeout, POLL_INTERVAL, show).await?;
+    warn(&node);
     let took = quantity::duration(began.elapsed());
     let sentence = match goal {
         Goal::Managed => format!("has the requested setting after {took}"),
@@ -131,4 +132,11 @@ fn next_commands(node: &Node) -> String {
 
 fn history_hint(node: &Node) -> String {
     format!("`bessemer node history {}` shows what happened", super::label(node))
+}
+
+/// Prints the node's warnings.
+pub(super) fn warn(node: &Node) {
+    for warning in node.status.iter().flat_map(|status| &status.warnings) {
+        eprintln!("warning: {}: {}", super::label(node), escaped(warning));
+    }
 }

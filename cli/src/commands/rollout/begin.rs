@@ -7,7 +7,7 @@ use bessemer_proto::v1::{CreateRolloutRequest, HealthCheck, RolloutSpec};
 
 use super::{follow, label, status, view};
 use crate::arguments::{Mutation, Wait, duration};
-use crate::commands::node::deploy::DeploymentArguments;
+use crate::commands::node::deploy::{DeploymentArguments, Reset};
 use crate::commands::node::selection::Selection;
 use crate::failure::Failure;
 use crate::output::print;
@@ -29,6 +29,8 @@ pub(crate) struct Asked {
     image: Option<String>,
     #[command(flatten)]
     details: DeploymentArguments,
+    #[command(flatten)]
+    reset: Reset,
     #[command(flatten)]
     limits: Limits,
 }
@@ -95,6 +97,7 @@ impl Asked {
         let limits = &self.limits;
         Ok(CreateRolloutRequest {
             name: self.name.clone(),
+            reset: self.reset.reset.clone(),
             nodes,
             spec: Some(RolloutSpec {
                 verb: if self.rebuild { "rebuild" } else { "deploy" }.to_owned(),

@@ -22,14 +22,16 @@ mod rules;
 mod stage;
 mod step;
 mod template;
+mod terms;
 mod volume;
 
 use std::fmt::Display;
 
 use crate::event::{Event, Subject};
+use crate::facts::terms::Terms;
 use crate::ids::{ClusterId, ConductorId, Incarnation, NodeId};
 use crate::node::{MachineFact, Node};
-use crate::{Command, CommandBody as Body, FeatureLevel, Rejection, State};
+use crate::{Command, CommandBody as Body, FeatureLevel, Invalid, Rejection, State};
 
 /// What a command leads to, in order.
 pub(crate) type Decision = Result<Vec<(Subject, Event)>, Rejection>;
@@ -37,17 +39,20 @@ pub(crate) type Decision = Result<Vec<(Subject, Event)>, Rejection>;
 /// Decides a command against a state. Does not change it.
 pub(crate) fn decide(state: &State, command: &Command) -> Decision {
     command.body.check_level(state.feature_level)?;
-    hold::check(state, &command.body)?;
-    let mut events = dispatch(state, command)?;
+    hold::check(state, command.body.order())?;
+    let none = Terms::default();
+    let terms = if let Body::WithTerms { terms, .. } = &command.body { terms } else { &none };
+    let mut events = dispatch(state, command, terms)?;
     if state.feature_level >= FeatureLevel::BINDS_ORDERS {
+        events = terms::apply(state, terms, events)?;
         events.extend(occupant::cancel_deferred_orders(state, &events));
     }
     Ok(events)
 }
 
 #[expect(clippy::too_many_lines, reason = "an arm for each kind of command")]
-fn dispatch(state: &State, command: &Command) -> Decision {
-    match &command.body {
+fn dispatch(state: &State, command: &Command, terms: &Terms) -> Decision {
+    match command.body.order() {
         Body::InitialiseCluster { cluster_id, feature_level } => {
             initialise(state, *cluster_id, *feature_level)
         }
@@ -70,9 +75,13 @@ fn dispatch(state: &State, command: &Command) -> Decision {
             let node = versioned(state, *node, *expected_version)?;
             Ok(node::maintenance(state, node, reason.as_deref()))
         }
-        Body::Provision { node, expected_version, verb } => {
-            provision::decide(state, command, versioned(state, *node, *expected_version)?, verb)
-        }
+        Body::Provision { node, expected_version, verb } => provision::decide(
+            state,
+            command,
+            versioned(state, *node, *expected_version)?,
+            verb,
+            terms,
+        ),
         Body::ProvideAndDeploy { node, expected_version, spec } => provide_and_deploy::request(
             state,
             command,
@@ -192,6 +201,7 @@ fn dispatch(state: &State, command: &Command) -> Decision {
         Body::ReleaseHolds { nodes, resume, keep_available } => {
             hold::release(state, nodes, *resume, *keep_available)
         }
+        Body::WithTerms { .. } => Err(Invalid::new("terms", "", "are given twice").into()),
         Body::BindAgent { node, token_digest, held_digest } => {
             agent::bind(state, known(state, *node)?, token_digest, held_digest.as_deref())
         }

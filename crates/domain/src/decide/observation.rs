@@ -33,6 +33,19 @@ pub(super) fn record(
             let reason = "its agent does not answer, so it may run another system".to_owned();
             events.extend(node.idle_timeout().map(|_| Event::IdleTimeoutCancelled { reason }));
         }
+        Observation::RootDisk(disk) => {
+            if facts.root_disk.is_none() && node.deployment.is_some() {
+                events.push(Event::RootDiskChosen { disk: Box::new(disk.clone()), is_kept: false });
+            }
+        }
+        Observation::OtherConfigDrives(disks) => {
+            let names = disks.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+            let message = format!(
+                "an old config drive is on disk {names}, and the system may take its name and \
+                 keys from there; remove that partition, or clean the node"
+            );
+            events.extend(warn(Topic::ConfigDrive, (!disks.is_empty()).then_some(message)));
+        }
         Observation::Vacant => {
             events.extend(state.is_unverified(node.id).then_some(Event::VacancyConfirmed {}));
         }

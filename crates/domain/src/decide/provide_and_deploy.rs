@@ -8,6 +8,7 @@ use super::Decision;
 use super::provision::{self, deployment_started};
 use crate::command::ProvisionVerb;
 use crate::event::{Event, Subject};
+use crate::facts::terms::Terms;
 use crate::ids::PlanId;
 use crate::node::{
     DeploymentSpec, Node, Plan, PlannedStep, ProvisionState, Step, StepStatus, Verb,
@@ -24,7 +25,8 @@ pub(super) fn request(
     node: &Node,
     spec: &DeploymentSpec,
 ) -> Decision {
-    let provided = provision::decide(state, command, node, &ProvisionVerb::Provide)?;
+    let provided =
+        provision::decide(state, command, node, &ProvisionVerb::Provide, &Terms::default())?;
     let mut events = vec![provision::checked_request(state, command.id, node, Verb::Deploy, spec)?];
     events.extend(provided.into_iter().map(|(_, event)| event));
     let deploy = Plan::deploy(command.id, &spec.detected());

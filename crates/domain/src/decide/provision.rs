@@ -7,19 +7,21 @@ use super::node::refuse_protected;
 use crate::cleaning::CleaningPolicy;
 use crate::command::ProvisionVerb;
 use crate::event::{Event, Subject};
+use crate::facts::terms::Terms;
 use crate::ids::{CommandId, PlanId};
 use crate::node::{
     DeployInterface, Deployment, DeploymentSpec, Node, NodeSpec, POWER_CHANGE_LIMIT, Plan,
     PlanKind, PlannedStep, PowerTarget, ProvisionState, Step, Trigger, Verb, check_clean_steps,
     check_service_steps,
 };
-use crate::{Command, Invalid, Rejection, State};
+use crate::{Command, FeatureLevel, Invalid, Rejection, State};
 
 pub(super) fn decide(
     state: &State,
     command: &Command,
     node: &Node,
     verb: &ProvisionVerb,
+    terms: &Terms,
 ) -> Decision {
     let name = verb_of(verb);
     let to = after(node, name)?;
@@ -51,7 +53,7 @@ pub(super) fn decide(
         }
         ProvisionVerb::Provide => provide(state, command, node, to)?,
         ProvisionVerb::Deploy(spec) => deploy(state, command.id, node, name, command.id, spec)?,
-        ProvisionVerb::Rebuild(spec) => rebuild(state, command, node, spec.as_deref())?,
+        ProvisionVerb::Rebuild(spec) => rebuild(state, command, node, spec.as_deref(), terms)?,
         ProvisionVerb::Undeploy => {
             refuse_protected(node, name.as_str())?;
             replaced(node, name, to, Plan::undeploy(command.id, is_left_running(state, node)))
@@ -137,8 +139,11 @@ pub(super) fn deploy_in_turn(
     node: &Node,
     verb: Verb,
     spec: &DeploymentSpec,
+    terms: &Terms,
 ) -> Result<Vec<Event>, Rejection> {
     check_turn(state, node, verb, spec)?;
+    let spec =
+        &if verb == Verb::Rebuild { inherited(state, node, spec, terms)? } else { spec.clone() };
     deploy(state, id, node, verb, id, spec)
 }
 
@@ -154,10 +159,11 @@ fn rebuild(
     command: &Command,
     node: &Node,
     spec: Option<&DeploymentSpec>,
+    terms: &Terms,
 ) -> Result<Vec<Event>, Rejection> {
     refuse_protected(node, Verb::Rebuild.as_str())?;
     let (id, spec) = match (spec, &node.deployment) {
-        (Some(spec), _) => (command.id, spec.clone()),
+        (Some(spec), _) => (command.id, inherited(state, node, spec, terms)?),
         (None, Some(held)) => (repeated(held.id, command.id), held.asked()),
         (None, None) => {
             let reason = format!("is required: node {} holds none to repeat", node.label());
@@ -470,4 +476,16 @@ fn started(plan: Plan) -> Event {
 pub(super) fn power_off(state: &State) -> Event {
     let until = state.now() + POWER_CHANGE_LIMIT;
     Event::PowerRequested { target: PowerTarget::Off, until, boot_device: None }
+}
+
+fn inherited(
+    state: &State,
+    node: &Node,
+    spec: &DeploymentSpec,
+    terms: &Terms,
+) -> Result<DeploymentSpec, Invalid> {
+    if state.feature_level < FeatureLevel::BINDS_ORDERS {
+        return Ok(spec.clone());
+    }
+    terms.inherit(node, spec.clone())
 }

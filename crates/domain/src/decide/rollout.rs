@@ -213,10 +213,23 @@ fn begin(state: &State, rollout: &Rollout, id: NodeId) -> Vec<(Subject, Event)> 
     let RolloutSpec { verb, deployment, .. } = &*rollout.spec;
     let mut events = vec![(Subject::Rollout(rollout.id), Event::RolloutNodeBegun { node: id })];
     let asked = known(state, id).and_then(|node| {
-        provision::deploy_in_turn(state, rollout.deployment_of(id), node, *verb, deployment)
+        let terms = state.rollout_terms.get(&rollout.id).cloned().unwrap_or_default();
+        let events = provision::deploy_in_turn(
+            state,
+            rollout.deployment_of(id),
+            node,
+            *verb,
+            deployment,
+            &terms,
+        )?;
+        let events = events.into_iter().map(|event| (Subject::Node(id), event)).collect();
+        if state.feature_level < FeatureLevel::BINDS_ORDERS {
+            return Ok(events);
+        }
+        super::terms::apply(state, &terms, events)
     });
     match asked {
-        Ok(asked) => events.extend(asked.into_iter().map(|event| (Subject::Node(id), event))),
+        Ok(asked) => events.extend(asked),
         Err(rejection) => {
             let failure = Some(stored_text(&rejection));
             let ended = Event::RolloutNodeEnded { node: id, failure };

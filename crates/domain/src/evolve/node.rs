@@ -108,6 +108,8 @@ impl Node {
             | Event::VacancyConfirmed {}
             | Event::HoldReleased { .. }
             | Event::RolloutNodeSkipped { .. }
+            | Event::RootDiskChosen { .. }
+            | Event::RolloutTermsRecorded { .. }
             | Event::NodeCreated { .. }
             | Event::NodeDeleted {}
             | Event::ClusterInitialised { .. }

@@ -3,7 +3,7 @@
 use super::{Facts, Topic};
 use crate::Timestamp;
 use crate::event::Event;
-use crate::node::{Node, PlanKind, ProvisionState};
+use crate::node::{Disk, DiskPolicy, Node, PlanKind, ProvisionState, Step};
 
 const REVOKED_TOKENS_MAX: usize = 4;
 
@@ -11,7 +11,18 @@ impl Facts {
     pub(crate) fn fold(&mut self, node: &mut Node, event: &Event, at: Timestamp) {
         let agent = node.agent.clone();
         let idle = node.machine.idle.clone();
+        self.fold_root_disk(node, event);
+        let protected = protected_across(node, event);
         node.fold(event, at);
+        if let Some(inventory) = node.inventory.as_mut().filter(|it| it.disks.is_empty()) {
+            inventory.disks = protected;
+        }
+        if matches!(
+            event,
+            Event::NodeUpdated { .. } | Event::PlanStarted { .. } | Event::InventoryRecorded { .. }
+        ) {
+            self.learn_protected_disks(node);
+        }
         self.fold_machine(node, event);
         self.fold_occupant(node, event);
 
@@ -77,4 +88,16 @@ impl Facts {
             self.warnings.remove(&Topic::IdleTimeout);
         }
     }
+}
+
+/// A change of volumes empties the inventory, but the next one must still find the protected disks.
+fn protected_across(node: &Node, event: &Event) -> Vec<Disk> {
+    let is_followed = node.current_step().is_some_and(|(plan, index, _)| {
+        plan.steps.get(index + 1).is_some_and(|next| next.step == Step::CreateVolumes)
+    });
+    if !is_followed || !matches!(event, Event::StepCompleted { .. }) {
+        return Vec::new();
+    }
+    let policy = DiskPolicy::of(&node.spec).unwrap_or_default();
+    node.disks().iter().filter(|disk| policy.skips(disk)).cloned().collect()
 }

@@ -2,9 +2,11 @@
 //!
 //! Each is resolved once, recorded here, and compared again before a step acts.
 
+pub mod disks;
 mod fold;
 pub mod hold;
 pub mod machine;
+pub mod terms;
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -13,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::State;
 use crate::ids::NodeId;
-use crate::node::SystemIdentity;
+use crate::node::{Disk, SystemIdentity};
 
 /// What is recorded about a node from feature level 6 on.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
@@ -32,6 +34,15 @@ pub struct Facts {
     /// Set by a restore, until an operator releases the node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hold: Option<hold::Hold>,
+    /// The disk that the deployment writes to.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) root_disk: Option<Disk>,
+    /// Whether a system was written to that disk, so that a rebuild must stay on it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) keeps_root_disk: bool,
+    /// The protection entries that name a position, such as `/dev/sdb`, and the disk first seen there.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) protected_disks: Vec<(disks::Hints, Disk)>,
 }
 
 /// What a warning is about. A node has at most one warning for each. The names are stored.
@@ -44,6 +55,8 @@ pub enum Topic {
     Machine,
     /// The idle timeout will not power the machine off.
     IdleTimeout,
+    /// Another disk than the root disk has a config drive.
+    ConfigDrive,
 }
 
 /// What a conductor or a lookup has seen of a machine. The names are stored.
@@ -59,6 +72,10 @@ pub enum Observation {
     IdleAgentLost,
     /// A machine that a backup has as unused was off, and its disks are empty.
     Vacant,
+    /// The disk that the agent has chosen for the deployment.
+    RootDisk(Disk),
+    /// The other disks that have a config drive.
+    OtherConfigDrives(Vec<Disk>),
 }
 
 impl State {

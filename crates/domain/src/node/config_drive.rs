@@ -16,7 +16,7 @@ const FILES_MAX: usize = 1024;
 const PATH_BYTES_MAX: usize = 255;
 
 /// First-boot configuration, in OpenStack's layout.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ConfigDrive {
     /// `meta_data.json`.

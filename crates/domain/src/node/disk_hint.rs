@@ -65,6 +65,13 @@ impl DiskHints {
             Hint::Size(_) | Hint::Rotational(_) => false,
         })
     }
+
+    /// As [`Self::matches`], but a serial number or WWN may be in any form that udev has for the disk,
+    /// as with ironic-python-agent.
+    #[must_use]
+    pub fn selects(&self, disk: &Disk) -> bool {
+        self.0.iter().all(|hint| hint.matches(disk) || hint.matches_alias(disk))
+    }
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -181,6 +188,39 @@ impl Hint {
             Self::Size(condition) => condition.holds(disk.size_bytes / GIB),
             Self::Rotational(rotational) => disk.rotational == *rotational,
         }
+    }
+
+    /// Only for equality: `s!=` would hold for some alias of every disk.
+    fn matches_alias(&self, disk: &Disk) -> bool {
+        let Self::Text {
+            property,
+            condition:
+                condition @ (TextCondition::Compare(Comparison::Equal, _) | TextCondition::Or(_)),
+        } = self
+        else {
+            return false;
+        };
+        let mut aliases = Vec::new();
+        let naa = disk.wwn.strip_prefix("0x");
+        if *property == TextProperty::Serial {
+            // ID_SERIAL_SHORT and ID_SERIAL of a SCSI disk.
+            aliases.extend(naa.into_iter().flat_map(|naa| [naa.to_owned(), format!("3{naa}")]));
+            if !disk.serial.is_empty() {
+                // ID_SERIAL of ATA, NVMe and USB disks.
+                let Disk { vendor, model, serial, .. } = disk;
+                let namespace = disk.name.rsplit('n').next().unwrap_or_default();
+                aliases.extend([
+                    serial.clone(),
+                    format!("{model} {serial}"),
+                    format!("{model} {serial} {namespace}"),
+                    format!("{vendor} {model} {serial}-0:0"),
+                ]);
+            }
+        } else if *property == TextProperty::Wwn {
+            aliases.extend(naa.into_iter().flat_map(|naa| [naa.to_owned(), format!("naa.{naa}")]));
+        }
+        let udev_form = |alias: &String| alias.split_whitespace().collect::<Vec<_>>().join("_");
+        aliases.iter().any(|alias| condition.holds(&udev_form(alias).to_lowercase()))
     }
 }
 

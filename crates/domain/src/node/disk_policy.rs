@@ -29,6 +29,18 @@ impl NodeSpec {
         };
         self.properties.get("disk_wait_seconds").and_then(text_of).map(parse).transpose()
     }
+
+    /// Whether `properties.erase_shared_file_systems` lets steps destroy cluster file systems.
+    ///
+    /// # Errors
+    /// [`Invalid`] if it is not a truth value.
+    pub fn erases_shared_file_systems(&self) -> Result<bool, Invalid> {
+        let Some(text) = self.properties.get("erase_shared_file_systems").and_then(text_of) else {
+            return Ok(false);
+        };
+        let field = "properties.erase_shared_file_systems";
+        parse_bool(&text).ok_or_else(|| Invalid::new(field, &text, "is neither true nor false"))
+    }
 }
 
 /// The disks that an agent may touch.
@@ -109,7 +121,7 @@ impl DiskPolicy {
     /// Whether one of the hints protects the disk.
     #[must_use]
     pub fn skips(&self, disk: &Disk) -> bool {
-        self.skip.iter().any(|hints| DiskHints::parse(SKIP, hints).is_ok_and(|it| it.matches(disk)))
+        self.skip.iter().any(|hints| DiskHints::parse(SKIP, hints).is_ok_and(|it| it.selects(disk)))
     }
 }
 

@@ -135,6 +135,7 @@ fn check_bmc_among(node: &Node, others: Vec<&Node>) -> Result<(), Problem> {
 /// # Errors
 /// The first [`Problem`].
 pub fn check_disks(node: &Node) -> Result<(), Problem> {
+    node.spec.erases_shared_file_systems()?;
     DiskPolicy::of(&node.spec)?;
     Ok(())
 }

@@ -11,8 +11,12 @@ impl State {
     pub(crate) fn fold_rollout(&mut self, id: RolloutId, record: &EventRecord) {
         if matches!(record.event, Event::RolloutForgotten {}) {
             self.rollouts.remove(&id);
+            self.rollout_terms.remove(&id);
             self.forgotten_rollouts.insert(id, record.sequence);
             return;
+        }
+        if let Event::RolloutTermsRecorded { terms } = &record.event {
+            self.rollout_terms.insert(id, (**terms).clone());
         }
         if let Event::RolloutCreated { spec, plan } = &record.event {
             let (spec, plan) = ((**spec).clone(), (**plan).clone());

@@ -42,9 +42,9 @@ use crate::driver_info::text;
 use crate::ipmi::Ipmi;
 use crate::profile::Profile;
 use crate::{
-    Bmc, BootDevice, BootMode, Entitled, Firmware, FirmwareChange, FirmwareFile, HardwareError,
-    HealthReport, Indicator, Inventory, SerialConsole, StagedTask, Subscriptions, Summary,
-    SystemInfo, Update, Upkeep, Volume, WantedVolume,
+    Bmc, BootDevice, BootMode, Disk, Entitled, Firmware, FirmwareChange, FirmwareFile,
+    HardwareError, HealthReport, Indicator, Inventory, SerialConsole, StagedTask, Subscriptions,
+    Summary, SystemInfo, Update, Upkeep, Volume, WantedVolume,
 };
 use access::Access;
 use clients::Clients;
@@ -424,8 +424,30 @@ impl Bmc for Machine {
         wanted: &'a [WantedVolume],
         entitled: Entitled<'a>,
     ) -> Outcome<'a, Vec<StagedTask>> {
-        async move { storage::create(&self.service, &self.system().await?, wanted, entitled).await }
-            .boxed()
+        self.create_volumes_except(wanted, &[], entitled)
+    }
+
+    fn create_volumes_except<'a>(
+        &'a self,
+        wanted: &'a [WantedVolume],
+        kept: &'a [(String, Disk)],
+        entitled: Entitled<'a>,
+    ) -> Outcome<'a, Vec<StagedTask>> {
+        async move {
+            storage::create(&self.service, &self.system().await?, wanted, kept, entitled).await
+        }
+        .boxed()
+    }
+
+    fn drives(&self) -> Outcome<'_, Vec<(String, Disk)>> {
+        async {
+            let all = storage::read(&self.service, &self.system().await?).await?;
+            let controllers = all.iter().filter(|it| it.has_raid()).map(|it| &it.controller);
+            Ok(controllers
+                .flat_map(|it| it.drives.iter().map(|drive| (it.id.clone(), drive.disk.clone())))
+                .collect())
+        }
+        .boxed()
     }
 
     fn delete_volumes<'a>(

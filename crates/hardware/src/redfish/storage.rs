@@ -104,20 +104,13 @@ async fn raid_types(
 }
 
 fn disk(resource: &Resource) -> Disk {
-    let mut identifiers = resource.body["Identifiers"].as_array().into_iter().flatten();
-    let naa = identifiers
-        .find(|it| it["DurableNameFormat"] == "NAA")
-        .map(|it| label(it, "/DurableName").to_ascii_lowercase());
-    let naa = naa.filter(|digits| {
-        [16, 32].contains(&digits.len()) && digits.bytes().all(|digit| digit.is_ascii_hexdigit())
-    });
     Disk {
         id: resource.id(),
         size_bytes: resource.amount("/CapacityBytes"),
         model: resource.label("/Model"),
         vendor: resource.label("/Manufacturer"),
         serial: resource.label("/SerialNumber"),
-        wwn: naa.map(|digits| format!("0x{digits}")).unwrap_or_default(),
+        wwn: wwn(resource).unwrap_or_default(),
         rotational: resource.label("/MediaType") == "HDD",
     }
 }
@@ -184,9 +177,13 @@ pub(super) async fn create(
     service: &Service,
     system: &Resource,
     wanted: &[WantedVolume],
+    kept: &[(String, Disk)],
     entitled: Entitled<'_>,
 ) -> Result<Vec<StagedTask>, HardwareError> {
-    let (controllers, collections) = raid_controllers(service, system).await?;
+    let (mut controllers, collections) = raid_controllers(service, system).await?;
+    for Controller { id, drives, .. } in &mut controllers {
+        drives.retain(|drive| !kept.iter().any(|it| it.0 == *id && it.1.id == drive.disk.id));
+    }
     let mut plan =
         raid::plan(&controllers, wanted).map_err(|reason| system.request.failed(reason, false))?;
     plan.retain(|placement| placement.existing.is_none());
@@ -261,4 +258,20 @@ pub(super) async fn delete(
         }
     }
     Ok(staged)
+}
+
+/// The WWN as Linux shows it. Cisco gives an NAA number, without hyphens, in the format `UUID`.
+fn wwn(resource: &Resource) -> Option<String> {
+    let identifiers = resource.body["Identifiers"].as_array()?;
+    [("NAA", "0x"), ("NGUID", "eui."), ("EUI", "eui."), ("UUID", "0x")].into_iter().find_map(
+        |(format, prefix)| {
+            let identifier = identifiers.iter().find(|it| it["DurableNameFormat"] == format)?;
+            let digits =
+                label(identifier, "/DurableName").trim().replace(':', "").to_ascii_lowercase();
+            let is_valid = [16, 32].contains(&digits.len())
+                && digits.bytes().all(|digit| digit.is_ascii_hexdigit())
+                && digits.bytes().any(|digit| digit != b'0');
+            is_valid.then(|| format!("{prefix}{digits}"))
+        },
+    )
 }

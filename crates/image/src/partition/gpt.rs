@@ -205,6 +205,12 @@ impl Gpt {
         self.partitions_with(move |kind| *kind == wanted)
     }
 
+    /// Whether a partition has this type GUID.
+    #[must_use]
+    pub fn has_type(&self, guid: Uuid) -> bool {
+        self.partitions_with(|kind| *kind == guid.to_bytes_le()).next().is_some()
+    }
+
     fn partitions_with(
         &self,
         is_wanted: impl Fn(&[u8; 16]) -> bool,

@@ -3,6 +3,7 @@
 pub(crate) mod ext4;
 pub(crate) mod fat;
 pub(crate) mod mounted;
+pub(crate) mod shared;
 pub(crate) mod swap;
 
 use std::io;

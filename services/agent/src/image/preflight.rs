@@ -4,6 +4,7 @@ use bessemer_proto::v1::{FindRootDeviceReport, FindRootDeviceTask};
 use bessemer_wire::deployment::partitions_from_proto;
 
 use super::target::plan_layout;
+use crate::config_drive;
 use crate::machine::Machine;
 use crate::task::TaskError;
 
@@ -11,7 +12,11 @@ pub(crate) fn find_root_device(
     machine: &Machine,
     task: &FindRootDeviceTask,
 ) -> Result<FindRootDeviceReport, TaskError> {
-    let disk = machine.root_device(&task.root_device)?.disk;
+    let root = machine.root_device(&task.root_device)?;
+    if !task.is_own {
+        machine.check_not_shared(&root)?;
+    }
+    let disk = root.disk;
     if let Some(requested) = &task.partitions {
         let requested = partitions_from_proto(requested)
             .map_err(|invalid| TaskError::invalid("partitions", "", invalid.to_string()))?;
@@ -25,6 +30,10 @@ pub(crate) fn find_root_device(
         }
     }
     let mut report = FindRootDeviceReport::default();
+    let others = machine.all_disks().into_iter().filter(|found| found.path != root.path);
+    let with_drive = others.filter(|found| config_drive::is_on(&found.path).unwrap_or(false));
+    report.other_config_drives = with_drive.map(|found| found.disk).collect();
+    report.disk = Some(disk.clone());
     report.device = disk.name;
     report.size_bytes = disk.size_bytes;
     report.logical_sector_bytes = disk.logical_sector_bytes;

@@ -218,7 +218,7 @@ fn ata_model(page: &[u8]) -> String {
 fn wwn(wwid: &str) -> String {
     match wwid.strip_prefix("naa.") {
         Some(digits) => format!("0x{digits}"),
-        None if wwid.starts_with("eui.") => wwid.to_owned(),
+        None if ["eui.", "nvme.", "uuid."].iter().any(|it| wwid.starts_with(it)) => wwid.to_owned(),
         // Vendor texts such as `t10.ATA ...` are no world wide names.
         None => String::new(),
     }

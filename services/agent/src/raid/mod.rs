@@ -56,7 +56,9 @@ pub(crate) fn create(
         let reason = "exists already; dissolve it first, by clean step delete_configuration";
         return Err(TaskError::invalid("array", &*array.device, reason));
     }
-    let chosen = choose(machine.disks()?, wanted)?;
+    let mut free = machine.disks()?;
+    free.retain(|found| machine.check_not_shared(found).is_ok());
+    let chosen = choose(free, wanted)?;
     chosen.iter().flatten().try_for_each(|found| check_empty(&found.path))?;
     let protected = arrays();
     let numbers =
@@ -97,6 +99,7 @@ fn sharing(wanted: &[WantedArray], index: usize) -> Vec<usize> {
 /// The arrays that the task may touch.
 fn own_arrays(machine: &Machine) -> Result<Vec<RaidArray>, TaskError> {
     let allowed = machine.disks()?;
+    allowed.iter().try_for_each(|found| machine.check_not_shared(found))?;
     let is_allowed = |array: &RaidArray| allowed.iter().any(|it| it.disk.name == array.device);
     Ok(arrays().into_iter().filter(is_allowed).collect())
 }

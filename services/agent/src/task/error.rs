@@ -21,6 +21,10 @@ pub(crate) enum TaskError {
     NoRootDevice { hints: String, found: String },
     #[error("several disks match: {candidates}; name one with a root_device hint such as serial")]
     AmbiguousRootDevice { candidates: String },
+    #[error("properties.skip_block_devices protects {entry}, which matches no disk of: {found}")]
+    ProtectedDiskMissing { entry: String, found: String },
+    #[error("disk {disk} has the cluster file system {name}, which other machines may be using")]
+    SharedFileSystem { disk: String, name: &'static str },
     #[error("image of {image_bytes} bytes is larger than {place} of {place_bytes} bytes")]
     ImageLargerThanDisk { image_bytes: u64, place: String, place_bytes: u64 },
     #[error(
@@ -124,6 +128,8 @@ impl TaskError {
     pub(crate) fn reason(&self) -> &'static str {
         let reason = match self {
             Self::Cancelled => Reason::Cancelled,
+            Self::ProtectedDiskMissing { .. } => Reason::ProtectedDiskMissing,
+            Self::SharedFileSystem { .. } => Reason::SharedFileSystem,
             Self::NoEncryption { .. } => Reason::Tpm2LuksUnavailable,
             Self::Invalid { .. } => Reason::InvalidTask,
             Self::NoRootDevice { .. } => Reason::NoRootDevice,

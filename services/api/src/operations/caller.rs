@@ -6,6 +6,7 @@ use std::time::Duration;
 use bessemer_access::Who;
 use bessemer_domain::ids::CommandId;
 use bessemer_domain::{Command, CommandBody, Invalid, Timestamp};
+use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::{Mutation, REPEAT_METADATA, v1};
 use bessemer_wire::mask;
 use prost_types::value::Kind;
@@ -111,7 +112,8 @@ fn secret_objects(message: &mut dyn Any) -> Vec<&mut Struct> {
         ServiceNodeRequest: of_steps(service_steps),
         CreateVolumeTargetRequest: of_volume(spec),
         UpdateVolumeTargetRequest: of_volume(spec),
-        CreateRolloutRequest: of_rollout(spec)
+        CreateRolloutRequest: of_rollout(spec),
+        NodeOrder: of_action(action)
     );
     Vec::new()
 }
@@ -167,6 +169,21 @@ fn hide_within(value: &mut Value) {
         Some(Kind::StructValue(object)) => hide_secrets(object),
         Some(Kind::ListValue(list)) => list.values.iter_mut().for_each(hide_within),
         _ => {}
+    }
+}
+
+fn of_action(action: &mut Option<Action>) -> Vec<&mut Struct> {
+    match action {
+        Some(Action::Deploy(it) | Action::ProvideAndDeploy(it) | Action::Rebuild(it)) => {
+            secret_objects(it)
+        }
+        Some(Action::Clean(it)) => secret_objects(it),
+        Some(Action::Service(it)) => secret_objects(it),
+        Some(Action::Rescue(it)) => {
+            it.rescue_password.clear();
+            Vec::new()
+        }
+        _ => Vec::new(),
     }
 }
 

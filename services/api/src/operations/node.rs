@@ -4,22 +4,25 @@ mod accept;
 mod deploy;
 mod firmware;
 mod list;
+mod order;
 mod past;
 
 use bessemer_domain::command::ProvisionVerb;
+use bessemer_domain::facts::terms::Terms;
 use bessemer_domain::ids::{NodeId, PortId};
 use bessemer_domain::node::{FieldChange, ManagementChange, Node, NodeSpec};
 use bessemer_domain::port::MacAddress;
 use bessemer_domain::{CommandBody, Invalid, Rejection, State, Subject};
 use bessemer_proto::v1;
-use bessemer_wire::{Failure, node, plan, redact, spec, step};
+use bessemer_proto::v1::node_order::Action;
+use bessemer_wire::{Failure, node, redact, spec};
 use uuid::Uuid;
 
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::{Caller, Requester};
 use crate::operations::reference::{NodeReference, new_id};
 use crate::operations::resource::expected;
-use crate::operations::{project, rescue, template};
+use crate::operations::{project, rescue};
 
 /// Most ports of a new node; a machine with more interfaces gets the rest one by one.
 const PORTS_MAX: usize = 64;
@@ -180,29 +183,7 @@ impl Api {
         request: v1::CleanNodeRequest,
     ) -> Result<v1::Node, Failure> {
         let (caller, request) = requester.identify("clean_node", request)?;
-        let expected_version = expected(request.version);
-        let project = requester.who.project();
-        let node = self
-            .mutate(caller, &request.node, by_runbook(&request.runbook), |state, node| {
-                let steps = if request.runbook.is_empty() {
-                    plan::clean_steps_from_proto(&request)?
-                } else {
-                    let has_steps =
-                        !(request.clean_steps.is_empty() && request.plugin_steps.is_empty());
-                    let steps = template::steps_of_runbook(
-                        state,
-                        project,
-                        node,
-                        &request.runbook,
-                        has_steps,
-                    )?;
-                    plan::clean_steps_of_runbook(steps)
-                };
-                let verb = ProvisionVerb::Clean(steps);
-                Ok(CommandBody::Provision { node, expected_version, verb })
-            })
-            .await?;
-        self.committed_node(node)
+        self.order(requester, caller, Action::Clean(request), Terms::default()).await
     }
 
     pub(crate) async fn provide_node(
@@ -278,21 +259,7 @@ impl Api {
         request: v1::ServiceNodeRequest,
     ) -> Result<v1::Node, Failure> {
         let (caller, request) = requester.identify("service_node", request)?;
-        let expected_version = expected(request.version);
-        let (project, freshness) = (requester.who.project(), by_runbook(&request.runbook));
-        let node = self
-            .mutate(caller, &request.node, freshness, |state, node| {
-                let steps = if request.runbook.is_empty() {
-                    step::service_steps_from_proto(&request)?
-                } else {
-                    let has_steps = !request.service_steps.is_empty();
-                    template::steps_of_runbook(state, project, node, &request.runbook, has_steps)?
-                };
-                let verb = ProvisionVerb::Service(steps);
-                Ok(CommandBody::Provision { node, expected_version, verb })
-            })
-            .await?;
-        self.committed_node(node)
+        self.order(requester, caller, Action::Service(request), Terms::default()).await
     }
 
     pub(crate) async fn unhold_node(
@@ -309,25 +276,8 @@ impl Api {
         request: v1::SetNodePowerRequest,
     ) -> Result<v1::Node, Failure> {
         let (caller, request) = requester.identify("set_node_power", request)?;
-        let expected_version = expected(request.version);
-        let node = self
-            .mutate(caller, &request.node, Freshness::Any, |_, node| {
-                let target = node::power_target_from_proto(request.target)?;
-                let limit_seconds = Some(request.limit_seconds).filter(|limit| *limit != 0);
-                let boot_device = match request.boot_device.as_str() {
-                    "" => None,
-                    device => Some(device.parse()?),
-                };
-                Ok(CommandBody::SetPower {
-                    node,
-                    expected_version,
-                    target,
-                    limit_seconds,
-                    boot_device,
-                })
-            })
-            .await?;
-        self.committed_node(node)
+        let body = |_: &State, node| Ok(order::power(node, &request)?);
+        self.committed_node(self.mutate(caller, &request.node, Freshness::Any, body).await?)
     }
 
     pub(crate) async fn set_node_indicator(
@@ -386,11 +336,6 @@ impl Api {
             .await?;
         self.committed_node(node)
     }
-}
-
-/// A runbook is read as it is now.
-const fn by_runbook(runbook: &str) -> Freshness {
-    if runbook.is_empty() { Freshness::Any } else { Freshness::Latest }
 }
 
 impl Api {

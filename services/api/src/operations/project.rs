@@ -38,7 +38,7 @@ pub(crate) fn check_change(
         return Err(denied("change", "an operator has not released it since a restore"));
     }
     let is_owner = known.spec.owner == project;
-    match body {
+    match body.order() {
         CommandBody::Provision { .. }
         | CommandBody::ProvideAndDeploy { .. }
         | CommandBody::SetPower { .. }

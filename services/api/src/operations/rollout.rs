@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use bessemer_domain::facts::terms::Terms;
 use bessemer_domain::ids::{NodeId, NodeName, RolloutId};
-use bessemer_domain::node::DeployInterface;
+use bessemer_domain::node::{DeployInterface, Verb};
 use bessemer_domain::rollout::{NODES_MAX, Rollout, RolloutSpec, RolloutVerb};
 use bessemer_domain::{CommandBody, Invalid, State, Subject};
 use bessemer_proto::v1;
 use bessemer_wire::{Failure, rollout};
 
+use super::deployment::rebuild::reset_terms;
 use crate::operations::api::{Api, Freshness, now};
 use crate::operations::caller::{Caller, Requester};
 use crate::operations::project;
@@ -101,6 +103,7 @@ struct Asked {
     spec: RolloutSpec,
     nodes: Vec<NodeId>,
     image_bytes: Option<u64>,
+    terms: Terms,
 }
 
 impl Api {
@@ -111,7 +114,7 @@ impl Api {
         request: &v1::CreateRolloutRequest,
     ) -> Result<v1::Rollout, Failure> {
         let state = self.state(Freshness::Latest).await?;
-        let Asked { spec, nodes, image_bytes } = self.asked(requester, &state, request).await?;
+        let Asked { spec, nodes, image_bytes, .. } = self.asked(requester, &state, request).await?;
         let plan = state.plan_rollout(&spec, &nodes, image_bytes)?;
         let id = RolloutId::new(new_id(&request.id)?);
         let planned = Rollout::new(id, spec, plan, caller.actor, now());
@@ -138,9 +141,11 @@ impl Api {
         if let Some(Subject::Rollout(first)) = first.transpose()?.and_then(|it| it.subject) {
             return Ok(first);
         }
-        let Asked { spec, nodes, image_bytes } = self.asked(requester, &state, request).await?;
+        let Asked { spec, nodes, image_bytes, terms } =
+            self.asked(requester, &state, request).await?;
         let spec = Box::new(spec);
-        let body = CommandBody::CreateRollout { rollout: new, spec, nodes, image_bytes };
+        let body = CommandBody::CreateRollout { rollout: new, spec, nodes, image_bytes }
+            .with_terms(terms, state.feature_level());
         let accepted = self.submit(caller, body).await?;
         // A repeat is told of the rollout that the first attempt began.
         Ok(match accepted.subject {
@@ -176,6 +181,7 @@ impl Api {
         let traits = given.map(|given| given.traits.as_slice()).unwrap_or_default();
         add_steps_of_traits(state, traits, &mut spec.deployment)
             .map_err(|invalid| invalid.under("spec"))?;
+        let terms = reset_terms(&request.reset, spec.verb == Verb::Rebuild)?;
         if image.is_none() {
             image = self.find_prepared(&spec.deployment).await;
         }
@@ -183,7 +189,7 @@ impl Api {
         if let Ok(plan) = state.plan_rollout(&spec, &nodes, image_bytes) {
             self.check_rollout(state, &spec, &plan.nodes, image.as_ref())?;
         }
-        Ok(Asked { spec, nodes, image_bytes })
+        Ok(Asked { spec, nodes, image_bytes, terms })
     }
 
     /// Refuses a rollout that cannot succeed: a canary would fail, or every node would. Any other

@@ -18,10 +18,12 @@ use bessemer_proto::v1::agent_message::Message as FromAgent;
 use bessemer_proto::v1::agent_session_service_server::AgentSessionService;
 use bessemer_proto::v1::conductor_message::Message as ToAgent;
 use bessemer_proto::v1::{
-    AgentHello, AgentMessage, CancelTask, ConductorMessage, StartTask, TaskUpdate, Welcome,
+    AgentHello, AgentMessage, CancelTask, ConductorMessage, DiskPolicy, StartTask, TaskUpdate,
+    Welcome,
 };
 use bessemer_runtime::tls::Peer;
 use bessemer_wire::Failure;
+use bessemer_wire::machine::disk_policy_of;
 use futures::{Stream, TryStreamExt};
 use sha2::{Digest, Sha256};
 use tokio::sync::{mpsc, watch};
@@ -64,7 +66,7 @@ pub(crate) trait Agents: Send + Sync {
 
     /// Starts a task, or attaches to it if the agent has it already. Returns `None` if the session
     /// has ended, and never returns if the task's epoch has.
-    async fn start(&self, node: NodeId, session: &Session, task: StartTask) -> Option<Updates>;
+    async fn start(&self, node: NodeId, session: &Session, task: CheckedTask) -> Option<Updates>;
 
     /// Ends the node's session.
     fn end(&self, node: NodeId);
@@ -288,7 +290,12 @@ impl Agents for Sessions {
         }
     }
 
-    async fn start(&self, node: NodeId, session: &Session, task: StartTask) -> Option<Updates> {
+    async fn start(
+        &self,
+        node: NodeId,
+        session: &Session,
+        CheckedTask(task): CheckedTask,
+    ) -> Option<Updates> {
         self.cluster.entitled(node, Epoch(task.epoch)).await;
         let message = ConductorMessage { message: Some(ToAgent::StartTask(task)) };
         session.outbox.upgrade()?.send(Ok(message)).await.ok()?;
@@ -322,5 +329,20 @@ impl AgentSessionService for Sessions {
         let address =
             request.extensions().get::<Peer>().map(|peer| peer.address.ip().to_canonical());
         Ok(Response::new(Box::pin(self.open(address, request.into_inner()).await?)))
+    }
+}
+
+/// A task that has its disk policy, if it is of a kind that writes. Agents are sent no other.
+pub(crate) struct CheckedTask(StartTask);
+
+impl CheckedTask {
+    pub(crate) async fn new<E>(
+        mut start: StartTask,
+        policy: impl Future<Output = Result<DiskPolicy, E>>,
+    ) -> Result<Self, E> {
+        if let Some(place) = start.task.as_mut().and_then(disk_policy_of) {
+            *place = Some(policy.await?);
+        }
+        Ok(Self(start))
     }
 }

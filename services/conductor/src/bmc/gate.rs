@@ -12,6 +12,7 @@ use bessemer_hardware::{
 };
 
 use super::identity::{self, BmcError, Permit};
+use super::storage::Protected;
 use crate::cluster::Cluster;
 use crate::cluster::epoch::Epoch;
 
@@ -244,20 +245,25 @@ impl Bmc<'_> {
         self.machine.match_volumes(wanted).await
     }
 
+    pub(crate) async fn drives(&self) -> Result<Vec<(String, hardware::Disk)>, HardwareError> {
+        self.machine.drives().await
+    }
+
     pub(crate) async fn create_volumes(
         &self,
         wanted: &[WantedVolume],
+        kept: &Protected,
     ) -> Result<Vec<StagedTask>, BmcError> {
         let permit = self.permit().await?;
-        Ok(self.machine.create_volumes(wanted, &|| permit.entitled()).await?)
+        Ok(self.machine.create_volumes_except(wanted, kept.drives(), &|| permit.entitled()).await?)
     }
 
     pub(crate) async fn delete_volumes(
         &self,
-        keep: &[String],
+        kept: &Protected,
     ) -> Result<Vec<StagedTask>, BmcError> {
         let permit = self.permit().await?;
-        Ok(self.machine.delete_volumes(keep, &|| permit.entitled()).await?)
+        Ok(self.machine.delete_volumes(kept.volumes(), &|| permit.entitled()).await?)
     }
 
     pub(crate) async fn maintain(&self, upkeep: Upkeep) -> Result<(), BmcError> {

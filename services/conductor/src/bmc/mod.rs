@@ -12,3 +12,4 @@ pub(crate) mod probe;
 pub(crate) mod rejected_logins;
 pub(crate) mod requests;
 pub(crate) mod sensors;
+pub(crate) mod storage;

@@ -3,21 +3,20 @@
 use std::time::Duration;
 
 use bessemer_domain::Reason;
-use bessemer_domain::node::{DiskPolicy, ErasedDevice, Node, PlanKind, StepResult};
+use bessemer_domain::node::{ErasedDevice, Node, PlanKind, StepResult};
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::task_update::Update;
 use bessemer_proto::v1::{
     EraseDevicesMetadataTask, EraseDevicesTask, StartTask, SyncTask, TaskFailed, TaskUpdate,
 };
-use bessemer_wire::machine::{disk_policy_of, disk_policy_to_proto};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use super::boot_agent;
 use super::context::{Context, bmc, node_of};
 use super::job::{Failure, Job};
-use crate::agent::sessions::Session;
+use super::{boot_agent, protection};
+use crate::agent::sessions::{CheckedTask, Session, Updates};
 
 const POWER_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -45,15 +44,10 @@ pub(super) async fn perform_newest(
             boot_agent::connected(context, job, context.settings.limits.silence()).await?;
         loop {
             let newest = task.borrow_and_update().clone();
-            let start = StartTask {
-                task_id: job.task_id(),
-                epoch: job.epoch.0,
-                resume,
-                task: Some(with_policy(newest, &node_of(context, job)?, &session)?),
-            };
+            let started = start(context, job, &session, resume, newest).await?;
             // Whoever answers next may find work half done.
             resume = true;
-            let Some(updates) = context.agents.start(job.node, &session, start).await else {
+            let Some(updates) = started else {
                 break;
             };
             tokio::select! {
@@ -149,19 +143,21 @@ pub(super) fn unexpected(job: &Job, result: Option<&TaskResult>) -> Failure {
     Failure::new(Reason::AgentProtocol, format!("the agent answered {} with {result:?}", job.step))
 }
 
-/// Adds the node's disk policy to a task that writes to disks. Every task passes through here.
-pub(super) fn with_policy(mut task: Task, node: &Node, session: &Session) -> Result<Task, Failure> {
+/// Sends a task, with the disk policy if it writes. `None` if the session has ended.
+pub(super) async fn start(
+    context: &Context,
+    job: &Job,
+    session: &Session,
+    resume: bool,
+    task: Task,
+) -> Result<Option<Updates>, Failure> {
     if matches!(task, Task::WriteImage(_)) {
-        check_can_stage(node, session)?;
+        check_can_stage(&node_of(context, job)?, session)?;
     }
-    let Some(place) = disk_policy_of(&mut task) else { return Ok(task) };
-    let policy = DiskPolicy::of(&node.spec)?;
-    if policy.protects_disks() && !session.honours_disk_policy {
-        let message = "the agent is too old to honour properties.skip_block_devices; rebuild the deploy ramdisk";
-        return Err(Failure::new(Reason::AgentTooOld, message));
-    }
-    *place = Some(disk_policy_to_proto(policy));
-    Ok(task)
+    let start = StartTask { task_id: job.task_id(), epoch: job.epoch.0, resume, task: Some(task) };
+    let checked =
+        CheckedTask::new(start, Box::pin(protection::for_agent(context, job, session))).await?;
+    Ok(context.agents.start(job.node, session, checked).await)
 }
 
 pub(super) fn stages(node: &Node) -> bool {

@@ -50,14 +50,12 @@ pub(crate) struct Settings {
     pub(crate) transport: Transport,
 }
 
-/// The node as it is now.
+/// The node as it is now. Its root device hints select only the root disk, once that is chosen.
 pub(super) fn node_of(context: &Context, job: &Job) -> Result<Node, Failure> {
     context
         .cluster
         .replica
-        .state()
-        .node(job.node)
-        .cloned()
+        .look(|state| Some(state.with_root_disk(state.node(job.node)?)))
         .ok_or_else(|| Failure::new(Reason::NodeNotFound, format!("node {} is gone", job.node)))
 }
 

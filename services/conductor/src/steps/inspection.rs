@@ -4,7 +4,7 @@ use bessemer_domain::Reason;
 use bessemer_domain::ids::PortId;
 use bessemer_domain::inspection::findings;
 use bessemer_domain::node::{
-    Disk, Firmware, Inspected, InterfaceDetails, Inventory, InventoryDetails, NetworkInterface,
+    Firmware, Inspected, InterfaceDetails, Inventory, InventoryDetails, NetworkInterface,
     StepResult,
 };
 use uuid::Uuid;
@@ -12,6 +12,7 @@ use uuid::Uuid;
 use super::context::{Context, bmc, node_of};
 use super::job::{Failure, Job};
 use super::{firmware, machine, prepare_agent};
+use crate::bmc::storage::disk_of;
 
 /// Boots the agent, and judges the machine by the rules as they are when it has called back.
 pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<StepResult, Failure> {
@@ -37,16 +38,7 @@ pub(super) async fn out_of_band(context: &Context, job: &Job) -> Result<StepResu
 }
 
 fn from_bmc(found: bessemer_hardware::Inventory) -> Inventory {
-    let disks = found.disks.into_iter().map(|disk| Disk {
-        name: disk.id,
-        size_bytes: disk.size_bytes,
-        model: disk.model,
-        vendor: disk.vendor,
-        serial: disk.serial,
-        wwn: disk.wwn,
-        rotational: disk.rotational,
-        ..Disk::default()
-    });
+    let disks = found.disks.iter().map(disk_of);
     let speeds = found.interfaces.iter().map(|it| InterfaceDetails {
         name: it.id.clone(),
         speed_mbps: it.speed_mbps,

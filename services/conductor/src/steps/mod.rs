@@ -26,10 +26,12 @@ mod plugin;
 mod preflight;
 mod prepare_agent;
 mod programs;
+mod protection;
 mod raid;
 mod ramdisk;
 mod rescue;
 mod restart;
+mod root_disk;
 mod run;
 mod standby;
 #[cfg(test)]

@@ -8,13 +8,13 @@ use bessemer_domain::node::{
     StepResult, StepStatus, check_offered,
 };
 use bessemer_domain::{CommandBody, Reason};
+use bessemer_proto::v1::PluginTask;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
-use bessemer_proto::v1::{PluginTask, StartTask};
 use bessemer_secrets::opened_step;
 use serde_json::{Value, json};
 
-use super::agent_task::{follow, unexpected, with_policy};
+use super::agent_task::{follow, start, unexpected};
 use super::boot_agent;
 use super::context::{Context, deploy_plan, node_of};
 use super::job::{Failure, Job};
@@ -97,13 +97,7 @@ pub(super) async fn run(
         let node = node_of(context, job)?;
         check_offered_by(context, &session, &node)?;
         let task = Task::Plugin(task(context, &node, &opened(context, &node, step)?));
-        let start = StartTask {
-            task_id: job.task_id(),
-            epoch: job.epoch.0,
-            resume: began_before_boot(&node),
-            task: Some(with_policy(task, &node, &session)?),
-        };
-        if let Some(updates) = context.agents.start(job.node, &session, start).await
+        if let Some(updates) = start(context, job, &session, began_before_boot(&node), task).await?
             && let Some(end) = follow(context, job, updates).await
         {
             return result(job, end?.as_ref());

@@ -12,8 +12,8 @@ use super::context::{Context, begun_here, node_of};
 use super::job::{Failure, Job};
 use super::{
     agent_task, config_drive, container, firmware, first_boot, hardware, image, inspection,
-    installer, playbook, plugin, preflight, prepare_agent, raid, ramdisk, rescue, standby,
-    universal, verify, volumes,
+    installer, playbook, plugin, preflight, prepare_agent, raid, ramdisk, rescue, root_disk,
+    standby, universal, verify, volumes,
 };
 use crate::retry::RETRY_PAUSE;
 
@@ -109,6 +109,7 @@ async fn perform(context: &Context, job: &Job, resume: bool) -> Result<StepResul
     if is_pretended && !checks_source {
         return Ok(StepResult::Done);
     }
+    Box::pin(root_disk::confirm(context, job)).await?;
     match &job.step {
         Step::VerifyPower => verify::run(context, job).await,
         Step::PrepareImage => image::prepare(context, job).await,

@@ -2,14 +2,14 @@
 
 use bessemer_domain::Reason;
 use bessemer_domain::node::{
-    ApplyRaid, DiskPolicy, JsonMap, RaidSize, RaidVolume, StepResult, VolumeRequest, Volumes,
+    ApplyRaid, JsonMap, RaidSize, RaidVolume, StepResult, VolumeRequest, Volumes,
 };
 use bessemer_hardware::{StagedTask, Volume, WantedVolume};
 use serde_json::json;
 
 use super::context::{Context, bmc, node_of};
 use super::job::{Failure, Job, Trouble};
-use super::{boot_agent, checkpoint, restart};
+use super::{boot_agent, checkpoint, protection, restart};
 
 pub(super) async fn delete(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     configure(context, job, true, &[]).await
@@ -51,22 +51,23 @@ async fn configure(
     let before =
         checkpoint::remember(context, job, "before", async { Ok(describe(&read().await?)) })
             .await?;
+    let names = requests.iter().filter_map(|request| request.volume_name.clone()).collect();
+    let keep = Box::pin(protection::for_controller(context, job, names)).await?;
     let mut needs_restart = false;
     if deletes {
-        let keep = protected_volumes(context, job, !before.is_empty())?;
         let request = job.persist(async || bmc.delete_volumes(&keep).await);
         let staged = checkpoint::staged(context, job, "delete_sent", request).await?;
         needs_restart = staged.is_empty();
         let deleted = Box::pin(async {
             apply_staged(context, job, &staged).await?;
-            job.persist(async || check_deleted(&bmc.volumes().await?, &keep)).await
+            job.persist(async || check_deleted(&bmc.volumes().await?, keep.volumes())).await
         });
         checkpoint::once(context, job, "deleted", deleted).await?;
     }
     let mut root_device = None;
     if !requests.is_empty() {
         let wanted: Vec<_> = requests.iter().map(wanted).collect();
-        let request = job.persist(async || bmc.create_volumes(&wanted).await);
+        let request = job.persist(async || bmc.create_volumes(&wanted, &keep).await);
         let staged = checkpoint::staged(context, job, "create_sent", request).await?;
         needs_restart = staged.is_empty();
         apply_staged(context, job, &staged).await?;
@@ -81,11 +82,9 @@ async fn configure(
                     .ok_or_else(missing)
             })
             .await?;
-        root_device = requests
-            .iter()
-            .zip(&created)
-            .find(|(request, _)| request.is_root())
-            .map(|(_, volume)| hints(volume));
+        if let Some((_, root)) = requests.iter().zip(&created).find(|(it, _)| it.is_root()) {
+            root_device = Some(Box::pin(root_hints(context, job, root)).await?);
+        }
     }
     let after = read().await?;
     let described = describe(&after);
@@ -142,19 +141,22 @@ fn agent_works_later(context: &Context, job: &Job) -> Result<bool, Failure> {
     Ok(later.any(|step| step.waits_for_agent() && !matches!(step, CreateVolumes | DeleteVolumes)))
 }
 
-/// The names of the volumes to keep. The BMC cannot tell which volume a root device hint means.
-fn protected_volumes(
-    context: &Context,
-    job: &Job,
-    has_volumes: bool,
-) -> Result<Vec<String>, Failure> {
-    let policy = DiskPolicy::of(&node_of(context, job)?.spec)?;
-    if policy.skip.is_empty() || !has_volumes {
-        return Ok(policy.skip_volumes);
+/// Hints for the root volume, unless they would fit another volume or drive too.
+async fn root_hints(context: &Context, job: &Job, root: &Volume) -> Result<JsonMap, Failure> {
+    if !root.disk.wwn.is_empty() {
+        return Ok(hints(root));
     }
-    let message = "properties.skip_block_devices has hints that a RAID controller cannot evaluate, so no volume was deleted; protect \
-                   volumes with {\"volume_name\": NAME} alone, or remove the property";
-    Err(Failure::new(Reason::ProtectedDiskAtRisk, message))
+    let gib = root.disk.size_bytes >> 30;
+    let visible = protection::storage(context, job).await?.visible();
+    if visible.iter().filter(|disk| disk.size_bytes >> 30 == gib).count() == 1 {
+        return Ok(hints(root));
+    }
+    let message = format!(
+        "the volumes exist, but the BMC gives the root volume no WWN, and another disk also has \
+         {gib} GiB. Give it a different size_gb; or remove is_root_volume, inspect the node, and \
+         set properties.root_device"
+    );
+    Err(Failure::new(Reason::AmbiguousRootDevice, message))
 }
 
 fn wanted(request: &VolumeRequest) -> WantedVolume {
@@ -178,7 +180,10 @@ fn hints(Volume { disk, .. }: &Volume) -> JsonMap {
     let hint = if disk.wwn.is_empty() {
         ("size", (disk.size_bytes >> 30).into())
     } else {
-        ("wwn_with_extension", disk.wwn.as_str().into())
+        (
+            if disk.wwn.starts_with("0x") { "wwn_with_extension" } else { "wwn" },
+            disk.wwn.as_str().into(),
+        )
     };
     JsonMap::from_iter([(hint.0.to_owned(), hint.1)])
 }

@@ -180,8 +180,8 @@ fn deploy(node: String, fields: &Fields) -> Result<v1::DeployNodeRequest, Failur
         boot_timeout_seconds: if fields.wait_for_boot { 30 * 60 } else { 0 },
         ..Default::default()
     });
-    if deployment.is_some() && fields.image.trim().is_empty() {
-        return Err(Invalid::new("image", "", "is required with any of the other fields").into());
+    if deployment.as_ref().is_some_and(|it| it.image.is_some()) && fields.image.trim().is_empty() {
+        return Err(Invalid::new("image", "", "is required with a checksum, type or format").into());
     }
     Ok(v1::DeployNodeRequest {
         command_id: fields.command_id.clone(),

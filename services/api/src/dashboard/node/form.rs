@@ -132,7 +132,7 @@ async fn deployment(
     let note = if is_required {
         "URL, or the name of a prepared image"
     } else {
-        "URL, or the name of a prepared image; empty repeats the last deployment"
+        "URL, or the name of a prepared image; empty fields keep what was deployed"
     };
     html! {
         label.field hidden {

@@ -2,4 +2,5 @@
 
 mod config_drive;
 mod preflight;
+pub(crate) mod rebuild;
 pub(crate) mod resolve;

@@ -9,7 +9,6 @@ use bessemer_domain::node::{
     DeployInterface, DeploymentSpec, ImageType, JsonMap, Node, glance_image,
 };
 use bessemer_proto::v1;
-use bessemer_wire::deployment;
 use serde_json::Value;
 
 use self::values::{texts, whole};
@@ -142,18 +141,12 @@ pub(crate) fn of_rebuild(
         .deployment
         .as_ref()
         .filter(|held| !describes_deployment(node) && !is_adopted(&held.spec));
-    let Some(held) = held else { return described(node, brought).map(Some) };
-    if brought.config_drive.is_none() && brought.deploy_steps.is_empty() {
-        return Ok(None);
+    if held.is_none() {
+        return described(node, brought).map(Some);
     }
-    let mut spec = deployment::spec_to_proto(&held.asked());
-    if brought.config_drive.is_some() {
-        spec.config_drive = brought.config_drive;
-    }
-    if !brought.deploy_steps.is_empty() {
-        spec.deploy_steps = brought.deploy_steps;
-    }
-    Ok(Some(spec))
+    let Brought { config_drive, deploy_steps } = brought;
+    let changes = v1::DeploymentSpec { config_drive, deploy_steps, ..Default::default() };
+    Ok(Some(changes).filter(|it| *it != v1::DeploymentSpec::default()))
 }
 
 fn image(info: &Info<'_>, interface: DeployInterface) -> Result<Option<v1::ImageSpec>, Malformed> {

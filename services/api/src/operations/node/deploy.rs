@@ -1,19 +1,23 @@
 //! The operations that give a node a deployment.
 
 use bessemer_domain::command::ProvisionVerb;
+use bessemer_domain::facts::terms::Terms;
 use bessemer_domain::node::{DeployInterface, DeploymentSpec, Node, ProvisionState};
 use bessemer_domain::{CommandBody, Invalid, Rejection};
 use bessemer_proto::v1;
+use bessemer_proto::v1::node_order::Action;
 use bessemer_wire::{Failure, deployment};
 
 use super::known;
+use super::order::Target;
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::{Caller, Requester};
+use crate::operations::deployment::rebuild;
 use crate::operations::project;
 use crate::operations::resource::expected;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Intent {
+pub(super) enum Intent {
     Adopt,
     Deploy,
     ProvideAndDeploy,
@@ -28,7 +32,18 @@ impl Api {
         request: v1::DeployNodeRequest,
     ) -> Result<v1::Node, Failure> {
         let (caller, request) = requester.identify("adopt_node", request)?;
-        self.deploy(Intent::Adopt, requester, caller, request).await
+        let given =
+            request.deployment.ok_or_else(|| Invalid::new("deployment", "", "is required"))?;
+        // Its error counts only if the request is not a retry of one that has an outcome.
+        let resolved = Box::pin(self.resolve_image(requester, given)).await;
+        let node = self.mutate(caller, &request.node, Freshness::Latest, |state, id| {
+            let node = known(state, id)?;
+            project::check_look(requester.who.project(), node)?;
+            let resolved = resolved?;
+            let spec = self.deployment_for(state, node, &resolved.spec)?;
+            Ok(command(Intent::Adopt, node, expected(request.version), Some(spec))?)
+        });
+        self.committed_node(node.await?)
     }
 
     pub(crate) async fn deploy_node(
@@ -37,7 +52,7 @@ impl Api {
         request: v1::DeployNodeRequest,
     ) -> Result<v1::Node, Failure> {
         let (caller, request) = requester.identify("deploy_node", request)?;
-        self.deploy(Intent::Deploy, requester, caller, request).await
+        self.order(requester, caller, Action::Deploy(request), Terms::default()).await
     }
 
     pub(crate) async fn provide_and_deploy_node(
@@ -46,7 +61,7 @@ impl Api {
         request: v1::DeployNodeRequest,
     ) -> Result<v1::Node, Failure> {
         let (caller, request) = requester.identify("provide_and_deploy_node", request)?;
-        self.deploy(Intent::ProvideAndDeploy, requester, caller, request).await
+        self.order(requester, caller, Action::ProvideAndDeploy(request), Terms::default()).await
     }
 
     pub(crate) async fn rebuild_node(
@@ -55,7 +70,7 @@ impl Api {
         request: v1::DeployNodeRequest,
     ) -> Result<v1::Node, Failure> {
         let (caller, request) = requester.identify("rebuild_node", request)?;
-        self.deploy(Intent::Rebuild, requester, caller, request).await
+        self.order(requester, caller, Action::Rebuild(request), Terms::default()).await
     }
 
     pub(crate) async fn stage_image(
@@ -64,58 +79,60 @@ impl Api {
         request: v1::StageImageRequest,
     ) -> Result<v1::Node, Failure> {
         let (caller, request) = requester.identify("stage_image", request)?;
-        let v1::StageImageRequest { command_id, node, version, image, root_device, partitions } =
-            request;
-        let deployment =
-            Some(v1::DeploymentSpec { image, root_device, partitions, ..Default::default() });
-        let request = v1::DeployNodeRequest { command_id, node, version, deployment };
-        self.deploy(Intent::Stage, requester, caller, request).await.map_err(with_request_fields)
+        self.order(requester, caller, Action::Stage(request), Terms::default())
+            .await
+            .map_err(with_request_fields)
     }
 
-    async fn deploy(
+    /// Resolves and checks a request. Adds to `terms` what it is bound to.
+    pub(super) async fn deployment(
         &self,
+        target: Target<'_>,
         intent: Intent,
-        requester: &Requester,
-        caller: Caller,
         request: v1::DeployNodeRequest,
-    ) -> Result<v1::Node, Failure> {
-        // Its error counts only if the request is not a retry of one that has an outcome.
-        let resolved = match request.deployment {
-            Some(given) if intent == Intent::Adopt => {
-                Box::pin(self.resolve_image(requester, given)).await.map(Some)
-            }
-            Some(given) => Box::pin(self.resolve(requester, given)).await.map(Some),
-            None => Ok(None),
-        };
-        let trial = caller.clone();
-        let node = self.mutate(caller, &request.node, Freshness::Latest, |state, node| {
-            let node = known(state, node)?;
-            project::check_look(requester.who.project(), node)?;
-            let resolved = resolved?;
-            let spec = match resolved.as_ref().map(|it| &it.spec) {
-                Some(given) if intent == Intent::Stage => {
-                    let given = self.with_defaults(given, Some(node));
-                    Some(deployment::spec_from_proto(&given, DeployInterface::Direct)?)
-                }
-                Some(given) => Some(self.deployment_for(state, node, given)?),
-                None => None,
+        terms: &mut Terms,
+    ) -> Result<CommandBody, Failure> {
+        let Target { requester, state, node } = target;
+        let old = node.deployment.as_deref().filter(|_| intent == Intent::Rebuild);
+        let mut given = request.deployment;
+        if let Some(old) = old {
+            given = rebuild::complete(given, old, terms, requester.expects_ironic);
+        }
+        let mut spec = None;
+        let mut image = None;
+        if let Some(given) = given {
+            let resolved = Box::pin(self.resolve(requester, given)).await?;
+            let checked = if intent == Intent::Stage {
+                deployment::spec_from_proto(
+                    &self.with_defaults(&resolved.spec, Some(node)),
+                    DeployInterface::Direct,
+                )?
+            } else {
+                self.deployment_for(state, node, &resolved.spec)?
             };
-            let body = command(intent, node, expected(request.version), spec.clone())?;
-            let spec = spec.or_else(|| Some(node.deployment.as_ref()?.asked()));
-            if let Some(spec) = spec.filter(|_| intent != Intent::Adopt) {
-                self.check_deployment_enabled(&spec)?;
-                let image = resolved.and_then(|it| it.image);
-                // The ledger's own rejection, such as for a wrong state, comes first.
-                if !requester.expects_ironic
-                    && let Err(refusal) = self.require_ready(state, node, &spec, image.as_ref())
-                    && state.check(&trial.command(body.clone())).is_ok()
-                {
-                    return Err(refusal.into());
-                }
+            spec = Some(if old.is_some() {
+                rebuild::inherit(node, &resolved.spec, checked, terms)?
+            } else {
+                checked
+            });
+            image = resolved.image;
+        }
+        let body = command(intent, node, expected(request.version), spec.clone())?;
+        if let Some(spec) = spec.or_else(|| Some(old?.asked())) {
+            self.check_deployment_enabled(&spec)?;
+            // The ledger's own rejection, such as for a wrong state, comes first.
+            let trial = || {
+                Caller::once(String::new())
+                    .command(body.clone().with_terms(terms.clone(), state.feature_level()))
+            };
+            if !requester.expects_ironic
+                && let Err(refusal) = self.require_ready(state, node, &spec, image.as_ref())
+                && state.check(&trial()).is_ok()
+            {
+                return Err(refusal.into());
             }
-            Ok(body)
-        });
-        self.committed_node(node.await?)
+        }
+        Ok(body)
     }
 }
 

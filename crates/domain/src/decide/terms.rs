@@ -1,0 +1,66 @@
+//! Binds the deployments that a command requests to their disks and content.
+
+use super::{Decision, known};
+use crate::event::{Event, Subject};
+use crate::facts::terms::{Part, Terms};
+use crate::node::{Deployment, Disk, DiskHints, Node};
+use crate::{Invalid, State};
+
+pub(super) fn apply(state: &State, terms: &Terms, mut events: Vec<(Subject, Event)>) -> Decision {
+    let mut added = Vec::new();
+    for (subject, event) in &mut events {
+        if matches!(event, Event::RolloutCreated { .. }) && *terms != Terms::default() {
+            added.push((
+                subject.clone(),
+                Event::RolloutTermsRecorded { terms: Box::new(terms.clone()) },
+            ));
+        }
+        if let Subject::Node(id) = *subject
+            && let Event::DeploymentRequested { deployment }
+            | Event::StagingRequested { deployment } = event
+        {
+            let node = known(state, id)?;
+            if terms.replaces.is_some()
+                && terms.replaces != node.deployment.as_ref().map(|it| it.id)
+            {
+                let reason = "got another deployment while this request was checked; review it";
+                return Err(Invalid::new("node", &node.label(), reason).into());
+            }
+            if let Some(disk) = kept_disk(state, node, deployment, terms)? {
+                added.push((
+                    subject.clone(),
+                    Event::RootDiskChosen { disk: Box::new(disk), is_kept: true },
+                ));
+            }
+        }
+    }
+    events.extend(added);
+    Ok(events)
+}
+
+/// The root disk of the node's deployment, unless the new one asks for another.
+fn kept_disk(
+    state: &State,
+    node: &Node,
+    new: &Deployment,
+    terms: &Terms,
+) -> Result<Option<Disk>, Invalid> {
+    let disk = state.facts(node.id).used_root_disk(node).filter(|_| terms.keeps(Part::RootDisk));
+    let (Some(disk), Some(old)) = (disk, &node.deployment) else { return Ok(None) };
+    let hints = &new.spec.root_device;
+    if hints.is_empty() || *hints == old.spec.root_device {
+        return Ok(Some(disk));
+    }
+    let hints = DiskHints::parse("root_device", hints)?;
+    if !new.hinted_by_node {
+        return Ok((hints.selects(&disk) && !hints.name_one_disk()).then_some(disk));
+    }
+    if hints.selects(&disk) {
+        return Ok(Some(disk));
+    }
+    let reason = format!(
+        "has changed, and does not match the disk that holds the system, {disk}; give root device \
+         hints with the request, or move the system with --reset root-disk"
+    );
+    Err(Invalid::new("properties.root_device", "", reason))
+}

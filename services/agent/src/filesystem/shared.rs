@@ -1,0 +1,41 @@
+//! Detects cluster file systems. A disk with one may be cabled to other machines too.
+
+use bessemer_image::partition::Table;
+use uuid::{Uuid, uuid};
+
+use crate::disk::{DiskError, OpenDisk};
+use crate::partition;
+
+const GPT_TYPES: [(&str, Uuid); 2] = [
+    ("GPFS", uuid!("37affc90-ef7d-4e96-91c3-2d7ae055b174")),
+    ("VMFS", uuid!("aa31e02a-400f-11db-9590-000c2911d1b8")),
+];
+const MBR_TYPE_VMFS: u8 = 0xfb;
+/// Superblocks by their offset. That of OCFS2 is the third block, of 512 to 4,096 bytes.
+const SIGNATURES: [(&str, &[u8], &[u64]); 2] = [
+    ("GFS2", &[0x01, 0x16, 0x19, 0x70, 0, 0, 0, 1], &[65_536]),
+    ("OCFS2", b"OCFSV2", &[1024, 2048, 4096, 8192]),
+];
+
+/// The name of a cluster file system on the disk or on one of its partitions.
+pub(crate) fn find(disk: &OpenDisk) -> Result<Option<&'static str>, DiskError> {
+    let table = partition::read(disk)?;
+    let by_type = match &table {
+        Some(Table::Gpt(gpt)) => GPT_TYPES.iter().find(|it| gpt.has_type(it.1)).map(|it| it.0),
+        Some(Table::Mbr(mbr)) => mbr.types().any(|it| it == MBR_TYPE_VMFS).then_some("VMFS"),
+        None => None,
+    };
+    for start in table.iter().flat_map(Table::partitions).map(|it| it.offset_bytes).chain([0]) {
+        for (name, signature, offsets) in SIGNATURES {
+            let mut found = [0; 8];
+            let places = offsets.iter().map(|offset| start.saturating_add(*offset));
+            for at in places.filter(|at| *at < disk.size_bytes().saturating_sub(8)) {
+                disk.read_at(&mut found, at)?;
+                if found.starts_with(signature) {
+                    return Ok(Some(name));
+                }
+            }
+        }
+    }
+    Ok(by_type)
+}

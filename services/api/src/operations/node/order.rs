@@ -1,0 +1,174 @@
+//! Turns an order for a machine into its command.
+
+use bessemer_domain::command::ProvisionVerb;
+use bessemer_domain::facts::terms::Terms;
+use bessemer_domain::ids::NodeId;
+use bessemer_domain::node::Node;
+use bessemer_domain::{CommandBody, Invalid, State};
+use bessemer_proto::v1;
+use bessemer_proto::v1::node_order::Action;
+use bessemer_wire::{Failure, plan, step};
+
+use super::deploy::Intent;
+use super::{Api, Caller, Freshness, NodeReference, Requester, expected};
+use crate::operations::deployment::rebuild::reset_terms;
+use crate::operations::{project, rescue, template};
+
+/// The node that an order is for, in the state on which it is checked.
+#[derive(Clone, Copy)]
+pub(super) struct Target<'a> {
+    pub(super) requester: &'a Requester,
+    pub(super) state: &'a State,
+    pub(super) node: &'a Node,
+}
+
+impl<'a> Target<'a> {
+    pub(super) fn find(
+        requester: &'a Requester,
+        state: &'a State,
+        reference: &str,
+    ) -> Result<Self, Failure> {
+        let node = reference.parse::<NodeReference>()?.find(state)?;
+        project::check_look(requester.who.project(), node)?;
+        Ok(Self { requester, state, node })
+    }
+
+    fn runbook(
+        self,
+        name: &str,
+        has_steps: bool,
+    ) -> Result<Vec<bessemer_domain::node::RequestedStep>, Failure> {
+        template::steps_of_runbook(
+            self.state,
+            self.requester.who.project(),
+            self.node.id,
+            name,
+            has_steps,
+        )
+    }
+}
+
+impl Api {
+    pub(crate) async fn submit_order(
+        &self,
+        requester: &Requester,
+        request: v1::NodeOrder,
+    ) -> Result<v1::Node, Failure> {
+        let (caller, request) = requester.identify("submit_order", request)?;
+        let (action, terms) = parse(request)?;
+        self.order(requester, caller, action, terms).await
+    }
+
+    pub(super) async fn order(
+        &self,
+        requester: &Requester,
+        caller: Caller,
+        action: Action,
+        terms: Terms,
+    ) -> Result<v1::Node, Failure> {
+        let state = self.state(Freshness::Latest).await?;
+        let mut reference = header(&action).node;
+        // An error counts only if the request is not a retry of one that has an outcome.
+        let body = match Target::find(requester, &state, &reference) {
+            Ok(target) => {
+                reference = target.node.id.to_string();
+                Box::pin(self.command_for(target, action, terms)).await
+            }
+            Err(failure) => Err(failure),
+        };
+        self.committed_node(self.mutate(caller, &reference, Freshness::Any, |_, _| body).await?)
+    }
+
+    pub(super) async fn command_for(
+        &self,
+        target: Target<'_>,
+        action: Action,
+        mut terms: Terms,
+    ) -> Result<CommandBody, Failure> {
+        let node = target.node.id;
+        let expected_version = expected(header(&action).version);
+        let verb = |verb| CommandBody::Provision { node, expected_version, verb };
+        let body = match action {
+            Action::Deploy(it) => self.deployment(target, Intent::Deploy, it, &mut terms).await?,
+            Action::ProvideAndDeploy(it) => {
+                self.deployment(target, Intent::ProvideAndDeploy, it, &mut terms).await?
+            }
+            Action::Rebuild(it) => self.deployment(target, Intent::Rebuild, it, &mut terms).await?,
+            Action::Stage(it) => {
+                self.deployment(target, Intent::Stage, staged(it), &mut terms).await?
+            }
+            Action::Undeploy(_) => verb(ProvisionVerb::Undeploy),
+            Action::Provide(_) => verb(ProvisionVerb::Provide),
+            Action::Inspect(_) => verb(ProvisionVerb::Inspect),
+            Action::Clean(it) if it.runbook.is_empty() => {
+                verb(ProvisionVerb::Clean(plan::clean_steps_from_proto(&it)?))
+            }
+            Action::Clean(it) => {
+                let has_steps = !(it.clean_steps.is_empty() && it.plugin_steps.is_empty());
+                verb(ProvisionVerb::Clean(plan::clean_steps_of_runbook(
+                    target.runbook(&it.runbook, has_steps)?,
+                )))
+            }
+            Action::Service(it) if it.runbook.is_empty() => {
+                verb(ProvisionVerb::Service(step::service_steps_from_proto(&it)?))
+            }
+            Action::Service(it) => verb(ProvisionVerb::Service(
+                target.runbook(&it.runbook, !it.service_steps.is_empty())?,
+            )),
+            Action::Rescue(it) => verb(ProvisionVerb::Rescue {
+                password_hash: rescue::hash(it.rescue_password).await?,
+            }),
+            Action::Power(it) => power(node, &it)?,
+            _ => return Err(Invalid::new("action", "", "is not supported").into()),
+        };
+        Ok(body.with_terms(terms, target.state.feature_level()))
+    }
+}
+
+pub(super) fn parse(order: v1::NodeOrder) -> Result<(Action, Terms), Invalid> {
+    let action = order.action.ok_or_else(|| Invalid::new("action", "", "is required"))?;
+    if !header(&action).command_id.is_empty() {
+        return Err(Invalid::new("action.command_id", "", "belongs in the order itself"));
+    }
+    let terms = reset_terms(&order.reset, matches!(action, Action::Rebuild(_)))?;
+    Ok((action, terms))
+}
+
+/// The fields that all actions have.
+pub(super) fn header(action: &Action) -> v1::NodeVerbRequest {
+    let (command_id, node, version) = match action {
+        Action::Deploy(it) | Action::ProvideAndDeploy(it) | Action::Rebuild(it) => {
+            (&it.command_id, &it.node, it.version)
+        }
+        Action::Undeploy(it) | Action::Provide(it) | Action::Inspect(it) => return it.clone(),
+        Action::Stage(it) => (&it.command_id, &it.node, it.version),
+        Action::Clean(it) => (&it.command_id, &it.node, it.version),
+        Action::Service(it) => (&it.command_id, &it.node, it.version),
+        Action::Rescue(it) => (&it.command_id, &it.node, it.version),
+        Action::Power(it) => (&it.command_id, &it.node, it.version),
+        _ => return v1::NodeVerbRequest::default(),
+    };
+    v1::NodeVerbRequest { command_id: command_id.clone(), node: node.clone(), version }
+}
+
+fn staged(request: v1::StageImageRequest) -> v1::DeployNodeRequest {
+    let v1::StageImageRequest { command_id, node, version, image, root_device, partitions } =
+        request;
+    let deployment =
+        Some(v1::DeploymentSpec { image, root_device, partitions, ..Default::default() });
+    v1::DeployNodeRequest { command_id, node, version, deployment }
+}
+
+pub(super) fn power(
+    node: NodeId,
+    request: &v1::SetNodePowerRequest,
+) -> Result<CommandBody, Invalid> {
+    let boot_device = Some(&request.boot_device).filter(|device| !device.is_empty());
+    Ok(CommandBody::SetPower {
+        node,
+        expected_version: expected(request.version),
+        target: bessemer_wire::node::power_target_from_proto(request.target)?,
+        limit_seconds: Some(request.limit_seconds).filter(|limit| *limit != 0),
+        boot_device: boot_device.map(|device| device.parse()).transpose()?,
+    })
+}
