@@ -245,11 +245,17 @@ impl Prepare {
                 .hint("a path on the image cache's host begins with `/`")
         })?;
         let mut image = self.digest.of(source);
+        let given = image.source.clone();
         crate::commands::upload::if_needed(session, &self.source, &mut image).await?;
+        // An earlier upload of the same bytes may have another file name.
+        let file_name = std::path::Path::new(&self.source).file_name().filter(|_| {
+            self.name.is_empty() && image.source.rsplit('/').next() != given.rsplit('/').next()
+        });
+        let name = file_name.map_or(self.name, |it| it.to_string_lossy().into_owned());
         let image = Some(image);
         let request = PrepareImageRequest {
             image,
-            name: self.name,
+            name,
             in_every_cache,
             architecture: self.architecture,
             ..Default::default()

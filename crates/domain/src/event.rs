@@ -24,9 +24,9 @@ use crate::ids::{
 use crate::inspection::InspectionRuleSpec;
 use crate::node::{
     BootChangeCause, BootMode, BootOnce, Deployment, Disk, EarlyBoot, Fault, Firmware,
-    InstallerStatus, Inventory, MachineHealth, MachineModel, ManagementChange, NodeSpec, Plan,
-    PowerCause, PowerState, PowerTarget, ProvisionState, RequestedStep, StagedImage, StepResult,
-    SystemIdentity, Trigger,
+    ImageChecksum, InstallerStatus, Inventory, MachineHealth, MachineModel, ManagementChange,
+    NodeSpec, Plan, PowerCause, PowerState, PowerTarget, ProvisionState, RequestedStep,
+    StagedImage, StepResult, SystemIdentity, Trigger,
 };
 use crate::port::PortSpec;
 use crate::portgroup::PortgroupSpec;
@@ -595,6 +595,12 @@ pub enum Event {
         /// The terms.
         terms: Box<Terms>,
     },
+    /// The deployment's checksum file was read, for an image that the agent downloads itself.
+    #[serde(rename = "node.source_resolved")]
+    SourceResolved {
+        /// The digest that it lists.
+        checksum: ImageChecksum,
+    },
 }
 
 impl Event {
@@ -689,6 +695,7 @@ impl Event {
             Self::RolloutNodeSkipped { .. } => "rollout.node_skipped",
             Self::RootDiskChosen { .. } => "node.root_disk_chosen",
             Self::RolloutTermsRecorded { .. } => "rollout.terms_recorded",
+            Self::SourceResolved { .. } => "node.source_resolved",
             Self::ConductorLost {} => "conductor.lost",
             Self::ConductorUnregistered {} => "conductor.unregistered",
             Self::ConductorDrainStarted {} => "conductor.drain_started",

@@ -156,7 +156,8 @@ reasons! {
          a bug.";
     /// The image's content changed after the deployment began.
     ImageChanged = "IMAGE_CHANGED",
-        "Deploy again to use the new content.";
+        "Prepare the original file again, or take the new content with `bessemer node rebuild \
+         --reset content`.";
     /// The checksum or checksum file cannot be used.
     ImageChecksumInvalid = "IMAGE_CHECKSUM_INVALID",
         "Give a digest, or a checksum file that lists the image.";

@@ -94,6 +94,7 @@ pub fn describe(kind: &str, data: &Value) -> String {
             data["disk"]["serial"].as_str().unwrap_or_default()
         ),
         "rollout.terms_recorded" => "content and options recorded".to_owned(),
+        "node.source_resolved" => "checksum file read".to_owned(),
         "node.agent_bound" => "agent called in".to_owned(),
         "node.agent_reset" => "rebooting; the previous agent is no longer trusted".to_owned(),
         "node.installer_reported" => match text("status").as_str() {

@@ -191,7 +191,29 @@ impl Images for ImageCaches {
         on_progress: OnProgress<'_>,
     ) -> Result<Image, PrepareError> {
         let source = request.image.as_ref().map_or("", |image| &image.source);
-        self.first_answer(source, |channel| ask(channel, trace, request, &on_progress)).await
+        let digest = &request.raw_hash_value;
+        let mut silent = None;
+        for place in self.in_order(source).into_iter().filter(|_| !digest.is_empty()) {
+            match ask(self.channels[place].clone(), trace, request, &on_progress).await {
+                Ok(image) => return check_content(image, request),
+                Err(status) if is_refusal(status.code()) => {}
+                Err(status) => {
+                    self.lock()[place] = Some(Instant::now());
+                    silent = Some(PrepareError::Unreachable {
+                        url: self.urls[place].clone(),
+                        message: status.message().to_owned(),
+                    });
+                }
+            }
+        }
+        let from_source = PrepareImageRequest { raw_hash_value: String::new(), ..request.clone() };
+        let prepared = self
+            .first_answer(source, |channel| ask(channel, trace, &from_source, &on_progress))
+            .await;
+        // The cache that does not answer may still have the content.
+        prepared
+            .and_then(|image| check_content(image, request))
+            .map_err(|error| silent.unwrap_or(error))
     }
 
     async fn pin_container(
@@ -292,6 +314,19 @@ const fn is_refusal(code: Code) -> bool {
         | Code::Internal
         | Code::Unavailable => false,
     }
+}
+
+fn check_content(image: Image, request: &PrepareImageRequest) -> Result<Image, PrepareError> {
+    let wanted = &request.raw_hash_value;
+    let found = image.resolved.as_ref().map_or("", |it| &it.raw_hash_value);
+    if wanted.is_empty() || wanted == found {
+        return Ok(image);
+    }
+    let source = request.image.as_ref().map_or("", |image| &image.source);
+    Err(PrepareError::Refused {
+        reason: Reason::ImageChanged.as_str().to_owned(),
+        message: format!("no cache has the ordered content {wanted}, and {source} is now {found}"),
+    })
 }
 
 #[cfg(test)]

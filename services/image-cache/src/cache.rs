@@ -111,9 +111,9 @@ impl Shared {
         // Looking up an entry may write it (name, time of use).
         let join = move || {
             let mut lookup = Lookup::Joined;
-            let name = request.is_named.then_some(request.name.as_str());
+
             let joined = this.jobs.join_or(&key, request.is_awaited, || {
-                let found = this.catalogue.use_key(&key, name).map_err(|source| {
+                let found = this.catalogue.use_key(&key).map_err(|source| {
                     PrepareError::storage("write", this.layout.entry(&key), source)
                 })?;
                 if let Some(entry) = found {
@@ -195,7 +195,7 @@ impl Shared {
     }
 
     /// Has peers copy an image, unless they have it or it is itself a copy for one of them.
-    fn spread(self: &Arc<Self>, entry: &Entry, request: &Request) {
+    pub(crate) fn spread(self: &Arc<Self>, entry: &Entry, request: &Request) {
         // Without a digest a local file means something else on another machine.
         let is_elsewhere_too = entry.source_digest.is_some();
         if !request.is_copy && is_elsewhere_too && self.replicas.wants_copies(&entry.id) {

@@ -14,7 +14,7 @@ use bessemer_proto::v1;
 use serde::{Deserialize, Serialize};
 
 use crate::layout::Layout;
-use crate::request::ImageSpec;
+use crate::request::{ImageSpec, Request};
 use crate::retention::{NoRoom, Retention, Usage};
 use crate::{boot, durable};
 
@@ -78,6 +78,10 @@ pub(crate) struct Entry {
     /// Its boot capabilities. Entries of older versions lack it, and are examined when the cache starts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) boot: Option<Boot>,
+    /// The names that users have prepared it under, each with the time in microseconds since 1970.
+    /// 0 marks a name that has moved to another image.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) names: BTreeMap<String, u64>,
 }
 
 impl Entry {
@@ -109,7 +113,25 @@ impl Entry {
             urls: vec![format!("{base_url}/v1/images/{}", self.id)],
             manifest_digest: self.id.clone(),
             pinned: self.pinned,
+            named_at: self.named_at().map(Into::into),
+            source_digest: self.source_digest.clone().unwrap_or_default(),
             boot: self.boot.as_ref().map(boot::to_proto),
+        }
+    }
+
+    pub(crate) fn named_at(&self) -> Option<SystemTime> {
+        self.names
+            .get(&self.name)
+            .filter(|at| **at > 0)
+            .map(|at| UNIX_EPOCH + Duration::from_micros(*at))
+    }
+
+    /// Its rank among the images of this name. A user's choice comes before a file name that a
+    /// deployment has brought along.
+    fn rank(&self, name: &str) -> Option<(u64, u64)> {
+        match self.names.get(name) {
+            Some(at) => (*at > 0).then_some((*at, 0)),
+            None => (self.name == name).then_some((0, self.prepared_at_unix_seconds)),
         }
     }
 }
@@ -228,16 +250,55 @@ impl Catalogue {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The entry of a key; counts as a use. Another name that its caller has chosen becomes its name.
-    pub(crate) fn use_key(&self, key: &Key, name: Option<&str>) -> io::Result<Option<Entry>> {
+    /// The entry of a key; counts as a use.
+    pub(crate) fn use_key(&self, key: &Key) -> io::Result<Option<Entry>> {
         let mut all = self.lock();
         let Some(kept) = all.get_mut(key) else { return Ok(None) };
         self.mark_used(key, kept)?;
-        if let Some(name) = name.filter(|name| *name != kept.entry.name) {
-            name.clone_into(&mut kept.entry.name);
-            self.write(key, &kept.entry)?;
-        }
         Ok(Some(kept.entry.clone()))
+    }
+
+    /// An entry with this raw digest, if possible of this source; counts as a use.
+    pub(crate) fn use_content(
+        &self,
+        raw_hash_value: &str,
+        source: &str,
+    ) -> io::Result<Option<Entry>> {
+        let mut all = self.lock();
+        let same = all.iter_mut().filter(|(_, kept)| kept.entry.raw_hash_value == raw_hash_value);
+        let Some((key, kept)) =
+            same.max_by_key(|(_, it)| (it.entry.spec.source == source, it.entry.boot.is_some()))
+        else {
+            return Ok(None);
+        };
+        self.mark_used(key, kept)?;
+        Ok(Some(kept.entry.clone()))
+    }
+
+    /// Makes the request's name mean its image, unless a later request has taken the name. No older
+    /// image has it again when this one is evicted.
+    pub(crate) fn name(&self, mut image: Entry, request: &Request) -> io::Result<Entry> {
+        let Some(at) = request.named_at else { return Ok(image) };
+        let name = &request.name;
+        let mut all = self.lock();
+        if all.values().any(|kept| kept.entry.names.get(name).is_some_and(|other| *other > at)) {
+            return Ok(image);
+        }
+        for (key, Kept { entry, .. }) in all.iter_mut() {
+            if entry.id == image.id && entry.spec == image.spec {
+                if request.is_named {
+                    entry.name.clone_from(name);
+                }
+                entry.names.insert(name.clone(), at);
+                image = entry.clone();
+            } else if entry.rank(name).is_some() {
+                entry.names.insert(name.clone(), 0);
+            } else {
+                continue;
+            }
+            self.write(key, entry)?;
+        }
+        Ok(image)
     }
 
     /// The entry of a key, as text; is no use of it.
@@ -265,12 +326,14 @@ impl Catalogue {
         Ok(())
     }
 
-    /// The image that a user refers to by id, beginning of an id, or name. Of several images of
-    /// one name the newest.
+    /// The image that a user refers to by id, beginning of an id, or name.
     pub(crate) fn find(&self, reference: &str) -> Result<Entry, NoImage> {
         let entries = self.list();
-        if let Some(named) = entries.iter().find(|entry| entry.name == reference) {
-            return Ok(named.clone());
+        // A name cannot hide an id.
+        let is_id = entries.iter().any(|entry| entry.id == reference);
+        let named = entries.iter().filter(|entry| !is_id && entry.rank(reference).is_some());
+        if let Some(named) = named.max_by_key(|entry| entry.rank(reference)) {
+            return Ok(Entry { name: reference.to_owned(), ..named.clone() });
         }
         let digits = reference.to_ascii_lowercase();
         let matching: Vec<_> = entries

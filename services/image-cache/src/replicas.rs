@@ -184,6 +184,8 @@ impl Peer {
             // Should it not copy the image, but make it of the source.
             compression_level: Some(entry.compression_level),
             is_copy: true,
+            named_at: entry.named_at().map(Into::into),
+            raw_hash_value: String::new(),
             // The source names the manifest.
             architecture: String::new(),
             pull_secret: pull_secret.0.clone(),

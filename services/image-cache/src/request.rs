@@ -85,6 +85,9 @@ pub(crate) struct Request {
     pub(crate) name: String,
     /// Whether the caller chose the name; else it is that of the source.
     pub(crate) is_named: bool,
+    /// The time from which the name means this image, in microseconds since 1970. A deployment
+    /// has none.
+    pub(crate) named_at: Option<u64>,
     pub(crate) source: Source,
     pub(crate) checksum: Checksum,
     pub(crate) declared: Option<DiskFormat>,
@@ -176,6 +179,7 @@ impl Request {
             architecture: None,
             pull_secret: PullSecret::default(),
             is_copy: false,
+            named_at: None,
             is_awaited: true,
         })
     }

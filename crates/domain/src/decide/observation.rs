@@ -46,6 +46,11 @@ pub(super) fn record(
             );
             events.extend(warn(Topic::ConfigDrive, (!disks.is_empty()).then_some(message)));
         }
+        Observation::SourceChecksum(checksum) => {
+            if facts.source_checksum.is_none() {
+                events.push(Event::SourceResolved { checksum: checksum.clone() });
+            }
+        }
         Observation::Vacant => {
             events.extend(state.is_unverified(node.id).then_some(Event::VacancyConfirmed {}));
         }

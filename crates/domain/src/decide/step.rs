@@ -33,7 +33,7 @@ pub(super) fn report(
     let place = Place { node, plan, index, step, cleaning: state.cleaning };
     let events = match report {
         StepReport::Started => place.started(state),
-        StepReport::Completed(result) => match place.refusal(result) {
+        StepReport::Completed(result) => match place.refusal(state, result) {
             Some((reason, message)) => place.failed(state, reason, &message),
             None => place.completed(command, result),
         },
@@ -244,7 +244,14 @@ impl Place<'_> {
     }
 
     /// Why a result that a conductor calls a success is none.
-    fn refusal(&self, result: &StepResult) -> Option<(&'static str, String)> {
+    fn refusal(&self, state: &State, result: &StepResult) -> Option<(&'static str, String)> {
+        if state
+            .rollout_of(self.node)
+            .is_some_and(|(_, mut terms)| !terms.content.learn(self.node, result))
+        {
+            let message = "the source has changed since another node of the rollout resolved it";
+            return Some((Reason::ImageChanged.as_str(), message.to_owned()));
+        }
         let StepResult::Image(image) = result else { return None };
         let too_small = self.node.inventory.as_deref()?.too_small_for(image.raw_size_bytes);
         too_small.map(|reason| (Reason::ImageLargerThanDisk.as_str(), reason))

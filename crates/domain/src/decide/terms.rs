@@ -9,6 +9,7 @@ use crate::{Invalid, State};
 pub(super) fn apply(state: &State, terms: &Terms, mut events: Vec<(Subject, Event)>) -> Decision {
     let mut added = Vec::new();
     for (subject, event) in &mut events {
+        added.extend(resolved_for_rollout(state, subject, event));
         if matches!(event, Event::RolloutCreated { .. }) && *terms != Terms::default() {
             added.push((
                 subject.clone(),
@@ -26,6 +27,7 @@ pub(super) fn apply(state: &State, terms: &Terms, mut events: Vec<(Subject, Even
                 let reason = "got another deployment while this request was checked; review it";
                 return Err(Invalid::new("node", &node.label(), reason).into());
             }
+            terms.content.pin(node, deployment);
             if let Some(disk) = kept_disk(state, node, deployment, terms)? {
                 added.push((
                     subject.clone(),
@@ -63,4 +65,20 @@ fn kept_disk(
          hints with the request, or move the system with --reset root-disk"
     );
     Err(Invalid::new("properties.root_device", "", reason))
+}
+
+/// What the first node of a rollout resolves holds for all others.
+fn resolved_for_rollout(
+    state: &State,
+    subject: &Subject,
+    event: &Event,
+) -> Option<(Subject, Event)> {
+    let (Subject::Node(id), Event::StepCompleted { result, .. }) = (subject, event) else {
+        return None;
+    };
+    let node = state.node(*id)?;
+    let (rollout, known) = state.rollout_of(node)?;
+    let mut terms = Box::new(known.clone());
+    terms.content.learn(node, result);
+    (*terms != known).then_some((Subject::Rollout(rollout), Event::RolloutTermsRecorded { terms }))
 }

@@ -110,6 +110,7 @@ impl Node {
             | Event::RolloutNodeSkipped { .. }
             | Event::RootDiskChosen { .. }
             | Event::RolloutTermsRecorded { .. }
+            | Event::SourceResolved { .. }
             | Event::NodeCreated { .. }
             | Event::NodeDeleted {}
             | Event::ClusterInitialised { .. }

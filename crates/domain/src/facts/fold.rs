@@ -24,6 +24,7 @@ impl Facts {
             self.learn_protected_disks(node);
         }
         self.fold_machine(node, event);
+        self.fold_content(event);
         self.fold_occupant(node, event);
 
         if let Event::PlanStarted { plan } = event

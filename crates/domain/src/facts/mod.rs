@@ -2,6 +2,7 @@
 //!
 //! Each is resolved once, recorded here, and compared again before a step acts.
 
+pub mod content;
 pub mod disks;
 mod fold;
 pub mod hold;
@@ -15,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::State;
 use crate::ids::NodeId;
-use crate::node::{Disk, SystemIdentity};
+use crate::node::{Disk, ImageChecksum, SystemIdentity};
 
 /// What is recorded about a node from feature level 6 on.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
@@ -43,6 +44,9 @@ pub struct Facts {
     /// The protection entries that name a position, such as `/dev/sdb`, and the disk first seen there.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) protected_disks: Vec<(disks::Hints, Disk)>,
+    /// The digest that the checksum file listed, for an image that the agent downloads itself.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub source_checksum: Option<ImageChecksum>,
 }
 
 /// What a warning is about. A node has at most one warning for each. The names are stored.
@@ -76,6 +80,8 @@ pub enum Observation {
     RootDisk(Disk),
     /// The other disks that have a config drive.
     OtherConfigDrives(Vec<Disk>),
+    /// The digest that the deployment's checksum file lists.
+    SourceChecksum(ImageChecksum),
 }
 
 impl State {

@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use super::content::Content;
 use crate::Invalid;
 use crate::ids::CommandId;
 use crate::node::{ConfigDrive, DeployInterface, DeploymentSpec, Node, PartitionLayout};
@@ -19,6 +20,8 @@ pub struct Terms {
     pub reset: BTreeSet<Part>,
     /// The deployment from which the request was completed, and which the node must still have.
     pub replaces: Option<CommandId>,
+    /// The bytes to deploy, as far as they are known.
+    pub content: Content,
 }
 
 /// A part of a deployment that a rebuild keeps unless it is replaced or reset.

@@ -18,6 +18,8 @@ impl Api {
         // An invalid request is refused even if no cache is reachable.
         deployment::image_spec_from_proto(&request.image.clone().unwrap_or_default())
             .map_err(|invalid| Failure::from(invalid.under("image")))?;
+        let named_at = Some(std::time::SystemTime::now().into());
+        let request = v1::PrepareImageRequest { named_at, ..request };
         let progress = self.image_caches.prepare(request).await?;
         Ok(progress.take_until(self.stopping.clone().cancelled_owned()).boxed())
     }

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use bessemer_domain::facts::content::Content;
 use bessemer_domain::facts::terms::Terms;
 use bessemer_domain::ids::{NodeId, NodeName, RolloutId};
-use bessemer_domain::node::{DeployInterface, Verb};
+use bessemer_domain::node::{DeployInterface, ImageChecksum, Verb};
 use bessemer_domain::rollout::{NODES_MAX, Rollout, RolloutSpec, RolloutVerb};
 use bessemer_domain::{CommandBody, Invalid, State, Subject};
 use bessemer_proto::v1;
@@ -171,9 +172,11 @@ impl Api {
         let interface = if is_named { None } else { interface_of(state, &nodes)? };
         let mut completed = request.clone();
         let mut image = None;
+        let mut content = Content::default();
         if let (Some(given), Some(spec)) = (given, &mut completed.spec) {
             let resolved = Box::pin(self.resolve(requester, given.clone())).await?;
             spec.deployment = Some(self.with_defaults(&resolved.spec, None));
+            content = resolved.content();
             image = resolved.image;
         }
         let mut spec = rollout::spec_from_proto(&completed, interface.unwrap_or_default())?;
@@ -181,7 +184,16 @@ impl Api {
         let traits = given.map(|given| given.traits.as_slice()).unwrap_or_default();
         add_steps_of_traits(state, traits, &mut spec.deployment)
             .map_err(|invalid| invalid.under("spec"))?;
-        let terms = reset_terms(&request.reset, spec.verb == Verb::Rebuild)?;
+        let mut terms = reset_terms(&request.reset, spec.verb == Verb::Rebuild)?;
+        terms.content = content;
+        if let Some(listed) = spec
+            .deployment
+            .image
+            .as_mut()
+            .filter(|it| matches!(it.checksum, Some(ImageChecksum::File { .. })))
+        {
+            listed.checksum = self.source_digest(listed).await?;
+        }
         if image.is_none() {
             image = self.find_prepared(&spec.deployment).await;
         }

@@ -145,9 +145,10 @@ impl ImageCaches {
             async move { cache.get_image(request).await }
         });
         let mut error = None;
+        let mut found = Vec::new();
         for answer in answers.await {
             match answer {
-                Ok(image) => return Ok(image),
+                Ok(image) => found.push(image),
                 // An unreachable cache explains more than one that lacks the image.
                 Err(status) if error.is_none() || status.code() != Code::NotFound => {
                     error = Some(status)
@@ -155,7 +156,9 @@ impl ImageCaches {
                 Err(_) => {}
             }
         }
-        Err(error.unwrap_or_else(|| self.nobody("none is configured".to_owned())).into())
+        last_named(found).ok_or_else(|| {
+            error.unwrap_or_else(|| self.nobody("none is configured".to_owned())).into()
+        })
     }
 
     /// The image with this name or id, from the first cache that has it.
@@ -168,9 +171,16 @@ impl ImageCaches {
             }));
         }
         let mut missing = Ok(None);
+        let mut found = Vec::new();
         while let Some(response) = responses.next().await {
             let last = match response {
-                Ok(Ok(image)) => return Ok(Some(image.into_inner())),
+                Ok(Ok(image)) if image.get_ref().name != name => {
+                    return Ok(Some(image.into_inner()));
+                }
+                Ok(Ok(image)) => {
+                    found.push(image.into_inner());
+                    continue;
+                }
                 Ok(Err(status)) if status.code() == Code::NotFound => continue,
                 Ok(Err(status))
                     if matches!(
@@ -186,7 +196,7 @@ impl ImageCaches {
             };
             missing = Err(Failure::NoImageCache { configured: self.channels.len(), last });
         }
-        missing
+        if found.is_empty() { missing } else { Ok(last_named(found)) }
     }
 
     pub(crate) async fn list(&self) -> Result<Vec<v1::Image>, RelayError> {
@@ -210,7 +220,11 @@ impl ImageCaches {
             .boxed())
     }
 
-    pub(crate) async fn pin(&self, request: v1::PinImageRequest) -> Result<v1::Image, RelayError> {
+    pub(crate) async fn pin(
+        &self,
+        mut request: v1::PinImageRequest,
+    ) -> Result<v1::Image, RelayError> {
+        self.name_to_id(&mut request.image).await;
         let images = self.ask_holders(|mut cache| {
             let request = request.clone();
             async move { cache.pin_image(request).await }
@@ -220,8 +234,9 @@ impl ImageCaches {
 
     pub(crate) async fn evict(
         &self,
-        request: v1::EvictImageRequest,
+        mut request: v1::EvictImageRequest,
     ) -> Result<v1::EvictImageResponse, RelayError> {
+        self.name_to_id(&mut request.image).await;
         let evicted = self.ask_holders(|mut cache| {
             let request = request.clone();
             async move { cache.evict_image(request).await }
@@ -396,6 +411,15 @@ impl ImageCaches {
     fn nobody(&self, last: String) -> Status {
         Failure::NoImageCache { configured: self.channels.len(), last }.into()
     }
+
+    /// In another cache, the name may still be that of an older image.
+    async fn name_to_id(&self, reference: &mut String) {
+        if self.channels.len() > 1
+            && let Ok(Some(image)) = self.find(reference).await
+        {
+            *reference = image.manifest_digest;
+        }
+    }
 }
 
 fn service(channel: &Channel) -> ImageServiceClient<Channel> {
@@ -438,4 +462,12 @@ fn refusal(status: &Status, image: &v1::ImageSpec) -> Invalid {
         value,
         format!("is refused by the image cache: {reason}"),
     )
+}
+
+/// Of the images that the caches have under one name, the one that was given it last.
+fn last_named(images: Vec<v1::Image>) -> Option<v1::Image> {
+    let times = |image: &v1::Image| {
+        [image.named_at, image.prepared_at].map(|at| at.map(|at| (at.seconds, at.nanos)))
+    };
+    images.into_iter().rev().max_by_key(times)
 }

@@ -22,6 +22,9 @@ use super::{agent_task, boot_agent};
 /// Looks up which container the deployment's tag means. A conductor that takes over before that was recorded looks anew.
 pub(super) async fn pin(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     let deployment = deployment_of(context, job)?;
+    if let Some(container) = deployment.container {
+        return Ok(StepResult::Pinned(container));
+    }
     let image = image_of(&deployment.spec)?;
     let request = PinContainerRequest {
         source: image.source.clone(),

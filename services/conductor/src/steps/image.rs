@@ -13,14 +13,16 @@ use bessemer_proto::v1::{
     DescribeSourceRequest, PackSource, PrepareProgress, Progress, RawSource, WriteImageTask,
 };
 use bessemer_wire::deployment::{
-    image_spec_to_proto, partitions_to_proto, resolved_image_from_proto, write_report_from_proto,
+    image_spec_from_proto, image_spec_to_proto, partitions_to_proto, resolved_image_from_proto,
+    write_report_from_proto,
 };
 use bessemer_wire::machine::image_boot_from_proto;
 use tokio::time::Instant;
 
+use bessemer_domain::facts::Observation;
 use tokio::sync::watch;
 
-use super::context::{Context, deployment_of, node_of};
+use super::context::{Context, deployment_of, node_of, observe};
 use super::image_request::{image_of, prepare_request};
 use super::job::{Failure, Job, Trouble};
 use super::{agent_task, boot_check, boot_settings, standby};
@@ -170,26 +172,14 @@ async fn pack_source(
     job: &Job,
     deployment: &Deployment,
 ) -> Result<PackSource, Trouble> {
-    let Some(expected) = &deployment.image else {
+    if deployment.image.is_none() {
         let message = "the plan has no prepared image to write";
         return Err(Trouble::Final(Failure::new(Reason::ImageNotPrepared, message)));
-    };
+    }
     let request = prepare_request(context, &node_of(context, job)?, image_of(&deployment.spec)?)?;
     let image = context.images.prepare(job.trace(), &request, &|_| {}).await?;
     let mut urls = context.images.urls_for(deployment.id, &image);
     let found = image.resolved.unwrap_or_default();
-    // Another id alone says that the same content was packed anew.
-    if found.raw_hash_value != expected.raw_hash_value {
-        return Err(Trouble::Final(Failure::new(
-            Reason::ImageChanged,
-            format!(
-                "the content of {} was {} when the deployment began and is {} now; deploy again to take the new one",
-                image_of(&deployment.spec)?.source,
-                expected.raw_hash_value,
-                found.raw_hash_value
-            ),
-        )));
-    }
     let manifest_digest = hex::decode(&found.id).map_err(|_| {
         let message = format!("image id `{}` is not hexadecimal", found.id);
         Trouble::Final(Failure::new(Reason::ImageCacheProtocol, message))
@@ -207,9 +197,13 @@ pub(super) async fn raw_source(
     job: &Job,
     spec: &DeploymentSpec,
 ) -> Result<RawSource, Failure> {
-    let image = image_of(spec)?;
+    let mut image = image_of(spec)?.clone();
+    let recorded =
+        context.cluster.replica.look(|state| state.facts(job.node).source_checksum.clone());
+    image.checksum = recorded.or(image.checksum);
     let temporary_url = spec.image_download_source == ImageDownloadSource::Swift;
-    let (mut given, mut url) = (image_spec_to_proto(image), image.source.clone());
+    let mut given = image_spec_to_proto(&image);
+    let mut url = image.source.clone();
     if temporary_url || !matches!(image.checksum, Some(ImageChecksum::Digest { .. })) {
         let request = DescribeSourceRequest {
             image: Some(given),
@@ -220,6 +214,11 @@ pub(super) async fn raw_source(
         let described =
             job.persist(async || context.images.describe_source(&request).await).await?;
         given = described.image.unwrap_or_default();
+        if let Some(checksum) =
+            image_spec_from_proto(&given).ok().and_then(|it| it.checksum).filter(|_| !temporary_url)
+        {
+            observe(context, job, Observation::SourceChecksum(checksum)).await?;
+        }
         if temporary_url {
             url = described.temporary_url;
         }

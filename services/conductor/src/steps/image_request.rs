@@ -60,7 +60,9 @@ pub(super) fn prepare_request(
     image: &ImageSpec,
 ) -> Result<PrepareImageRequest, Failure> {
     let architecture = node.spec.properties.get("cpu_arch").and_then(Value::as_str);
+    let resolved = node.deployment.as_ref().and_then(|it| it.image.as_ref());
     Ok(PrepareImageRequest {
+        raw_hash_value: resolved.map(|it| it.raw_hash_value.clone()).unwrap_or_default(),
         image: Some(image_spec_to_proto(image)),
         architecture: architecture.unwrap_or_default().to_owned(),
         pull_secret: pull_secret(context, node, image)?,

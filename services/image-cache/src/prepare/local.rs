@@ -105,7 +105,7 @@ async fn digest_of(
     preparation.blocking(hash).await.map(Some)
 }
 
-fn hash_file(mut file: &File, mut hasher: Hasher) -> io::Result<Digest> {
+pub(crate) fn hash_file(mut file: &File, mut hasher: Hasher) -> io::Result<Digest> {
     let mut buffer = vec![0; HASH_BYTES];
     // The file is read by position elsewhere; only this thread moves its cursor.
     loop {

@@ -20,6 +20,7 @@ use url::Url;
 
 pub(crate) use convert::{Output, Packing};
 pub(crate) use job::{Begun, Job, JobState, Jobs, Joined, Phase, Progress};
+pub(crate) use local::hash_file;
 pub(crate) use remote::download_whole;
 
 use crate::cache::Shared;
@@ -236,6 +237,12 @@ impl Preparation {
             compression_level: staged.level,
             prepared_at_unix_seconds: now.as_secs(),
             pinned: false,
+            names: self
+                .request
+                .named_at
+                .map(|at| (self.request.name.clone(), at))
+                .into_iter()
+                .collect(),
             needs_pull_secret: self.request.has_own_login(),
             boot: if self.request.is_verbatim {
                 None

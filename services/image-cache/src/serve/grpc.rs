@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bessemer_image::pack::ManifestDigest;
 use bessemer_proto::v1;
@@ -21,6 +21,7 @@ use crate::cache::Shared;
 use crate::catalogue::{Entry, NotEvicted};
 use crate::error::{ERROR_DOMAIN, PrepareError};
 use crate::heal;
+use crate::metrics::Lookup;
 use crate::prepare::{Job, JobState, Joined};
 use crate::registry::PullSecret;
 use crate::{request, resolve};
@@ -55,7 +56,14 @@ impl ImageService for Images {
         let request = resolve::request(&self.0, spec, asked.name, None)
             .await
             .map_err(|error| error.to_status())?;
+        let is_older_member = request.is_named && !asked.is_copy;
+        let named_at = asked
+            .named_at
+            .and_then(|at| at.try_into().ok())
+            .or_else(|| is_older_member.then(SystemTime::now));
         let request = request::Request {
+            named_at: named_at
+                .and_then(|at| at.duration_since(UNIX_EPOCH).ok()?.as_micros().try_into().ok()),
             architecture: Some(asked.architecture).filter(|name| !name.is_empty()),
             pull_secret: PullSecret(asked.pull_secret),
             is_copy: asked.is_copy,
@@ -70,16 +78,20 @@ impl ImageService for Images {
         };
         // zstd's own range; who says another one has it from nowhere.
         let level = asked.compression_level.map_or(level, |level| level.clamp(-50, 19));
-        let joined = self.0.prepare(request, level).await.map_err(|error| error.to_status())?;
+        let joined = if asked.raw_hash_value.is_empty() {
+            self.0.prepare(request.clone(), level).await.map_err(|error| error.to_status())?
+        } else {
+            self.by_content(asked.raw_hash_value, &request).await?
+        };
         Ok(Response::new(match joined {
             Joined::Prepared(entry) => {
-                let image = response(Update::Image(self.0.image(&entry)));
+                let image = named(Arc::clone(&self.0), *entry, request).await?;
                 Box::pin(tokio_stream::once(Ok(image)))
             }
             // The span lasts as long as the caller waits.
-            Joined::Job(job) => {
-                Box::pin(follow(job, Arc::clone(&self.0)).inspect(move |_| span.in_scope(|| ())))
-            }
+            Joined::Job(job) => Box::pin(
+                follow(job, Arc::clone(&self.0), request).inspect(move |_| span.in_scope(|| ())),
+            ),
         }))
     }
 
@@ -173,6 +185,21 @@ impl Images {
         let id = entry.id.parse().map_err(|_| PrepareError::Lost.to_status())?;
         Ok((entry, id))
     }
+
+    async fn by_content(
+        &self,
+        digest: String,
+        request: &request::Request,
+    ) -> Result<Joined, Status> {
+        let shared = Arc::clone(&self.0);
+        let source = request.spec.source.clone();
+        let found = blocking(move || shared.catalogue.use_content(&digest, &source)).await?;
+        let found = found.map_err(|error| not_written(&self.0, error))?;
+        let entry = found.ok_or_else(|| Status::not_found("no prepared image has this digest"))?;
+        self.0.metrics.looked_up(Lookup::Hit);
+        self.0.spread(&entry, request);
+        Ok(Joined::Prepared(Box::new(entry)))
+    }
 }
 
 /// Verifies an image; tells the caller now and then how far it is.
@@ -229,9 +256,11 @@ fn not_evicted(error: NotEvicted, pack: &Path) -> Status {
 fn follow(
     job: Job,
     shared: Arc<Shared>,
+    request: request::Request,
 ) -> impl Stream<Item = Result<v1::PrepareImageResponse, Status>> {
     futures::stream::unfold((Some(job), true), move |(job, is_first)| {
         let shared = Arc::clone(&shared);
+        let request = request.clone();
         async move {
             let mut job = job?;
             let interval = if is_first { Duration::ZERO } else { PROGRESS_INTERVAL };
@@ -248,7 +277,7 @@ fn follow(
                 }
             };
             let last = match outcome.as_deref() {
-                Some(Ok(entry)) => Ok(response(Update::Image(shared.image(entry)))),
+                Some(Ok(entry)) => named(shared, entry.clone(), request).await,
                 Some(Err(error)) => Err(error.to_status()),
                 None => Err(PrepareError::Lost.to_status()),
             };
@@ -270,4 +299,22 @@ fn progress(state: &JobState) -> v1::PrepareProgress {
         total_bytes: state.total_bytes,
         bytes_per_second: u64::try_from(rate).unwrap_or(u64::MAX),
     }
+}
+
+/// The last response to a request, after its name is recorded.
+async fn named(
+    shared: Arc<Shared>,
+    entry: Entry,
+    request: request::Request,
+) -> Result<v1::PrepareImageResponse, Status> {
+    blocking(move || {
+        let entry =
+            shared.catalogue.name(entry, &request).map_err(|error| not_written(&shared, error))?;
+        Ok(response(Update::Image(shared.image(&entry))))
+    })
+    .await?
+}
+
+fn not_written(shared: &Shared, error: std::io::Error) -> Status {
+    PrepareError::storage("write", shared.layout.catalogue_dir(), error).to_status()
 }

@@ -1,14 +1,18 @@
 //! Describes sources without preparing them.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
+use bessemer_image::digest::{Algorithm, Digest, Hasher};
 use bessemer_proto::v1;
 use bessemer_proto::v1::image_source_service_server::ImageSourceService;
 use tonic::{Request, Response, Status};
 
 use crate::cache::Shared;
 use crate::error::PrepareError;
-use crate::request::Checksum;
+use crate::fetch::open_source;
+use crate::prepare::hash_file;
+use crate::request::{Checksum, Source};
 use crate::resolve;
 
 /// The gRPC service.
@@ -44,9 +48,16 @@ impl Sources {
         .await?;
         let mut image = request.spec.clone();
         if asked.read_checksum_file {
-            let digest = resolve::expected_digest(shared, &request).await?;
+            let digest = match (&request.checksum, request.source.clone()) {
+                (Checksum::Unknown, Source::File(path)) => {
+                    Some(self.hash(path, image.source.clone()).await?)
+                }
+                _ => resolve::expected_digest(shared, &request).await?,
+            };
             resolve::warn_of_md5(&request, digest);
-            if let (Checksum::Listed(_), Some(digest)) = (&request.checksum, digest) {
+            if let (Checksum::Listed(_) | Checksum::Unknown, Some(digest)) =
+                (&request.checksum, digest)
+            {
                 (image.os_hash_algo, image.os_hash_value) =
                     (digest.algorithm().name().to_owned(), digest.to_string());
             }
@@ -59,5 +70,15 @@ impl Sources {
             None => String::new(),
         };
         Ok(v1::DescribeSourceResponse { image: Some(image.into()), temporary_url })
+    }
+
+    async fn hash(&self, path: PathBuf, source_url: String) -> Result<Digest, PrepareError> {
+        let shared = Arc::clone(&self.0);
+        let hash = move || {
+            hash_file(&open_source(&shared, &path)?, Hasher::new(Algorithm::Sha256)).map_err(
+                |error| PrepareError::SourceUnreachable { source_url, message: error.to_string() },
+            )
+        };
+        tokio::task::spawn_blocking(hash).await.map_err(|_| PrepareError::Lost)?
     }
 }

@@ -1,7 +1,9 @@
 //! Completes a requested deployment: image names, Glance's metadata, and the site's defaults.
 
+use bessemer_domain::facts::content::Content;
 use bessemer_domain::node::{
-    DeployInterface, DeploymentSpec, ImageDownloadSource, ImageType, Node, glance_image,
+    DeployInterface, DeploymentSpec, ImageChecksum, ImageDownloadSource, ImageSpec, ImageType,
+    Node, glance_image,
 };
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
@@ -21,6 +23,18 @@ pub(crate) struct Resolved {
     pub(crate) spec: v1::DeploymentSpec,
     /// The prepared image, if it was looked up.
     pub(crate) image: Option<v1::Image>,
+}
+
+impl Resolved {
+    /// The bytes that a name or an id has chosen.
+    pub(crate) fn content(&self) -> Content {
+        Content::of_image(
+            self.image
+                .as_ref()
+                .and_then(|it| it.resolved.clone())
+                .map(deployment::resolved_image_from_proto),
+        )
+    }
 }
 
 /// Whether an image's `source` can be the name or id of a prepared image.
@@ -54,6 +68,9 @@ impl Api {
             Some(image) => self.replace_name(image).await?,
             None => None,
         };
+        if image.is_some() && given.image_download_source.is_empty() {
+            ImageDownloadSource::Local.as_str().clone_into(&mut given.image_download_source);
+        }
         Ok(Resolved { spec: self.examine_image(project, given).await?, image })
     }
 
@@ -91,6 +108,14 @@ impl Api {
         }
         let image_type = std::mem::take(&mut image.image_type);
         *image = v1::ImageSpec { image_type, ..prepared.spec.clone().unwrap_or_default() };
+        if [&image.checksum, &image.os_hash_value].iter().any(|it| it.contains("://"))
+            && !prepared.source_digest.is_empty()
+        {
+            // The checksum file may list another digest by now.
+            image.checksum.clone_from(&prepared.source_digest);
+            image.os_hash_algo.clear();
+            image.os_hash_value.clear();
+        }
         Ok(Some(prepared))
     }
 
@@ -182,6 +207,20 @@ impl Api {
             names.join(", ")
         );
         Err(Invalid::new(field, interface.as_str(), reason))
+    }
+
+    /// The digest that the image's checksum file lists now, or that its local file has.
+    pub(crate) async fn source_digest(
+        &self,
+        image: &ImageSpec,
+    ) -> Result<Option<ImageChecksum>, Failure> {
+        let request = v1::DescribeSourceRequest {
+            image: Some(deployment::image_spec_to_proto(image)),
+            read_checksum_file: true,
+            ..Default::default()
+        };
+        let described = self.image_caches.describe(&request).await?.image.unwrap_or_default();
+        Ok(deployment::image_spec_from_proto(&described)?.checksum)
     }
 }
 

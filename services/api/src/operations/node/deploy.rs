@@ -1,7 +1,7 @@
 //! The operations that give a node a deployment.
 
 use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::facts::terms::Terms;
+use bessemer_domain::facts::terms::{Part, Terms};
 use bessemer_domain::node::{DeployInterface, DeploymentSpec, Node, ProvisionState};
 use bessemer_domain::{CommandBody, Invalid, Rejection};
 use bessemer_proto::v1;
@@ -41,7 +41,10 @@ impl Api {
             project::check_look(requester.who.project(), node)?;
             let resolved = resolved?;
             let spec = self.deployment_for(state, node, &resolved.spec)?;
-            Ok(command(Intent::Adopt, node, expected(request.version), Some(spec))?)
+            let mut terms = Terms::default();
+            terms.content = resolved.content();
+            Ok(command(Intent::Adopt, node, expected(request.version), Some(spec))?
+                .with_terms(terms, state.feature_level()))
         });
         self.committed_node(node.await?)
     }
@@ -95,6 +98,9 @@ impl Api {
         let Target { requester, state, node } = target;
         let old = node.deployment.as_deref().filter(|_| intent == Intent::Rebuild);
         let mut given = request.deployment;
+        // Ironic's clients name the image in every request.
+        let may_repeat =
+            requester.expects_ironic || !given.as_ref().is_some_and(rebuild::names_source);
         if let Some(old) = old {
             given = rebuild::complete(given, old, terms, requester.expects_ironic);
         }
@@ -115,7 +121,13 @@ impl Api {
             } else {
                 checked
             });
+            terms.content = resolved.content();
             image = resolved.image;
+        }
+        let has_same_source =
+            old.is_some_and(|old| spec.as_ref().is_none_or(|it| it.image == old.spec.image));
+        if may_repeat && has_same_source && image.is_none() && terms.keeps(Part::Content) {
+            terms.content = state.content_of(node);
         }
         let body = command(intent, node, expected(request.version), spec.clone())?;
         if let Some(spec) = spec.or_else(|| Some(old?.asked())) {

@@ -1,0 +1,110 @@
+//! The bytes that an image's source meant when it was resolved.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::Facts;
+use super::terms::Terms;
+use crate::State;
+use crate::event::Event;
+use crate::ids::RolloutId;
+use crate::node::{
+    DeployInterface, Deployment, DeploymentSpec, ImageChecksum, ImageDownloadSource, Node,
+    PinnedContainer, ResolvedImage, StepResult,
+};
+
+/// What a source was resolved to.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Content {
+    /// The prepared image under the empty key or, for a tag in a registry, one for each `cpu_arch`.
+    images: BTreeMap<String, ResolvedImage>,
+    /// The container.
+    container: Option<PinnedContainer>,
+    /// The digest of the source.
+    pub checksum: Option<ImageChecksum>,
+}
+
+fn variant<'a>(node: &'a Node, spec: &DeploymentSpec) -> &'a str {
+    let is_in_registry = spec.image.as_ref().is_some_and(|it| it.source.starts_with("oci://"));
+    let architecture = node.spec.properties.get("cpu_arch").and_then(|it| it.as_str());
+    if is_in_registry { architecture.unwrap_or("unset") } else { "" }
+}
+
+impl Content {
+    /// That of a prepared image, if there is one.
+    #[must_use]
+    pub fn of_image(image: Option<ResolvedImage>) -> Self {
+        Self {
+            images: image.into_iter().map(|it| (String::new(), it)).collect(),
+            ..Self::default()
+        }
+    }
+
+    fn image_for(&self, node: &Node, spec: &DeploymentSpec) -> Option<&ResolvedImage> {
+        self.images.get("").or_else(|| self.images.get(variant(node, spec)))
+    }
+
+    /// Makes a new deployment one of this content.
+    pub(crate) fn pin(&self, node: &Node, deployment: &mut Deployment) {
+        let spec = &mut deployment.spec;
+        if let (Some(image), Some(checksum)) = (&mut spec.image, &self.checksum) {
+            image.checksum = Some(checksum.clone());
+        }
+        if spec.deploy_interface == DeployInterface::Bootc {
+            deployment.container.clone_from(&self.container);
+        } else if [DeployInterface::Direct, DeployInterface::Ansible]
+            .contains(&spec.deploy_interface)
+            && spec.image_download_source == ImageDownloadSource::Local
+        {
+            deployment.image = self.image_for(node, spec).cloned();
+        }
+    }
+
+    /// Adds what a step has resolved. Returns false if other content is known already.
+    pub(crate) fn learn(&mut self, node: &Node, result: &StepResult) -> bool {
+        if let (StepResult::Image(image), Some(deployment)) = (result, &node.deployment) {
+            if let Some(known) = self.image_for(node, &deployment.spec) {
+                return known.raw_hash_value == image.raw_hash_value;
+            }
+            self.images.insert(variant(node, &deployment.spec).to_owned(), image.clone());
+        } else if let StepResult::Pinned(container) = result {
+            return self.container.get_or_insert_with(|| container.clone()) == container;
+        }
+        true
+    }
+}
+
+impl State {
+    /// The content of the node's deployment.
+    #[must_use]
+    pub fn content_of(&self, node: &Node) -> Content {
+        let Some(deployment) = &node.deployment else { return Content::default() };
+        Content {
+            container: deployment.container.clone(),
+            checksum: self.facts(node.id).source_checksum.clone(),
+            ..Content::of_image(deployment.image.clone())
+        }
+    }
+
+    /// The rollout that is deploying the node, and its terms.
+    pub(crate) fn rollout_of(&self, node: &Node) -> Option<(RolloutId, Terms)> {
+        let first = (node.id, RolloutId::new(Uuid::nil()));
+        let (_, id) = self.indexes.rolling.range(first..).next().filter(|it| it.0 == node.id)?;
+        Some((*id, self.rollout_terms.get(id).cloned().unwrap_or_default()))
+    }
+}
+
+impl Facts {
+    pub(super) fn fold_content(&mut self, event: &Event) {
+        if let Event::SourceResolved { checksum } = event {
+            self.source_checksum = Some(checksum.clone());
+        } else if matches!(event, Event::DeploymentRequested { .. } | Event::DeploymentCleared {}) {
+            self.source_checksum = None;
+        }
+    }
+}
