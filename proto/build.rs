@@ -36,6 +36,9 @@ const NON_EXHAUSTIVE: &[&str] = &[
     "Holds",
     "Hold",
     "NodeOrder",
+    "GetSiteSettingsRequest",
+    "UpdateSiteSettingsRequest",
+    "SiteSettings",
     "Versions",
 ];
 

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::State;
 use crate::node::{PlannedStep, Step, StepStatus};
 
 /// The priorities of the two erase steps, as Ironic's `[deploy]` options have them. Higher runs first, and 0 disables a step.
@@ -42,5 +43,13 @@ impl CleaningPolicy {
         }
         steps.sort_by_key(|step| std::cmp::Reverse(step.priority()));
         steps
+    }
+}
+
+impl State {
+    /// Whether nodes that do not set `automated_clean` are cleaned.
+    #[must_use]
+    pub fn automated_clean(&self) -> bool {
+        self.automated_clean.unwrap_or(true)
     }
 }

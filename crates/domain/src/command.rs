@@ -548,6 +548,11 @@ pub enum CommandBody {
         /// Its terms.
         terms: Box<Terms>,
     },
+    /// Sets the site's default for `automated_clean`.
+    SetAutomatedClean {
+        /// Whether nodes without a setting of their own are cleaned.
+        enabled: bool,
+    },
 }
 
 impl CommandBody {
@@ -612,6 +617,7 @@ impl CommandBody {
             Self::AcceptMachine { .. } => "accept_machine",
             Self::ReleaseHolds { .. } => "release_holds",
             Self::WithTerms { order, .. } => order.name(),
+            Self::SetAutomatedClean { .. } => "set_automated_clean",
             Self::BindAgent { .. } => "bind_agent",
             Self::ReportInstaller { .. } => "report_installer",
         }

@@ -601,6 +601,12 @@ pub enum Event {
         /// The digest that it lists.
         checksum: ImageChecksum,
     },
+    /// The site's default for `automated_clean` changed.
+    #[serde(rename = "cluster.automated_clean_set")]
+    AutomatedCleanSet {
+        /// Whether nodes without a setting of their own are cleaned.
+        enabled: bool,
+    },
 }
 
 impl Event {
@@ -696,6 +702,7 @@ impl Event {
             Self::RootDiskChosen { .. } => "node.root_disk_chosen",
             Self::RolloutTermsRecorded { .. } => "rollout.terms_recorded",
             Self::SourceResolved { .. } => "node.source_resolved",
+            Self::AutomatedCleanSet { .. } => "cluster.automated_clean_set",
             Self::ConductorLost {} => "conductor.lost",
             Self::ConductorUnregistered {} => "conductor.unregistered",
             Self::ConductorDrainStarted {} => "conductor.drain_started",

@@ -452,4 +452,7 @@ reasons! {
     Unauthenticated = "UNAUTHENTICATED",
         "Check that the conductor's `[tls]` has a valid conductor certificate, issued by a CA in \
          the cache's `tls.ca_file`.";
+    /// The node has a key that is not supported, and that would change this operation in Ironic.
+    UnsupportedKey = "UNSUPPORTED_KEY",
+        "Follow the advice in the message, and remove the key.";
 }

@@ -46,6 +46,8 @@ pub(crate) struct Stored {
     deleted_nodes: OrdMap<NodeId, u64>,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     step_progress: OrdMap<NodeId, StepProgress>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    automated_clean: Option<bool>,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     rollout_terms: OrdMap<RolloutId, Terms>,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
@@ -103,6 +105,7 @@ impl From<State> for Stored {
             nodes: state.nodes,
             deleted_nodes: state.deleted_nodes,
             step_progress: state.step_progress,
+            automated_clean: state.automated_clean,
             rollout_terms: state.rollout_terms,
             facts: state.facts,
             ports: state.ports.known,
@@ -143,6 +146,7 @@ impl From<Stored> for State {
             nodes: stored.nodes,
             deleted_nodes: stored.deleted_nodes,
             step_progress: stored.step_progress,
+            automated_clean: stored.automated_clean,
             rollout_terms: stored.rollout_terms,
             facts: stored.facts,
             ports: Resources::new(stored.ports, stored.deleted_ports),

@@ -95,6 +95,9 @@ pub fn describe(kind: &str, data: &Value) -> String {
         ),
         "rollout.terms_recorded" => "content and options recorded".to_owned(),
         "node.source_resolved" => "checksum file read".to_owned(),
+        "cluster.automated_clean_set" => {
+            format!("automated_clean of the site: {}", data["enabled"])
+        }
         "node.agent_bound" => "agent called in".to_owned(),
         "node.agent_reset" => "rebooting; the previous agent is no longer trusted".to_owned(),
         "node.installer_reported" => match text("status").as_str() {

@@ -4,7 +4,7 @@
 use std::fmt;
 
 use bessemer_domain::node::capabilities;
-use bessemer_proto::v1::{DeploymentSpec, Node, NodeSpec, PowerState};
+use bessemer_proto::v1::{Deployment, DeploymentSpec, Node, NodeSpec, PowerState};
 use prost_types::Struct;
 use prost_types::value::Kind;
 use serde_json::{Map, Value};
@@ -169,10 +169,9 @@ fn way(machine: &Machine, node: &Node, state: &str) -> Result<Vec<Step>, String>
         "available" => Vec::new(),
         "active" | "deploy failed" | "error" => {
             let held = status.deployment.unwrap_or_default();
-            let rebuild = machine
-                .deployment
-                .as_ref()
-                .filter(|_| state != "active" || !machine.describes(&held.id));
+            let rebuild = machine.deployment.as_ref().filter(|_| {
+                state != "active" || !(machine.describes(&held.id) || is_pending(machine, &held))
+            });
             let mut steps: Vec<_> =
                 rebuild.map(|spec| Step::Rebuild(what(spec))).into_iter().collect();
             let is_rebuilt = !steps.is_empty();
@@ -302,6 +301,14 @@ fn holds_mask(value: &prost_types::Value) -> bool {
         Some(Kind::ListValue(list)) => list.values.iter().any(holds_mask),
         _ => false,
     }
+}
+
+/// Whether the manifest differs from what runs, in a way for which Metal3 does not reinstall.
+pub(super) fn is_pending(machine: &Machine, running: &Deployment) -> bool {
+    let source = |spec: &DeploymentSpec| what(spec).trim_start_matches("glance://").to_owned();
+    machine.follows_url
+        && !machine.describes(&running.id)
+        && machine.deployment.as_ref().map(source) == running.spec.as_ref().map(source)
 }
 
 #[cfg(test)]

@@ -32,6 +32,9 @@ pub(crate) struct Apply {
     /// Do not prompt before disks are erased or overwritten. Without a terminal there is no prompt.
     #[arg(short, long)]
     yes: bool,
+    /// Overwrite a running Metal3 host whose deployment has changed, even if its image URL has not.
+    #[arg(long)]
+    reinstall: bool,
     /// Refuse to start if more nodes than this would change.
     #[arg(long, value_name = "N", default_value_t = 100)]
     max_nodes: usize,
@@ -78,8 +81,9 @@ impl Planned {
 impl Apply {
     /// Shows what differs, and mends it.
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let wanted = Wanted::read(&manifest::read(&self.files)?)?;
-        let applied = Applied { session, timeout: self.timeout };
+        let mut wanted = Wanted::read(&manifest::read(&self.files)?)?;
+        wanted.machines.iter_mut().for_each(|machine| machine.follows_url &= !self.reinstall);
+        let applied = Applied { session, timeout: self.timeout, reinstalls: self.reinstall };
         let mut plan = Vec::new();
         for machine in &wanted.machines {
             let steps = applied.steps(machine).await?;

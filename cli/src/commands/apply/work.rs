@@ -34,6 +34,7 @@ const PORTS_MAX: u32 = 1000;
 pub(super) struct Applied<'a> {
     pub(super) session: &'a Session,
     pub(super) timeout: Option<Duration>,
+    pub(super) reinstalls: bool,
 }
 
 /// None where there is nothing of that name.
@@ -52,6 +53,13 @@ impl Applied<'_> {
         let Node { metadata, status, .. } = node.unwrap_or_default();
         let running =
             status.filter(|it| it.provision_state == "active").and_then(|it| it.deployment);
+        if running.as_ref().is_some_and(|running| difference::is_pending(machine, running)) {
+            eprintln!(
+                "note: {} has pending changes to its deployment. As in Metal3, only a new image \
+                 URL reinstalls a host; --reinstall overwrites it now",
+                escaped(&machine.name)
+            );
+        }
         if running.is_some_and(|running| machine.describes_only_as_legacy(&running.id)) {
             let note = format!(
                 "note: {} is not rebuilt: it matches this manifest as the first release read it (unquoted \
@@ -294,6 +302,7 @@ impl Applied<'_> {
             name: node,
             deployment: Some(claim.deployment.clone()),
             legacy_deployment: claim.legacy_deployment.clone(),
+            follows_url: !self.reinstalls,
             usage,
             ..Machine::default()
         })

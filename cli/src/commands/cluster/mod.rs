@@ -3,6 +3,7 @@
 mod backup;
 mod holds;
 mod members;
+mod settings;
 pub(crate) mod versions;
 
 pub(crate) use members::promote;
@@ -79,6 +80,8 @@ pub(crate) enum ClusterCommand {
     Holds,
     /// Release held nodes. Their pending work is cancelled, and no machine is touched.
     Release(holds::Release),
+    /// Show the settings of the whole site, or change them.
+    Settings(settings::Settings),
 }
 
 impl ClusterCommand {
@@ -111,6 +114,7 @@ impl ClusterCommand {
             }
             Self::Holds => holds::list(session).await,
             Self::Release(release) => release.run(session).await,
+            Self::Settings(settings) => settings.run(session).await,
             Self::Snapshot => snapshot(session).await,
             Self::Backup { file } => backup::write(session, &file).await,
             Self::Restore(restore) => restore.run(session).await,

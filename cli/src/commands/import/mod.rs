@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use crate::failure::Failure;
 use crate::files::input;
-use crate::files::ironic_config::{options, translate};
+use crate::files::ironic_config::{effective, options, translate};
 use crate::output::{escaped, print};
 use crate::session::Session;
 
@@ -39,12 +39,17 @@ fn translate_config(file: &Path) -> Result<(), Failure> {
         |reason: &dyn std::fmt::Display| Failure::refused(format!("{}: {reason}", file.display()));
     let text =
         input::file_or_stdin(file, input::VALUE_BYTES_MAX).map_err(|error| refuse(&error))?;
-    let (files, left_out) = translate(&options(&text).map_err(|reason| refuse(&reason))?);
+    let options = effective::with_defaults(options(&text).map_err(|reason| refuse(&reason))?);
+    let (files, mut left_out) = translate(&options);
+    let warnings = effective::warnings(&options, &mut left_out);
     for (name, table) in files {
         print(&format!("# {name}.toml\n{table}\n"))?;
     }
     for line in left_out {
         eprintln!("not translated: {}", escaped(&line));
+    }
+    for line in warnings {
+        eprintln!("warning: {}", escaped(&line));
     }
     Ok(())
 }

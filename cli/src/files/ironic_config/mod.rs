@@ -1,5 +1,7 @@
 //! Translates ironic.conf by the table in `ironic_options.tsv`.
 
+pub(crate) mod effective;
+
 use std::collections::BTreeMap;
 
 use bessemer_runtime::text::entries;

@@ -248,6 +248,7 @@ pub(super) fn host(manifest: &Manifest, secrets: &Secrets) -> Result<Machine, Fa
         deployment: deployment.transpose()?,
         legacy_deployment: None,
         is_on: spec.online,
+        follows_url: true,
         usage,
     })
 }

@@ -32,6 +32,8 @@ pub(crate) struct Machine {
     /// Whether it is to be on once something runs on it, if the manifest says.
     pub(crate) is_on: Option<bool>,
     pub(crate) usage: Usage,
+    /// Whether only another image URL reinstalls it, as in Metal3.
+    pub(crate) follows_url: bool,
 }
 
 impl Machine {

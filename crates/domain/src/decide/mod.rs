@@ -202,6 +202,10 @@ fn dispatch(state: &State, command: &Command, terms: &Terms) -> Decision {
             hold::release(state, nodes, *resume, *keep_available)
         }
         Body::WithTerms { .. } => Err(Invalid::new("terms", "", "are given twice").into()),
+        Body::SetAutomatedClean { enabled } => {
+            let event = (Subject::Cluster, Event::AutomatedCleanSet { enabled: *enabled });
+            Ok((*enabled != state.automated_clean()).then_some(event).into_iter().collect())
+        }
         Body::BindAgent { node, token_digest, held_digest } => {
             agent::bind(state, known(state, *node)?, token_digest, held_digest.as_deref())
         }

@@ -4,7 +4,6 @@ use uuid::{Builder, Uuid, Version};
 
 use super::Decision;
 use super::node::refuse_protected;
-use crate::cleaning::CleaningPolicy;
 use crate::command::ProvisionVerb;
 use crate::event::{Event, Subject};
 use crate::facts::terms::Terms;
@@ -255,7 +254,7 @@ fn provide(
         });
     }
     let into = change(node, Verb::Provide, to);
-    if !is_cleaned(state.cleaning, node) {
+    if !is_cleaned(state, node) {
         return Ok(vec![
             into,
             Event::ProvisionStateChanged {
@@ -271,13 +270,13 @@ fn provide(
 
 /// Whether a node is cleaned on its way to `available`. A node whose disks are left to others is left to them; a tenant who
 /// deploys with `noop` on another one hides nothing from cleaning.
-pub(super) fn is_cleaned(policy: CleaningPolicy, node: &Node) -> bool {
+pub(super) fn is_cleaned(state: &State, node: &Node) -> bool {
     let is_left_to_others = [interface_of(node), node.spec.deploy_interface()]
         .iter()
         .all(|interface| *interface == DeployInterface::Noop);
-    node.spec.automated_clean != Some(false)
+    node.spec.automated_clean.unwrap_or_else(|| state.automated_clean())
         && !is_left_to_others
-        && !policy.steps(node.spec.erase_devices).is_empty()
+        && !state.cleaning.steps(node.spec.erase_devices).is_empty()
 }
 
 /// How what the node holds got onto it.
@@ -301,9 +300,7 @@ fn runs_instance(node: &Node) -> bool {
 /// Whether the machine is left running when its deployment is taken off: what `noop` left to others is left to them, unless
 /// cleaning comes next.
 fn is_left_running(state: &State, node: &Node) -> bool {
-    interface_of(node) == DeployInterface::Noop
-        && runs_instance(node)
-        && !is_cleaned(state.cleaning, node)
+    interface_of(node) == DeployInterface::Noop && runs_instance(node) && !is_cleaned(state, node)
 }
 
 /// Cleaning of the operator's choice: it leads back to where it began.

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use super::allocation::released;
 use super::provision::{is_cleaned, power_off};
 use super::{Decision, provide_and_deploy};
-use crate::cleaning::CleaningPolicy;
 use crate::event::{Event, Subject};
 use crate::ids::{PlanId, PortId};
 use crate::node::{
@@ -30,7 +29,7 @@ pub(super) fn report(
     let Some((plan, _, step)) = current else {
         return Err(Rejection::StepNotInProgress { plan: plan_id, index });
     };
-    let place = Place { node, plan, index, step, cleaning: state.cleaning };
+    let place = Place { node, plan, index, step, site: state };
     let events = match report {
         StepReport::Started => place.started(state),
         StepReport::Completed(result) => match place.refusal(state, result) {
@@ -91,8 +90,7 @@ pub(super) fn unheld(
         let plan = node.plan.as_ref().map_or(command.id, |plan| plan.id);
         return Err(Rejection::StepNotInProgress { plan, index: 0 });
     };
-    Ok(Place { node, plan, index, step, cleaning: state.cleaning }
-        .completed(command, &StepResult::Done))
+    Ok(Place { node, plan, index, step, site: state }.completed(command, &StepResult::Done))
 }
 
 /// The step that a report is about.
@@ -101,7 +99,7 @@ struct Place<'a> {
     plan: &'a Plan,
     index: usize,
     step: &'a PlannedStep,
-    cleaning: CleaningPolicy,
+    site: &'a State,
 }
 
 impl Place<'_> {
@@ -199,11 +197,14 @@ impl Place<'_> {
                 let mut events = vec![Event::DeploymentCleared {}];
                 events.extend(instance_info_cleared(self.node));
                 events.extend(moved(state, Trigger::Clean));
-                if !is_cleaned(self.cleaning, self.node) {
+                if !is_cleaned(self.site, self.node) {
                     events.extend(self.done(ProvisionState::Cleaning));
                 } else {
-                    let plan =
-                        Plan::clean_by(command.id, self.cleaning, self.node.spec.erase_devices);
+                    let plan = Plan::clean_by(
+                        command.id,
+                        self.site.cleaning,
+                        self.node.spec.erase_devices,
+                    );
                     events.push(Event::PlanStarted { plan: Box::new(plan) });
                 }
                 events

@@ -95,6 +95,9 @@ impl State {
                 self.hold_all();
             }
         }
+        if let Event::AutomatedCleanSet { enabled } = record.event {
+            self.automated_clean = Some(enabled);
+        }
         self.cluster_version = record.sequence;
     }
 

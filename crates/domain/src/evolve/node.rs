@@ -111,6 +111,7 @@ impl Node {
             | Event::RootDiskChosen { .. }
             | Event::RolloutTermsRecorded { .. }
             | Event::SourceResolved { .. }
+            | Event::AutomatedCleanSet { .. }
             | Event::NodeCreated { .. }
             | Event::NodeDeleted {}
             | Event::ClusterInitialised { .. }

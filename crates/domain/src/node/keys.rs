@@ -76,6 +76,9 @@ pub fn key_problems(spec: &NodeSpec) -> Vec<KeyProblem> {
     let mut problems = Vec::new();
     let mut check = |section: &str, path: &str, map: &JsonMap| {
         for (name, value) in map {
+            if section == "instance_info" && is_own_interface(spec, name, value) {
+                continue;
+            }
             let Some(problem) = problem(section, name, value) else { continue };
             let interface = match section {
                 "driver_info" if name.starts_with(&spec.driver) => "power",
@@ -128,6 +131,15 @@ impl Key {
                 || harmless.parse::<f64>().is_ok_and(|number| text.parse() == Ok(number))
                 || parse_bool(harmless).is_some_and(|flag| parse_bool(&text) == Some(flag))
         })
+    }
+}
+
+/// Whether the key only repeats the node's own choice of an interface.
+fn is_own_interface(spec: &NodeSpec, name: &str, value: &Value) -> bool {
+    match name.strip_suffix("_interface") {
+        Some("boot") => *value == spec.boot_interface_name(),
+        Some(kind) => *value == spec.interface(kind),
+        None => false,
     }
 }
 

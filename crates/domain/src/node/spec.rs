@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::boot::text_of;
 use super::{BootInterface, BootOnce, DeployInterface, RaidConfig, Trait};
 use crate::Invalid;
 use crate::ids::{ChassisId, NodeId, NodeName};
@@ -148,6 +149,38 @@ impl NodeSpec {
         objects
             .into_iter()
             .try_for_each(|(field, before, after)| check_change(field, before, after))
+    }
+
+    /// The interface of a deployment that names none: that of `instance_info`, or else the node's.
+    ///
+    /// # Errors
+    /// [`Invalid`] if `instance_info` names an unknown one.
+    pub fn instance_deploy_interface(&self) -> Result<DeployInterface, Invalid> {
+        match self.instance_info.get("deploy_interface").and_then(text_of) {
+            Some(name) => name.parse().map_err(|invalid: Invalid| invalid.under("instance_info")),
+            None => Ok(self.deploy_interface()),
+        }
+    }
+
+    /// Whether `driver_info.force_persistent_boot_device` is `Never`.
+    ///
+    /// # Errors
+    /// [`Invalid`] for a value that Ironic does not know.
+    pub fn boots_ramdisk_once(&self) -> Result<bool, Invalid> {
+        let text = self
+            .driver_info
+            .get("force_persistent_boot_device")
+            .and_then(text_of)
+            .unwrap_or_default();
+        match text.to_ascii_lowercase().as_str() {
+            "never" => Ok(true),
+            "" | "default" | "false" | "always" | "true" => Ok(false),
+            _ => Err(Invalid::new(
+                "driver_info.force_persistent_boot_device",
+                &text,
+                "is not one of: Default, Always, Never",
+            )),
+        }
     }
 }
 

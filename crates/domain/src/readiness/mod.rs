@@ -3,6 +3,7 @@
 //! `validate` and `doctor` report these problems, and a conductor fails a plan with them before its first step.
 
 pub mod image;
+mod keys;
 
 use uuid::Uuid;
 
@@ -279,6 +280,7 @@ fn check_work(
     if is_pretended(state, node, plan.kind) {
         return Ok(());
     }
+    keys::check(node, plan, deployment)?;
     check_steps(node, plan)?;
     let installs = plan.steps.iter().any(|planned| planned.step == Step::RunInstaller);
     if [PlanKind::Deploy, PlanKind::Stage].contains(&plan.kind) && (installs || plan.uses_agent()) {

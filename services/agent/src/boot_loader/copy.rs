@@ -9,7 +9,7 @@ use ext4_view::{Ext4, Ext4Error, PathBuf};
 use super::loader::{LOADERS, removable_loader};
 use crate::disk::OpenDisk;
 use crate::filesystem::fat::{self, Fat};
-use crate::filesystem::{self, FileSystemError, Found};
+use crate::filesystem::{self, FileSystemError};
 use crate::task::TaskError;
 
 /// Where an image has what belongs on the EFI system partition.
@@ -27,15 +27,7 @@ const COPY_BYTES: usize = 1 << 20;
 /// Makes `esp` an EFI system partition with the programs of the image on `root`.
 pub(crate) fn install(esp: OpenDisk, root: OpenDisk) -> Result<(), TaskError> {
     let none = |reason: String| TaskError::NoBootLoader { reason };
-    match filesystem::probe(&root)? {
-        Some(Found { name: "ext4", .. }) => {}
-        Some(Found { name, .. }) => {
-            return Err(none(format!(
-                "its file system is {name}, and {EFI_DIRECTORY} can only be read from ext2, ext3 and ext4"
-            )));
-        }
-        None => return Err(none("it holds no file system known here".to_owned())),
-    }
+    check_readable(filesystem::probe(&root)?.map(|found| found.name))?;
     let unreadable =
         |error: Ext4Error| none(format!("its {EFI_DIRECTORY} cannot be read: {error}"));
     let device = esp.name();
@@ -152,4 +144,17 @@ impl EfiCopy<'_> {
 /// Where the image has a file of the EFI system partition.
 fn within(path: &str) -> PathBuf {
     PathBuf::new(EFI_DIRECTORY).join(path)
+}
+
+/// Refuses a file system from which the programs cannot be copied.
+pub(crate) fn check_readable(file_system: Option<&str>) -> Result<(), TaskError> {
+    let reason = match file_system {
+        Some("ext4") => return Ok(()),
+        Some(name) => format!(
+            "its file system is {name}, and {EFI_DIRECTORY} can only be read from ext2, ext3 and \
+             ext4"
+        ),
+        None => "it holds no file system known here".to_owned(),
+    };
+    Err(TaskError::NoBootLoader { reason })
 }

@@ -6,7 +6,7 @@ mod entry;
 mod loader;
 mod variables;
 
-pub(crate) use copy::install;
+pub(crate) use copy::{check_readable, install};
 pub(crate) use variables::Variables;
 
 use bessemer_image::partition::{GptPartition, PartitionType, Table};

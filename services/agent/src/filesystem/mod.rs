@@ -62,3 +62,10 @@ pub(crate) fn probe(disk: &OpenDisk) -> Result<Option<Found>, DiskError> {
     }
     Ok(None)
 }
+
+/// The name of the file system that begins with these bytes.
+pub(crate) fn name_in(start: &[u8]) -> Option<&'static str> {
+    let is_there =
+        |it: &Mark| start.get(it.mark_at as usize..).is_some_and(|rest| rest.starts_with(it.mark));
+    MARKS.into_iter().find(is_there).map(|it| it.name)
+}

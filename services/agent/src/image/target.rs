@@ -126,7 +126,8 @@ impl Target {
     /// Refuses an image that begins with `start` if a machine would not find in it what it needs.
     pub(super) fn check_start(&self, start: &[u8]) -> Result<(), TaskError> {
         if self.division.is_some() {
-            return check_is_file_system(start, self.disk.sector_bytes());
+            check_is_file_system(start, self.disk.sector_bytes())?;
+            return boot_loader::check_readable(filesystem::name_in(start));
         }
         if self.needs_table && probe(start) == Content::Plain {
             return Err(TaskError::NoPartitionTable);

@@ -37,6 +37,7 @@ pub(crate) mod resource;
 pub(crate) mod rollout;
 mod secrets;
 pub(crate) mod share;
+mod site;
 pub(crate) mod template;
 pub(crate) mod validation;
 mod versions;

@@ -268,8 +268,9 @@ impl Api {
 /// The deploy interface that the nodes have; none when there is no node.
 fn interface_of(state: &State, nodes: &[NodeId]) -> Result<Option<DeployInterface>, Failure> {
     let known = nodes.iter().filter_map(|id| state.node(*id));
-    let found: BTreeMap<_, _> =
-        known.map(|node| (node.spec.deploy_interface().as_str(), node)).collect();
+    let found: BTreeMap<_, _> = known
+        .map(|node| Ok((node.spec.instance_deploy_interface()?.as_str(), node)))
+        .collect::<Result<_, Invalid>>()?;
     let mut found = found.into_iter();
     let (first, second) = (found.next(), found.next());
     if let (Some((one, node)), Some((other, its))) = (first, second) {
@@ -280,7 +281,7 @@ fn interface_of(state: &State, nodes: &[NodeId]) -> Result<Option<DeployInterfac
         );
         return Err(Invalid::new("spec.deployment.deploy_interface", "", reason).into());
     }
-    Ok(first.map(|(_, node)| node.spec.deploy_interface()))
+    Ok(first.map(|(_, node)| node.spec.instance_deploy_interface()).transpose()?)
 }
 
 /// All rollouts that are kept, the newest first.

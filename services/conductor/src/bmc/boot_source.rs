@@ -19,7 +19,7 @@ pub(crate) fn media(
     node: &Node,
     deployment: &Deployment,
 ) -> (Option<String>, Option<String>) {
-    let base = http_url.unwrap_or_default();
+    let base = base_url(node, http_url.unwrap_or_default());
     let iso = match node.spec.boot_interface() {
         BootInterface::RedfishVirtualMedia => Some(Part::Iso.url(base, node.id, deployment)),
         // A simulated machine only records what it boots.
@@ -48,7 +48,8 @@ pub(crate) async fn renew_boot_source(
     let Some(node) = bmc.node() else { return Ok(()) };
     let runs_instance = [ProvisionState::Active, ProvisionState::Servicing]
         .contains(&node.provision.state)
-        && !node.expects_agent();
+        && !node.expects_agent()
+        && node.spec.boots_ramdisk_once() != Ok(true);
     let deployment = node
         .deployment
         .as_deref()
@@ -74,4 +75,10 @@ pub(crate) fn once(node: &Node, device: BootOnce) -> BootDevice {
             BootDevice::Network { protocol, lasting: false }
         }
     }
+}
+
+/// The URL at which the node's BMC reaches what this conductor serves at `own`.
+pub(crate) fn base_url<'a>(node: &'a Node, own: &'a str) -> &'a str {
+    let external = node.spec.driver_info.get("external_http_url").and_then(|url| url.as_str());
+    external.filter(|url| !url.is_empty()).map_or(own, |url| url.trim_end_matches('/'))
 }

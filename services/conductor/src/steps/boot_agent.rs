@@ -16,7 +16,7 @@ use super::context::{Context, bmc, node_of};
 use super::job::{Failure, Job};
 use super::{checkpoint, machine};
 use crate::agent::sessions::Session;
-use crate::bmc::boot_source::once;
+use crate::bmc::boot_source::{base_url, once};
 use crate::http::network_boot::iso_path;
 
 /// How long a machine may keep running after its BMC has accepted a reset.
@@ -130,5 +130,5 @@ async fn own_iso(context: &Context, job: &Job, node: &Node) -> Result<Option<Str
         let digest = hex::encode(Sha256::digest(secret.simple().to_string()));
         machine::record(context, job, vec![MachineFact::BootToken(digest)]).await?;
     }
-    Ok(Some(format!("{url}{}", iso_path(node.id, secret))))
+    Ok(Some(format!("{}{}", base_url(node, url), iso_path(node.id, secret))))
 }

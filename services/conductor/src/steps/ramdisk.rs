@@ -1,14 +1,16 @@
 //! Deploy interface `ramdisk`: the machine runs from an ISO, or from a kernel and a ramdisk, and its disks are left alone.
 
-use bessemer_domain::node::{DeployInterface, Deployment, DeploymentSpec, PowerState, StepResult};
+use bessemer_domain::node::{
+    BootOnce, DeployInterface, Deployment, DeploymentSpec, PowerState, StepResult,
+};
 use bessemer_domain::{Reason, readiness};
 
 use super::boot_settings::{self, Booting};
 use super::checkpoint;
-use super::context::{Context, bmc, deployment_of, node_of};
+use super::context::{Context, bmc, deploy_plan, deployment_of, node_of};
 use super::hardware::power_off;
 use super::job::{Failure, Job};
-use crate::bmc::boot_source::{NETWORK, media};
+use crate::bmc::boot_source::{NETWORK, media, once};
 use crate::http::boot_media::Boot;
 use crate::http::boot_part::Part;
 
@@ -37,12 +39,19 @@ pub(super) async fn boot(context: &Context, job: &Job) -> Result<StepResult, Fai
     power_off(context, job).await?;
     boot_settings::apply(context, job, Booting::Instance).await?;
     let bmc = bmc(context, job)?;
+    let lasting = !node.spec.boots_ramdisk_once()?;
+    let network = if lasting { NETWORK } else { once(&node, BootOnce::Network) };
     match &iso {
+        // An installer must not run again after a rescue or a service.
+        _ if !lasting && deploy_plan(&node).is_none() => {
+            job.persist(|| bmc.boot_installed_system()).await?
+        }
         Some(iso) => {
-            job.persist(async || bmc.set_boot_iso(iso, config_drive.as_deref(), true).await).await?
+            job.persist(async || bmc.set_boot_iso(iso, config_drive.as_deref(), lasting).await)
+                .await?
         }
         // The machine requests its boot script at every boot.
-        None => job.persist(async || bmc.set_boot_device(NETWORK).await).await?,
+        None => job.persist(async || bmc.set_boot_device(network).await).await?,
     }
     job.persist(|| checkpoint::start(context, job, &bmc)).await?;
     Ok(StepResult::Power(PowerState::On))

@@ -161,7 +161,7 @@ impl Api {
         given: &v1::DeploymentSpec,
     ) -> Result<DeploymentSpec, Invalid> {
         let given = self.with_defaults(given, Some(node));
-        let mut spec = deployment::spec_from_proto(&given, node.spec.deploy_interface())?;
+        let mut spec = deployment::spec_from_proto(&given, node.spec.instance_deploy_interface()?)?;
         add_template_steps(state, node.id, &given.traits, &mut spec)?;
         Ok(spec)
     }

@@ -35,7 +35,11 @@ pub(crate) fn described_deployment(node: &Node) -> Result<v1::DeploymentSpec, St
 /// The deployment that the node's `instance_info` describes.
 pub(crate) fn described(node: &Node, brought: Brought) -> Result<v1::DeploymentSpec, Malformed> {
     let info = Info(&node.spec.instance_info);
-    let interface = deploy_interface(node);
+    let interface = if info.has("deploy_interface") {
+        node.spec.instance_deploy_interface().map_err(|it| Malformed(it.to_string()))?
+    } else {
+        deploy_interface(node)
+    };
     if interface == DeployInterface::Fake {
         return Ok(v1::DeploymentSpec {
             deploy_interface: interface.as_str().to_owned(),
@@ -86,7 +90,13 @@ pub(crate) fn described(node: &Node, brought: Brought) -> Result<v1::DeploymentS
         boot_timeout_seconds: 0,
         kernel: booted("kernel")?,
         ramdisk: booted("ramdisk")?,
-        kernel_arguments: booted("ramdisk_kernel_arguments")?,
+        kernel_arguments: [
+            booted("ramdisk_kernel_arguments")?,
+            booted("kernel_append_params")?.replace("%default%", ""),
+        ]
+        .join(" ")
+        .trim()
+        .to_owned(),
     })
 }
 

@@ -3,7 +3,7 @@
 use bessemer_domain::command::ProvisionVerb;
 use bessemer_domain::facts::terms::{Part, Terms};
 use bessemer_domain::node::{DeployInterface, DeploymentSpec, Node, ProvisionState};
-use bessemer_domain::{CommandBody, Invalid, Rejection};
+use bessemer_domain::{CommandBody, Invalid, Rejection, State};
 use bessemer_proto::v1;
 use bessemer_proto::v1::node_order::Action;
 use bessemer_wire::{Failure, deployment};
@@ -43,7 +43,7 @@ impl Api {
             let spec = self.deployment_for(state, node, &resolved.spec)?;
             let mut terms = Terms::default();
             terms.content = resolved.content();
-            Ok(command(Intent::Adopt, node, expected(request.version), Some(spec))?
+            Ok(command(state, Intent::Adopt, node, expected(request.version), Some(spec))?
                 .with_terms(terms, state.feature_level()))
         });
         self.committed_node(node.await?)
@@ -129,7 +129,7 @@ impl Api {
         if may_repeat && has_same_source && image.is_none() && terms.keeps(Part::Content) {
             terms.content = state.content_of(node);
         }
-        let body = command(intent, node, expected(request.version), spec.clone())?;
+        let body = command(state, intent, node, expected(request.version), spec.clone())?;
         if let Some(spec) = spec.or_else(|| Some(old?.asked())) {
             self.check_deployment_enabled(&spec)?;
             // The ledger's own rejection, such as for a wrong state, comes first.
@@ -149,6 +149,7 @@ impl Api {
 }
 
 fn command(
+    state: &State,
     intent: Intent,
     node: &Node,
     expected_version: Option<u64>,
@@ -165,7 +166,9 @@ fn command(
             if node.provision.state == ProvisionState::Manageable =>
         {
             let ephemeral = spec.partitions.as_ref().and_then(|layout| layout.ephemeral.as_ref());
-            if ephemeral.is_some_and(|it| it.preserve) && node.spec.automated_clean != Some(false) {
+            if ephemeral.is_some_and(|it| it.preserve)
+                && node.spec.automated_clean.unwrap_or_else(|| state.automated_clean())
+            {
                 let field = "deployment.partitions.preserve_ephemeral";
                 let reason = "conflicts with cleaning; omit it, or disable automated_clean";
                 return Err(Invalid::new(field, "true", reason));

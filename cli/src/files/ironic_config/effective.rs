@@ -1,0 +1,98 @@
+//! Ironic's defaults where they differ from ours, and the warnings about what affects data.
+
+use std::collections::BTreeMap;
+
+use super::converted;
+
+type Options = BTreeMap<(String, String), String>;
+
+/// The erase priority is that of ironic-python-agent, which applies while the option is unset.
+const DEFAULTS: [(&str, &str, &str); 4] = [
+    ("deploy", "erase_devices_priority", "10"),
+    ("deploy", "fast_track", "false"),
+    ("conductor", "force_power_state_during_sync", "true"),
+    ("agent", "allow_md5_checksum", "true"),
+];
+
+/// Parts of the names of the options that decide what happens to disks.
+const ABOUT_DATA: [&str; 6] =
+    ["erase_", "_erase", "shred_", "automated_cleaning_", "clean_step", "configuration_priority"];
+
+pub(crate) fn with_defaults(mut options: Options) -> Options {
+    options.retain(|_, value| !value.is_empty());
+    for (section, option, value) in DEFAULTS {
+        options.entry((section.to_owned(), option.to_owned())).or_insert_with(|| value.to_owned());
+    }
+    options
+}
+
+/// Takes the lines that affect data out of `left_out`, and adds what the options will do.
+pub(crate) fn warnings(options: &Options, left_out: &mut Vec<String>) -> Vec<String> {
+    let value = |section: &str, option: &str, kind| {
+        options.get(&(section.to_owned(), option.to_owned())).map(|text| converted(text, kind))
+    };
+    let is_off = |option| value("deploy", option, "integer") == Some(Ok(0.into()));
+    let mut warnings = Vec::new();
+    if value("conductor", "automated_clean", "boolean").is_some_and(|it| it != Ok(true.into())) {
+        warnings.push(
+            "[conductor] automated_clean is not true, but Bessemer WILL ERASE disks until you run \
+             `bessemer cluster settings --automated-clean false`",
+        );
+    }
+    if value("deploy", "erase_devices_priority", "integer").is_some_and(|it| it.is_ok()) {
+        warnings.push(
+            match (is_off("erase_devices_priority"), is_off("erase_devices_metadata_priority")) {
+                (true, true) => "both erase priorities are 0: cleaning erases nothing",
+                (true, false) => "erase_devices_priority is 0: cleaning erases only the metadata",
+                (false, _) => {
+                    "cleaning erases whole disks, which can take hours, as Ironic does unless \
+                     erase_devices_priority is 0"
+                }
+            },
+        );
+    }
+    if value("conductor", "force_power_state_during_sync", "boolean") == Some(Ok(true.into())) {
+        warnings.push(
+            "power_sync.force is on, as in Ironic: a machine that is powered on or off by hand is \
+             switched back",
+        );
+    }
+    left_out.retain(|line| !line.starts_with("[conductor] automated_clean:"));
+    let is_about_data = |line: &mut String| {
+        line.split(':').next().is_some_and(|name| ABOUT_DATA.iter().any(|it| name.contains(it)))
+    };
+    let untranslated =
+        left_out.extract_if(.., is_about_data).map(|line| format!("not translated: {line}"));
+    warnings.into_iter().map(str::to_owned).chain(untranslated).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{options, translate};
+    use super::*;
+
+    fn translated(text: &str) -> (String, String, Vec<String>) {
+        let options = with_defaults(options(text).unwrap());
+        let (files, mut left_out) = translate(&options);
+        (files["api"].to_string(), warnings(&options, &mut left_out).join("\n"), left_out)
+    }
+
+    #[test]
+    fn the_full_erase_stays_on_unless_the_file_turns_it_off() {
+        let (api, warnings, _) = translated("[deploy]\nerase_devices_metadata_priority = 0\n");
+        assert!(api.contains("erase_devices_priority = 10"), "{api}");
+        assert!(warnings.contains("erases whole disks"));
+        let (api, ..) = translated("[deploy]\nerase_devices_priority = 0\n");
+        assert!(api.contains("erase_devices_priority = 0"), "{api}");
+    }
+
+    #[test]
+    fn options_about_data_are_reported_apart() {
+        let text =
+            "[conductor]\nautomated_clean=False\nother=1\n[deploy]\nenable_ata_secure_erase=0";
+        let (_, warnings, left_out) = translated(text);
+        assert!(warnings.contains("WILL ERASE") && warnings.contains("enable_ata_secure_erase"));
+        assert_eq!(left_out.len(), 1, "{left_out:?}");
+        assert!(!translated("[conductor]\nautomated_clean = true").1.contains("WILL ERASE"));
+    }
+}
