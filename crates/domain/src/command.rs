@@ -553,6 +553,13 @@ pub enum CommandBody {
         /// Whether nodes without a setting of their own are cleaned.
         enabled: bool,
     },
+    /// Records where a conductor accepts boot reports.
+    AnnounceHttpUrl {
+        /// The conductor.
+        conductor: ConductorId,
+        /// The base URL of its `[http]`, if it has one.
+        url: Option<String>,
+    },
 }
 
 impl CommandBody {
@@ -618,6 +625,7 @@ impl CommandBody {
             Self::ReleaseHolds { .. } => "release_holds",
             Self::WithTerms { order, .. } => order.name(),
             Self::SetAutomatedClean { .. } => "set_automated_clean",
+            Self::AnnounceHttpUrl { .. } => "announce_http_url",
             Self::BindAgent { .. } => "bind_agent",
             Self::ReportInstaller { .. } => "report_installer",
         }

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Timestamp;
 use crate::ids::{ConductorId, Incarnation};
+use crate::{State, Timestamp};
 
 /// What a conductor says of itself when it starts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,5 +51,13 @@ impl Conductor {
     pub fn drives(&self, group: &str, hardware_type: &str) -> bool {
         self.registration.conductor_group == group
             && self.registration.hardware_types.contains(hardware_type)
+    }
+}
+
+impl State {
+    /// The base URL of a conductor's `[http]`, if it has announced one.
+    #[must_use]
+    pub fn http_url(&self, conductor: &ConductorId) -> Option<&str> {
+        self.http_urls.get(conductor).map(String::as_str)
     }
 }

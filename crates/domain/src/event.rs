@@ -607,6 +607,18 @@ pub enum Event {
         /// Whether nodes without a setting of their own are cleaned.
         enabled: bool,
     },
+    /// The node has its previous deployment again: the failed operation had not touched the
+    /// machine.
+    #[serde(rename = "node.deployment_reverted")]
+    DeploymentReverted {},
+    /// A conductor accepts boot reports at another URL.
+    #[serde(rename = "cluster.http_url_changed")]
+    HttpUrlChanged {
+        /// The conductor.
+        conductor: ConductorId,
+        /// The base URL of its `[http]`, if it has one.
+        url: Option<String>,
+    },
 }
 
 impl Event {
@@ -703,6 +715,8 @@ impl Event {
             Self::RolloutTermsRecorded { .. } => "rollout.terms_recorded",
             Self::SourceResolved { .. } => "node.source_resolved",
             Self::AutomatedCleanSet { .. } => "cluster.automated_clean_set",
+            Self::DeploymentReverted {} => "node.deployment_reverted",
+            Self::HttpUrlChanged { .. } => "cluster.http_url_changed",
             Self::ConductorLost {} => "conductor.lost",
             Self::ConductorUnregistered {} => "conductor.unregistered",
             Self::ConductorDrainStarted {} => "conductor.drain_started",

@@ -257,6 +257,7 @@ impl CommandBody {
                 return FeatureLevel::SAVES_BOOTS;
             }
             Self::Observe { .. }
+            | Self::AnnounceHttpUrl { .. }
             | Self::SetAutomatedClean { .. }
             | Self::WithTerms { .. }
             | Self::ReleaseHolds { .. }

@@ -71,6 +71,7 @@ impl State {
                 | Event::PlanStarted { .. }
                 | Event::PlanAborted { .. }
                 | Event::NodeDeleted {}
+                | Event::DeploymentReverted {}
         ) {
             self.step_progress.remove(&node);
         }

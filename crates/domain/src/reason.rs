@@ -287,6 +287,9 @@ reasons! {
     MachineChanged = "MACHINE_CHANGED",
         "Correct the BMC's address. If the board was replaced, run `bessemer node \
          accept-machine`.";
+    /// The deployment waits for a boot report that neither the system nor its BMC can give.
+    NoBootReport = "NO_BOOT_REPORT",
+        "Deploy without `--wait-for-boot`. For a rebuild, add `--reset boot-wait`.";
     /// The conductor no longer has the node that the step belongs to.
     NodeNotFound = "NODE_NOT_FOUND",
         "Check with `bessemer node show` that the node exists, and retry if it does.";

@@ -243,6 +243,7 @@ impl State {
                 self.cluster_version = source.cluster_version;
                 self.feature_level = source.feature_level;
                 self.cleaning = source.cleaning;
+                self.http_urls = source.http_urls.clone();
                 self.automated_clean = source.automated_clean;
                 self.restored = source.restored;
             }

@@ -65,6 +65,8 @@ pub struct State {
     /// Nodes that are no more, and their last sequence: an id is not used twice, or its history would be two.
     pub(crate) deleted_nodes: OrdMap<NodeId, u64>,
     pub(crate) step_progress: OrdMap<NodeId, StepProgress>,
+    /// The base URLs at which conductors accept boot reports.
+    pub(crate) http_urls: OrdMap<ConductorId, String>,
     /// The site's default for nodes that do not set `automated_clean`.
     pub(crate) automated_clean: Option<bool>,
     /// The terms of the rollouts that have any.

@@ -46,6 +46,8 @@ pub(crate) struct Stored {
     deleted_nodes: OrdMap<NodeId, u64>,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     step_progress: OrdMap<NodeId, StepProgress>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    http_urls: OrdMap<ConductorId, String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     automated_clean: Option<bool>,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
@@ -105,6 +107,7 @@ impl From<State> for Stored {
             nodes: state.nodes,
             deleted_nodes: state.deleted_nodes,
             step_progress: state.step_progress,
+            http_urls: state.http_urls,
             automated_clean: state.automated_clean,
             rollout_terms: state.rollout_terms,
             facts: state.facts,
@@ -146,6 +149,7 @@ impl From<Stored> for State {
             nodes: stored.nodes,
             deleted_nodes: stored.deleted_nodes,
             step_progress: stored.step_progress,
+            http_urls: stored.http_urls,
             automated_clean: stored.automated_clean,
             rollout_terms: stored.rollout_terms,
             facts: stored.facts,

@@ -4,6 +4,7 @@
 //! the field as the caller wrote it; what goes out has its secrets masked.
 
 pub mod allocation;
+pub mod boot_report;
 pub mod chassis;
 pub mod conductor;
 pub mod console;

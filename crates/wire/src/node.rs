@@ -125,6 +125,7 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
         serial_numbers: identity.serials,
         lookup_conflict: node.machine.lookup_conflict.clone().unwrap_or_default(),
         problems: Vec::new(),
+        can_revert: state.can_revert(node),
         root_disk: state.root_disk(node).as_ref().map(inventory::disk_to_proto),
         warnings: state
             .facts(node.id)

@@ -98,6 +98,10 @@ pub fn describe(kind: &str, data: &Value) -> String {
         "cluster.automated_clean_set" => {
             format!("automated_clean of the site: {}", data["enabled"])
         }
+        "node.deployment_reverted" => "back to the previous deployment".to_owned(),
+        "cluster.http_url_changed" => {
+            format!("conductor {} serves HTTP at {}", text("conductor"), text("url"))
+        }
         "node.agent_bound" => "agent called in".to_owned(),
         "node.agent_reset" => "rebooting; the previous agent is no longer trusted".to_owned(),
         "node.installer_reported" => match text("status").as_str() {

@@ -133,6 +133,10 @@ fn details(node: &Node, now: SystemTime) -> Vec<(&'static str, String)> {
             "Root disk",
             status.root_disk.clone().map(|it| disk_from_proto(it).to_string()).unwrap_or_default(),
         ),
+        (
+            "Way back",
+            if status.can_revert { "`node abort` returns it to `active`" } else { "" }.to_owned(),
+        ),
         ("Warning", status.warnings.join("\n")),
         ("Indicator", management.indicator),
         ("Virtual CD", management.virtual_media_url),

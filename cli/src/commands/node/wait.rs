@@ -108,9 +108,13 @@ fn timed_out(node: &Node, timeout: Duration) -> Failure {
 fn next_commands(node: &Node) -> String {
     let name = super::label(node);
     match super::state(node) {
+        _ if node.status.as_ref().is_some_and(|status| status.can_revert) => format!(
+            "the machine was not touched: `bessemer node abort {name}` returns it to `active` with \
+             its previous deployment"
+        ),
         "deploy failed" => format!(
             "fix the cause, then `bessemer node rebuild {name}` repeats the deployment and \
-             `bessemer node undeploy {name}` abandons it; `bessemer node history {name}` shows what happened"
+             `bessemer node undeploy {name}` erases the machine; `bessemer node history {name}` shows what happened"
         ),
         "clean failed" => format!(
             "fix the cause, then `bessemer node manage {name}` and `bessemer node provide {name}`; \

@@ -206,6 +206,10 @@ fn dispatch(state: &State, command: &Command, terms: &Terms) -> Decision {
             let event = (Subject::Cluster, Event::AutomatedCleanSet { enabled: *enabled });
             Ok((*enabled != state.automated_clean()).then_some(event).into_iter().collect())
         }
+        Body::AnnounceHttpUrl { conductor, url } => {
+            let event = Event::HttpUrlChanged { conductor: conductor.clone(), url: url.clone() };
+            Ok(vec![(Subject::Cluster, event)])
+        }
         Body::BindAgent { node, token_digest, held_digest } => {
             agent::bind(state, known(state, *node)?, token_digest, held_digest.as_deref())
         }

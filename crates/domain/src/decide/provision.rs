@@ -23,6 +23,17 @@ pub(super) fn decide(
     terms: &Terms,
 ) -> Decision {
     let name = verb_of(verb);
+    if name == Verb::Abort && state.can_revert(node) {
+        let change = Event::ProvisionStateChanged {
+            from: node.provision.state,
+            to: ProvisionState::Active,
+            trigger: Trigger::Revert,
+            target: None,
+        };
+        return Ok([Event::DeploymentReverted {}, change]
+            .map(|event| (Subject::Node(node.id), event))
+            .into());
+    }
     let to = after(node, name)?;
     check_interfaces(node, verb)?;
     let events = match verb {

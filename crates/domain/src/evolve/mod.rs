@@ -98,6 +98,10 @@ impl State {
         if let Event::AutomatedCleanSet { enabled } = record.event {
             self.automated_clean = Some(enabled);
         }
+        if let Event::HttpUrlChanged { conductor, url } = &record.event {
+            self.http_urls.remove(conductor);
+            self.http_urls.extend(url.clone().map(|url| (conductor.clone(), url)));
+        }
         self.cluster_version = record.sequence;
     }
 

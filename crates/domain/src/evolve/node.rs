@@ -112,6 +112,8 @@ impl Node {
             | Event::RolloutTermsRecorded { .. }
             | Event::SourceResolved { .. }
             | Event::AutomatedCleanSet { .. }
+            | Event::DeploymentReverted {}
+            | Event::HttpUrlChanged { .. }
             | Event::NodeCreated { .. }
             | Event::NodeDeleted {}
             | Event::ClusterInitialised { .. }

@@ -7,6 +7,7 @@ pub mod disks;
 mod fold;
 pub mod hold;
 pub mod machine;
+mod previous;
 pub mod terms;
 
 use std::collections::BTreeMap;
@@ -47,6 +48,9 @@ pub struct Facts {
     /// The digest that the checksum file listed, for an image that the agent downloads itself.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub source_checksum: Option<ImageChecksum>,
+    /// The deployment that is being replaced or removed, until a step touches the machine.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    previous: Option<Box<previous::Previous>>,
 }
 
 /// What a warning is about. A node has at most one warning for each. The names are stored.

@@ -288,6 +288,8 @@ pub const TRANSITIONS: &[Transition] = {
         row(DeployFailed, Trigger::Verb(Deploy), Deploying),
         row(DeployFailed, Trigger::Verb(Rebuild), Deploying),
         row(DeployFailed, Trigger::Verb(Undeploy), Deleting),
+        row(DeployFailed, Trigger::Revert, Active),
+        row(Error, Trigger::Revert, Active),
         row(Active, Trigger::Verb(Rebuild), Deploying),
         row(Active, Trigger::Verb(Undeploy), Deleting),
         row(Active, Trigger::Verb(Verb::Rescue), Rescuing),

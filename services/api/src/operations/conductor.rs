@@ -126,6 +126,7 @@ impl Api {
             | CommandBody::ClaimNode { conductor, .. }
             | CommandBody::SyncPower { conductor, .. }
             | CommandBody::SyncHealth { conductor, .. }
+            | CommandBody::AnnounceHttpUrl { conductor, .. }
             | CommandBody::ReportHealth { conductor, .. } => self.check_name(caller, conductor),
             CommandBody::ReleaseNode { .. }
             | CommandBody::ReportStep { .. }

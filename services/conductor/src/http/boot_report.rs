@@ -1,4 +1,4 @@
-//! The call by which a deployed system reports in: cloud-init's `phone_home`, which the config drive's vendor data sets up.
+//! The call by which a deployed system reports in, which the config drive's vendor data sets up.
 //!
 //! The URL holds the deployment's id, which only the config drive and callers of the API have.
 
@@ -10,14 +10,17 @@ use axum::routing::post;
 use bessemer_configdrive::Files;
 use bessemer_domain::command::CommandBody;
 use bessemer_domain::ids::{CommandId, NodeId};
+use bessemer_domain::node::Node;
 use bessemer_runtime::tls::Peer;
 use http::StatusCode;
 use serde_json::{Value, json};
 
+use crate::cluster::replica::Replica;
 use crate::cluster::{Cluster, Directory};
 
 /// cloud-init retries after its own timeout.
 const TIMEOUT: Duration = Duration::from_secs(20);
+const URLS_MAX: usize = 8;
 
 pub(crate) fn router(cluster: Cluster, directory: Directory) -> Router {
     Router::new()
@@ -51,11 +54,18 @@ async fn report(
 /// Adds the call to the vendor data of every version on the drive, after what is there.
 pub(crate) fn add_to(
     files: &mut Files,
-    base_url: &str,
+    base_urls: &[String],
     node: NodeId,
     deployment: CommandId,
 ) -> Result<(), String> {
-    let config = json!({"phone_home": {"url": format!("{base_url}/v1/booted/{node}/{deployment}"), "post": ["instance_id"], "tries": 20}});
+    let urls: Vec<_> =
+        base_urls.iter().map(|base| format!("{base}/v1/booted/{node}/{deployment}")).collect();
+    // User data replaces keys of a vendor's cloud-config, but not its scripts.
+    let script =
+        include_str!("boot_report.sh").replace("@URLS@", &urls.join(" ").replace('\'', "%27"));
+    // For images that run no vendor scripts. It must not be merged into the user's own.
+    let config = json!({"phone_home": {"url": urls.first(), "post": ["instance_id"], "tries": 3}});
+    let has_own = files.values().any(|file| file.windows(10).any(|it| it == b"phone_home"));
     let versions = files
         .keys()
         .filter(|path| path.starts_with("openstack/"))
@@ -77,12 +87,43 @@ pub(crate) fn add_to(
             None | Some(Value::Null) => Vec::new(),
             Some(part) => vec![part],
         };
-        parts.push(format!("#cloud-config\n{config}\n").into());
-        let parts = if parts.len() == 1 { parts.remove(0) } else { parts.into() };
-        document.insert("cloud-init".to_owned(), parts);
+        parts.extend((!has_own).then(|| format!("#cloud-config\n{config}\n").into()));
+        parts.push(script.as_str().into());
+        document.insert("cloud-init".to_owned(), parts.into());
         files.insert(path, Value::Object(document).to_string().into_bytes().into());
     }
     Ok(())
+}
+
+/// Where the node's system can report: at `own`, and at other conductors of its group.
+pub(crate) fn base_urls(replica: &Replica, node: &Node, own: Option<&str>) -> Vec<String> {
+    replica.look(|state| {
+        let mut others: Vec<_> = state
+            .conductors()
+            .filter(|it| it.registration.conductor_group == node.spec.conductor_group)
+            .collect();
+        others.sort_by_key(|conductor| !conductor.online);
+        let others = others
+            .iter()
+            .filter_map(|it| state.http_url(&it.id))
+            .filter(|url| url.starts_with("http://") && Some(*url) != own);
+        own.into_iter().chain(others).take(URLS_MAX).map(str::to_owned).collect()
+    })
+}
+
+/// Records this conductor's URL, once the cluster can store it.
+pub(crate) async fn announce(cluster: Cluster, url: Option<String>) {
+    let conductor = &cluster.own.id;
+    let body = CommandBody::AnnounceHttpUrl { conductor: conductor.clone(), url: url.clone() };
+    let is_recorded = cluster.replica.until(|state| {
+        (state.feature_level() >= body.feature_level())
+            .then(|| state.http_url(conductor) == url.as_deref())
+    });
+    if !is_recorded.await
+        && let Err(rejection) = cluster.propose(body).await
+    {
+        tracing::warn!(%rejection, "cannot announce the URL for boot reports");
+    }
 }
 
 #[cfg(test)]

@@ -60,28 +60,29 @@ fn find(node: &Node, url: &str, name: &str) -> Option<Result<Vec<u8>, String>> {
     if node.deployment.as_ref()?.id != deployment {
         return None;
     }
-    config_drive_iso(node, Some(url))
+    // The system reads this drive from here as it boots, and its bytes must not change meanwhile.
+    config_drive_iso(node, &[url.to_owned()])
 }
 
 /// The config drive of the node's deployment, if it has one: the same bytes each time.
 pub(crate) fn config_drive_iso(
     node: &Node,
-    http_url: Option<&str>,
+    base_urls: &[String],
 ) -> Option<Result<Vec<u8>, String>> {
-    let files = config_drive_files(node, http_url)?;
+    let files = config_drive_files(node, base_urls)?;
     Some(files.and_then(|files| build_volume(&files).map_err(|error| error.to_string())))
 }
 
 /// The files of that drive.
 pub(crate) fn config_drive_files(
     node: &Node,
-    http_url: Option<&str>,
+    base_urls: &[String],
 ) -> Option<Result<Files, String>> {
     let deployment = node.deployment.as_ref()?;
     let files = files_of(&node.label(), deployment.id, deployment.spec.config_drive.as_ref()?);
     Some(files.and_then(|mut files| {
-        if let Some(url) = http_url.filter(|_| deployment.spec.boot_timeout_seconds.is_some()) {
-            crate::http::boot_report::add_to(&mut files, url, node.id, deployment.id)?;
+        if !base_urls.is_empty() && deployment.spec.boot_timeout_seconds.is_some() {
+            crate::http::boot_report::add_to(&mut files, base_urls, node.id, deployment.id)?;
         }
         Ok(files)
     }))

@@ -264,6 +264,7 @@ fn assemble(
     let work =
         work::Work::new(workers, sessions.clone(), metrics.clone(), config.concurrency.into());
     handle.spawn(work.run(changes));
+    handle.spawn(crate::http::boot_report::announce(cluster.clone(), listeners.http_url()));
     handle.spawn(health_checks::run(cluster.clone(), config.health_checks));
 
     if let Some(nats) = config.nats {

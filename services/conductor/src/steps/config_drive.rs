@@ -9,6 +9,7 @@ use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use super::agent_task;
 use super::context::{Context, deployment_of, node_of};
 use super::job::{Failure, Job};
+use crate::http::boot_report::base_urls;
 use crate::http::config_drives::config_drive_iso;
 
 pub(super) async fn write(
@@ -18,7 +19,8 @@ pub(super) async fn write(
 ) -> Result<StepResult, Failure> {
     let node = node_of(context, job)?;
     let deployment = deployment_of(context, job)?;
-    let Some(iso) = config_drive_iso(&node, context.settings.http_url.as_deref()) else {
+    let urls = base_urls(&context.cluster.replica, &node, context.settings.http_url.as_deref());
+    let Some(iso) = config_drive_iso(&node, &urls) else {
         return Ok(StepResult::Done);
     };
     let iso = iso.map_err(|message| Failure::new(Reason::ConfigDrive, message))?;

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use bessemer_domain::Reason;
 use bessemer_domain::node::{Node, Step, StepResult};
+use bessemer_wire::boot_report;
 use tokio::time::sleep;
 
-use super::checkpoint;
 use super::context::{Context, deploy_plan};
 use super::job::{Failure, Job};
+use super::{checkpoint, machine};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -16,7 +17,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(10);
 const GRACE: Duration = Duration::from_secs(180);
 
 /// Refuses a plan whose system would have nobody to call. It trusts no authority of ours.
-pub(super) fn check(context: &Context, node: &Node) -> Result<(), Failure> {
+pub(super) async fn check(context: &Context, job: &Job, node: &Node) -> Result<(), Failure> {
     let waits = deploy_plan(node)
         .iter()
         .flat_map(|plan| &plan.steps)
@@ -27,6 +28,14 @@ pub(super) fn check(context: &Context, node: &Node) -> Result<(), Failure> {
             context.cluster.own.id
         );
         return Err(Failure::new(Reason::NotServed, message));
+    }
+    if waits
+        && let Some(cause) = node.deployment.as_ref().and_then(|it| boot_report::obstacle(&it.spec))
+        && machine::observe(context, job).await?.is_some_and(|info| info.is_os_running.is_none())
+    {
+        let message =
+            format!("the BMC shows no boot progress, and the system cannot report in: {cause}");
+        return Err(Failure::new(Reason::NoBootReport, message));
     }
     Ok(())
 }

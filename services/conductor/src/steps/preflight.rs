@@ -36,7 +36,7 @@ pub(super) async fn check(context: &Context, job: &Job) -> Result<(), Failure> {
         machine::observe(context, job).await?;
     }
     check_plan(context, job)?;
-    super::first_boot::check(context, &node)?;
+    super::first_boot::check(context, job, &node).await?;
     check_secure_boot(context, job, &node).await?;
     timeout(SOURCES_TIMEOUT, check_sources(context, job, &node)).await.unwrap_or_else(|_| {
         let last = job.trouble().map_or_else(String::new, |trouble| format!("; last: {trouble}"));

@@ -119,6 +119,7 @@ impl Action {
         let state = status.provision_state.parse::<ProvisionState>();
         let applies = |action: &Self| {
             state.as_ref().is_ok_and(|state| action.applies(*state, status.maintenance))
+                || (status.can_revert && *action == Self::Provision(Verb::Abort))
         };
         let power = match status.power_state() {
             v1::PowerState::On => [Self::SoftOff, Self::PowerOff, Self::Reboot].as_slice(),

@@ -2,13 +2,13 @@
 //!
 //! The conductor repeats these checks when the work starts, with the image prepared.
 
-use bessemer_domain::node::{DeploymentSpec, ImageChecksum, Node};
+use bessemer_domain::node::{DeploymentSpec, HardwareType, ImageChecksum, Node};
 use bessemer_domain::readiness::{self, Problem, Ramdisks};
 use bessemer_domain::{FeatureLevel, Invalid, Reason, State};
 use bessemer_proto::v1;
 use bessemer_wire::deployment::image_spec_to_proto;
 use bessemer_wire::machine::{image_boot_from_proto, ramdisks_from_proto};
-use bessemer_wire::redact;
+use bessemer_wire::{boot_report, redact};
 use tokio::time::Instant;
 
 use crate::operations::api::Api;
@@ -31,6 +31,7 @@ impl Api {
         let ramdisks = self
             .ramdisks(state, node)
             .filter(|_| state.feature_level() >= FeatureLevel::EXTENDS_DEPLOYMENTS);
+        check_boot_report(state, node, spec, ramdisks)?;
         match readiness::check_request(state, node, spec, ramdisks) {
             // The conductor first asks the BMC for a system UUID.
             Err(problem) if problem.reason == Reason::NodeNotIdentifiable.as_str() => Ok(()),
@@ -75,4 +76,27 @@ impl Api {
         let condition = conditions.of(&state.owner(node)?.to_string(), Instant::now())?;
         condition.ramdisks.map(ramdisks_from_proto)
     }
+}
+
+/// The conductor asks a Redfish BMC whether it reports the boot, before it touches the machine.
+fn check_boot_report(
+    state: &State,
+    node: &Node,
+    spec: &DeploymentSpec,
+    ramdisks: Option<Ramdisks>,
+) -> Result<(), Problem> {
+    let url = state.owner(node).and_then(|owner| state.http_url(owner));
+    let is_unreachable = ramdisks.is_some_and(|it| !it.serves_files)
+        || url.is_some_and(|it| !it.starts_with("http://"));
+    let (reason, cause) = if spec.boot_timeout_seconds.is_some() && is_unreachable {
+        (Reason::NotServed, "its conductor has no [http] that serves plain HTTP")
+    } else if let Some(cause) = boot_report::obstacle(spec)
+        .filter(|_| !node.spec.hardware_type().is_some_and(HardwareType::is_redfish))
+    {
+        (Reason::NoBootReport, cause)
+    } else {
+        return Ok(());
+    };
+    let message = format!("the system cannot report in: {cause}; omit --wait-for-boot");
+    Err(Problem { reason: reason.as_str(), message })
 }

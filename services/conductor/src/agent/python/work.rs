@@ -24,6 +24,7 @@ use serde_json::{Value, json};
 
 use super::commands::{CommandError, Commands};
 use crate::cluster::replica::Replica;
+use crate::http::boot_report::base_urls;
 use crate::http::config_drives::config_drive_iso;
 
 /// Steps in which the agent writes to disks that `skip_block_devices` names.
@@ -250,7 +251,7 @@ fn config_drive(
     let node = replica.look(|state| state.node(node).cloned());
     let Some(iso) = node
         .as_ref()
-        .and_then(|node| config_drive_iso(node, http_url))
+        .and_then(|node| config_drive_iso(node, &base_urls(replica, node, http_url)))
         .transpose()
         .map_err(failed)?
     else {

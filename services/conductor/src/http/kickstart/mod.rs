@@ -157,7 +157,9 @@ fn conclusion(
 
 /// Puts the config drive where cloud-init finds it; there is no agent to write it.
 fn seed(node: &Node, base: &str) -> Result<String, String> {
-    let Some(drive) = config_drive_files(node, Some(base)) else { return Ok(String::new()) };
+    let Some(drive) = config_drive_files(node, &[base.to_owned()]) else {
+        return Ok(String::new());
+    };
     let mut script = "\n%post\numask 077\n".to_owned();
     let files = drive?;
     let mut written: HashMap<&[u8], String> = HashMap::new();

@@ -1,0 +1,53 @@
+//! Tells from a deployment's config drive that its system will not report its boot.
+
+use bessemer_domain::node::{DeploymentSpec, Step};
+use serde_json::Value;
+
+use crate::deployment::spec_to_proto;
+
+/// Why the deployment waits for a call that will not be made. Its BMC may still report the boot.
+#[must_use]
+pub fn obstacle(spec: &DeploymentSpec) -> Option<&'static str> {
+    spec.boot_timeout_seconds?;
+    let is_disabled = spec
+        .deploy_steps
+        .iter()
+        .any(|it| it.priority == 0 && it.step.ends_with(Step::WriteConfigdrive.name()));
+    let Some(drive) = spec_to_proto(spec).config_drive.filter(|_| !is_disabled) else {
+        return Some("it gets no config drive");
+    };
+    let files =
+        drive.files.iter().filter(|it| it.paths.iter().any(|path| path.ends_with("/user_data")));
+    files.map(|file| &file.content).chain([&drive.user_data]).find_map(|it| of_user_data(it))
+}
+
+fn of_user_data(bytes: &[u8]) -> Option<&'static str> {
+    if serde_json::from_slice::<Value>(bytes).is_ok_and(|it| it.get("ignition").is_some()) {
+        return Some("its user data is for Ignition, and the call is made by cloud-init");
+    }
+    let text = String::from_utf8_lossy(bytes).to_ascii_lowercase();
+    let (_, rest) = text.strip_prefix("#cloud-config")?.split_once("\nvendor_data:")?;
+    let block = rest.lines().take_while(|line| line.is_empty() || line.starts_with([' ', '#']));
+    let block: String =
+        block.filter_map(|line| line.split('#').next()).flat_map(str::split_whitespace).collect();
+    let is_off = ["enabled:false", "enabled:no", "enabled:off"].iter().any(|it| block.contains(it));
+    is_off.then_some("its user data disables the vendor data, which makes the call")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_ignition_and_disabled_vendor_data_prevent_the_call() {
+        for (text, prevents) in [
+            (r#"{"ignition": {"version": "3.4.0"}}"#, true),
+            ("#cloud-config\nvendor_data:\n  enabled: False\n", true),
+            ("#cloud-config\nvendor_data: {enabled: no}\n", true),
+            ("#cloud-config\nvendor_data:\n  enabled: true\nntp:\n  enabled: false\n", false),
+            ("#cloud-config\nphone_home: {url: 'http://foreman/built'}\n", false),
+        ] {
+            assert_eq!(of_user_data(text.as_bytes()).is_some(), prevents, "{text}");
+        }
+    }
+}
