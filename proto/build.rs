@@ -39,6 +39,8 @@ const NON_EXHAUSTIVE: &[&str] = &[
     "GetSiteSettingsRequest",
     "UpdateSiteSettingsRequest",
     "SiteSettings",
+    "OrderPreview",
+    "DiskFate",
     "Versions",
 ];
 

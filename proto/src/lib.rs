@@ -55,6 +55,6 @@ impl v1::NodeOrder {
             Action::Rescue(it) => &mut it.command_id,
             Action::Power(it) => &mut it.command_id,
         });
-        Self { command_id, reset: reset.to_vec(), action: Some(action) }
+        Self { command_id, reset: reset.to_vec(), action: Some(action), expected_facts: Vec::new() }
     }
 }

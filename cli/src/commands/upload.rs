@@ -1,9 +1,11 @@
 //! Uploads the file that `--image` names, and shows the progress.
 
+use std::io::Read;
 use std::path::Path;
 
 use bessemer_client::{UploadError, UploadProgress};
 use bessemer_proto::v1::ImageSpec;
+use sha2::{Digest, Sha256};
 
 use crate::failure::Failure;
 use crate::progress::{Plain, Screen};
@@ -38,5 +40,24 @@ pub(crate) async fn if_needed(
         UploadError::Call(error) => error.into(),
         error => Failure::refused(format!("cannot read {argument}: {error}")),
     })?;
+    Ok(())
+}
+
+/// Gives a local file without a checksum its SHA-256.
+pub(crate) fn add_digest(argument: &str, image: &mut ImageSpec) -> Result<(), Failure> {
+    if !Path::new(argument).is_file()
+        || !image.checksum.is_empty()
+        || !image.os_hash_value.is_empty()
+    {
+        return Ok(());
+    }
+    let unreadable = |error| Failure::refused(format!("cannot read {argument}: {error}"));
+    let mut file = std::fs::File::open(argument).map_err(unreadable)?;
+    let mut hasher = Sha256::new();
+    let mut buffer = vec![0; 1 << 20];
+    while let length @ 1.. = file.read(&mut buffer).map_err(unreadable)? {
+        hasher.update(&buffer[..length]);
+    }
+    image.checksum = hex::encode(hasher.finalize());
     Ok(())
 }

@@ -619,6 +619,12 @@ pub enum Event {
         /// The base URL of its `[http]`, if it has one.
         url: Option<String>,
     },
+    /// The order came with a preview's facts, and they still held.
+    #[serde(rename = "node.preview_confirmed")]
+    PreviewConfirmed {
+        /// The facts.
+        facts: String,
+    },
 }
 
 impl Event {
@@ -717,6 +723,7 @@ impl Event {
             Self::AutomatedCleanSet { .. } => "cluster.automated_clean_set",
             Self::DeploymentReverted {} => "node.deployment_reverted",
             Self::HttpUrlChanged { .. } => "cluster.http_url_changed",
+            Self::PreviewConfirmed { .. } => "node.preview_confirmed",
             Self::ConductorLost {} => "conductor.lost",
             Self::ConductorUnregistered {} => "conductor.unregistered",
             Self::ConductorDrainStarted {} => "conductor.drain_started",

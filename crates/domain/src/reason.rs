@@ -104,6 +104,9 @@ reasons! {
     /// The step needs a deployment, but the node has none.
     DeploymentMissing = "DEPLOYMENT_MISSING",
         "Deploy again. If the error persists, report a bug.";
+    /// The agent found other disks than the order's preview has shown.
+    DisksChanged = "DISKS_CHANGED",
+        "Repeat the `--dry-run`, which now shows the current disks.";
     /// Cleaning found fewer disks than expected.
     DisksMissing = "DISKS_MISSING",
         "Check the disks and the ramdisk's drivers. If the machine is diskless or disks were \

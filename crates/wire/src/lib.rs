@@ -24,6 +24,7 @@ pub mod node;
 pub mod plan;
 pub mod port;
 pub mod portgroup;
+pub mod preview;
 pub mod python_agent;
 pub mod quantity;
 pub mod redact;

@@ -102,6 +102,7 @@ pub fn describe(kind: &str, data: &Value) -> String {
         "cluster.http_url_changed" => {
             format!("conductor {} serves HTTP at {}", text("conductor"), text("url"))
         }
+        "node.preview_confirmed" => "the order matches its preview".to_owned(),
         "node.agent_bound" => "agent called in".to_owned(),
         "node.agent_reset" => "rebooting; the previous agent is no longer trusted".to_owned(),
         "node.installer_reported" => match text("status").as_str() {

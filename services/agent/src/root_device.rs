@@ -2,56 +2,28 @@
 
 use std::collections::HashMap;
 
+use bessemer_domain::facts::disks::root_candidates;
 use bessemer_domain::node::DiskHints;
 use bessemer_wire::inventory::disk_from_proto;
 
 use crate::machine::FoundDisk;
 use crate::task::TaskError;
 
-/// Without hints, smaller disks are passed over where there are several: boot media and caches.
-/// Ironic's figure, in bytes.
-const LEAST_BYTES: u64 = 4 << 30;
-
-/// How the names of arrays begin.
-const ARRAYS: &str = "/dev/md";
-
-/// The first array that was made of the machine's disks.
-const FIRST_ARRAY: &str = "/dev/md0";
-
-/// The disk that `hints` mean. Of several that match all of them it is always the same one, whatever names the kernel gave them
-/// when the machine booted: a deployment goes on after that. Without hints the first array or the only disk, or else the
-/// smallest of at least 4 GiB; several of that size are an error, never a guess.
+/// The disk that `hints` mean. Several equal candidates are an error.
 pub(crate) fn choose(
     disks: &[FoundDisk],
     hints: &HashMap<String, String>,
 ) -> Result<FoundDisk, TaskError> {
-    if !hints.is_empty() {
-        let parsed = parse_hints("root_device", hints, disks)?;
-        let matches = |found: &&FoundDisk| found.matches(&parsed);
-        // Arrays come first; disks that do not say which they are, as those on USB often, last.
-        let chosen = disks.iter().filter(matches).min_by_key(|FoundDisk { disk, path }| {
-            let (wwn, serial) = (&disk.wwn, &disk.serial);
-            (!disk.name.starts_with(ARRAYS), wwn.is_empty(), wwn, serial.is_empty(), serial, path)
-        });
-        return chosen.cloned().ok_or_else(|| none(disks, hints));
-    }
-    if let [only] = disks {
-        return Ok(only.clone());
-    }
-    if let Some(array) = disks.iter().find(|found| found.disk.name == FIRST_ARRAY) {
-        return Ok(array.clone());
-    }
-    let large_enough: Vec<_> =
-        disks.iter().filter(|found| found.disk.size_bytes >= LEAST_BYTES).collect();
-    let smallest = large_enough.iter().map(|found| found.disk.size_bytes).min();
-    let candidates: Vec<&FoundDisk> =
-        large_enough.into_iter().filter(|found| Some(found.disk.size_bytes) == smallest).collect();
-    match candidates.as_slice() {
+    let parsed = parse_hints("root_device", hints, disks)?;
+    let matching = disks.iter().filter(|found| found.matches(&parsed));
+    let matching: Vec<_> = matching.map(|found| disk_from_proto(found.disk.clone())).collect();
+    let candidates = root_candidates(&matching, !hints.is_empty());
+    let found: Vec<_> =
+        disks.iter().filter(|it| candidates.iter().any(|disk| disk.name == it.disk.name)).collect();
+    match found[..] {
         [] => Err(none(disks, hints)),
-        [one] => Ok((*one).clone()),
-        several => {
-            Err(TaskError::AmbiguousRootDevice { candidates: described(several.iter().copied()) })
-        }
+        [one] => Ok(one.clone()),
+        _ => Err(TaskError::AmbiguousRootDevice { candidates: described(found) }),
     }
 }
 

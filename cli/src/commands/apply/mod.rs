@@ -85,10 +85,12 @@ impl Apply {
         wanted.machines.iter_mut().for_each(|machine| machine.follows_url &= !self.reinstall);
         let applied = Applied { session, timeout: self.timeout, reinstalls: self.reinstall };
         let mut plan = Vec::new();
+        let mut orders = Vec::new();
         for machine in &wanted.machines {
             let steps = applied.steps(machine).await?;
             if self.dry_run {
                 applied.validate(machine, &steps).await?;
+                orders.extend(work::first_order(machine, &steps));
             }
             plan.push(Planned::new(&machine.name, machine, &steps));
         }
@@ -97,6 +99,7 @@ impl Apply {
         }
         let count = plan.iter().filter(|planned| !planned.steps.is_empty()).count();
         show(session.format, &plan, self.dry_run)?;
+        super::node::preview::append(session, orders).await?;
         // Programs are told of the nodes, also where nothing is to be done.
         if self.dry_run || (count == 0 && session.format.is_prose()) {
             return Ok(());

@@ -8,8 +8,8 @@ use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::v1::{
     Allocation, AllocationSpec, CreateAllocationRequest, CreateNodeRequest, CreatePortRequest,
     DeleteAllocationRequest, DeployNodeRequest, DeploymentSpec, GetAllocationRequest,
-    GetNodeRequest, ListPortsRequest, Node, NodeFilter, NodeVerbRequest, PortSpec, PowerState,
-    PowerTarget, SetNodePowerRequest, UpdateNodeRequest, ValidateNodeRequest,
+    GetNodeRequest, ListPortsRequest, Node, NodeFilter, NodeOrder, NodeVerbRequest, PortSpec,
+    PowerState, PowerTarget, SetNodePowerRequest, UpdateNodeRequest, ValidateNodeRequest,
 };
 use prost_types::FieldMask;
 use tonic::Code;
@@ -29,6 +29,8 @@ use crate::session::Session;
 
 /// Ports asked for at once: more than any machine has.
 const PORTS_MAX: u32 = 1000;
+/// The parts of a deployment that come from the manifest alone.
+const ALWAYS_RESET: [&str; 4] = ["deploy-steps", "partitions", "boot-wait", "options"];
 
 /// A run of `apply`.
 pub(super) struct Applied<'a> {
@@ -364,8 +366,7 @@ impl Applied<'_> {
     async fn rebuild(&self, request: DeployNodeRequest, node: Node) -> Result<Node, Error> {
         let client = &self.session.client;
         let id = node.status.and_then(|it| it.deployment?.id.parse::<Uuid>().ok());
-        let mut reset =
-            ["deploy-steps", "partitions", "boot-wait", "options"].map(str::to_owned).to_vec();
+        let mut reset = ALWAYS_RESET.map(str::to_owned).to_vec();
         if id.is_some_and(|id| id.get_version_num() == 8)
             || request.deployment.as_ref().is_some_and(|it| it.config_drive.is_some())
         {
@@ -423,4 +424,24 @@ fn is_offered(host: &Node) -> bool {
 fn has_labels(host: &Node, claim: &Claim) -> bool {
     let spec = host.spec.as_ref().map(json).unwrap_or_default();
     claim.labels.iter().all(|(name, value)| spec["extra"]["labels"][name] == **value)
+}
+
+/// The next step as an order to preview, if it destroys data.
+pub(super) fn first_order(machine: &Machine, steps: &[Step]) -> Option<NodeOrder> {
+    let node = machine.name.clone();
+    let request = DeployNodeRequest {
+        node: node.clone(),
+        deployment: machine.deployment.clone(),
+        ..Default::default()
+    };
+    Some(match steps.first()? {
+        Step::Provide if machine.deployment.is_none() => {
+            NodeOrder::new(Action::Provide(NodeVerbRequest { node, ..Default::default() }), &[])
+        }
+        Step::Provide | Step::Deploy(_) => NodeOrder::new(Action::ProvideAndDeploy(request), &[]),
+        Step::Rebuild(_) => {
+            NodeOrder::new(Action::Rebuild(request), &ALWAYS_RESET.map(str::to_owned))
+        }
+        _ => return None,
+    })
 }

@@ -9,7 +9,7 @@ use bessemer_proto::v1::{
 };
 
 use super::fan_out::{Asked, Verb};
-use super::order;
+use super::order::Order;
 use crate::arguments::KeyValue;
 use crate::commands::image_argument::{ImageDigest, image_spec};
 use crate::commands::older_members;
@@ -31,7 +31,7 @@ pub(crate) struct Deploy {
     #[command(flatten)]
     details: DeploymentArguments,
     #[command(flatten)]
-    verb: Verb,
+    order: Order,
 }
 
 /// `node rebuild`.
@@ -43,7 +43,7 @@ pub(crate) struct Rebuild {
     #[command(flatten)]
     details: DeploymentArguments,
     #[command(flatten)]
-    verb: Verb,
+    order: Order,
     #[command(flatten)]
     reset: Reset,
 }
@@ -170,21 +170,15 @@ impl Deploy {
     /// Asks for it, and waits if told to.
     pub(super) async fn run(mut self, session: &Session) -> Result<(), Failure> {
         let spec =
-            Some(self.details.uploaded(session, self.image.as_deref(), &mut self.verb).await?);
-        let ask = async |asked: Asked| {
-            let request = request(asked, spec.clone());
-            let node = if self.provide {
-                session.client.provide_and_deploy_node(request).await?
-            } else {
-                session.client.deploy_node(request).await.map_err(with_provide_hint)?
-            };
-            Ok((node, Goal::State("active")))
-        };
-        self.verb.each(session, ask).await
+            Some(self.details.uploaded(session, self.image.as_deref(), &mut self.order).await?);
+        let action = if self.provide { Action::ProvideAndDeploy } else { Action::Deploy };
+        self.order
+            .run(session, |asked| action(request(asked, spec.clone())), |_| Goal::State("active"))
+            .await
     }
 }
 
-fn with_provide_hint(error: bessemer_client::Error) -> Failure {
+pub(super) fn with_provide_hint(error: bessemer_client::Error) -> Failure {
     let state = match &error {
         bessemer_client::Error::Refused(refusal) => refusal.metadata.get("state"),
         bessemer_client::Error::Unreachable { .. } => None,
@@ -218,19 +212,12 @@ impl Rebuild {
         let spec = match is_repeat {
             true => None,
             false => {
-                Some(self.details.uploaded(session, self.image.as_deref(), &mut self.verb).await?)
+                Some(self.details.uploaded(session, self.image.as_deref(), &mut self.order).await?)
             }
         };
-        let ask = async |asked: Asked| {
-            let node = order::send(
-                &session.client,
-                Action::Rebuild(request(asked, spec.clone())),
-                &self.reset.reset,
-            )
-            .await?;
-            Ok((node, Goal::State("active")))
-        };
-        self.verb.each(session, ask).await
+        self.order.reset = self.reset.reset;
+        let action = |asked| Action::Rebuild(request(asked, spec.clone()));
+        self.order.run(session, action, |_| Goal::State("active")).await
     }
 }
 
@@ -240,14 +227,12 @@ impl DeploymentArguments {
         &self,
         session: &Session,
         image: Option<&str>,
-        verb: &mut Verb,
+        order: &mut Order,
     ) -> Result<DeploymentSpec, Failure> {
-        verb.wait.wait |= self.wait_for_boot;
+        order.verb.wait.wait |= self.wait_for_boot;
         let mut spec = self.spec(session, image).await?;
-        if let Some((argument, image)) =
-            image.zip(spec.image.as_mut()).filter(|_| !verb.change.selection.is_dry_run())
-        {
-            crate::commands::upload::if_needed(session, argument, image).await?;
+        if let Some((argument, image)) = image.zip(spec.image.as_mut()) {
+            order.supply(session, argument, image).await?;
         }
         Ok(spec)
     }

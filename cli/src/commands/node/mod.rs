@@ -15,6 +15,7 @@ mod import;
 mod management;
 pub(crate) mod order;
 mod power;
+pub(crate) mod preview;
 mod provision;
 pub(crate) mod query;
 mod range;
@@ -53,13 +54,13 @@ pub(crate) enum NodeCommand {
     /// Make nodes manageable: enroll → manageable; available → manageable.
     Manage(fan_out::Verb),
     /// Record the hardware inventory: manageable → inspecting → manageable.
-    Inspect(fan_out::Verb),
+    Inspect(order::Order),
     /// Adopt a running machine without changing it: manageable → active.
     Adopt(deploy::Adopt),
     /// Run clean steps: manageable → cleaning → manageable.
     Clean(provision::Clean),
     /// Clean nodes and make them available: manageable → available.
-    Provide(fan_out::Verb),
+    Provide(order::Order),
     /// Write an image ahead of its deployment, without partition tables: available → cleaning → available.
     Stage(stage::Stage),
     /// Deploy an image: available → active.
@@ -67,7 +68,7 @@ pub(crate) enum NodeCommand {
     /// Redeploy a node; without --image, repeat its last deployment.
     Rebuild(deploy::Rebuild),
     /// Remove the deployment and clean the node: active → available.
-    Undeploy(fan_out::Verb),
+    Undeploy(order::Order),
     /// Abort the current operation.
     Abort(fan_out::Verb),
     /// Boot the ramdisk, and let user `rescue` log in: active → rescue

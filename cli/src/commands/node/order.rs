@@ -1,8 +1,15 @@
 //! Sends the orders that can destroy data or stop a running system.
 
-use bessemer_client::{Client, Error};
+use bessemer_client::{Client, Error, Goal};
 use bessemer_proto::v1::node_order::Action;
-use bessemer_proto::v1::{Node, NodeOrder};
+use bessemer_proto::v1::{ImageSpec, Node, NodeOrder};
+
+use super::deploy::with_provide_hint;
+use super::fan_out::{Asked, Verb};
+use super::preview;
+use crate::commands::upload;
+use crate::failure::Failure;
+use crate::session::Session;
 
 pub(crate) async fn send(client: &Client, action: Action, reset: &[String]) -> Result<Node, Error> {
     // Members of every version know these RPCs.
@@ -20,5 +27,70 @@ pub(crate) async fn send(client: &Client, action: Action, reset: &[String]) -> R
         Action::Rescue(it) => client.rescue_node(it).await,
         Action::Power(it) => client.set_node_power(it).await,
         action => client.submit_order(NodeOrder::new(action, reset)).await,
+    }
+}
+
+/// The nodes of a destructive verb.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Order {
+    #[command(flatten)]
+    pub(super) verb: Verb,
+    /// The facts that --dry-run printed; one for each node. The order is refused if the machine, its
+    /// occupant, its disks or the image have changed since
+    #[arg(long, value_name = "FACTS", value_delimiter = ',')]
+    expect: Vec<String>,
+    #[arg(skip)]
+    pub(super) reset: Vec<String>,
+}
+
+impl Order {
+    /// Previews the action on each node, or sends it and waits if told to.
+    pub(super) async fn run(
+        &self,
+        session: &Session,
+        action: impl Fn(Asked) -> Action,
+        goal: impl Fn(&Node) -> Goal,
+    ) -> Result<(), Failure> {
+        let change = &self.verb.change;
+        let order = |action| {
+            let mut order = NodeOrder::new(action, &self.reset);
+            order.expected_facts.clone_from(&self.expect);
+            order
+        };
+        if change.selection.is_dry_run() {
+            let nodes = change.selection.resolve(session).await?.read(session).await?;
+            return Box::pin(preview::show(session, &nodes, |node| {
+                order(action(change.asked(node)))
+            }))
+            .await;
+        }
+        let ask = async |asked| {
+            let action = action(asked);
+            let explain =
+                if matches!(action, Action::Deploy(_)) { with_provide_hint } else { Failure::from };
+            let sent = if self.expect.is_empty() {
+                Box::pin(send(&session.client, action, &self.reset)).await
+            } else {
+                Box::pin(session.client.submit_order(order(action))).await
+            };
+            let node = sent.map_err(explain)?;
+            let goal = goal(&node);
+            Ok((node, goal))
+        };
+        Box::pin(self.verb.each(session, ask)).await
+    }
+
+    /// Uploads the file that `argument` names, if the caches cannot read it. A preview only hashes it.
+    pub(super) async fn supply(
+        &self,
+        session: &Session,
+        argument: &str,
+        image: &mut ImageSpec,
+    ) -> Result<(), Failure> {
+        let is_dry_run = self.verb.change.selection.is_dry_run();
+        if is_dry_run || !self.expect.is_empty() {
+            upload::add_digest(argument, image)?;
+        }
+        if is_dry_run { Ok(()) } else { upload::if_needed(session, argument, image).await }
     }
 }

@@ -1,10 +1,12 @@
 //! `node power` and `node maintenance`.
 
 use bessemer_client::Goal;
+use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::v1::{PowerState, PowerTarget, SetNodeMaintenanceRequest, SetNodePowerRequest};
 use clap::ValueEnum;
 
-use super::fan_out::{Asked, Change, Verb};
+use super::fan_out::{Asked, Change};
+use super::order::Order;
 use crate::failure::Failure;
 use crate::session::Session;
 
@@ -14,7 +16,7 @@ pub(crate) struct Power {
     /// Power action.
     target: Target,
     #[command(flatten)]
-    verb: Verb,
+    order: Order,
     /// Timeout for the power change; an operating system may shut down slowly or ignore the request.
     #[arg(long, value_name = "SECONDS", default_value_t = 600)]
     limit_seconds: u32,
@@ -66,7 +68,7 @@ impl Power {
             Some(BootDevice::Disk) => "disk",
             Some(BootDevice::Setup) => "setup",
         };
-        let ask = async |Asked { node, command_id, version }| {
+        let action = |Asked { node, command_id, version }| {
             let request = SetNodePowerRequest {
                 command_id,
                 node,
@@ -75,9 +77,9 @@ impl Power {
                 limit_seconds: self.limit_seconds,
                 boot_device: boot_device.to_owned(),
             };
-            Ok((session.client.set_node_power(request).await?, Goal::Power(state)))
+            Action::Power(request)
         };
-        self.verb.each(session, ask).await
+        self.order.run(session, action, |_| Goal::Power(state)).await
     }
 }
 

@@ -1,9 +1,11 @@
 //! `node manage|inspect|clean|provide|undeploy|abort|unrescue|service|unhold`: verbs that need little but the node.
 
 use bessemer_client::Goal;
-use bessemer_proto::v1::{CleanNodeRequest, NodeVerbRequest, ServiceNodeRequest};
+use bessemer_proto::v1::node_order::Action;
+use bessemer_proto::v1::{CleanNodeRequest, Node, NodeVerbRequest, ServiceNodeRequest};
 
 use super::fan_out::{Asked, Verb};
+use super::order::Order;
 use crate::commands::step_argument::RequestedSteps;
 use crate::failure::Failure;
 use crate::session::Session;
@@ -19,33 +21,6 @@ impl Verb {
         let ask = async |asked: Asked| {
             let node = session.client.manage_node(asked.into()).await?;
             Ok((node, Goal::State("manageable")))
-        };
-        self.each(session, ask).await
-    }
-
-    pub(super) async fn inspect(self, session: &Session) -> Result<(), Failure> {
-        let ask = async |asked: Asked| {
-            let node = session.client.inspect_node(asked.into()).await?;
-            Ok((node, Goal::State("manageable")))
-        };
-        self.each(session, ask).await
-    }
-
-    pub(super) async fn provide(self, session: &Session) -> Result<(), Failure> {
-        let ask = async |asked: Asked| {
-            let node = session.client.provide_node(asked.into()).await?;
-            Ok((node, Goal::State("available")))
-        };
-        self.each(session, ask).await
-    }
-
-    pub(super) async fn undeploy(self, session: &Session) -> Result<(), Failure> {
-        let ask = async |asked: Asked| {
-            let node = session.client.undeploy_node(asked.into()).await?;
-            // One that is retired is not offered again.
-            let is_retired = node.spec.as_ref().is_some_and(|spec| spec.retired);
-            let goal = if is_retired { "manageable" } else { "available" };
-            Ok((node, Goal::State(goal)))
         };
         self.each(session, ask).await
     }
@@ -78,11 +53,30 @@ impl Verb {
     }
 }
 
+impl Order {
+    pub(super) async fn inspect(self, session: &Session) -> Result<(), Failure> {
+        self.run(session, |asked| Action::Inspect(asked.into()), |_| Goal::State("manageable"))
+            .await
+    }
+
+    pub(super) async fn provide(self, session: &Session) -> Result<(), Failure> {
+        self.run(session, |asked| Action::Provide(asked.into()), |_| Goal::State("available")).await
+    }
+
+    pub(super) async fn undeploy(self, session: &Session) -> Result<(), Failure> {
+        let goal = |node: &Node| {
+            let is_retired = node.spec.as_ref().is_some_and(|spec| spec.retired);
+            Goal::State(if is_retired { "manageable" } else { "available" })
+        };
+        self.run(session, |asked| Action::Undeploy(asked.into()), goal).await
+    }
+}
+
 /// `node clean`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Clean {
     #[command(flatten)]
-    verb: Verb,
+    order: Order,
     /// `erase_devices_metadata` (partition tables and signatures), `erase_devices` (overwrites the disks), `delete_configuration` or `create_configuration` (software RAID); repeatable
     #[arg(
         long = "clean-step",
@@ -102,7 +96,7 @@ impl Clean {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let plugin_steps = self.plugin_steps.unwrap_or_default().0;
         let runbook = self.runbook.unwrap_or_default();
-        let ask = async |Asked { node, command_id, version }| {
+        let action = |Asked { node, command_id, version }| {
             let request = CleanNodeRequest {
                 command_id,
                 node,
@@ -111,9 +105,9 @@ impl Clean {
                 plugin_steps: plugin_steps.clone(),
                 runbook: runbook.clone(),
             };
-            Ok((session.client.clean_node(request).await?, Goal::State("manageable")))
+            Action::Clean(request)
         };
-        self.verb.each(session, ask).await
+        self.order.run(session, action, |_| Goal::State("manageable")).await
     }
 }
 
@@ -121,7 +115,7 @@ impl Clean {
 #[derive(Debug, clap::Args)]
 pub(crate) struct Service {
     #[command(flatten)]
-    verb: Verb,
+    order: Order,
     /// Built-in steps (`reboot`, `power_on`, `power_off`, `hold`, `wait`) and plug-in steps: a list of {step, args,
     /// priority, limit_seconds} as JSON, YAML or a file.
     #[arg(long, value_name = "FILE|JSON", required_unless_present = "runbook")]
@@ -135,7 +129,7 @@ impl Service {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let service_steps = self.service_steps.unwrap_or_default().0;
         let runbook = self.runbook.unwrap_or_default();
-        let ask = async |Asked { node, command_id, version }| {
+        let action = |Asked { node, command_id, version }| {
             let request = ServiceNodeRequest {
                 command_id,
                 node,
@@ -143,8 +137,8 @@ impl Service {
                 service_steps: service_steps.clone(),
                 runbook: runbook.clone(),
             };
-            Ok((session.client.service_node(request).await?, Goal::State("active")))
+            Action::Service(request)
         };
-        self.verb.each(session, ask).await
+        self.order.run(session, action, |_| Goal::State("active")).await
     }
 }

@@ -4,8 +4,10 @@ use std::path::PathBuf;
 
 use bessemer_client::Goal;
 use bessemer_proto::v1::RescueNodeRequest;
+use bessemer_proto::v1::node_order::Action;
 
-use super::fan_out::{Asked, Verb};
+use super::fan_out::Asked;
+use super::order::Order;
 use crate::failure::Failure;
 use crate::files::input;
 use crate::session::Session;
@@ -14,7 +16,7 @@ use crate::session::Session;
 #[derive(Debug, clap::Args)]
 pub(crate) struct Rescue {
     #[command(flatten)]
-    verb: Verb,
+    order: Order,
     /// File with the password of user `rescue` in its first line; `-` reads standard input
     #[arg(long, value_name = "FILE")]
     password_file: PathBuf,
@@ -24,12 +26,12 @@ impl Rescue {
     /// Asks for it, and waits if told to.
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let rescue_password = self.password()?;
-        let ask = async |Asked { node, command_id, version }| {
+        let action = |Asked { node, command_id, version }| {
             let rescue_password = rescue_password.clone();
             let request = RescueNodeRequest { command_id, node, version, rescue_password };
-            Ok((session.client.rescue_node(request).await?, Goal::State("rescue")))
+            Action::Rescue(request)
         };
-        self.verb.each(session, ask).await
+        self.order.run(session, action, |_| Goal::State("rescue")).await
     }
 
     fn password(&self) -> Result<String, Failure> {

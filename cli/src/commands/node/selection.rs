@@ -24,7 +24,7 @@ pub(crate) struct Selection {
     /// values, a repeated `trait` requires all; other keys cannot be repeated.
     #[arg(long, value_name = "KEY=VALUE,…", conflicts_with = "nodes")]
     select: Option<Selector>,
-    /// List the selected nodes, and change nothing.
+    /// Change nothing. List the selected nodes or, for a destructive verb, preview it on each.
     #[arg(long)]
     dry_run: bool,
 }

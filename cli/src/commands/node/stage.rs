@@ -1,10 +1,12 @@
 //! `node stage`.
 
 use bessemer_client::Goal;
+use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::v1::{ImageSpec, StageImageRequest};
 
 use super::deploy::RootDeviceHint;
-use super::fan_out::{Asked, Verb};
+use super::fan_out::Asked;
+use super::order::Order;
 use crate::commands::image_argument::{ImageDigest, image_spec};
 use crate::commands::older_members;
 use crate::commands::partition_arguments::PartitionArguments;
@@ -25,7 +27,7 @@ pub(crate) struct Stage {
     #[command(flatten)]
     partitions: PartitionArguments,
     #[command(flatten)]
-    verb: Verb,
+    order: Order,
 }
 
 impl Stage {
@@ -33,19 +35,17 @@ impl Stage {
         let image_type = self.partitions.image_type.clone();
         let mut image = ImageSpec { image_type, ..image_spec(&self.image, &self.digest)? };
         older_members::complete_image(&session.client, &mut image).await?;
-        if !self.verb.change.selection.is_dry_run() {
-            crate::commands::upload::if_needed(session, &self.image, &mut image).await?;
-        }
+        self.order.supply(session, &self.image, &mut image).await?;
         let template = StageImageRequest {
             image: Some(image),
             root_device: self.root_device.into_iter().map(|hint| (hint.0, hint.1)).collect(),
             partitions: self.partitions.layout(),
             ..StageImageRequest::default()
         };
-        let ask = async |Asked { node, command_id, version }| {
+        let action = |Asked { node, command_id, version }| {
             let request = StageImageRequest { command_id, node, version, ..template.clone() };
-            Ok((session.client.stage_image(request).await?, Goal::Staged))
+            Action::Stage(request)
         };
-        self.verb.each(session, ask).await
+        self.order.run(session, action, |_| Goal::Staged).await
     }
 }

@@ -3,11 +3,15 @@
 use std::time::Duration;
 
 use bessemer_proto::v1::health_check::{CallBack, Kind};
-use bessemer_proto::v1::{CreateRolloutRequest, HealthCheck, RolloutSpec};
+use bessemer_proto::v1::node_order::Action;
+use bessemer_proto::v1::{
+    CreateRolloutRequest, DeployNodeRequest, HealthCheck, NodeOrder, Rollout, RolloutSpec,
+};
 
 use super::{follow, label, status, view};
 use crate::arguments::{Mutation, Wait, duration};
 use crate::commands::node::deploy::{DeploymentArguments, Reset};
+use crate::commands::node::preview;
 use crate::commands::node::selection::Selection;
 use crate::failure::Failure;
 use crate::output::print;
@@ -110,6 +114,34 @@ impl Asked {
             ..CreateRolloutRequest::default()
         })
     }
+
+    async fn preview(
+        &self,
+        session: &Session,
+        request: CreateRolloutRequest,
+        plan: &Rollout,
+    ) -> Result<(), Failure> {
+        let mut deployment = request.spec.and_then(|spec| spec.deployment);
+        if let Some((argument, image)) =
+            self.image.as_deref().zip(deployment.as_mut().and_then(|it| it.image.as_mut()))
+        {
+            crate::commands::upload::add_digest(argument, image)?;
+        }
+        let action = if self.rebuild { Action::Rebuild } else { Action::Deploy };
+        let order = |node| {
+            NodeOrder::new(
+                action(DeployNodeRequest {
+                    node,
+                    deployment: deployment.clone(),
+                    ..Default::default()
+                }),
+                &request.reset,
+            )
+        };
+        let pending =
+            plan.status.iter().flat_map(|it| &it.nodes).filter(|it| it.state == "pending");
+        preview::append(session, pending.map(|it| order(it.node_id.clone())).collect()).await
+    }
 }
 
 impl Apply {
@@ -122,7 +154,7 @@ impl Apply {
             view::show_plan(session.format, &plan)?;
         }
         if is_dry_run {
-            return Ok(());
+            return self.asked.preview(session, request, &plan).await;
         }
         let count = status(&plan).pending_count as usize;
         if count > self.max_nodes {

@@ -16,7 +16,7 @@ mod port;
 mod portgroup;
 mod power;
 mod provide_and_deploy;
-mod provision;
+pub(crate) mod provision;
 pub(crate) mod rollout;
 mod rules;
 mod stage;
@@ -45,6 +45,9 @@ pub(crate) fn decide(state: &State, command: &Command) -> Decision {
     let mut events = dispatch(state, command, terms)?;
     if state.feature_level >= FeatureLevel::BINDS_ORDERS {
         events = terms::apply(state, terms, events)?;
+        if let Some(expected) = &terms.expected {
+            events.push(state.confirm_preview(&events, expected)?);
+        }
         events.extend(occupant::cancel_deferred_orders(state, &events));
     }
     Ok(events)

@@ -281,7 +281,7 @@ fn provide(
 
 /// Whether a node is cleaned on its way to `available`. A node whose disks are left to others is left to them; a tenant who
 /// deploys with `noop` on another one hides nothing from cleaning.
-pub(super) fn is_cleaned(state: &State, node: &Node) -> bool {
+pub(crate) fn is_cleaned(state: &State, node: &Node) -> bool {
     let is_left_to_others = [interface_of(node), node.spec.deploy_interface()]
         .iter()
         .all(|interface| *interface == DeployInterface::Noop);

@@ -7,9 +7,10 @@ use super::allocation::released;
 use super::provision::{is_cleaned, power_off};
 use super::{Decision, provide_and_deploy};
 use crate::event::{Event, Subject};
+use crate::facts::disks::selected;
 use crate::ids::{PlanId, PortId};
 use crate::node::{
-    FieldChange, Firmware, Inventory, JsonMap, Node, NodeSpec, Plan, PlanKind, PlannedStep,
+    Disk, FieldChange, Firmware, Inventory, JsonMap, Node, NodeSpec, Plan, PlanKind, PlannedStep,
     PowerState, ProvisionState, RequestedStep, Step, StepReport, StepResult, StepStatus, Trigger,
     Verb, Volumes, check_agent_steps,
 };
@@ -34,7 +35,7 @@ pub(super) fn report(
         StepReport::Started => place.started(state),
         StepReport::Completed(result) => match place.refusal(state, result) {
             Some((reason, message)) => place.failed(state, reason, &message),
-            None => place.completed(command, result),
+            None => place.other_disks(result).unwrap_or_else(|| place.completed(command, result)),
         },
         StepReport::Failed { reason, message } => place.failed(state, reason, message),
     };
@@ -269,6 +270,37 @@ impl Place<'_> {
             }
         }
         Some(event)
+    }
+
+    /// Fails a previewed order if the agent finds other disks than the preview has shown.
+    fn other_disks(&self, result: &StepResult) -> Option<Vec<Event>> {
+        let StepResult::Agent(inventory) = result else { return None };
+        let shown = Some(self.node.disks())
+            .filter(|it| !it.is_empty() && self.site.facts(self.node.id).expects_disks)?;
+        let hints = self
+            .node
+            .deployment
+            .as_ref()
+            .filter(|_| self.site.root_disk(self.node).is_none())
+            .map(|it| &it.spec.root_device);
+        let is_selected =
+            |disk: &Disk| hints.map(|hints| selected(hints, std::slice::from_ref(disk)).len());
+        let disk = inventory
+            .disks
+            .iter()
+            .find(|disk| {
+                disk.find_in(shown).is_none_or(|old| is_selected(old) != is_selected(disk))
+            })
+            .or_else(|| inventory.disks.get(shown.len()))
+            .or_else(|| {
+                shown.iter().find(|disk| {
+                    !inventory.disks.is_empty() && disk.find_in(&inventory.disks).is_none()
+                })
+            })?;
+        let message = format!("disk {disk} is not as the preview showed; nothing was written");
+        let mut events = vec![Event::InventoryRecorded { inventory: Box::new(inventory.clone()) }];
+        events.extend(self.failed(self.site, Reason::DisksChanged.as_str(), &message));
+        Some(events)
     }
 }
 

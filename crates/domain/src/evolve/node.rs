@@ -114,6 +114,7 @@ impl Node {
             | Event::AutomatedCleanSet { .. }
             | Event::DeploymentReverted {}
             | Event::HttpUrlChanged { .. }
+            | Event::PreviewConfirmed { .. }
             | Event::NodeCreated { .. }
             | Event::NodeDeleted {}
             | Event::ClusterInitialised { .. }

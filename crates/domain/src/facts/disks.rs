@@ -193,3 +193,27 @@ impl Facts {
         }
     }
 }
+
+/// Without hints, smaller disks are passed over where there are several. Ironic's figure.
+const ROOT_BYTES_MIN: u64 = 4 << 30;
+
+/// The disks that qualify equally as the root disk, of those that the hints, if any, select.
+///
+/// With hints that is one disk, whatever names the kernel gave. Without, it is the only disk, the
+/// first array, or the smallest ones of at least 4 GiB.
+#[must_use]
+pub fn root_candidates(disks: &[Disk], has_hints: bool) -> Vec<&Disk> {
+    if has_hints || disks.len() == 1 {
+        // Arrays come first, and disks without an id, such as many on USB, last.
+        let first = disks.iter().min_by_key(|Disk { name, wwn, serial, .. }| {
+            (!name.starts_with("/dev/md"), wwn.is_empty(), wwn, serial.is_empty(), serial, name)
+        });
+        return first.into_iter().collect();
+    }
+    if let Some(array) = disks.iter().find(|disk| disk.name == "/dev/md0") {
+        return vec![array];
+    }
+    let smallest =
+        disks.iter().map(|disk| disk.size_bytes).filter(|size| *size >= ROOT_BYTES_MIN).min();
+    disks.iter().filter(|disk| Some(disk.size_bytes) == smallest).collect()
+}

@@ -26,6 +26,11 @@ impl Facts {
         }
         self.fold_machine(node, event);
         self.fold_content(event);
+        if matches!(event, Event::PreviewConfirmed { .. }) {
+            self.expects_disks = !node.disks().is_empty();
+        }
+        self.expects_disks &= node.provision.state.is_transient()
+            && !matches!(event, Event::InventoryRecorded { .. });
         self.fold_occupant(node, event);
 
         if let Event::PlanStarted { plan } = event

@@ -7,6 +7,7 @@ pub mod disks;
 mod fold;
 pub mod hold;
 pub mod machine;
+pub mod preview;
 mod previous;
 pub mod terms;
 
@@ -51,6 +52,9 @@ pub struct Facts {
     /// The deployment that is being replaced or removed, until a step touches the machine.
     #[serde(skip_serializing_if = "Option::is_none")]
     previous: Option<Box<previous::Previous>>,
+    /// Whether the running order came with a preview's facts, and no agent has confirmed the disks.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub expects_disks: bool,
 }
 
 /// What a warning is about. A node has at most one warning for each. The names are stored.

@@ -22,6 +22,8 @@ pub struct Terms {
     pub replaces: Option<CommandId>,
     /// The bytes to deploy, as far as they are known.
     pub content: Content,
+    /// The facts of a preview, which must still hold.
+    pub expected: Option<String>,
 }
 
 /// A part of a deployment that a rebuild keeps unless it is replaced or reset.

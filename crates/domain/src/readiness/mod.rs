@@ -397,3 +397,17 @@ fn missing_ramdisk(node: &Node, ramdisks: Ramdisks) -> Option<&'static str> {
         }
     }
 }
+
+/// The checks that the ledger and the conductor make when a plan starts.
+///
+/// # Errors
+/// The first [`Problem`].
+pub fn check_order(
+    state: &State,
+    node: &Node,
+    plan: &Plan,
+    ramdisks: Option<Ramdisks>,
+) -> Result<(), Problem> {
+    check_bmc_for(state, node, plan)?;
+    check_work(state, node, plan, node.deployment.as_ref().map(|it| &it.spec), ramdisks)
+}

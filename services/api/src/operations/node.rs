@@ -6,6 +6,7 @@ mod firmware;
 mod list;
 mod order;
 mod past;
+mod preview;
 
 use bessemer_domain::command::ProvisionVerb;
 use bessemer_domain::facts::terms::Terms;

@@ -62,7 +62,12 @@ async fn with_all_disks(
     };
     let expected = DiskPolicy::of(&node.spec).unwrap_or_default().disks_to_find(node);
     let (found, inventory) = find_disks(context, job, node, session, expected).await?;
-    Ok(if found.is_some_and(|found| found < expected) { known.clone() } else { inventory })
+    let is_previewed = context.cluster.replica.look(|state| state.facts(node.id).expects_disks);
+    Ok(if found.is_some_and(|found| found < expected) && !is_previewed {
+        known.clone()
+    } else {
+        inventory
+    })
 }
 
 /// Waits for the expected number of disks. Returns the number found, if it can be told, and the inventory with them.

@@ -26,11 +26,16 @@ pub(in crate::dashboard) async fn act(
     Form(fields): Form<Fields>,
 ) -> Result<Response, Problem> {
     let action = Action::named(&action).ok_or_else(|| Problem::not_found("unknown action"))?;
+    if fields.preview {
+        return Ok(form::page(&dashboard, &who, &node, action, &fields, None)
+            .await?
+            .into_response());
+    }
     match send(&dashboard.api, &who, node.clone(), action, fields.clone()).await {
         Ok(()) if action == Action::Delete => Ok(Redirect::to("/").into_response()),
         Ok(()) => Ok(Redirect::to(&format!("/nodes/{node}")).into_response()),
         Err(problem) => {
-            let page = form::page(&dashboard, &node, action, &fields, Some(&problem)).await?;
+            let page = form::page(&dashboard, &who, &node, action, &fields, Some(&problem)).await?;
             Ok((problem.status(), page).into_response())
         }
     }
@@ -47,7 +52,7 @@ pub(super) async fn send(
 }
 
 /// Names an invalid field as the form does.
-fn with_form_labels(failure: Failure) -> Failure {
+pub(super) fn with_form_labels(failure: Failure) -> Failure {
     let (Failure::Invalid(invalid) | Failure::Rejected(Rejection::Invalid(invalid))) = &failure
     else {
         return failure;
@@ -77,70 +82,84 @@ async fn call(
     action: Action,
     fields: Fields,
 ) -> Result<(), Failure> {
-    let command_id = fields.command_id.clone();
     let requester = &Requester::new(who.clone());
+    if let Some(mut order) = order(node.clone(), action, &fields)? {
+        order.expected_facts = fields.facts.split_whitespace().map(str::to_owned).collect();
+        return api.submit_order(requester, order).await.map(drop);
+    }
+    let command_id = fields.command_id.clone();
     let verb =
         v1::NodeVerbRequest { command_id: command_id.clone(), node: node.clone(), version: 0 };
-    let power = |target: v1::PowerTarget| v1::SetNodePowerRequest {
-        command_id: command_id.clone(),
-        node: node.clone(),
-        target: target.into(),
-        ..Default::default()
-    };
-    let maintenance = |maintenance| v1::SetNodeMaintenanceRequest {
-        command_id: command_id.clone(),
-        node: node.clone(),
-        version: 0,
-        maintenance,
-        reason: fields.reason.clone(),
-    };
     match action {
         Action::Provision(Verb::Manage) => api.manage_node(requester, verb).await,
-        Action::Provision(Verb::Inspect) => api.inspect_node(requester, verb).await,
-        Action::Provision(Verb::Provide) => api.provide_node(requester, verb).await,
-        Action::Provision(Verb::Undeploy) => api.undeploy_node(requester, verb).await,
         Action::Provision(Verb::Abort) => api.abort_node(requester, verb).await,
         Action::Provision(Verb::Unrescue) => api.unrescue_node(requester, verb).await,
         Action::Provision(Verb::Unhold) => api.unhold_node(requester, verb).await,
-        Action::Provision(Verb::Rescue) => {
-            let rescue_password = fields.rescue_password;
-            let rescue = v1::RescueNodeRequest { command_id, node, version: 0, rescue_password };
-            api.rescue_node(requester, rescue).await
-        }
-        Action::Provision(Verb::Service) => {
-            let step = v1::RequestedStep { step: fields.step, ..v1::RequestedStep::default() };
-            let service_steps = vec![step];
-            let runbook = String::new();
-            let service =
-                v1::ServiceNodeRequest { command_id, node, version: 0, service_steps, runbook };
-            api.service_node(requester, service).await
-        }
-        Action::Provision(Verb::Clean) => {
-            let clean_steps = clean_steps(&fields);
-            let clean =
-                v1::CleanNodeRequest { command_id, node, clean_steps, ..Default::default() };
-            api.clean_node(requester, clean).await
-        }
-        Action::Provision(Verb::Deploy) => api.deploy_node(requester, deploy(node, &fields)?).await,
         Action::Provision(Verb::Adopt) => api.adopt_node(requester, deploy(node, &fields)?).await,
-        Action::Provision(Verb::Rebuild) => {
-            api.rebuild_node(requester, deploy(node, &fields)?).await
-        }
-        Action::ProvideAndDeploy => {
-            api.provide_and_deploy_node(requester, deploy(node, &fields)?).await
-        }
         Action::Delete => {
             let request = v1::DeleteNodeRequest { command_id, node, version: 0 };
             return api.delete_node(requester, request).await.map(drop);
         }
-        Action::PowerOn => api.set_node_power(requester, power(v1::PowerTarget::On)).await,
-        Action::PowerOff => api.set_node_power(requester, power(v1::PowerTarget::Off)).await,
-        Action::SoftOff => api.set_node_power(requester, power(v1::PowerTarget::SoftOff)).await,
-        Action::Reboot => api.set_node_power(requester, power(v1::PowerTarget::Reboot)).await,
-        Action::Maintain => api.set_node_maintenance(requester, maintenance(true)).await,
-        Action::EndMaintenance => api.set_node_maintenance(requester, maintenance(false)).await,
+        Action::Maintain | Action::EndMaintenance => {
+            let request = v1::SetNodeMaintenanceRequest {
+                command_id,
+                node,
+                version: 0,
+                maintenance: action == Action::Maintain,
+                reason: fields.reason,
+            };
+            api.set_node_maintenance(requester, request).await
+        }
+        _ => Err(Invalid::new("action", action.name(), "is not supported").into()),
     }
     .map(drop)
+}
+
+/// The action as an order, if it acts on the machine's disks or power.
+pub(super) fn order(
+    node: String,
+    action: Action,
+    fields: &Fields,
+) -> Result<Option<v1::NodeOrder>, Failure> {
+    use v1::node_order::Action as Order;
+    let verb = |node| v1::NodeVerbRequest { node, ..Default::default() };
+    let power = |node, target: v1::PowerTarget| {
+        Order::Power(v1::SetNodePowerRequest { node, target: target.into(), ..Default::default() })
+    };
+    let action = match action {
+        Action::Provision(Verb::Inspect) => Order::Inspect(verb(node)),
+        Action::Provision(Verb::Provide) => Order::Provide(verb(node)),
+        Action::Provision(Verb::Undeploy) => Order::Undeploy(verb(node)),
+        Action::Provision(Verb::Rescue) => Order::Rescue(v1::RescueNodeRequest {
+            node,
+            rescue_password: fields.rescue_password.clone(),
+            ..Default::default()
+        }),
+        Action::Provision(Verb::Service) => {
+            let step = v1::RequestedStep { step: fields.step.clone(), ..Default::default() };
+            Order::Service(v1::ServiceNodeRequest {
+                node,
+                service_steps: vec![step],
+                ..Default::default()
+            })
+        }
+        Action::Provision(Verb::Clean) => Order::Clean(v1::CleanNodeRequest {
+            node,
+            clean_steps: clean_steps(fields),
+            ..Default::default()
+        }),
+        Action::Provision(Verb::Deploy) => Order::Deploy(deploy(node, fields)?),
+        Action::Provision(Verb::Rebuild) => Order::Rebuild(deploy(node, fields)?),
+        Action::ProvideAndDeploy => Order::ProvideAndDeploy(deploy(node, fields)?),
+        Action::PowerOn => power(node, v1::PowerTarget::On),
+        Action::PowerOff => power(node, v1::PowerTarget::Off),
+        Action::SoftOff => power(node, v1::PowerTarget::SoftOff),
+        Action::Reboot => power(node, v1::PowerTarget::Reboot),
+        _ => return Ok(None),
+    };
+    let mut order = v1::NodeOrder::new(action, &[]);
+    order.command_id.clone_from(&fields.command_id);
+    Ok(Some(order))
 }
 
 fn clean_steps(fields: &Fields) -> Vec<String> {

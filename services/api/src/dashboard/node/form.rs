@@ -1,7 +1,9 @@
 //! The page that asks whether it is really meant, and for what else is needed.
 
+use axum::Extension;
 use axum::extract::{Path, State};
 use axum::response::Html;
+use bessemer_access::Who;
 use bessemer_domain::node::Verb;
 use bessemer_wire::ssh_key;
 use maud::{Markup, html};
@@ -9,7 +11,7 @@ use serde::Deserialize;
 use uuid::Uuid;
 
 use super::verb::Action;
-use super::{Known, found, known, panels};
+use super::{Known, found, known, panels, preview};
 use crate::dashboard::image::prepared_names;
 use crate::dashboard::layout::{Page, Tab, input};
 use crate::dashboard::problem::Problem;
@@ -35,20 +37,26 @@ pub(in crate::dashboard) struct Fields {
     pub(super) erase_devices: bool,
     pub(super) rescue_password: String,
     pub(super) step: String,
+    /// The facts of the previews that the page showed, separated by spaces.
+    pub(super) facts: String,
+    /// Whether the form asks only for a new preview.
+    pub(super) preview: bool,
 }
 
 /// `GET /nodes/{node}/{action}`
 pub(in crate::dashboard) async fn form(
     State(dashboard): Shared,
+    Extension(who): Extension<Who>,
     Path((reference, action)): Path<(String, String)>,
 ) -> Result<Html<String>, Problem> {
     let action = Action::named(&action).ok_or_else(|| Problem::not_found("unknown action"))?;
-    page(&dashboard, &reference, action, &Fields::default(), None).await
+    page(&dashboard, &who, &reference, action, &Fields::default(), None).await
 }
 
 /// The form with these values, below the reason why they were refused.
 pub(super) async fn page(
     dashboard: &Dashboard,
+    who: &Who,
     reference: &str,
     action: Action,
     values: &Fields,
@@ -57,6 +65,8 @@ pub(super) async fn page(
     let id = dashboard.api.ledger.look(|state| found(state, reference))?;
     let known = known(dashboard, id)?;
     let fields = fields(dashboard, action, values, true).await;
+    let preview = preview::section(&dashboard.api, who, &[id], action, values).await;
+    let fields = html! { (preview) (fields) };
     let title = format!("{} {}", action.title(), known.label());
     let page = Page { tab: Tab::None, title: &title, live: None, scripts: &["forms.js"] };
     let main = html! {
@@ -80,6 +90,7 @@ fn confirmation(known: &Known, action: Action, fields: &Markup) -> Markup {
                 (fields)
                 div.actions {
                     button class=(if action.consequence().is_some() { "primary danger" } else { "primary" }) type="submit" { (action.title()) " " (label) }
+                    (preview::button(action))
                     a.button href=(format!("/nodes/{id}")) { "Cancel" }
                 }
             }

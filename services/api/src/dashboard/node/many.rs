@@ -16,6 +16,7 @@ use uuid::Uuid;
 
 use super::act::send;
 use super::form::Fields;
+use super::preview;
 use super::verb::Action;
 use crate::dashboard::layout::{Page, Tab, natural_key};
 use crate::dashboard::problem::Problem;
@@ -65,6 +66,7 @@ fn action(name: &str) -> Result<Action, Problem> {
 /// `POST /selection`: asks for confirmation, and changes nothing.
 pub(in crate::dashboard) async fn form(
     State(dashboard): Shared,
+    Extension(who): Extension<Who>,
     Form(pairs): Form<Vec<(String, String)>>,
 ) -> Result<Html<String>, Problem> {
     let values = |name: &'static str| {
@@ -72,12 +74,13 @@ pub(in crate::dashboard) async fn form(
     };
     let action = action(values("action").next().unwrap_or_default())?;
     let nodes = selected(&dashboard, values("node"))?;
-    Ok(page(&dashboard, action, &nodes, &Fields::default(), html! {}).await)
+    Ok(page(&dashboard, &who, action, &nodes, &Fields::default(), html! {}).await)
 }
 
 /// The form for those of the nodes to which the action applies.
 async fn page(
     dashboard: &Dashboard,
+    who: &Who,
     action: Action,
     nodes: &[Node],
     values: &Fields,
@@ -95,6 +98,8 @@ async fn page(
     let noun = if nodes.len() == 1 { "node" } else { "nodes" };
     let title = format!("{} {} {noun}", action.title(), nodes.len());
     let fields = super::form::fields(dashboard, action, values, false).await;
+    let previewed: Vec<_> = nodes.iter().map(|node| node.id).collect();
+    let preview = preview::section(&dashboard.api, who, &previewed, action, values).await;
     let main = html! {
         (notice)
         section.panel.narrow {
@@ -112,9 +117,11 @@ async fn page(
                 form method="post" action=(format!("/selection/{}", action.name())) {
                     input type="hidden" name="command_id" value=(Uuid::new_v4());
                     input type="hidden" name="nodes" value=(ids.join(","));
+                    (preview)
                     (fields)
                     div.actions {
                         button.primary.danger[action.consequence().is_some()] { (title) }
+                        (preview::button(action))
                         a.button href="/" { "Cancel" }
                     }
                 }
@@ -133,6 +140,9 @@ pub(in crate::dashboard) async fn act(
     Form(fields): Form<Fields>,
 ) -> Result<Response, Problem> {
     let (action, nodes) = (action(&name)?, selected(&dashboard, fields.nodes.split(','))?);
+    if fields.preview {
+        return Ok(page(&dashboard, &who, action, &nodes, &fields, html! {}).await.into_response());
+    }
     let form_id = fields.command_id.parse().unwrap_or_else(|_| Uuid::new_v4());
     let (count, api, who) = (nodes.len(), &dashboard.api, &who);
     let one = |node: Node| {
@@ -164,6 +174,6 @@ pub(in crate::dashboard) async fn act(
         }
     };
     let nodes: Vec<_> = refused.into_iter().map(|(node, _)| node).collect();
-    Ok((StatusCode::CONFLICT, page(&dashboard, action, &nodes, &fields, notice).await)
+    Ok((StatusCode::CONFLICT, page(&dashboard, who, action, &nodes, &fields, notice).await)
         .into_response())
 }

@@ -8,6 +8,7 @@ mod health;
 mod history;
 pub(super) mod many;
 mod panels;
+mod preview;
 mod verb;
 mod waterfall;
 

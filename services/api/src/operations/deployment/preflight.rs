@@ -47,10 +47,7 @@ impl Api {
         spec: &DeploymentSpec,
         image: Option<&v1::Image>,
     ) -> Result<(), Invalid> {
-        self.preflight(state, node, spec, image).map_err(|Problem { reason, message }| {
-            let reason = format!("would fail with {reason}: {}", redact::text(&message));
-            Invalid::new("node", &node.label(), reason)
-        })
+        self.preflight(state, node, spec, image).map_err(|problem| refusal(node, &problem))
     }
 
     /// The image that a cache has prepared from the deployment's source. Lists every cache.
@@ -99,4 +96,12 @@ fn check_boot_report(
     };
     let message = format!("the system cannot report in: {cause}; omit --wait-for-boot");
     Err(Problem { reason: reason.as_str(), message })
+}
+
+pub(crate) fn refusal(node: &Node, Problem { reason, message }: &Problem) -> Invalid {
+    Invalid::new(
+        "node",
+        &node.label(),
+        format!("would fail with {reason}: {}", redact::text(message)),
+    )
 }

@@ -1,8 +1,9 @@
 //! The operations that give a node a deployment.
 
 use bessemer_domain::command::ProvisionVerb;
+use bessemer_domain::facts::content::Content;
 use bessemer_domain::facts::terms::{Part, Terms};
-use bessemer_domain::node::{DeployInterface, DeploymentSpec, Node, ProvisionState};
+use bessemer_domain::node::{DeployInterface, DeploymentSpec, ImageChecksum, Node, ProvisionState};
 use bessemer_domain::{CommandBody, Invalid, Rejection, State};
 use bessemer_proto::v1;
 use bessemer_proto::v1::node_order::Action;
@@ -95,7 +96,7 @@ impl Api {
         request: v1::DeployNodeRequest,
         terms: &mut Terms,
     ) -> Result<CommandBody, Failure> {
-        let Target { requester, state, node } = target;
+        let Target { requester, state, node, needs_digest } = target;
         let old = node.deployment.as_deref().filter(|_| intent == Intent::Rebuild);
         let mut given = request.deployment;
         // Ironic's clients name the image in every request.
@@ -132,6 +133,24 @@ impl Api {
         let body = command(state, intent, node, expected(request.version), spec.clone())?;
         if let Some(spec) = spec.or_else(|| Some(old?.asked())) {
             self.check_deployment_enabled(&spec)?;
+            if needs_digest
+                && terms.content == Content::default()
+                && let Some(image) = &spec.image
+            {
+                match image.checksum {
+                    Some(ImageChecksum::File { .. }) => {
+                        terms.content.checksum = self.source_digest(image).await?
+                    }
+                    None if image.source.starts_with("file://") => {
+                        match self.source_digest(image).await {
+                            // A large file is not read in time.
+                            Err(Failure::NoImageCache { .. }) => {}
+                            digest => terms.content.checksum = digest?,
+                        }
+                    }
+                    _ => {}
+                }
+            }
             // The ledger's own rejection, such as for a wrong state, comes first.
             let trial = || {
                 Caller::once(String::new())

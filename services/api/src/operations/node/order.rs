@@ -20,6 +20,8 @@ pub(super) struct Target<'a> {
     pub(super) requester: &'a Requester,
     pub(super) state: &'a State,
     pub(super) node: &'a Node,
+    /// Whether the order is a preview, or is compared with one.
+    pub(super) needs_digest: bool,
 }
 
 impl<'a> Target<'a> {
@@ -30,7 +32,7 @@ impl<'a> Target<'a> {
     ) -> Result<Self, Failure> {
         let node = reference.parse::<NodeReference>()?.find(state)?;
         project::check_look(requester.who.project(), node)?;
-        Ok(Self { requester, state, node })
+        Ok(Self { requester, state, node, needs_digest: false })
     }
 
     fn runbook(
@@ -81,11 +83,15 @@ impl Api {
 
     pub(super) async fn command_for(
         &self,
-        target: Target<'_>,
+        mut target: Target<'_>,
         action: Action,
         mut terms: Terms,
     ) -> Result<CommandBody, Failure> {
         let node = target.node.id;
+        if let Some(all) = &terms.expected {
+            terms.expected = Some(super::preview::own_facts(target, all)?);
+            target.needs_digest = true;
+        }
         let expected_version = expected(header(&action).version);
         let verb = |verb| CommandBody::Provision { node, expected_version, verb };
         let body = match action {
@@ -130,7 +136,8 @@ pub(super) fn parse(order: v1::NodeOrder) -> Result<(Action, Terms), Invalid> {
     if !header(&action).command_id.is_empty() {
         return Err(Invalid::new("action.command_id", "", "belongs in the order itself"));
     }
-    let terms = reset_terms(&order.reset, matches!(action, Action::Rebuild(_)))?;
+    let mut terms = reset_terms(&order.reset, matches!(action, Action::Rebuild(_)))?;
+    terms.expected = (!order.expected_facts.is_empty()).then(|| order.expected_facts.join(","));
     Ok((action, terms))
 }
 

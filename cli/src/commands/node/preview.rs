@@ -1,0 +1,99 @@
+//! Prints what an order would do.
+
+use bessemer_client::Error;
+use bessemer_proto::v1::{Node, NodeOrder, OrderPreview};
+use bessemer_wire::preview::{DISK_COLUMNS, disk_rows, summary};
+use futures::{StreamExt, stream};
+use tonic::Code;
+
+use super::columns::NODES;
+use super::label;
+use super::selection::REQUESTS_MAX;
+use crate::failure::Failure;
+use crate::output::{Table, escaped, fields, json, print};
+use crate::session::Session;
+
+/// As data, this is the list of the nodes, each with its `preview` or its `refusal`.
+pub(super) async fn show(
+    session: &Session,
+    nodes: &[Node],
+    order: impl Fn(String) -> NodeOrder,
+) -> Result<(), Failure> {
+    let previews = fetch(session, nodes.iter().map(|node| order(label(node).to_owned()))).await;
+    let mut items = Vec::new();
+    let mut refused = 0;
+    for (node, preview) in nodes.iter().zip(previews) {
+        let mut item = json(node);
+        match preview {
+            Ok(preview) if session.format.is_prose() => print(&text(&preview, true))?,
+            Ok(mut preview) => {
+                preview.node = None;
+                item["preview"] = json(&preview);
+            }
+            // A reader, or a client of an older member, still gets the list.
+            Err(Error::Refused(it))
+                if [Code::Unimplemented, Code::PermissionDenied].contains(&it.code) =>
+            {
+                eprintln!("warning: no preview: {}", escaped(&it.message));
+                return session.format.list(nodes, &NODES);
+            }
+            Err(Error::Refused(refusal)) => {
+                eprintln!("{}: {}", label(node), escaped(&refusal.message));
+                item["refusal"] = refusal.message.into();
+                refused += 1;
+            }
+            Err(error) => return Err(error.into()),
+        }
+        items.push(item);
+    }
+    if session.format.is_data() {
+        session.format.data(&items)?;
+    } else if !session.format.is_prose() {
+        session.format.list(nodes, &NODES)?;
+    }
+    if refused > 0 {
+        return Err(Failure::refused(format!(
+            "{refused} of {} nodes would be refused",
+            nodes.len()
+        )));
+    }
+    Ok(())
+}
+
+/// Adds previews to the plan of a rollout or of a manifest.
+pub(crate) async fn append(session: &Session, orders: Vec<NodeOrder>) -> Result<(), Failure> {
+    if !session.format.is_prose() || orders.is_empty() {
+        return Ok(());
+    }
+    print("\n")?;
+    for preview in fetch(session, orders.into_iter()).await {
+        match preview {
+            Ok(preview) => print(&text(&preview, false))?,
+            Err(error) => eprintln!("warning: {}", escaped(&error.to_string())),
+        }
+    }
+    Ok(())
+}
+
+async fn fetch(
+    session: &Session,
+    orders: impl Iterator<Item = NodeOrder>,
+) -> Vec<Result<OrderPreview, Error>> {
+    stream::iter(orders)
+        .map(|order| Box::pin(session.client.preview_order(order)))
+        .buffered(REQUESTS_MAX)
+        .collect()
+        .await
+}
+
+fn text(preview: &OrderPreview, with_facts: bool) -> String {
+    let mut lines = vec![("Node", preview.node.as_ref().map_or("", label).to_owned())];
+    lines.extend(summary(preview));
+    if !preview.disks.is_empty() {
+        let mut disks = Table::new(DISK_COLUMNS);
+        disk_rows(preview).for_each(|row| disks.row(row.into()));
+        lines.push(("Disks", disks.render().trim_end().to_owned()));
+    }
+    lines.extend(with_facts.then(|| ("Facts", preview.facts.clone())));
+    fields(&lines) + "\n"
+}

@@ -1,0 +1,93 @@
+//! Previews an order.
+
+use std::time::Duration;
+
+use bessemer_domain::facts::machine::{describe_change, differs};
+use bessemer_domain::facts::preview::are_facts_of;
+use bessemer_domain::{FeatureLevel, Invalid, Reason, readiness};
+use bessemer_proto::v1;
+use bessemer_wire::Failure;
+
+use super::order::{Target, header, parse};
+use super::{Api, Caller, Freshness, Requester};
+use crate::operations::deployment::preflight::refusal;
+use crate::operations::lookup::conductor_address;
+use crate::operations::project;
+use crate::upstream::conductors;
+
+const BMC_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl Api {
+    pub(crate) async fn preview_order(
+        &self,
+        requester: &Requester,
+        request: v1::NodeOrder,
+    ) -> Result<v1::OrderPreview, Failure> {
+        let (action, terms) = parse(request)?;
+        let state = self.state(Freshness::Latest).await?;
+        let target = Target {
+            needs_digest: true,
+            ..Target::find(requester, &state, &header(&action).node)?
+        };
+        let node = target.node;
+        let body = Box::pin(self.command_for(target, action, terms)).await?;
+        project::check_change(requester.who.project(), &state, node.id, &body)?;
+        let mut preview = state.preview(&self.sealed(Caller::once(String::new()), body)?)?;
+        for plan in &preview.plans {
+            match readiness::check_order(&state, &preview.node, plan, self.ramdisks(&state, node)) {
+                // The conductor first asks the BMC for a system UUID.
+                Err(problem) if problem.reason == Reason::NodeNotIdentifiable.as_str() => {}
+                checked => checked.map_err(|problem| refusal(node, &problem))?,
+            }
+        }
+        preview.notes.extend(self.confirm_machine(target).await?);
+        Ok(bessemer_wire::preview::to_proto(
+            preview,
+            self.node_message_for(&requester.who, &state, node)?,
+        ))
+    }
+
+    /// Returns a note if the BMC cannot be asked.
+    async fn confirm_machine(
+        &self,
+        Target { state, node, .. }: Target<'_>,
+    ) -> Result<Option<String>, Invalid> {
+        let recorded = &node.machine.identity;
+        if recorded.uuid.is_none() && recorded.serials.is_empty() {
+            return Ok(None);
+        }
+        let read = async {
+            conductors::identify(&self.transport, &conductor_address(state, node)?, node).await
+        };
+        match tokio::time::timeout(BMC_TIMEOUT, read).await {
+            Ok(Ok(seen)) if differs(recorded, &seen) => {
+                let message = describe_change(state, node, "BMC", recorded, &seen);
+                Err(refusal(
+                    node,
+                    &readiness::Problem { reason: Reason::MachineChanged.as_str(), message },
+                ))
+            }
+            Ok(Ok(_)) => Ok(None),
+            Ok(Err(_)) | Err(_) => {
+                Ok(Some("the BMC cannot be read now, so the machine is not verified".to_owned()))
+            }
+        }
+    }
+}
+
+/// The node's own of the facts in a list with commas.
+pub(super) fn own_facts(
+    Target { state, node, .. }: Target<'_>,
+    all: &str,
+) -> Result<String, Invalid> {
+    if state.feature_level() < FeatureLevel::BINDS_ORDERS {
+        return Err(Invalid::new(
+            "expected_facts",
+            "",
+            "needs all members and conductors upgraded",
+        ));
+    }
+    let own = all.split(',').map(str::trim).find(|facts| are_facts_of(facts, node.id));
+    let reason = || format!("has no preview of node {}; preview it again", node.label());
+    own.map(str::to_owned).ok_or_else(|| Invalid::new("expected_facts", "", reason()))
+}
