@@ -26,6 +26,7 @@ suite lint ci nothing "ruff, mypy, shellcheck and cargo-deny" scripts/lint
 suite clippy ci nothing "Rust lints" "cargo clippy --workspace --all-targets --test vm --locked --quiet -- -D warnings"
 suite freeze ci programs "a trial freeze of the working tree" "tests/compat/freeze.py \"\$BESSEMER_BIN\" --trial"
 suite tempest ci programs "Ironic's own API tests" tests/ironic/run-tempest
+suite model ci programs "orders in a changing world: regressions and fixed seeds" tests/model/run
 suite deploy ci programs "virtual machine: enroll, inspect, clean, deploy" "tests/e2e-vm/run deploy"
 
 suite firmware slow programs "virtual machine: the deploy ISO by BIOS and UEFI" "tests/e2e-vm/run firmware"
@@ -50,6 +51,7 @@ suite nova release programs "Nova's Ironic driver" tests/ironic/run-nova
 suite ansible release programs "the Ansible collection openstack.cloud" tests/ironic/run-ansible
 suite import release programs "import of a site from a real Ironic" tests/ironic/run-import
 suite simulation release nothing "1,000 seeds of the simulation" scripts/simulate
+suite model-long release programs "orders in a changing world: 30 minutes of new seeds" "tests/model/run --minutes 30"
 suite chaos release programs "ten minutes of faults on real processes" scripts/chaos
 suite fuzz release nothing "the parsers of untrusted bytes, a minute each" scripts/fuzz
 

@@ -4,7 +4,8 @@ import json
 import time
 from copy import deepcopy
 
-from .oracle import Rule, Violation
+from .machine import Running
+from .oracle import Node, Rule, Violation
 from .orders import reach
 from .steps import Step
 from .world import World
@@ -26,6 +27,7 @@ def protect_disk(world: World, step: Step) -> None:
 
 
 def fast_track(world: World, step: Step) -> None:
+    _give_up_idle_agent(world, world.node(step))
     _set(world, step, "--driver-info=fast_track=true")
 
 
@@ -51,6 +53,7 @@ def swap_addresses(world: World, _step: Step) -> None:
     if reach(world, first, ()) and reach(world, second, ()):
         first.address, second.address = second.address, first.address
         for node in first, second:
+            _give_up_idle_agent(world, node)
             option = f"--driver-info=redfish_address={world.addresses[node.address].url}"
             world.record("swap-addresses", world.services.command("node", "set", node.name, option), True)
             node.is_uncertain = True
@@ -62,18 +65,23 @@ def accept_machine(world: World, step: Step) -> None:
         board = world.addresses[node.address].machine.board
         is_new = all(other.board != board for other in world.records.nodes.values())
         reply = world.services.command("node", "accept-machine", node.name)
+        if is_new and not reply.is_accepted:
+            # The idle limit's power request may have been pending.
+            world.services.wait_until(lambda: not world.services.status(node.name).is_busy, "the node to rest")
+            reply = world.services.command("node", "accept-machine", node.name)
         if world.record("accept-machine", reply, is_new) and is_new:
             node.board = board
-        world.services.wait_until(lambda: not world.services.status(node.name).is_busy, "the node to rest")
 
 
 def revert(world: World, step: Step) -> None:
     node = world.node(step)
-    if reach(world, node, ()) and world.record("revert", world.services.command("node", "revert", node.name), False):
+    if not reach(world, node, ()):
+        return
+    if world.record("revert", world.services.command("node", "revert", node.name), node.is_revertible):
         # A restore cancels rebuilds whose end the model has not seen.
         if not node.earlier and not world.backup:
             raise Violation(Rule.DEPLOYED, "an overwritten deployment is active again", f"node {node.name}")
-        node.deployment, node.earlier = node.earlier or node.deployment, None
+        node.deployment, node.earlier, node.is_revertible = node.earlier or node.deployment, None, False
 
 
 def backup(world: World, _step: Step) -> None:
@@ -89,12 +97,19 @@ def restore(world: World, _step: Step) -> None:
     world.records, world.orders, world.preview = deepcopy(world.backup), [], None
     for node in world.records.nodes.values():
         node.is_held = node.is_uncertain = True
-        node.is_described = False
+        node.is_described = node.is_revertible = False
     world.services.restore("backup")
     world.proceed()
     # Gives stale orders the time to act.
     time.sleep(2)
     world.tally["restore", "succeeded"] += 1
+
+
+def _give_up_idle_agent(world: World, node: Node) -> None:
+    """A change of `driver_info` may end an idle agent, even after an explicit power-on."""
+    machine = world.machine(node)
+    if machine.running == Running.AGENT and not node.deployment:
+        machine.is_in_use = False
 
 
 def _set(world: World, step: Step, option: str) -> bool:

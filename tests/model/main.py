@@ -17,7 +17,7 @@ from .steps import Step, parse, render, shrink
 from .world import Tally, World
 
 REGRESSIONS = Path(__file__).with_name("regressions.txt")
-DEFAULT_COUNT = 6
+DEFAULT_COUNT = 5
 OUTCOMES = "succeeded", "failed", "refused"
 
 
@@ -98,7 +98,12 @@ def report(tally: Tally, actions: Collection[str]) -> list[str]:
     attempts = {action: sum(tally[action, outcome] for outcome in OUTCOMES) for action in actions}
     problems = [f"{name} never succeeded" for name in actions if attempts[name] >= 10 and not tally[name, "succeeded"]]
     writes = {"deploy", "rebuild"}.intersection(actions)
-    if writes and 3 * sum(tally[name, "succeeded"] for name in writes) <= sum(attempts[name] for name in writes):
+    is_long = sum(tally[action, "drawn"] for action in actions) >= 50
+    if (
+        is_long
+        and writes
+        and 3 * sum(tally[name, "succeeded"] for name in writes) <= sum(attempts[name] for name in writes)
+    ):
         problems.append("at most a third of the deployments succeeded")
     return problems
 

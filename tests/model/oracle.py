@@ -41,6 +41,8 @@ class Node:
     deployment: Deployment | None = None
     # The deployment before a failed rebuild that left the disks alone.
     earlier: Deployment | None = None
+    # Whether that rebuild certainly failed before it touched the machine.
+    is_revertible: bool = False
     occupant: int = 0
     is_protected: bool = False
     is_held: bool = False

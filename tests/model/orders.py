@@ -157,10 +157,6 @@ def expect(world: World, name: str, node: Node, request: Request) -> Order:
 def _submit(world: World, step: Step, request: Request, order: Order) -> bool:
     send = _by_rest if step["via"] == "rest" else _by_cli
     reply = send(world, step, request)
-    if not reply.is_accepted and order.must_succeed:
-        # The idle limit's power-off can lock the node at any moment.
-        world.services.wait_until(lambda: not world.services.status(order.node.name).is_busy, "the node to rest")
-        reply = send(world, step, request)
     if step.action in ("deploy", "rebuild", "adopt", "undeploy"):
         is_described = order.node.is_described or bool(request.image)
         order.node.is_described = is_described and reply.is_accepted and send is _by_rest

@@ -115,6 +115,7 @@ class World:
         for other in self.orders_of(node):
             other.is_superseded, other.must_succeed = True, False
         self.orders.append(order)
+        node.is_revertible = False
         if order.verb in ("deploy", "rebuild") and order.writes:
             # Until it succeeds, a later rebuild may inherit from this request or from the last.
             order.replaces = node.deployment
@@ -164,7 +165,8 @@ class World:
     def _conclude(self, order: Order, status: Status) -> None:
         node, machine, goal = order.node, self.machine(order.node), VERBS[order.verb].goal
         has_succeeded = status.state == goal if goal else True
-        if order.verb == "stage" or order.verb.startswith("power"):
+        # A power request keeps an earlier error, so a valid one is judged by the machine alone.
+        if order.verb == "stage" or (order.verb.startswith("power") and not order.must_succeed):
             has_succeeded &= not status.error
         has_succeeded &= not order.is_superseded
         self.tally[order.verb, "succeeded" if has_succeeded else "failed"] += 1
@@ -177,9 +179,12 @@ class World:
         elif order.must_succeed:
             raise Violation(Rule.SUCCEEDS, f"{order.verb} failed", f"{status.state}: {status.error}")
         else:
-            node.is_uncertain, node.is_described = True, False
             if order.verb == "rebuild" and not order.written:
                 node.earlier = node.earlier or order.replaces
+                lacks_image = order.follows_origin and (self.origin.is_missing or self.origin.has_stalled_request)
+                is_intact = machine.running == Running.SYSTEM and not node.is_uncertain
+                node.is_revertible = lacks_image and is_intact and status.state == "deploy failed"
+            node.is_uncertain, node.is_described = True, False
 
     def _check_success(self, order: Order, machine: Machine) -> None:
         node, verb = order.node, order.verb
