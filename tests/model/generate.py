@@ -37,6 +37,8 @@ EPISODES = [
     [f"?{ORDER}", "swap-bmcs; swap-addresses", ORDER, f"?{ANY}", "swap-bmcs; swap-addresses", ORDER],
     [f"?{ORDER}", "replace-board", ORDER, "accept-machine", ORDER],
     [STALLED, CHANGE, f"?{ANY}", "proceed"],
+    ["deploy node=b", STALLED, "swap-bmcs", "proceed; abort", "swap-bmcs; swap-addresses"],
+    [STALLED, "replace-board", "proceed", "accept-machine"],
     [STALLED, "kill; abort; lease; undeploy blind=yes; power-off blind=yes", "proceed", ORDER],
     ["rebuild stall=origin", "abort; withdraw", "revert", "rebuild", "publish"],
     ["rollout", "?pause", HANDOVER, f"?{ANY}", "resume"],
@@ -44,6 +46,7 @@ EPISODES = [
     [f"rollout; rollout; {STALLED}", "backup", "resume", ORDER, "restore", f"?{ANY}", "release"],
     ["fast-track", IDLE, "backup", HANDOVER, "restore", "?release", "wait"],
     ["fast-track", IDLE, f"?{CHANGE}", "adopt; power-on; power-reboot; deploy", "?wait"],
+    ["deploy node=b", "fast-track", IDLE, "swap-bmcs; swap-addresses", f"wait; wait; {WRITE}", "swap-addresses"],
     ["preview", f"?{HANDOVER}; {CHANGE}", "confirm"],
 ]
 
