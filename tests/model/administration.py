@@ -74,10 +74,11 @@ def accept_machine(world: World, step: Step) -> None:
 
 
 def revert(world: World, step: Step) -> None:
+    """Returns a node to `active` after a rebuild that left its machine alone."""
     node = world.node(step)
-    if not reach(world, node, ()):
+    if not reach(world, node, ()) or world.services.status(node.name).state != "deploy failed":
         return
-    if world.record("revert", world.services.command("node", "revert", node.name), node.is_revertible):
+    if world.record("revert", world.services.command("node", "abort", node.name), node.is_revertible):
         # A restore cancels rebuilds whose end the model has not seen.
         if not node.earlier and not world.backup:
             raise Violation(Rule.DEPLOYED, "an overwritten deployment is active again", f"node {node.name}")

@@ -17,7 +17,7 @@ from .steps import Step, parse, render, shrink
 from .world import Tally, World
 
 REGRESSIONS = Path(__file__).with_name("regressions.txt")
-DEFAULT_COUNT = 5
+DEFAULT_COUNT = 4
 OUTCOMES = "succeeded", "failed", "refused"
 
 

@@ -75,7 +75,7 @@ def preview(world: World, step: Step) -> None:
         is_valid = expect(world, step.action, node, request).must_succeed
         reply = _by_cli(world, step, replace(request, cli_options=(*request.cli_options, "--dry-run")))
         if world.record("preview", reply, is_valid):
-            world.preview = Preview(step, request, replace(node), reply.json()[0]["facts"], world.position)
+            world.preview = Preview(step, request, replace(node), reply.json()[0]["preview"]["facts"], world.position)
 
 
 def confirm(world: World, _step: Step) -> None:
