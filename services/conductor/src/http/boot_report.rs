@@ -124,6 +124,8 @@ pub(crate) async fn announce(cluster: Cluster, url: Option<String>) {
     {
         tracing::warn!(%rejection, "cannot announce the URL for boot reports");
     }
+    // The conductor stops when one of its tasks ends.
+    std::future::pending().await
 }
 
 #[cfg(test)]
@@ -139,7 +141,8 @@ mod tests {
             file("vendor_data.json", r#"{"a": 1, "cloud-init": "own"}"#),
         ]);
         let id = "00000000-0000-4000-8000-000000000001";
-        add_to(&mut files, "http://c", id.parse().unwrap(), id.parse().unwrap()).unwrap();
+        add_to(&mut files, &["http://c".to_owned()], id.parse().unwrap(), id.parse().unwrap())
+            .unwrap();
         let document: Value =
             serde_json::from_slice(&files["openstack/latest/vendor_data.json"]).unwrap();
         assert_eq!((&document["a"], &document["cloud-init"][0]), (&json!(1), &json!("own")));
@@ -148,6 +151,27 @@ mod tests {
                 .as_str()
                 .unwrap()
                 .contains(&format!("http://c/v1/booted/{id}/{id}"))
+        );
+    }
+
+    #[test]
+    fn beside_the_users_phone_home_only_the_script_calls_and_knows_every_conductor() {
+        let given = [("meta_data.json", "{}"), ("user_data", "#cloud-config\nphone_home: {}")];
+        let mut files = Files::from(
+            given.map(|(name, text)| (format!("openstack/latest/{name}"), text.as_bytes().into())),
+        );
+        let urls = ["http://one", "http://two"].map(str::to_owned);
+        add_to(
+            &mut files,
+            &urls,
+            NodeId::new(uuid::Uuid::nil()),
+            CommandId::new(uuid::Uuid::nil()),
+        )
+        .unwrap();
+        let text = String::from_utf8_lossy(&files["openstack/latest/vendor_data.json"]);
+        assert!(
+            urls.iter().all(|url| text.contains(url)) && !text.contains("phone_home"),
+            "{text}"
         );
     }
 }

@@ -59,6 +59,6 @@ impl Programs for HostPrograms {
         template: &str,
         base_url: &str,
     ) -> Result<String, String> {
-        kickstart::render(node, template, base_url, "0000").await
+        kickstart::render(node, template, base_url, &[], "0000").await
     }
 }

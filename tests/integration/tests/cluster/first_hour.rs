@@ -198,19 +198,16 @@ async fn a_local_image_is_uploaded_and_the_deployment_ends_when_the_system_repor
             .unwrap()
         };
         assert_eq!(read("meta_data.json")["public_keys"]["ssh-key-1"], KEY);
-        let config: Value = serde_json::from_str(
-            read("vendor_data.json")["cloud-init"]
-                .as_str()
-                .unwrap()
-                .strip_prefix("#cloud-config")
-                .unwrap(),
-        )
-        .unwrap();
+        let parts = &read("vendor_data.json")["cloud-init"];
+        let config = parts[0].as_str().unwrap().strip_prefix("#cloud-config").unwrap();
+        let config: Value = serde_json::from_str(config).unwrap();
         let url = config["phone_home"]["url"].as_str().unwrap();
         let guessed = format!("{}/{}", url.rsplit_once('/').unwrap().0, uuid::Uuid::new_v4());
         reqwest::Client::new().post(guessed).send().await.unwrap();
         assert_eq!(cluster.node("m").await.unwrap().status.unwrap().provision_state, "deploying");
-        assert!(reqwest::Client::new().post(url).send().await.unwrap().status().is_success());
+        // The script must get past a conductor that is gone.
+        let script = parts[1].as_str().unwrap().replace("urls='", "urls='http://127.0.0.1:1/ ");
+        assert!(std::process::Command::new("sh").args(["-c", &script]).status().unwrap().success());
     };
     let (deployed, ()) = tokio::join!(run(&format!("{deploy} --provide")), boot);
     let deployed = said(&deployed.unwrap());

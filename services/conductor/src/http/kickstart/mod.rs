@@ -68,6 +68,7 @@ pub(crate) async fn render(
     node: &Node,
     template: &str,
     base: &str,
+    report_urls: &[String],
     token: &str,
 ) -> Result<String, String> {
     let deployment = node.deployment.as_ref().ok_or("the node holds no deployment")?;
@@ -82,7 +83,7 @@ pub(crate) async fn render(
         let line = text[..at].matches('\n').count() + 1;
         return Err(format!("line {line}: %ksappend is not taken; use %include"));
     }
-    text.push_str(&conclusion(node, deployment, base, &heartbeat_url, token)?);
+    text.push_str(&conclusion(node, deployment, report_urls, &heartbeat_url, token)?);
     Ok(text)
 }
 
@@ -129,7 +130,7 @@ fn variables(
 fn conclusion(
     node: &Node,
     deployment: &Deployment,
-    base: &str,
+    report_urls: &[String],
     heartbeat_url: &str,
     token: &str,
 ) -> Result<String, String> {
@@ -141,7 +142,7 @@ fn conclusion(
     };
     let disk = kickstart_disk(&deployment.spec.root_device).map_err(|it| it.to_string())?;
     let disk = disk.map_or_else(String::new, |disk| format!("ignoredisk --only-use={disk}\n"));
-    let seed = seed(node, base)?;
+    let seed = seed(node, report_urls)?;
     Ok(format!(
         "\n# Bessemer's own. The machine is switched off when all is written, and on again for its own system.\n\
          {disk}poweroff\n\
@@ -156,8 +157,8 @@ fn conclusion(
 }
 
 /// Puts the config drive where cloud-init finds it; there is no agent to write it.
-fn seed(node: &Node, base: &str) -> Result<String, String> {
-    let Some(drive) = config_drive_files(node, &[base.to_owned()]) else {
+fn seed(node: &Node, report_urls: &[String]) -> Result<String, String> {
+    let Some(drive) = config_drive_files(node, report_urls) else {
         return Ok(String::new());
     };
     let mut script = "\n%post\numask 077\n".to_owned();

@@ -20,6 +20,7 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use crate::cluster::{Cluster, Directory};
+use crate::http::boot_report::base_urls;
 
 /// How long the cluster may take to answer an installer, which then asks again.
 const LIMIT: Duration = Duration::from_secs(20);
@@ -71,8 +72,10 @@ impl Face {
         let node = self.installing(node).await?;
         let token = self.token(&node)?;
         let template = node.deployment.as_deref().and_then(|it| it.ks_template.clone());
+        let urls = base_urls(&self.cluster.replica, &node, Some(&self.base_url));
         let text =
-            super::render(&node, &template.unwrap_or_default(), &self.base_url, &token).await;
+            super::render(&node, &template.unwrap_or_default(), &self.base_url, &urls, &token)
+                .await;
         let text = text.map_err(|reason| {
             tracing::error!(node.id = %node.id, reason, "no kickstart for an installer");
             (StatusCode::INTERNAL_SERVER_ERROR, reason)
