@@ -55,7 +55,9 @@ pub(super) fn check_identity(
     node: &Node,
     facts: &[MachineFact],
 ) -> Result<(), Invalid> {
-    let overwrites = |fact: &MachineFact| matches!(fact, MachineFact::Identity(seen) if differs(&node.machine.identity, seen));
+    let recorded = &node.machine.identity;
+    let overwrites =
+        |fact: &MachineFact| matches!(fact, MachineFact::Identity(it) if differs(recorded, it));
     if state.feature_level >= FeatureLevel::BINDS_ORDERS && facts.iter().any(overwrites) {
         return Err(Invalid::new("identity", "", "differs from the recorded one"));
     }

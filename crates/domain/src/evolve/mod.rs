@@ -151,10 +151,10 @@ impl State {
         );
         let old_uuid = may_change_uuid.then(|| node.system_uuid());
         if self.feature_level >= FeatureLevel::BINDS_ORDERS {
-            let facts = Arc::make_mut(self.facts.entry(id).or_default());
+            let mut facts = self.facts.remove(&id).map(Arc::unwrap_or_clone).unwrap_or_default();
             facts.fold(node, &record.event, record.at);
-            if *facts == Facts::default() {
-                self.facts.remove(&id);
+            if facts != Facts::default() {
+                self.facts.insert(id, Arc::new(facts));
             }
         } else {
             node.fold(&record.event, record.at);

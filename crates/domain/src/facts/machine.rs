@@ -47,8 +47,8 @@ pub(crate) fn duplicate(state: &State, node: &Node) -> Option<String> {
             && (other.created_at, other.id) < (node.created_at, node.id)
     })?;
     Some(format!(
-        "node {} has the same machine ({identity}); delete one of them. If two machines report \
-         these values, set properties.system_serial to tell them apart",
+        "node {} has the same machine ({identity}); delete one of them, or accept the other's \
+         new board. If two machines report these values, set properties.system_serial",
         other.label_for(node)
     ))
 }

@@ -12,7 +12,7 @@ use bessemer_domain::{Outcome, Timestamp};
 use crate::management;
 use crate::world::{World, deployment, ramdisk, raw_over_http};
 
-fn bind(world: &mut World, token_digest: &str) -> Outcome {
+pub(crate) fn bind(world: &mut World, token_digest: &str) -> Outcome {
     world.send(CommandBody::BindAgent {
         node: world.subject,
         token_digest: token_digest.to_owned(),
@@ -20,7 +20,7 @@ fn bind(world: &mut World, token_digest: &str) -> Outcome {
     })
 }
 
-fn keep_after(world: &mut World, tear_down: Step) {
+pub(crate) fn keep_after(world: &mut World, tear_down: Step) {
     world.begin(tear_down);
     if world.node().agent.is_none() {
         bind(world, "kept").unwrap();
@@ -39,14 +39,14 @@ fn inspected() -> World {
     world
 }
 
-fn provided() -> World {
+pub(crate) fn provided() -> World {
     let mut world = inspected();
     world.verb(ProvisionVerb::Provide).unwrap();
     keep_after(&mut world, Step::TearDownCleaning);
     world
 }
 
-fn deploy(world: &mut World, spec: DeploymentSpec) {
+pub(crate) fn deploy(world: &mut World, spec: DeploymentSpec) {
     world.verb(ProvisionVerb::Deploy(Box::new(spec))).unwrap();
 }
 
@@ -67,7 +67,7 @@ fn boot_early(world: &mut World, phase: EarlyBoot) {
     });
 }
 
-fn fail(world: &mut World) {
+pub(crate) fn fail(world: &mut World) {
     world.report(StepReport::Failed {
         reason: "IMAGE_CHECKSUM_MISMATCH".to_owned(),
         message: "wrong".to_owned(),
@@ -105,6 +105,8 @@ pub(crate) fn life() -> World {
     world.begin(Step::PrepareImage);
     boot_early(&mut world, EarlyBoot::Started);
     boot_early(&mut world, EarlyBoot::PoweredOn);
+    world.begin(Step::PrepareCleaning);
+    bind(&mut world, "second").unwrap();
     keep_after(&mut world, Step::TearDownCleaning);
     world
 }

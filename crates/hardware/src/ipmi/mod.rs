@@ -227,26 +227,20 @@ impl Machine {
     /// Get System GUID (IPMI 2.0, 22.14) and the FRU's serial numbers. BMCs need not have either.
     async fn read_system_info(&self) -> Result<SystemInfo, HardwareError> {
         let boot_mode = self.reported_mode().await?;
-        let uuid = self.read_guid().await;
+        let guid = self.tool.run(&["raw", "0x06", "0x37"]).await.unwrap_or_default();
+        let uuid: String = guid.split_whitespace().collect();
         let fru = self.tool.run(&["fru", "print", "0"]).await.unwrap_or_default();
         let fields = fru.lines().filter_map(|line| line.split_once(':'));
         // Not the chassis's, which its machines share.
         let serials =
             fields.filter(|(name, _)| ["Board Serial", "Product Serial"].contains(&name.trim()));
         Ok(SystemInfo {
-            uuid,
+            uuid: if uuid.len() == 32 { uuid } else { String::new() },
             serials: serials.map(|(_, serial)| serial.trim().to_owned()).collect(),
             boot_mode,
             secure_boot: None,
             is_os_running: None,
         })
-    }
-
-    /// The system GUID, or an empty string if the BMC has none.
-    async fn read_guid(&self) -> String {
-        let guid = self.tool.run(&["raw", "0x06", "0x37"]).await.unwrap_or_default();
-        let digits: String = guid.split_whitespace().collect();
-        if digits.len() == 32 { digits } else { String::new() }
     }
 }
 
@@ -344,18 +338,6 @@ impl Bmc for Machine {
         entitled: Entitled<'a>,
     ) -> BoxFuture<'a, Result<(), HardwareError>> {
         self.pulse(entitled).boxed()
-    }
-
-    fn identity(&self) -> Outcome<'_, SystemInfo> {
-        // Reading the FRU takes seconds.
-        async {
-            let uuid = self.read_guid().await;
-            if uuid.is_empty() {
-                return self.read_system_info().await;
-            }
-            Ok(SystemInfo { uuid, ..SystemInfo::default() })
-        }
-        .boxed()
     }
 
     fn system_info(&self) -> BoxFuture<'_, Result<SystemInfo, HardwareError>> {

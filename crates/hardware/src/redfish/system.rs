@@ -97,7 +97,8 @@ impl Machine {
 
 pub(super) fn identity(system: &Resource) -> SystemInfo {
     let text = |key: &str| system.body.get(key).and_then(Value::as_str).map(str::to_owned);
-    // Dell reports the board's number as `SerialNumber`, and the service tag, which its firmware reports, as `SKU`.
+    // Dell reports the board's number as `SerialNumber`, and the service tag, which its firmware
+    // reports, as `SKU`.
     let is_dell = text("Manufacturer").is_some_and(|name| name.starts_with("Dell"));
     let serials = text("SerialNumber").into_iter().chain(text("SKU").filter(|_| is_dell));
     SystemInfo {

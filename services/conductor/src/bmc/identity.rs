@@ -1,5 +1,7 @@
 //! Confirms that a BMC still reports the node's machine.
 
+use std::time::Duration;
+
 use bessemer_domain::facts::machine::{completed, describe_change, differs};
 use bessemer_domain::facts::{Observation, Topic};
 use bessemer_domain::ids::NodeId;
@@ -9,6 +11,9 @@ use futures::future::BoxFuture;
 
 use crate::cluster::Cluster;
 use crate::cluster::epoch::Epoch;
+
+const REREADS: usize = 3;
+const REREAD_DELAY: Duration = Duration::from_secs(1);
 
 /// Why a BMC request was not sent, or failed.
 #[derive(Debug, thiserror::Error)]
@@ -67,8 +72,12 @@ pub(super) async fn confirm(
         Err(_) if recorded == SystemIdentity::default() => return Ok(()),
         Err(error) => return Err(error.into()),
     };
-    if differs(&recorded, &seen) {
-        seen = identity_in(&bmc.system_info().await?);
+    // Over IPMI, a value that could not be read looks as if the BMC had none.
+    for _ in 0..REREADS {
+        if seen != recorded && seen == SystemIdentity::default() {
+            tokio::time::sleep(REREAD_DELAY).await;
+            seen = identity_in(&bmc.identity().await?);
+        }
     }
     compare(cluster, node, epoch, seen).await
 }

@@ -3,7 +3,7 @@
 use bessemer_domain::node::{BootChangeCause, MachineFact, Step, StepResult};
 
 use super::boot_agent::{RETURN_LIMIT, booted, connected};
-use super::context::{Context, node_of};
+use super::context::{Context, bmc, node_of};
 use super::job::{Failure, Job};
 use super::{before_erase, boot_check, checkpoint, disks, machine, plugin, standby, vacancy};
 
@@ -22,6 +22,9 @@ pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<St
         booted(context, job).await?
     };
     let node = node_of(context, job)?;
+    // A boot takes minutes, and the agent writes without another BMC request.
+    let bmc = bmc(context, job)?;
+    job.persist(|| bmc.confirm()).await?;
     plugin::check_offered_by(context, &session, &node)?;
     if job.step == Step::Deploy {
         boot_check::before_write(context, job, &session).await?;

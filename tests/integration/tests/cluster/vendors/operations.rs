@@ -72,6 +72,8 @@ impl Machine<'_> {
             "{login} --port {} --automated-clean false --property skip_boot_check=true {more}",
             mac_address(self.number)
         );
+        // Variants of one recording have the same identity.
+        let arguments = format!("{arguments} --property system_serial=machine-{}", self.number);
         self.lab.site.enroll(self.number, &self.name, &arguments).await;
     }
 
