@@ -68,6 +68,7 @@ mod tests {
         let machine = Machine::new(&Config::parse_from(arguments));
         let wait = async |seconds| {
             let task = WaitForDisksTask {
+                examines: false,
                 count: 1,
                 limit: Duration::from_secs(seconds).try_into().ok(),
                 waits_for_neighbours: false,

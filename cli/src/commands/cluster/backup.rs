@@ -147,8 +147,8 @@ Next:
   3. Start the other members with empty directories; for each, `bessemer cluster add ID ADDRESS`, then
      `bessemer cluster promote ID --wait`.
   4. Delete the events' stream in NATS, if there is one, and start the conductors; they register again.
-5. Every node is held: no order from the backup acts on a machine. Review `bessemer cluster holds`, then run
-   `bessemer cluster release`.
+  5. Every node is held: no order from the backup acts on a machine. Review
+     `bessemer cluster holds`, then run `bessemer cluster release`.
 "
     )
 }

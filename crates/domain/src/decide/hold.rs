@@ -26,7 +26,12 @@ pub(super) fn check(state: &State, body: &Body) -> Result<(), Rejection> {
         _ => return Ok(()),
     };
     match &state.facts(id).hold {
-        Some(hold) if hold.has_work || (hold.is_unverified && needs_verification) => {
+        // `apply` sends `ProvideAndDeploy` for every node that it finds `manageable`.
+        Some(hold)
+            if hold.has_work
+                || matches!(body, Body::ProvideAndDeploy { .. })
+                || (hold.is_unverified && needs_verification) =>
+        {
             Err(Invalid::new("node", &known(state, id)?.label(), WARNING).into())
         }
         Some(_) | None => Ok(()),

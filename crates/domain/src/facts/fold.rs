@@ -87,7 +87,14 @@ impl Facts {
                 }
             }
         } else if matches!(event, Event::VacancyConfirmed {})
-            || node.provision.state == ProvisionState::Active
+            || matches!(
+                event,
+                Event::ProvisionStateChanged {
+                    from: ProvisionState::Adopting,
+                    to: ProvisionState::Active,
+                    ..
+                }
+            )
         {
             self.hold.iter_mut().for_each(|hold| hold.is_unverified = false);
         }

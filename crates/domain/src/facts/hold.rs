@@ -90,6 +90,12 @@ impl State {
         actions.extend(hold.is_unverified.then(|| "offer it as unused".to_owned()));
         actions
     }
+
+    /// Whether the node's plan and BMC requests are those of a backup.
+    #[must_use]
+    pub fn has_held_work(&self, node: NodeId) -> bool {
+        self.facts(node).hold.as_ref().is_some_and(|hold| hold.has_work)
+    }
 }
 
 fn pending_work(node: &Node) -> Vec<String> {

@@ -89,6 +89,7 @@ impl Api {
             Some(id) => state.node(id),
             None => lookup::by_address(&state, &request.mac_addresses),
         };
+        let node = node.filter(|node| !state.has_held_work(node.id));
         let node = node.map(serde_json::to_vec).transpose().map_err(|error| unencoded(&error))?;
         Ok(v1::FindNodeResponse { node: node.unwrap_or_default() })
     }

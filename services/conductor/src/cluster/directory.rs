@@ -70,7 +70,10 @@ impl Directory {
         let is_whole = self.is_whole.load(Ordering::Relaxed);
         let found = self.replica.look(locally);
         if found.is_some() || is_whole {
-            return Ok(found);
+            // A machine that boots from the network must not get the installer of a held plan.
+            return Ok(
+                found.filter(|node| !self.replica.look(|state| state.has_held_work(node.id)))
+            );
         }
         let ask = async {
             let _permit = self.lookups.acquire().await;

@@ -82,10 +82,10 @@ async fn release(cluster: &Cluster, node: NodeId, epoch: Epoch) {
     tell(cluster, node, CommandBody::ReleaseNode { node, epoch: epoch.0 }).await;
 }
 
-/// Whether the idle agent fails to reconnect. Its open session may have outlived it.
+/// Whether the idle agent was given up, or fails to reconnect. A session can outlive its agent.
 async fn is_idle_agent_lost(context: &steps::Context, node: NodeId) -> bool {
     if !context.cluster.replica.look(|state| state.node(node).is_some_and(Node::has_idle_agent)) {
-        return false;
+        return true;
     }
     context.agents.end(node);
     tokio::time::timeout(context.settings.limits.silence(), context.agents.connected(node))

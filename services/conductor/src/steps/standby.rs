@@ -119,14 +119,12 @@ pub(super) async fn reuse(context: &Context, job: &Job) -> Result<Option<Session
 /// not answer is left on: somebody has booted another system.
 pub(super) async fn end_idle_agent(context: &Context, job: &Job) -> Result<(), Failure> {
     let node = node_of(context, job)?;
-    if node.machine.idle.is_none() {
+    if !node.has_idle_agent() {
         return Ok(());
     }
     // An open session may have outlived its machine.
     context.agents.end(job.node);
-    let needs_proof =
-        node.has_idle_agent() || context.cluster.replica.look(|state| state.is_held(job.node));
-    if needs_proof && timeout(RETURN_LIMIT, context.agents.connected(job.node)).await.is_err() {
+    if timeout(RETURN_LIMIT, context.agents.connected(job.node)).await.is_err() {
         return Ok(());
     }
     hardware::power_off(context, job).await?;
