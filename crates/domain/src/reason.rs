@@ -124,8 +124,8 @@ reasons! {
         "Select a larger disk with `--root-device`, or use a smaller container.";
     /// The disk has no ephemeral partition of the expected size and offset to preserve.
     EphemeralNotFound = "EPHEMERAL_NOT_FOUND",
-        "Use the previous deployment's root device and partition sizes, or omit \
-         `--preserve-ephemeral`, which discards the data.";
+        "Give the sizes of the previous deployment, or rebuild with `--reset partitions` and \
+         without `--preserve-ephemeral`.";
     /// The cluster's feature level is too low to record a boot setting change.
     FeatureLevelTooLow = "FEATURE_LEVEL_TOO_LOW",
         "Upgrade all members, and deploy again.";
@@ -375,7 +375,7 @@ reasons! {
     /// The operation could overwrite a disk listed in `properties.skip_block_devices`.
     ProtectedDiskAtRisk = "PROTECTED_DISK_AT_RISK",
         "For `anaconda` or `ansible`, give root device hints that name one unprotected disk. For \
-         controller RAID, protect volumes by `volume_name` only.";
+         controller RAID, name the protected disk as the message says.";
     /// An entry of `skip_block_devices` names one disk or volume, and matches none.
     ProtectedDiskMissing = "PROTECTED_DISK_MISSING",
         "Name the disk by its `serial` or `wwn` in `properties.skip_block_devices`, or remove the \
@@ -398,7 +398,7 @@ reasons! {
     /// A backup has the machine as unused, but it is on, has data, or cannot be checked.
     RestoreHold = "RESTORE_HOLD",
         "Check what the machine holds. Run `bessemer cluster release`, and then `bessemer node \
-         adopt` to keep it or `bessemer node provide` to erase it.";
+         adopt --image IMAGE` to keep it or `bessemer node provide` to erase it.";
     /// The cluster rejected the step's result as invalid.
     ResultRefused = "RESULT_REFUSED",
         "Correct the source of the value named in the message, such as an inspection rule, and \

@@ -202,4 +202,36 @@ mod tests {
         };
         assert_eq!((left("data"), left("root")), (0, 1));
     }
+
+    #[test]
+    fn only_an_entry_that_names_one_disk_must_match() {
+        let refused = erasable(&skipping("serial", "B"), vec![found("a", 10)]).unwrap_err();
+        assert_eq!(refused.reason(), "PROTECTED_DISK_MISSING");
+        assert_eq!(erasable(&skipping("size", "> 500"), vec![found("a", 10)]).unwrap().len(), 1);
+    }
+
+    #[test]
+    fn a_cluster_file_system_needs_the_override() {
+        let allowed = DiskPolicy { erase_shared_file_systems: true, ..DiskPolicy::default() };
+        for (label, kind, is_shared) in [
+            ("gpt", "37AFFC90-EF7D-4E96-91C3-2D7AE055B174", true),
+            ("dos", "fb", true),
+            ("gpt", "L", false),
+        ] {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            file.as_file().set_len(8 << 20).unwrap();
+            let script =
+                format!("echo ,,{kind} | sfdisk -q --label {label} {}", file.path().display());
+            assert!(
+                std::process::Command::new("sh").args(["-c", &script]).status().unwrap().success()
+            );
+            let disk = inventory::disk_at(file.path());
+            assert_eq!(
+                check_not_shared(&DiskPolicy::default(), &disk).is_err(),
+                is_shared,
+                "{kind}"
+            );
+            check_not_shared(&allowed, &disk).unwrap();
+        }
+    }
 }

@@ -5,7 +5,9 @@ use std::fmt;
 
 use super::Facts;
 use crate::event::Event;
-use crate::node::{Disk, DiskHints, DiskPolicy, Node, PlanKind, ProvisionState, StepResult};
+use crate::node::{
+    Disk, DiskHints, DiskPolicy, FirmwareStep, Node, PlanKind, ProvisionState, StepResult,
+};
 use crate::{Invalid, State};
 
 /// Root device hints, as users write them.
@@ -157,7 +159,7 @@ impl Facts {
             Event::DeploymentRequested { .. }
                 | Event::DeploymentCleared {}
                 | Event::StagingEnded { .. }
-        ) || matches!(result, Some(StepResult::Volumes(it)) if it.root_device.is_some() && it.has_changed);
+        ) || result.is_some_and(|result| replaces_volumes(node, result));
         if is_obsolete {
             self.root_disk = None;
             self.keeps_root_disk = false;
@@ -216,4 +218,14 @@ pub fn root_candidates(disks: &[Disk], has_hints: bool) -> Vec<&Disk> {
     let smallest =
         disks.iter().map(|disk| disk.size_bytes).filter(|size| *size >= ROOT_BYTES_MIN).min();
     disks.iter().filter(|disk| Some(disk.size_bytes) == smallest).collect()
+}
+
+/// Whether the running step has deleted volumes, or has made a root volume.
+fn replaces_volumes(node: &Node, result: &StepResult) -> bool {
+    let StepResult::Volumes(volumes) = result else { return false };
+    let step =
+        node.current_step().and_then(|(.., it)| FirmwareStep::read(it.step.asked()?).ok()?);
+    let deletes = node.plan.as_ref().is_some_and(|plan| plan.kind == PlanKind::Deploy)
+        && matches!(step, Some(FirmwareStep::ApplyRaid(raid)) if raid.delete_existing);
+    volumes.has_changed && (deletes || volumes.root_device.is_some())
 }

@@ -94,6 +94,12 @@ impl Terms {
         }
         if self.keeps(Part::DeploySteps) && is_same_interface && new.deploy_steps.is_empty() {
             new.deploy_steps = old.deploy_steps;
+            // Once it has made the volumes, running it again would delete their data.
+            let is_written = node
+                .deployment
+                .as_ref()
+                .is_some_and(|it| it.write.is_some() || it.install.is_some());
+            new.deploy_steps.retain(|it| !is_written || it.step != "raid.apply_configuration");
         }
         let no_sizes = PartitionLayout { root_gib: None, swap_mib: None, ephemeral: None };
         if self.keeps(Part::Partitions) && new.partitions == Some(no_sizes) {

@@ -66,7 +66,7 @@ impl DiskHints {
         })
     }
 
-    /// As [`Self::matches`], but a serial number or WWN may be in any form that udev has for the disk,
+    /// As [`Self::matches`], but a serial number may be in any form that udev has for the disk,
     /// as with ironic-python-agent.
     #[must_use]
     pub fn selects(&self, disk: &Disk) -> bool {
@@ -193,7 +193,7 @@ impl Hint {
     /// Only for equality: `s!=` would hold for some alias of every disk.
     fn matches_alias(&self, disk: &Disk) -> bool {
         let Self::Text {
-            property,
+            property: TextProperty::Serial,
             condition:
                 condition @ (TextCondition::Compare(Comparison::Equal, _) | TextCondition::Or(_)),
         } = self
@@ -202,23 +202,21 @@ impl Hint {
         };
         let mut aliases = Vec::new();
         let naa = disk.wwn.strip_prefix("0x");
-        if *property == TextProperty::Serial {
-            // ID_SERIAL_SHORT and ID_SERIAL of a SCSI disk.
-            aliases.extend(naa.into_iter().flat_map(|naa| [naa.to_owned(), format!("3{naa}")]));
-            if !disk.serial.is_empty() {
-                // ID_SERIAL of ATA, NVMe and USB disks.
-                let Disk { vendor, model, serial, .. } = disk;
-                let namespace = disk.name.rsplit('n').next().unwrap_or_default();
-                aliases.extend([
-                    serial.clone(),
-                    format!("{model} {serial}"),
-                    format!("{model} {serial} {namespace}"),
-                    format!("{vendor} {model} {serial}-0:0"),
-                ]);
-            }
-        } else if *property == TextProperty::Wwn {
-            aliases.extend(naa.into_iter().flat_map(|naa| [naa.to_owned(), format!("naa.{naa}")]));
+
+        // ID_SERIAL_SHORT and ID_SERIAL of a SCSI disk.
+        aliases.extend(naa.into_iter().flat_map(|naa| [naa.to_owned(), format!("3{naa}")]));
+        if !disk.serial.is_empty() {
+            // ID_SERIAL of ATA, NVMe and USB disks.
+            let Disk { vendor, model, serial, .. } = disk;
+            let namespace = disk.name.rsplit('n').next().unwrap_or_default();
+            aliases.extend([
+                serial.clone(),
+                format!("{model} {serial}"),
+                format!("{model} {serial} {namespace}"),
+                format!("{vendor} {model} {serial}-0:0"),
+            ]);
         }
+
         let udev_form = |alias: &String| alias.split_whitespace().collect::<Vec<_>>().join("_");
         aliases.iter().any(|alias| condition.holds(&udev_form(alias).to_lowercase()))
     }

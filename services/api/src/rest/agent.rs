@@ -62,7 +62,11 @@ fn welcome(rest: &Shared, node: NodeId, token: &str) -> Value {
         "agent_token": token,
         "agent_token_required": true,
     });
-    json!({ "node": rest.api.ledger.look(|state| state.node(node).map(|it| node_json(&state.with_root_disk(it)))), "config": config })
+    let node = rest
+        .api
+        .ledger
+        .look(|state| state.node(node).map(|it| node_json(&state.with_root_disk(it))));
+    json!({ "node": node, "config": config })
 }
 
 /// `POST /v1/continue_inspection`. ironic-python-agent names no version, and is answered as ironic-inspector did.

@@ -54,12 +54,20 @@ pub(crate) fn names_one_disk(entry: &Hints) -> bool {
     DiskHints::parse("", entry).is_ok_and(|hints| hints.name_one_disk())
 }
 
+/// BMCs round sizes.
+const fn has_same_size(one: &Disk, other: &Disk) -> bool {
+    one.size_bytes.abs_diff(other.size_bytes) <= other.size_bytes / 100
+}
+
 /// The disks on the other side that `disk` may be: that with its id, or else all of its size.
 fn counterparts<'a>(disk: &Disk, others: &'a [Disk]) -> Vec<&'a Disk> {
     let same: Vec<_> = others.iter().filter(|it| it.is_same(disk) == Some(true)).collect();
-    // BMCs round sizes.
-    let is_alike = |it: &&Disk| it.size_bytes.abs_diff(disk.size_bytes) <= disk.size_bytes / 100;
-    if same.is_empty() { others.iter().filter(is_alike).collect() } else { same }
+
+    if same.is_empty() {
+        others.iter().filter(|it| has_same_size(it, disk)).collect()
+    } else {
+        same
+    }
 }
 
 impl Storage {
@@ -140,8 +148,12 @@ impl Storage {
             if !policy.skip_volumes.contains(&volume.name) && !policy.skip.iter().any(names_it) {
                 continue;
             }
-            let [disk] = counterparts(&disk_of(&volume.disk), seen)[..] else {
-                return Err(Unresolved::Volume(volume.name.clone()));
+            let own = disk_of(&volume.disk);
+            let is_size_unique =
+                self.visible().iter().filter(|it| has_same_size(it, &own)).count() == 1;
+            let disk = match counterparts(&own, seen)[..] {
+                [disk] if disk.is_same(&own).unwrap_or(is_size_unique) => disk,
+                _ => return Err(Unresolved::Volume(volume.name.clone())),
             };
             translated.skip_volumes.retain(|name| *name != volume.name);
             translated.skip.retain(|entry| !names_it(entry) || !selected(entry, seen).is_empty());
@@ -150,5 +162,69 @@ impl Storage {
             );
         }
         Ok(translated)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn disk(id: &str, gib: u64) -> hardware::Disk {
+        hardware::Disk {
+            id: id.to_owned(),
+            serial: id.to_owned(),
+            size_bytes: gib << 30,
+            ..Default::default()
+        }
+    }
+
+    /// The volumes `os` and `data` on the drives `d0` and `d1`, and the single drive `d2`.
+    fn storage(data_gib: u64) -> Storage {
+        let volume = |name: &str, drive: &str, gib| Volume {
+            disk: hardware::Disk { serial: String::new(), ..disk(name, gib) },
+            name: name.to_owned(),
+            drives: vec![drive.to_owned()],
+            ..Volume::default()
+        };
+        Storage {
+            volumes: vec![volume("os", "d0", 8), volume("data", "d1", data_gib)],
+            drives: ["d0", "d1", "d2"].map(|id| (String::new(), disk(id, 99))).into(),
+        }
+    }
+
+    fn by_serial(serial: &str) -> DiskPolicy {
+        DiskPolicy {
+            skip: vec![[("serial".to_owned(), serial.to_owned())].into()],
+            ..DiskPolicy::default()
+        }
+    }
+
+    fn by_name(name: &str) -> DiskPolicy {
+        DiskPolicy { skip_volumes: vec![name.to_owned()], ..DiskPolicy::default() }
+    }
+
+    #[test]
+    fn each_name_of_a_volume_protects_it_on_both_sides() {
+        let seen = [disk_of(&disk("sda", 8)), disk_of(&disk("sdb", 20))];
+        for policy in [by_name("data"), by_serial("d1"), by_serial("sdb")] {
+            assert_eq!(storage(20).protected(&policy, &seen, &[]).unwrap().volumes(), ["data"]);
+            assert_eq!(storage(20).for_agent(&policy, &seen).unwrap(), by_serial("sdb"));
+        }
+    }
+
+    #[test]
+    fn a_single_drive_is_kept_out_of_new_volumes() {
+        assert_eq!(
+            storage(20).protected(&by_serial("d2"), &[], &[]).unwrap().drives()[0].1.id,
+            "d2"
+        );
+    }
+
+    #[test]
+    fn an_entry_that_cannot_be_tied_to_one_disk_is_refused() {
+        assert!(storage(20).protected(&by_serial("typo"), &[], &[]).is_err());
+        assert!(storage(20).protected(&by_name("typo"), &[], &[]).is_err());
+        // The one disk that the agent sees so far could be either volume.
+        assert!(storage(8).for_agent(&by_name("data"), &[disk_of(&disk("sda", 8))]).is_err());
     }
 }

@@ -54,7 +54,8 @@ pub(super) async fn for_agent(
 ) -> Result<v1::DiskPolicy, Failure> {
     let node = node_of(context, job)?;
     let given = context.cluster.replica.look(|state| state.disk_policy(&node))?;
-    let seen = &session.inventory.disks;
+    // Disks that appeared after the agent's greeting are in the recorded inventory.
+    let seen = std::cmp::max_by_key(node.disks(), &session.inventory.disks, |disks| disks.len());
     let is_unmatched = |entry: &&Hints| names_one_disk(entry) && selected(entry, seen).is_empty();
     let asks_bmc = node.spec.hardware_type().is_some_and(HardwareType::is_redfish)
         && (!given.skip_volumes.is_empty() || given.skip.iter().any(|it| is_unmatched(&it)));

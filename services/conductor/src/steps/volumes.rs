@@ -53,6 +53,9 @@ async fn configure(
             .await?;
     let names = requests.iter().filter_map(|request| request.volume_name.clone()).collect();
     let keep = Box::pin(protection::for_controller(context, job, names)).await?;
+    if !keep.volumes().is_empty() {
+        check_root(requests, &read().await?, keep.volumes())?;
+    }
     let mut needs_restart = false;
     if deletes {
         let request = job.persist(async || bmc.delete_volumes(&keep).await);
@@ -196,4 +199,28 @@ fn recorded(volume: Volume) -> RaidVolume {
         size_bytes: volume.disk.size_bytes,
         disks: volume.drives,
     }
+}
+
+/// An existing volume that fits a request stands for it. The root volume must not be a protected
+/// one.
+fn check_root(
+    requests: &[VolumeRequest],
+    volumes: &[Volume],
+    kept: &[String],
+) -> Result<(), Failure> {
+    let Some(root) = requests.iter().find(|it| it.is_root()).map(wanted) else { return Ok(()) };
+    let fits = |volume: &&Volume| {
+        volume.level == root.level
+            && root.name.as_ref().is_none_or(|name| *name == volume.name)
+            && root.size_bytes.is_none_or(|bytes| bytes.abs_diff(volume.disk.size_bytes) < 1 << 30)
+            && root.drives.iter().all(|drive| volume.drives.contains(drive))
+    };
+    let Some(Volume { name, .. }) = volumes.iter().filter(fits).find(|it| kept.contains(&it.name))
+    else {
+        return Ok(());
+    };
+    let message = format!(
+        "the protected volume `{name}` fits the root volume; give that its own volume_name"
+    );
+    Err(Failure::new(Reason::AmbiguousRootDevice, message))
 }

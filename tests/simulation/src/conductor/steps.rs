@@ -159,6 +159,8 @@ impl Conductor {
             | Step::TearDownRescue
             | Step::PowerOff(_) => Ok(self.power_off(job).await),
             Step::BootInstance | Step::BootRamdisk => {
+                // An agent may have been booted since `prepare_instance_boot`.
+                self.order(job, Order::Boot(BootDevice::Disk)).await;
                 let state = self.order(job, Order::Power(PowerState::On)).await;
                 Ok(StepResult::Power(state))
             }

@@ -158,6 +158,8 @@ pub(super) fn order(
         _ => return Ok(None),
     };
     let mut order = v1::NodeOrder::new(action, &[]);
+    order.reset.extend(fields.reset_config_drive.then(|| "config-drive".to_owned()));
+    order.reset.extend(fields.reset_root_disk.then(|| "root-disk".to_owned()));
     order.command_id.clone_from(&fields.command_id);
     Ok(Some(order))
 }

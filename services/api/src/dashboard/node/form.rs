@@ -41,6 +41,8 @@ pub(in crate::dashboard) struct Fields {
     pub(super) facts: String,
     /// Whether the form asks only for a new preview.
     pub(super) preview: bool,
+    pub(super) reset_config_drive: bool,
+    pub(super) reset_root_disk: bool,
 }
 
 /// `GET /nodes/{node}/{action}`
@@ -110,6 +112,18 @@ pub(super) async fn fields(
         Action::Provision(Verb::Deploy | Verb::Rebuild) | Action::ProvideAndDeploy => html! {
             @let needs_image = action != Action::Provision(Verb::Rebuild);
             (deployment(dashboard, values, needs_image, is_single).await)
+            @if !needs_image {
+                label {
+                    input type="checkbox" name="reset_config_drive" value="true"
+                        checked[values.reset_config_drive];
+                    " Drop the previous keys and user data"
+                }
+                label {
+                    input type="checkbox" name="reset_root_disk" value="true"
+                        checked[values.reset_root_disk];
+                    " Choose the root disk again"
+                }
+            }
             label { input type="checkbox" name="wait_for_boot" value="true" checked[values.wait_for_boot]; " Fail unless the system reports in within 30 minutes" }
         },
         Action::Provision(Verb::Clean) => html! {

@@ -56,7 +56,8 @@ pub(super) fn node_and_ports(replica: &Replica, node: NodeId) -> Value {
         let ports: Vec<_> = ports
             .map(|port| json!({ "uuid": port.id, "address": port.spec.address.to_string() }))
             .collect();
-        json!({ "node": state.node(node).map(|it| node_json(&state.with_root_disk(it))), "ports": ports })
+        let node = state.node(node).map(|it| node_json(&state.with_root_disk(it)));
+        json!({ "node": node, "ports": ports })
     })
 }
 

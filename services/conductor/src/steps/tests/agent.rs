@@ -48,6 +48,7 @@ pub(super) async fn run(world: &World, medium: &str, writes: Writes) {
         steps: vec![v1::OfferedStep { name: "burn_in".to_owned(), ..Default::default() }],
         can_stage: true,
         can_find_root_device: true,
+        examines_disks: true,
         can_wait_for_disks: true,
         installs_cached_containers: true,
         ..AgentHello::default()
@@ -153,9 +154,11 @@ impl RunningTask for Running {
             Task::Rescue(_) => Report::Rescue(Default::default()),
             Task::BootcInstall(_) => Report::BootcInstall(Default::default()),
             Task::Plugin(_) => Report::Plugin(v1::PluginReport { result: "{}".to_owned() }),
-            Task::WaitForDisks(_) => {
-                Report::Disks(v1::DisksReport { count: 1, inventory: Some(inventory()) })
-            }
+            Task::WaitForDisks(_) => Report::Disks(v1::DisksReport {
+                used_disks: Vec::new(),
+                count: 1,
+                inventory: Some(inventory()),
+            }),
         };
         Ending::Final(Update::Succeeded(TaskSucceeded { result: Some(report) }))
     }

@@ -18,7 +18,7 @@ use serde_json::json;
 use tokio::process::Command;
 
 use super::bmc::Link;
-use crate::agent::sessions::{Agents, Session, Sessions, Updates};
+use crate::agent::sessions::{Agents, CheckedTask, Session, Sessions, Updates};
 use crate::bmc::gate::{Drivers, Gate};
 use crate::cluster::epoch::Epoch;
 use crate::cluster::{Cluster, Proposer};
@@ -98,7 +98,7 @@ impl Agents for WatchedSessions {
         self.0.world.call("agent connection", self.1.connected(node)).await
     }
 
-    async fn start(&self, node: NodeId, session: &Session, task: v1::StartTask) -> Option<Updates> {
+    async fn start(&self, node: NodeId, session: &Session, task: CheckedTask) -> Option<Updates> {
         let Self(link, sessions) = self;
         let start = async {
             let updates = sessions.start(node, session, task).await;
