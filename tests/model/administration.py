@@ -5,7 +5,7 @@ import time
 from copy import deepcopy
 
 from .machine import Running
-from .oracle import Node, Rule, Violation
+from .oracle import Node, Order, Rule, Violation
 from .orders import reach
 from .steps import Step
 from .world import World
@@ -74,11 +74,15 @@ def accept_machine(world: World, step: Step) -> None:
 
 
 def revert(world: World, step: Step) -> None:
-    """Returns a node to `active` after a rebuild that left its machine alone."""
+    """Returns a node to `active` after a rebuild that left its disks alone."""
     node = world.node(step)
     if not reach(world, node, ()) or world.services.status(node.name).state != "deploy failed":
         return
     if world.record("revert", world.services.command("node", "abort", node.name), node.is_revertible):
+        if world.services.status(node.name).is_busy:
+            # The rebuild had stopped the system, which is booted again.
+            world.begin(Order("abort", node, must_succeed=False, may_cut_power=True))
+            world.settle(node)
         # A restore cancels rebuilds whose end the model has not seen.
         if not node.earlier and not world.backup:
             raise Violation(Rule.DEPLOYED, "an overwritten deployment is active again", f"node {node.name}")

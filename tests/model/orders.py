@@ -136,7 +136,7 @@ def expect(world: World, name: str, node: Node, request: Request) -> Order:
     verb, machine, state = VERBS[name], world.machine(node), world.services.status(node.name).state
     is_valid = world.is_reachable(node) and not world.orders_of(node) and not node.is_held
     is_valid &= state in verb.sources if verb.sources else name != "abort"
-    cuts_power = verb.cuts_power or (name, state) == ("abort", "service failed")
+    cuts_power = verb.cuts_power or (name == "abort" and state in ("service failed", "deploy failed"))
     order = Order(name, node, is_valid, cuts_power, verb.erases, follows_origin=request.image == "url")
     order.is_void = (node.is_held and bool(verb.sources)) or (node.is_protected and name in ("rebuild", "undeploy"))
     if name in WRITING_VERBS:

@@ -607,8 +607,7 @@ pub enum Event {
         /// Whether nodes without a setting of their own are cleaned.
         enabled: bool,
     },
-    /// The node has its previous deployment again: the failed operation had not touched the
-    /// machine.
+    /// The node has its previous deployment again: the failed operation had destroyed nothing.
     #[serde(rename = "node.deployment_reverted")]
     DeploymentReverted {},
     /// A conductor accepts boot reports at another URL.

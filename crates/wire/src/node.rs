@@ -133,6 +133,9 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
             .values()
             .cloned()
             .chain(state.is_held(node.id).then(|| format!("the node {}", hold::WARNING)))
+            .chain(
+                state.can_revert(node).then(|| "`abort` returns the node to `active`".to_owned()),
+            )
             .collect(),
         has_unsealed_secrets: false,
         health: node.machine.health.map_or("", |health| health.as_str()).to_owned(),

@@ -48,6 +48,8 @@ pub(super) enum Step {
     Deploy(String),
     /// Put the deployment on it in the place of another one.
     Rebuild(String),
+    /// Return it to the deployment that a failed rebuild has left running.
+    Revert,
     /// Switch it on or off.
     Power(bool),
 }
@@ -60,6 +62,7 @@ impl fmt::Display for Step {
             Self::AddPort(address) => write!(f, "add port {address}"),
             Self::Wait(state) => write!(f, "wait: it is `{state}`"),
             Self::Manage => f.write_str("take it under management"),
+            Self::Revert => f.write_str("return it to `active`, and stop if that is as wanted"),
             Self::Adopt => f.write_str("adopt it as it runs"),
             Self::Provide => f.write_str("clean and offer it"),
             Self::Deploy(what) => write!(f, "deploy {what}"),
@@ -175,6 +178,9 @@ fn way(machine: &Machine, node: &Node, state: &str) -> Result<Vec<Step>, String>
             let mut steps: Vec<_> =
                 rebuild.map(|spec| Step::Rebuild(what(spec))).into_iter().collect();
             let is_rebuilt = !steps.is_empty();
+            if is_rebuilt && status.can_revert && !machine.describes(&held.id) {
+                steps.insert(0, Step::Revert);
+            }
             // What failed may be half written, and is off on purpose.
             if is_rebuilt || state == "active" {
                 let is_on = is_rebuilt || status.power_state == i32::from(PowerState::On);
@@ -326,6 +332,7 @@ mod tests {
             name: "m1".to_owned(),
             spec: NodeSpec { driver: "fake".to_owned(), ..NodeSpec::default() },
             named: Vec::new(),
+            follows_url: false,
             usage: Usage::Free,
             legacy_deployment: None,
             ports: vec!["52:54:00:00:00:01".to_owned()],
@@ -485,5 +492,24 @@ mod tests {
         assert_eq!(changed(&none, &[], &NodeSpec::default()), Vec::<String>::new());
         let other = spec(serde_json::json!({"driver_info": {"snmp": {"port": 162}}}));
         assert_eq!(changed(&other, &[], &current), ["spec.driver_info.snmp"]);
+    }
+
+    #[test]
+    fn a_metal3_host_is_reinstalled_only_for_another_url() {
+        let mut machine = Machine { follows_url: true, ..machine() };
+        let mut node = node("active", "");
+        node.status.as_mut().unwrap().deployment =
+            Some(Deployment { spec: machine.deployment.clone(), ..Default::default() });
+        machine.deployment.as_mut().unwrap().config_drive = Some(Default::default());
+        assert_eq!(steps(&machine, Some(&node), &machine.ports).unwrap(), []);
+        machine.deployment.as_mut().unwrap().boot_iso = "http://a/c".to_owned();
+        assert_eq!(told(&machine, Some(&node)), ["deploy http://a/c OVER WHAT RUNS ON IT"]);
+    }
+
+    #[test]
+    fn an_untouched_system_is_compared_before_it_is_overwritten() {
+        let mut node = node("deploy failed", "");
+        node.status.as_mut().unwrap().can_revert = true;
+        assert_eq!(steps(&machine(), Some(&node), &machine().ports).unwrap()[0], Step::Revert);
     }
 }

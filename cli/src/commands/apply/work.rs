@@ -18,7 +18,7 @@ use uuid::Uuid;
 use super::Planned;
 use super::difference::{self, Step};
 use crate::commands::node::fan_out::{Outcomes, Show, poll_interval, together};
-use crate::commands::node::order;
+
 use crate::commands::node::wait::follow;
 use crate::commands::older_members;
 use crate::failure::Failure;
@@ -29,8 +29,6 @@ use crate::session::Session;
 
 /// Ports asked for at once: more than any machine has.
 const PORTS_MAX: u32 = 1000;
-/// The parts of a deployment that come from the manifest alone.
-const ALWAYS_RESET: [&str; 4] = ["deploy-steps", "partitions", "boot-wait", "options"];
 
 /// A run of `apply`.
 pub(super) struct Applied<'a> {
@@ -264,6 +262,7 @@ impl Applied<'_> {
                 (node.unwrap_or_default(), Goal::Rest)
             }
             Step::Wait(_) => (node.unwrap_or_default(), Goal::Rest),
+            Step::Revert => (client.abort_node(verb).await?, Goal::State("active")),
             Step::Manage => (client.manage_node(verb).await?, Goal::State("manageable")),
             Step::Adopt => (client.adopt_node(adoption(deploy())).await?, Goal::State("active")),
             Step::Provide if machine.deployment.is_some() => {
@@ -271,10 +270,7 @@ impl Applied<'_> {
             }
             Step::Provide => (client.provide_node(verb).await?, Goal::State("available")),
             Step::Deploy(_) => (client.deploy_node(deploy()).await?, Goal::State("active")),
-            Step::Rebuild(_) => (
-                Box::pin(self.rebuild(deploy(), node.unwrap_or_default())).await?,
-                Goal::State("active"),
-            ),
+            Step::Rebuild(_) => (self.rebuild(deploy()).await?, Goal::State("active")),
             Step::Power(on) => {
                 let (target, state) = match on {
                     true => (PowerTarget::On, PowerState::On),
@@ -361,21 +357,12 @@ impl Applied<'_> {
         if status.node_id.is_empty() { Err(none(&status.last_error)) } else { Ok(status.node_id) }
     }
 
-    /// A manifest describes the whole deployment. The root disk stays, and so does a config drive that
-    /// no manifest has given or replaces.
-    async fn rebuild(&self, request: DeployNodeRequest, node: Node) -> Result<Node, Error> {
+    async fn rebuild(&self, request: DeployNodeRequest) -> Result<Node, Error> {
         let client = &self.session.client;
-        let id = node.status.and_then(|it| it.deployment?.id.parse::<Uuid>().ok());
-        let mut reset = ALWAYS_RESET.map(str::to_owned).to_vec();
-        if id.is_some_and(|id| id.get_version_num() == 8)
-            || request.deployment.as_ref().is_some_and(|it| it.config_drive.is_some())
-        {
-            reset.push("config-drive".to_owned());
-        }
-        match order::send(client, Action::Rebuild(request.clone()), &reset).await {
+        match Box::pin(client.submit_order(rebuild_order(request.clone()))).await {
             // A member of version 0.1.0 does not know the RPC, and keeps nothing.
-            Err(Error::Refused(refusal))
-                if [Code::Unimplemented, Code::PermissionDenied].contains(&refusal.code) =>
+            Err(Error::Refused(it))
+                if [Code::Unimplemented, Code::PermissionDenied].contains(&it.code) =>
             {
                 client.rebuild_node(request).await
             }
@@ -439,9 +426,17 @@ pub(super) fn first_order(machine: &Machine, steps: &[Step]) -> Option<NodeOrder
             NodeOrder::new(Action::Provide(NodeVerbRequest { node, ..Default::default() }), &[])
         }
         Step::Provide | Step::Deploy(_) => NodeOrder::new(Action::ProvideAndDeploy(request), &[]),
-        Step::Rebuild(_) => {
-            NodeOrder::new(Action::Rebuild(request), &ALWAYS_RESET.map(str::to_owned))
-        }
+        Step::Rebuild(_) => rebuild_order(request),
         _ => return None,
     })
+}
+
+/// A manifest describes the whole deployment, except for the root disk and an absent config drive.
+fn rebuild_order(request: DeployNodeRequest) -> NodeOrder {
+    let mut reset =
+        ["deploy-steps", "partitions", "boot-wait", "options"].map(str::to_owned).to_vec();
+    if request.deployment.as_ref().is_some_and(|it| it.config_drive.is_some()) {
+        reset.push("config-drive".to_owned());
+    }
+    NodeOrder::new(Action::Rebuild(request), &reset)
 }

@@ -107,6 +107,7 @@ fn details(node: &Node, now: SystemTime) -> Vec<(&'static str, String)> {
     let metadata = node.metadata.clone().unwrap_or_default();
     let shown = json(node);
     let management = status.management.clone().unwrap_or_default();
+    let root_disk = status.root_disk.clone().map(|it| disk_from_proto(it).to_string());
     let mut fields = vec![
         ("Name", metadata.name),
         ("ID", metadata.id),
@@ -129,14 +130,7 @@ fn details(node: &Node, now: SystemTime) -> Vec<(&'static str, String)> {
         ("System UUID", status.system_uuid.clone()),
         ("Serial numbers", status.serial_numbers.join(", ")),
         ("Lookup conflict", status.lookup_conflict.clone()),
-        (
-            "Root disk",
-            status.root_disk.clone().map(|it| disk_from_proto(it).to_string()).unwrap_or_default(),
-        ),
-        (
-            "Way back",
-            if status.can_revert { "`node abort` returns it to `active`" } else { "" }.to_owned(),
-        ),
+        ("Root disk", root_disk.unwrap_or_default()),
         ("Warning", status.warnings.join("\n")),
         ("Indicator", management.indicator),
         ("Virtual CD", management.virtual_media_url),

@@ -109,9 +109,12 @@ fn next_commands(node: &Node) -> String {
     let name = super::label(node);
     match super::state(node) {
         _ if node.status.as_ref().is_some_and(|status| status.can_revert) => format!(
-            "the machine was not touched: `bessemer node abort {name}` returns it to `active` with \
+            "nothing was written: `bessemer node abort {name}` returns it to `active` with \
              its previous deployment"
         ),
+        _ if node.status.as_ref().is_some_and(|it| it.failure_reason == "RESTORE_HOLD") => {
+            history_hint(node)
+        }
         "deploy failed" => format!(
             "fix the cause, then `bessemer node rebuild {name}` repeats the deployment and \
              `bessemer node undeploy {name}` erases the machine; `bessemer node history {name}` shows what happened"

@@ -24,15 +24,7 @@ pub(super) fn decide(
 ) -> Decision {
     let name = verb_of(verb);
     if name == Verb::Abort && state.can_revert(node) {
-        let change = Event::ProvisionStateChanged {
-            from: node.provision.state,
-            to: ProvisionState::Active,
-            trigger: Trigger::Revert,
-            target: None,
-        };
-        return Ok([Event::DeploymentReverted {}, change]
-            .map(|event| (Subject::Node(node.id), event))
-            .into());
+        return revert(state, command, node);
     }
     let to = after(node, name)?;
     check_interfaces(node, verb)?;
@@ -496,4 +488,23 @@ fn inherited(
         return Ok(spec.clone());
     }
     terms.inherit(node, spec.clone())
+}
+
+/// Returns to the previous deployment. One that was stopped is booted, as after a service.
+fn revert(state: &State, command: &Command, node: &Node) -> Decision {
+    use ProvisionState::{Active, Servicing};
+    let moved = |from, trigger, to: ProvisionState| Event::ProvisionStateChanged {
+        from,
+        to,
+        trigger,
+        target: to.target(),
+    };
+    let mut events =
+        vec![Event::DeploymentReverted {}, moved(node.provision.state, Trigger::Revert, Active)];
+    if let Some(stopped) = state.facts(node.id).stopped_deployment() {
+        refuse_in_maintenance(node, Verb::Abort)?;
+        events.push(moved(Active, Trigger::Verb(Verb::Service), Servicing));
+        events.push(started(Plan::abort_service(command.id, stopped.spec.deploy_interface)));
+    }
+    Ok(events.into_iter().map(|event| (Subject::Node(node.id), event)).collect())
 }

@@ -43,13 +43,14 @@ pub struct Facts {
     /// Whether a system was written to that disk, so that a rebuild must stay on it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) keeps_root_disk: bool,
-    /// The protection entries that name a position, such as `/dev/sdb`, and the disk first seen there.
+    /// The protection entries that name a position, such as `/dev/sdb`, and the disk first seen
+    /// there.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) protected_disks: Vec<(disks::Hints, Disk)>,
     /// The digest that the checksum file listed, for an image that the agent downloads itself.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub source_checksum: Option<ImageChecksum>,
-    /// The deployment that is being replaced or removed, until a step touches the machine.
+    /// The deployment that is being replaced or removed, until a step may have destroyed it.
     #[serde(skip_serializing_if = "Option::is_none")]
     previous: Option<Box<previous::Previous>>,
     /// Whether the running order came with a preview's facts, and no agent has confirmed the disks.

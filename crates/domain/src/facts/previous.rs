@@ -1,17 +1,19 @@
-//! The way back to `active` from a rebuild or an undeployment that has not touched the machine.
+//! The way back to `active` from a rebuild or an undeployment that has destroyed nothing.
 
 use serde::{Deserialize, Serialize};
 
 use super::Facts;
 use crate::State;
 use crate::event::Event;
-use crate::node::{Deployment, Disk, ImageChecksum, Node, ProvisionState};
+use crate::node::{Deployment, Disk, ImageChecksum, Node, ProvisionState, Step};
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Previous {
     deployment: Option<Box<Deployment>>,
     root_disk: Option<Disk>,
     source_checksum: Option<ImageChecksum>,
+    /// Whether the machine was booted into the agent since.
+    was_stopped: bool,
 }
 
 impl State {
@@ -32,8 +34,10 @@ impl Facts {
                 Event::DeploymentRequested { .. }
                     | Event::ProvisionStateChanged { to: ProvisionState::Deleting, .. }
             );
-        let touches = matches!(event, Event::StepStarted { .. })
-            && node.current_step().is_some_and(|(.., planned)| planned.step.touches_machine());
+        let started = node
+            .current_step()
+            .map(|(.., planned)| &planned.step)
+            .filter(|_| matches!(event, Event::StepStarted { .. }));
         // After a restore, the plan may have run further than the backup shows.
         let is_unknown = self.hold.as_ref().is_some_and(|hold| hold.has_work);
         let has_ended = matches!(
@@ -46,9 +50,13 @@ impl Facts {
                 deployment: node.deployment.clone(),
                 root_disk: self.used_root_disk(node),
                 source_checksum: self.source_checksum.clone(),
+                was_stopped: false,
             }));
-        } else if touches || is_unknown || has_ended {
-            self.previous = None;
+        } else if started == Some(&Step::Deploy) {
+            self.previous.iter_mut().for_each(|it| it.was_stopped = true);
+        } else if started.is_some_and(Step::touches_machine) || is_unknown || has_ended {
+            // From here on, the system's place is the disk that the rebuild has chosen.
+            self.keeps_root_disk |= self.previous.take().is_some() && self.root_disk.is_some();
         } else if let Some(previous) =
             self.previous.take_if(|_| matches!(event, Event::DeploymentReverted {}))
         {
@@ -59,5 +67,18 @@ impl Facts {
             self.root_disk = previous.root_disk;
             self.source_checksum = previous.source_checksum;
         }
+    }
+
+    /// The disk that holds the node's system, and the deployment that put it there.
+    pub(crate) fn system_disk<'a>(&'a self, node: &'a Node) -> Option<(Disk, &'a Deployment)> {
+        let previous = || {
+            self.previous.as_ref().and_then(|it| it.root_disk.clone().zip(it.deployment.as_deref()))
+        };
+        self.used_root_disk(node).zip(node.deployment.as_deref()).or_else(previous)
+    }
+
+    /// The previous deployment, if a return to it needs a boot.
+    pub(crate) fn stopped_deployment(&self) -> Option<&Deployment> {
+        self.previous.as_ref().filter(|it| it.was_stopped)?.deployment.as_deref()
     }
 }

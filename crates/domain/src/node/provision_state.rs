@@ -450,10 +450,10 @@ mod tests {
             assert_eq!(state.after(Trigger::Fail).is_some(), state.is_transient(), "{state}");
             if !state.is_transient() {
                 assert!(
-                    TRANSITIONS
-                        .iter()
-                        .filter(|row| row.from == *state)
-                        .all(|row| matches!(row.trigger, Trigger::Verb(_) | Trigger::Stage)),
+                    TRANSITIONS.iter().filter(|row| row.from == *state).all(|row| matches!(
+                        row.trigger,
+                        Trigger::Verb(_) | Trigger::Stage | Trigger::Revert
+                    )),
                     "{state}"
                 );
             }

@@ -3,18 +3,19 @@
 
 use bessemer_domain::Reason;
 use bessemer_domain::facts::Observation;
-use bessemer_domain::node::Step;
+use bessemer_domain::node::{Disk, Step, StepStatus};
 use bessemer_proto::v1::FindRootDeviceTask;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_wire::inventory::disk_from_proto;
+use tokio::time::timeout;
 
 use super::context::{Context, deployment_of, node_of, observe};
 use super::job::{Failure, Job};
-use super::{agent_task, boot_agent, checkpoint};
+use super::{agent_task, boot_agent};
 
-const CONFIRMED: &str = "root_disk";
-
+/// Runs before the writing step is reported as started, so a failure is known to have written
+/// nothing.
 pub(super) async fn confirm(context: &Context, job: &Job) -> Result<(), Failure> {
     let node = node_of(context, job)?;
     let recorded = context.cluster.replica.look(|state| state.root_disk(&node));
@@ -22,13 +23,16 @@ pub(super) async fn confirm(context: &Context, job: &Job) -> Result<(), Failure>
     let is_hinted = node.deployment.as_ref().is_some_and(|it| !it.spec.root_device.is_empty());
     let writes = matches!(job.step, Step::WriteImage | Step::ExecuteBootcInstall)
         || (job.step == Step::RunPlaybook && is_hinted);
-    // Another task would stop a write that the agent is continuing after a takeover.
-    if !writes
-        || checkpoint::find(context, job, CONFIRMED).is_some()
-        || !checkpoint::is_tracked(context, job)
-    {
+    let is_pending = node.current_step().is_some_and(|(.., it)| it.status == StepStatus::Pending);
+    if !writes || !is_pending {
         return Ok(());
     }
+    timeout(Step::Deploy.limit(), find(context, job, recorded)).await.unwrap_or_else(|_| {
+        Err(Failure::new(Reason::TimedOut, "no agent has reported the root disk"))
+    })
+}
+
+async fn find(context: &Context, job: &Job, recorded: Option<Disk>) -> Result<(), Failure> {
     let session = boot_agent::connected(context, job, context.settings.limits.silence()).await?;
     if !session.examines_disks {
         return Ok(());
@@ -64,5 +68,5 @@ pub(super) async fn confirm(context: &Context, job: &Job) -> Result<(), Failure>
     if !others.is_empty() {
         observe(context, job, Observation::OtherConfigDrives(others)).await?;
     }
-    checkpoint::mark(context, job, CONFIRMED).await
+    Ok(())
 }

@@ -32,7 +32,8 @@ async fn from_report_to_report(context: &Context, job: &Job) {
     // Reported before the step starts, so that the failure does not power the machine off.
     let checks = async {
         preflight::check(context, job).await?;
-        preflight::check_machine(context, job).await
+        preflight::check_machine(context, job).await?;
+        root_disk::confirm(context, job).await
     };
     if let Err(Failure { reason, message }) = Box::pin(checks).await {
         return finish(context, job, StepReport::Failed { reason, message }).await;
@@ -109,7 +110,7 @@ async fn perform(context: &Context, job: &Job, resume: bool) -> Result<StepResul
     if is_pretended && !checks_source {
         return Ok(StepResult::Done);
     }
-    Box::pin(root_disk::confirm(context, job)).await?;
+
     match &job.step {
         Step::VerifyPower => verify::run(context, job).await,
         Step::PrepareImage => image::prepare(context, job).await,
