@@ -27,7 +27,7 @@ pub(super) fn apply(state: &State, terms: &Terms, mut events: Vec<(Subject, Even
                 let reason = "got another deployment while this request was checked; review it";
                 return Err(Invalid::new("node", &node.label(), reason).into());
             }
-            terms.content.pin(node, deployment);
+            added.extend(terms.content.pin(node, deployment).map(|event| (subject.clone(), event)));
             if let Some(disk) = kept_disk(state, node, deployment, terms)? {
                 added.push((
                     subject.clone(),
@@ -47,8 +47,8 @@ fn kept_disk(
     new: &Deployment,
     terms: &Terms,
 ) -> Result<Option<Disk>, Invalid> {
-    let disk = state.facts(node.id).used_root_disk(node).filter(|_| terms.keeps(Part::RootDisk));
-    let (Some(disk), Some(old)) = (disk, &node.deployment) else { return Ok(None) };
+    let kept = state.facts(node.id).system_disk(node).filter(|_| terms.keeps(Part::RootDisk));
+    let Some((disk, old)) = kept else { return Ok(None) };
     let hints = &new.spec.root_device;
     if hints.is_empty() || *hints == old.spec.root_device {
         return Ok(Some(disk));

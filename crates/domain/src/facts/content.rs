@@ -50,9 +50,16 @@ impl Content {
     }
 
     /// Makes a new deployment one of this content.
-    pub(crate) fn pin(&self, node: &Node, deployment: &mut Deployment) {
+    pub(crate) fn pin(&self, node: &Node, deployment: &mut Deployment) -> Option<Event> {
         let spec = &mut deployment.spec;
         if let (Some(image), Some(checksum)) = (&mut spec.image, &self.checksum) {
+            if spec.deploy_interface == DeployInterface::Direct
+                && spec.image_download_source == ImageDownloadSource::Http
+            {
+                // The agent verifies only after the write, so the checksum file is read again
+                // before.
+                return Some(Event::SourceResolved { checksum: checksum.clone() });
+            }
             image.checksum = Some(checksum.clone());
         }
         if spec.deploy_interface == DeployInterface::Bootc {
@@ -63,6 +70,7 @@ impl Content {
         {
             deployment.image = self.image_for(node, spec).cloned();
         }
+        None
     }
 
     /// Adds what a step has resolved. Returns false if other content is known already.

@@ -189,10 +189,10 @@ impl Api {
         if let Some(listed) = spec
             .deployment
             .image
-            .as_mut()
+            .as_ref()
             .filter(|it| matches!(it.checksum, Some(ImageChecksum::File { .. })))
         {
-            listed.checksum = self.source_digest(listed).await?;
+            terms.content.checksum = self.source_digest(listed).await?;
         }
         if image.is_none() {
             image = self.find_prepared(&spec.deployment).await;

@@ -197,12 +197,12 @@ pub(super) async fn raw_source(
     job: &Job,
     spec: &DeploymentSpec,
 ) -> Result<RawSource, Failure> {
-    let mut image = image_of(spec)?.clone();
+    let image = image_of(spec)?;
     let recorded =
         context.cluster.replica.look(|state| state.facts(job.node).source_checksum.clone());
-    image.checksum = recorded.or(image.checksum);
+
     let temporary_url = spec.image_download_source == ImageDownloadSource::Swift;
-    let mut given = image_spec_to_proto(&image);
+    let mut given = image_spec_to_proto(image);
     let mut url = image.source.clone();
     if temporary_url || !matches!(image.checksum, Some(ImageChecksum::Digest { .. })) {
         let request = DescribeSourceRequest {
@@ -217,6 +217,10 @@ pub(super) async fn raw_source(
         if let Some(checksum) =
             image_spec_from_proto(&given).ok().and_then(|it| it.checksum).filter(|_| !temporary_url)
         {
+            if recorded.is_some_and(|recorded| recorded != checksum) {
+                let message = format!("the checksum file now lists other content for {url}");
+                return Err(Failure::new(Reason::ImageChanged, message));
+            }
             observe(context, job, Observation::SourceChecksum(checksum)).await?;
         }
         if temporary_url {

@@ -6,8 +6,10 @@
 use std::path::PathBuf;
 use std::process::Command;
 
+use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::v1::{
-    BootcOptions, ConfigDrive, DeploymentSpec, ImageSpec, Node, NodeSpec, UpdateNodeRequest,
+    BootcOptions, ConfigDrive, DeploymentSpec, ImageSpec, Node, NodeOrder, NodeSpec,
+    UpdateNodeRequest,
 };
 use bessemer_testkit::{Cluster, Options, prost_struct, run, verb};
 use tempfile::TempDir;
@@ -247,7 +249,7 @@ async fn the_container_that_the_tag_meant_installs_itself() {
     // The tag means another one now.
     let second = harbour.put("latest", &STAND_IN.replace("WORD", "two"));
     assert_ne!(first, second);
-    cluster.client.rebuild_node(rebuild()).await.unwrap();
+    repeat_then_reset(&cluster, &first).await;
     let active = cluster.until_state(NAME, "active").await.unwrap();
     let deployment = active.status.unwrap().deployment.unwrap();
     assert!(deployment.container.unwrap().reference.ends_with(&second));
@@ -278,4 +280,14 @@ fn rebuild() -> bessemer_proto::v1::DeployNodeRequest {
         node: NAME.to_owned(),
         ..Default::default()
     }
+}
+
+/// A rebuild keeps the digest, until the content is reset.
+async fn repeat_then_reset(cluster: &Cluster, digest: &str) {
+    cluster.client.rebuild_node(rebuild()).await.unwrap();
+    let repeated =
+        cluster.until_state(NAME, "active").await.unwrap().status.unwrap().deployment.unwrap();
+    assert!(repeated.container.unwrap().reference.ends_with(digest));
+    let order = NodeOrder::new(Action::Rebuild(rebuild()), &["content".to_owned()]);
+    cluster.client.submit_order(order).await.unwrap();
 }

@@ -3,9 +3,13 @@
 
 use bessemer_domain::Invalid;
 use bessemer_domain::facts::terms::{Part, Terms};
-use bessemer_domain::node::{DeployInterface, Deployment, DeploymentSpec, ImageType, Node};
+use bessemer_domain::node::{
+    DeployInterface, Deployment, DeploymentSpec, ImageType, Node, glance_image,
+};
 use bessemer_proto::v1;
 use bessemer_wire::deployment::spec_to_proto;
+
+use super::resolve::is_image_name;
 
 pub(crate) fn reset_terms(names: &[String], is_rebuild: bool) -> Result<Terms, Invalid> {
     if let Some(name) = names.first().filter(|_| !is_rebuild) {
@@ -72,7 +76,13 @@ pub(crate) fn complete(
     }
     if terms.keeps(Part::Options) {
         keep(&mut new.deploy_interface, old.deploy_interface);
-        keep(&mut new.image_download_source, old.image_download_source);
+        if !new
+            .image
+            .as_ref()
+            .is_some_and(|it| is_image_name(&it.source) && glance_image(&it.source).is_none())
+        {
+            keep(&mut new.image_download_source, old.image_download_source);
+        }
         if !new.kernel.is_empty() {
             keep(&mut new.kernel_arguments, old.kernel_arguments);
         }
