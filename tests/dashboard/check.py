@@ -46,7 +46,7 @@ def every_page(browser, node):
     """No complaint and no barrier, dark, light and on a phone."""
     for scheme, width in [("light", 1440), ("dark", 1440), ("light", 390)]:
         page = browser.page(color_scheme=scheme, viewport={"width": width, "height": 900})
-        for path in [*PAGES, f"/nodes/{node}", f"/nodes/{node}/maintenance", f"/nodes/{node}/edit", "/enroll", "/images/add"]:
+        for path in [*PAGES, f"/nodes/{node}", f"/nodes/{node}/maintenance", f"/nodes/{node}/rebuild", f"/nodes/{node}/edit", "/enroll", "/images/add"]:
             page.goto(path)
             page.wait_for_timeout(600)
             wider = page.evaluate("document.documentElement.scrollWidth - document.documentElement.clientWidth")

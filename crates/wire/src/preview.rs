@@ -29,6 +29,7 @@ pub fn to_proto(preview: Preview, node: v1::Node) -> v1::OrderPreview {
     message.source = preview.source.unwrap_or_default();
     message.digest = preview.digest.unwrap_or_default();
     message.boots = u32::try_from(preview.boots).unwrap_or(u32::MAX);
+    message.would_fail = preview.would_fail;
     message.notes = preview.notes;
     message.facts = preview.facts;
     message
@@ -70,6 +71,7 @@ pub fn summary(preview: &v1::OrderPreview) -> Vec<(&'static str, String)> {
 fn running(status: &v1::NodeStatus) -> String {
     let what = match &status.deployment {
         Some(_) if status.can_revert => "its previous deployment".to_owned(),
+        Some(_) if status.provision_state == "deploy failed" => "unknown".to_owned(),
         Some(v1::Deployment { spec: Some(spec), requested_at, .. }) => {
             let source = spec.image.as_ref().map_or(&spec.boot_iso, |image| &image.source);
             let source = [source, &spec.kernel].into_iter().find(|it| !it.is_empty());

@@ -13,7 +13,7 @@ mod health;
 pub(crate) mod history;
 mod import;
 mod management;
-pub(crate) mod order;
+mod order;
 mod power;
 pub(crate) mod preview;
 mod provision;

@@ -11,7 +11,7 @@ use crate::commands::upload;
 use crate::failure::Failure;
 use crate::session::Session;
 
-pub(crate) async fn send(client: &Client, action: Action, reset: &[String]) -> Result<Node, Error> {
+async fn send(client: &Client, action: Action, reset: &[String]) -> Result<Node, Error> {
     // Members of every version know these RPCs.
     match action {
         action if !reset.is_empty() => client.submit_order(NodeOrder::new(action, reset)).await,
@@ -35,8 +35,8 @@ pub(crate) async fn send(client: &Client, action: Action, reset: &[String]) -> R
 pub(crate) struct Order {
     #[command(flatten)]
     pub(super) verb: Verb,
-    /// The facts that --dry-run printed; one for each node. The order is refused if the machine, its
-    /// occupant, its disks or the image have changed since
+    /// The facts that --dry-run printed; one for each node. The order is refused if the machine,
+    /// its occupant, its disks or the image have changed since
     #[arg(long, value_name = "FACTS", value_delimiter = ',')]
     expect: Vec<String>,
     #[arg(skip)]
@@ -64,6 +64,11 @@ impl Order {
             }))
             .await;
         }
+        if !self.expect.is_empty()
+            && change.selection.resolve(session).await?.names().len() > self.expect.len()
+        {
+            return Err(Failure::refused("--expect has fewer facts than there are nodes"));
+        }
         let ask = async |asked| {
             let action = action(asked);
             let explain =
@@ -80,7 +85,8 @@ impl Order {
         Box::pin(self.verb.each(session, ask)).await
     }
 
-    /// Uploads the file that `argument` names, if the caches cannot read it. A preview only hashes it.
+    /// Uploads the file that `argument` names, if the caches cannot read it. A preview only hashes
+    /// it.
     pub(super) async fn supply(
         &self,
         session: &Session,

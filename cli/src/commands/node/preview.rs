@@ -24,6 +24,7 @@ pub(super) async fn show(
     let mut refused = 0;
     for (node, preview) in nodes.iter().zip(previews) {
         let mut item = json(node);
+        refused += usize::from(preview.as_ref().is_ok_and(|it| it.would_fail));
         match preview {
             Ok(preview) if session.format.is_prose() => print(&text(&preview, true))?,
             Ok(mut preview) => {
@@ -32,7 +33,9 @@ pub(super) async fn show(
             }
             // A reader, or a client of an older member, still gets the list.
             Err(Error::Refused(it))
-                if [Code::Unimplemented, Code::PermissionDenied].contains(&it.code) =>
+                if it.code == Code::Unimplemented
+                    || (it.code == Code::PermissionDenied
+                        && it.message.contains("PreviewOrder")) =>
             {
                 eprintln!("warning: no preview: {}", escaped(&it.message));
                 return session.format.list(nodes, &NODES);
@@ -53,7 +56,7 @@ pub(super) async fn show(
     }
     if refused > 0 {
         return Err(Failure::refused(format!(
-            "{refused} of {} nodes would be refused",
+            "the order would fail for {refused} of {} nodes",
             nodes.len()
         )));
     }

@@ -15,7 +15,7 @@ use crate::node::{
 use crate::{Command, Invalid, Rejection, State};
 
 /// What the parts of a preview's facts stand for, in order. A request may omit the last.
-const PARTS: [&str; 5] = ["id", "machine", "occupant or state", "disks", "image"];
+const PARTS: [&str; 5] = ["id", "machine", "occupant or state", "disks", "image or steps"];
 
 /// What an order would do.
 #[derive(Debug, Clone)]
@@ -35,6 +35,8 @@ pub struct Preview {
     pub boots: usize,
     /// What the preview cannot tell, and what would stop the order by the last inventory.
     pub notes: Vec<String>,
+    /// Whether the order would be accepted, and then fail if the disks are as in the inventory.
+    pub would_fail: bool,
     /// Digests of what the order is bound to. The log stores them, so their form never changes.
     pub facts: String,
 }
@@ -125,10 +127,12 @@ impl State {
             node: node.clone(),
             disks: Vec::new(),
             source: deployment.and_then(Deployment::source).map(str::to_owned),
-            digest: deployment.and_then(digest_of),
+            digest: deployment
+                .and_then(|it| digest_of(it, after.facts(*id).source_checksum.as_ref())),
             boots: boots(node, &plans),
             plans,
             notes: Vec::new(),
+            would_fail: false,
             facts: String::new(),
         };
         preview.judge_disks(&after, deployment)?;
@@ -140,6 +144,12 @@ impl State {
         disks.sort_unstable();
         let spec = &before.spec;
         let identity = before.identity();
+        let kinds: Vec<_> = preview.plans.iter().map(|plan| plan.kind).collect();
+        let steps: Vec<_> =
+            preview.plans.iter().flat_map(|plan| &plan.steps).map(|it| it.step.name()).collect();
+        let policy = after.disk_policy(node).unwrap_or_default();
+        let hints = deployment.map(|it| &it.spec.root_device);
+        let power = node.power.request.as_ref().filter(|_| steps.is_empty()).map(|it| it.target);
         let parts = [
             json!(id),
             json!([
@@ -154,8 +164,8 @@ impl State {
                 spec.lessee,
                 before.provision.since
             ]),
-            json!([disks, preview.plans.iter().map(|it| it.kind).collect::<Vec<_>>()]),
-            json!(preview.digest.as_ref().or(preview.source.as_ref())),
+            json!([disks, kinds, hints, policy.skip, policy.skip_volumes]),
+            json!([preview.digest.as_ref().or(preview.source.as_ref()), steps, power]),
         ];
         preview.facts = parts.each_ref().map(hash).join("-");
         Ok(preview)
@@ -238,6 +248,7 @@ impl Preview {
         }
         let free: Vec<_> = disks.iter().filter(|disk| !policy.skips(disk)).cloned().collect();
         let root = deployment.filter(|_| writes).and_then(|it| self.root(state, it, &free));
+        self.would_fail = writes && root.is_none() && !is_open;
         let fate = |disk: &Disk| match disk {
             _ if policy.skips(disk) => Fate::Protected,
             _ if root.as_ref() == Some(disk) => Fate::Written,
@@ -259,7 +270,7 @@ impl Preview {
         }
         let count = candidates.len();
         self.notes.push(format!(
-            "{count} disks of the inventory qualify as the root disk, so the deployment would fail"
+            "{count} disks of the inventory qualify as the root disk; check the hints"
         ));
         None
     }
@@ -281,9 +292,9 @@ impl Deployment {
     }
 }
 
-fn digest_of(deployment: &Deployment) -> Option<String> {
+fn digest_of(deployment: &Deployment, listed: Option<&ImageChecksum>) -> Option<String> {
     if let Some(ImageChecksum::Digest { algorithm, value }) =
-        &deployment.spec.image.as_ref()?.checksum
+        listed.or(deployment.spec.image.as_ref()?.checksum.as_ref())
     {
         return Some(format!("{algorithm}:{value}"));
     }

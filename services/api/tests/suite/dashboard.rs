@@ -421,3 +421,19 @@ async fn a_selection_is_acted_on_and_the_table_is_sorted_and_paged() {
     assert_eq!(running.get("m000").await.status.unwrap().provision_state, "deploying");
     running.stop().await;
 }
+
+#[tokio::test]
+async fn a_confirmation_is_refused_when_its_preview_is_out_of_date() {
+    let dir = tempfile::tempdir().unwrap();
+    let running = Running::with_conductor(dir.path()).await;
+    let path = format!("/nodes/{}/power-off", id_of(&running.create("m1").await));
+    let (_, page) = running.page(&path).await;
+    assert!(page.contains("What happens to m1"), "{page}");
+    let facts = page.split(r#"name="facts" value=""#).nth(1).unwrap().split('"').next().unwrap();
+
+    let stale = facts.replace(facts.split('-').nth(2).unwrap(), "0");
+    let refused = running.submit(&path, &running.dashboard, &[("facts", &stale)]).await;
+    assert!(refused.text().await.unwrap().contains("differs from the preview in: occupant"));
+    let accepted = running.submit(&path, &running.dashboard, &[("facts", facts)]).await;
+    assert_eq!(accepted.status(), StatusCode::SEE_OTHER);
+}

@@ -115,3 +115,92 @@ async fn deployment_that_misses_a_disk_does_not_forget_it() {
     .await;
     assert_eq!(site.status("n").await.inventory.unwrap().disks.len(), 2);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replaced_board_gets_no_request_until_it_is_accepted() {
+    let site = Site::start(1).await;
+    site.bmc(0).bend(SYSTEM, "/UUID", UUID.into());
+    site.enroll(0, "n", &format!("--port {}", mac_address(0))).await;
+    site.bmc(0).bend(SYSTEM, "/UUID", OTHER_UUID.into());
+
+    for order in ["power on n --wait", "provide n --dry-run", "inspect n --wait"] {
+        site.fails(&format!("node {order}"), &[UUID, OTHER_UUID, "accept-machine n"]).await;
+    }
+    assert_eq!(site.bmc(0).orders(), [""; 0]);
+
+    site.succeeds(&format!("node accept-machine n --port {}", mac_address(9))).await;
+    let ports = site.succeeds("port list").await;
+    assert!(ports.contains(&mac_address(9)) && !ports.contains(&mac_address(0)), "{ports}");
+    site.succeeds("node power on n --wait").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn moving_the_system_is_previewed_and_reports_the_old_config_drive() {
+    let site = Site::start(1).await;
+    write_data(&site.file(0, "b.img"));
+    for (disk, serial) in [("a", "FIRST"), ("b", "SECOND")] {
+        fs::write(site.file(0, &format!("{disk}.img.udev")), format!("E:ID_SERIAL_SHORT={serial}"))
+            .unwrap();
+    }
+    site.enroll(0, "n", &format!("--port {} --automated-clean false", mac_address(0))).await;
+    let image = placed(&site.cluster);
+    let options = "--provide --root-device serial=FIRST --meta-data hostname=old --wait";
+    site.succeeds(&format!("node deploy n --image file://{} {options}", image.display())).await;
+    fs::remove_file(image).unwrap();
+
+    site.fails("node rebuild n --root-device serial=TYPO --dry-run", &["would fail"]).await;
+    site.fails("node rebuild n --root-device serial=TYPO --wait", &["node abort n"]).await;
+    assert!(site.succeeds("node abort n --wait").await.contains("is `active`"));
+    assert_eq!(site.bmc(0).shows(SYSTEM, "/PowerState"), "On");
+
+    let order = "node rebuild n --root-device serial=SECOND";
+    let preview = site.succeeds(&format!("{order} --dry-run")).await;
+    let has_line =
+        |words: [&str; 2]| preview.lines().any(|line| words.iter().all(|it| line.contains(it)));
+    assert!(
+        [["SECOND", "written"], ["FIRST", "kept"], ["Digest", "sha"]].into_iter().all(has_line),
+        "{preview}"
+    );
+    let facts = preview.split_whitespace().last().unwrap();
+    site.fails(&format!("node rebuild n --expect {facts}"), &["preview in: disks"]).await;
+    assert!(has_data(&site.file(0, "b.img")));
+
+    let output = site.succeeds(&format!("{order} --expect {facts} --wait")).await;
+    assert!(output.contains("old config drive") && output.contains("FIRST"), "{output}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ramdisk_interface_in_instance_info_boots_once_and_spares_the_disk() {
+    let site = Site::start(1).await;
+    write_data(&site.file(0, "a.img"));
+    let keys = "--driver-info force_persistent_boot_device=Never";
+    site.enroll(0, "n", &format!("--port {} {keys}", mac_address(0))).await;
+    let patch = r#"[{"op": "add", "path": "/instance_info/deploy_interface", "value": "ramdisk"}]"#;
+    let request = reqwest::Client::new()
+        .patch(site.cluster.rest_url(1).unwrap() + "/v1/nodes/n")
+        .header("X-OpenStack-Ironic-API-Version", "1.80")
+        .header("Content-Type", "application/json");
+    request.body(patch).send().await.unwrap().error_for_status().unwrap();
+    site.succeeds("cluster settings --automated-clean false").await;
+    site.succeeds("node deploy n --provide --boot-iso http://images.example/live.iso --wait").await;
+    assert_ne!(site.bmc(0).shows(SYSTEM, "/Boot/BootSourceOverrideEnabled"), "Continuous");
+    assert!(has_data(&site.file(0, "a.img")));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn image_name_follows_the_last_preparation_and_never_falls_back() {
+    let site = Site::start(0).await;
+    let file = site.cluster.home().join("os.raw");
+    let client = site.cluster.client_of(&[1]).unwrap();
+    let named =
+        || client.get_image(bessemer_proto::v1::GetImageRequest { image: "os.raw".to_owned() });
+    let mut ids = Vec::new();
+    for byte in [1, 2, 1] {
+        fs::write(&file, vec![byte; 1 << 20]).unwrap();
+        site.succeeds(&format!("image prepare {}", file.display())).await;
+        ids.push(named().await.unwrap().manifest_digest);
+    }
+    assert!(ids[0] != ids[1] && ids[0] == ids[2], "{ids:?}");
+    site.succeeds("image evict os.raw --force").await;
+    assert!(named().await.is_err());
+}

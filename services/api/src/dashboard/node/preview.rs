@@ -100,11 +100,15 @@ async fn preview(
 
 fn details(preview: &v1::OrderPreview) -> Markup {
     html! {
-        dl { @for (label, value) in summary(preview) { dt { (label) } dd { (value) } } }
+        dl.facts {
+            @for (label, value) in summary(preview) { div { dt { (label) } dd { (value) } } }
+        }
         @if !preview.disks.is_empty() {
             table {
                 thead { tr { @for title in DISK_COLUMNS { th { (title) } } } }
-                tbody { @for row in disk_rows(preview) { tr { @for cell in row { td { (cell) } } } } }
+                tbody {
+                    @for row in disk_rows(preview) { tr { @for cell in row { td { (cell) } } } }
+                }
             }
         }
     }
