@@ -3,10 +3,11 @@
 use std::collections::HashMap;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
+use tokio::time::Instant;
 
 use super::reader::Client;
 
@@ -40,7 +41,7 @@ impl Pace {
             *sent_at - AHEAD
         };
         if due > Instant::now() {
-            tokio::time::sleep_until(due.into()).await;
+            tokio::time::sleep_until(due).await;
         }
     }
 }
@@ -136,7 +137,7 @@ mod tests {
 
     /// Clients that read a megabyte each, in so many responses at once; answers when each had it.
     async fn read(shares: &Shares, responses: &[usize]) -> Vec<f64> {
-        let began = tokio::time::Instant::now();
+        let began = Instant::now();
         let reads = responses.iter().enumerate().map(|(number, &responses)| async move {
             let client = Client::Deployment(uuid::Uuid::from_u128(number as u128));
             let read = (0..responses).map(|_| async {
@@ -153,7 +154,7 @@ mod tests {
         futures::future::join_all(reads).await
     }
 
-    #[tokio::test(flavor = "multi_thread")]
+    #[tokio::test(start_paused = true)]
     async fn the_rate_is_kept_and_clients_share_evenly_however_many_responses_each_has() {
         let shares = Shares::new(8 << 20, 0);
         let seconds = read(&shares, &[1, 1, 8, 2]).await;
