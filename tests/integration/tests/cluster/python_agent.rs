@@ -44,6 +44,13 @@ class OneDisk(hardware.HardwareManager):
     HARDWARE_MANAGER_NAME = "OneDisk"
     HARDWARE_MANAGER_VERSION = "1"
 
+    def generate_tls_certificate(self, ip_address):
+        # By default, the agents of all tests would write the same files.
+        from ironic_python_agent import tls_utils
+        paths = [os.path.expanduser(f"~/agent.{suffix}") for suffix in ("crt", "key")]
+        text = tls_utils._generate_tls_certificate(*paths, "agent", ip_address)
+        return tls_utils.TlsCertificate(text, *paths)
+
     def evaluate_hardware_support(self):
         return hardware.HardwareSupport.SERVICE_PROVIDER
 
