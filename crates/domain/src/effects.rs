@@ -139,10 +139,6 @@ pub struct WaitingOn {
 pub fn waiting_on(state: &State, node: &Node) -> Option<WaitingOn> {
     let work = wanted(node).filter(|work| !matches!(work, Effect::Idle { .. }))?;
     let since = node.provision.since;
-    if state.facts(node.id).hold.as_ref().is_some_and(|hold| hold.blocks(&work)) {
-        let what = "`bessemer cluster release`: it is held since a restore".to_owned();
-        return Some(WaitingOn { what, since, until: None });
-    }
     if let Some(maintenance) = node.maintenance.as_ref().filter(|_| is_held_up(node, &work)) {
         let what = format!("the end of maintenance ({})", maintenance.reason);
         return Some(WaitingOn { what, since: maintenance.since, until: None });
@@ -155,6 +151,10 @@ pub fn waiting_on(state: &State, node: &Node) -> Option<WaitingOn> {
         );
         return Some(WaitingOn { what, since, until: None });
     };
+    if state.facts(node.id).hold.as_ref().is_some_and(|hold| hold.blocks(&work)) {
+        let what = "`bessemer cluster release`: it is held since a restore".to_owned();
+        return Some(WaitingOn { what, since, until: None });
+    }
     let claimant = state.claimant(node);
     if claimant != Some(owner) {
         let what = claimant.map_or_else(
