@@ -21,7 +21,8 @@ class AmbiguousYaml(ReleaseCase):
         plan = {}
         for name in ("native.yaml", "metal3.yaml"):
             text = (self.frozen / "ambiguous-yaml" / name).read_text(encoding="utf-8")
-            items = self.cluster.json("apply", "--dry-run", "-f", self.cluster.write(name, text.replace(old, new)))
+            manifest = self.cluster.write(name, text.replace(old, new))
+            items = self.cluster.json("apply", "--dry-run", "--reinstall", "-f", manifest)
             self.assertTrue(items)
             plan |= {item["name"]: item["steps"] for item in items}
         return plan

@@ -24,7 +24,8 @@ class Deployments(ReleaseCase):
         self.cluster.cli("event", "verify", "--against", read_json(self.sample / "expected/facts.json")["tip"])
 
     def plan(self, manifest):
-        return {item["name"]: item["steps"] for item in self.cluster.json("apply", "--dry-run", "-f", manifest)}
+        items = self.cluster.json("apply", "--dry-run", "--reinstall", "-f", manifest)
+        return {item["name"]: item["steps"] for item in items}
 
     def test_replay_log_against_stored_events(self):
         self.assert_replayed()
