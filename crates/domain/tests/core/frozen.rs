@@ -14,8 +14,9 @@ use bessemer_domain::{Command, EventRecord, State};
 use crate::lives::LIVES;
 use crate::world::World;
 
-/// Kinds of events to which no command leads.
-const NOT_BY_COMMAND: [&str; 1] = ["cluster.restored"];
+/// Kinds of events that need a restore, to which no command leads. `occupants` has their form.
+const NOT_BY_COMMAND: [&str; 3] =
+    ["cluster.restored", "node.hold_released", "node.vacancy_confirmed"];
 
 fn file(life: &str, name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/core/frozen").join(life).join(name)

@@ -40,7 +40,9 @@ use crate::world::{
 /// A life and the directory that holds it.
 type Life = (&'static str, fn() -> World);
 
-pub(crate) const LIVES: [Life; 27] = [
+pub(crate) const LIVES: [Life; 29] = [
+    ("facts", crate::facts::scenario),
+    ("occupants", crate::occupants::scenario),
     ("shared_bmc", crate::shared_bmc::scenario),
     ("provide_and_deploy", crate::provide_and_deploy::scenario),
     ("checkpoints", crate::checkpoints::scenario),

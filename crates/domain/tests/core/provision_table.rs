@@ -39,7 +39,8 @@ fn page() -> String {
          Every state of a node and every move between them, written from the table that decides them. The names are \
          Ironic's. A move is made by a verb of a user, such as `deploy`, or by how the work goes: `done`, `fail`, `wait` (the \
          agent's turn), `resume` (the conductor's turn again), `hold` (a person's turn, which `unhold` ends). `stage` starts \
-         [staging an image](fast-deployments.md#staging), and `revert` ends one that failed or was aborted.\n\n\
+         [staging an image](fast-deployments.md#staging), and `revert` ends one that failed or was aborted. \
+         `revert` to `active` is an `abort` after a failure that has [destroyed nothing](safety.md#settings-and-failures).\n\n\
          ```mermaid\nstateDiagram-v2\n",
     );
     for row in TRANSITIONS {

@@ -1,0 +1,295 @@
+//! An order is bound to its machine, disks and content.
+
+use bessemer_domain::command::ProvisionVerb;
+use bessemer_domain::facts::disks::selected;
+use bessemer_domain::facts::machine::differs;
+use bessemer_domain::facts::terms::{Part, Terms};
+use bessemer_domain::facts::{Observation, Topic};
+use bessemer_domain::ids::{CommandId, ConductorId};
+use bessemer_domain::lookup::{self, Evidence, Lookup};
+use bessemer_domain::node::{
+    ConfigDrive, DeploymentSpec, Disk, FieldChange, Inventory, MachineFact, Plan, ProvisionState,
+    Step, StepReport, StepResult, SystemIdentity,
+};
+use bessemer_domain::{Command, CommandBody, FeatureLevel, Outcome, readiness};
+use serde_json::json;
+use uuid::Uuid;
+
+use crate::standby::{bind, deploy, fail, provided};
+use crate::world::{World, deployment, node_id};
+
+pub(crate) fn observe(world: &mut World, observation: Observation) {
+    world.expect(CommandBody::Observe {
+        node: world.subject,
+        epoch: world.node().epoch(),
+        observation: Box::new(observation),
+    });
+}
+
+fn board(number: u128) -> SystemIdentity {
+    SystemIdentity::new(&Uuid::from_u128(0xabc0 + number).to_string(), [format!("SN{number}")])
+}
+
+fn accept(world: &mut World, identity: SystemIdentity) -> Outcome {
+    world.send(CommandBody::AcceptMachine {
+        node: world.subject,
+        expected_version: None,
+        identity,
+        ports: Vec::new(),
+        force: false,
+    })
+}
+
+fn disks(serials: &[&str]) -> Vec<Disk> {
+    let disk = |(serial, letter): (&&str, char)| Disk {
+        name: format!("/dev/sd{letter}"),
+        serial: (*serial).to_owned(),
+        size_bytes: 8 << 30,
+        ..Disk::default()
+    };
+    serials.iter().zip('a'..).map(disk).collect()
+}
+
+fn boot_with(world: &mut World, serials: &[&str]) {
+    world.begin(Step::Deploy);
+    let inventory = Inventory { disks: disks(serials), ..Inventory::default() };
+    world.report(StepReport::Completed(Box::new(StepResult::Agent(inventory))));
+}
+
+/// Deployed by a release that recorded only the name of the disk.
+fn active() -> World {
+    let drive = ConfigDrive { user_data: Some("dXNlcg==".to_owned()), ..ConfigDrive::default() };
+    let root_device = [("name".to_owned(), "/dev/sda".to_owned())].into();
+    let mut world =
+        World::deploying(DeploymentSpec { config_drive: Some(drive), root_device, ..deployment() });
+    boot_with(&mut world, &["ROOT", "DATA"]);
+    world.settle();
+    world.upgraded()
+}
+
+fn rebuild(spec: DeploymentSpec, change: impl FnOnce(&mut Terms)) -> CommandBody {
+    let mut terms = Terms::default();
+    change(&mut terms);
+    let verb = ProvisionVerb::Rebuild(Some(Box::new(spec)));
+    CommandBody::Provision { node: node_id(), expected_version: None, verb }
+        .with_terms(terms, FeatureLevel::SUPPORTED)
+}
+
+fn previewed_rebuild(world: &World) -> CommandBody {
+    let command = Command::new(
+        CommandId::new(Uuid::nil()),
+        "",
+        world.state.now(),
+        rebuild(deployment(), |_| ()),
+    );
+    let preview = world.state.preview(&command).unwrap();
+    let fates: Vec<_> =
+        preview.disks.iter().map(|(disk, fate)| (disk.serial.as_str(), fate.as_str())).collect();
+    assert_eq!((fates, preview.boots), (vec![("ROOT", "written"), ("DATA", "kept")], 2));
+    rebuild(deployment(), |terms| terms.expected = Some(preview.facts))
+}
+
+pub(crate) fn scenario() -> World {
+    let mut world = active();
+    world.expect(CommandBody::SetAutomatedClean { enabled: false });
+    world.expect(CommandBody::AnnounceHttpUrl {
+        conductor: ConductorId::try_new("c1").unwrap(),
+        url: Some("http://c1".to_owned()),
+    });
+    observe(&mut world, Observation::BmcIdentity(board(1)));
+    observe(&mut world, Observation::BmcIdentity(board(2)));
+    accept(&mut world, board(2)).unwrap();
+    observe(&mut world, Observation::AgentIdentity(board(2)));
+    world.expect(previewed_rebuild(&world));
+    observe(&mut world, Observation::SourceChecksum(deployment().image.unwrap().checksum.unwrap()));
+    fail(&mut world);
+    world.verb(ProvisionVerb::Abort).unwrap();
+    world.expect(rebuild(deployment(), |_| ()));
+    world
+}
+
+#[test]
+fn identities_differ_by_any_value_that_both_have() {
+    let unknown = SystemIdentity::default();
+    for (recorded, seen, expected) in [
+        (unknown.clone(), board(1), false),
+        (board(1), SystemIdentity { uuid: None, ..board(1) }, false),
+        (board(1), SystemIdentity { uuid: board(2).uuid, ..board(1) }, true),
+        (board(1), SystemIdentity { uuid: board(1).uuid, ..board(2) }, true),
+        (board(1), unknown, true),
+    ] {
+        assert_eq!(differs(&recorded, &seen), expected, "{recorded} and {seen}");
+    }
+}
+
+#[test]
+fn another_nodes_machine_is_named_and_neither_recorded_nor_accepted() {
+    let mut world = World::with_ipmi().upgraded();
+    observe(&mut world, Observation::BmcIdentity(board(1)));
+    let own = std::mem::replace(&mut world.subject, node_id());
+    observe(&mut world, Observation::BmcIdentity(board(2)));
+    world.subject = own;
+
+    observe(&mut world, Observation::BmcIdentity(board(2)));
+    assert!(world.state.facts(own).warnings[&Topic::Machine].contains("That is node n1"));
+    assert!(accept(&mut world, board(2)).is_err());
+    assert_eq!(world.node().identity(), board(1));
+
+    world.record(vec![MachineFact::BootToken("token".to_owned())]);
+    let evidence = Evidence {
+        boot_token: Some((own, "token".to_owned())),
+        identity: board(2),
+        addresses: Vec::new(),
+    };
+    assert!(matches!(lookup::find(&world.state, &evidence), Lookup::Conflict { .. }));
+}
+
+#[test]
+fn the_token_of_an_agent_that_was_given_up_is_refused() {
+    let mut world = provided();
+    world
+        .update(FieldChange::DriverInfoKey("directory".to_owned(), Some("/other".into())))
+        .unwrap();
+    deploy(&mut world, deployment());
+    world.begin(Step::Deploy);
+    assert!(bind(&mut world, "kept").unwrap_err().to_string().contains("given up"));
+    bind(&mut world, "new").unwrap();
+}
+
+#[test]
+fn a_rebuild_follows_its_disk_and_merges_the_config_drive() {
+    let mut world = active();
+    let meta_data = json!({"public_keys": "new"}).as_object().unwrap().clone();
+    let config_drive = Some(ConfigDrive { meta_data, ..ConfigDrive::default() });
+    world.expect(rebuild(DeploymentSpec { config_drive, ..deployment() }, |_| ()));
+    boot_with(&mut world, &["DATA", "ROOT"]);
+
+    let spec = world.state.with_root_disk(world.node()).deployment.unwrap().spec;
+    assert_eq!(json!(spec.root_device), json!({"serial": "ROOT"}));
+    let drive = spec.config_drive.unwrap();
+    assert!(drive.user_data.is_some() && drive.meta_data["public_keys"] == "new");
+}
+
+#[test]
+fn reset_drops_the_disk_and_the_config_drive() {
+    let mut world = active();
+    world.expect(rebuild(deployment(), |terms| {
+        terms.reset = [Part::RootDisk, Part::ConfigDrive].into()
+    }));
+    assert_eq!(world.state.with_root_disk(world.node()).deployment.unwrap().spec, deployment());
+}
+
+#[test]
+fn a_protected_position_matches_nothing_once_the_disks_are_reordered() {
+    let mut world = active();
+    world.set_property("skip_block_devices", json!([{"name": "/dev/sdb"}]));
+    let entry = &world.state.disk_policy(world.node()).unwrap().skip[0];
+    assert_eq!(selected(entry, &disks(&["ROOT", "DATA"])).len(), 1);
+    assert!(selected(entry, &disks(&["DATA", "ROOT"])).is_empty());
+}
+
+#[test]
+fn a_serial_number_matches_in_each_of_udevs_forms() {
+    let disk = [Disk {
+        model: "ST 4000".to_owned(),
+        wwn: "0x5000c500a1b2c3d4".to_owned(),
+        ..disks(&["Z1"])[0].clone()
+    }];
+    for (serial, count) in
+        [("5000c500a1b2c3d4", 1), ("35000c500a1b2c3d4", 1), ("ST_4000_Z1", 1), ("s!= Z1", 0)]
+    {
+        assert_eq!(
+            selected(&[("serial".to_owned(), serial.to_owned())].into(), &disk).len(),
+            count,
+            "{serial}"
+        );
+    }
+}
+
+#[test]
+fn abort_returns_to_active_only_if_nothing_was_written() {
+    for (step, returns) in
+        [(Step::PrepareImage, true), (Step::Deploy, true), (Step::WriteImage, false)]
+    {
+        let mut world = active();
+        let before = world.node().deployment.clone();
+        world.expect(rebuild(deployment(), |_| ()));
+        world.begin(step);
+        fail(&mut world);
+        assert_eq!(world.verb(ProvisionVerb::Abort).is_ok(), returns);
+        world.settle();
+        assert_eq!(world.node().provision.state == ProvisionState::Active, returns);
+        assert_eq!(world.node().deployment == before, returns);
+        assert_eq!(world.state.root_disk(world.node()).unwrap().serial, "ROOT");
+    }
+}
+
+#[test]
+fn a_previewed_order_is_refused_when_a_fact_has_changed() {
+    for part in ["machine", "occupant", "disks"] {
+        let mut world = active();
+        let order = previewed_rebuild(&world);
+        match part {
+            "machine" => drop(accept(&mut world, board(1)).unwrap()),
+            "occupant" => drop(world.update(FieldChange::Lessee("blue".to_owned())).unwrap()),
+            _ => world.set_property("skip_block_devices", json!([{"serial": "DATA"}])),
+        }
+        let refusal = world.send(order).unwrap_err().to_string();
+        assert!(refusal.contains(&format!("in: {part}")), "{refusal}");
+    }
+}
+
+#[test]
+fn a_previewed_order_fails_if_the_agent_finds_other_disks() {
+    for (found, reason) in
+        [(&["DATA", "ROOT"][..], None), (&["ROOT", "DATA", "MORE"], Some("DISKS_CHANGED"))]
+    {
+        let mut world = active();
+        world.expect(previewed_rebuild(&world));
+        boot_with(&mut world, found);
+        assert_eq!(world.state.failure_reason(node_id()), reason);
+    }
+}
+
+#[test]
+fn the_sites_automated_clean_is_only_the_default() {
+    for (own, cleans) in [(None, false), (Some(true), true)] {
+        let mut world = World::available().upgraded();
+        world.expect(CommandBody::SetAutomatedClean { enabled: false });
+        world.update(FieldChange::AutomatedClean(own)).unwrap();
+        world.verb(ProvisionVerb::Manage).unwrap();
+        world.verb(ProvisionVerb::Provide).unwrap();
+        assert_eq!(world.node().current_step().is_some(), cleans);
+    }
+}
+
+#[test]
+fn an_unsupported_key_stops_only_the_plans_that_it_would_change() {
+    let id = CommandId::new(Uuid::nil());
+    let plans = [Plan::deploy(id, &deployment()), Plan::clean(id, false), Plan::rescue(id)];
+    for (key, expected) in [
+        ("provisioning_network", [true, false, false]),
+        ("cleaning_runbook", [false, true, false]),
+        ("rescue_kernel", [false, false, true]),
+        ("ilo_address", [false; 3]),
+    ] {
+        let mut world = World::with_ipmi();
+        world.update(FieldChange::DriverInfoKey(key.to_owned(), Some("x".into()))).unwrap();
+        let stops = |plan| {
+            readiness::check_order(&world.state, world.node(), plan, None)
+                .is_err_and(|it| it.reason == "UNSUPPORTED_KEY")
+        };
+        assert_eq!(plans.each_ref().map(stops), expected, "{key}");
+    }
+}
+
+#[test]
+fn a_mistyped_hint_does_not_make_the_node_forget_its_root_disk() {
+    let mut world = active();
+    let root_device = [("serial".to_owned(), "TYPO".to_owned())].into();
+    world.expect(rebuild(DeploymentSpec { root_device, ..deployment() }, |_| ()));
+    boot_with(&mut world, &["DATA", "ROOT"]);
+    fail(&mut world);
+    deploy(&mut world, deployment());
+    assert_eq!(world.state.root_disk(world.node()).unwrap().serial, "ROOT");
+}

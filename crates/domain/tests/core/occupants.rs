@@ -1,0 +1,119 @@
+//! Deferred orders after a change of hands, and after a restore.
+
+use bessemer_domain::command::ProvisionVerb;
+use bessemer_domain::facts::Observation;
+use bessemer_domain::ids::{NodeId, RestorationId};
+use bessemer_domain::node::{FieldChange, ProvisionState, Step};
+use bessemer_domain::rollout::{RolloutSpec, Stage};
+use bessemer_domain::{CommandBody, Event};
+use serde_json::json;
+use uuid::Uuid;
+
+use crate::facts::observe;
+use crate::rollouts::{create, fleet, id, spec};
+use crate::standby::{deploy, provided};
+use crate::world::{World, deployment, ramdisk, resolved};
+
+/// The first of three nodes is the canary.
+fn rolling() -> (World, Vec<NodeId>) {
+    let (world, nodes) = fleet(3);
+    let mut world = world.upgraded();
+    create(&mut world, 1, &RolloutSpec { deployment: deployment(), ..spec(1, 1, 0) }, &nodes)
+        .unwrap();
+    world.subject = nodes[0];
+    (world, nodes)
+}
+
+fn stages(world: &World) -> Vec<Stage> {
+    world.state.rollout(id(1)).unwrap().stages(&world.state).map(|it| it.1).collect()
+}
+
+fn restore(world: &mut World) {
+    world.state.restore(RestorationId::new(Uuid::max()), world.state.now(), "test");
+}
+
+fn release(world: &mut World, nodes: &[NodeId], resume: bool) {
+    world.expect(CommandBody::ReleaseHolds {
+        nodes: nodes.to_vec(),
+        resume,
+        keep_available: false,
+    });
+}
+
+pub(crate) fn scenario() -> World {
+    let (mut world, nodes) = rolling();
+    world.subject = nodes[1];
+    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(ProvisionVerb::Inspect).unwrap();
+    crate::standby::keep_after(&mut world, Step::TearDownInspection);
+    world.update(FieldChange::Lessee("blue".to_owned())).unwrap();
+    assert!(world.node().has_idle_agent() && world.node().idle_timeout().is_none());
+    world.subject = nodes[0];
+    world.settle();
+    world.subject = nodes[2];
+    world
+}
+
+#[test]
+fn a_rollout_skips_a_leased_node_and_gives_the_next_one_the_canarys_content() {
+    let world = scenario();
+    assert_eq!(stages(&world), [Stage::Succeeded, Stage::Deploying, Stage::Skipped]);
+    assert_eq!(world.node().deployment.as_ref().unwrap().image, Some(resolved(1 << 30)));
+}
+
+#[test]
+fn a_release_cancels_held_work_without_a_power_request() {
+    let (mut world, nodes) = rolling();
+    world.begin(Step::WriteImage);
+    restore(&mut world);
+    assert_eq!(world.effect_of("c1", 1), None);
+    assert!(world.verb(ProvisionVerb::Abort).is_err());
+    let actions = world.state.held_actions(world.state.node(nodes[1]).unwrap());
+    assert!(actions[0].starts_with("deploy by rollout"), "{actions:?}");
+
+    release(&mut world, &nodes, false);
+    assert_eq!(world.effect_of("c1", 1), None);
+    assert_eq!(stages(&world), [Stage::Failed, Stage::Skipped, Stage::Skipped]);
+    assert_eq!(world.state.node(nodes[1]).unwrap().provision.state, ProvisionState::Manageable);
+}
+
+#[test]
+fn a_resumed_rollout_waits_for_each_held_node() {
+    let (mut world, nodes) = rolling();
+    restore(&mut world);
+    release(&mut world, &nodes[..1], true);
+    world.settle();
+    assert_eq!(stages(&world), [Stage::Succeeded, Stage::Pending, Stage::Pending]);
+    release(&mut world, &nodes, true);
+    assert_eq!(stages(&world)[1], Stage::Deploying);
+}
+
+#[test]
+fn the_idle_timeout_of_a_backup_never_fires() {
+    let mut world = provided();
+    restore(&mut world);
+    assert_eq!(world.effect_of("c1", 1), None);
+    let node = world.subject;
+    release(&mut world, &[node], false);
+    assert_eq!(world.effect_of("c1", 1), None);
+}
+
+#[test]
+fn an_unused_node_of_an_older_backup_is_not_erased_before_its_disks_are_checked() {
+    let mut world = World::available();
+    restore(&mut world);
+    deploy(&mut world, ramdisk());
+    world.settle();
+    assert!(world.verb(ProvisionVerb::Undeploy).unwrap_err().to_string().contains("held"));
+    observe(&mut world, Observation::Vacant);
+    world.verb(ProvisionVerb::Undeploy).unwrap();
+}
+
+#[test]
+fn the_events_after_a_restore_keep_their_form() {
+    let stored = json!([
+        {"type": "node.hold_released", "data": {"resume": true}},
+        {"type": "node.vacancy_confirmed", "data": {}},
+    ]);
+    assert_eq!(json!([Event::HoldReleased { resume: true }, Event::VacancyConfirmed {}]), stored);
+}
