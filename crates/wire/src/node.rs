@@ -127,16 +127,7 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
         problems: Vec::new(),
         can_revert: state.can_revert(node),
         root_disk: state.root_disk(node).as_ref().map(inventory::disk_to_proto),
-        warnings: state
-            .facts(node.id)
-            .warnings
-            .values()
-            .cloned()
-            .chain(state.is_held(node.id).then(|| format!("the node {}", hold::WARNING)))
-            .chain(
-                state.can_revert(node).then(|| "`abort` returns the node to `active`".to_owned()),
-            )
-            .collect(),
+        warnings: warnings(state, node),
         has_unsealed_secrets: false,
         health: node.machine.health.map_or("", |health| health.as_str()).to_owned(),
         vendor: model.vendor,
@@ -152,6 +143,12 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
             device: staged.device.clone(),
         }),
     }
+}
+
+fn warnings(state: &State, node: &Node) -> Vec<String> {
+    let held = state.is_held(node.id).then(|| format!("the node {}", hold::WARNING));
+    let revert = state.can_revert(node).then(|| "`abort` returns the node to `active`".to_owned());
+    state.facts(node.id).warnings.values().cloned().chain(held).chain(revert).collect()
 }
 
 fn management_to_proto(management: &Management) -> v1::ManagementStatus {
