@@ -516,7 +516,7 @@ pub enum CommandBody {
         node: NodeId,
         /// The epoch of its claim.
         epoch: u64,
-        /// What was seen.
+        /// The observed fact.
         observation: Box<Observation>,
     },
     /// Accepts another machine or board for a node.

@@ -541,7 +541,7 @@ pub enum Event {
     /// A warning about the node was raised or cleared.
     #[serde(rename = "node.warning_changed")]
     WarningChanged {
-        /// What it is about.
+        /// The subject of the warning.
         topic: Topic,
         /// The warning, or null if it is cleared.
         message: Option<String>,
@@ -561,7 +561,7 @@ pub enum Event {
     /// The idle timeout will not power the machine off.
     #[serde(rename = "node.idle_timeout_cancelled")]
     IdleTimeoutCancelled {
-        /// Why.
+        /// The reason for the cancellation.
         reason: String,
     },
     /// A machine that a backup has as unused was found off, with empty disks.

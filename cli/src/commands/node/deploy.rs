@@ -48,7 +48,7 @@ pub(crate) struct Rebuild {
     reset: Reset,
 }
 
-/// What a rebuild does not keep.
+/// Parts of the previous deployment that a rebuild drops.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Reset {
     /// Do not keep this part of the previous deployment: `root-disk`, `config-drive`,

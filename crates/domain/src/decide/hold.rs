@@ -1,4 +1,4 @@
-//! What a hold refuses, and its release.
+//! Commands that a restore hold refuses, and the release of a hold.
 
 use std::collections::BTreeSet;
 

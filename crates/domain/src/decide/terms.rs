@@ -67,7 +67,7 @@ fn kept_disk(
     Err(Invalid::new("properties.root_device", "", reason))
 }
 
-/// What the first node of a rollout resolves holds for all others.
+/// The content that the first node of a rollout resolves applies to all of its nodes.
 fn resolved_for_rollout(
     state: &State,
     subject: &Subject,
