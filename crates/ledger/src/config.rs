@@ -20,8 +20,7 @@ const BACKOFF: &str = "50ms 100ms ...1s";
 /// The log before a snapshot is dropped in steps of so many entries.
 const PURGE_ENTRIES: u64 = 1024;
 
-/// A leader is gone when nothing was heard for so many of the longest election timeouts. One that lost its majority is
-/// silent for the second and the third, and then tries again.
+/// A leader is gone when nothing was heard for so many of the longest election timeouts.
 const SILENT_TIMEOUTS: u32 = 4;
 
 /// How a member takes part. [`Config::new`] gives the defaults.
@@ -121,10 +120,9 @@ impl Config {
             purge_batch_size: PURGE_ENTRIES,
             max_payload_entries: ENTRIES_IN_MESSAGE_MAX,
             backoff: BACKOFF.to_owned(),
-            // A member that was cut off does not disturb the others when it comes back, and a leader that is cut off
-            // lets them go.
+            // A member that was cut off does not disturb the others when it comes back.
             enable_pre_vote: Some(true),
-            quorum_loss_probe_interval: Some(lease * 2),
+
             // A restarted leader asks for votes like everybody else.
             enable_leader_restore: Some(false),
             // A learner may come back with an empty disk. A voter may not: it is not admitted then.

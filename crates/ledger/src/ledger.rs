@@ -130,7 +130,9 @@ impl Ledger {
             seat.belongs_to(&history).map_err(data_dir)?;
         }
         let dialler = Dialler { transport: config.transport.clone(), history: seat.history() };
-        let network = Network::new(dialler.clone(), Arc::clone(&store), tasks.token());
+        let clients = Clients::new(dialler);
+        let network =
+            Network::new(clients.clone(), config.silence_max(), Arc::clone(&store), tasks.token());
         let awaited = network.awaited.clone();
         let raft = Raft::new(config.member_id, config.raft()?, network, log, machine)
             .await
@@ -138,7 +140,8 @@ impl Ledger {
         if matches!(raft.is_initialized().await, Ok(true)) {
             seat.admit().map_err(data_dir)?;
         }
-        let clients = Clients::new(dialler);
+        let check_quorum = crate::check_quorum::run(raft.clone(), config.election_timeout.end);
+        tasks.spawn(stopping.clone().run_until_cancelled_owned(check_quorum));
         let route = Route::new(config.member_id, raft, clients, config.silence_max());
         let changer = Changer::new(route.clone());
         let (proposer, packer) =

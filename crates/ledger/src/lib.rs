@@ -6,6 +6,7 @@
 
 pub mod backup;
 mod change;
+mod check_quorum;
 mod checked_file;
 mod config;
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 mod convert;
 mod envelope;
+mod heartbeat;
 mod piggyback;
 mod replicate;
 mod send_snapshot;
@@ -34,8 +35,8 @@ use crate::{MemberAddress, MemberId};
 /// proposal (4 MiB).
 pub(crate) const MESSAGE_BYTES_MAX: usize = 16 << 20;
 
-/// A peer that does not accept a connection for so long is taken to be gone for now.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+/// Covers the TCP and TLS handshakes with a distant or busy peer.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An open connection on which nothing is heard for an interval and then a timeout is given up: a machine that lost its
 /// power sends no goodbye.
@@ -123,7 +124,9 @@ async fn blocking<T: Send + 'static>(
 /// Gives Raft its connections.
 #[derive(Debug)]
 pub(crate) struct Network {
-    dialler: Dialler,
+    clients: Clients,
+    /// How long a response still counts.
+    timeout: Duration,
     store: Arc<Store>,
     pub(crate) awaited: Awaited,
     /// Dropped when the store is used no more.
@@ -131,8 +134,13 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    pub(crate) fn new(dialler: Dialler, store: Arc<Store>, in_use: TaskTrackerToken) -> Self {
-        Self { dialler, store, awaited: Awaited::default(), in_use }
+    pub(crate) fn new(
+        clients: Clients,
+        timeout: Duration,
+        store: Arc<Store>,
+        in_use: TaskTrackerToken,
+    ) -> Self {
+        Self { clients, timeout, store, awaited: Awaited::default(), in_use }
     }
 }
 
@@ -141,5 +149,13 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
     async fn new_client(&mut self, target: MemberId, member: &MemberAddress) -> Connection {
         Connection::new(self, target, &member.address)
+    }
+
+    async fn new_heartbeat_client(
+        &mut self,
+        target: MemberId,
+        member: &MemberAddress,
+    ) -> Connection {
+        Connection::new(self, target, &member.address).for_heartbeats()
     }
 }

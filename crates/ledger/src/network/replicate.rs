@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::{FutureExt, Stream, StreamExt};
 use openraft::base::{BoxFuture, BoxStream};
@@ -20,6 +21,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use tonic::{Code, Request, Status};
 
 use super::convert::{append_to_pb, appended_from_pb, from_message, to_message};
+use super::heartbeat::Heartbeats;
 use super::piggyback::{Awaited, LINGER, piggybacked};
 use super::{BadAddress, Client, Network, send_snapshot, within};
 use crate::MemberId;
@@ -31,6 +33,10 @@ use crate::store::{SnapshotFile, Store};
 pub(crate) struct Connection {
     target: MemberId,
     client: Result<Client, BadAddress>,
+    /// For votes: openraft makes a `Connection` for each, with no time for a handshake.
+    shared_client: Option<Client>,
+    heartbeats: Option<Heartbeats>,
+    timeout: Duration,
     store: Arc<Store>,
     awaited: Awaited,
     _in_use: TaskTrackerToken,
@@ -42,11 +48,18 @@ impl Connection {
     pub(super) fn new(network: &Network, target: MemberId, address: &str) -> Self {
         Self {
             target,
-            client: network.dialler.client(target, address),
+            client: network.clients.dialler.client(target, address),
+            shared_client: network.clients.client(target, address).ok(),
+            heartbeats: None,
+            timeout: network.timeout,
             store: Arc::clone(&network.store),
             awaited: network.awaited.clone(),
             _in_use: network.in_use.clone(),
         }
+    }
+
+    pub(super) fn for_heartbeats(self) -> Self {
+        Self { heartbeats: Some(Heartbeats::new(self.timeout)), ..self }
     }
 
     fn client(&self) -> Result<Client, RPCError<TypeConfig>> {
@@ -60,19 +73,22 @@ impl Connection {
     async fn ask<Q, A, F>(
         &self,
         question: &Q,
-        option: &RPCOption,
+
         call: impl FnOnce(Client, Request<bessemer_proto::raft::v1::RaftMessage>) -> F + Send,
     ) -> Result<A, RPCError<TypeConfig>>
     where
         Q: Serialize + Sync,
         A: DeserializeOwned,
         F: Future<Output = Result<tonic::Response<bessemer_proto::raft::v1::RaftMessage>, Status>>
-            + Send,
+            + Send
+            + 'static,
     {
-        let client = self.client()?;
+        let client = self.shared_client.clone().map_or_else(|| self.client(), Ok)?;
         let message = to_message(question).map_err(|status| self.failed(&status))?;
-        let answer = within(option.soft_ttl(), call(client, Request::new(message)))
+        // In a task, so that a handshake that outlasts this election serves the next.
+        let answer = tokio::spawn(within(self.timeout, call(client, Request::new(message))))
             .await
+            .unwrap_or_else(|error| Err(Status::cancelled(error.to_string())))
             .map_err(|status| self.failed(&status))?;
         from_message(&answer.into_inner()).map_err(|status| self.failed(&status))
     }
@@ -105,23 +121,18 @@ impl NetVote<TypeConfig> for Connection {
     async fn vote(
         &mut self,
         request: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask(&request, &option, |mut client, message| async move { client.vote(message).await })
-            .await
+        self.ask(&request, |mut client, message| async move { client.vote(message).await }).await
     }
 
     async fn pre_vote(
         &mut self,
         request: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask(
-            &request,
-            &option,
-            |mut client, message| async move { client.pre_vote(message).await },
-        )
-        .await
+        self.ask(&request, |mut client, message| async move { client.pre_vote(message).await })
+            .await
     }
 }
 
@@ -129,11 +140,12 @@ impl NetTransferLeader<TypeConfig> for Connection {
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask(&request, &option, |mut client, message| async move {
-            client.transfer_leader(message).await
-        })
+        self.ask(
+            &request,
+            |mut client, message| async move { client.transfer_leader(message).await },
+        )
         .await
     }
 }
@@ -143,7 +155,7 @@ impl NetStreamAppend<TypeConfig> for Connection {
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> BoxFuture<'s, Result<Appended<'s>, RPCError<TypeConfig>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
@@ -159,7 +171,16 @@ impl NetStreamAppend<TypeConfig> for Connection {
                 });
                 futures::future::ready(encoded.ok())
             });
-            let answers = within(option.soft_ttl(), client.stream_append(requests))
+            if let Some(heartbeats) = &mut self.heartbeats {
+                let response = heartbeats.send(async move {
+                    let responses = client.stream_append(requests).await?.into_inner();
+                    let last = responses.collect::<Vec<_>>().await.pop();
+                    appended_from_pb(last.ok_or_else(|| Status::unavailable("no response"))??)
+                });
+                let response = response.await.map_err(|status| failed(target, &status));
+                return Ok(futures::stream::iter([response]).boxed());
+            }
+            let answers = within(self.timeout, client.stream_append(requests))
                 .await
                 .map_err(|status| self.failed(&status))?;
             let answers = answers.into_inner().map(move |answer| {
