@@ -21,6 +21,15 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Member {{ $labels.member }} lacks {{ $value }} log entries
+      - alert: BessemerMemberDiskLow
+        expr: >-
+          bessemer_api_disk_free_bytes < 0.1 * bessemer_api_disk_size_bytes
+          or bessemer_api_disk_free_bytes < 2 * 1024 ^ 3
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Member {{ $labels.instance }} has {{ $value | humanize1024 }}B of free disk space
+          description: A member exits when its disk is full. Free space on the file system of its data directory.
       - alert: BessemerCommitsSlow
         expr: histogram_quantile(0.99, sum by (le) (rate(bessemer_api_commit_seconds_bucket[5m]))) > 1
         for: 5m
@@ -105,6 +114,15 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Pinned images leave image cache {{ $labels.instance }} no room for others
+      - alert: BessemerImageCacheDiskLow
+        expr: >-
+          bessemer_image_cache_disk_free_bytes < 0.1 * bessemer_image_cache_disk_size_bytes
+          or bessemer_image_cache_disk_free_bytes < 2 * 1024 ^ 3
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Image cache {{ $labels.instance }} has {{ $value | humanize1024 }}B of free disk space
+          description: Delete images, lower cache_limit_bytes, or enlarge the file system.
       - alert: BessemerImageCacheDamaged
         expr: increase(bessemer_image_cache_damaged_reads_total[1h]) > 0
         labels: { severity: warning }

@@ -1,11 +1,17 @@
-# A Prometheus configuration to begin your own with: `metrics_listen` of each process is a target.
+# A Prometheus configuration for a site that `bessemer init` set up. It works unchanged on any host
+# of the site. Elsewhere, copy both files below, and again when the hosts or the authority change.
+#
+# For a cluster that you configure yourself, list `metrics_listen` of each process as a target, with
+# the label `job` set to bessemer-api, bessemer-conductor or bessemer-image-cache.
 global:
   scrape_interval: 15s
+  evaluation_interval: 15s
 rule_files: [alerts.yaml]
 scrape_configs:
-  - job_name: bessemer-api
-    static_configs: [{ targets: ["10.0.0.1:9385", "10.0.0.2:9385", "10.0.0.3:9385"] }]
-  - job_name: bessemer-conductor
-    static_configs: [{ targets: ["10.0.0.5:9386"] }]
-  - job_name: bessemer-image-cache
-    static_configs: [{ targets: ["10.0.0.9:9390"] }]
+  - job_name: bessemer
+    scheme: https
+    tls_config:
+      ca_file: /etc/bessemer/ca.pem
+    # The host manager keeps this file current. It sets the label `job` of each target.
+    file_sd_configs:
+      - files: [/etc/bessemer/prometheus-targets.json]
