@@ -43,6 +43,7 @@ suite upgrade slow programs "a rolling upgrade from the last release, under load
 
 suite semver release nothing "the public API of the libraries, by cargo-semver-checks" scripts/semver-checks
 suite ramdisk release programs "the deploy ramdisk: Secure Boot, bonds, DHCPv6, newer kernels" tests/ramdisk/run
+suite site release programs "hosts with systemd: growth, loss, upgrade and restore of a site" tests/site/run
 suite compose release nothing "the cluster in containers, with faults; needs Docker" "deploy/compose/build --debug && tests/compose/run"
 suite ironic release programs "the same client session against a real Ironic" tests/ironic/run
 suite keystone release programs "roles and projects of a real Keystone" tests/ironic/run-keystone

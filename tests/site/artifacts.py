@@ -1,0 +1,69 @@
+"""Builds the hosts' root file system and the Debian packages, and keeps them for later runs."""
+
+import hashlib
+import shutil
+import tempfile
+from collections.abc import Iterable
+from pathlib import Path
+
+from testbed.cluster import REPOSITORY, TARGET
+from testbed.processes import run
+from upgrade.build import PROGRAMS, build_commit, require_programs, resolve_commit
+
+CACHE = TARGET / "site"
+# The last release whose sites had no host manager.
+OLD_RELEASE = "a985217"
+BUILD_SECONDS = 1800
+
+
+def root_file_system() -> Path:
+    script = Path(__file__).with_name("build-root")
+    root = CACHE / f"root-{_digest([script.read_bytes()])}"
+    if not root.exists():
+        print(f"building {root}")
+        run(script, root, seconds=BUILD_SECONDS)
+    return root
+
+
+def package(programs: Path, source: Path = REPOSITORY, name: str = "new") -> Path:
+    """Returns a directory with the package of `programs`, and with their agent for the machines."""
+    require_programs(programs)
+    times = [str((programs / program).stat().st_mtime_ns).encode() for program in PROGRAMS]
+    directory = CACHE / f"{name}-{_digest([*times, *_contents(source / 'deploy')])}"
+    if not directory.exists():
+        print(f"building {directory}")
+        for stale in CACHE.glob(f"{name}-*"):
+            shutil.rmtree(stale)
+        staging = directory.with_suffix(".partial")
+        options: list[str | Path] = ["--binaries", programs, "--ramdisk", _ramdisk(programs), "--output", staging]
+        run(source / "deploy/debian/build", "--debug", *options, seconds=BUILD_SECONDS)
+        shutil.copy(programs / "bessemer-agent", staging)
+        staging.rename(directory)
+    return directory
+
+
+def old_package() -> Path:
+    """Like `package`, with the programs, units and maintainer scripts of the old release."""
+    programs = build_commit(resolve_commit(OLD_RELEASE))
+    return package(programs, programs.with_name("source"), "old")
+
+
+def _ramdisk(programs: Path) -> Path:
+    """Machines read their settings from the ISO but do not boot it, so its agent may be stale."""
+    directory = CACHE / f"ramdisk-{_digest(_contents(REPOSITORY / 'deploy/ramdisk'))}"
+    if not (directory / "SHA256SUMS").exists():
+        with tempfile.TemporaryDirectory() as work:
+            agent = Path(work, "bessemer-agent")
+            run("strip", "-o", agent, programs / agent.name)
+            small = ["--kernel-package", "linux-image-cloud-amd64", "--no-nic-firmware", "--compression", "3"]
+            builder = REPOSITORY / "deploy/ramdisk/build"
+            run(builder, "--agent", agent, "--output", directory, *small, seconds=BUILD_SECONDS)
+    return directory
+
+
+def _contents(directory: Path) -> list[bytes]:
+    return [path.read_bytes() for path in sorted(directory.rglob("*")) if path.is_file()]
+
+
+def _digest(parts: Iterable[bytes]) -> str:
+    return hashlib.sha256(b"\0".join(parts)).hexdigest()[:16]

@@ -1,0 +1,66 @@
+"""Installs the Debian package on hosts with systemd, and operates a site as the guides describe."""
+
+import argparse
+import shutil
+import signal
+import sys
+import time
+import traceback
+from functools import partial
+
+import artifacts
+import guide
+from isolation import run_isolated
+from lab import Inputs, Lab
+from scenarios import day_two, disaster, loss, old_site
+from testbed.cluster import BIN
+
+WITH_HOSTS = {"day-two": day_two.run, "loss": loss.run, "upgrade": old_site.run, "disaster": disaster.run}
+SCENARIOS = ["guide", *WITH_HOSTS]
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="tests/site/run", description=__doc__)
+    parser.add_argument("scenarios", nargs="*", metavar="SCENARIO", help=f"{', '.join(SCENARIOS)}; default: all")
+    names = parser.parse_args().scenarios or SCENARIOS
+    if unknown := sorted(set(names) - set(SCENARIOS)):
+        parser.error(f"unknown scenario: {', '.join(unknown)}")
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+
+    failed = []
+    for name in names:
+        start = time.monotonic()
+        if not _passes(name):
+            failed.append(name)
+        print(f"site: {name}: {'FAILED' if name in failed else 'ok'}, {time.monotonic() - start:.0f} s")
+    return 1 if failed else 0
+
+
+def _passes(name: str) -> bool:
+    if name == "guide":
+        missing = guide.undocumented()
+        for command in missing:
+            print(f"in none of {', '.join(guide.PAGES)}: {command}")
+        return not missing
+
+    logs = artifacts.CACHE / "logs" / name
+    shutil.rmtree(logs, ignore_errors=True)
+    logs.mkdir(parents=True)
+    try:
+        old = artifacts.old_package() if name == "upgrade" else None
+        inputs = Inputs(artifacts.root_file_system(), artifacts.package(BIN), old, logs)
+    except Exception:
+        traceback.print_exc()
+        return False
+    if not (passed := run_isolated(partial(_run, name, inputs))):
+        print(f"the journals and the commands with their output are in {logs}")
+    return passed
+
+
+def _run(name: str, inputs: Inputs) -> None:
+    with Lab(inputs) as lab:
+        WITH_HOSTS[name](lab)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

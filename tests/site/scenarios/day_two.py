@@ -1,0 +1,67 @@
+"""A site grows to three hosts, and gets its routine maintenance."""
+
+import guide
+from checks import boot, credentials, events, hosts, machines, monitoring
+from lab import Lab, eventually
+
+
+def run(lab: Lab) -> None:
+    with lab.step("set up one host and three machines"):
+        first = lab.found(guide.INIT_RANGE)
+        monitoring.start_prometheus(first)
+        machines.set_up(lab, 3)
+    lab.verify(events.the_stream_has_every_event, boot.every_host_leases_addresses)
+
+    with lab.step("grow to three hosts"):
+        second, third = lab.new_host(), lab.new_host()
+        token = first.follow(guide.JOIN_TOKEN)
+        second.follow(guide.JOIN, token=token)
+        lab.hosts.append(second)
+        hosts.check_join_tokens_are_refused(lab, third, token)
+        lab.join(third)
+        hosts.all_hosts_know_each_other(lab)
+    lab.verify(
+        monitoring.every_service_is_ready,
+        boot.every_host_leases_addresses,
+        events.the_stream_has_three_replicas,
+        events.subscribers_need_the_password_and_cannot_write,
+        monitoring.a_full_disk_is_reported,
+        boot.a_new_dns_server_reaches_every_host,
+        boot.doctor_notices_that_dnsmasq_fails,
+        machines.the_erasure_setting_holds_under_every_leader,
+        credentials.tokens_are_issued_and_revoked,
+        credentials.the_sealing_key_rotates,
+        credentials.certificates_are_renewed,
+        credentials.the_authority_rotates,
+        machines.a_new_upload_deploys,
+        events.the_stream_has_every_event,
+        monitoring.prometheus_scrapes_every_service,
+        _the_site_returns_after_a_power_cut,
+        machines.the_pinned_image_has_two_copies,
+        events.the_stream_has_three_replicas,
+        hosts.doctor_finds_nothing,
+        _a_running_host_retires,
+        machines.the_pinned_image_deploys,
+        events.the_stream_has_every_event,
+    )
+
+
+def _the_site_returns_after_a_power_cut(lab: Lab) -> None:
+    for host in lab.hosts:
+        host.cut_power()
+    for host in lab.hosts:
+        host.boot()
+    for host in lab.hosts:
+        eventually(hosts.check_units, host, "active", "enabled")
+    hosts.all_hosts_know_each_other(lab)
+
+
+def _a_running_host_retires(lab: Lab) -> None:
+    lab.join()
+    retired = lab.hosts.pop(0)
+    identity = credentials.admin_identity(retired)
+    lab.hosts[0].follow(guide.RETIRE, id=retired.id)
+    eventually(hosts.check_shut_down, retired)
+    credentials.check_refused(lab, identity)
+    hosts.all_hosts_know_each_other(lab)
+    boot.every_host_leases_addresses(lab)

@@ -1,0 +1,85 @@
+"""Three hosts of the old release are upgraded, with no file edited."""
+
+import shutil
+
+import guide
+from checks import boot, credentials, events, hosts, machines, monitoring
+from lab import Lab, check_equal
+from testbed.checks import check
+
+
+def run(lab: Lab) -> None:
+    with lab.step("set up three hosts with the old release"):
+        token = _set_up(lab)
+        first = lab.hosts[0]
+        before = events.history(first)
+
+    for host in lab.hosts:
+        with lab.step(f"upgrade {host}"):
+            member = host.unit("api", "MainPID")
+            lab.install(host, lab.inputs.package)
+            check_equal(host.unit("api", "MainPID"), member, "the member's process after the installation")
+            check_equal((host.unit("host"), host.unit("host", "UnitFileState")), ("active", "enabled"), "the manager")
+            host.follow(guide.RESTART_AFTER_UPGRADE)
+            hosts.all_members_vote(lab)
+            machines.the_pinned_image_deploys(lab)
+
+    with lab.step("the hosts, the history and the old token are there"):
+        hosts.all_hosts_know_each_other(lab)
+        check(events.history(first)[: len(before)] == before, "the history has changed")
+        credentials.check_token(lab, token, 200)
+        lab.hosts[1].follow(guide.REVOKE_TOKEN)
+        credentials.check_token(lab, token, 401)
+    lab.verify(
+        monitoring.every_service_is_ready,
+        boot.every_host_is_a_boot_proxy,
+        machines.the_pinned_image_has_two_copies,
+        credentials.tokens_are_issued_and_revoked,
+        credentials.the_sealing_key_rotates,
+    )
+
+    with lab.step("replace the first host, with the old join.json"):
+        identity = credentials.admin_identity(first)
+        lab.lose(first)
+        lab.hosts[0].follow(guide.RETIRE, id=first.id)
+        new = lab.new_host()
+        new.receive(lab.dir / "join.json")
+        new.follow(guide.JOIN_WITH_FILE)
+        lab.hosts.append(new)
+        hosts.all_hosts_know_each_other(lab)
+        credentials.check_token(lab, token, 401)
+        check_equal(credentials.sealing_key(new), credentials.sealing_key(lab.hosts[0]), "the new host's sealing key")
+        new.shell(f"bessemer cluster transfer-leader {new.id}")
+
+    def the_retired_certificate_is_refused(lab: Lab) -> None:
+        credentials.check_refused(lab, identity)
+
+    lab.verify(
+        the_retired_certificate_is_refused,
+        machines.undeploy_erases_the_data,
+        credentials.certificates_are_renewed,
+        credentials.the_authority_rotates,
+        machines.the_pinned_image_deploys,
+        boot.every_host_is_a_boot_proxy,
+        hosts.doctor_finds_nothing,
+    )
+
+
+def _set_up(lab: Lab) -> str:
+    """Follows the old release's guides, which edit files. Returns a token that is in the files."""
+    first, *others = (lab.new_host(lab.inputs.old_package) for _ in range(3))
+    first.follow(guide.INIT_PROXY)
+    lab.hosts = [first, *others]
+    issued = first.query("token issue anna --role operator")
+    for host in others:
+        host.receive(first.etc("join.json"))
+        host.follow(guide.JOIN_WITH_FILE)
+    # Only the last host's file lists all three.
+    shutil.copy(others[-1].etc("join.json"), lab.dir)
+    for host in lab.hosts:
+        host.shell(f"echo '{issued['line']}' >> /etc/bessemer/tokens")
+        host.shell(r"printf '\n[deploy]\nerase_devices_priority = 10\n' >> /etc/bessemer/api.toml")
+        host.shell("systemctl restart bessemer-api")
+        hosts.all_members_vote(lab)
+    machines.set_up(lab, 3)
+    return str(issued["token"])
