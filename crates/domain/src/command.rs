@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::allocation::AllocationSpec;
 use crate::chassis::ChassisSpec;
 use crate::cleaning::CleaningPolicy;
-use crate::conductor::Registration;
+use crate::conductor::{PublishTarget, Registration};
 use crate::facts::Observation;
 use crate::facts::terms::Terms;
 use crate::ids::{
@@ -23,6 +23,7 @@ use crate::portgroup::PortgroupSpec;
 use crate::progress::Checkpoint;
 use crate::resource::Edit;
 use crate::rollout::{RolloutSpec, RolloutVerb};
+use crate::site::SiteCommand;
 use crate::template::TemplateSpec;
 use crate::volume::{VolumeConnectorSpec, VolumeTargetSpec};
 use crate::{FeatureLevel, Timestamp};
@@ -553,6 +554,23 @@ pub enum CommandBody {
         /// Whether nodes without a setting of their own are cleaned.
         enabled: bool,
     },
+    /// Changes the site. All changes are made, or none.
+    ChangeSite {
+        /// The changes, in order.
+        changes: Vec<SiteCommand>,
+    },
+    /// Removes an offline conductor.
+    ForgetConductor {
+        /// The conductor.
+        conductor: ConductorId,
+    },
+    /// Records whether a conductor publishes events.
+    AnnouncePublishing {
+        /// The conductor.
+        conductor: ConductorId,
+        /// The servers that it publishes to, if any.
+        target: Option<PublishTarget>,
+    },
     /// Records where a conductor accepts boot reports.
     AnnounceHttpUrl {
         /// The conductor.
@@ -624,6 +642,9 @@ impl CommandBody {
             Self::AcceptMachine { .. } => "accept_machine",
             Self::ReleaseHolds { .. } => "release_holds",
             Self::WithTerms { order, .. } => order.name(),
+            Self::ChangeSite { .. } => "change_site",
+            Self::ForgetConductor { .. } => "forget_conductor",
+            Self::AnnouncePublishing { .. } => "announce_publishing",
             Self::SetAutomatedClean { .. } => "set_automated_clean",
             Self::AnnounceHttpUrl { .. } => "announce_http_url",
             Self::BindAgent { .. } => "bind_agent",

@@ -54,7 +54,30 @@ impl Conductor {
     }
 }
 
+/// The NATS servers that a conductor publishes to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum PublishTarget {
+    /// Those of `[nats]` in its own file.
+    File,
+    /// Those of the site.
+    Site,
+}
+
 impl State {
+    /// The servers that a conductor has announced to publish to.
+    #[must_use]
+    pub fn publish_target(&self, conductor: &ConductorId) -> Option<PublishTarget> {
+        self.publishers.get(conductor).copied()
+    }
+
+    /// The conductors that have announced to publish, online or not.
+    pub fn publishers(&self) -> impl Iterator<Item = (&Conductor, PublishTarget)> {
+        self.conductors().filter_map(|it| Some((it, self.publish_target(&it.id)?)))
+    }
+
     /// The base URL of a conductor's `[http]`, if it has announced one.
     #[must_use]
     pub fn http_url(&self, conductor: &ConductorId) -> Option<&str> {

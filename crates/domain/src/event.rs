@@ -15,7 +15,7 @@ pub use self::subject::Subject;
 use crate::allocation::{AllocationOutcome, AllocationSpec};
 use crate::chassis::ChassisSpec;
 use crate::cleaning::CleaningPolicy;
-use crate::conductor::Registration;
+use crate::conductor::{PublishTarget, Registration};
 use crate::facts::Topic;
 use crate::facts::terms::Terms;
 use crate::ids::{
@@ -32,6 +32,7 @@ use crate::port::PortSpec;
 use crate::portgroup::PortgroupSpec;
 use crate::progress::Checkpoint;
 use crate::rollout::{RolloutPlan, RolloutSpec, Standing};
+use crate::site::SiteChange;
 use crate::template::TemplateSpec;
 use crate::volume::{VolumeConnectorSpec, VolumeTargetSpec};
 use crate::{FeatureLevel, Timestamp};
@@ -618,6 +619,21 @@ pub enum Event {
         /// The base URL of its `[http]`, if it has one.
         url: Option<String>,
     },
+    /// A setting, host, token, rotation, image name or pin of the site changed.
+    #[serde(rename = "cluster.site_changed")]
+    SiteChanged {
+        /// The changed entry.
+        change: Box<SiteChange>,
+    },
+    /// The conductor was removed from the list. It may register again.
+    #[serde(rename = "conductor.forgotten")]
+    ConductorForgotten {},
+    /// The conductor started or stopped publishing events.
+    #[serde(rename = "conductor.publishing_changed")]
+    PublishingChanged {
+        /// The servers that it publishes to, if any.
+        target: Option<PublishTarget>,
+    },
     /// The order came with a preview's facts, and they still held.
     #[serde(rename = "node.preview_confirmed")]
     PreviewConfirmed {
@@ -719,6 +735,9 @@ impl Event {
             Self::RootDiskChosen { .. } => "node.root_disk_chosen",
             Self::RolloutTermsRecorded { .. } => "rollout.terms_recorded",
             Self::SourceResolved { .. } => "node.source_resolved",
+            Self::SiteChanged { .. } => "cluster.site_changed",
+            Self::ConductorForgotten {} => "conductor.forgotten",
+            Self::PublishingChanged { .. } => "conductor.publishing_changed",
             Self::AutomatedCleanSet { .. } => "cluster.automated_clean_set",
             Self::DeploymentReverted {} => "node.deployment_reverted",
             Self::HttpUrlChanged { .. } => "cluster.http_url_changed",

@@ -51,6 +51,9 @@ impl FeatureLevel {
     /// iPXE and virtual media.
     pub const EXTENDS_DEPLOYMENTS: Self = Self(5);
 
+    /// From here on the state holds the site's settings, hosts, tokens and image names.
+    pub const HOLDS_SITE: Self = Self(6);
+
     /// From here on the site's erase priorities are part of the state.
     pub const CONFIGURES_CLEANING: Self = Self(5);
 
@@ -264,6 +267,9 @@ impl CommandBody {
             | Self::AcceptMachine { .. } => {
                 return FeatureLevel::BINDS_ORDERS;
             }
+            Self::ChangeSite { .. }
+            | Self::ForgetConductor { .. }
+            | Self::AnnouncePublishing { .. } => return FeatureLevel::HOLDS_SITE,
             Self::RecordCheckpoint { .. } => return FeatureLevel::RECORDS_PROGRESS,
             Self::ProvideAndDeploy { .. } => return FeatureLevel::CHAINS_DEPLOYMENTS,
             Self::ConfigureCleaning { .. } => return FeatureLevel::CONFIGURES_CLEANING,

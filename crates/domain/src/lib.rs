@@ -44,6 +44,7 @@ pub mod ring;
 pub mod rollout;
 pub mod secret;
 pub mod share;
+pub mod site;
 mod state;
 mod stored;
 pub mod task;

@@ -17,7 +17,7 @@ const POINTS_PER_CONDUCTOR: u32 = 128;
 pub struct Rings {
     /// By conductor group, then by hardware type.
     by_domain: BTreeMap<String, BTreeMap<String, Arc<Ring>>>,
-    everyone: Arc<Ring>,
+    publishers: Arc<Ring>,
 }
 
 /// One circle: points in order, each with the conductor it belongs to.
@@ -32,6 +32,14 @@ struct Ring {
 impl Rings {
     /// The rings of the conductors that are online.
     pub fn new<'a>(conductors: impl Iterator<Item = &'a Conductor>) -> Self {
+        Self::with_publishers(conductors, |_| true)
+    }
+
+    /// Subjects go to the conductors that publish, or to all if none is known to.
+    pub(crate) fn with_publishers<'a>(
+        conductors: impl Iterator<Item = &'a Conductor>,
+        publishes: impl Fn(&ConductorId) -> bool,
+    ) -> Self {
         let mut online: Vec<_> = conductors.filter(|conductor| conductor.online).collect();
         online.sort_by_key(|conductor| &conductor.id);
         let mut members: BTreeMap<_, Vec<_>> = BTreeMap::new();
@@ -49,7 +57,10 @@ impl Rings {
             Arc::clone(built.entry(names).or_insert_with_key(|names| Arc::new(Ring::new(names))))
         };
         // Publishing goes on while nodes are handed over.
-        let everyone = ring_of(online.iter().map(|conductor| &conductor.id).collect());
+        if online.iter().any(|conductor| publishes(&conductor.id)) {
+            online.retain(|conductor| publishes(&conductor.id));
+        }
+        let publishers = ring_of(online.iter().map(|conductor| &conductor.id).collect());
         let mut by_domain: BTreeMap<String, BTreeMap<_, _>> = BTreeMap::new();
         for ((group, hardware_type), names) in members {
             by_domain
@@ -57,7 +68,7 @@ impl Rings {
                 .or_default()
                 .insert(hardware_type.clone(), ring_of(names));
         }
-        Self { by_domain, everyone }
+        Self { by_domain, publishers }
     }
 
     /// The conductor that owns a node of that group and hardware type; none when no online one can drive it.
@@ -70,7 +81,7 @@ impl Rings {
     /// The conductor that publishes a subject's events; none when no conductor is online.
     #[must_use]
     pub fn publisher(&self, subject: &Subject) -> Option<&ConductorId> {
-        self.everyone.at(match subject {
+        self.publishers.at(match subject {
             Subject::Node(id) => hash(id.as_uuid().as_bytes()),
             Subject::Cluster
             | Subject::Port(_)

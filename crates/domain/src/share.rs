@@ -81,8 +81,11 @@ impl<'a> Followers<'a> {
         let named = |name: Option<&ConductorId>| {
             name.and_then(|name| self.by_name.get(name)).into_iter().flatten().copied()
         };
-        let publisher = self.any_publishes.then(|| state.publisher(subject)).flatten();
-        let publishers = named(publisher).filter(|index| self.all[*index].publishes);
+        let any_publishes = self.any_publishes || !state.publishers.is_empty();
+        let publisher = any_publishes.then(|| state.publisher(subject)).flatten();
+        let has_announced = publisher.is_some_and(|id| state.publishers.contains_key(id));
+        let publishers =
+            named(publisher).filter(|index| has_announced || self.all[*index].publishes);
         let mut indexes: Vec<_> = workers.into_iter().flat_map(named).chain(publishers).collect();
         indexes.sort_unstable();
         indexes.dedup();
@@ -246,6 +249,7 @@ impl State {
                 self.http_urls = source.http_urls.clone();
                 self.automated_clean = source.automated_clean;
                 self.restored = source.restored;
+                self.site = source.site.clone();
             }
             Subject::Node(id) => {
                 copy_entry(&mut self.nodes, &source.nodes, id);
@@ -262,7 +266,15 @@ impl State {
                 copy_entry(&mut self.rollout_terms, &source.rollout_terms, id);
                 copy_entry(&mut self.forgotten_rollouts, &source.forgotten_rollouts, id);
             }
-            Subject::Conductor(id) => copy_entry(&mut self.conductors, &source.conductors, id),
+            Subject::Conductor(id) => {
+                copy_entry(
+                    &mut self.forgotten_conductors,
+                    &source.forgotten_conductors,
+                    id.clone(),
+                );
+                copy_entry(&mut self.publishers, &source.publishers, id.clone());
+                copy_entry(&mut self.conductors, &source.conductors, id);
+            }
             Subject::Port(id) => self.ports.copy(&source.ports, id),
             Subject::Portgroup(id) => self.portgroups.copy(&source.portgroups, id),
             Subject::VolumeTarget(id) => self.volume_targets.copy(&source.volume_targets, id),

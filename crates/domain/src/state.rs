@@ -9,7 +9,7 @@ use uuid::Uuid;
 use crate::allocation::Allocation;
 use crate::chassis::ChassisSpec;
 use crate::cleaning::CleaningPolicy;
-use crate::conductor::Conductor;
+use crate::conductor::{Conductor, PublishTarget};
 use crate::decide::{self, decide};
 use crate::event::{Event, EventHash, EventRecord, Revision, SealedEvent, Subject};
 use crate::facts::Facts;
@@ -27,6 +27,7 @@ use crate::progress::StepProgress;
 use crate::resource::Resources;
 use crate::ring::Rings;
 use crate::rollout::{Rollout, RolloutPlan, RolloutSpec};
+use crate::site::Site;
 use crate::stored::Stored;
 use crate::template::TemplateSpec;
 use crate::volume::{VolumeConnectorSpec, VolumeTargetSpec};
@@ -79,6 +80,10 @@ pub struct State {
     pub(crate) volume_connectors: Resources<VolumeConnectorSpec>,
     pub(crate) chassis: Resources<ChassisSpec>,
     pub(crate) conductors: OrdMap<ConductorId, Conductor>,
+    /// The last sequence of each forgotten conductor, from which its history would continue.
+    pub(crate) forgotten_conductors: OrdMap<ConductorId, u64>,
+    pub(crate) publishers: OrdMap<ConductorId, PublishTarget>,
+    pub(crate) site: Arc<Site>,
     pub(crate) allocations: OrdMap<AllocationId, Allocation>,
     pub(crate) deleted_allocations: OrdMap<AllocationId, u64>,
     pub(crate) templates: Resources<TemplateSpec>,
@@ -234,14 +239,19 @@ impl State {
                 .map(|allocation| allocation.version)
                 .or_else(|| self.deleted_allocations.get(id).copied())
                 .unwrap_or_default(),
-            Subject::Conductor(id) => {
-                self.conductors.get(id).map_or(0, |conductor| conductor.version)
-            }
+            Subject::Conductor(id) => self
+                .conductors
+                .get(id)
+                .map(|conductor| conductor.version)
+                .or_else(|| self.forgotten_conductors.get(id).copied())
+                .unwrap_or_default(),
         }
     }
 
     pub(crate) fn rebuild_rings(&mut self) {
-        self.indexes.rings = Arc::new(Rings::new(self.conductors.values()));
+        self.indexes.rings = Arc::new(Rings::with_publishers(self.conductors.values(), |id| {
+            self.publishers.contains_key(id)
+        }));
     }
 
     /// The cluster's identity, once it has one.
@@ -482,6 +492,7 @@ impl State {
             .chain(self.inspection_rules.ids().map(Subject::InspectionRule))
             .chain(rollouts.copied().map(Subject::Rollout))
             .chain(self.conductors.keys().cloned().map(Subject::Conductor))
+            .chain(self.forgotten_conductors.keys().cloned().map(Subject::Conductor))
     }
 
     /// The conductor that publishes a subject's events; none when no conductor is online.

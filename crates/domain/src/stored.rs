@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::allocation::Allocation;
 use crate::chassis::Chassis;
 use crate::cleaning::CleaningPolicy;
-use crate::conductor::Conductor;
+use crate::conductor::{Conductor, PublishTarget};
 use crate::facts::Facts;
 use crate::facts::terms::Terms;
 use crate::ids::{
@@ -24,6 +24,7 @@ use crate::portgroup::Portgroup;
 use crate::progress::StepProgress;
 use crate::resource::Resources;
 use crate::rollout::Rollout;
+use crate::site::Site;
 use crate::state::{Restored, Tip};
 use crate::template::Template;
 use crate::volume::{VolumeConnector, VolumeTarget};
@@ -57,6 +58,12 @@ pub(crate) struct Stored {
     ports: OrdMap<PortId, Port>,
     deleted_ports: OrdMap<PortId, u64>,
     conductors: OrdMap<ConductorId, Conductor>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    forgotten_conductors: OrdMap<ConductorId, u64>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    publishers: OrdMap<ConductorId, PublishTarget>,
+    #[serde(default, skip_serializing_if = "Site::is_empty")]
+    site: Arc<Site>,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     allocations: OrdMap<AllocationId, Allocation>,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
@@ -114,6 +121,9 @@ impl From<State> for Stored {
             ports: state.ports.known,
             deleted_ports: state.ports.deleted,
             conductors: state.conductors,
+            forgotten_conductors: state.forgotten_conductors,
+            publishers: state.publishers,
+            site: state.site,
             allocations: state.allocations,
             deleted_allocations: state.deleted_allocations,
             templates: state.templates.known,
@@ -162,6 +172,9 @@ impl From<Stored> for State {
             ),
             chassis: Resources::new(stored.chassis, stored.deleted_chassis),
             conductors: stored.conductors,
+            forgotten_conductors: stored.forgotten_conductors,
+            publishers: stored.publishers,
+            site: stored.site,
             allocations: stored.allocations,
             deleted_allocations: stored.deleted_allocations,
             templates: Resources::new(stored.templates, stored.deleted_templates),

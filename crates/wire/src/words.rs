@@ -38,6 +38,12 @@ pub fn describe(kind: &str, data: &Value) -> String {
             let driver = data.pointer("/spec/driver").and_then(Value::as_str).unwrap_or("?");
             format!("enrolled with driver {driver}")
         }
+        "cluster.site_changed" => site_change(&data["change"]),
+        "conductor.forgotten" => "removed from the list".to_owned(),
+        "conductor.publishing_changed" if data["target"].is_null() => {
+            "stops publishing events".to_owned()
+        }
+        "conductor.publishing_changed" => "publishes events".to_owned(),
         "conductor.drain_started" => "hands its nodes over".to_owned(),
         "conductor.drain_ended" => "gets nodes again".to_owned(),
         "node.updated" => "name or spec changed".to_owned(),
@@ -160,6 +166,29 @@ pub fn describe(kind: &str, data: &Value) -> String {
             data => data.to_string(),
         }),
     }
+}
+
+fn site_change(change: &Value) -> String {
+    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let kind = text(&change["kind"]).replace('_', " ");
+    let mut key = text(&change["key"]);
+    if ["token", "join token", "image pin", "pending eviction"].contains(&kind.as_str()) {
+        key = key.chars().take(12).collect();
+    }
+    let value = &change["value"];
+    let detail = match kind.as_str() {
+        _ if value.is_null() => "removed".to_owned(),
+        "setting" => text(&value["value"]),
+        "host" => format!("{} at {}", text(&value["state"]), text(&value["address"])),
+        "token" if value["is_revoked"] == true => "revoked".to_owned(),
+        "token" => format!("{} {}", text(&value["grant"]["role"]), text(&value["grant"]["name"])),
+        "join token" if value["used_by"].is_null() => "issued".to_owned(),
+        "join token" => format!("used by host {}", value["used_by"]),
+        "rotation" => text(&value["phase"]),
+        "image name" => text(&value["image"]),
+        _ => text(value),
+    };
+    format!("{kind} {key}: {detail}")
 }
 
 fn secure_boot(enabled: &Value) -> &'static str {

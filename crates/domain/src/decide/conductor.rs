@@ -1,11 +1,11 @@
 //! Conductors coming and going, and their claims.
 
 use super::Decision;
-use crate::conductor::{Conductor, Registration};
+use crate::conductor::{Conductor, PublishTarget, Registration};
 use crate::event::{Event, Subject};
 use crate::ids::{ConductorId, Incarnation};
 use crate::node::Node;
-use crate::{Rejection, State};
+use crate::{Invalid, Rejection, State};
 
 pub(super) fn register(
     state: &State,
@@ -47,6 +47,27 @@ pub(super) fn resume(state: &State, id: &ConductorId) -> Decision {
         return Ok(Vec::new());
     }
     Ok(vec![(Subject::Conductor(id.clone()), Event::ConductorDrainEnded {})])
+}
+
+pub(super) fn forget(state: &State, id: &ConductorId) -> Decision {
+    if known(state, id)?.online {
+        return Err(Invalid::new("conductor", id.as_str(), "is online; stop it first").into());
+    }
+    let mut events = vec![(Subject::Conductor(id.clone()), Event::ConductorForgotten {})];
+    if state.http_url(id).is_some() {
+        events.push((Subject::Cluster, Event::HttpUrlChanged { conductor: id.clone(), url: None }));
+    }
+    Ok(events)
+}
+
+pub(super) fn announce_publishing(
+    state: &State,
+    id: &ConductorId,
+    target: Option<PublishTarget>,
+) -> Decision {
+    known(state, id)?;
+    let event = (Subject::Conductor(id.clone()), Event::PublishingChanged { target });
+    Ok((state.publish_target(id) != target).then_some(event).into_iter().collect())
 }
 
 /// Each of its nodes must have somewhere to go.

@@ -205,6 +205,11 @@ fn dispatch(state: &State, command: &Command, terms: &Terms) -> Decision {
             hold::release(state, nodes, *resume, *keep_available)
         }
         Body::WithTerms { .. } => Err(Invalid::new("terms", "", "are given twice").into()),
+        Body::ChangeSite { changes } => crate::site::decide(state, changes, command.at),
+        Body::ForgetConductor { conductor } => conductor::forget(state, conductor),
+        Body::AnnouncePublishing { conductor, target } => {
+            conductor::announce_publishing(state, conductor, *target)
+        }
         Body::SetAutomatedClean { enabled } => {
             let event = (Subject::Cluster, Event::AutomatedCleanSet { enabled: *enabled });
             Ok((*enabled != state.automated_clean()).then_some(event).into_iter().collect())

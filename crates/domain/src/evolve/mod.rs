@@ -93,7 +93,14 @@ impl State {
             self.restored = Some(Restored { id: *restoration, from_revision: *from_revision });
             if self.feature_level >= FeatureLevel::BINDS_ORDERS {
                 self.hold_all();
+                // The hosts may have newer credentials, and a join token may have been used since.
+                let site = Arc::make_mut(&mut self.site);
+                site.rotations.clear();
+                site.join_tokens.clear();
             }
+        }
+        if let Event::SiteChanged { change } = &record.event {
+            Arc::make_mut(&mut self.site).fold(change);
         }
         if let Event::AutomatedCleanSet { enabled } = record.event {
             self.automated_clean = Some(enabled);
@@ -212,12 +219,20 @@ impl State {
             let draining = self.conductor(id).is_some_and(|known| known.draining);
             let conductor = Conductor { draining, ..registered(id, registration, record) };
             self.conductors.insert(id.clone(), conductor);
+            self.forgotten_conductors.remove(id);
+        } else if matches!(record.event, Event::ConductorForgotten {}) {
+            self.conductors.remove(id);
+            self.publishers.remove(id);
+            self.forgotten_conductors.insert(id.clone(), record.sequence);
         } else if let Some(conductor) = self.conductors.get_mut(id) {
             if matches!(
                 record.event,
                 Event::ConductorDrainStarted {} | Event::ConductorDrainEnded {}
             ) {
                 conductor.draining = record.event == Event::ConductorDrainStarted {};
+            } else if let Event::PublishingChanged { target } = record.event {
+                self.publishers.remove(id);
+                self.publishers.extend(target.map(|target| (id.clone(), target)));
             } else {
                 conductor.online = false;
                 conductor.since = record.at;

@@ -112,6 +112,9 @@ impl Node {
             | Event::RolloutTermsRecorded { .. }
             | Event::SourceResolved { .. }
             | Event::AutomatedCleanSet { .. }
+            | Event::SiteChanged { .. }
+            | Event::ConductorForgotten {}
+            | Event::PublishingChanged { .. }
             | Event::DeploymentReverted {}
             | Event::HttpUrlChanged { .. }
             | Event::PreviewConfirmed { .. }
