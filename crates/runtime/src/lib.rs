@@ -2,6 +2,7 @@
 
 mod backoff;
 pub mod config;
+pub mod disk;
 pub mod monitor;
 pub mod server;
 mod shutdown;

@@ -37,6 +37,24 @@ pub struct Monitor {
 }
 
 impl Monitor {
+    /// Adds the free and total space of the file system that holds `directory`.
+    #[must_use]
+    pub fn with_disk(mut self, directory: std::path::PathBuf) -> Self {
+        let free = Gauge::<u64, AtomicU64>::default();
+        let size = Gauge::<u64, AtomicU64>::default();
+        self.registry.register("disk_free_bytes", "Free space for data_dir", free.clone());
+        self.registry.register("disk_size_bytes", "Size of its file system", size.clone());
+        let others = self.refresh;
+        self.refresh = Box::new(move || {
+            others();
+            if let Ok(space) = crate::disk::Space::of(&directory) {
+                free.set(space.free_bytes);
+                size.set(space.size_bytes);
+            }
+        });
+        self
+    }
+
     fn tell_certificate(&mut self, transport: Transport) {
         let expires_at = Gauge::<u64, AtomicU64>::default();
         self.registry.register(
