@@ -28,6 +28,21 @@ pub const REPEAT_METADATA: &str = "x-bessemer-repeat-after-milliseconds";
 /// The key of the metadata in which the response to a health check has the server's version.
 pub const VERSION_METADATA: &str = "x-bessemer-version";
 
+/// The key of the metadata that names the cluster for which a request is meant.
+pub const CLUSTER_METADATA: &str = "x-bessemer-cluster";
+
+/// Builds a `#[non_exhaustive]` message from some of its fields; the others have their defaults.
+#[macro_export]
+macro_rules! message {
+    ($($type:ident)::+ { $($field:ident $(: $value:expr)?),+ $(,)? }) => {{
+        let mut message = $($type)::+::default();
+        $(message.$field = $crate::message!(@ $field $($value)?);)+
+        message
+    }};
+    (@ $field:ident) => { $field };
+    (@ $field:ident $value:expr) => { $value };
+}
+
 /// The encoded descriptors of all files, for server reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
 

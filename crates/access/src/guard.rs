@@ -1,7 +1,7 @@
 //! Finds out who calls, and holds callers to the table and to the limits.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError, RwLock};
 
 use bessemer_runtime::tls::Peer;
 
@@ -9,7 +9,7 @@ use crate::limit::Limits;
 use crate::oidc::Provider;
 use crate::refusal::{Refusal, Refused};
 use crate::table::Need;
-use crate::{Identity, RateLimits, Tokens};
+use crate::{Identity, RateLimits, SiteRules, TokenEntry, Tokens, token_hash};
 
 /// Longest name that a caller gives itself; what is beyond is cut off.
 const NAME_CHARACTERS_MAX: usize = 255;
@@ -55,6 +55,7 @@ pub struct Guard {
     provider: Option<Arc<Provider>>,
     limits: Arc<Limits>,
     refused: Refused,
+    site: Arc<RwLock<Arc<SiteRules>>>,
 }
 
 impl Guard {
@@ -62,7 +63,14 @@ impl Guard {
     #[must_use]
     pub fn open() -> Self {
         let limits = Arc::new(Limits::new(RateLimits::default()));
-        Self { asks: false, tokens: None, provider: None, limits, refused: Refused::default() }
+        Self {
+            asks: false,
+            tokens: None,
+            provider: None,
+            limits,
+            refused: Refused::default(),
+            site: Arc::default(),
+        }
     }
 
     /// Holds callers to the table: by their certificates, by `tokens` if there are any, and by those of an identity `provider`.
@@ -76,6 +84,23 @@ impl Guard {
     #[must_use]
     pub fn limited(self, limits: RateLimits) -> Self {
         Self { limits: Arc::new(Limits::new(limits)), ..self }
+    }
+
+    /// Replaces the site's rules, also in all clones.
+    pub fn follow(&self, rules: SiteRules) {
+        *self.site.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(rules);
+    }
+
+    /// The site's rules.
+    #[must_use]
+    pub fn site(&self) -> Arc<SiteRules> {
+        Arc::clone(&self.site.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// The tokens in the token file, each with its hash.
+    #[must_use]
+    pub fn file_tokens(&self) -> Vec<(String, TokenEntry)> {
+        self.tokens.as_deref().map(Tokens::list).unwrap_or_default()
     }
 
     /// The identity provider whose tokens are believed.
@@ -112,6 +137,15 @@ impl Guard {
             return Ok(Who::Unasked(name.chars().take(NAME_CHARACTERS_MAX).collect()));
         }
         let Some(token) = token else {
+            if peer
+                .and_then(|peer| peer.uris.last())
+                .is_some_and(|uri| self.site().refused_certificates.contains(uri))
+            {
+                let why = "the certificate is that of a retired host".to_owned();
+                let refusal = Refusal::Unauthenticated { what: what.to_owned(), why };
+                self.refused.note(&refusal, peer.map(|peer| peer.address));
+                return Err(refusal);
+            }
             let identity = peer.and_then(|peer| Identity::of_uris(&peer.uris));
             return Ok(identity.map_or(Who::Nobody, Who::Known));
         };
@@ -128,12 +162,18 @@ impl Guard {
     }
 
     async fn holder(&self, token: &str) -> Result<Identity, String> {
-        if let Some(identity) = self.tokens.as_ref().and_then(|tokens| tokens.identity(token)) {
+        let site = self.site();
+        let hash = token_hash(token);
+        if site.revoked_tokens.contains(&hash) {
+            return Err("the token has been revoked".to_owned());
+        }
+        let in_file = self.tokens.as_ref().and_then(|tokens| tokens.identity(token));
+        if let Some(identity) = in_file.or_else(|| site.tokens.get(&hash)?.holder_now()) {
             return Ok(identity);
         }
         match &self.provider {
             Some(provider) if Provider::could_be(token) => provider.identity(token).await,
-            _ => Err("the token is not in this service's token_file, or has expired".to_owned()),
+            _ => Err("the token is unknown, or has expired".to_owned()),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::task::{Context, Poll};
 
-use bessemer_proto::VERSION_METADATA;
+use bessemer_proto::{CLUSTER_METADATA, VERSION_METADATA};
 use bessemer_runtime::tls::Peer;
 use bessemer_wire::Failure;
 use futures::future::BoxFuture;
@@ -61,6 +61,13 @@ where
         let guard = self.guard.clone();
         Box::pin(async move {
             let (mut parts, body) = request.into_parts();
+            if let Some(wanted) = text(&parts.headers, CLUSTER_METADATA)
+                && let Some(own) = guard.site().cluster_id.as_ref().filter(|own| *own != wanted)
+            {
+                // Unavailable, so that the client tries its next address.
+                let message = format!("this server belongs to cluster {own}, not to {wanted}");
+                return Ok(Status::unavailable(message).into_http());
+            }
             match admitted(&guard, &parts).await {
                 Ok(who) => {
                     let reports_version = who != Who::Nobody && parts.uri.path() == HEALTH_CHECK;

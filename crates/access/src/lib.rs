@@ -11,6 +11,7 @@ mod layer;
 mod limit;
 pub mod oidc;
 mod refusal;
+mod site;
 pub mod table;
 mod token;
 
@@ -19,4 +20,5 @@ pub use identity::{Identity, InvalidIdentity, Role};
 pub use layer::GuardLayer;
 pub use limit::{RateLimit, RateLimits};
 pub use refusal::{Refusal, Refused};
-pub use token::{InvalidTokenFile, NewToken, Tokens};
+pub use site::SiteRules;
+pub use token::{InvalidTokenFile, NewToken, TokenEntry, Tokens, token_hash};

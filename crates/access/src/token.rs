@@ -22,14 +22,36 @@ const PREFIX: &str = "bsm_";
 /// The file is looked at when a token is shown, but not more often than this.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Whom a token stands for, and until when, in seconds since 1970.
+/// The holder of a token, and its expiry.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Entry {
-    identity: Identity,
-    expires_unix_seconds: Option<u64>,
+#[non_exhaustive]
+pub struct TokenEntry {
+    /// The holder.
+    pub identity: Identity,
+    /// The expiry, in seconds since 1970.
+    pub expires_unix_seconds: Option<u64>,
 }
 
-type Entries = HashMap<[u8; 32], Entry>;
+impl TokenEntry {
+    /// An entry with these fields.
+    #[must_use]
+    pub const fn new(identity: Identity, expires_unix_seconds: Option<u64>) -> Self {
+        Self { identity, expires_unix_seconds }
+    }
+
+    pub(crate) fn holder_now(&self) -> Option<Identity> {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        self.expires_unix_seconds.is_none_or(|expires| now < expires).then(|| self.identity.clone())
+    }
+}
+
+/// The SHA-256 of a token, in hexadecimal.
+#[must_use]
+pub fn token_hash(token: &str) -> String {
+    hex::encode(digest(token))
+}
+
+type Entries = HashMap<[u8; 32], TokenEntry>;
 
 /// A token file that cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -72,11 +94,11 @@ impl Tokens {
 
     /// Whom a token stands for now.
     pub(crate) fn identity(&self, token: &str) -> Option<Identity> {
-        let entries = self.entries();
-        let entry = entries.get(&digest(token))?;
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-        let holds = entry.expires_unix_seconds.is_none_or(|expires| now < expires);
-        holds.then(|| entry.identity.clone())
+        self.entries().get(&digest(token))?.holder_now()
+    }
+
+    pub(crate) fn list(&self) -> Vec<(String, TokenEntry)> {
+        self.entries().iter().map(|(digest, entry)| (hex::encode(digest), entry.clone())).collect()
     }
 
     fn entries(&self) -> Arc<Entries> {
@@ -130,7 +152,7 @@ fn parse(text: &str) -> Result<Entries, String> {
     if problems.is_empty() { Ok(entries) } else { Err(problems.join("; ")) }
 }
 
-fn entry(line: &str) -> Result<([u8; 32], Entry), String> {
+fn entry(line: &str) -> Result<([u8; 32], TokenEntry), String> {
     let mut words = line.split_whitespace();
     let (name, role) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
     let role: Role = role.parse().map_err(|error| format!("{error}"))?;
@@ -159,7 +181,7 @@ fn entry(line: &str) -> Result<([u8; 32], Entry), String> {
     }
     let hash = hash.ok_or("it has no `sha256:`; `bessemer token issue` makes such lines")?;
     let identity = Identity::try_new(role, name, project).map_err(|error| error.to_string())?;
-    Ok((hash, Entry { identity, expires_unix_seconds }))
+    Ok((hash, TokenEntry { identity, expires_unix_seconds }))
 }
 
 /// A token that nobody knows yet.

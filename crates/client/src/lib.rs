@@ -44,6 +44,7 @@ pub struct Client {
     endpoints: Arc<Endpoints>,
     actor: Option<MetadataValue<Ascii>>,
     authorization: Option<MetadataValue<Ascii>>,
+    cluster_id: Option<MetadataValue<Ascii>>,
     deadline: Duration,
 }
 
@@ -68,6 +69,7 @@ impl Client {
         Ok(Self {
             endpoints: Arc::new(Endpoints::new(endpoints, transport)?),
             actor: None,
+            cluster_id: None,
             authorization: None,
             deadline: DEADLINE_DEFAULT,
         })
@@ -98,8 +100,18 @@ impl Client {
         self
     }
 
+    /// The same connections; members of any other cluster count as unreachable.
+    #[must_use]
+    pub fn with_cluster_id(mut self, cluster_id: uuid::Uuid) -> Self {
+        self.cluster_id = cluster_id.to_string().parse().ok();
+        self
+    }
+
     fn request<T>(&self, message: T) -> tonic::Request<T> {
         let mut request = tonic::Request::new(message);
+        if let Some(cluster_id) = &self.cluster_id {
+            request.metadata_mut().insert(bessemer_proto::CLUSTER_METADATA, cluster_id.clone());
+        }
         if let Some(actor) = &self.actor {
             request.metadata_mut().insert(ACTOR_METADATA, actor.clone());
         }

@@ -1,29 +1,25 @@
 //! Logs to standard error or a file, and traces to an OpenTelemetry collector when one is named.
 
+mod collector;
+
 use std::fs::File;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, OnceLock};
-use std::time::Duration;
 
 use opentelemetry::trace::TracerProvider as _;
-use opentelemetry_otlp::{WithExportConfig, WithTonicConfig};
-use opentelemetry_sdk::Resource;
-use opentelemetry_sdk::trace::{BatchConfigBuilder, BatchSpanProcessor, SdkTracerProvider};
+use opentelemetry_sdk::trace::{SdkTracerProvider, SpanProcessor};
 use serde::{Deserialize, Serialize};
 use tracing::Level;
-use tracing_subscriber::filter::Targets;
+use tracing_subscriber::filter::filter_fn;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, fmt};
 
+use self::collector::Collector;
 use crate::trace;
 
-/// How long spans wait to be sent together. Machines are switched off a moment after their last step.
-const GATHERING: Duration = Duration::from_millis(200);
-
-/// What sends the traces of this process, if anything does.
-static PROVIDER: OnceLock<SdkTracerProvider> = OnceLock::new();
+static COLLECTOR: OnceLock<Collector> = OnceLock::new();
 
 /// How a process tells what it does.
 #[derive(Debug, Clone, Deserialize, Serialize)]
@@ -97,18 +93,18 @@ pub struct Guard(());
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        if let Some(provider) = PROVIDER.get() {
+        if let Some(collector) = COLLECTOR.get() {
             // Nothing is left to report a failure to.
-            provider.shutdown().ok();
+            collector.shutdown().ok();
         }
     }
 }
 
 /// Sends the spans that have ended, before the process is killed. Waits for the collector: to be called where that may be.
 pub fn flush() {
-    if let Some(provider) = PROVIDER.get() {
+    if let Some(collector) = COLLECTOR.get() {
         // Whoever asks has something else to do if the collector is gone.
-        provider.force_flush().ok();
+        collector.force_flush().ok();
     }
 }
 
@@ -122,14 +118,16 @@ pub fn init(service: &'static str, config: &Config) -> Result<Guard, TelemetryEr
         .map_err(|source| TelemetryError::Filter { filter: directives, source })?;
     let endpoint = std::env::var("BESSEMER_OTLP_ENDPOINT").ok().filter(|it| !it.is_empty());
     let endpoint = endpoint.or_else(|| config.otlp_endpoint.clone()).filter(|it| !it.is_empty());
-    let provider =
-        endpoint.map(|endpoint| tracer_provider(service, &endpoint, config)).transpose()?;
-    let traces = provider.map(|provider| {
-        let tracer = PROVIDER.get_or_init(|| provider).tracer(service);
-        let ours =
-            Targets::new().with_default(Level::INFO).with_target(trace::TARGET, Level::TRACE);
-        tracing_opentelemetry::layer().with_tracer(tracer).with_filter(ours)
+    let collector =
+        COLLECTOR.get_or_init(|| Collector::new(service, endpoint, config.otlp_ca_file.clone()));
+    collector.select(None)?;
+    let tracer =
+        SdkTracerProvider::builder().with_span_processor(collector).build().tracer(service);
+    // The result is cached for each call site, so spans cost nothing without a collector.
+    let is_traced = filter_fn(|it| {
+        collector.is_enabled() && (*it.level() <= Level::INFO || it.target() == trace::TARGET)
     });
+    let traces = tracing_opentelemetry::layer().with_tracer(tracer).with_filter(is_traced);
     let logs = if let Some(path) = &config.file {
         fmt::layer().with_writer(Mutex::new(append(path)?)).with_ansi(false).boxed()
     } else if std::io::stderr().is_terminal() {
@@ -146,27 +144,9 @@ fn append(path: &Path) -> Result<File, TelemetryError> {
     file.map_err(|source| TelemetryError::File { path: path.to_owned(), source })
 }
 
-fn tracer_provider(
-    service: &'static str,
-    endpoint: &str,
-    config: &Config,
-) -> Result<SdkTracerProvider, TelemetryError> {
-    let mut exporter =
-        opentelemetry_otlp::SpanExporter::builder().with_tonic().with_endpoint(endpoint);
-    if endpoint.starts_with("https://") {
-        let channel = crate::tls::public_channel(endpoint, config.otlp_ca_file.as_deref());
-        exporter = exporter.with_channel(
-            channel
-                .map_err(|reason| TelemetryError::Tls { endpoint: endpoint.to_owned(), reason })?,
-        );
+/// Sends traces to the site's collector, or with `off` to none. `None` restores the configured one.
+pub fn follow_site(endpoint: Option<&str>) {
+    if let Some(Err(error)) = COLLECTOR.get().map(|collector| collector.select(endpoint)) {
+        tracing::warn!(error = crate::chain(&error), "cannot use the site's collector");
     }
-    let exporter = exporter
-        .build()
-        .map_err(|source| TelemetryError::Exporter { endpoint: endpoint.to_owned(), source })?;
-    let gathering = BatchConfigBuilder::default().with_scheduled_delay(GATHERING).build();
-    let processor = BatchSpanProcessor::builder(exporter).with_batch_config(gathering).build();
-    Ok(SdkTracerProvider::builder()
-        .with_span_processor(processor)
-        .with_resource(Resource::builder().with_service_name(service).build())
-        .build())
 }

@@ -65,6 +65,20 @@ impl Settings {
     }
 }
 
+/// The cluster to which a conductor or an image cache belongs.
+#[derive(Debug, Clone, Default, serde::Deserialize, serde::Serialize)]
+#[non_exhaustive]
+pub struct Binding {
+    /// The id from `bessemer cluster status`. Members of any other cluster are refused. If unset,
+    /// the process belongs to the first cluster that it meets, until it restarts.
+    pub cluster_id: Option<uuid::Uuid>,
+}
+
+impl Binding {
+    /// Its keys, for [`Settings::split`].
+    pub const KEYS: &[&str] = &["cluster_id"];
+}
+
 /// Reads a file that holds a secret; white space around it does not count. One that everybody may read is logged.
 ///
 /// # Errors

@@ -24,7 +24,36 @@ impl Settings {
     /// # Errors
     /// [`ConfigError::Wrong`] with every field that is unknown, missing or cannot be read, and its line or variable.
     pub fn config<T: DeserializeOwned>(&self) -> Result<T, ConfigError> {
+        self.parse(self.document()?)
+    }
+
+    /// As [`Self::config`], with the top-level `keys` read into a second type. A released struct
+    /// cannot gain fields, so newer keys have a struct of their own.
+    ///
+    /// # Errors
+    /// As [`Self::config`].
+    pub fn split<T: DeserializeOwned, U: DeserializeOwned>(
+        &self,
+        keys: &[&str],
+    ) -> Result<(T, U), ConfigError> {
         let mut document = self.document()?;
+        let taken = keys.iter().filter_map(|key| document.get_mut().remove_entry(*key)).collect();
+        let taken = Spanned::new(document.span(), taken);
+        Ok((self.parse(document)?, self.parse(taken)?))
+    }
+
+    /// Whether the file or the environment sets a dotted key.
+    #[must_use]
+    pub fn contains(&self, key: &str) -> bool {
+        let Ok(document) = self.document() else { return false };
+        let root = DeValue::Table(document.into_inner());
+        key.split('.').try_fold(&root, |value, name| Some(value.get(name)?.get_ref())).is_some()
+    }
+
+    fn parse<T: DeserializeOwned>(
+        &self,
+        mut document: Spanned<DeTable<'_>>,
+    ) -> Result<T, ConfigError> {
         let mut problems = Vec::new();
         let mut taken_out = BTreeSet::new();
         loop {
