@@ -68,6 +68,8 @@ pub(crate) struct Formation {
     pub(crate) leadership: watch::Receiver<bool>,
     pub(crate) proposer: Proposer,
     pub(crate) seat: Seat,
+    /// Set once the cluster has been founded.
+    pub(crate) cluster_id: Option<ClusterId>,
 }
 
 impl Formation {
@@ -87,14 +89,16 @@ impl Formation {
         }
         // Whoever leads names the cluster, so that it gets a name even if its founder is lost right away.
         while !self.view.reached().is_named {
-            if self.leadership.wait_for(|leads| *leads).await.is_err() {
-                return;
+            tokio::select! {
+            _ = self.view.until(|reached| reached.is_named) => break,
+            is_closed = async { self.leadership.wait_for(|leads| *leads).await.is_err() } => if is_closed { return; },
             }
             if let Err(refused) = self.name().await {
                 tracing::warn!(?refused, "the cluster has no identity yet");
                 tokio::time::sleep(RETRY).await;
             }
         }
+        self.view.look(|state| self.seat.expect_cluster(self.cluster_id, state));
     }
 
     fn is_first(&self) -> bool {
@@ -112,6 +116,11 @@ impl Formation {
                 return;
             }
             match verdict(&roles, founder) {
+                Verdict::Form if self.cluster_id.is_some() => {
+                    return self.seat.refuse("cluster_id is set, but no member has that cluster's data: restore a backup \
+                         (`bessemer init --restore`, `bessemer cluster restore`), or remove \
+                         cluster_id to found a new cluster".to_owned());
+                }
                 Verdict::Form => match self.found().await {
                     Ok(()) => return,
                     Err(reason) => self.seat.waits_for(reason),
@@ -123,7 +132,7 @@ impl Formation {
                 Verdict::Lost => {
                     let id = self.route.member_id;
                     return self.seat.refuse(format!(
-                        "member {id} is a voter of the cluster, but its data directory is empty: it has lost its vote and its log. Remove it (`bessemer cluster remove {id}`) and add it again, with an empty directory"
+                        "member {id} is a voter of the cluster, but its data directory is empty: it has lost its vote and its log. Remove it (`bessemer cluster remove {id}`) and add it again, with an empty directory; on a host that `bessemer init` set up, repeat `init`"
                     ));
                 }
                 Verdict::Wait(what) => self.seat.waits_for(what),

@@ -33,11 +33,11 @@ use crate::removal::Removal;
 use crate::route::{Leader, Route};
 use crate::standing::{Seat, Standing, history_of};
 use crate::store::{Store, StoredEvent};
-use crate::upgrade::{LevelLimit, Upgrade};
+use crate::upgrade::Upgrade;
 use crate::view::View;
 use crate::{
-    Change, ChangeError, Changed, Config, MemberStatus, OpenError, ProposeError, ReadError,
-    SnapshotError, Status, StoreError, WatchError, backup, data_dir,
+    Change, ChangeError, Changed, Config, MemberStatus, OpenError, Options, ProposeError,
+    ReadError, SnapshotError, Status, StoreError, WatchError, backup, data_dir,
 };
 
 /// How long a snapshot is waited for. Shorter than clients wait for one answer.
@@ -106,18 +106,31 @@ impl Ledger {
         config: Config,
         limit: impl Fn(&State) -> FeatureLevel + Send + Sync + 'static,
     ) -> Result<(Self, RaftServiceServer), OpenError> {
+        Self::open_with(config, Options { level_limit: Box::new(limit), ..Options::default() })
+            .await
+    }
+
+    /// As [`Self::open`], with options.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    pub async fn open_with(
+        config: Config,
+        options: Options,
+    ) -> Result<(Self, RaftServiceServer), OpenError> {
         config.check()?;
         let thread = |source: std::io::Error| OpenError::Raft { reason: source.to_string() };
         let home = Arc::new(Home::start().map_err(thread)?);
-        home.spawn(Self::open_at(config, Arc::clone(&home), Box::new(limit)))
+        home.spawn(Self::open_at(config, Arc::clone(&home), options))
             .await
             .map_err(|lost| thread(lost.into()))?
     }
 
+    #[expect(clippy::too_many_lines, reason = "the one place that sees every part")]
     async fn open_at(
-        config: Config,
+        mut config: Config,
         home: Arc<Home>,
-        limit: LevelLimit,
+        options: Options,
     ) -> Result<(Self, RaftServiceServer), OpenError> {
         let (tasks, stopping) = (TaskTracker::new(), CancellationToken::new());
         let (store, log) = open_storage(&config, tasks.token()).await?;
@@ -125,6 +138,9 @@ impl Ledger {
         views.view.look(check_supported)?;
         let seat = Seat::open(&config.data_dir, config.member_id)?;
         recover(log.clone(), &mut machine, &store, &views.view).await?;
+        views.view.look(|state| (options.adjust)(state, &mut config));
+        config.check()?;
+        views.view.look(|state| seat.expect_cluster(options.cluster_id, state));
         let data_dir = |source| OpenError::DataDir { path: config.data_dir.clone(), source };
         if let Some(history) = views.view.look(history_of) {
             seat.belongs_to(&history).map_err(data_dir)?;
@@ -152,13 +168,14 @@ impl Ledger {
         let formation = Formation {
             route: route.clone(),
             members: config.members,
+            cluster_id: options.cluster_id,
             view: views.view.clone(),
             leadership: led.clone(),
             proposer: proposer.clone(),
             seat: seat.clone(),
         };
         let upgrade = Upgrade {
-            limit,
+            limit: options.level_limit,
             route: route.clone(),
             view: views.view.clone(),
             leadership: led.clone(),
@@ -453,6 +470,12 @@ impl Ledger {
         }
     }
 
+    /// Whether this member was removed, has lost its data, or belongs to another cluster.
+    #[must_use]
+    pub fn is_refused(&self) -> bool {
+        matches!(*self.seat.standing().borrow(), Standing::Refused(_))
+    }
+
     /// Runs what serves requests: with few processors on the ledger's own thread, so that no other one has to be woken for
     /// what is asked of the ledger; with more on the caller's runtime. Raft may wait meanwhile, so it must never block, nor
     /// compute for long.
@@ -491,7 +514,7 @@ async fn note_history(seat: Seat, view: View, stopping: CancellationToken) {
     }
 }
 
-async fn open_storage(
+pub(crate) async fn open_storage(
     config: &Config,
     in_use: TaskTrackerToken,
 ) -> Result<(Arc<Store>, LogStore), OpenError> {

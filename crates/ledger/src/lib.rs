@@ -22,6 +22,7 @@ mod machine;
 mod member;
 mod membership;
 mod network;
+mod options;
 mod propose;
 mod raft;
 mod read;
@@ -41,5 +42,6 @@ pub use error::{OpenError, ProposeError, ReadError, SnapshotError, StoreError, W
 pub use ledger::{Ledger, Proposed};
 pub use member::{MemberAddress, MemberId};
 pub use network::{PeerService, RaftServiceServer};
+pub use options::Options;
 pub use status::{MemberStatus, Status};
 pub use store::StoredEvent;

@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::{fs, io};
 
 use bessemer_domain::State;
+use bessemer_domain::ids::ClusterId;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -142,10 +143,26 @@ impl Seat {
         checked_file::replace(&self.dir.join(FILE), &serde_json::to_vec(&identity)?)
     }
 
+    /// Ends taking part if the state is that of another cluster than the configured one.
+    pub(crate) fn expect_cluster(&self, expected: Option<ClusterId>, state: &State) {
+        if let Some((expected, found)) = expected.zip(state.cluster_id())
+            && expected != found
+        {
+            let dir = self.dir.display();
+            self.refuse(format!("cluster_id is {expected}, but {dir} holds cluster {found}"));
+        }
+    }
+
     /// Ends taking part.
     pub(crate) fn refuse(&self, reason: String) {
         self.standing.send_replace(Standing::Refused(reason));
     }
+}
+
+/// The member to which a data directory belongs.
+pub(crate) fn owner_of(dir: &Path) -> io::Result<MemberId> {
+    let identity = read(&dir.join(FILE))?;
+    identity.map(|it| it.member_id).ok_or_else(|| io::Error::other("it holds no member's data"))
 }
 
 fn read(path: &Path) -> io::Result<Option<Identity>> {
