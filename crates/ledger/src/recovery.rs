@@ -75,7 +75,16 @@ async fn check_snapshot(
 }
 
 async fn apply_committed(log: &mut LogStore, machine: &mut StateMachine) -> io::Result<()> {
-    let end = next_index(log.read_committed().await?);
+    let committed = log.read_committed().await?;
+    apply_through(log, machine, committed).await
+}
+
+pub(crate) async fn apply_through(
+    log: &mut LogStore,
+    machine: &mut StateMachine,
+    last: Option<LogId>,
+) -> io::Result<()> {
+    let end = next_index(last);
     loop {
         let start = next_index(machine.applied_state().await?.0);
         let entries = log.limited_get_log_entries(start, end).await?;

@@ -79,6 +79,12 @@ impl KeyRing {
         Ok(Self(Arc::new(File { path: path.to_owned(), held })))
     }
 
+    /// The names of the keys, the one that seals first.
+    #[must_use]
+    pub fn names(&self) -> Vec<String> {
+        self.keys().iter().map(|key| key.id.clone()).collect()
+    }
+
     pub(crate) fn keys(&self) -> Arc<[Key]> {
         let mut held = self.held();
         if held.looked_at.elapsed() >= LOOK_EVERY {

@@ -8,4 +8,6 @@ mod keys;
 mod seal;
 
 pub use self::keys::{InvalidKeyRing, KeyRing, draw_key};
-pub use self::seal::{NotOpened, has_unsealed, opened, opened_instance_info, opened_step};
+pub use self::seal::{
+    NotOpened, has_unsealed, keys_needed, opened, opened_instance_info, opened_step,
+};

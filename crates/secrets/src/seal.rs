@@ -307,6 +307,13 @@ fn opened_value(
     }
 }
 
+/// The names of the keys that open the sealed secrets in a text.
+#[must_use]
+pub fn keys_needed(text: &str) -> std::collections::BTreeSet<&str> {
+    let names = text.split(PREFIX).skip(1).filter_map(|rest| Some(rest.split_once(':')?.0));
+    names.filter(|name| name.chars().all(|it| it.is_ascii_alphanumeric() || it == '-')).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use bessemer_domain::volume::VolumeTargetSpec;

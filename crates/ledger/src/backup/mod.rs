@@ -10,14 +10,16 @@
 
 mod read;
 mod restore;
+mod survivor;
 mod write;
 
 use bessemer_domain::ids::{ClusterId, RestorationId};
 use bessemer_domain::{EventHash, Revision, Timestamp, Tip};
 use serde::{Deserialize, Serialize};
 
-pub use self::read::{Damage, DamagedBackup, verify};
-pub use self::restore::{RestoreError, Restored, SoleMember, restore};
+pub use self::read::{Damage, DamagedBackup, read_state, verify};
+pub use self::restore::{RestoreError, Restored, SoleMember, restore, restore_with};
+pub use self::survivor::Survivor;
 pub(crate) use self::write::write;
 use crate::{MemberAddress, MemberId};
 

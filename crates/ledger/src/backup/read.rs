@@ -86,6 +86,14 @@ pub fn verify(path: &Path) -> Result<Header, DamagedBackup> {
     read(path, |_| Ok::<_, DamagedBackup>(())).map(|(header, _)| header)
 }
 
+/// As [`verify`], and also returns the state.
+///
+/// # Errors
+/// As [`verify`].
+pub fn read_state(path: &Path) -> Result<(Header, State), DamagedBackup> {
+    read(path, |_| Ok(()))
+}
+
 /// The same, handing on the events, in order. What was handed on is only known to be whole when this returns.
 pub(super) fn read<E: From<DamagedBackup>>(
     path: &Path,

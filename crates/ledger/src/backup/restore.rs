@@ -6,8 +6,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use bessemer_domain::ids::RestorationId;
-use bessemer_domain::{Revision, Timestamp, Tip};
+use bessemer_domain::ids::{CommandId, RestorationId};
+use bessemer_domain::site::SiteCommand;
+use bessemer_domain::{Command, CommandBody, Revision, Timestamp, Tip};
 use openraft::Membership;
 use uuid::Uuid;
 
@@ -92,6 +93,20 @@ pub fn restore(
     member: SoleMember<'_>,
     actor: &str,
 ) -> Result<Restored, RestoreError> {
+    restore_with(backup, dir, member, actor, Vec::new())
+}
+
+/// As [`restore`], and applies `changes` to the site before any member can start.
+///
+/// # Errors
+/// As [`restore`].
+pub fn restore_with(
+    backup: &Path,
+    dir: &Path,
+    member: SoleMember<'_>,
+    actor: &str,
+    changes: Vec<SiteCommand>,
+) -> Result<Restored, RestoreError> {
     check_address(member.address)?;
     expect_empty(dir)?;
     // All of it, before anything is written.
@@ -106,13 +121,13 @@ pub fn restore(
         fs::remove_dir_all(&building).map_err(io_at(&building))?;
     }
     data_dir::create(dir).and_then(|()| fs::create_dir(&building)).map_err(io_at(&building))?;
-    let restored = fill(backup, dropped, &building, member, actor)?;
+    let restored = fill(backup, dropped, &building, member, actor, changes)?;
     move_up(&building, dir).map_err(io_at(dir))?;
     Ok(restored)
 }
 
 /// Moves what is in `building` to `dir`, above it. `building` goes last, and its end is on disk after everything else.
-fn move_up(building: &Path, dir: &Path) -> io::Result<()> {
+pub(super) fn move_up(building: &Path, dir: &Path) -> io::Result<()> {
     data_dir::give_to_owner(building, &fs::metadata(dir)?)?;
     let names = fs::read_dir(building)?.map(|entry| entry.map(|entry| entry.file_name()));
     for name in names.collect::<io::Result<Vec<_>>>()? {
@@ -141,12 +156,13 @@ fn expect_empty(dir: &Path) -> Result<(), RestoreError> {
     Ok(())
 }
 
-fn fill(
+pub(super) fn fill(
     backup: &Path,
     dropped: Tip,
     dir: &Path,
     member: SoleMember<'_>,
     actor: &str,
+    changes: Vec<SiteCommand>,
 ) -> Result<Restored, RestoreError> {
     let store = Store::open(dir, CACHE_BYTES, FILE_BYTES)?;
     store.go_on_after(dropped)?;
@@ -154,6 +170,18 @@ fn fill(
         read(backup, |events| store.add_received(&events).map_err(RestoreError::from))?;
     let restoration = RestorationId::new(Uuid::new_v4());
     store.add(state.restore(restoration, now(), actor))?;
+    if !changes.is_empty() {
+        let (outcome, events) = state.apply(&Command {
+            id: CommandId::new(Uuid::new_v4()),
+            fingerprint: 0,
+            actor: actor.to_owned(),
+            at: now(),
+            first_sent_at: None,
+            body: CommandBody::ChangeSite { changes },
+        });
+        outcome.map_err(|rejection| OpenError::Config { reason: rejection.to_string() })?;
+        store.add(events)?;
+    }
     let log_id = LogId::new(LOG_TERM.into(), LOG_INDEX);
     let address = MemberAddress { address: member.address.to_owned() };
     let membership = Membership::from(BTreeMap::from([(member.id, address)]));

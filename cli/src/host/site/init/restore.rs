@@ -1,0 +1,180 @@
+//! `init --restore` and `init --recover`: a site continues with this host alone.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::path::{Path, PathBuf};
+
+use bessemer_api::MemberId;
+use bessemer_api::backup::{self, Restored, SoleMember};
+use bessemer_domain::site::{HostState, SiteCommand, ports};
+use bessemer_runtime::chain;
+
+use super::{Init, Setup};
+use crate::commands::cluster::backup::{at, keys_needed, refusal};
+use crate::commands::cluster::recover;
+use crate::failure::Failure;
+use crate::host::site::place::{Membership, Place, hosts_among};
+use crate::host::site::record::Record;
+use crate::host::site::secrets::{Secrets, key_lines};
+use crate::host::site::systemd;
+use crate::output::print;
+
+const ACTOR: &str = "init";
+
+/// A backup that has been checked.
+pub(super) struct Restoration {
+    backup: PathBuf,
+    lost: BTreeMap<u64, IpAddr>,
+}
+
+pub(super) fn has_data(directory: &Path) -> bool {
+    std::fs::read_dir(directory)
+        .is_ok_and(|files| files.flatten().any(|it| it.file_name() != "lost+found"))
+}
+
+impl Init {
+    pub(super) fn plan_restore(
+        &self,
+        path: &Path,
+        existing: Option<&Membership>,
+    ) -> Result<(Setup, Restoration), Failure> {
+        let (header, state) =
+            backup::read_state(path).map_err(|error| Failure::refused(chain(&error)))?;
+        let cluster_id = header.cluster_id.as_uuid();
+        let site = state.site();
+        let mut lost = hosts_among(header.members.iter().map(|(id, it)| (id.0, &it.address)));
+        let highest =
+            header.members.iter().map(|(id, _)| id.0).chain(site.hosts.keys().copied()).max();
+        let id = existing.map_or_else(|| highest.unwrap_or(0) + 1, |own| own.id);
+        if let Some(own) = existing {
+            let is_other = own.cluster_id.is_some_and(|it| it != cluster_id)
+                || site
+                    .hosts
+                    .get(&id)
+                    .is_some_and(|it| it.address != own.address || it.state == HostState::Retired);
+            if is_other {
+                return Err(Failure::refused(format!(
+                    "{} is not that of a host in the backup",
+                    self.place.etc().display()
+                ))
+                .hint("move the directory away; if it has the site's keys, give it with --keys"));
+            }
+            let data = self.place.member_config()?.0.data_dir;
+            if has_data(&data) {
+                return Err(Failure::refused(format!("{} is not empty", data.display())).hint(
+                    "stop the services and move it away; or continue with its data by --recover",
+                ));
+            }
+            lost.extend(&own.others);
+        }
+        lost.remove(&id);
+        check_down(&lost)?;
+
+        let given = Secrets::read(&self.keys.clone().unwrap_or_else(|| self.place.etc()))?;
+        self.check_keys(&keys_needed(&state), &given)?;
+        let mut secrets = given;
+        if secrets.ca_certificate.is_empty() {
+            eprintln!(
+                "warning: the site gets a new certificate authority, which its clients must trust"
+            );
+            let keys = secrets.secret_keys;
+            secrets = Secrets::generate(self.address)?;
+            secrets.secret_keys.push_str(&keys);
+        } else if existing.is_none() && !site.tokens.is_empty() {
+            secrets.tokens.clear();
+        }
+        secrets.authority()?;
+        secrets.check_replaces(&self.place)?;
+        stop_services(&self.place)?;
+        let own =
+            Membership { cluster_id: Some(cluster_id), ..Membership::alone(id, self.address) };
+        let record = existing.is_none().then(|| Record::new(BTreeMap::new()));
+        Ok((Setup { own, secrets, record }, Restoration { backup: path.to_owned(), lost }))
+    }
+
+    fn check_keys(&self, needed: &[String], given: &Secrets) -> Result<(), Failure> {
+        let is_missing =
+            |name: &&str| key_lines(&given.secret_keys).all(|(other, _)| other != *name);
+        let missing =
+            needed.iter().map(String::as_str).filter(is_missing).collect::<Vec<_>>().join(", ");
+        let message = format!("the backup has passwords that need the sealing keys {missing}");
+        if missing.is_empty() {
+            return if needed.is_empty() {
+                Ok(())
+            } else {
+                print(&format!("The backup's sealing keys are present: {}.\n", needed.join(", ")))
+            };
+        }
+        if self.without_keys {
+            eprintln!("warning: {message}; set those passwords again");
+            return Ok(());
+        }
+        Err(Failure::refused(message)
+            .hint("give --keys with a join.json that was saved after the last key rotation")
+            .hint("if they are lost, --without-keys restores everything but the passwords"))
+    }
+
+    pub(super) async fn recover(&self, existing: Option<&Membership>) -> Result<Setup, Failure> {
+        let own = existing.ok_or_else(|| {
+            Failure::refused("--recover needs a host that has been set up")
+                .hint("--restore starts from a backup")
+        })?;
+        if own.others.is_empty() {
+            return Err(Failure::refused("this host is the only one, and needs no recovery"));
+        }
+        let secrets = Secrets::read(&self.place.etc())?;
+        check_down(&own.others)?;
+        stop_services(&self.place)?;
+        let data = self.place.member_config()?.0.data_dir;
+        let (restored, _) =
+            Box::pin(recover::recover(&data, ACTOR, keep_only(own, &own.others))).await?;
+        print_result(&restored)?;
+        Ok(Setup { own: own.among(&[]), secrets, record: None })
+    }
+}
+
+impl Restoration {
+    pub(super) fn run(self, place: &Place, own: &Membership) -> Result<(), Failure> {
+        let address = SocketAddr::new(own.address, ports::MEMBER).to_string();
+        let member = SoleMember { id: MemberId(own.id), address: &address };
+        let data = place.member_config()?.0.data_dir;
+        let restored =
+            backup::restore_with(&self.backup, &data, member, ACTOR, keep_only(own, &self.lost));
+        print_result(&restored.map_err(|error| refusal(&error))?)
+    }
+}
+
+fn keep_only(own: &Membership, lost: &BTreeMap<u64, IpAddr>) -> Vec<SiteCommand> {
+    vec![SiteCommand::KeepOnlyHost {
+        id: own.id,
+        address: own.address,
+        lost: lost.clone().into_iter().collect(),
+    }]
+}
+
+fn check_down(hosts: &BTreeMap<u64, IpAddr>) -> Result<(), Failure> {
+    recover::check_down(
+        hosts.iter().map(|(id, host)| (*id, SocketAddr::new(*host, ports::MEMBER).to_string())),
+    )
+}
+
+fn stop_services(place: &Place) -> Result<(), Failure> {
+    if systemd::runs(place) {
+        systemd::systemctl(
+            &[&["stop", systemd::MANAGER, "bessemer-nats"], &systemd::SERVICES[..]].concat(),
+        )?;
+    }
+    Ok(())
+}
+
+fn print_result(restored: &Restored) -> Result<(), Failure> {
+    let backup = &restored.backup;
+    print(&format!(
+        "Cluster {} continues from revision {} of {}. Its other hosts are retired.\n\
+         Later changes are lost, including revocations: check `bessemer token list`.\n\
+         Every node is held: review `bessemer cluster holds`, then `bessemer cluster release`.\n\n",
+        backup.cluster_id,
+        backup.revision,
+        at(backup)
+    ))
+}

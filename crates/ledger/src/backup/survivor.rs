@@ -1,0 +1,142 @@
+//! Turns the data directory of a cluster's last member into that of a one-member cluster.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bessemer_domain::site::SiteCommand;
+use futures::TryStreamExt;
+use openraft::storage::{RaftLogStorage, RaftStateMachine};
+use tokio_util::task::TaskTracker;
+
+use super::restore::{fill, move_up};
+use super::{RestoreError, Restored, SoleMember};
+use crate::data_dir::RESTORING;
+use crate::ledger::open_storage;
+use crate::log::LogStore;
+use crate::machine::{StateMachine, check_supported};
+use crate::store::Store;
+use crate::view::View;
+use crate::{Config, MemberAddress, MemberId, OpenError, recovery, standing};
+
+/// The data of a stopped member. The member cannot start while this exists.
+pub struct Survivor {
+    dir: PathBuf,
+    id: MemberId,
+    members: Vec<(MemberId, MemberAddress)>,
+    log: LogStore,
+    store: Arc<Store>,
+    machine: StateMachine,
+    view: View,
+    in_use: TaskTracker,
+}
+
+impl std::fmt::Debug for Survivor {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Survivor").field("dir", &self.dir).finish_non_exhaustive()
+    }
+}
+
+impl Survivor {
+    /// Opens a data directory.
+    ///
+    /// # Errors
+    /// If it is in use, empty or damaged.
+    pub async fn open(dir: &Path) -> Result<Self, OpenError> {
+        let failed = |source| OpenError::DataDir { path: dir.to_owned(), source };
+        let id = standing::owner_of(dir).map_err(failed)?;
+        let in_use = TaskTracker::new();
+        let (store, log) =
+            open_storage(&Config::new(id, dir, BTreeMap::new()), in_use.token()).await?;
+        let (mut machine, views) = StateMachine::open(Arc::clone(&store), in_use.token())?;
+        views.view.look(check_supported)?;
+        recovery::recover(log.clone(), &mut machine, &store, &views.view).await?;
+        let (_, membership) = machine.applied_state().await.map_err(failed)?;
+        let members = membership.nodes().map(|(id, member)| (*id, member.clone())).collect();
+        Ok(Self { dir: dir.to_owned(), id, members, log, store, machine, view: views.view, in_use })
+    }
+
+    /// The other members that it knew.
+    pub fn others(&self) -> impl Iterator<Item = &(MemberId, MemberAddress)> {
+        self.members.iter().filter(|(id, _)| *id != self.id)
+    }
+
+    /// Writes its data to the new file `backup`, and restores that in its place with `changes`.
+    /// Entries that are not known to be committed are kept: they may have been acknowledged.
+    ///
+    /// # Errors
+    /// If a file cannot be written. The old data is removed only when the new is complete.
+    pub async fn recover(
+        mut self,
+        backup: &Path,
+        actor: &str,
+        changes: Vec<SiteCommand>,
+    ) -> Result<Restored, RestoreError> {
+        let own = self.members.iter().find(|(id, _)| *id == self.id).cloned();
+        let removed = || OpenError::Config { reason: format!("member {} was removed", self.id) };
+        let (id, MemberAddress { address }) = own.ok_or_else(removed)?;
+        self.export(backup)
+            .await
+            .map_err(|source| RestoreError::Io { path: backup.to_owned(), source })?;
+        let dropped = super::verify(backup)?.after.unwrap_or_default();
+        let dir = self.dir.clone();
+        let failed = |source| RestoreError::Io { path: dir.clone(), source };
+        let building = dir.join(RESTORING);
+        fs::create_dir(&building).map_err(failed)?;
+        let restored =
+            fill(backup, dropped, &building, SoleMember { id, address: &address }, actor, changes);
+        if restored.is_err() {
+            fs::remove_dir_all(&building).map_err(failed)?;
+        }
+        self.close().await.map_err(failed)?;
+        let restored = restored?;
+        remove_old_data(&dir, &building).and_then(|()| move_up(&building, &dir)).map_err(failed)?;
+        Ok(restored)
+    }
+
+    /// Closes the directory, and gives any new file to its owner.
+    ///
+    /// # Errors
+    /// If the owner of a file cannot be changed.
+    pub async fn close(self) -> io::Result<()> {
+        let dir = self.dir.clone();
+        let in_use = self.in_use.clone();
+        drop(self);
+        in_use.close();
+        in_use.wait().await;
+        crate::data_dir::give_to_owner(&dir, &fs::metadata(&dir)?)
+    }
+
+    async fn export(&mut self, path: &Path) -> io::Result<()> {
+        use std::os::unix::fs::OpenOptionsExt;
+        let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+        let last = self.log.get_log_state().await?.last_log_id;
+        recovery::apply_through(&mut self.log, &mut self.machine, last).await?;
+        let slices =
+            super::write(Arc::clone(&self.store), self.view.state(), self.id, self.members.clone());
+        let mut slices = slices.ok_or_else(|| io::Error::other("the member has no history"))?;
+        while let Some(slice) = slices.try_next().await.map_err(io::Error::other)? {
+            file.write_all(&slice)?;
+        }
+        file.sync_all()
+    }
+}
+
+/// Removes the log, and all that `building` replaces. Files of the operator stay.
+fn remove_old_data(dir: &Path, building: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        let name = entry.file_name();
+        if name != "log" && name != "log-end" && !building.join(&name).exists() {
+            continue;
+        }
+        if entry.file_type()?.is_dir() {
+            fs::remove_dir_all(entry.path())?;
+        } else {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
+}
