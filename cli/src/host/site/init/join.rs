@@ -1,0 +1,142 @@
+//! `init --join`: gets an id and the current keys from a running host.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use bessemer_domain::FeatureLevel;
+use bessemer_proto::{message, v1};
+use bessemer_runtime::tls::{self, Transport};
+use tonic::Code;
+
+use super::Setup;
+use crate::failure::{Exit, Failure};
+use crate::files::join_token::{self, JoinToken};
+use crate::host::pki::Kind;
+use crate::host::site::place::{self, Membership, Place, cannot};
+use crate::host::site::record::{Record, from_json};
+use crate::host::site::secrets::Secrets;
+use crate::host::site::{certificates, manager};
+
+const DEADLINE: Duration = Duration::from_secs(15);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+const NEW_TOKEN: &str = "if the site's hosts or its authority have changed since, get a new token with \
+                         `bessemer host join-token`";
+
+/// The proof that a host may join.
+pub(super) enum Ticket {
+    Token(JoinToken),
+    File(Box<Secrets>),
+}
+
+impl Ticket {
+    pub(super) fn read(argument: &Path) -> Result<Self, Failure> {
+        let mut text = argument.to_string_lossy().into_owned();
+        if !text.trim().starts_with(join_token::PREFIX) {
+            let neither =
+                || Failure::refused("--join is neither a join token nor an existing file");
+            text = place::read(argument)?.ok_or_else(neither)?;
+        }
+        if text.trim().starts_with(join_token::PREFIX) {
+            return Ok(Self::Token(text.trim().parse()?));
+        }
+        Ok(Self::File(Box::new(Secrets::parse(&text, argument)?)))
+    }
+
+    /// For a repeat. The authority may have been rotated since the ticket was made.
+    pub(super) fn check_same_site(&self, own: &Secrets) -> Result<(), Failure> {
+        let (authority, hosts) = match self {
+            Self::Token(token) => (token.authority, &token.hosts),
+            Self::File(secrets) => (secrets.authority()?.fingerprint()?, &secrets.hosts),
+        };
+        let knows_a_host = own.hosts.len() > 1 && hosts.iter().any(|it| own.hosts.contains(it));
+        if knows_a_host || authority == own.authority()?.fingerprint()? {
+            return Ok(());
+        }
+        Err(Failure::refused("--join is of another site than the one that this host belongs to"))
+    }
+
+    pub(super) async fn join(self, address: IpAddr) -> Result<Setup, Failure> {
+        match self {
+            Self::Token(JoinToken { authority, secret, hosts }) => {
+                let transport = tls::Config::default()
+                    .client(Some(authority))
+                    .map_err(|it| Failure::failed(it.to_string()))?;
+                fetch(&transport, &hosts, address, secret).await
+            }
+            Self::File(secrets) => with_file(*secrets, address).await,
+        }
+    }
+}
+
+/// The file's keys only authenticate the host. They may be stale, so they stay out of its files.
+async fn with_file(secrets: Secrets, address: IpAddr) -> Result<Setup, Failure> {
+    let scratch = tempfile::tempdir().map_err(cannot("write to", &std::env::temp_dir()))?;
+    let place = Place { dir: Some(scratch.path().to_owned()) };
+    std::fs::create_dir(place.etc()).map_err(cannot("write to", scratch.path()))?;
+    place.update("ca.pem", &secrets.ca_certificate, Kind::Public)?;
+    certificates::issue_admin(&place, &secrets.authority()?, 0)?;
+    let client = place.session(secrets.hosts.clone(), None)?.client;
+    let status = client
+        .get_status(v1::GetStatusRequest {})
+        .await
+        .map_err(|error| Failure::new(Exit::Unreachable, error.to_string()).hint(NEW_TOKEN))?;
+    let members = client.list_members(v1::ListMembersRequest {}).await?.members;
+    let id = members.iter().map(|member| member.id + 1).max().unwrap_or(1);
+    let own = Membership::alone(id, address).among(&members);
+    if status.feature_level >= FeatureLevel::HOLDS_SITE.0 {
+        let hosts: Vec<_> = own.others.into_values().collect();
+        return fetch(&place.transport("admin")?, &hosts, address, String::new()).await;
+    }
+    if let Some((id, _)) = own.others.iter().find(|(_, host)| **host == address) {
+        return Err(Failure::refused(format!("member {id} has address {address} already"))
+            .hint(format!("if this host replaces it: bessemer cluster remove {id}")));
+    }
+    eprintln!(
+        "warning: the site is not fully upgraded, so this host gets the keys and tokens that the file holds"
+    );
+    Ok(Setup { own, secrets, record: Some(Record::new(BTreeMap::new())) })
+}
+
+async fn fetch(
+    transport: &Transport,
+    hosts: &[IpAddr],
+    address: IpAddr,
+    token: String,
+) -> Result<Setup, Failure> {
+    let request = message!(v1::JoinRequest { address: address.to_string(), token });
+    let started = Instant::now();
+    loop {
+        let mut errors = Vec::new();
+        for host in hosts {
+            match manager::client(transport, *host)?.join(request.clone()).await {
+                Ok(response) => return setup(response.into_inner(), address),
+                Err(status) if status.code() == Code::InvalidArgument => {
+                    return Err(Failure::refused(status.message()));
+                }
+                Err(status) => errors.push(format!("{host}: {}", status.message())),
+            }
+        }
+        if started.elapsed() > DEADLINE {
+            return Err(Failure::new(
+                Exit::Unreachable,
+                format!("cannot join: {}", errors.join("; ")),
+            )
+            .hint("a host must run its manager (unit bessemer-host), with port 6384 open")
+            .hint(NEW_TOKEN));
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
+}
+
+fn setup(response: v1::JoinResponse, address: IpAddr) -> Result<Setup, Failure> {
+    let site = response.site.unwrap_or_default();
+    let own = Membership::alone(site.host_id, address).among(&site.members);
+    Ok(Setup {
+        own: Membership { cluster_id: site.cluster_id.parse().ok(), ..own },
+        secrets: Secrets::parse(&response.keys, "from the site".as_ref())?,
+        record: Some(Record::new(from_json(&response.rotations, "the site's response")?)),
+    })
+}

@@ -1,0 +1,158 @@
+//! The manager's gRPC service: its status, and the handover of keys.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bessemer_access::GuardLayer;
+use bessemer_client::Error;
+use bessemer_domain::site::{Credential, Host, ports};
+use bessemer_proto::v1::host_service_client::HostServiceClient;
+use bessemer_proto::v1::host_service_server::{HostService, HostServiceServer};
+use bessemer_proto::{message, v1};
+use bessemer_runtime::server::{self, Protocol};
+use bessemer_runtime::tls::{Peer, Transport};
+use tokio_util::sync::CancellationToken;
+use tonic::service::Routes;
+use tonic::transport::Channel;
+use tonic::{Request, Response, Status};
+use tower::Layer;
+
+use super::{Manager, View, credentials};
+use crate::failure::Failure;
+use crate::host::site::place::url;
+use crate::host::site::record::to_json;
+use crate::host::site::secrets::Secrets;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Longer than the manager itself waits for a member.
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Requests are small, and anyone can send `Join`.
+const REQUEST_BYTES_MAX: usize = 64 << 10;
+
+pub(in crate::host::site) fn client(
+    transport: &Transport,
+    host: IpAddr,
+) -> Result<HostServiceClient<Channel>, Failure> {
+    let endpoint = transport
+        .endpoint(&url(host, ports::MANAGER))
+        .map_err(|it| Failure::failed(it.to_string()))?;
+    Ok(HostServiceClient::new(
+        transport.channel(&endpoint.connect_timeout(CONNECT_TIMEOUT).timeout(TIMEOUT)),
+    ))
+}
+
+pub(super) async fn serve(manager: Arc<Manager>, host: IpAddr) -> Result<(), Failure> {
+    let address = SocketAddr::new(host, ports::MANAGER);
+    let listener = tokio::net::TcpListener::bind(address)
+        .await
+        .map_err(|error| Failure::failed(format!("cannot listen on {address}: {error}")))?;
+    let listener = manager.place.transport("member")?.grpc(listener);
+    let guard = GuardLayer(manager.guard.clone());
+    let routes = Routes::new(
+        HostServiceServer::from_arc(manager).max_decoding_message_size(REQUEST_BYTES_MAX),
+    );
+    // In a task, so that it responds while the manager waits for systemd or a disk.
+    let mut task = tokio::task::JoinSet::new();
+    task.spawn(server::serve(
+        listener,
+        Protocol::GRPC,
+        guard.layer(routes.prepare()),
+        CancellationToken::new(),
+    ));
+    task.join_all().await;
+    Ok(())
+}
+
+#[tonic::async_trait]
+#[deny(clippy::missing_trait_methods)]
+impl HostService for Manager {
+    async fn get_host_status(
+        &self,
+        _request: Request<v1::GetHostStatusRequest>,
+    ) -> Result<Response<v1::HostStatus>, Status> {
+        Ok(Response::new(self.status.borrow().clone()))
+    }
+
+    async fn draft_credential(
+        &self,
+        request: Request<v1::CredentialValue>,
+    ) -> Result<Response<v1::CredentialValue>, Status> {
+        let v1::CredentialValue { credential, rotation_id, value, .. } = request.into_inner();
+        let credential = parse(&credential)?;
+        // Another host may already have fetched the value of a request that is retried.
+        if self.value(credential, &rotation_id).await.is_none() {
+            let value = credentials::generate(&self.place, credential, &rotation_id, value)
+                .map_err(unavailable)?;
+            self.drafts.lock().await.insert(credential, (rotation_id, value));
+        }
+        Ok(Response::new(v1::CredentialValue::default()))
+    }
+
+    async fn fetch_credential(
+        &self,
+        request: Request<v1::CredentialValue>,
+    ) -> Result<Response<v1::CredentialValue>, Status> {
+        let view = self.registered()?;
+        if !view.site.running_hosts().any(|(id, _)| is_from_host(&request, id)) {
+            return Err(Status::permission_denied("this needs the certificate of a running host"));
+        }
+        let mut message = request.into_inner();
+        let value = self.value(parse(&message.credential)?, &message.rotation_id).await;
+        message.value = value.ok_or_else(|| Status::not_found("this host does not have it"))?;
+        Ok(Response::new(message))
+    }
+
+    async fn join(
+        &self,
+        request: Request<v1::JoinRequest>,
+    ) -> Result<Response<v1::JoinResponse>, Status> {
+        let peer = request.extensions().get::<Peer>().map(|peer| peer.address);
+        self.guard.attempt("Join", peer).map_err(|it| Status::unavailable(it.to_string()))?;
+        // Only the authority's key, which a join file holds, can make a certificate for host 0.
+        if request.get_ref().token.is_empty() && !is_from_host(&request, 0) {
+            return Err(Status::permission_denied("joining needs a token"));
+        }
+        let View { own, client, .. } = self.registered()?;
+        let site = client.add_host(request.into_inner()).await.map_err(|error| match error {
+            Error::Refused(refusal) => Status::new(refusal.code, refusal.message.clone()),
+            error => Status::unavailable(error.to_string()),
+        })?;
+        let latest = View::parse(&own, &client, &site).map_err(unavailable)?.site;
+        let record = self.record.lock().await;
+        if !latest.rotations.iter().all(|(credential, it)| record.has_applied(*credential, it)) {
+            return Err(Status::unavailable("this host does not have the current keys yet"));
+        }
+        let mut secrets = Secrets::read(&self.place.etc()).map_err(unavailable)?;
+        secrets.authority().map_err(unavailable)?;
+        // The ledger has the tokens.
+        secrets.tokens.clear();
+        tracing::info!(host.id = site.host_id, "handed the site's keys to a joining host");
+        Ok(Response::new(message!(v1::JoinResponse {
+            site: Some(site),
+            keys: to_json(&secrets),
+            rotations: to_json(&record.rotations)
+        })))
+    }
+}
+
+impl Manager {
+    fn registered(&self) -> Result<View, Status> {
+        self.view().ok_or_else(|| Status::unavailable("this host is not registered yet"))
+    }
+}
+
+fn is_from_host<T>(request: &Request<T>, id: u64) -> bool {
+    request.extensions().get::<Peer>().is_some_and(|peer| peer.uris.last() == Some(&Host::uri(id)))
+}
+
+fn parse(name: &str) -> Result<Credential, Status> {
+    Credential::named(name)
+        .ok_or_else(|| Status::invalid_argument(format!("no credential `{name}`")))
+}
+
+fn unavailable(failure: Failure) -> Status {
+    Status::unavailable(failure.message())
+}

@@ -1,0 +1,58 @@
+//! The leader advances retirements and rotations, so no client has to stay connected.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bessemer_domain::CommandBody;
+use bessemer_domain::ids::ConductorId;
+use bessemer_domain::site::{Host, HostState, SiteCommand};
+use bessemer_ledger::{Change, MemberId};
+use bessemer_wire::Failure;
+
+use crate::operations::api::Api;
+use crate::operations::ledger_error;
+
+const INTERVAL: Duration = Duration::from_millis(500);
+
+pub(crate) async fn run(api: Arc<Api>) {
+    let mut leadership = api.ledger.leadership();
+    while leadership.wait_for(|leads| *leads).await.is_ok() {
+        for (id, host) in &api.site().hosts {
+            if host.state > HostState::Active
+                && let Err(error) = advance(&api, *id, host).await
+            {
+                tracing::warn!(host.id = id, %error, "cannot retire a host yet");
+            }
+        }
+        for (credential, rotation) in &api.site().rotations {
+            if let Err(error) = api.advance_rotation(*credential, rotation).await {
+                tracing::warn!(%rotation, %error, "cannot advance a rotation yet");
+            }
+        }
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+async fn advance(api: &Api, id: u64, host: &Host) -> Result<(), Failure> {
+    let conductor = ConductorId::try_new(&Host::name(id))?;
+    let command = api.ledger.look(|state| match state.conductor(&conductor)? {
+        known if !known.draining => Some(CommandBody::DrainConductor { conductor, force: true }),
+        known if !known.online && host.state == HostState::Retired => {
+            Some(CommandBody::ForgetConductor { conductor })
+        }
+        _ => None,
+    });
+    if let Some(command) = command {
+        api.submit(api.own_caller(), command).await?;
+    }
+    let state = match host.state {
+        HostState::Retiring if api.handover(id, host).await.is_none() => HostState::Leaving,
+        HostState::Leaving if api.member_ids().contains(&id) => {
+            let removal = Change::Remove { id: MemberId(id), force: false };
+            return api.ledger.change(&removal).await.map(drop).map_err(ledger_error::changing);
+        }
+        HostState::Leaving => HostState::Retired,
+        _ => return Ok(()),
+    };
+    api.change_site(api.own_caller(), SiteCommand::RetireHost { id, state }).await
+}

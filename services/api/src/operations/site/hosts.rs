@@ -1,0 +1,226 @@
+//! Hosts: listing, joining and retiring.
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use bessemer_access::token_hash;
+use bessemer_domain::Invalid;
+use bessemer_domain::site::{Host, HostState, Service, Site, SiteCommand, ports};
+use bessemer_proto::{message, v1};
+use bessemer_wire::Failure;
+use futures::future::join_all;
+
+use super::inventory::Inventory;
+use super::parse_hash;
+use crate::operations::api::{Api, now};
+use crate::operations::caller::{Caller, Requester};
+use crate::upstream::hosts;
+
+const JOIN_VALIDITY_MAX: Duration = Duration::from_hours(7 * 24);
+
+impl Api {
+    pub(crate) async fn list_hosts(
+        &self,
+        _requester: &Requester,
+        _request: v1::ListHostsRequest,
+    ) -> Result<v1::Hosts, Failure> {
+        self.try_catch_up().await;
+        Ok(message!(v1::Hosts { hosts: self.hosts().await }))
+    }
+
+    /// All hosts, with the status that their managers report.
+    pub(crate) async fn hosts(&self) -> Vec<v1::Host> {
+        let site = self.site();
+        join_all(site.hosts.iter().map(|(id, host)| self.observe_host(*id, host))).await
+    }
+
+    async fn observe_host(&self, id: u64, host: &Host) -> v1::Host {
+        let mut message = to_proto(id, host);
+        if host.state != HostState::Retired {
+            match hosts::status(&self.transport, host).await {
+                Ok(status) => message.status = Some(status),
+                Err(error) => error.message().clone_into(&mut message.message),
+            }
+        }
+        message
+    }
+
+    pub(crate) async fn issue_join_token(
+        &self,
+        requester: &Requester,
+        request: v1::IssueJoinTokenRequest,
+    ) -> Result<v1::IssueJoinTokenResponse, Failure> {
+        let (caller, request) = requester.identify("issue_join_token", request)?;
+        let sha256 = parse_hash("sha256", &request.sha256)?;
+        let validity = Duration::from_secs(request.valid_seconds);
+        if validity.is_zero() || validity > JOIN_VALIDITY_MAX {
+            return Err(Invalid::new(
+                "valid_seconds",
+                &request.valid_seconds.to_string(),
+                "must be between a second and seven days",
+            )
+            .into());
+        }
+        let site = self.latest_site().await?;
+        let addresses: Vec<_> =
+            site.running_hosts().map(|(_, it)| it.address.to_string()).collect();
+        let authority =
+            self.transport.authority().filter(|_| !addresses.is_empty()).ok_or_else(no_hosts)?;
+        self.change_site(
+            caller,
+            SiteCommand::IssueJoinToken { sha256, expires_at: now() + validity },
+        )
+        .await?;
+        Ok(message!(v1::IssueJoinTokenResponse {
+            authority_sha256: authority.to_string(),
+            addresses
+        }))
+    }
+
+    pub(crate) async fn add_host(
+        &self,
+        requester: &Requester,
+        request: v1::JoinRequest,
+    ) -> Result<v1::SiteView, Failure> {
+        let address = parse_address(&request.address)?;
+        let site = self.latest_site().await?;
+        let own = SocketAddr::new(address, ports::MEMBER).to_string();
+        let holder = self.ledger.status().members.into_iter().find(|it| it.address == own);
+        let change = SiteCommand::AddHost {
+            address,
+            token_sha256: (!request.token.is_empty()).then(|| token_hash(&request.token)),
+            members: self.member_ids(),
+        };
+        let caller = Caller::once(requester.who.actor());
+        // Anyone can send a wrong token, and that must not grow the log.
+        let trial = bessemer_domain::CommandBody::ChangeSite { changes: vec![change.clone()] };
+        self.ledger.look(|state| state.check(&caller.clone().command(trial)))?;
+        if let Some(holder) = holder.filter(|it| !site.hosts.contains_key(&it.id.0)) {
+            let reason = format!(
+                "belongs to member {0}; run `bessemer cluster remove {0}` first",
+                holder.id
+            );
+            return Err(Invalid::new("address", &request.address, reason).into());
+        }
+        self.change_site(caller, change).await?;
+        Ok(self.site_view(self.site().host_at(address).unwrap_or_default()))
+    }
+
+    pub(crate) async fn sync_host(
+        &self,
+        _requester: &Requester,
+        request: v1::SyncHostRequest,
+    ) -> Result<v1::SiteView, Failure> {
+        let v1::SyncHostRequest { id, is_upgraded, .. } = request;
+        let address = parse_address(&request.address)?;
+        let nats = request.can_run_nats.then_some(Service::Nats);
+        let services = nats
+            .into_iter()
+            .chain(request.can_run_network_boot.then_some(Service::NetworkBoot))
+            .collect();
+        let is_current = self.latest_site().await?.hosts.get(&id).is_some_and(|it| {
+            it.address == address && it.services == services && it.state != HostState::Joining
+        });
+        if id != 0 && !is_current {
+            let report = SiteCommand::ReportHost { id, address, services, is_upgraded };
+            self.change_site(Caller::once(format!("host/{id}")), report).await?;
+        }
+        Ok(self.site_view(id))
+    }
+
+    fn site_view(&self, host_id: u64) -> v1::SiteView {
+        let state = self.ledger.state();
+        let site = message!(Site {
+            settings: state.site().settings.clone(),
+            hosts: state.site().hosts.clone(),
+            slots: state.site().slots.clone(),
+            rotations: state.site().rotations.clone(),
+        });
+        let members =
+            self.ledger.status().members.into_iter().map(crate::operations::cluster::member);
+        message!(v1::SiteView {
+            host_id,
+            cluster_id: state.cluster_id().map(|id| id.to_string()).unwrap_or_default(),
+            restoration: state.restored().map(|it| it.id.to_string()).unwrap_or_default(),
+            site: serde_json::to_vec(&site).expect("the site is stored as JSON"),
+            members: members.collect(),
+        })
+    }
+
+    pub(crate) async fn retire_host(
+        &self,
+        requester: &Requester,
+        request: v1::RetireHostRequest,
+    ) -> Result<v1::Host, Failure> {
+        let id = request.id;
+        let unknown = || Failure::not_found("host", &id.to_string());
+        let state = if request.force { HostState::Leaving } else { HostState::Retiring };
+        let mut host = self.latest_site().await?.hosts.get(&id).cloned().ok_or_else(unknown)?;
+        if host.state < state {
+            self.check_quorum_without(id).await?;
+            self.change_site(
+                Caller::once(requester.who.actor()),
+                SiteCommand::RetireHost { id, state },
+            )
+            .await?;
+            host.state = state;
+        }
+        let waits_for = match host.state {
+            HostState::Retiring => self.handover(id, &host).await,
+            HostState::Leaving => Some("the removal of its member".to_owned()),
+            _ => self.conductor_of(id).map(|_| "its conductor's lease to expire".to_owned()),
+        };
+        let mut message = to_proto(id, &host);
+        message.message = waits_for.unwrap_or_default();
+        Ok(message)
+    }
+
+    async fn check_quorum_without(&self, id: u64) -> Result<(), Failure> {
+        let others = self.members().await.into_iter().filter(|it| it.voter && it.id != id);
+        let (up, down): (Vec<_>, Vec<_>) = others.partition(|it| it.up != Some(false));
+        let [up, down] = [up, down].map(|members| Vec::from_iter(members.iter().map(|it| it.id)));
+        if down.is_empty() || up.len() > down.len() {
+            return Ok(());
+        }
+        let message = format!(
+            "without host {id} there is no quorum, because member {} is down; start or retire that one first",
+            down[0]
+        );
+        Err(Failure::QuorumAtRisk { up, down, message })
+    }
+
+    fn conductor_of(&self, id: u64) -> Option<v1::Conductor> {
+        self.conductors().into_iter().find(|conductor| conductor.id == Host::name(id))
+    }
+
+    /// The work or data that a retiring host has yet to hand over.
+    pub(crate) async fn handover(&self, id: u64, host: &Host) -> Option<String> {
+        if self
+            .conductor_of(id)
+            .is_some_and(|it| it.online && (!it.draining || it.handing_over_count > 0))
+        {
+            return Some("its nodes to move to other conductors".to_owned());
+        }
+        let inventory = Inventory::collect(&self.image_caches(), None).await;
+        let images = inventory.only_in(&host.url(ports::IMAGE_CACHE));
+        (!images.is_empty()).then(|| format!("another cache to copy {}", images.join(", ")))
+    }
+}
+
+pub(super) fn no_hosts() -> Invalid {
+    let reason = "has no registered host: this needs hosts that `bessemer init` has set up, all \
+                  upgraded, with the unit bessemer-host or `bessemer serve` running";
+    Invalid::new("the site", "", reason)
+}
+
+fn parse_address(text: &str) -> Result<IpAddr, Invalid> {
+    text.parse().map_err(|_| Invalid::new("address", text, "is not an IP address"))
+}
+
+fn to_proto(id: u64, host: &Host) -> v1::Host {
+    message!(v1::Host {
+        id,
+        address: host.address.to_string(),
+        state: host.state.as_str().to_owned()
+    })
+}

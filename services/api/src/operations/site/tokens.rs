@@ -1,0 +1,137 @@
+//! Access tokens.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bessemer_access::{Identity, InvalidIdentity, SiteRules, TokenEntry};
+use bessemer_domain::site::{Grant, SiteCommand, Token};
+use bessemer_domain::{Invalid, Timestamp};
+use bessemer_proto::{message, v1};
+use bessemer_wire::{Failure, time};
+
+use super::parse_hash;
+use crate::operations::api::{Api, now};
+use crate::operations::caller::Requester;
+
+impl Api {
+    pub(crate) async fn issue_token(
+        &self,
+        requester: &Requester,
+        request: v1::IssueTokenRequest,
+    ) -> Result<v1::AccessTokens, Failure> {
+        let (caller, request) = requester.identify("issue_token", request)?;
+        if !self.transport.is_secure() {
+            return Err(
+                Invalid::new("token", "", "requires TLS, which this cluster does not use").into()
+            );
+        }
+        let token = request.token.unwrap_or_default();
+        let sha256 = parse_hash("token.sha256", &token.sha256)?;
+        let grant = message!(Grant {
+            name: token.name,
+            role: token.role,
+            project: Some(token.project).filter(|it| !it.is_empty()),
+            expires_at: token.expires_at.as_ref().map(time::from_proto),
+        });
+        let entry = entry(&grant).map_err(|it| Invalid::new("token", &it.given, it.reason))?;
+        if !entry.identity.role.is_of_a_person() {
+            return Err(Invalid::new(
+                "token.role",
+                &grant.role,
+                "must be admin, operator or reader",
+            )
+            .into());
+        }
+        self.change_site(caller, SiteCommand::IssueToken { sha256: sha256.clone(), grant }).await?;
+        Ok(list(self.site().tokens.get_key_value(&sha256)))
+    }
+
+    pub(crate) async fn list_tokens(
+        &self,
+        _requester: &Requester,
+        _request: v1::ListTokensRequest,
+    ) -> Result<v1::AccessTokens, Failure> {
+        Ok(list(&self.latest_site().await?.tokens))
+    }
+
+    pub(crate) async fn revoke_token(
+        &self,
+        requester: &Requester,
+        request: v1::RevokeTokenRequest,
+    ) -> Result<v1::AccessTokens, Failure> {
+        let (caller, mut request) = requester.identify("revoke_token", request)?;
+        // A token that is given by mistake must not enter the log.
+        let hash = bessemer_access::token_hash(&request.token);
+        if self.latest_site().await?.tokens.contains_key(&hash) {
+            request.token = hash;
+        }
+        self.change_site(caller, SiteCommand::RevokeToken { token: request.token.clone() }).await?;
+        Ok(list(self.site().find_tokens(&request.token)))
+    }
+
+    /// The tokens in this member's token file, by hash.
+    pub(crate) fn file_tokens(&self) -> BTreeMap<String, Grant> {
+        let grant = |TokenEntry { identity, expires_unix_seconds, .. }| {
+            message!(Grant {
+                name: identity.name,
+                role: identity.role.to_string(),
+                project: identity.project,
+                expires_at: expires_unix_seconds
+                    .map(|it| Timestamp::from_micros(it.saturating_mul(1_000_000))),
+            })
+        };
+        self.guard.file_tokens().into_iter().map(|(hash, entry)| (hash, grant(entry))).collect()
+    }
+
+    /// Gives the guard the site's current rules. Under the state's lock, so that they stay in order.
+    pub(crate) fn refresh_access(&self) {
+        self.ledger.look(|state| {
+            let mut rules = SiteRules::default();
+            let cluster_id = state.cluster_id().map(|id| id.as_uuid()).or(self.options.cluster_id);
+            rules.cluster_id = cluster_id.map(|id| id.to_string());
+            rules.refused_certificates = state.site().refused_certificates();
+            for (hash, token) in &state.site().tokens {
+                // Removing a line from the own file takes effect even without a quorum.
+                let is_own = token.files.contains(&self.config.member_id);
+                if token.is_revoked {
+                    rules.revoked_tokens.insert(hash.clone());
+                } else if token.is_site_wide && !is_own {
+                    rules.tokens.extend(entry(&token.grant).map(|entry| (hash.clone(), entry)));
+                }
+            }
+            self.guard.follow(rules);
+        });
+    }
+}
+
+fn entry(grant: &Grant) -> Result<TokenEntry, InvalidIdentity> {
+    let identity = Identity::try_new(grant.role.parse()?, &grant.name, grant.project.as_deref())?;
+    let expiry = grant.expires_at.map(|at| Duration::from_micros(at.as_micros()).as_secs());
+    Ok(TokenEntry::new(identity, expiry))
+}
+
+fn list<'a>(tokens: impl IntoIterator<Item = (&'a String, &'a Token)>) -> v1::AccessTokens {
+    let mut tokens: Vec<_> =
+        tokens.into_iter().map(|(hash, token)| to_proto(hash, token)).collect();
+    tokens.sort_by(|one, other| one.name.cmp(&other.name));
+    message!(v1::AccessTokens { tokens })
+}
+
+fn to_proto(hash: &str, token: &Token) -> v1::AccessToken {
+    let Grant { name, role, project, expires_at, .. } = token.grant.clone();
+    let state = match token {
+        Token { is_revoked: true, .. } => "revoked",
+        _ if expires_at.is_some_and(|at| at <= now()) => "expired",
+        Token { is_site_wide: true, .. } => "valid",
+        _ => "local",
+    };
+    message!(v1::AccessToken {
+        sha256: hash.to_owned(),
+        name,
+        role,
+        project: project.unwrap_or_default(),
+        expires_at: expires_at.map(time::to_proto),
+        state: state.to_owned(),
+        file_members: token.files.iter().copied().collect(),
+    })
+}

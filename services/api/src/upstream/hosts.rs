@@ -1,0 +1,36 @@
+//! The member's client of the host managers.
+
+use std::time::Duration;
+
+use bessemer_domain::site::{Host, ports};
+use bessemer_proto::v1;
+use bessemer_proto::v1::host_service_client::HostServiceClient;
+use bessemer_runtime::tls::Transport;
+use tonic::Status;
+use tonic::transport::Channel;
+
+use super::within;
+
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+fn client(transport: &Transport, host: &Host) -> Result<HostServiceClient<Channel>, Status> {
+    let endpoint = transport
+        .endpoint(&host.url(ports::MANAGER))
+        .map_err(|it| Status::unavailable(it.to_string()))?;
+    Ok(HostServiceClient::new(transport.channel(&endpoint)))
+}
+
+pub(crate) async fn status(transport: &Transport, host: &Host) -> Result<v1::HostStatus, Status> {
+    let mut client = client(transport, host)?;
+    Ok(within(TIMEOUT, client.get_host_status(v1::GetHostStatusRequest::default()))
+        .await?
+        .into_inner())
+}
+
+pub(crate) async fn draft(
+    transport: &Transport,
+    host: &Host,
+    request: v1::CredentialValue,
+) -> Result<(), Status> {
+    within(TIMEOUT, client(transport, host)?.draft_credential(request)).await.map(drop)
+}
