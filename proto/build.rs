@@ -42,7 +42,18 @@ const NON_EXHAUSTIVE: &[&str] = &[
     "OrderPreview",
     "DiskFate",
     "Versions",
+    "SiteSetting",
+    "DiskSpace",
+    "BeginUploadRequest",
+    "BeginUploadResponse",
+    "EndUploadRequest",
+    "UploadPieceRequest",
+    "EndUploadResponse",
 ];
+
+/// The files of which all messages are newer than version 0.1.0.
+const NON_EXHAUSTIVE_FILES: &[&str] =
+    &["bessemer/v1/site.proto", "bessemer/v1/image_maintenance.proto"];
 
 fn main() -> Result<()> {
     let root = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR")?);
@@ -71,10 +82,17 @@ fn main() -> Result<()> {
     for message in NON_EXHAUSTIVE {
         config.message_attribute(format!(".bessemer.v1.{message}"), "#[non_exhaustive]");
     }
+    for message in pool.all_messages() {
+        if NON_EXHAUSTIVE_FILES.contains(&message.parent_file().name()) {
+            config.message_attribute(format!(".{}", message.full_name()), "#[non_exhaustive]");
+        }
+    }
     tonic_prost_build::configure()
         // Ordered, so that a retry has the same bytes and therefore the same fingerprint.
         .btree_map(".bessemer.v1.DeploymentSpec")
         .btree_map(".bessemer.v1.NodeSpec")
+        .btree_map(".bessemer.v1.UpdateSiteSettingsRequest")
+        .btree_map(".bessemer.v1.HostStatus")
         .btree_map(".bessemer.v1.StageImageRequest")
         .bytes(".bessemer.raft.v1")
         .bytes(".bessemer.v1.ReplicateResponse")

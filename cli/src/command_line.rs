@@ -13,6 +13,7 @@ use crate::commands::cluster::ClusterCommand;
 use crate::commands::conductor::ConductorCommand;
 use crate::commands::doctor::Doctor;
 use crate::commands::event::EventCommand;
+use crate::commands::hosts::HostCommand;
 use crate::commands::image::ImageCommand;
 use crate::commands::inspection_rule::InspectionRuleCommand;
 use crate::commands::node::NodeCommand;
@@ -22,13 +23,13 @@ use crate::commands::rollout::RolloutCommand;
 use crate::commands::secrets::SecretsCommand;
 use crate::commands::support_bundle::SupportBundle;
 use crate::commands::template::{Kind, TemplateCommand};
+use crate::commands::token::TokenCommand;
 use crate::commands::volume::VolumeCommand;
 use crate::failure::Failure;
 use crate::files::context::{self, Context, ContextCommand};
 use crate::host::demo::Demo;
 use crate::host::dev::Dev;
 use crate::host::pki::PkiCommand;
-use crate::host::token::TokenCommand;
 use crate::output::{Format, print};
 use crate::session::{Credentials, Session};
 
@@ -139,7 +140,10 @@ enum Command {
     /// Manage cluster members, snapshots and backups.
     #[command(subcommand)]
     Cluster(ClusterCommand),
-    /// List, drain and resume conductors.
+    /// List, add and retire hosts, and renew their certificates.
+    #[command(subcommand)]
+    Host(HostCommand),
+    /// List, drain, resume and forget conductors.
     #[command(subcommand)]
     Conductor(ConductorCommand),
     /// Check members, conductors, image caches and nodes, and suggest fixes.
@@ -150,7 +154,7 @@ enum Command {
     /// Manage the keys that seal node secrets.
     #[command(subcommand)]
     Secrets(SecretsCommand),
-    /// Issue access tokens.
+    /// Issue, list and revoke access tokens.
     #[command(subcommand)]
     Token(TokenCommand),
     /// Run a whole cluster in this process, for development
@@ -206,10 +210,11 @@ impl CommandLine {
             Command::Doctor(doctor) => doctor.run(&session()?).await,
             Command::Pki(command) => command.run(),
             Command::Secrets(SecretsCommand::Key) => SecretsCommand::key(),
-            Command::Secrets(SecretsCommand::Rotate) => {
-                Box::pin(SecretsCommand::rotate(&session()?)).await
+            Command::Secrets(SecretsCommand::Rotate { new_key }) => {
+                Box::pin(SecretsCommand::rotate(&session()?, new_key)).await
             }
-            Command::Token(command) => command.run(self.global.output),
+            Command::Token(command) => Box::pin(command.run(session(), self.global.output)).await,
+            Command::Host(command) => Box::pin(command.run(&session()?)).await,
             Command::Dev(dev) => Box::pin(dev.run()).await,
             Command::Demo(demo) => demo.run().await,
             Command::Context(command) => {
@@ -228,7 +233,7 @@ impl Global {
         // Credentials of one cluster are nothing for another: who says where to go says all.
         let context = match &self.context {
             None if !self.api.is_empty() => None,
-            name => context::find(name.as_deref())?,
+            name => context::find(name.as_deref())?.map(crate::host::site::refresh_context),
         };
         let context =
             context.unwrap_or_else(|| Context { api: self.api.clone(), ..Context::default() });

@@ -35,6 +35,11 @@ pub(crate) struct Credentials {
     /// File with an access token; BESSEMER_TOKEN can hold the token instead.
     #[arg(long, env = "BESSEMER_TOKEN_FILE", value_name = "FILE", global = true)]
     token_file: Option<PathBuf>,
+    /// Refuse members of any other cluster; `cluster status` shows the id.
+    #[arg(long, env = "BESSEMER_CLUSTER_ID", value_name = "UUID", global = true)]
+    cluster_id: Option<uuid::Uuid>,
+    #[arg(skip)]
+    ignores_token: bool,
 }
 
 impl Credentials {
@@ -51,13 +56,20 @@ impl Credentials {
             certificate_file: own.0,
             key_file: own.1,
             token_file: self.token_file.or(kept_token),
+            cluster_id: self.cluster_id.or(context.cluster_id),
+            ignores_token: self.ignores_token,
         }
+    }
+
+    /// The certificate of a context, whatever token the environment holds.
+    pub(crate) fn certificate_of(context: Context) -> Self {
+        Self { ignores_token: true, ..Self::default() }.or(context)
     }
 
     /// These as a context keeps them.
     pub(crate) fn into_context(self, api: Vec<String>, actor: Option<String>) -> Context {
-        let Self { ca_file, certificate_file, key_file, token_file } = self;
-        Context { api, actor, ca_file, certificate_file, key_file, token_file }
+        let Self { ca_file, certificate_file, key_file, token_file, cluster_id, .. } = self;
+        Context { api, actor, ca_file, certificate_file, key_file, token_file, cluster_id }
     }
 
     fn transport(&self) -> Result<Transport, Failure> {
@@ -79,7 +91,7 @@ impl Credentials {
 
     fn token(&self) -> Result<Option<String>, Failure> {
         let token = match &self.token_file {
-            None => std::env::var(TOKEN_VARIABLE).ok(),
+            None => std::env::var(TOKEN_VARIABLE).ok().filter(|_| !self.ignores_token),
             Some(path) => Some(crate::files::input::value(path).map_err(|error| {
                 Failure::refused(format!("cannot read --token-file {}: {error}", path.display()))
             })?),
@@ -96,6 +108,10 @@ pub(crate) struct Session {
     pub format: Format,
     /// Who asks.
     pub actor: String,
+    /// Whether the cluster is reached by TLS.
+    pub is_secure: bool,
+    /// Whether the caller authenticates with a token.
+    pub has_token: bool,
 }
 
 impl fmt::Debug for Session {
@@ -120,8 +136,15 @@ impl Session {
             ));
         }
         let client = client(&transport, token.as_deref(), api)?.with_actor(actor);
+        let client = credentials.cluster_id.into_iter().fold(client, Client::with_cluster_id);
         let actor = actor.to_owned();
-        Ok(Self { client: client.with_deadline(DEADLINE), format, actor })
+        Ok(Self {
+            client: client.with_deadline(DEADLINE),
+            format,
+            actor,
+            is_secure: transport.is_secure(),
+            has_token: token.is_some(),
+        })
     }
 
     /// Tells a person that something is no more.
@@ -194,6 +217,8 @@ fn hint(refusal: &Refusal) -> Option<&'static str> {
         "RESOURCE_NOT_FOUND" if is_of("image") => {
             "`bessemer image list` shows what there is; a path begins with `./` or `/`"
         }
+        "RESOURCE_NOT_FOUND" if is_of("host") => "`bessemer host list` shows the hosts",
+        "RESOURCE_NOT_FOUND" if is_of("token") => "`bessemer token list` shows the tokens",
         "IMAGE_PINNED" => "`bessemer image unpin` lets the cache drop it",
         "IMAGE_IN_USE" => "--force evicts it anyway; the next request prepares it again",
         "VERSION_CONFLICT" => "`bessemer node show` shows its current version",

@@ -2,8 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use bessemer_proto::message;
 use bessemer_proto::v1::{
-    Conductor, DrainConductorRequest, ListConductorsRequest, ResumeConductorRequest,
+    Conductor, DrainConductorRequest, ForgetConductorRequest, ListConductorsRequest,
+    ResumeConductorRequest,
 };
 use clap::Subcommand;
 
@@ -65,6 +67,11 @@ pub(crate) enum ConductorCommand {
               help_heading = "Waiting")]
         timeout: Option<Duration>,
     },
+    /// Remove an offline conductor from the list. It registers again if it is started.
+    Forget {
+        /// Its id.
+        conductor: String,
+    },
     /// Assign nodes to a drained conductor again.
     Resume {
         /// Id of the entry.
@@ -85,6 +92,14 @@ impl ConductorCommand {
                     conductor = until_drained(session, conductor, timeout).await?;
                 }
                 session.format.list(&[conductor], &CONDUCTORS)
+            }
+            Self::Forget { conductor } => {
+                let what = format!("conductor {conductor}");
+                session
+                    .client
+                    .forget_conductor(message!(ForgetConductorRequest { conductor }))
+                    .await?;
+                session.deleted(&what)
             }
             Self::Resume { conductor } => {
                 let request =

@@ -272,7 +272,12 @@ impl Prepare {
                     };
                     show(&mut screen, &self.source, &progress.phase, transfer);
                 }
-                Some(Update::Image(image)) => return session.format.show(&image, &IMAGES),
+                Some(Update::Image(image)) => {
+                    for cache in &image.unreachable_caches {
+                        eprintln!("warning: image cache {cache} is down, and lacks the image");
+                    }
+                    return session.format.show(&image, &IMAGES);
+                }
                 None => {}
             }
         }

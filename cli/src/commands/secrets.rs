@@ -1,5 +1,6 @@
 //! `bessemer secrets`: the keys that seal the secrets of nodes.
 
+use bessemer_domain::site::Credential;
 use bessemer_proto::v1::RotateSecretsRequest;
 use bessemer_secrets::draw_key;
 use clap::Subcommand;
@@ -14,7 +15,11 @@ pub(crate) enum SecretsCommand {
     /// Print a new key as a line for the `secret_keys_file` of members and conductors.
     Key,
     /// Seal all node secrets with the newest key, including unencrypted ones.
-    Rotate,
+    Rotate {
+        /// First give all hosts a new key. They keep the older keys, which backups need.
+        #[arg(long)]
+        new_key: bool,
+    },
 }
 
 impl SecretsCommand {
@@ -25,12 +30,19 @@ impl SecretsCommand {
         print(&format!("{key}\n"))
     }
 
-    pub(crate) async fn rotate(session: &Session) -> Result<(), Failure> {
-        let rotated = session.client.rotate_secrets(RotateSecretsRequest::default()).await?;
-        print(&format!(
-            "the secrets of {} nodes and {} volumes were sealed\n",
-            rotated.node_count, rotated.volume_target_count
-        ))?;
+    pub(crate) async fn rotate(session: &Session, new_key: bool) -> Result<(), Failure> {
+        let rotated = if new_key {
+            let response = super::hosts::rotate(session, Credential::SealingKey, "key").await?;
+            eprintln!("Save a new copy of join.json: backups need this key from now on.");
+            response.resealed.unwrap_or_default()
+        } else {
+            let rotated = session.client.rotate_secrets(RotateSecretsRequest::default()).await?;
+            print(&format!(
+                "the secrets of {} nodes and {} volumes were sealed\n",
+                rotated.node_count, rotated.volume_target_count
+            ))?;
+            rotated
+        };
         if !rotated.errors.is_empty() {
             let message = format!(
                 "those of {} were not: {}",

@@ -5,5 +5,6 @@ pub(crate) mod context;
 pub(crate) mod input;
 pub(crate) mod inventory;
 pub(crate) mod ironic_config;
+pub(crate) mod join_token;
 pub(crate) mod manifests;
 pub(crate) mod sample;

@@ -5,4 +5,3 @@ pub(crate) mod dev;
 pub(crate) mod machines;
 pub(crate) mod pki;
 pub(crate) mod site;
-pub(crate) mod token;

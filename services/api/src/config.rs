@@ -1,5 +1,6 @@
 //! What a member is told when it starts.
 
+mod options;
 mod site;
 
 use std::collections::BTreeMap;
@@ -15,9 +16,9 @@ use bessemer_runtime::{telemetry, tls};
 use serde::{Deserialize, Serialize};
 
 use crate::{AuthStrategy, KeystoneConfig};
+pub(crate) use options::Timing;
+pub use options::{Options, RaftConfig};
 pub use site::{AgentConfig, DeployConfig};
-
-const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// How a member of the API runs.
 #[derive(Debug, Clone, Deserialize, Serialize)]
@@ -87,7 +88,7 @@ pub struct Config {
     /// member can then create nodes in state `enroll`.
     #[serde(default)]
     pub discovery_driver: Option<String>,
-    /// Default for new nodes: whether automated cleaning erases all data on all disks. Use the same value on all members.
+    /// Default for new nodes: whether automated cleaning erases all data on all disks. A site setting.
     /// To affect existing nodes too, see `deploy.erase_devices_priority`.
     #[serde(default)]
     pub erase_devices: bool,
@@ -175,10 +176,6 @@ impl Config {
             conductor_lease_milliseconds: default_lease(),
             telemetry: telemetry::Config::default(),
         }
-    }
-
-    pub(crate) fn event_retention(&self) -> Option<Duration> {
-        self.event_retention_days.map(|days| DAY * days.get())
     }
 
     pub(crate) fn staleness_max(&self) -> Option<Duration> {

@@ -1,6 +1,7 @@
 //! Runs a member of the API until it is told to stop.
 
 use std::path::PathBuf;
+use std::process::ExitCode;
 
 use anyhow::Context;
 use bessemer_runtime::config::Settings;
@@ -10,6 +11,9 @@ use clap::Parser;
 #[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
+/// `EX_CONFIG`: a restart would not help, and the systemd unit makes none.
+const EXIT_REFUSED: u8 = 78;
 
 /// A Bessemer API member: serves requests and replicates the ledger.
 #[derive(Debug, Parser)]
@@ -24,18 +28,25 @@ struct Arguments {
 }
 
 #[tokio::main]
-async fn main() -> anyhow::Result<()> {
+async fn main() -> anyhow::Result<ExitCode> {
     bessemer_runtime::install_tls_provider();
     let arguments = Arguments::parse();
     let settings = Settings::read(Some(&arguments.config))?;
-    let config: bessemer_api::Config = settings.config()?;
+    let (config, options) = bessemer_api::Options::read(&settings)?;
     if arguments.check_config {
-        bessemer_api::check(&config)?;
-        print!("{}", settings.effective(&config)?);
-        return Ok(());
+        bessemer_api::check_with(&config, &options)?;
+        print!("{}{}", settings.effective(&options)?, settings.effective(&config)?);
+        return Ok(ExitCode::SUCCESS);
     }
     let _telemetry = bessemer_runtime::telemetry::init("bessemer-api", &config.telemetry)?;
     let shutdown = bessemer_runtime::on_signal().context("cannot handle signals")?;
-    let service = bessemer_api::start(config, shutdown).await?;
-    Ok(service.stopped().await?)
+    let service = bessemer_api::start_with(config, options, shutdown).await?;
+    let refused = service.refused();
+    match service.stopped().await {
+        Err(error) if refused.is_cancelled() => {
+            eprintln!("Error: {error}");
+            Ok(ExitCode::from(EXIT_REFUSED))
+        }
+        result => Ok(result.map(|()| ExitCode::SUCCESS)?),
+    }
 }

@@ -1,6 +1,7 @@
 //! Puts the parts together: one listener for clients, conductors, agents and the other members; one each for the
 //! dashboard, Ironic's REST API and metrics, where they are asked for.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -8,6 +9,7 @@ use std::time::Duration;
 use bessemer_access::oidc::{InvalidOidc, Provider};
 use bessemer_access::{Guard, GuardLayer, InvalidTokenFile, Tokens};
 use bessemer_domain::State;
+use bessemer_domain::ids::ClusterId;
 use bessemer_domain::lease::Leases;
 use bessemer_ledger::{Ledger, OpenError, RaftServiceServer};
 use bessemer_proto::v1::ConductorCondition;
@@ -21,15 +23,16 @@ use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 use tower::Layer;
 
-use crate::background::{cleaning, expiry, health, metrics, retention};
+use crate::background::{expiry, health, hosts, images, metrics, retention, site};
+use crate::config::Timing;
 use crate::operations::api::Api;
 use crate::operations::command_metrics::CommandMetrics;
 use crate::operations::commit::Commits;
 use crate::operations::conductor::level_of_conductors;
 use crate::operations::heard::Heard;
 use crate::operations::share;
-use crate::upstream::image_caches::ImageCaches;
-use crate::{Config, dashboard, grpc, rest};
+use crate::upstream::image_caches::Pool;
+use crate::{Config, Options, dashboard, grpc, rest};
 
 /// Calls in progress on one connection. A conductor multiplexes all its nodes over one.
 const STREAMS_PER_CONNECTION_MAX: u32 = 4096;
@@ -115,9 +118,17 @@ pub struct Handle {
     /// Where it serves metrics and health, if it does.
     pub metrics_address: Option<SocketAddr>,
     task: JoinHandle<Result<(), ServeError>>,
+    refused: CancellationToken,
 }
 
 impl Handle {
+    /// Cancelled when the member stops because it was removed, has lost its data, or belongs to
+    /// another cluster.
+    #[must_use]
+    pub fn refused(&self) -> CancellationToken {
+        self.refused.clone()
+    }
+
     /// Returns when the member has stopped.
     ///
     /// # Errors
@@ -132,7 +143,7 @@ struct Parts {
     transport: Transport,
     guard: Guard,
     keys: Option<KeyRing>,
-    image_caches: ImageCaches,
+    image_caches: Pool,
     rest: Option<(SocketAddr, rest::Settings)>,
 }
 
@@ -159,7 +170,8 @@ impl Parts {
         Ok(Self {
             guard: guard(config, &transport)?,
             keys: config.secret_keys_file.as_deref().map(KeyRing::open).transpose()?,
-            image_caches: ImageCaches::new(&config.image_caches, &transport)?,
+            image_caches: Pool::new(&config.image_caches, &transport)
+                .map_err(StartError::ImageCache)?,
             rest: rest.transpose()?,
             transport,
         })
@@ -174,16 +186,46 @@ pub fn check(config: &Config) -> Result<(), StartError> {
     Parts::new(config, config.listen).map(drop)
 }
 
+/// As [`check`], with the newer keys.
+///
+/// # Errors
+/// As [`start`].
+pub fn check_with(config: &Config, options: &Options) -> Result<(), StartError> {
+    file_settings(config, options).and_then(|_| check(config))
+}
+
+fn file_settings(
+    config: &Config,
+    options: &Options,
+) -> Result<BTreeMap<String, String>, StartError> {
+    options.file_settings(config).map_err(|invalid| StartError::Config {
+        field: "raft",
+        reason: format!("is invalid: {invalid}"),
+    })
+}
+
 /// Starts a member that listens where `config` says. It stops when `shutdown` is cancelled.
 ///
 /// # Errors
 /// [`StartError`] when the address is taken, the ledger cannot be opened or the configuration is wrong.
 pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Handle, StartError> {
+    start_with(config, Options::default(), shutdown).await
+}
+
+/// As [`start`], with the newer keys.
+///
+/// # Errors
+/// As [`start`].
+pub async fn start_with(
+    config: Config,
+    options: Options,
+    shutdown: CancellationToken,
+) -> Result<Handle, StartError> {
     let address = config.listen;
     let listener = TcpListener::bind(address)
         .await
         .map_err(|source| StartError::Listen { address, source })?;
-    start_on(listener, config, shutdown).await
+    assemble(listener, config, options, shutdown).await
 }
 
 /// The same on a listener that is bound already, for members whose ports are chosen by the system.
@@ -195,6 +237,16 @@ pub async fn start_on(
     config: Config,
     shutdown: CancellationToken,
 ) -> Result<Handle, StartError> {
+    assemble(listener, config, Options::default(), shutdown).await
+}
+
+async fn assemble(
+    listener: TcpListener,
+    config: Config,
+    options: Options,
+    shutdown: CancellationToken,
+) -> Result<Handle, StartError> {
+    let file_settings = file_settings(&config, &options)?;
     let address = listener
         .local_addr()
         .map_err(|source| StartError::Listen { address: config.listen, source })?;
@@ -212,35 +264,31 @@ pub async fn start_on(
     let rest_address = rest.as_ref().map(|((_, address), _)| *address);
     let metrics_address = metrics.as_ref().map(|(_, address)| *address);
     let conditions = Arc::new(Mutex::new(Heard::default()));
-    let (ledger, raft) = open_ledger(&config, &transport, Arc::clone(&conditions)).await?;
+    let (ledger, raft) =
+        open_ledger(&config, &options, file_settings.clone(), &transport, Arc::clone(&conditions))
+            .await?;
     let (subscriptions, requests) = mpsc::channel(1);
     let stopping = shutdown.child_token();
     // On the ledger's thread, where the conductors' streams are served.
     ledger
         .serve(stopping.clone().run_until_cancelled_owned(share::route(ledger.clone(), requests)));
+    let [dashboard_at, rest_at, metrics_at] = [dashboard_address, rest_address, metrics_address]
+        .map(|it| it.map(tracing::field::display));
     tracing::info!(
-        %address, dashboard = ?dashboard_address, rest = ?rest_address, metrics = ?metrics_address,
+        %address, dashboard = dashboard_at, rest = rest_at, metrics = metrics_at,
         member.id = config.member_id, "listening"
     );
-    for (setting, value) in [
-        ("force_raw_images", config.force_raw_images),
-        ("agent.stream_raw_images", config.agent.stream_raw_images),
-    ] {
-        if !value {
-            tracing::warn!(
-                setting,
-                "this setting has no effect: images are always converted and streamed to the disk"
-            );
-        }
-    }
+    warn_of_unused(&config);
     let commands = CommandMetrics::default();
     let api = Arc::new(Api {
         config,
         guard,
         keys,
-        commits: Commits::new(ledger.clone(), commands.clone()),
+        commits: Arc::new(Commits::new(ledger.clone(), commands.clone())),
         ledger,
-        image_caches,
+        options,
+        file_settings,
+        cache_pool: image_caches,
         leases: Mutex::new(Leases::default()),
         progress: Mutex::new(Heard::default()),
         conditions,
@@ -249,6 +297,7 @@ pub async fn start_on(
         transport: transport.clone(),
         stopping,
     });
+    api.refresh_access();
     let mut http = JoinSet::new();
     if let Some((listener, _)) = dashboard {
         http.spawn(dashboard::serve(Arc::clone(&api), transport.http(listener)));
@@ -257,23 +306,31 @@ pub async fn start_on(
         http.spawn(rest::serve(Arc::clone(&api), settings, transport.http(listener)));
     }
     if let Some((listener, _)) = metrics {
-        let monitor = metrics::monitor(&api, &commands);
+        let monitor = metrics::monitor(&api, &commands).with_disk(api.config.data_dir.clone());
         http.spawn(monitor::serve(transport.clone(), listener, monitor));
     }
-    let task = tokio::spawn(run(api, raft, transport.grpc(listener), http));
-    Ok(Handle { address, dashboard_address, rest_address, metrics_address, task })
+    let refused = CancellationToken::new();
+    let task = tokio::spawn(run(api, raft, transport.grpc(listener), http, refused.clone()));
+    Ok(Handle { address, dashboard_address, rest_address, metrics_address, task, refused })
 }
 
 /// Opens a ledger that keeps its feature level while an older conductor is online.
 async fn open_ledger(
     config: &Config,
+    options: &Options,
+    file_settings: BTreeMap<String, String>,
     transport: &Transport,
     conditions: Arc<Mutex<Heard<String, ConductorCondition>>>,
 ) -> Result<(Ledger, RaftServiceServer), OpenError> {
     let limit = move |state: &State| {
         level_of_conductors(state, &conditions.lock().unwrap_or_else(PoisonError::into_inner))
     };
-    Ledger::open_with_level_limit(config.ledger(transport.clone()), limit).await
+    let mut ledger = bessemer_ledger::Options::default();
+    ledger.level_limit = Box::new(limit);
+    ledger.cluster_id = options.cluster_id.map(ClusterId::new);
+    ledger.adjust =
+        Box::new(move |state, config| Timing::of(state.site(), &file_settings).apply(config));
+    Ledger::open_with(config.ledger(transport.clone()), ledger).await
 }
 
 /// With TLS callers are held to what they may do; without it nobody could prove who they are.
@@ -305,15 +362,17 @@ async fn run(
     raft: RaftServiceServer,
     listener: Listener,
     mut http: JoinSet<std::io::Result<()>>,
+    refused: CancellationToken,
 ) -> Result<(), ServeError> {
     let (reporter, health) = tonic_health::server::health_reporter();
     let mut tasks = JoinSet::new();
     tasks.spawn(expiry::run(Arc::clone(&api)));
-    tasks.spawn(cleaning::run(Arc::clone(&api)));
+    tasks.spawn(site::follow(Arc::clone(&api)));
+    tasks.spawn(site::report_files(Arc::clone(&api)));
+    tasks.spawn(images::run(Arc::clone(&api)));
+    tasks.spawn(hosts::run(Arc::clone(&api)));
     tasks.spawn(health::report(api.ledger.clone(), reporter));
-    if let Some(retention) = api.config.event_retention() {
-        tasks.spawn(retention::run(Arc::clone(&api), retention));
-    }
+    tasks.spawn(retention::run(Arc::clone(&api)));
     let (stopping, ledger) = (api.stopping.clone(), api.ledger.clone());
     let service =
         GuardLayer(api.guard.clone()).layer(grpc::routes(api, raft).add_service(health).prepare());
@@ -334,6 +393,9 @@ async fn run(
             Err(panicked) => Err(panicked.into()),
         },
     };
+    if ledger.is_refused() {
+        refused.cancel();
+    }
     stopping.cancel();
     tasks.shutdown().await;
     http.shutdown().await;
@@ -343,4 +405,18 @@ async fn run(
     }
     ledger.shutdown().await;
     ended
+}
+
+fn warn_of_unused(config: &Config) {
+    for (setting, value) in [
+        ("force_raw_images", config.force_raw_images),
+        ("agent.stream_raw_images", config.agent.stream_raw_images),
+    ] {
+        if !value {
+            tracing::warn!(
+                setting,
+                "this setting has no effect: images are always converted and streamed to the disk"
+            );
+        }
+    }
 }

@@ -74,12 +74,17 @@ pub(crate) trait Images: Send + Sync {
 /// The caches of this site. Each image has one that is asked first, by all conductors, so that one of them prepares it.
 #[derive(Debug)]
 pub(crate) struct ImageCaches {
-    urls: Vec<String>,
-    channels: Vec<Channel>,
-    /// When each failed last, as far as it matters.
-    failed_at: Mutex<Vec<Option<Instant>>>,
+    transport: Transport,
+    caches: Mutex<Vec<Cache>>,
     /// Signs URLs, if they are signed.
     key: Option<PermitKey>,
+}
+
+#[derive(Debug, Clone)]
+struct Cache {
+    url: String,
+    channel: Channel,
+    failed_at: Option<Instant>,
 }
 
 /// Why an image was not prepared.
@@ -119,16 +124,34 @@ impl ImageCaches {
         key: Option<PermitKey>,
         transport: &Transport,
     ) -> Result<Self, InvalidUrl> {
-        let channels = urls
-            .iter()
-            .map(|url| {
-                let endpoint = noticing_silence(transport.endpoint(url)?, PING_ANSWER_LIMIT)
-                    .connect_timeout(CONNECT_LIMIT);
-                Ok(transport.channel(&endpoint))
+        let caches = Self { transport: transport.clone(), caches: Mutex::default(), key };
+        caches.set_urls(urls)?;
+        Ok(caches)
+    }
+
+    /// Replaces the list. Open connections stay.
+    pub(crate) fn set_urls(&self, urls: &[String]) -> Result<(), InvalidUrl> {
+        let mut caches = self.lock();
+        let connect = |url: &String| {
+            if let Some(known) = caches.iter().find(|cache| cache.url == *url) {
+                return Ok(known.clone());
+            }
+            let endpoint = noticing_silence(self.transport.endpoint(url)?, PING_ANSWER_LIMIT)
+                .connect_timeout(CONNECT_LIMIT);
+            Ok(Cache {
+                url: url.clone(),
+                channel: self.transport.channel(&endpoint),
+                failed_at: None,
             })
-            .collect::<Result<_, InvalidUrl>>()?;
-        let failed_at = Mutex::new(vec![None; urls.len()]);
-        Ok(Self { urls: urls.to_vec(), channels, failed_at, key })
+        };
+        *caches = urls.iter().map(connect).collect::<Result<_, _>>()?;
+        Ok(())
+    }
+
+    fn note_failure(&self, url: &str) {
+        for cache in self.lock().iter_mut().filter(|cache| cache.url == url) {
+            cache.failed_at = Some(Instant::now());
+        }
     }
 
     /// What the first cache that answers says of a source.
@@ -142,8 +165,8 @@ impl ImageCaches {
             message: "the conductor's configuration names no image cache; set image_caches"
                 .to_owned(),
         };
-        for place in self.in_order(source) {
-            let status = match ask(self.channels[place].clone()).await {
+        for Cache { url, channel, .. } in self.in_order(source) {
+            let status = match ask(channel).await {
                 Ok(answer) => return Ok(answer),
                 Err(status) => status,
             };
@@ -160,8 +183,8 @@ impl ImageCaches {
                 last = PrepareError::Transient { message: status.message().to_owned() };
                 continue;
             }
-            self.lock()[place] = Some(Instant::now());
-            let url = self.urls[place].clone();
+            self.note_failure(&url);
+
             tracing::warn!(url, error = masked(status.message()), "image cache does not answer");
             last = PrepareError::Unreachable { url, message: status.message().to_owned() };
         }
@@ -169,16 +192,18 @@ impl ImageCaches {
     }
 
     /// The caches as they are to be asked for an image; those that did not answer a moment ago last.
-    fn in_order(&self, source: &str) -> Vec<usize> {
-        let failed_at = self.lock();
-        let is_shunned = |place: &usize| failed_at[*place].is_some_and(|at| at.elapsed() < SHUNNED);
-        let mut places = preference(source, &self.urls);
-        places.sort_by_key(is_shunned);
-        places
+    fn in_order(&self, source: &str) -> Vec<Cache> {
+        let caches = self.lock();
+        let urls: Vec<_> = caches.iter().map(|cache| cache.url.clone()).collect();
+        let mut ordered: Vec<_> =
+            preference(source, &urls).into_iter().map(|it| caches[it].clone()).collect();
+        ordered
+            .sort_by_cached_key(|cache| cache.failed_at.is_some_and(|at| at.elapsed() < SHUNNED));
+        ordered
     }
 
-    fn lock(&self) -> MutexGuard<'_, Vec<Option<Instant>>> {
-        self.failed_at.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Vec<Cache>> {
+        self.caches.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -193,14 +218,16 @@ impl Images for ImageCaches {
         let source = request.image.as_ref().map_or("", |image| &image.source);
         let digest = &request.raw_hash_value;
         let mut silent = None;
-        for place in self.in_order(source).into_iter().filter(|_| !digest.is_empty()) {
-            match ask(self.channels[place].clone(), trace, request, &on_progress).await {
+        for Cache { url, channel, .. } in
+            self.in_order(source).into_iter().filter(|_| !digest.is_empty())
+        {
+            match ask(channel, trace, request, &on_progress).await {
                 Ok(image) => return check_content(image, request),
                 Err(status) if is_refusal(status.code()) => {}
                 Err(status) => {
-                    self.lock()[place] = Some(Instant::now());
+                    self.note_failure(&url);
                     silent = Some(PrepareError::Unreachable {
-                        url: self.urls[place].clone(),
+                        url,
                         message: status.message().to_owned(),
                     });
                 }

@@ -25,4 +25,4 @@ pub use config::{
     PowerSyncConfig, RedfishConfig, SensorsConfig, SignedUrlsConfig,
 };
 pub use http::kickstart::{is_renderer, render_kickstart};
-pub use start::{Handle, StartError, check, start};
+pub use start::{Handle, StartError, check, start, start_with};

@@ -23,6 +23,7 @@ use crate::request::{Request, Source};
 use crate::resolve;
 use crate::retention::Retention;
 use crate::serve::{BlockLists, Shares};
+use crate::uploads::Uploads;
 
 /// Preparations at once. Each uses all cores; the second one fills the gaps in which the first
 /// waits for its source. More would only make all of them later.
@@ -48,6 +49,7 @@ pub(crate) struct Shared {
     pub(crate) manifests: Manifests,
     pub(crate) block_lists: Arc<BlockLists>,
     pub(crate) healer: Healer,
+    pub(crate) uploads: Uploads,
     pub(crate) origins: Arc<Origins>,
     pub(crate) replicas: Replicas,
     pub(crate) shares: Shares,
@@ -82,6 +84,7 @@ impl Shared {
             manifests: Manifests::default(),
             block_lists: Arc::default(),
             healer: Healer::default(),
+            uploads: Uploads::default(),
             metrics: Metrics::default(),
             jobs: Jobs::default(),
             slots: Semaphore::new(MAX_PREPARATIONS),

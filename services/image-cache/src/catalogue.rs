@@ -13,6 +13,7 @@ use bessemer_image::pack::{CHUNK_BYTES, Manifest, ManifestDigest};
 use bessemer_proto::v1;
 use serde::{Deserialize, Serialize};
 
+use crate::error::PrepareError;
 use crate::layout::Layout;
 use crate::request::{ImageSpec, Request};
 use crate::retention::{NoRoom, Retention, Usage};
@@ -31,6 +32,11 @@ const TOUCH_INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) struct Key(String);
 
 impl Key {
+    /// A key as it is printed.
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        blake3::Hash::from_hex(text).ok().map(|hash| Self(hash.to_hex().to_string()))
+    }
+
     pub(crate) fn of(parts: &[&str]) -> Self {
         let mut hasher = blake3::Hasher::new();
         for part in parts {
@@ -87,7 +93,7 @@ pub(crate) struct Entry {
 impl Entry {
     pub(crate) const VERSION: u32 = ENTRY_VERSION;
 
-    fn stored_bytes(&self) -> u64 {
+    pub(crate) fn stored_bytes(&self) -> u64 {
         self.pack_bytes + self.manifest_bytes
     }
 
@@ -112,6 +118,7 @@ impl Entry {
             zero_chunk_count: self.zero_chunk_count,
             urls: vec![format!("{base_url}/v1/images/{}", self.id)],
             manifest_digest: self.id.clone(),
+            unreachable_caches: Vec::new(),
             pinned: self.pinned,
             named_at: self.named_at().map(Into::into),
             source_digest: self.source_digest.clone().unwrap_or_default(),
@@ -124,6 +131,15 @@ impl Entry {
             .get(&self.name)
             .filter(|at| **at > 0)
             .map(|at| UNIX_EPOCH + Duration::from_micros(*at))
+    }
+
+    /// The names that users gave it, each with its time. Version 0.1.0 kept no times, so there a
+    /// name counts if it is not that of the source.
+    pub(crate) fn user_names(&self) -> impl Iterator<Item = (String, u64)> {
+        let is_untimed = !self.names.contains_key(&self.name)
+            && !self.spec.source.contains(&format!("/{}", self.name));
+        let untimed = is_untimed.then(|| (self.name.clone(), self.prepared_at_unix_seconds));
+        self.names.clone().into_iter().filter(|(_, at)| *at > 0).chain(untimed)
     }
 
     /// Its rank among the images of this name. A user's choice comes before a file name that a
@@ -172,6 +188,17 @@ pub(crate) enum NotInserted {
     NoRoom(#[from] NoRoom),
     #[error(transparent)]
     Storage(#[from] io::Error),
+}
+
+impl NotInserted {
+    pub(crate) fn of_source(self, source_url: &str, path: &Path) -> PrepareError {
+        match self {
+            Self::NoRoom(no_room) => {
+                PrepareError::CacheFull { source_url: source_url.to_owned(), no_room }
+            }
+            Self::Storage(source) => PrepareError::storage("publish", path, source),
+        }
+    }
 }
 
 /// What all images take together.
@@ -354,6 +381,31 @@ impl Catalogue {
         let mut entries: Vec<_> = self.lock().values().map(|kept| kept.entry.clone()).collect();
         entries.sort_by_key(|entry| std::cmp::Reverse(entry.prepared_at_unix_seconds));
         entries
+    }
+
+    /// All entries, each with its key and the time since its last use.
+    pub(crate) fn entries(&self) -> Vec<(Key, Entry, Duration)> {
+        let idle = |kept: &Kept| kept.used_at.elapsed().unwrap_or_default();
+        self.lock()
+            .iter()
+            .map(|(key, kept)| (key.clone(), kept.entry.clone(), idle(kept)))
+            .collect()
+    }
+
+    /// Sets the time since an entry's last use.
+    pub(crate) fn set_idle(&self, key: &Key, idle: Duration) -> io::Result<()> {
+        let mut all = self.lock();
+        let Some(kept) = all.get_mut(key) else { return Ok(()) };
+        kept.used_at = SystemTime::now().checked_sub(idle).unwrap_or(UNIX_EPOCH);
+        kept.touched_at = kept.used_at;
+        File::open(self.layout.entry(key))?.set_modified(kept.used_at)
+    }
+
+    /// Drops unused images until `bytes` fit within the limit.
+    pub(crate) fn make_room(&self, bytes: u64) -> Result<(), NotInserted> {
+        let mut all = self.lock();
+        let images = self.retention.in_the_way(&usage(&all), bytes)?;
+        Ok(self.give_up(&mut all, &images)?)
     }
 
     /// Puts a finished pack and its manifest in their places, and adds their entry. Room is made first, so that the

@@ -4,7 +4,8 @@
 //! images/ID.pack, images/ID.manifest   prepared images, immutable but for healing
 //! catalogue/KEY.json                   what was asked for and which image it became
 //! downloads/KEY.part, KEY.etag         an unfinished download, kept for resumption
-//! uploads/ID                           a source that a caller uploaded, kept for a day
+//! uploads/ID                           a source that a caller uploaded, kept for a day at most
+//! uploads/ID.part                      an upload that has not reached its stated size
 //! staging/                             work in progress, emptied at start
 //! ```
 

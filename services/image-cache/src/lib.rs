@@ -30,6 +30,7 @@ mod retention;
 mod serve;
 mod service;
 mod space;
+mod uploads;
 
 pub use config::{Config, DEFAULT_COMPRESSION_LEVEL, InvalidConfig};
 pub use decode::{decode, is_decoder};
@@ -37,4 +38,4 @@ pub use error::PrepareError;
 pub use fetch::{CredentialsConfig, HttpConfig, S3Config};
 pub use glance::{GlanceConfig, SwiftConfig};
 pub use retention::NoRoom;
-pub use service::{Handle, StartError, check, start};
+pub use service::{Handle, StartError, check, start, start_with};

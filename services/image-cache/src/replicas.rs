@@ -1,20 +1,24 @@
 //! The site's other image caches: which of them has an image, and that enough of them have what this one prepared.
 //!
-//! Only peers of the configuration are asked: what they say an image is, is believed. Its bytes are not, they are
-//! checked against its manifest like those of any source.
+//! Only peers from the configuration or the ledger are asked. Their description of an image is
+//! trusted; its bytes are checked against the manifest.
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bessemer_image::permit::masked;
 use bessemer_proto::v1;
+use bessemer_proto::v1::image_maintenance_service_client::ImageMaintenanceServiceClient;
 use bessemer_proto::v1::image_replica_service_client::ImageReplicaServiceClient;
 use bessemer_proto::v1::image_service_client::ImageServiceClient;
 use bessemer_proto::v1::prepare_image_response::Update;
 use bessemer_runtime::tls::Transport;
+use futures::StreamExt;
 use futures::future::join_all;
+use futures::stream::FuturesUnordered;
 use tokio::time::timeout;
 use tonic::Status;
 use tonic::transport::Channel;
@@ -39,13 +43,15 @@ const HOLDERS_KEPT: Duration = Duration::from_secs(24 * 3600);
 
 /// The peers, and which of them have what.
 pub(crate) struct Replicas {
-    peers: Vec<Peer>,
-    copies: usize,
+    transport: Transport,
+    peers: Mutex<Vec<Peer>>,
+    copies: AtomicUsize,
     /// Peers are reached without the proxy for sources, and without the logins for them.
     pub(crate) origins: Arc<Origins>,
     holders: Mutex<BTreeMap<String, Holders>>,
 }
 
+#[derive(Clone)]
 struct Peer {
     url: String,
     channel: Channel,
@@ -68,26 +74,66 @@ pub(crate) struct Found {
 impl Replicas {
     /// Connects to each peer when it is first needed. At most `copies` caches are to have an image.
     pub(crate) fn new(peers: &[String], copies: usize, transport: &Transport) -> io::Result<Self> {
-        let peers = peers
-            .iter()
-            .map(|url| {
-                let endpoint = transport.endpoint(url).map_err(io::Error::other)?;
-                let endpoint = endpoint
-                    .connect_timeout(CONNECT_LIMIT)
-                    .tcp_nodelay(true)
-                    .http2_keep_alive_interval(PING_EVERY)
-                    .keep_alive_timeout(PING_LIMIT);
-                Ok(Peer { url: url.clone(), channel: transport.channel(&endpoint) })
-            })
-            .collect::<io::Result<_>>()?;
-        let origins =
-            Arc::new(Origins::new(&HttpConfig::default(), None, transport.http_client())?);
-        Ok(Self { peers, copies, origins, holders: Mutex::default() })
+        let replicas = Self {
+            transport: transport.clone(),
+            peers: Mutex::default(),
+            copies: AtomicUsize::default(),
+            origins: Arc::new(Origins::new(&HttpConfig::default(), None, transport.http_client())?),
+            holders: Mutex::default(),
+        };
+        replicas.configure(peers, copies)?;
+        Ok(replicas)
+    }
+
+    /// Replaces the peers and the number of copies.
+    pub(crate) fn configure(&self, urls: &[String], copies: usize) -> io::Result<()> {
+        self.copies.store(copies, Ordering::Relaxed);
+        let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        if peers.iter().map(|peer| &peer.url).eq(urls) {
+            return Ok(());
+        }
+        let connect = |url: &String| {
+            let endpoint = self.transport.endpoint(url).map_err(io::Error::other)?;
+            let endpoint = endpoint
+                .connect_timeout(CONNECT_LIMIT)
+                .tcp_nodelay(true)
+                .http2_keep_alive_interval(PING_EVERY)
+                .keep_alive_timeout(PING_LIMIT);
+            Ok(Peer { url: url.clone(), channel: self.transport.channel(&endpoint) })
+        };
+        *peers = urls.iter().map(connect).collect::<io::Result<_>>()?;
+        // A holder may have been retired.
+        self.lock().clear();
+        Ok(())
+    }
+
+    fn peers(&self) -> Vec<Peer> {
+        self.peers.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// The number of caches that are to have each image.
+    pub(crate) fn copies(&self) -> usize {
+        self.copies.load(Ordering::Relaxed).min(self.peers().len() + 1)
+    }
+
+    /// The first peer that has the requested image, and its URL.
+    pub(crate) async fn original(
+        &self,
+        request: &v1::CopyImageRequest,
+    ) -> Option<(String, v1::OriginalImage)> {
+        let ask = |peer: Peer| async move {
+            let mut client = ImageMaintenanceServiceClient::new(peer.channel);
+            let response = timeout(ANSWER_LIMIT, client.get_original(request.clone())).await;
+            Some((peer.url, response.ok()?.ok()?.into_inner()))
+        };
+        let responses: FuturesUnordered<_> = self.peers().into_iter().map(ask).collect();
+        responses.filter_map(std::future::ready).next().await
     }
 
     /// A peer that has the image of `key`.
     pub(crate) async fn find(&self, key: &Key) -> Option<Found> {
-        let answers = join_all(self.peers.iter().map(async |peer| {
+        let peers = self.peers();
+        let answers = join_all(peers.iter().map(async |peer| {
             let answer = timeout(ANSWER_LIMIT, peer.find(key)).await;
             answer.unwrap_or_else(|_| Err(Status::unavailable("no answer"))).unwrap_or_else(
                 |status| {
@@ -114,7 +160,7 @@ impl Replicas {
     /// Whether peers are to be asked to copy an image: they have not been for a while. Until they answer, those that had it
     /// count as having it.
     pub(crate) fn wants_copies(&self, id: &str) -> bool {
-        if self.copies < 2 || self.peers.is_empty() {
+        if self.copies() < 2 {
             return false;
         }
         let mut all = self.lock();
@@ -134,7 +180,7 @@ impl Replicas {
     pub(crate) async fn spread(&self, entry: &Entry, pull_secret: &PullSecret) {
         let mut urls = Vec::new();
         for peer in self.in_order(&entry.id) {
-            if urls.len() + 1 >= self.copies {
+            if urls.len() + 1 >= self.copies() {
                 break;
             }
             match peer.copy(entry, pull_secret).await {
@@ -156,9 +202,11 @@ impl Replicas {
     }
 
     /// The peers, beginning at another one for each image.
-    fn in_order(&self, id: &str) -> impl Iterator<Item = &Peer> {
-        let start = id.bytes().map(usize::from).sum::<usize>() % self.peers.len().max(1);
-        self.peers.iter().cycle().skip(start).take(self.peers.len())
+    fn in_order(&self, id: &str) -> Vec<Peer> {
+        let mut peers = self.peers();
+        let start = id.bytes().map(usize::from).sum::<usize>() % peers.len().max(1);
+        peers.rotate_left(start);
+        peers
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Holders>> {

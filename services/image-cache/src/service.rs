@@ -4,12 +4,14 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bessemer_access::{Guard, GuardLayer};
+use bessemer_access::{Guard, GuardLayer, SiteRules};
 use bessemer_image::permit::{PermitKey, WeakSecret};
 use bessemer_proto::v1::container_service_server::ContainerServiceServer;
+use bessemer_proto::v1::image_maintenance_service_server::ImageMaintenanceServiceServer;
 use bessemer_proto::v1::image_replica_service_server::ImageReplicaServiceServer;
 use bessemer_proto::v1::image_service_server::ImageServiceServer;
 use bessemer_proto::v1::image_source_service_server::ImageSourceServiceServer;
+use bessemer_runtime::config::Binding;
 use bessemer_runtime::monitor;
 use bessemer_runtime::server::{self, Protocol};
 use bessemer_runtime::tls::{InvalidTls, Listener, Transport};
@@ -24,7 +26,7 @@ use crate::config::{Config, InvalidConfig};
 use crate::fetch::Origins;
 use crate::metrics;
 use crate::replicas::Replicas;
-use crate::serve::{Containers, Images, Sources, Uploads, router};
+use crate::serve::{Containers, Images, Maintenance, Sources, Uploads, router};
 
 /// What waits in the kernel to be sent on one connection. By default it would be megabytes, which hundreds of connections
 /// would take of the memory and, when they begin at different times, of each other's share.
@@ -139,8 +141,20 @@ pub fn check(config: &Config) -> Result<(), StartError> {
 ///
 /// The process must have a TLS provider ([`bessemer_runtime::install_tls_provider`]).
 pub async fn start(config: Config, stop: CancellationToken) -> Result<Handle, StartError> {
+    start_with(config, &Binding::default(), stop).await
+}
+
+/// As [`start`], for the cluster that `binding` names.
+pub async fn start_with(
+    config: Config,
+    binding: &Binding,
+    stop: CancellationToken,
+) -> Result<Handle, StartError> {
     let Parts { transport, origins, replicas, permit_keys } = Parts::new(&config)?;
     let guard = if transport.is_secure() { Guard::holding(None, None) } else { Guard::open() };
+    let mut rules = SiteRules::default();
+    rules.cluster_id = binding.cluster_id.map(|id| id.to_string());
+    guard.follow(rules);
     let grpc = listen(config.grpc_listen).await?;
     let http = listen(config.http_listen).await?;
     let monitoring = monitor::listen(config.metrics_listen).await?;
@@ -207,6 +221,11 @@ async fn serve_grpc(
     let (health, health_service) = tonic_health::server::health_reporter();
     health.set_serving::<ImageServiceServer<Images>>().await;
     let routes = Routes::new(health_service)
+        .add_service(ImageMaintenanceServiceServer::new(Maintenance {
+            shared: Arc::clone(&shared),
+            guard: guard.clone(),
+            copying: Arc::default(),
+        }))
         .add_service(ImageReplicaServiceServer::new(Images(Arc::clone(&shared))))
         .add_service(
             bessemer_proto::v1::image_upload_service_server::ImageUploadServiceServer::new(
@@ -228,7 +247,8 @@ async fn serve_metrics(
     stop: CancellationToken,
 ) -> Result<(), StartError> {
     let Some(listener) = listener else { return Ok(()) };
-    let monitor = metrics::monitor(&shared, guard.refused());
+    let monitor =
+        metrics::monitor(&shared, guard.refused()).with_disk(shared.config.data_dir.clone());
     tokio::select! {
         served = monitor::serve(transport, listener, monitor) => {
             served.map_err(|error| StartError::Serve { server: "metrics", source: error.into() })

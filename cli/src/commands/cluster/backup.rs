@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 
 use bessemer_api::MemberId;
 use bessemer_api::backup::{self, Header, RestoreError, Restored, SoleMember};
+use bessemer_client::Client;
+use bessemer_domain::State;
 use bessemer_proto::v1::BackupRequest;
 use bessemer_runtime::chain;
 use clap::Args;
@@ -33,11 +35,33 @@ pub(crate) struct Restore {
 }
 
 /// Writes a backup beside `file`, checks it, and only then gives it its name.
-pub(super) async fn write(session: &Session, file: &Path) -> Result<(), Failure> {
+pub(crate) async fn save(
+    client: &Client,
+    file: &Path,
+    limit_bytes: u64,
+) -> Result<Header, Failure> {
     let unfinished = Unfinished::beside(file)?;
-    receive(session.client.backup(BackupRequest {}).await?, &unfinished).await?;
+    receive(client.backup(BackupRequest {}).await?, &unfinished, limit_bytes).await?;
     let header = check(unfinished.path()).await?;
     unfinished.finish()?;
+    Ok(header)
+}
+
+/// The current time, for file names that sort by it.
+pub(crate) fn timestamp() -> String {
+    let now = time::OffsetDateTime::now_utc();
+    let (hour, minute, second) = now.to_hms();
+    format!("{}T{hour:02}{minute:02}{second:02}Z", now.date())
+}
+
+/// The names of the keys that open the secrets in a state.
+pub(crate) fn keys_needed(state: &State) -> Vec<String> {
+    let text = serde_json::to_string(state).expect("the state is stored as JSON");
+    bessemer_secrets::keys_needed(&text).into_iter().map(str::to_owned).collect()
+}
+
+pub(super) async fn write(session: &Session, file: &Path) -> Result<(), Failure> {
+    let header = save(&session.client, file, u64::MAX).await?;
     let size_bytes = std::fs::metadata(file)
         .map_err(|error| Failure::failed(format!("cannot read {}: {error}", file.display())))?
         .len();
@@ -47,6 +71,7 @@ pub(super) async fn write(session: &Session, file: &Path) -> Result<(), Failure>
 async fn receive(
     mut slices: Streaming<bessemer_proto::v1::BackupResponse>,
     to: &Unfinished,
+    mut limit_bytes: u64,
 ) -> Result<(), Failure> {
     let mut out = to.create()?;
     loop {
@@ -55,6 +80,9 @@ async fn receive(
                 .hint("run the command again; another member can be asked with --api")
         })?;
         let Some(slice) = slice else { break };
+        limit_bytes = limit_bytes
+            .checked_sub(slice.slice.len() as u64)
+            .ok_or_else(|| to.broken(&std::io::ErrorKind::StorageFull.into()))?;
         out.write_all(&slice.slice).map_err(|error| to.broken(&error))?;
     }
     out.sync_all().map_err(|error| to.broken(&error))
@@ -90,7 +118,7 @@ fn show(session: &Session, file: &Path, header: &Header, size_bytes: u64) -> Res
     ]))
 }
 
-fn at(header: &Header) -> String {
+pub(crate) fn at(header: &Header) -> String {
     quantity::instant(Some(&instant(header.at.as_micros())))
 }
 
@@ -100,9 +128,10 @@ impl Restore {
         let Self { file, data_dir, member_id, address } = self;
         let actor = session.actor.clone();
         let dir = data_dir.clone();
-        let restored = tokio::task::spawn_blocking(move || {
+        let (restored, keys) = tokio::task::spawn_blocking(move || {
             let member = SoleMember { id: MemberId(member_id), address: &address };
-            backup::restore(&file, &dir, member, &actor)
+            let restored = backup::restore(&file, &dir, member, &actor)?;
+            Ok((restored, keys_needed(&backup::read_state(&file)?.1)))
         })
         .await
         .map_err(|error| Failure::failed(error.to_string()))?
@@ -113,14 +142,22 @@ impl Restore {
                 "backup": restored.backup,
                 "restoration": restored.restoration,
                 "revision": restored.revision,
+                "sealing_keys": keys,
             }));
         }
-        print(&told(&restored, &data_dir, member_id))
+        print(&told(&restored, &data_dir, member_id))?;
+        if keys.is_empty() {
+            return Ok(());
+        }
+        print(&format!(
+            "\nIts passwords need these keys in secret_keys_file: {}\n",
+            keys.join(", ")
+        ))
     }
 }
 
 /// What is wrong with what was given is refused; what breaks on the way has failed.
-fn refusal(error: &RestoreError) -> Failure {
+pub(crate) fn refusal(error: &RestoreError) -> Failure {
     match error {
         RestoreError::Damaged(_) | RestoreError::NotEmpty { .. } | RestoreError::Address(_) => {
             Failure::refused(chain(error))
@@ -131,7 +168,7 @@ fn refusal(error: &RestoreError) -> Failure {
     }
 }
 
-fn told(restored: &Restored, data_dir: &Path, member_id: u64) -> String {
+pub(super) fn told(restored: &Restored, data_dir: &Path, member_id: u64) -> String {
     let (backup, dir) = (&restored.backup, data_dir.display());
     let (cluster, revision, at) = (backup.cluster_id, backup.revision, at(backup));
     format!(

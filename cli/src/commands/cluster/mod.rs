@@ -1,8 +1,9 @@
 //! `bessemer cluster`: members, conductors, the whole of the fleet, and backups of it.
 
-mod backup;
+pub(crate) mod backup;
 mod holds;
 mod members;
+pub(crate) mod recover;
 mod settings;
 pub(crate) mod versions;
 
@@ -76,6 +77,8 @@ pub(crate) enum ClusterCommand {
     },
     /// Restore a backup into the data directory of a new one-member cluster; the directory must not be in use.
     Restore(backup::Restore),
+    /// Make a stopped member the only one, after the others were lost. On a host that `init` set up, use `init --recover`.
+    Recover(recover::Recover),
     /// List the nodes that are held since a restore, and what would happen to them.
     Holds,
     /// Release held nodes. Their pending work is cancelled, and no machine is touched.
@@ -117,6 +120,7 @@ impl ClusterCommand {
             Self::Settings(settings) => settings.run(session).await,
             Self::Snapshot => snapshot(session).await,
             Self::Backup { file } => backup::write(session, &file).await,
+            Self::Recover(recover) => Box::pin(recover.run(session)).await,
             Self::Restore(restore) => restore.run(session).await,
         }
     }
@@ -229,6 +233,7 @@ mod tests {
             time: None,
             certificate_expires_at: None,
             feature_level: 4,
+            ..ClusterStatus::default()
         };
         let member = |id, leader| Member {
             id,

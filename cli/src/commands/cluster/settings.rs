@@ -1,19 +1,30 @@
 //! `cluster settings`.
 
-use bessemer_proto::v1::{GetSiteSettingsRequest, SiteSettings, UpdateSiteSettingsRequest};
+use bessemer_proto::v1::{GetSiteSettingsRequest, SiteSetting, UpdateSiteSettingsRequest};
 
 use crate::failure::Failure;
-use crate::output::View;
+use crate::output::{Column, View, json};
 use crate::session::Session;
 
-const SETTINGS: View<SiteSettings> = View {
-    columns: &[],
-    name: |_| String::new(),
-    fields: |settings, _| vec![("Automated clean", settings.automated_clean().to_string())],
+const SETTINGS: View<SiteSetting> = View {
+    columns: &[
+        Column { title: "SETTING", wide: false, cell: |it, _| it.key.clone() },
+        Column { title: "VALUE", wide: false, cell: |it, _| it.value.clone() },
+        Column { title: "SOURCE", wide: false, cell: |it, _| it.source.clone() },
+        Column { title: "DESCRIPTION", wide: true, cell: |it, _| it.description.clone() },
+    ],
+    name: |it| it.key.clone(),
+    fields: |_, _| Vec::new(),
 };
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Settings {
+    /// Settings to change. They override the configuration files of all hosts.
+    #[arg(value_name = "KEY=VALUE")]
+    set: Vec<String>,
+    /// Reset a setting to the value in the members' files, or to its default; repeatable.
+    #[arg(long, value_name = "KEY")]
+    unset: Vec<String>,
     /// Whether nodes without an `automated_clean` of their own are erased before they are offered.
     #[arg(long, value_name = "BOOL")]
     automated_clean: Option<bool>,
@@ -21,13 +32,30 @@ pub(crate) struct Settings {
 
 impl Settings {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let settings = if self.automated_clean.is_some() {
-            let mut request = UpdateSiteSettingsRequest::default();
-            request.settings.get_or_insert_default().automated_clean = self.automated_clean;
-            session.client.update_site_settings(request).await?
-        } else {
+        let mut request = UpdateSiteSettingsRequest::default();
+        request.unset = self.unset;
+        let clean = self.automated_clean.map(|it| format!("automated_clean={it}"));
+        for assignment in self.set.iter().chain(&clean) {
+            let (key, value) = assignment.split_once('=').ok_or_else(|| {
+                Failure::refused(format!("`{assignment}` is not of the form KEY=VALUE"))
+            })?;
+            if request.set.insert(key.trim().to_owned(), value.to_owned()).is_some() {
+                return Err(Failure::refused(format!("{key} is given twice")));
+            }
+        }
+        let keys: Vec<_> = request.set.keys().chain(&request.unset).cloned().collect();
+        let mut settings = if keys.is_empty() {
             session.client.get_site_settings(GetSiteSettingsRequest::default()).await?
+        } else {
+            session.client.update_site_settings(request).await?
         };
-        session.format.show(&settings, &SETTINGS)
+        if keys.iter().any(|key| key.starts_with("raft.")) {
+            eprintln!("note: each member uses the new timing after its next restart");
+        }
+        if session.format.is_data() {
+            return session.format.data(&json(&settings));
+        }
+        settings.values.retain(|it| keys.is_empty() || keys.contains(&it.key));
+        session.format.list(&settings.values, &SETTINGS)
     }
 }

@@ -8,9 +8,9 @@ use bessemer_access::{Identity, NewToken, Role};
 use bessemer_runtime::tls::{self, Transport};
 use bessemer_secrets::draw_key;
 
+use crate::commands::token::random;
 use crate::failure::Failure;
 use crate::host::pki::{Authority, CA_FILE, CA_KEY_FILE, Kind, write};
-use crate::host::token::random;
 
 /// A development cluster is started anew before that.
 const VALID_FOR: Duration = Duration::from_secs(3650 * 24 * 3600);

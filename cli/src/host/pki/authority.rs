@@ -13,6 +13,7 @@ use sha2::{Digest, Sha256};
 use time::OffsetDateTime;
 use uuid::Uuid;
 
+use super::Certificate;
 use crate::failure::Failure;
 
 /// How the authority's name begins, in its certificate and as the issuer in all others. What follows is made of its key.
@@ -63,10 +64,13 @@ fn authority_params(key: &KeyPair, valid_for: Duration) -> CertificateParams {
     let mut params = params(valid_for);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    let digest = hex::encode(Sha256::digest(key.public_key_raw()));
-    let name = format!("{AUTHORITY_NAME} {}", &digest[..NAME_DIGITS]);
-    params.distinguished_name.push(DnType::CommonName, name);
+    params.distinguished_name.push(DnType::CommonName, common_name(key));
     params
+}
+
+fn common_name(key: &KeyPair) -> String {
+    let digest = hex::encode(Sha256::digest(key.public_key_raw()));
+    format!("{AUTHORITY_NAME} {}", &digest[..NAME_DIGITS])
 }
 
 impl Authority {
@@ -77,12 +81,26 @@ impl Authority {
         Ok(Self { certificate_pem: certificate.pem(), key })
     }
 
-    /// One that was made before.
+    /// One that was made before. During a rotation, `certificate_pem` also holds others.
     pub(crate) fn read(certificate_pem: String, key_pem: &str) -> Result<Self, Failure> {
         let key = KeyPair::from_pem(key_pem).map_err(|error| {
             Failure::refused(format!("the authority's private key cannot be read: {error}"))
         })?;
-        Ok(Self { certificate_pem, key })
+        let subject = format!("CN={}", common_name(&key));
+        let own = Certificate::all(&certificate_pem).find(|it| it.subject == subject);
+        let own = own.ok_or_else(|| {
+            Failure::refused("ca.pem has no certificate that `bessemer` made for ca-key.pem")
+        })?;
+        Ok(Self { certificate_pem: own.pem, key })
+    }
+
+    /// Whether the certificate is that of an authority which this program made.
+    pub(crate) fn is_own_kind(certificate: &Certificate) -> bool {
+        certificate.subject.contains(AUTHORITY_NAME)
+    }
+
+    pub(crate) fn has_issued(&self, certificate: &Certificate) -> bool {
+        certificate.issuer == format!("CN={}", common_name(&self.key))
     }
 
     pub(crate) fn certificate_pem(&self) -> &str {
@@ -111,6 +129,17 @@ impl Authority {
         hosts: &[String],
         valid_for: Duration,
     ) -> Result<Issued, Failure> {
+        self.issue_with(identity, hosts, None, valid_for)
+    }
+
+    /// As [`Self::issue`], with a further URI after that of the identity.
+    pub(crate) fn issue_with(
+        &self,
+        identity: &Identity,
+        hosts: &[String],
+        uri: Option<&str>,
+        valid_for: Duration,
+    ) -> Result<Issued, Failure> {
         let key = KeyPair::generate().map_err(failed)?;
         let mut params = params(valid_for);
         params.use_authority_key_identifier_extension = true;
@@ -125,6 +154,7 @@ impl Authority {
             text.try_into().map_err(refused)
         };
         params.subject_alt_names.push(SanType::URI(name(&identity.uri())?));
+        params.subject_alt_names.extend(uri.map(name).transpose()?.map(SanType::URI));
         for host in hosts {
             params.subject_alt_names.push(match host.parse::<IpAddr>() {
                 Ok(address) => SanType::IpAddress(address),

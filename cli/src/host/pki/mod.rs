@@ -1,6 +1,7 @@
 //! `bessemer pki`: an authority and certificates for clusters whose owners have none.
 
 mod authority;
+mod certificate;
 
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
@@ -12,6 +13,7 @@ use clap::{Args, Subcommand};
 use time::OffsetDateTime;
 
 pub(crate) use authority::{Authority, Issued};
+pub(crate) use certificate::Certificate;
 
 use crate::arguments::duration;
 use crate::failure::Failure;
@@ -122,8 +124,22 @@ impl Issue {
             Failure::refused(format!("{} holds no authority", self.dir.display()))
                 .hint("`bessemer pki init` makes one")
         })?;
-        let issued = authority.issue(&identity, &self.hosts, self.valid_for)?;
-        let stem = format!("{role}-{}", self.name);
+        // The services of a host that `init` has set up read ROLE.pem.
+        let current =
+            crate::files::input::value(self.dir.join(format!("{role}.pem"))).unwrap_or_default();
+        let current = Certificate::all(&current)
+            .next()
+            .filter(|it| listens && it.uris.contains(&identity.uri()));
+        let stem =
+            if current.is_some() { role.to_string() } else { format!("{role}-{}", self.name) };
+        // Other hosts keep reaching it by its address.
+        let mut hosts = self.hosts;
+        for address in current.into_iter().flat_map(|it| it.hosts) {
+            if address.parse::<std::net::IpAddr>().is_ok() && !hosts.contains(&address) {
+                hosts.push(address);
+            }
+        }
+        let issued = authority.issue(&identity, &hosts, self.valid_for)?;
         let (certificate, key) = issued.write(&self.dir, &stem, self.force)?;
         print(&format!("{}\n{}\n", certificate.display(), key.display()))
     }
@@ -179,7 +195,8 @@ pub(crate) fn write(path: &Path, content: &str, kind: Kind, replace: bool) -> Re
             .hint("another --dir, or --force to replace a certificate"));
     }
     let mode = if kind == Kind::Secret { 0o600 } else { 0o644 };
-    let new = path.with_extension("new");
+    // `init` and the host manager may write at the same time.
+    let new = path.with_extension(format!("new{}", std::process::id()));
     // One that was left behind may have another mode.
     std::fs::remove_file(&new).ok();
     let opened = std::fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(&new);
@@ -193,8 +210,11 @@ pub(crate) fn write(path: &Path, content: &str, kind: Kind, replace: bool) -> Re
             Ok(()) | Err(_) => {}
         }
     }
-    file.write_all(content.as_bytes()).and_then(|()| file.sync_all()).map_err(failed)?;
-    std::fs::rename(&new, path).map_err(failed)
+    let written = file.write_all(content.as_bytes()).and_then(|()| file.sync_all());
+    written.inspect_err(|_| drop(std::fs::remove_file(&new))).map_err(failed)?;
+    std::fs::rename(&new, path).map_err(failed)?;
+    // A key that seals secrets must survive a power failure.
+    std::fs::File::open(path.with_file_name(".")).and_then(|it| it.sync_all()).map_err(failed)
 }
 
 #[cfg(test)]

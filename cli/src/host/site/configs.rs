@@ -1,11 +1,12 @@
 //! The configuration files of one host. Pure.
 
-use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
-use std::str::FromStr;
 
+use bessemer_domain::site::{self, ports};
 use toml::Value;
+
+use super::place::{Membership, Place, url};
 
 /// Ends the lines that list the site's hosts.
 const UPDATED: &str = "# updated by `bessemer init`";
@@ -13,12 +14,8 @@ const UPDATED: &str = "# updated by `bessemer init`";
 pub(super) const HEADER: &str = "# Written by `bessemer init`, which keeps your changes.";
 
 pub(super) struct Host<'a> {
-    pub(super) id: u64,
-    pub(super) address: IpAddr,
-    /// All hosts by member id, with this one.
-    pub(super) members: &'a BTreeMap<u64, IpAddr>,
-    pub(super) etc: &'a Path,
-    pub(super) var: &'a Path,
+    pub(super) own: &'a Membership,
+    pub(super) place: &'a Place,
     pub(super) ramdisk_dir: Option<&'a Path>,
 }
 
@@ -27,26 +24,23 @@ fn quoted(path: impl AsRef<Path>) -> Value {
 }
 
 impl Host<'_> {
-    /// Its name in certificates, and its conductor's id.
-    pub(super) fn name(&self) -> String {
-        format!("host-{}", self.id)
-    }
-
     fn at(&self, port: u16) -> SocketAddr {
-        SocketAddr::new(self.address, port)
+        SocketAddr::new(self.own.address, port)
     }
 
     fn urls(&self, key: &str, port: u16, with_own: bool) -> String {
-        let hosts = self.members.values().filter(|host| with_own || **host != self.address);
-        let urls: Vec<_> =
-            hosts.map(|host| format!("https://{}", SocketAddr::new(*host, port))).collect();
+        let hosts = if with_own { self.own.all() } else { self.own.others.clone() };
+        let urls: Vec<_> = hosts.into_values().map(|host| url(host, port)).collect();
         format!("{key} = {} {UPDATED}", Value::from(urls))
     }
 
-    fn file(&self, lines: &[String], stem: &str) -> String {
-        let file = |name: &str| quoted(self.etc.join(name));
+    fn file(&self, lines: &[String], stem: &str, metrics_port: u16) -> String {
+        let binding =
+            self.own.cluster_id.map(|id| format!("cluster_id = \"{id}\"\n")).unwrap_or_default();
+        let top = format!("{HEADER}\n{binding}metrics_listen = \"{}\"", self.at(metrics_port));
+        let file = |name: &str| quoted(self.place.file(name));
         format!(
-            "{HEADER}\n{}\n\n[tls]\ncertificate_file = {}\nkey_file = {}\nca_file = {}\n",
+            "{top}\n{}\n\n[tls]\ncertificate_file = {}\nkey_file = {}\nca_file = {}\n",
             lines.join("\n"),
             file(&format!("{stem}.pem")),
             file(&format!("{stem}-key.pem")),
@@ -54,37 +48,38 @@ impl Host<'_> {
         )
     }
 
-    pub(super) fn api(&self) -> String {
+    fn api(&self) -> String {
         let members: Vec<_> = self
-            .members
+            .own
+            .all()
             .iter()
             .map(|(id, host)| {
-                format!("{{ id = {id}, address = \"{}\" }}", super::api_address(*host))
+                format!("{{ id = {id}, address = \"{}\" }}", SocketAddr::new(*host, ports::MEMBER))
             })
             .collect();
         let lines = [
-            format!("member_id = {}", self.id),
-            format!("data_dir = {}", quoted(self.var.join("api"))),
-            format!("listen = \"{}\"", self.at(super::API_PORT)),
+            format!("member_id = {}", self.own.id),
+            format!("data_dir = {}", quoted(self.place.var().join("api"))),
+            format!("listen = \"{}\"", self.at(ports::MEMBER)),
             format!("rest_listen = \"{}\"", self.at(6380)),
             format!("dashboard_listen = \"{}\"", self.at(6389)),
-            format!("secret_keys_file = {}", quoted(self.etc.join("secret-keys"))),
-            format!("token_file = {}", quoted(self.etc.join("tokens"))),
+            format!("secret_keys_file = {}", quoted(self.place.file("secret-keys"))),
+            format!("token_file = {}", quoted(self.place.file("tokens"))),
             format!("members = [{}] {UPDATED}", members.join(", ")),
-            self.urls("image_caches", 6390, true),
+            self.urls("image_caches", ports::IMAGE_CACHE, true),
         ];
-        self.file(&lines, "member")
+        self.file(&lines, "member", API_METRICS)
     }
 
-    pub(super) fn conductor(&self) -> String {
+    fn conductor(&self) -> String {
         let lines = [
-            format!("id = \"{}\"", self.name()),
+            format!("id = \"{}\"", site::Host::name(self.own.id)),
             format!("listen = \"{}\"", self.at(6386)),
-            format!("secret_keys_file = {}", quoted(self.etc.join("secret-keys"))),
-            self.urls("api_urls", super::API_PORT, true),
-            self.urls("image_caches", 6390, true),
+            format!("secret_keys_file = {}", quoted(self.place.file("secret-keys"))),
+            self.urls("api_urls", ports::MEMBER, true),
+            self.urls("image_caches", ports::IMAGE_CACHE, true),
             "\n# Keeps the agent running between inspection, cleaning and deployment.\n[fast_track]\nenabled = true".to_owned(),
-            format!("\n[signed_urls]\nkey_file = {}", quoted(self.etc.join("url-key"))),
+            format!("\n[signed_urls]\nkey_file = {}", quoted(self.place.file("url-key"))),
             format!(
                 "\n# For BMCs and firmware, which do not know the site's authority.\n[http]\nlisten = \"{}\"\ninsecure = true",
                 self.at(6387)
@@ -95,126 +90,120 @@ impl Host<'_> {
             ),
             format!("\n[http.https]\nlisten = \"{}\"", self.at(6388)),
         ];
-        self.file(&lines, "conductor")
+        self.file(&lines, "conductor", CONDUCTOR_METRICS)
     }
 
-    pub(super) fn image_cache(&self) -> String {
+    fn image_cache(&self) -> String {
         let lines = [
-            format!("data_dir = {}", quoted(self.var.join("image-cache"))),
-            format!("grpc_listen = \"{}\"", self.at(6390)),
+            format!("data_dir = {}", quoted(self.place.var().join("image-cache"))),
+            format!("grpc_listen = \"{}\"", self.at(ports::IMAGE_CACHE)),
             format!("http_listen = \"{}\"", self.at(6391)),
-            format!("url_key_files = [{}]", quoted(self.etc.join("url-key"))),
-            self.urls("peers", 6390, false),
+            format!("url_key_files = [{}]", quoted(self.place.file("url-key"))),
+            self.urls("peers", ports::IMAGE_CACHE, false),
         ];
-        self.file(&lines, "image-cache")
+        self.file(&lines, "image-cache", CACHE_METRICS)
     }
 
-    pub(super) fn dnsmasq(&self, network: NetworkBoot) -> String {
-        let address = self.address;
-        let script = format!("http://{}/v1/boot.ipxe", self.at(6387));
-        let boot = match network {
-            NetworkBoot::Range(first, last) => format!(
-                "dhcp-range={first},{last},12h\n\
-                 # No default route. Add the router's address after a comma, if the network has one.\n\
-                 dhcp-option=option:router\n\
-                 dhcp-match=set:bios,option:client-arch,0\n\
-                 dhcp-match=set:efi,option:client-arch,7\n\
-                 dhcp-match=set:efi,option:client-arch,9\n\
-                 dhcp-boot=tag:!ipxe,tag:bios,undionly.kpxe\n\
-                 dhcp-boot=tag:!ipxe,tag:efi,snponly.efi\n\
-                 dhcp-boot=tag:ipxe,{script}\n"
-            ),
-            NetworkBoot::Proxy => {
-                let services = [
-                    ("x86PC", "undionly.kpxe"),
-                    ("X86-64_EFI", "snponly.efi"),
-                    ("BC_EFI", "snponly.efi"),
-                ];
-                let services = services.map(|(kind, file)| format!("pxe-service=tag:!ipxe,{kind},\"Bessemer\",{file}\npxe-service=tag:ipxe,{kind},\"Bessemer\",{script}\n"));
-                format!("dhcp-range={address},proxy\n{}", services.concat())
-            }
-        };
-        let leases = self.var.join("dnsmasq/leases");
-        format!(
-            "{HEADER}\nport=0\nlisten-address={address}\nbind-interfaces\ndhcp-leasefile={}\nenable-tftp\ntftp-root={IPXE_DIR}\ndhcp-userclass=set:ipxe,iPXE\n{boot}",
-            leases.display()
-        )
+    /// Each service's name and file, in the order in which they start.
+    pub(super) fn files(&self) -> [(&'static str, String); 3] {
+        [("image-cache", self.image_cache()), ("api", self.api()), ("conductor", self.conductor())]
     }
 }
 
 const NO_RAMDISK: &str = "# ramdisk_dir = ";
 
-/// Where Debian's package `ipxe` has its files.
-pub(super) const IPXE_DIR: &str = "/usr/lib/ipxe";
+/// The ports of metrics and health checks.
+const API_METRICS: u16 = 9385;
+const CONDUCTOR_METRICS: u16 = 9386;
+const CACHE_METRICS: u16 = 9390;
 
-/// The existing text with the marked lines of the new one. With `sets_ramdisk`, also with its `ramdisk_dir`.
-pub(super) fn merged(existing: &str, new: &str, sets_ramdisk: bool) -> String {
-    let key = |line: &'_ str| {
-        line.trim_start_matches("# ").split_once(" = ").map(|(key, _)| key.to_owned())
-    };
+/// The lines of an existing file that are brought up to date.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Merge {
+    /// Those by which the host finds its cluster.
+    Membership,
+    /// All marked lines, and keys that an older `init` did not write.
+    Init { sets_ramdisk: bool },
+}
+
+fn key(line: &str) -> &str {
+    line.trim_start_matches(['#', ' ']).split_once('=').map_or("", |(key, _)| key.trim())
+}
+
+/// The existing text, with some lines from the new one. A key that is commented out stays so.
+pub(super) fn merged(existing: &str, new: &str, merge: Merge) -> String {
     let is_ours = |line: &str| {
-        line.ends_with(UPDATED)
-            || line.starts_with(NO_RAMDISK)
-            || (sets_ramdisk && line.starts_with("ramdisk_dir = "))
-    };
-    let line = |old: &str| {
-        format!(
-            "{}\n",
-            new.lines().find(|line| is_ours(old) && key(line) == key(old)).unwrap_or(old)
-        )
-    };
-    existing.lines().map(line).collect()
-}
-
-/// How machines get their addresses when they boot from the network.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum NetworkBoot {
-    Range(Ipv4Addr, Ipv4Addr),
-    Proxy,
-}
-
-impl FromStr for NetworkBoot {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let range = || {
-            text.split_once([',', '-'])
-                .and_then(|(first, last)| first.parse::<Ipv4Addr>().ok().zip(last.parse().ok()))
-                .filter(|(first, last)| first <= last)
-        };
-        if text == "proxy" {
-            return Ok(Self::Proxy);
+        let is_marked = line.ends_with(UPDATED) && !line.starts_with('#');
+        match merge {
+            Merge::Membership => is_marked && ["members", "api_urls"].contains(&key(line)),
+            Merge::Init { sets_ramdisk } => {
+                is_marked
+                    || line.starts_with(NO_RAMDISK)
+                    || (sets_ramdisk && line.starts_with("ramdisk_dir = "))
+            }
         }
-        range().map(|(first, last)| Self::Range(first, last)).ok_or_else(|| {
-            "is neither `proxy` nor a range such as 10.0.7.100,10.0.7.250".to_owned()
-        })
-    }
+    };
+    let is_added = |line: &&str| {
+        let is_wanted = key(line) == "cluster_id"
+            || (key(line) == "metrics_listen" && merge != Merge::Membership);
+        is_wanted && existing.lines().all(|old| key(old) != key(line))
+    };
+    let updated = |old| {
+        new.lines()
+            .find(|it| is_ours(old) && !key(old).is_empty() && key(it) == key(old))
+            .unwrap_or(old)
+    };
+    let mut lines: Vec<_> = existing.lines().map(updated).collect();
+    // Before any table.
+    let top = usize::from(lines.first() == Some(&HEADER));
+    lines.splice(top..top, new.lines().filter(is_added));
+    lines.join("\n") + "\n"
+}
+
+/// The targets of all hosts, for Prometheus's `file_sd_configs`.
+pub(super) fn prometheus_targets(hosts: &[IpAddr]) -> serde_json::Value {
+    let job = |(service, port)| {
+        let targets: Vec<_> = hosts.iter().map(|host| SocketAddr::new(*host, port)).collect();
+        serde_json::json!({ "labels": { "job": format!("bessemer-{service}") }, "targets": targets })
+    };
+    [("api", API_METRICS), ("conductor", CONDUCTOR_METRICS), ("image-cache", CACHE_METRICS)]
+        .into_iter()
+        .map(job)
+        .collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    const INIT: Merge = Merge::Init { sets_ramdisk: false };
+
+    fn first() -> Membership {
+        Membership::alone(1, "10.0.0.1".parse().unwrap())
+    }
+
+    fn text(own: &Membership, ramdisk_dir: Option<&Path>) -> String {
+        Host { own, place: &Place { dir: None }, ramdisk_dir }.conductor()
+    }
+
     #[test]
     fn a_repeat_updates_the_hosts_and_keeps_other_changes() {
-        let [one, two]: [IpAddr; 2] = ["10.0.0.1", "fd00::2"].map(|it| it.parse().unwrap());
-        let text = |members: &BTreeMap<_, _>, ramdisk_dir| {
-            Host {
-                id: 1,
-                address: one,
-                members,
-                etc: Path::new("/e"),
-                var: Path::new("/v"),
-                ramdisk_dir,
-            }
-            .conductor()
-        };
+        let others = [(2, "fd00::2".parse().unwrap())].into();
+        let grown = Membership { others, cluster_id: Some(uuid::Uuid::max()), ..first() };
         let edit = |text: String| text.replace(":6388", ":443") + "[concurrency]\ndeploys = 5\n";
-        let (before, after) = (
-            text(&[(1, one)].into(), None),
-            text(&[(1, one), (2, two)].into(), Some(Path::new("/r"))),
-        );
+        let after = text(&grown, Some(Path::new("/r")));
         assert!(after.contains("https://[fd00::2]:6385"), "{after}");
-        assert_eq!(merged(&edit(before), &after, false), edit(after));
+        assert_eq!(merged(&edit(text(&first(), None)), &after, INIT), edit(after));
+    }
+
+    #[test]
+    fn only_init_adds_metrics_and_not_where_they_are_commented_out() {
+        let new = text(&first(), None);
+        let released = new.replace("metrics_listen = \"10.0.0.1:9386\"\n", "");
+        assert_ne!(released, new);
+        assert_eq!(merged(&released, &new, Merge::Membership), released);
+        assert_eq!(merged(&released, &new, INIT), new);
+        let disabled = new.replace("metrics_listen", "#metrics_listen");
+        assert_eq!(merged(&disabled, &new, INIT), disabled);
     }
 }

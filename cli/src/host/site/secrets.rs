@@ -1,25 +1,23 @@
-//! What all hosts of a site share. As `join.json`, it is what a further host needs.
+//! The keys that all hosts of a site share. `join.json` is a copy of them in one file.
 
 use std::net::IpAddr;
 use std::path::Path;
-use std::time::Duration;
 
-use bessemer_access::{Identity, NewToken, Role};
+use bessemer_access::{NewToken, Role};
 use serde::{Deserialize, Serialize};
 
+use super::certificates::{AUTHORITY_VALIDITY, identity};
+use super::place::{self, Place};
+use super::record::{from_json, to_json};
+use crate::commands::token::random;
 use crate::failure::Failure;
-use crate::files::input;
-use crate::host::pki::{Authority, Kind, write};
-use crate::host::token::random;
+use crate::host::pki::{Authority, Kind};
 
 pub(super) const FILE: &str = "join.json";
 
 const VERSION: u32 = 1;
 
-/// Nothing renews these certificates, so they last as long as the authority.
-const VALID_FOR: Duration = Duration::from_secs(3650 * 24 * 3600);
-
-#[derive(Deserialize, Serialize)]
+#[derive(Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Secrets {
     version: u32,
@@ -27,23 +25,27 @@ pub(super) struct Secrets {
     pub(super) hosts: Vec<IpAddr>,
     pub(super) ca_certificate: String,
     ca_key: String,
-    secret_keys: String,
+    pub(super) secret_keys: String,
     url_key: String,
-    tokens: String,
+    pub(super) tokens: String,
     dashboard_token: String,
 }
 
-fn identity(role: Role, name: &str) -> Result<Identity, Failure> {
-    Identity::try_new(role, name, None).map_err(|error| Failure::failed(error.to_string()))
+pub(super) fn no_randomness() -> Failure {
+    Failure::failed("the system's random number generator failed")
+}
+
+/// The keys in the text of a `secret-keys` file: each one's name and line.
+pub(super) fn key_lines(text: &str) -> impl Iterator<Item = (&str, &str)> {
+    let lines = text.lines().map(str::trim).filter(|line| !line.starts_with('#'));
+    lines.filter_map(|line| Some((line.split_whitespace().next()?, line)))
 }
 
 impl Secrets {
     pub(super) fn generate(host: IpAddr) -> Result<Self, Failure> {
-        let authority = Authority::make(VALID_FOR)?;
-        let keys = NewToken::issue(&identity(Role::Admin, "admin")?, None, random())
-            .zip(bessemer_secrets::draw_key());
-        let (token, key) =
-            keys.ok_or_else(|| Failure::failed("the system's random number generator failed"))?;
+        let authority = Authority::make(AUTHORITY_VALIDITY)?;
+        let token = NewToken::issue(&identity(Role::Admin, "admin"), None, random());
+        let (token, key) = token.zip(bessemer_secrets::draw_key()).ok_or_else(no_randomness)?;
         Ok(Self {
             version: VERSION,
             hosts: vec![host],
@@ -56,73 +58,80 @@ impl Secrets {
         })
     }
 
-    pub(super) fn read(path: &Path) -> Result<Self, Failure> {
-        let refuse = |reason: String| {
-            Failure::refused(format!(
-                "{} is not a join file of this version: {reason}",
-                path.display()
-            ))
-        };
-        let text = input::value(path).map_err(|error| {
-            Failure::refused(format!("cannot read {}: {error}", path.display()))
-        })?;
-        let secrets: Self =
-            serde_json::from_str(&text).map_err(|error| refuse(input::without_value(&error)))?;
-        if secrets.version == VERSION {
-            Ok(secrets)
-        } else {
-            Err(refuse(format!("it has version {}", secrets.version)))
+    pub(super) fn parse(text: &str, origin: &Path) -> Result<Self, Failure> {
+        let what = format!("the join file {}", origin.display());
+        let secrets: Self = from_json(text, &what)?;
+        if secrets.version != VERSION {
+            return Err(Failure::refused(format!(
+                "{what} has the unknown version {}",
+                secrets.version
+            )));
         }
+        Ok(secrets)
     }
 
-    /// Writes the files that are missing. Of those that exist, the join file takes the content, since keys are rotated there.
-    pub(super) fn write(&mut self, etc: &Path) -> Result<(), Failure> {
-        for (name, content, kind) in [
+    /// Reads a join file, or a host's directory.
+    pub(super) fn read(path: &Path) -> Result<Self, Failure> {
+        if !path.is_dir() {
+            let missing = || Failure::refused(format!("{} does not exist", path.display()));
+            return Self::parse(&place::read(path)?.ok_or_else(missing)?, path);
+        }
+        let copy = path.join(FILE);
+        let mut secrets = if copy.exists() {
+            Self::read(&copy)?
+        } else {
+            Self { version: VERSION, ..Self::default() }
+        };
+        secrets.take_files(path)?;
+        Ok(secrets)
+    }
+
+    fn files(&mut self) -> [(&'static str, &mut String, Kind); 6] {
+        [
             ("ca.pem", &mut self.ca_certificate, Kind::Public),
             ("ca-key.pem", &mut self.ca_key, Kind::Secret),
             ("secret-keys", &mut self.secret_keys, Kind::Secret),
             ("url-key", &mut self.url_key, Kind::Secret),
             ("tokens", &mut self.tokens, Kind::Secret),
             ("dashboard-token", &mut self.dashboard_token, Kind::Secret),
-        ] {
-            let path = etc.join(name);
-            match input::value(&path) {
-                Ok(text) => *content = text,
-                Err(_) => write(&path, content, kind, false)?,
+        ]
+    }
+
+    /// Takes the content of the files that exist, because keys are rotated there.
+    pub(super) fn take_files(&mut self, directory: &Path) -> Result<(), Failure> {
+        for (name, content, _) in self.files() {
+            if let Some(text) = place::read(&directory.join(name))? {
+                *content = text;
             }
         }
-        let text = serde_json::to_string_pretty(self)
-            .map_err(|error| Failure::failed(error.to_string()))?;
-        update(&etc.join(FILE), &text, Kind::Secret).map(drop)
+        Ok(())
     }
 
-    /// Issues `STEM.pem` and `STEM-key.pem`, unless they exist.
-    pub(super) fn issue(
-        &self,
-        etc: &Path,
-        stem: &str,
-        role: Role,
-        name: &str,
-        host: Option<IpAddr>,
-    ) -> Result<(), Failure> {
-        if etc.join(format!("{stem}.pem")).exists() {
+    /// Refuses to replace another site's authority, or to drop a sealing key.
+    pub(super) fn check_replaces(&self, place: &Place) -> Result<(), Failure> {
+        let present = Self::read(&place.etc())?;
+        let is_kept = |key| key_lines(&self.secret_keys).any(|other| other == key);
+        if ["", self.ca_key.as_str()].contains(&present.ca_key.as_str())
+            && key_lines(&present.secret_keys).all(is_kept)
+        {
             return Ok(());
         }
-        let hosts: Vec<_> = host.iter().map(IpAddr::to_string).collect();
-        let issued = Authority::read(self.ca_certificate.clone(), &self.ca_key)?.issue(
-            &identity(role, name)?,
-            &hosts,
-            VALID_FOR,
-        )?;
-        issued.write(etc, stem, true).map(drop)
+        Err(Failure::refused(format!("{} holds other keys", place.etc().display()))
+            .hint("move its files away, and repeat the command"))
     }
-}
 
-/// Writes the file if its content differs, and says whether it did.
-pub(super) fn update(path: &Path, content: &str, kind: Kind) -> Result<bool, Failure> {
-    let differs = input::value(path).ok().as_deref() != Some(content);
-    if differs {
-        write(path, content, kind, true)?;
+    pub(super) fn write(&mut self, place: &Place) -> Result<(), Failure> {
+        for (name, content, kind) in self.files() {
+            place.update(name, content, kind)?;
+        }
+        self.write_copy(place)
     }
-    Ok(differs)
+
+    pub(super) fn write_copy(&self, place: &Place) -> Result<(), Failure> {
+        place.update(FILE, &to_json(self), Kind::Secret).map(drop)
+    }
+
+    pub(super) fn authority(&self) -> Result<Authority, Failure> {
+        Authority::read(self.ca_certificate.clone(), &self.ca_key)
+    }
 }

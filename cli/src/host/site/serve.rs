@@ -3,8 +3,10 @@
 use bessemer_hardware::fake::AgentRunner;
 use bessemer_runtime::{chain, telemetry};
 use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
 
-use super::{Place, read_config, until_ready};
+use super::place::Place;
+use super::{manager, ready, systemd};
 use crate::failure::{Exit, Failure};
 use crate::output::print;
 
@@ -12,20 +14,19 @@ use crate::output::print;
 pub(crate) struct Serve {
     #[command(flatten)]
     place: Place,
+    /// Run only the host manager, because the other services have processes of their own
+    #[arg(long)]
+    manager_only: bool,
 }
 
-fn failed(service: &'static str) -> impl Fn(&(dyn std::error::Error + 'static)) -> Failure {
-    move |error| Failure::failed(format!("{service}: {}", chain(error)))
+fn failed<E: std::error::Error + 'static>(service: &'static str) -> impl Fn(E) -> Failure {
+    move |error| Failure::failed(format!("{service}: {}", chain(&error)))
 }
 
 /// Without a quorum yet, this host must keep running so that the others can form one.
-async fn ready(
-    place: &Place,
-    api: &bessemer_api::Config,
-    conductor: Option<&str>,
-) -> Result<(), Failure> {
+async fn retry(wait: impl AsyncFn() -> Result<(), Failure>) -> Result<(), Failure> {
     loop {
-        match until_ready(place, api, conductor).await {
+        match ready::in_time(wait()).await {
             Err(failure) if failure.exit() != Exit::Refused => eprintln!("{failure}"),
             outcome => return outcome,
         }
@@ -36,65 +37,72 @@ async fn ready(
 impl Serve {
     /// Runs until a signal comes or a service ends, which stops the others.
     pub(crate) async fn run(self) -> Result<(), Failure> {
-        let api: bessemer_api::Config = read_config(&self.place, "api.toml")?;
-        let conductor: bessemer_conductor::Config = read_config(&self.place, "conductor.toml")?;
-        let cache = read_config(&self.place, "image-cache.toml")?;
-        let _telemetry = telemetry::init("bessemer", &api.telemetry)
-            .map_err(|error| failed("telemetry")(&error))?;
-        let stop = bessemer_runtime::on_signal().map_err(|error| failed("signals")(&error))?;
-        let _stop_on_return = stop.clone().drop_guard();
+        let mut logs = self.place.member_config()?.0.telemetry;
+        if self.manager_only {
+            logs = telemetry::Config { filter: logs.filter, ..telemetry::Config::default() };
+        }
+        let _telemetry = telemetry::init("bessemer", &logs).map_err(failed("telemetry"))?;
+        let stop = bessemer_runtime::on_signal().map_err(failed("signals"))?;
+        if self.manager_only {
+            let uses_systemd = systemd::runs(&self.place);
+            return Box::pin(manager::run(self.place, uses_systemd, stop)).await;
+        }
         let mut services = JoinSet::new();
+        let first = Box::pin(self.supervise(&mut services, &stop)).await;
+        stop.cancel();
+        std::iter::once(first).chain(services.join_all().await).collect()
+    }
 
-        let cache = bessemer_image_cache::start(cache, stop.clone())
+    /// Starts the services, and returns the result of the first that ends.
+    async fn supervise(
+        &self,
+        services: &mut JoinSet<Result<(), Failure>>,
+        stop: &CancellationToken,
+    ) -> Result<(), Failure> {
+        let place = &self.place;
+        let own = place.membership()?;
+        super::certificates::renew(place, &own, super::certificates::Renew::Due)?;
+        let (member, options) = place.member_config()?;
+        let (conductor, conductor_binding) = place.conductor_config()?;
+        let (cache, cache_binding) = place.cache_config()?;
+        let cache = bessemer_image_cache::start_with(cache, &cache_binding, stop.clone())
             .await
-            .map_err(|error| failed("image cache")(&error))?;
-        services
-            .spawn(async { cache.finished().await.map_err(|error| failed("image cache")(&error)) });
-        let member = bessemer_api::start(api.clone(), stop.clone());
-        let (id, agent) = (
-            conductor.id.clone(),
-            conductor.fake.as_ref().map(|fake| fake.agent_program.clone()).unwrap_or_default(),
-        );
-        let member = member.await.map_err(|error| failed("member")(&error))?;
-        services.spawn(async { member.stopped().await.map_err(|error| failed("member")(&error)) });
+            .map_err(failed("image cache"))?;
+        services.spawn(async { cache.finished().await.map_err(failed("image cache")) });
+        let member = bessemer_api::start_with(member, options, stop.clone())
+            .await
+            .map_err(failed("member"))?;
+        services.spawn(async { member.stopped().await.map_err(failed("member")) });
+
         // Before the conductor, whose id would be another host's if the member's is.
-        stop.run_until_cancelled(ready(&self.place, &api, None)).await.transpose()?;
-        let conductor =
-            bessemer_conductor::start(conductor, AgentRunner::Program(agent), stop.clone())
-                .await
-                .map_err(|error| failed("conductor")(&error))?;
+        let session = ready::session(place, &own)?;
+        tokio::select! {
+            Some(ended) = services.join_next() => return ended.map_err(failed("serve"))?,
+            voter = retry(async || ready::until_voter(&session, &own).await) => voter?,
+        }
+        services.spawn(manager::run(place.clone(), false, stop.clone()));
+        let agent =
+            conductor.fake.as_ref().map(|fake| fake.agent_program.clone()).unwrap_or_default();
+        let conductor = bessemer_conductor::start_with(
+            conductor,
+            &conductor_binding,
+            AgentRunner::Program(agent),
+            stop.clone(),
+        )
+        .await
+        .map_err(failed("conductor"))?;
         services.spawn(async {
             conductor.stopped().await;
             Ok(())
         });
-        let dnsmasq = self.place.etc().join("dnsmasq.conf");
-        if dnsmasq.exists() {
-            let mut command = tokio::process::Command::new("/usr/sbin/dnsmasq");
-            command
-                .args(["--keep-in-foreground", "--pid-file=", "--log-facility=-"])
-                .arg(format!("--conf-file={}", dnsmasq.display()));
-            let (mut child, stop) = (
-                command.kill_on_drop(true).spawn().map_err(|error| failed("dnsmasq")(&error))?,
-                stop.clone(),
-            );
-            services.spawn(async move {
-                stop.run_until_cancelled(child.wait()).await.map_or(Ok(()), |_| {
-                    Err(Failure::failed("dnsmasq has ended; see its messages above"))
-                })
-            });
-        }
-
         let announce = async {
-            ready(&self.place, &api, Some(&id)).await?;
+            retry(async || ready::until_registered(place, &session, own.id).await).await?;
             print("ready\n").ok();
             std::future::pending().await
         };
-        let first = tokio::select! {
-            ended = services.join_next() => ended,
-            refused = announce => Some(Ok(refused)),
-        };
-        stop.cancel();
-        let rest = services.join_all().await;
-        first.and_then(Result::ok).into_iter().chain(rest).collect()
+        tokio::select! {
+            Some(ended) = services.join_next() => ended.map_err(failed("serve"))?,
+            refused = announce => refused,
+        }
     }
 }

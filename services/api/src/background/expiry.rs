@@ -1,26 +1,29 @@
 //! The leader's watch over conductors: one that falls silent loses its nodes.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bessemer_domain::CommandBody;
 use bessemer_domain::ids::{ConductorId, Incarnation};
 use bessemer_domain::lease::LOOKS_PER_LEASE;
-use tokio::time::{MissedTickBehavior, interval};
 
 use crate::operations::api::{Api, Freshness};
-use crate::operations::caller::Caller;
 
 /// Expires silent conductors while this member leads. Ends when the member stops.
 pub(crate) async fn run(api: Arc<Api>) {
-    let lease = api.config.conductor_lease();
-    let mut looks = interval(lease / LOOKS_PER_LEASE);
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let configured = || Duration::from_millis(api.lease_milliseconds().into());
+    let mut lease = configured();
+    let mut granted_at = Instant::now();
     let leadership = api.ledger.leadership();
     loop {
         tokio::select! {
-            _ = looks.tick() => {}
+            () = tokio::time::sleep(lease / LOOKS_PER_LEASE) => {}
             () = api.stopping.cancelled() => return,
+        }
+        // A shorter lease applies only when all longer ones have run out.
+        if configured() >= lease || granted_at.elapsed() > lease * 2 {
+            lease = configured();
+            granted_at = Instant::now();
         }
         let (leads, state) = (*leadership.borrow(), api.ledger.state());
         let overdue = api.leases.lock().expect("nothing panics while it holds the lock").look(
@@ -40,7 +43,7 @@ pub(crate) async fn run(api: Arc<Api>) {
 
 async fn expire(api: &Api, conductor: ConductorId, incarnation: Incarnation) {
     tracing::warn!(conductor.id = %conductor, "a conductor's lease expired");
-    let caller = Caller::once(format!("member/{}", api.config.member_id));
+    let caller = api.own_caller();
     let body = CommandBody::ExpireConductor { conductor: conductor.clone(), incarnation };
     // Confirms that this member still leads, or follows one that may expire it as well.
     let expired = match api.state(Freshness::Latest).await {

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bessemer_domain::site::settings;
 use bessemer_domain::{State, Timestamp};
 use bessemer_proto::v1;
 use bessemer_wire::time;
@@ -19,10 +20,18 @@ const LOOK_EVERY: Duration = Duration::from_secs(600);
 const CONDUCTOR_LAG: Duration = Duration::from_secs(60);
 
 /// Never ends; dropped when the member stops.
-pub(crate) async fn run(api: Arc<Api>, retention: Duration) {
+pub(crate) async fn run(api: Arc<Api>) {
     let mut looks = interval(LOOK_EVERY);
     loop {
         looks.tick().await;
+        let Some(days) = api.setting::<u64>(settings::EVENT_RETENTION) else { continue };
+        // A member that was down must not act on a setting that has been reset since.
+        if api.ledger.catch_up().await.is_err()
+            || api.setting(settings::EVENT_RETENTION) != Some(days)
+        {
+            continue;
+        }
+        let retention = Duration::from_hours(24 * days);
         let before = {
             let conditions = api.conditions.lock().expect("nothing panics while it holds the lock");
             api.ledger.look(|state| wanted_from(state, &conditions, now(), retention))
@@ -60,6 +69,10 @@ fn published_until(
     conditions: &Heard<String, v1::ConductorCondition>,
     now: Timestamp,
 ) -> Option<Timestamp> {
+    // The others report no backlog, because they publish nothing.
+    if state.publishers().map(|(conductor, _)| conductor.online).max() == Some(false) {
+        return None;
+    }
     let online = state.conductors().filter(|conductor| conductor.online);
     let caught_up_at = online.map(|conductor| {
         let condition = conditions.of(&conductor.id.to_string(), Instant::now())?;

@@ -20,7 +20,7 @@ impl Default for AgentConfig {
     }
 }
 
-/// The `[deploy]` table. The leader's values are recorded in the ledger.
+/// The `[deploy]` table. Both keys are site settings.
 #[derive(Debug, Clone, Copy, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct DeployConfig {

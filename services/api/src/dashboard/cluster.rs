@@ -40,7 +40,8 @@ async fn sections(dashboard: &Dashboard) -> Vec<Section> {
     let (state, status) = (api.ledger.state(), api.ledger.status());
     let all = api.ledger.members().await;
     let conductors = api.conductors();
-    let (caches, versions) = tokio::join!(api.image_caches.held(), api.versions());
+    let caches = api.image_caches();
+    let (caches, versions) = tokio::join!(caches.held(), api.versions());
     let id = state.cluster_id().map(|id| id.to_string()).unwrap_or_default();
     vec![
         Section::new(

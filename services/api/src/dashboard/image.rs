@@ -61,7 +61,7 @@ pub(super) async fn live(State(dashboard): Shared) -> Response {
 
 /// Names of prepared images, for who fills in a form; none when no cache answers.
 pub(super) async fn prepared_names(dashboard: &Dashboard) -> Vec<String> {
-    let held = dashboard.api.image_caches.held().await;
+    let held = dashboard.api.image_caches().held().await;
     let images = held.into_iter().filter_map(|cache| cache.images.ok()).flatten();
     let mut names: Vec<_> = images.map(|image| image.name).collect();
     names.sort_unstable();
@@ -70,7 +70,7 @@ pub(super) async fn prepared_names(dashboard: &Dashboard) -> Vec<String> {
 }
 
 async fn sections(dashboard: &Dashboard) -> Vec<Section> {
-    let held = dashboard.api.image_caches.held().await;
+    let held = dashboard.api.image_caches().held().await;
     let state = dashboard.api.ledger.state();
     let lines = lines(&held);
     let silent: Vec<_> = held.iter().filter(|cache| cache.images.is_err()).collect();

@@ -1,5 +1,6 @@
 //! The state that all operations share, and how they read the ledger and submit commands.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, SystemTime};
 
@@ -21,7 +22,6 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 
-use crate::Config;
 use crate::operations::caller::Caller;
 use crate::operations::commit::Commits;
 use crate::operations::conductor::EncodedState;
@@ -30,18 +30,22 @@ use crate::operations::ledger_error;
 use crate::operations::progress;
 use crate::operations::reader::visible_to;
 use crate::operations::share::Subscription;
-use crate::upstream::image_caches::ImageCaches;
+use crate::upstream::image_caches::Pool;
+use crate::{Config, Options};
 
 /// A member of the API. Each module of `operations` adds the operations of one resource.
 #[derive(Debug)]
 pub(crate) struct Api {
     pub(crate) config: Config,
+    pub(crate) options: Options,
+    /// The site settings that this member's own file states.
+    pub(crate) file_settings: BTreeMap<String, String>,
     pub(crate) guard: Guard,
     /// Seals secrets before they enter the log, if there are keys.
     pub(crate) keys: Option<KeyRing>,
     pub(crate) ledger: Ledger,
-    pub(crate) commits: Commits,
-    pub(crate) image_caches: ImageCaches,
+    pub(crate) commits: Arc<Commits>,
+    pub(crate) cache_pool: Pool,
     pub(crate) leases: Mutex<Leases>,
     /// Where the step stands that a node is at.
     pub(crate) progress: Mutex<Heard<NodeId, v1::Progress>>,

@@ -3,9 +3,11 @@
 use std::time::SystemTime;
 
 use bessemer_domain::ids::ConductorId;
+use bessemer_domain::site::HostState;
 use bessemer_domain::{CommandBody, Invalid};
 use bessemer_ledger::{Change, MemberId, MemberStatus};
-use bessemer_proto::v1;
+use bessemer_proto::{message, v1};
+use bessemer_runtime::disk::Space;
 use bessemer_wire::{Failure, conductor};
 use futures::StreamExt;
 use tokio::time::Instant;
@@ -44,6 +46,17 @@ impl Api {
             time: Some(SystemTime::now().into()),
             certificate_expires_at: self.transport.certificate_expires_at().map(Into::into),
             feature_level: state.feature_level().0,
+            disk: Space::of(&self.config.data_dir).ok().map(|it| {
+                message!(v1::DiskSpace { free_bytes: it.free_bytes, size_bytes: it.size_bytes })
+            }),
+            file_settings: self
+                .file_settings
+                .clone()
+                .into_iter()
+                .chain(self.config.access_settings())
+                .collect(),
+            could_found_cluster: self.options.cluster_id.is_none()
+                && self.config.members.len() == 1,
         })
     }
 
@@ -87,12 +100,34 @@ impl Api {
         self.change_conductor(caller, &conductor, body).await
     }
 
+    pub(crate) async fn forget_conductor(
+        &self,
+        requester: &Requester,
+        request: v1::ForgetConductorRequest,
+    ) -> Result<v1::ForgetConductorResponse, Failure> {
+        let (caller, request) = requester.identify("forget_conductor", request)?;
+        self.submit(
+            caller,
+            CommandBody::ForgetConductor { conductor: conductor_id(&request.conductor)? },
+        )
+        .await?;
+        Ok(v1::ForgetConductorResponse::default())
+    }
+
     pub(crate) async fn add_member(
         &self,
         _requester: &Requester,
         request: v1::AddMemberRequest,
     ) -> Result<v1::ChangeMembersResponse, Failure> {
         let v1::AddMemberRequest { id, address } = request;
+        if self.site().hosts.get(&id).is_some_and(|host| host.state > HostState::Active) {
+            return Err(Invalid::new(
+                "id",
+                &id.to_string(),
+                "is that of a retired host; join as a new one",
+            )
+            .into());
+        }
         let change = Change::AddLearner { id: member_id(id)?, address };
         self.change_members(change).await
     }
@@ -179,7 +214,7 @@ impl Api {
         conductors
     }
 
-    async fn members(&self) -> Vec<v1::Member> {
+    pub(super) async fn members(&self) -> Vec<v1::Member> {
         self.ledger.members().await.into_iter().map(member).collect()
     }
 }
@@ -196,7 +231,7 @@ fn member_id(id: u64) -> Result<MemberId, Failure> {
     Ok(MemberId(id))
 }
 
-fn member(status: MemberStatus) -> v1::Member {
+pub(super) fn member(status: MemberStatus) -> v1::Member {
     v1::Member {
         id: status.id.0,
         address: status.address,

@@ -72,7 +72,7 @@ impl Api {
         let voters = self.ledger.status().members.into_iter().filter(|member| member.voter);
         Ok(v1::HeartbeatResponse {
             registered,
-            lease_milliseconds: self.config.conductor_lease_milliseconds,
+            lease_milliseconds: self.lease_milliseconds(),
             voter_addresses: voters.map(|member| member.address).collect(),
         })
     }
@@ -126,6 +126,7 @@ impl Api {
             | CommandBody::ClaimNode { conductor, .. }
             | CommandBody::SyncPower { conductor, .. }
             | CommandBody::SyncHealth { conductor, .. }
+            | CommandBody::AnnouncePublishing { conductor, .. }
             | CommandBody::AnnounceHttpUrl { conductor, .. }
             | CommandBody::ReportHealth { conductor, .. } => self.check_name(caller, conductor),
             CommandBody::ReleaseNode { .. }
@@ -227,7 +228,9 @@ impl Api {
         if !*leadership.borrow() {
             return false;
         }
-        if self.ledger.look(|state| state.conductors().nth(CONDUCTORS_UNBATCHED_MAX).is_some()) {
+        if self.ledger.look(|state| {
+            state.conductors().filter(|it| it.online).nth(CONDUCTORS_UNBATCHED_MAX).is_some()
+        }) {
             sleep_until(next_confirmation()).await;
         }
         self.ledger.catch_up().await.is_ok() && *leadership.borrow()

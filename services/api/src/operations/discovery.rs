@@ -3,6 +3,7 @@
 use bessemer_domain::ids::{NodeId, PortId};
 use bessemer_domain::lookup::{Evidence, identifies};
 use bessemer_domain::node::{JsonMap, NodeSpec};
+use bessemer_domain::site::settings;
 use bessemer_domain::{CommandBody, Invalid, Rejection};
 use bessemer_proto::v1::LookupRequest;
 use bessemer_wire::Failure;
@@ -24,7 +25,7 @@ impl Api {
         request: &LookupRequest,
         evidence: &Evidence,
     ) -> Result<bool, Failure> {
-        let Some(driver) = &self.config.discovery_driver else { return Ok(false) };
+        let Some(driver) = self.setting(settings::DISCOVERY_DRIVER) else { return Ok(false) };
         if request.system_uuid.len() > SYSTEM_UUID_BYTES_MAX {
             let reason = format!("is longer than {SYSTEM_UUID_BYTES_MAX} bytes");
             return Err(Invalid::new("system_uuid", &request.system_uuid, reason).into());
@@ -39,9 +40,9 @@ impl Api {
             properties.insert("system_uuid".to_owned(), request.system_uuid.clone().into());
         }
         let spec = NodeSpec {
-            driver: driver.clone(),
+            driver,
             properties,
-            erase_devices: self.config.erase_devices,
+            erase_devices: self.setting(settings::ERASE_DEVICES) == Some(true),
             description: "discovered: its agent called, and no node was known for it".to_owned(),
             ..NodeSpec::default()
         };

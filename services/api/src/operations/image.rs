@@ -1,18 +1,30 @@
 //! Images: requests are relayed to the image caches.
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bessemer_domain::CommandBody;
+use bessemer_domain::site::{Site, SiteCommand};
 use bessemer_proto::v1;
-use bessemer_wire::{Failure, deployment, redact};
+use bessemer_proto::v1::prepare_image_response::Update;
+use bessemer_wire::{Failure, deployment, redact, time};
 use futures::StreamExt;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
 
 use crate::operations::api::Api;
-use crate::operations::caller::Requester;
+use crate::operations::caller::{Caller, Requester};
+use crate::operations::commit::Commits;
 use crate::operations::reader::is_reader;
+use crate::upstream::image_caches::ImageCaches;
 use crate::upstream::{RelayError, Relayed};
+
+const NAME_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Api {
     pub(crate) async fn prepare_image(
         &self,
-        _requester: &Requester,
+        requester: &Requester,
         request: v1::PrepareImageRequest,
     ) -> Result<Relayed<v1::PrepareImageResponse>, RelayError> {
         // An invalid request is refused even if no cache is reachable.
@@ -20,7 +32,28 @@ impl Api {
             .map_err(|invalid| Failure::from(invalid.under("image")))?;
         let named_at = Some(std::time::SystemTime::now().into());
         let request = v1::PrepareImageRequest { named_at, ..request };
-        let progress = self.image_caches.prepare(request).await?;
+        let caches = self.image_caches();
+        let commits = self.holds_site().then(|| self.commits.clone());
+        let actor = requester.who.actor();
+        let (sender, responses) = mpsc::channel(1);
+        tokio::spawn(async move {
+            // A slow caller gets less progress.
+            let on_progress = |progress| drop(sender.try_send(Ok(progress)));
+            let prepared = tokio::select! {
+                prepared = caches.prepare(&request, &on_progress) => prepared,
+                () = sender.closed() => return,
+            };
+            if let (Some(commits), Ok(image)) = (commits, &prepared) {
+                record_name(&commits, actor, &request, image).await;
+            }
+            let last = prepared
+                .map(|image| v1::PrepareImageResponse { update: Some(Update::Image(image)) });
+            sender.send(last.map_err(RelayError::from)).await.ok();
+        });
+        // A refusal is the error of the call, and not the first item of its stream.
+        let mut responses = ReceiverStream::new(responses);
+        let first = responses.next().await.transpose()?;
+        let progress = futures::stream::iter(first.map(Ok)).chain(responses);
         Ok(progress.take_until(self.stopping.clone().cancelled_owned()).boxed())
     }
 
@@ -29,7 +62,7 @@ impl Api {
         _requester: &Requester,
         request: v1::GetImageRequest,
     ) -> Result<v1::Image, RelayError> {
-        self.image_caches.get(request).await
+        Ok(self.current_caches().await.get(&request.image).await?)
     }
 
     pub(crate) async fn list_images(
@@ -37,7 +70,7 @@ impl Api {
         requester: &Requester,
         _request: v1::ListImagesRequest,
     ) -> Result<v1::ListImagesResponse, RelayError> {
-        let mut images = self.image_caches.list().await?;
+        let mut images = self.current_caches().await.list().await?;
         if is_reader(&requester.who) {
             for spec in images.iter_mut().filter_map(|image| image.spec.as_mut()) {
                 (spec.source, spec.checksum) =
@@ -52,49 +85,111 @@ impl Api {
         _requester: &Requester,
         request: v1::VerifyImageRequest,
     ) -> Result<Relayed<v1::VerifyImageResponse>, RelayError> {
-        let progress = self.image_caches.verify(request).await?;
+        let progress = self.image_caches().verify(&request.image).await?;
         Ok(progress.take_until(self.stopping.clone().cancelled_owned()).boxed())
     }
 
     pub(crate) async fn pin_image(
         &self,
-        _requester: &Requester,
+        requester: &Requester,
         request: v1::PinImageRequest,
     ) -> Result<v1::Image, RelayError> {
-        self.image_caches.pin(request).await
+        let v1::PinImageRequest { image: reference, pinned } = request;
+        let caches = self.current_caches().await;
+        let image = match caches.get(&reference).await {
+            Ok(image) => image,
+            Err(error) => lost_pin(&caches.site, &reference).filter(|_| !pinned).ok_or(error)?,
+        };
+        let id = &image.manifest_digest;
+        if self.holds_site() {
+            self.change_site(
+                Caller::once(requester.who.actor()),
+                SiteCommand::PinImage { image: id.clone(), pinned },
+            )
+            .await?;
+            // The leader tells the caches that miss this.
+            caches.pin(id, pinned).await;
+        } else {
+            let responses = caches.pin(id, pinned).await;
+            require_all(&responses.unreachable)?;
+            responses.all()?;
+        }
+        Ok(v1::Image { pinned, ..image })
     }
 
     pub(crate) async fn evict_image(
         &self,
-        _requester: &Requester,
+        requester: &Requester,
         request: v1::EvictImageRequest,
     ) -> Result<v1::EvictImageResponse, RelayError> {
-        self.image_caches.evict(request).await
+        let caches = self.current_caches().await;
+        let image = caches.get(&request.image).await?;
+        let id = image.manifest_digest.clone();
+        // The caches check the pin, and one of them may be behind.
+        if let Some(pinned) = caches.site.image_pins.get(&id) {
+            caches.pin(&id, *pinned).await;
+        }
+        let responses = caches.evict(&id, request.force).await;
+        let missed = responses.unreachable.clone();
+        responses.all()?;
+        if !self.holds_site() {
+            require_all(&missed)?;
+        } else if !missed.is_empty() {
+            self.change_site(
+                Caller::once(requester.who.actor()),
+                SiteCommand::EvictImage { image: id, missed },
+            )
+            .await?;
+        }
+        Ok(v1::EvictImageResponse { image: Some(image) })
     }
 
-    pub(crate) async fn find_local_image(
-        &self,
-        _requester: &Requester,
-        request: v1::FindLocalImageRequest,
-    ) -> Result<v1::FindLocalImageResponse, RelayError> {
-        let answers = self.image_caches.ask_uploads(|mut cache| {
-            let request = request.clone();
-            async move { cache.find_local_image(request).await }
-        });
-        Ok(v1::FindLocalImageResponse {
-            is_readable: answers.await?.iter().all(|it| it.is_readable),
-        })
+    /// The caches, with this member's copy of the site.
+    pub(crate) fn image_caches(&self) -> ImageCaches {
+        self.cache_pool.of(self.site())
     }
 
-    pub(crate) async fn upload_image(
-        &self,
-        _requester: &Requester,
-        request: v1::UploadImageRequest,
-    ) -> Result<v1::UploadImageResponse, RelayError> {
-        let answers = self.image_caches.ask_uploads(|mut cache| {
-            let request = request.clone();
-            async move { cache.upload_image(request).await }
-        });
-        Ok(answers.await?.pop().unwrap_or_default())
+    /// As [`Self::image_caches`], with every acknowledged name and pin if there is a quorum.
+    async fn current_caches(&self) -> ImageCaches {
+        self.try_catch_up().await;
+        self.image_caches()
     }
+}
+
+/// Records the name that a preparation gave. Without a quorum, the leader later learns it from
+/// the cache.
+async fn record_name(
+    commits: &Commits,
+    actor: String,
+    request: &v1::PrepareImageRequest,
+    image: &v1::Image,
+) {
+    let is_given =
+        |at: &_| Some(time::from_proto(at)) == request.named_at.as_ref().map(time::from_proto);
+    let Some(at) = image.named_at.filter(is_given) else { return };
+    let name = SiteCommand::NameImage {
+        name: image.name.clone(),
+        image: image.manifest_digest.clone(),
+        at: time::from_proto(&at),
+    };
+    let command = Caller::once(actor).command(CommandBody::ChangeSite { changes: vec![name] });
+    tokio::time::timeout(NAME_TIMEOUT, commits.propose(vec![command])).await.ok();
+}
+
+/// A pinned image that no cache has, as far as the ledger knows it.
+fn lost_pin(site: &Site, reference: &str) -> Option<v1::Image> {
+    let id = site.image_names.get(reference).map_or(reference, |named| &named.image);
+    site.is_pinned(id).then(|| v1::Image {
+        name: reference.to_owned(),
+        manifest_digest: id.to_owned(),
+        ..v1::Image::default()
+    })
+}
+
+/// Below feature level 6, nothing repeats a request for a cache that missed it.
+fn require_all(missed: &BTreeSet<String>) -> Result<(), Failure> {
+    missed.first().map_or(Ok(()), |url| {
+        let message = format!("image cache {url} is down; repeat the request when it is back");
+        Err(Failure::NotYetSupported { message })
+    })
 }

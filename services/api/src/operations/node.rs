@@ -13,6 +13,7 @@ use bessemer_domain::facts::terms::Terms;
 use bessemer_domain::ids::{NodeId, PortId};
 use bessemer_domain::node::{FieldChange, ManagementChange, Node, NodeSpec};
 use bessemer_domain::port::MacAddress;
+use bessemer_domain::site::settings;
 use bessemer_domain::{CommandBody, Invalid, Rejection, State, Subject};
 use bessemer_proto::v1;
 use bessemer_proto::v1::node_order::Action;
@@ -377,7 +378,7 @@ impl Api {
 
     /// What the caller leaves unsaid is as this member's configuration has it.
     fn fill_in(&self, spec: &mut v1::NodeSpec) {
-        spec.erase_devices = spec.erase_devices.or(Some(self.config.erase_devices));
+        spec.erase_devices = spec.erase_devices.or_else(|| self.setting(settings::ERASE_DEVICES));
     }
 
     async fn verb(

@@ -26,7 +26,7 @@ impl Api {
             let url = format!("{scheme}://{}", member.address);
             queries.push(self.process_version("member", member.id.to_string(), url));
         }
-        for url in &self.config.image_caches {
+        for url in &self.site().image_caches(&self.config.image_caches) {
             queries.push(self.process_version("image-cache", url.clone(), url.clone()));
         }
         for conductor in self.conductors().into_iter().filter(|conductor| conductor.online) {

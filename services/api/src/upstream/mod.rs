@@ -1,6 +1,7 @@
 //! Clients of the services to which a member relays requests.
 
 pub(crate) mod conductors;
+pub(crate) mod hosts;
 pub(crate) mod image_caches;
 pub(crate) mod members;
 pub(crate) mod version;
@@ -49,4 +50,13 @@ impl From<RelayError> for Status {
     fn from(error: RelayError) -> Self {
         error.0
     }
+}
+
+/// A call with a timeout.
+pub(crate) async fn within<T>(
+    timeout: std::time::Duration,
+    call: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Status> {
+    let timed_out = |_| Status::deadline_exceeded(format!("no response within {timeout:?}"));
+    tokio::time::timeout(timeout, call).await.map_err(timed_out)?
 }

@@ -15,9 +15,10 @@ use bessemer_proto::v1::{
 };
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
-use tonic::transport::Channel;
+
 use tonic::{Code, Status, Streaming};
 
+use super::members::Channel;
 use super::{ANSWER_BYTES_MAX, Members, RETRY_PAUSE};
 use crate::metrics::Metrics;
 

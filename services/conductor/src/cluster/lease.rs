@@ -18,8 +18,8 @@ use futures::future::join_all;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_util::sync::CancellationToken;
-use tonic::transport::Channel;
 
+use super::members::Channel;
 use super::{Cluster, Members};
 use crate::metrics::Metrics;
 use crate::progress::ProgressBoard;

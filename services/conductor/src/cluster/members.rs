@@ -4,13 +4,17 @@
 //! heard by a leader that came later, and lose its nodes.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
+use bessemer_proto::CLUSTER_METADATA;
 use bessemer_proto::v1::ListMembersRequest;
 use bessemer_proto::v1::cluster_service_client::ClusterServiceClient;
 use bessemer_runtime::tls::{InvalidUrl, Transport};
-use tonic::transport::{Channel, Endpoint};
+use tonic::metadata::AsciiMetadataValue;
+use tonic::service::interceptor::{InterceptedService, Interceptor};
+use tonic::transport::Endpoint;
+use tonic::{Request, Status};
 use uuid::Uuid;
 
 /// How long a member has to accept a connection; another one is tried then.
@@ -26,6 +30,22 @@ const PING_ANSWER_LIMIT: Duration = Duration::from_secs(2);
 /// before it misses it.
 const LEARN_EVERY: Duration = Duration::from_millis(500);
 
+/// A connection to a member.
+pub(crate) type Channel = InterceptedService<tonic::transport::Channel, OwnCluster>;
+
+/// Names the conductor's cluster in each request, so that members of another one refuse it.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct OwnCluster(Arc<OnceLock<String>>);
+
+impl Interceptor for OwnCluster {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        if let Some(id) = self.0.get().and_then(|id| id.parse::<AsciiMetadataValue>().ok()) {
+            request.metadata_mut().insert(CLUSTER_METADATA, id);
+        }
+        Ok(request)
+    }
+}
+
 /// One of them.
 #[derive(Debug, Clone)]
 pub(super) struct Member {
@@ -40,6 +60,7 @@ pub(super) struct Member {
 pub(crate) struct Members {
     transport: Transport,
     configured: Vec<String>,
+    cluster: OwnCluster,
     known: RwLock<Arc<[Member]>>,
     current: AtomicUsize,
     /// Whether the leader has named the voters since [`learn`] last checked.
@@ -52,16 +73,25 @@ impl Members {
     /// # Errors
     /// When an address is none.
     pub(crate) fn new(urls: &[String], transport: &Transport) -> Result<Arc<Self>, InvalidUrl> {
-        let known =
-            urls.iter().map(|url| connect(transport, url, true)).collect::<Result<_, _>>()?;
+        let cluster = OwnCluster::default();
+        let known = urls
+            .iter()
+            .map(|url| connect(transport, &cluster, url, true))
+            .collect::<Result<_, _>>()?;
         Ok(Arc::new(Self {
             transport: transport.clone(),
             configured: urls.to_owned(),
+            cluster,
             known: RwLock::new(known),
             // At random: conductors start together, and each is sent the whole state.
             current: AtomicUsize::new(usize::from(Uuid::new_v4().as_bytes()[0])),
             is_reported: AtomicBool::new(false),
         }))
+    }
+
+    /// Binds the conductor to a cluster, unless it is bound already.
+    pub(crate) fn bind(&self, cluster_id: Uuid) {
+        self.cluster.0.get_or_init(|| cluster_id.to_string());
     }
 
     fn known(&self) -> Arc<[Member]> {
@@ -116,7 +146,7 @@ impl Members {
         let known = now
             .map(|(url, votes)| match before.iter().find(|member| member.url == *url) {
                 Some(member) => Ok(Member { votes, ..member.clone() }),
-                None => connect(&self.transport, url, votes),
+                None => connect(&self.transport, &self.cluster, url, votes),
             })
             .collect::<Result<Arc<[_]>, _>>()?;
         tracing::info!(?voters, "cluster membership changed");
@@ -125,10 +155,19 @@ impl Members {
     }
 }
 
-fn connect(transport: &Transport, url: &str, votes: bool) -> Result<Member, InvalidUrl> {
+fn connect(
+    transport: &Transport,
+    cluster: &OwnCluster,
+    url: &str,
+    votes: bool,
+) -> Result<Member, InvalidUrl> {
     let endpoint = noticing_silence(transport.endpoint(url)?, PING_ANSWER_LIMIT)
         .connect_timeout(CONNECT_LIMIT);
-    Ok(Member { url: url.to_owned(), channel: transport.channel(&endpoint), votes })
+    Ok(Member {
+        url: url.to_owned(),
+        channel: InterceptedService::new(transport.channel(&endpoint), cluster.clone()),
+        votes,
+    })
 }
 
 /// A peer that the network has swallowed sends no goodbye. One that does not answer pings has its connection ended, and

@@ -15,13 +15,12 @@ use bessemer_domain::Subject;
 use bessemer_proto::v1::event_service_client::EventServiceClient;
 use bessemer_proto::v1::{Event, EventFilter, ListEventsRequest};
 use tonic::Status;
-use tonic::transport::Channel;
 
 pub(crate) use directory::{Directory, Unavailable};
 pub(crate) use follow::{Followers, follow};
 pub(crate) use handle::{Cluster, Identity, Proposer};
 pub(crate) use lease::{Heartbeats, keep_lease};
-pub(crate) use members::{Members, learn, noticing_silence};
+pub(crate) use members::{Channel, Members, learn, noticing_silence};
 pub(crate) use propose::Proposals;
 
 /// Largest answer that is taken: a slice of the state, or a batch of events with their config drives.

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use async_nats::ConnectOptions;
+use bessemer_domain::site::settings::without_login;
 use percent_encoding::percent_decode_str;
 use reqwest::Url;
 
@@ -77,10 +78,5 @@ fn in_url(url: &str) -> Option<ConnectOptions> {
 
 /// The servers' URLs without a login.
 pub(super) fn servers(config: &NatsConfig) -> Vec<String> {
-    let without_login = |url: &str| match (url.split_once("://"), url.rsplit_once('@')) {
-        (Some((scheme, _)), Some((_, host))) => format!("{scheme}://{host}"),
-        (None, Some((_, host))) => host.to_owned(),
-        (_, None) => url.to_owned(),
-    };
-    config.url.split(',').map(str::trim).map(without_login).collect()
+    without_login(&config.url).split(',').map(str::to_owned).collect()
 }

@@ -6,22 +6,24 @@
 
 pub(crate) mod login;
 mod stream;
+pub(crate) mod target;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bessemer_domain::conductor::PublishTarget;
 use bessemer_domain::ids::ConductorId;
 use bessemer_domain::outbox::{self, Backlog, Cursor, Next, Notice};
-use bessemer_domain::{SealedEvent, State, Subject, Timestamp};
+use bessemer_domain::{CommandBody, FeatureLevel, SealedEvent, State, Subject, Timestamp};
 use bessemer_runtime::chain;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use crate::cluster::Members;
 use crate::cluster::replica::Replica;
+use crate::cluster::{Cluster, Members};
 use crate::config::NatsConfig;
 use crate::metrics::Metrics;
 use stream::{EventStream, PublishError};
@@ -37,6 +39,9 @@ const AUDIT_EVERY: Duration = Duration::from_secs(5);
 /// Pause after JetStream could not be reached.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
+/// The interval at which the choice of servers is checked.
+const SELECT_INTERVAL: Duration = Duration::from_millis(250);
+
 pub(crate) struct Publisher {
     pub(crate) conductor: ConductorId,
     pub(crate) replica: Replica,
@@ -44,13 +49,59 @@ pub(crate) struct Publisher {
     pub(crate) metrics: Metrics,
 }
 
-/// Publishes until the notices end.
+/// Publishes to the servers that the site and the file select, until the notices end.
 pub(crate) async fn run(
     publisher: Publisher,
-    config: NatsConfig,
+    cluster: Cluster,
+    local: target::Local,
     mut notices: mpsc::Receiver<Notice>,
 ) {
+    publisher.replica.until(State::cluster_id).await;
+    let select = || local.select(&publisher.replica.state(), &publisher.conductor);
+    let identity = |(target, config): (_, NatsConfig)| (target, config.url, config.replicas);
+    loop {
+        let selected = select();
+        let until_changed = async {
+            while select().map(identity) == selected.clone().map(identity) {
+                announce(&cluster, selected.as_ref().map(|(target, _)| *target)).await;
+                tokio::time::sleep(SELECT_INTERVAL).await;
+            }
+        };
+        let publishing = async {
+            publisher.metrics.unpublished(0);
+            match &selected {
+                Some((_, config)) => publish(&publisher, config, &mut notices).await,
+                None => while notices.recv().await.is_some() {},
+            }
+        };
+        tokio::select! {
+            () = until_changed => {}
+            () = Box::pin(publishing) => return,
+        }
+    }
+}
+
+/// Records whether this conductor publishes, so that the ring gives it subjects or none.
+async fn announce(cluster: &Cluster, target: Option<PublishTarget>) {
+    let conductor = cluster.own.id.clone();
+    let is_due = cluster.replica.look(|state| {
+        state.feature_level() >= FeatureLevel::HOLDS_SITE
+            && state
+                .conductor(&conductor)
+                .is_some_and(|it| it.registration.incarnation == cluster.own.incarnation)
+            && state.publish_target(&conductor) != target
+    });
+    if is_due
+        && let Err(rejection) =
+            cluster.propose(CommandBody::AnnouncePublishing { conductor, target }).await
+    {
+        tracing::warn!(%rejection, "cannot announce whether this conductor publishes");
+    }
+}
+
+async fn publish(publisher: &Publisher, config: &NatsConfig, notices: &mut mpsc::Receiver<Notice>) {
     let mut backlog = Backlog::default();
+    note(publisher, &mut backlog, Notice::Everything);
     // Subjects that wait for the next audit, so that what one of them lacks holds up no other.
     let mut set_aside = BTreeSet::new();
     let mut stream: Option<EventStream> = None;
@@ -63,28 +114,28 @@ pub(crate) async fn run(
         tokio::select! {
             biased;
             notice = notices.recv() => match notice {
-                Some(notice) => note(&publisher, &mut backlog, notice),
+                Some(notice) => note(publisher, &mut backlog, notice),
                 None => return,
             },
             _ = audit.tick() => {
                 std::mem::take(&mut set_aside).into_iter().for_each(|it| backlog.retry(it));
                 if !still_whole(stream.as_ref()).await {
                     stream = None;
-                    note(&publisher, &mut backlog, Notice::Everything);
+                    note(publisher, &mut backlog, Notice::Everything);
                 }
             }
             () = std::future::ready(()), if !idle => {
                 let connected = match stream.take() {
                     Some(connected) => Ok(connected),
-                    None => EventStream::open(&config).await.inspect(|_| {
+                    None => EventStream::open(config).await.inspect(|_| {
                         // Whatever is found there may be older, emptied or new.
-                        note(&publisher, &mut backlog, Notice::Everything);
+                        note(publisher, &mut backlog, Notice::Everything);
                     }),
                 };
                 match connected {
                     Ok(connected) => {
                         let connected = stream.insert(connected);
-                        set_aside.extend(advance(&publisher, connected, &mut backlog).await);
+                        set_aside.extend(advance(publisher, connected, &mut backlog).await);
                     }
                     Err(error) => {
                         tracing::warn!(error = chain(&error), "events not published; trying again");

@@ -37,6 +37,7 @@ const AGENT_MESSAGE_BYTES_MAX: usize = 1024 * 1024;
 
 /// The parts that handle incoming requests.
 pub(super) struct Handlers {
+    pub(super) guard: Guard,
     pub(super) cluster: Cluster,
     pub(super) directory: Directory,
     pub(super) boot_media: Arc<BootMedia>,
@@ -108,8 +109,7 @@ impl Listeners {
 
     /// Serves all of them, for ever.
     pub(super) fn serve(self, handlers: Handlers) -> Vec<BoxFuture<'static, ()>> {
-        let guard =
-            if self.transport.is_secure() { Guard::holding(None, None) } else { Guard::open() };
+        let guard = handlers.guard.clone();
         let readings = Arc::clone(&handlers.bmc_requests.readings);
         let monitor = monitoring::monitor(
             &handlers.cluster,

@@ -3,10 +3,12 @@
 mod error;
 mod listeners;
 mod monitoring;
+mod site;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use bessemer_access::Guard;
 use bessemer_domain::State;
 use bessemer_domain::conductor::Registration;
 use bessemer_domain::ids::{ConductorId, Incarnation};
@@ -16,6 +18,7 @@ use bessemer_domain::readiness::Ramdisks;
 use bessemer_domain::share::Follower;
 use bessemer_hardware::fake::AgentRunner;
 use bessemer_image::permit::PermitKey;
+use bessemer_runtime::config::Binding;
 use bessemer_runtime::tls::Transport;
 use bessemer_secrets::KeyRing;
 use futures::FutureExt;
@@ -84,7 +87,7 @@ struct Parts {
     id: ConductorId,
     transport: Transport,
     members: Arc<Members>,
-    images: Arc<dyn Images>,
+    images: Arc<ImageCaches>,
     keys: Option<KeyRing>,
     ramdisk: Option<DeployRamdisk>,
 }
@@ -160,7 +163,23 @@ pub async fn start(
     runner: AgentRunner,
     stop: CancellationToken,
 ) -> Result<Handle, StartError> {
+    start_with(config, &Binding::default(), runner, stop).await
+}
+
+/// As [`start`], for the cluster that `binding` names.
+///
+/// # Errors
+/// As [`start`].
+pub async fn start_with(
+    config: Config,
+    binding: &Binding,
+    runner: AgentRunner,
+    stop: CancellationToken,
+) -> Result<Handle, StartError> {
     let parts = Parts::new(&config).await?;
+    if let Some(cluster_id) = binding.cluster_id {
+        parts.members.bind(cluster_id);
+    }
     let listeners =
         Listeners::bind(&config, parts.transport.clone(), parts.ramdisk.clone()).await?;
     let mut handle = Handle {
@@ -204,6 +223,18 @@ fn assemble(
     handle.spawn(cluster::learn(Arc::clone(&members)));
     handle.spawn(cluster::follow(Arc::clone(&members), followers));
 
+    let guard = if transport.is_secure() { Guard::holding(None, None) } else { Guard::open() };
+    let site = site::SiteFollower {
+        config: config.clone(),
+        replica: cluster.replica.clone(),
+        members: Arc::clone(&members),
+        images: Arc::clone(&images),
+        ramdisk: ramdisk.clone(),
+        guard: guard.clone(),
+    };
+    handle.spawn(site.run());
+    let images: Arc<dyn Images> = images;
+
     let deploy_iso = listeners.deploy_iso(config.redfish.deploy_iso.clone());
     let boot_media = Arc::new(BootMedia::new(Arc::clone(&images), ramdisk.clone()));
     let ramdisks = boot_files(&config, deploy_iso.is_some(), ramdisk.as_ref(), &boot_media);
@@ -242,7 +273,7 @@ fn assemble(
         inspection: config.inspection,
         http_url: listeners.http_url(),
         ramdisks,
-        keys,
+        keys: keys.clone(),
         transport: transport.clone(),
     };
     let steps = steps::Context {
@@ -267,17 +298,17 @@ fn assemble(
     handle.spawn(crate::http::boot_report::announce(cluster.clone(), listeners.http_url()));
     handle.spawn(health_checks::run(cluster.clone(), config.health_checks));
 
-    if let Some(nats) = config.nats {
-        let publisher = publish::Publisher {
-            conductor: id,
-            replica: cluster.replica.clone(),
-            members: Arc::clone(&members),
-            metrics: metrics.clone(),
-        };
-        handle.spawn(publish::run(publisher, nats, notices));
-    }
+    let publisher = publish::Publisher {
+        conductor: id,
+        replica: cluster.replica.clone(),
+        members: Arc::clone(&members),
+        metrics: metrics.clone(),
+    };
+    let local = publish::target::Local { nats: config.nats, ca_file: config.tls.ca_file };
+    handle.spawn(publish::run(publisher, cluster.clone(), local, notices));
 
     let handlers = Handlers {
+        guard,
         cluster: cluster.clone(),
         directory,
         boot_media,
@@ -290,9 +321,13 @@ fn assemble(
         handle.spawn(server);
     }
 
+    let has_key = handle
+        .stop
+        .clone()
+        .run_until_cancelled_owned(site::until_sealing_key(cluster.replica.clone(), keys));
     let heartbeats = Heartbeats { cluster, members, progress, metrics, transport, ramdisks };
     let lease = cluster::keep_lease(heartbeats, registration, lease_sender, handle.stop.clone());
-    handle.tasks.spawn(hold_lease(lease, send_proposals));
+    handle.tasks.spawn(hold_lease(has_key.then(|_| lease), send_proposals));
 }
 
 /// Sends proposals for as long as the lease is kept: giving it up is a command too.

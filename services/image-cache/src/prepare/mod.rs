@@ -25,11 +25,12 @@ pub(crate) use remote::download_whole;
 
 use crate::cache::Shared;
 use crate::catalogue::{Entry, Key, NotInserted};
-use crate::durable;
 use crate::error::PrepareError;
 use crate::fetch::Origins;
 use crate::registry::Reference;
+use crate::replicas::Found;
 use crate::request::{Request, Source};
+use crate::{durable, uploads};
 use convert::Staged;
 
 const STAGED_PACK: &str = "pack";
@@ -60,6 +61,7 @@ impl Preparation {
     /// Prepares the image and publishes it.
     pub(crate) async fn run(self) -> Result<Entry, PrepareError> {
         let this = Arc::new(self);
+        this.shared.uploads.hold(this.source_url());
         let converted = match this.copy_of_peer().await {
             Some(copied) => Ok(copied),
             None => this.convert_source().await,
@@ -69,6 +71,7 @@ impl Preparation {
             if published.is_err() {
                 this.remove_staged();
             }
+            this.shared.uploads.after_preparation(&this.shared, this.source_url(), &published);
             published
         })
         .await
@@ -213,6 +216,38 @@ impl Preparation {
         }
     }
 
+    /// Adds an image to the catalogue, within the limit that it shares with uploads.
+    fn insert(&self, key: Key, entry: &Entry, staged: &Staged) -> Result<(), PrepareError> {
+        let Shared { catalogue, uploads, layout, .. } = &*self.shared;
+        let id = staged.manifest.digest();
+        let refused = |error: NotInserted| error.of_source(self.source_url(), &layout.pack(id));
+        // Its own upload gives way to it.
+        let reserved_bytes = uploads.reserved_bytes(uploads::id_of(self.source_url()));
+        if reserved_bytes > 0 {
+            catalogue.make_room(reserved_bytes + entry.stored_bytes()).map_err(refused)?;
+        }
+        catalogue
+            .insert(key, id, entry.clone(), &staged.pack, &staged.manifest_file)
+            .map_err(refused)
+    }
+
+    /// Copies a peer's image, with its entry, under `key`.
+    pub(crate) async fn copy(
+        self,
+        key: Key,
+        entry: Entry,
+        found: Found,
+    ) -> Result<(), PrepareError> {
+        let this = Arc::new(self);
+        let copied = copy::convert(&this, &found).await;
+        this.blocking(move |this| {
+            let inserted = copied.and_then(|copied| this.insert(key, &entry, &copied.staged));
+            this.remove_staged();
+            inserted
+        })
+        .await
+    }
+
     /// Puts the image in its place. Everything about it was checked.
     fn publish(&self, converted: Converted) -> Result<Entry, PrepareError> {
         let Converted { staged, format, source_bytes } = converted;
@@ -250,17 +285,7 @@ impl Preparation {
                 crate::boot::examine(manifest, &staged.pack)
             },
         };
-        self.shared
-            .catalogue
-            .insert(self.key.clone(), id, entry.clone(), &staged.pack, &staged.manifest_file)
-            .map_err(|refused| match refused {
-                NotInserted::NoRoom(no_room) => {
-                    PrepareError::CacheFull { source_url: self.source_url().to_owned(), no_room }
-                }
-                NotInserted::Storage(source) => {
-                    PrepareError::storage("publish", self.shared.layout.pack(id), source)
-                }
-            })?;
+        self.insert(self.key.clone(), &entry, &staged)?;
         tracing::info!(
             image.id = %id, image.name = entry.name, raw_bytes = entry.raw_bytes,
             pack_bytes = entry.pack_bytes, "image prepared"

@@ -54,7 +54,7 @@ impl Api {
     pub(crate) async fn find_prepared(&self, spec: &DeploymentSpec) -> Option<v1::Image> {
         let image = spec.image.as_ref()?;
         let wanted = image_spec_to_proto(image);
-        let held = self.image_caches.held().await;
+        let held = self.image_caches().held().await;
         let mut images = held.into_iter().filter_map(|cache| cache.images.ok()).flatten();
         let is_same = |spec: &v1::ImageSpec| {
             spec.source == wanted.source && spec.os_hash_value == wanted.os_hash_value

@@ -5,6 +5,7 @@ use bessemer_domain::node::{
     DeployInterface, DeploymentSpec, ImageChecksum, ImageDownloadSource, ImageSpec, ImageType,
     Node, glance_image,
 };
+use bessemer_domain::site::settings;
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
 use bessemer_wire::{Failure, deployment, ssh_key};
@@ -83,7 +84,7 @@ impl Api {
         let details =
             [&image.checksum, &image.os_hash_algo, &image.os_hash_value, &image.disk_format];
         let has_details = details.iter().any(|it| !it.is_empty());
-        let found = self.image_caches.find(name).await;
+        let found = self.image_caches().find(name).await;
         let invalid = |reason| Invalid::new("deployment.image.source", name, reason);
         let prepared = if glance_image(name).is_some() {
             // A prepared image from another source may have a UUID as its name.
@@ -134,14 +135,14 @@ impl Api {
             return Ok(given);
         }
         let download_source =
-            given.image_download_source.parse().unwrap_or(self.config.agent.image_download_source);
+            given.image_download_source.parse().unwrap_or_else(|_| self.download_source());
         let request = v1::DescribeSourceRequest {
             image: Some(image.clone()),
             project: project.unwrap_or_default().to_owned(),
             read_checksum_file: false,
             temporary_url: download_source == ImageDownloadSource::Swift,
         };
-        match self.image_caches.describe(&request).await {
+        match self.image_caches().describe(&request).await {
             Ok(described) if is_in_glance => {
                 given.image = described.image;
                 fit_partitions(&mut given)?;
@@ -176,7 +177,7 @@ impl Api {
         if given.image_download_source.is_empty() {
             let of_node =
                 node.and_then(|node| node.spec.driver_info.get("image_download_source")?.as_str());
-            let of_site = self.config.agent.image_download_source.as_str();
+            let of_site = self.download_source().as_str();
             of_node
                 .filter(|it| !it.is_empty())
                 .unwrap_or(of_site)
@@ -197,15 +198,13 @@ impl Api {
         field: &str,
         interface: DeployInterface,
     ) -> Result<(), Invalid> {
-        let enabled = &self.config.enabled_deploy_interfaces;
-        if enabled.contains(&interface) {
+        let enabled: String = self.setting(settings::DEPLOY_INTERFACES).unwrap_or_default();
+        let names: Vec<_> = enabled.split(',').collect();
+        if enabled == "all" || names.iter().any(|name| name.parse().ok() == Some(interface)) {
             return Ok(());
         }
-        let names: Vec<_> = enabled.iter().map(|it| it.as_str()).collect();
-        let reason = format!(
-            "is not among the enabled_deploy_interfaces of the API's configuration: {}",
-            names.join(", ")
-        );
+        let reason =
+            format!("is not among the enabled_deploy_interfaces of the site: {}", names.join(", "));
         Err(Invalid::new(field, interface.as_str(), reason))
     }
 
@@ -219,7 +218,7 @@ impl Api {
             read_checksum_file: true,
             ..Default::default()
         };
-        let described = self.image_caches.describe(&request).await?.image.unwrap_or_default();
+        let described = self.image_caches().describe(&request).await?.image.unwrap_or_default();
         Ok(deployment::image_spec_from_proto(&described)?.checksum)
     }
 }

@@ -72,6 +72,10 @@ pub(super) struct Seen {
     /// How many images there are, or why that is not known.
     pub(super) images: Result<usize, String>,
     pub(super) now: SystemTime,
+    /// Whether `bessemer init` set the site up.
+    pub(super) has_hosts: bool,
+    /// Whether cleaning erases all data on every node.
+    pub(super) erases_all: bool,
 }
 
 /// Everything there is to say, the worst of each subject first.
@@ -82,7 +86,7 @@ pub(super) fn examine(seen: &Seen) -> Vec<Finding> {
         versions(seen),
         images(seen),
         nodes(seen),
-        super::settings::findings(&seen.nodes),
+        super::settings::findings(&seen.nodes, seen.erases_all),
     ];
     let mut findings = Vec::new();
     for mut subject in subjects {
@@ -93,23 +97,23 @@ pub(super) fn examine(seen: &Seen) -> Vec<Finding> {
 }
 
 /// Findings about one subject.
-struct Subject(&'static str, Vec<Finding>);
+pub(super) struct Subject(pub(super) &'static str, pub(super) Vec<Finding>);
 
 impl Subject {
     fn note(&mut self, severity: Severity, message: String, advice: impl Into<String>) {
         self.1.push(Finding { severity, about: self.0, message, advice: advice.into() });
     }
 
-    fn warn(&mut self, message: String, advice: impl Into<String>) {
+    pub(super) fn warn(&mut self, message: String, advice: impl Into<String>) {
         self.note(Severity::Warning, message, advice);
     }
 
-    fn problem(&mut self, message: String, advice: impl Into<String>) {
+    pub(super) fn problem(&mut self, message: String, advice: impl Into<String>) {
         self.note(Severity::Problem, message, advice);
     }
 
     /// The findings; when there are none, that all is well.
-    fn or_well(mut self, well: impl FnOnce() -> String) -> Vec<Finding> {
+    pub(super) fn or_well(mut self, well: impl FnOnce() -> String) -> Vec<Finding> {
         if self.1.is_empty() {
             self.note(Severity::Ok, well(), "");
         }
@@ -141,7 +145,7 @@ fn certificate(
 fn members(seen: &Seen) -> Vec<Finding> {
     let mut subject = Subject("members", Vec::new());
     for SeenMember { member, said } in &seen.members {
-        one_member(&mut subject, member, said);
+        one_member(&mut subject, member, said, seen.has_hosts);
         if let Ok(said) = said {
             let expires_at = said.status.certificate_expires_at.as_ref();
             certificate(&mut subject, &format!("member {}", member.id), expires_at, seen.now);
@@ -156,11 +160,16 @@ fn members(seen: &Seen) -> Vec<Finding> {
         );
         subject.problem(
             message,
-            "start the others; docs: Disaster recovery, if they are lost for good",
+            "start the others; if they are lost, `bessemer init --recover` or `cluster recover`",
         );
     } else if count == 1 {
         let message = "there is one voter: while it is down, nothing is accepted".to_owned();
-        subject.warn(message, "`bessemer cluster add` and `promote` make it three");
+        let advice = if seen.has_hosts {
+            "add two hosts: `bessemer host join-token`, then `bessemer init --join` there"
+        } else {
+            "`bessemer cluster add` and `promote` make it three"
+        };
+        subject.warn(message, advice);
     } else if answering == majority {
         let message = format!(
             "{answering} of {count} voters answer: one more that is lost stops the cluster"
@@ -220,7 +229,7 @@ fn versions(seen: &Seen) -> Vec<Finding> {
     subject.1
 }
 
-fn one_member(subject: &mut Subject, member: &Member, said: &Result<Said, String>) {
+fn one_member(subject: &mut Subject, member: &Member, said: &Result<Said, String>, is_host: bool) {
     let Member { id, address, .. } = member;
     let said = match said {
         Ok(said) => said,
@@ -231,8 +240,9 @@ fn one_member(subject: &mut Subject, member: &Member, said: &Result<Said, String
                 .warn(message, format!("check the network between the members and {address}"));
         }
         Err(reason) => {
+            let remove = if is_host { "host retire" } else { "cluster remove" };
             let advice = format!(
-                "start it; if its computer is gone for good, `bessemer cluster remove {id}` and add another one"
+                "start it; if its computer is gone for good, `bessemer {remove} {id}` and add another one"
             );
             return subject
                 .problem(format!("member {id} at {address} does not answer: {reason}"), advice);
@@ -266,7 +276,7 @@ fn conductors(seen: &Seen) -> Vec<Finding> {
     for lost in seen.conductors.iter().filter(|conductor| !conductor.online && !conductor.draining)
     {
         let age = quantity::age(lost.since.as_ref(), seen.now);
-        let advice = "its nodes went to others; start it again, or drain it for good";
+        let advice = "its nodes went to others; start it again, or `bessemer conductor forget` it";
         subject.warn(format!("{} has been gone for {age}", lost.id), advice);
     }
     for conductor in &online {
@@ -365,7 +375,7 @@ pub(super) fn examples(labels: &[&str]) -> String {
     format!("{}{more}", listed(labels.iter().take(EXAMPLES_MAX)))
 }
 
-fn listed<T: std::fmt::Display>(items: impl IntoIterator<Item = T>) -> String {
+pub(super) fn listed<T: std::fmt::Display>(items: impl IntoIterator<Item = T>) -> String {
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
 }
 
@@ -420,6 +430,8 @@ mod tests {
             nodes: vec![node("n1", "active")],
             processes: Vec::new(),
             images: Ok(4),
+            has_hosts: false,
+            erases_all: false,
             now: SystemTime::UNIX_EPOCH + Duration::from_secs(1000),
         }
     }

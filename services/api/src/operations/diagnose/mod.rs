@@ -2,23 +2,22 @@
 
 mod examine;
 mod settings;
+mod site;
 
 use std::collections::HashSet;
 use std::time::{Duration, SystemTime};
 
 use bessemer_access::Who;
+use bessemer_domain::site::HostState;
 use bessemer_proto::v1;
 use bessemer_wire::Failure;
 use futures::future::join_all;
-use tokio::time::timeout;
 
 use self::examine::{Finding, Said, Seen, SeenMember, Severity, examine};
 use crate::operations::api::Api;
 use crate::operations::caller::Requester;
+use crate::operations::site::inventory::Inventory;
 use crate::upstream::members;
-
-/// Without a quorum, this member's own state is examined after this time.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Api {
     pub(crate) async fn get_diagnosis(
@@ -26,21 +25,33 @@ impl Api {
         requester: &Requester,
         _request: v1::GetDiagnosisRequest,
     ) -> Result<v1::Diagnosis, Failure> {
-        timeout(CATCH_UP_TIMEOUT, self.ledger.catch_up()).await.ok();
+        self.try_catch_up().await;
+        let state = self.ledger.state();
+        let caches = self.image_caches();
         let members = self.list_members(requester, v1::ListMembersRequest {}).await?.members;
         let members = join_all(members.into_iter().map(|it| self.see_member(requester, it)));
-        let (members, versions, images) =
-            tokio::join!(members, self.versions(), self.count_images());
+        let (members, versions, images, mut hosts, inventory) = tokio::join!(
+            members,
+            self.versions(),
+            self.count_images(),
+            self.hosts(),
+            Inventory::collect(&caches, None)
+        );
+        hosts.retain(|host| host.state != HostState::Retired.as_str());
         let seen = Seen {
             members,
             conductors: self.conductors(),
             processes: versions.processes,
             nodes: self.nodes_with_problems(&requester.who).await?,
             images,
+            has_hosts: !hosts.is_empty(),
+            erases_all: state.cleaning_policy().overwrites(false),
             now: SystemTime::now(),
         };
+        let site = site::SeenSite { cluster: &seen, state: &state, hosts, inventory };
         let mut diagnosis = v1::Diagnosis::default();
-        diagnosis.findings = examine(&seen).into_iter().map(to_proto).collect();
+        diagnosis.findings =
+            examine(&seen).into_iter().chain(site.findings()).map(to_proto).collect();
         Ok(diagnosis)
     }
 
@@ -74,7 +85,7 @@ impl Api {
     async fn count_images(&self) -> Result<usize, String> {
         let mut digests = None;
         let mut errors = Vec::new();
-        for cache in self.image_caches.held().await {
+        for cache in self.image_caches().held().await {
             match cache.images {
                 Ok(images) => digests
                     .get_or_insert_with(HashSet::new)

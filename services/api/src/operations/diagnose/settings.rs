@@ -9,7 +9,7 @@ use super::examine::{Finding, Severity, examples, label};
 /// Most different problems that are listed; `node validate` tells those of any node.
 const PROBLEMS_MAX: usize = 20;
 
-pub(super) fn findings(nodes: &[Node]) -> Vec<Finding> {
+pub(super) fn findings(nodes: &[Node], erases_all: bool) -> Vec<Finding> {
     let finding = |severity, about, message, advice: &str| Finding {
         severity,
         about,
@@ -59,7 +59,9 @@ pub(super) fn findings(nodes: &[Node]) -> Vec<Finding> {
     let kept = labels(nodes, |node| {
         node.spec.as_ref().is_some_and(|spec| spec.erase_devices != Some(true))
     });
-    if !kept.is_empty() {
+    if erases_all {
+        findings.push(finding(Severity::Ok, "cleaning", "cleaning erases all data".to_owned(), ""));
+    } else if !kept.is_empty() {
         let message = format!(
             "default cleaning erases only metadata, and leaves the data on the disks of {}",
             count(&kept)

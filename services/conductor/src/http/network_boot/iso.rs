@@ -16,7 +16,7 @@ use axum::body::{Body, Bytes};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::{Node, StaticNetwork};
+use bessemer_domain::node::{Architecture, Node, StaticNetwork};
 use futures::stream::try_unfold;
 use http::{HeaderMap, StatusCode};
 use tokio::task::spawn_blocking;
@@ -31,6 +31,7 @@ pub(super) const NAME: &str = "bessemer-ramdisk.iso";
 
 /// In place of a node, for the ISO that has only the site's settings.
 pub(super) const SITE: &str = "site";
+const SITE_ARM64: &str = "site-arm64";
 
 /// How the file begins that is replaced.
 const MARK: &[u8] = b"# bessemer: the network of this machine";
@@ -75,27 +76,34 @@ impl Isos {
 
     async fn find(&self, name: &str) -> Result<Option<NodeFile>, Unavailable> {
         let Some(name) = name.strip_suffix(".iso") else { return Ok(None) };
-        if name == SITE {
-            return Ok(self.file_of(None, None));
+        if name == SITE || name == SITE_ARM64 {
+            let prefix =
+                self.ramdisk.prefix_of((name == SITE_ARM64).then_some(Architecture::Arm64));
+            return Ok(prefix.map(|prefix| self.file(prefix, None, None)));
         }
         let (id, secret) =
             name.split_once('_').map_or((name, None), |(id, secret)| (id, Some(secret)));
         let (Ok(id), Ok(secret)) = (id.parse(), secret.map(str::parse).transpose()) else {
             return Ok(None);
         };
-        Ok(self.directory.node(id).await?.and_then(|node| self.file_of(Some(&node), secret)))
+        Ok(self.directory.node(id).await?.and_then(|node| self.file_of(&node, secret)))
     }
 
-    fn file_of(&self, node: Option<&Node>, secret: Option<Uuid>) -> Option<NodeFile> {
-        let (prefix, network, token) = match node {
-            None => (String::new(), None, None),
-            Some(node) => (
-                self.ramdisk.prefix_for(node, None).ok()?,
-                StaticNetwork::read(&node.spec.network_data).ok()?,
-                secret.map(|secret| ("token", format!("{}.{}", node.id, secret.simple()))),
-            ),
-        };
-        let site = self.ramdisk.site_settings(&prefix);
+    fn file_of(&self, node: &Node, secret: Option<Uuid>) -> Option<NodeFile> {
+        let prefix = self.ramdisk.prefix_for(node, None).ok()?;
+        let network = StaticNetwork::read(&node.spec.network_data).ok()?;
+        let token = secret.map(|secret| format!("{}.{}", node.id, secret.simple()));
+        Some(self.file(&prefix, network, token))
+    }
+
+    fn file(
+        &self,
+        prefix: &str,
+        network: Option<StaticNetwork>,
+        token: Option<String>,
+    ) -> NodeFile {
+        let token = token.map(|token| ("token", token));
+        let site = self.ramdisk.site_settings(prefix);
         let mut text = network.as_ref().map(ToString::to_string).unwrap_or_default();
         let time = ("time", super::unix_minute().to_string());
         for (key, value) in site.into_iter().chain(token).chain([time]) {
@@ -109,7 +117,7 @@ impl Isos {
         let mut content = text.into_bytes();
         content.resize(StaticNetwork::BYTES_MAX, b'\n');
         let path = self.ramdisk.directory.join(prefix).join(NAME);
-        Some(NodeFile { path, content: content.into(), has_network: network.is_some() })
+        NodeFile { path, content: content.into(), has_network: network.is_some() }
     }
 
     fn open(&self, path: PathBuf, needs_room: bool) -> io::Result<Iso> {

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use bessemer_domain::Invalid;
 use bessemer_domain::node::{Architecture, DeployInterface, KernelAndRamdisk, Node, PlanKind};
+use tokio::sync::watch;
 
 use bessemer_runtime::tls::Transport;
 
@@ -20,7 +21,7 @@ pub(crate) struct DeployRamdisk {
     /// Whether the directory has a second ramdisk, with the bootc tool set.
     has_bootc: bool,
     /// The members' URLs as machines reach them.
-    api_urls: Vec<String>,
+    pub(crate) api_urls: watch::Sender<Vec<String>>,
     transport: Transport,
 }
 
@@ -41,6 +42,7 @@ impl DeployRamdisk {
             .into_iter()
             .filter_map(|it| Some((it, subdirectory(&directory, it)?)))
             .collect();
+        let api_urls = watch::Sender::new(api_urls);
         let ramdisk = Self { directory, architectures, has_iso, has_bootc, api_urls, transport };
         for name in [KERNEL, RAMDISK] {
             let path = ramdisk.directory.join(name);
@@ -60,7 +62,7 @@ impl DeployRamdisk {
         self.prefix_of(Some(architecture)).is_none()
     }
 
-    fn prefix_of(&self, architecture: Option<Architecture>) -> Option<&str> {
+    pub(super) fn prefix_of(&self, architecture: Option<Architecture>) -> Option<&str> {
         let Some(architecture) = architecture else { return Some("") };
         self.architectures
             .iter()
@@ -117,7 +119,7 @@ impl DeployRamdisk {
             return Vec::new();
         }
         let authority = self.transport.authority().map(|it| ("ca_sha256", it.to_string()));
-        std::iter::once(("api_urls", self.api_urls.join(","))).chain(authority).collect()
+        std::iter::once(("api_urls", self.api_urls.borrow().join(","))).chain(authority).collect()
     }
 
     /// What machines boot, as a script names it: relative to its own URL, so that it comes from whoever gave the script.

@@ -1,0 +1,148 @@
+//! `bessemer token`: tokens for people and programs, which the members know by their hashes.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use bessemer_access::{Identity, NewToken, Role, token_hash};
+use bessemer_proto::{message, v1};
+use serde_json::json;
+use uuid::Uuid;
+
+use crate::arguments::duration;
+use crate::failure::Failure;
+use crate::output::{Column, Format, View, print, quantity};
+use crate::session::Session;
+
+const TOKENS: View<v1::AccessToken> = View {
+    columns: &[
+        Column { title: "NAME", wide: false, cell: |it, _| it.name.clone() },
+        Column { title: "ID", wide: false, cell: |it, _| it.sha256.chars().take(12).collect() },
+        Column { title: "ROLE", wide: false, cell: |it, _| it.role.clone() },
+        Column { title: "PROJECT", wide: false, cell: |it, _| it.project.clone() },
+        Column { title: "STATE", wide: false, cell: |it, _| it.state.clone() },
+        Column {
+            title: "EXPIRES",
+            wide: false,
+            cell: |it, _| quantity::instant(it.expires_at.as_ref()),
+        },
+        Column {
+            title: "IN FILE OF",
+            wide: true,
+            cell: |it, _| super::hosts::ids(&it.file_members),
+        },
+    ],
+    name: |it| it.name.clone(),
+    fields: |_, _| Vec::new(),
+};
+
+/// `bessemer token`.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum TokenCommand {
+    /// Issue a token that all members accept; it is shown only once. Without a cluster, print its line for `token_file`.
+    Issue(Issue),
+    /// List tokens, including those in the members' token files.
+    List,
+    /// Revoke tokens on all members.
+    Revoke {
+        /// A holder's name, for all their tokens; or an id from `token list`.
+        token: String,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Issue {
+    /// Name of the holder, recorded in the event history.
+    name: String,
+    /// Role: admin, operator or reader.
+    #[arg(long)]
+    role: String,
+    /// Limit the token to the nodes that this project owns or leases.
+    #[arg(long, value_name = "NAME")]
+    project: Option<String>,
+    /// Validity period, such as 90d. Default: until it is revoked.
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    valid_for: Option<Duration>,
+    /// Contact no cluster, and only print the line for `token_file`.
+    #[arg(long)]
+    offline: bool,
+}
+
+impl TokenCommand {
+    pub(crate) async fn run(
+        self,
+        session: Result<Session, Failure>,
+        format: Format,
+    ) -> Result<(), Failure> {
+        let response = match self {
+            Self::Issue(issue) => return issue.run(session, format).await,
+            Self::List => session?.client.list_tokens(v1::ListTokensRequest::default()).await?,
+            Self::Revoke { token } => {
+                session?.client.revoke_token(message!(v1::RevokeTokenRequest { token })).await?
+            }
+        };
+        format.list(&response.tokens, &TOKENS)
+    }
+}
+
+impl Issue {
+    async fn run(self, session: Result<Session, Failure>, format: Format) -> Result<(), Failure> {
+        let Self { name, role, project, valid_for, offline } = self;
+        let refused = |error: bessemer_access::InvalidIdentity| Failure::refused(error.to_string());
+        let role: Role = role.parse().map_err(refused)?;
+        let identity = Identity::try_new(role, &name, project.as_deref()).map_err(refused)?;
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let expires = valid_for.map(|valid_for| now.saturating_add(valid_for).as_secs());
+        let new = NewToken::issue(&identity, expires, random()).ok_or_else(|| {
+            Failure::refused(format!("a {role} is known by its certificate, not by a token"))
+                .hint("`bessemer pki issue` makes certificates")
+        })?;
+        let token = message!(v1::AccessToken {
+            sha256: token_hash(&new.token),
+            name,
+            role: role.to_string(),
+            project: project.unwrap_or_default(),
+            expires_at: expires
+                .and_then(|it| UNIX_EPOCH.checked_add(Duration::from_secs(it)))
+                .map(Into::into),
+        });
+        // Version 0.1.0 never needed a cluster for this, so the line is printed in any case.
+        let is_recorded = !offline
+            && record(session, token).await.unwrap_or_else(|failure| {
+                eprintln!("warning: the cluster has NOT recorded the token: {}", failure.message());
+                false
+            });
+        if format.is_data() {
+            return format
+                .data(&json!({ "token": new.token, "line": new.line, "recorded": is_recorded }));
+        }
+        print(&format!("{}\n", new.token))?;
+        let note = if is_recorded {
+            "All members accept it now. No token_file needs its line"
+        } else {
+            "It is valid only after you add this line to the token_file of every member"
+        };
+        eprintln!("\n{note}:\n\n{}", new.line);
+        Ok(())
+    }
+}
+
+/// Returns false if no cluster with TLS is selected.
+async fn record(
+    session: Result<Session, Failure>,
+    token: v1::AccessToken,
+) -> Result<bool, Failure> {
+    let session = session?;
+    if session.is_secure {
+        session.client.issue_token(message!(v1::IssueTokenRequest { token: Some(token) })).await?;
+    }
+    Ok(session.is_secure)
+}
+
+/// 32 bytes of the operating system's randomness: three random UUIDs without the bits that are fixed, hashed.
+pub(crate) fn random() -> [u8; 32] {
+    use sha2::Digest;
+    let mut digest = sha2::Sha256::new();
+    for _ in 0..3 {
+        digest.update(Uuid::new_v4().as_bytes());
+    }
+    digest.finalize().into()
+}

@@ -1,0 +1,368 @@
+//! `bessemer init`.
+
+mod join;
+mod restore;
+mod start;
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::path::{Path, PathBuf};
+
+use bessemer_domain::site::{Credential, Site, ports, settings};
+use bessemer_proto::v1::ListMembersRequest;
+
+use super::certificates::{self, Renew};
+use super::configs::{self, Host, Merge};
+use super::place::{Membership, Place, cannot};
+use super::record::{self, PENDING_FILE, Record};
+use super::secrets::{self, Secrets};
+use super::{dnsmasq, manager, ready, systemd};
+use crate::commands::cluster::recover::accepts_connections;
+use crate::failure::Failure;
+use crate::host::pki::Kind;
+use crate::output::print;
+
+/// The user of the package's services.
+const USER: &str = "bessemer";
+
+const CONFIGS: [&str; 3] = ["api.toml", "conductor.toml", "image-cache.toml"];
+
+/// The secrets that the services read.
+const SERVICE_FILES: [&str; 6] = [
+    "member-key.pem",
+    "conductor-key.pem",
+    "image-cache-key.pem",
+    "secret-keys",
+    "url-key",
+    "tokens",
+];
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Init {
+    /// This host's IP address, as machines, their BMCs and the site's other hosts reach it
+    #[arg(long, value_name = "IP")]
+    address: IpAddr,
+    /// Add this host to a site: a token from `bessemer host join-token`, a file that holds one, or the site's join.json
+    #[arg(long, value_name = "FILE", group = "origin")]
+    join: Option<PathBuf>,
+    /// Serve network boot with dnsmasq: with these DHCP addresses, or beside another DHCP server
+    #[arg(long, value_name = "FIRST,LAST|proxy")]
+    network_boot: Option<String>,
+    /// The router in DHCP leases
+    #[arg(long, value_name = "IP", requires = "network_boot")]
+    router: Option<String>,
+    /// The DNS servers in DHCP leases
+    #[arg(long, value_name = "IP,IP", requires = "network_boot")]
+    dns: Option<String>,
+    /// Publish events to these NATS servers, or with `off` to none. Default: `hosts`, which run nats-server if it is installed
+    #[arg(long, value_name = "URL")]
+    nats: Option<String>,
+    /// Restore a site from this backup, with this host as its only one
+    #[arg(long, value_name = "BACKUP", group = "origin")]
+    restore: Option<PathBuf>,
+    /// The site's keys: a saved join.json, or a copy of /etc/bessemer
+    #[arg(long, value_name = "PATH", requires = "restore")]
+    keys: Option<PathBuf>,
+    /// Restore even if sealing keys are missing; the passwords that they sealed must be set again
+    #[arg(long, requires = "restore")]
+    without_keys: bool,
+    /// Continue with this host's data alone, after the other hosts were lost for good
+    #[arg(long, group = "origin")]
+    recover: bool,
+    /// The deploy ramdisk. Default: the package's
+    #[arg(long, value_name = "DIR")]
+    ramdisk_dir: Option<PathBuf>,
+    #[command(flatten)]
+    place: Place,
+    /// Write the files, and start nothing
+    #[arg(long)]
+    no_start: bool,
+}
+
+/// The content of a host's files.
+struct Setup {
+    own: Membership,
+    secrets: Secrets,
+    /// Only for a new host.
+    record: Option<Record>,
+}
+
+impl Init {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
+        let place = &self.place;
+        let existing = self.check()?;
+        let settings = self.settings()?;
+        let ramdisk_dir = self.ramdisk_dir()?;
+        for dir in [place.etc(), place.var().join("dnsmasq")] {
+            std::fs::create_dir_all(&dir)
+                .map_err(|it| cannot("create", &dir)(it).hint("run it as root, or give --dir"))?;
+        }
+        let mut restoration = None;
+        let setup = match (&self.restore, &existing) {
+            (Some(backup), _) => {
+                let (setup, pending) = self.plan_restore(backup, existing.as_ref())?;
+                restoration = Some(pending);
+                setup
+            }
+            (None, _) if self.recover => self.recover(existing.as_ref()).await?,
+            (None, Some(own)) => self.repeat(own).await?,
+            (None, None) => self.found_or_join().await?,
+        };
+        let own = setup.own.clone();
+        let changed = self.write(setup, ramdisk_dir.as_deref())?;
+        // After the files, which keep the member from founding a cluster if this fails.
+        if let Some(restoration) = restoration {
+            restoration.run(place, &own)?;
+        }
+        let starts = !self.no_start && systemd::runs(place);
+        if starts {
+            Box::pin(start::start(place, &own, &changed, settings)).await?;
+        } else {
+            self.defer(&own, settings)?;
+        }
+        self.print_summary(&own, starts, existing.is_some() && !changed.is_empty())
+    }
+
+    /// Refuses what would fail later or harm an existing site, before anything is written.
+    fn check(&self) -> Result<Option<Membership>, Failure> {
+        let Self { address, place, .. } = self;
+        if address.is_unspecified() || std::net::UdpSocket::bind((*address, 0)).is_err() {
+            return Err(Failure::refused(format!(
+                "--address {address} is not an address of this host"
+            ))
+            .hint("`ip -brief address` lists them"));
+        }
+        for name in CONFIGS.iter().chain(&SERVICE_FILES).chain(&[dnsmasq::FILE, "admin-key.pem"]) {
+            place
+                .read(name)
+                .map_err(|it| it.hint("nothing was changed; repair the file, and repeat"))?;
+        }
+        let has_own = place.file(secrets::FILE).exists();
+        if let Some(foreign) =
+            CONFIGS.map(|name| place.file(name)).iter().find(|it| it.exists() && !has_own)
+        {
+            return Err(Failure::refused(format!(
+                "{} was not written by `bessemer init`",
+                foreign.display()
+            ))
+            .hint("move the configurations away if this host runs no cluster, or give --dir"));
+        }
+        if !place.file("api.toml").exists() {
+            let data = place.var().join("api");
+            if restore::has_data(&data) {
+                return Err(Failure::refused(format!(
+                    "{} holds a member's data, and its configuration is missing",
+                    data.display()
+                ))
+                .hint("restore the configuration, or move the data away"));
+            }
+            return Ok(None);
+        }
+        let own = place.membership()?;
+        if own.address != *address {
+            let hint = if self.restore.is_some() {
+                "move the directory away, and give it with --keys"
+            } else {
+                "retire it, and join as a new host"
+            };
+            return Err(Failure::refused(format!(
+                "this host was set up as {} in {}, and its address cannot change",
+                own.address,
+                place.etc().display()
+            ))
+            .hint(hint));
+        }
+        Ok(Some(own))
+    }
+
+    /// The site settings among the options, checked as far as this host can.
+    fn settings(&self) -> Result<BTreeMap<String, String>, Failure> {
+        let mut values = BTreeMap::new();
+        for (option, key, value) in [
+            ("--network-boot", settings::BOOT_RANGE, &self.network_boot),
+            ("--router", settings::BOOT_ROUTER, &self.router),
+            ("--dns", settings::BOOT_DNS, &self.dns),
+            ("--nats", settings::NATS_URL, &self.nats),
+        ] {
+            let Some(value) = value else { continue };
+            let is_nats = key == settings::NATS_URL;
+            let public = if is_nats { settings::without_login(value) } else { value.clone() };
+            let parsed = settings::definition(key)
+                .and_then(|it| it.parse(&public))
+                .map_err(|it| Failure::refused(format!("{option} `{}` {}", it.value, it.reason)))?;
+            values.insert(key.to_owned(), if is_nats { value.clone() } else { parsed });
+        }
+        let site = site_with(&values);
+        site.check_network_boot().map_err(|invalid| Failure::refused(invalid.to_string()))?;
+        if let Some(range) = site.get::<String>(settings::BOOT_RANGE) {
+            dnsmasq::check(self.address, &range)?;
+        }
+        if self.nats.as_deref() == Some("hosts") && !Path::new(super::nats::PROGRAM).exists() {
+            return Err(Failure::refused("--nats hosts needs a NATS server")
+                .hint("apt-get install nats-server"));
+        }
+        Ok(values)
+    }
+
+    fn ramdisk_dir(&self) -> Result<Option<PathBuf>, Failure> {
+        let usable =
+            |dir: &Path| dir.canonicalize().ok().filter(|dir| dir.join("initramfs.zst").is_file());
+        match &self.ramdisk_dir {
+            Some(dir) => usable(dir).map(Some).ok_or_else(|| {
+                Failure::refused(format!("--ramdisk-dir {} holds no deploy ramdisk", dir.display()))
+            }),
+            None => Ok(std::env::current_exe()
+                .ok()
+                .and_then(|program| usable(&program.parent()?.join("../share/bessemer/ramdisk")))),
+        }
+    }
+
+    async fn found_or_join(&self) -> Result<Setup, Failure> {
+        let etc = self.place.etc();
+        let present = Secrets::read(&etc)?;
+        let ticket = match &self.join {
+            Some(argument) => join::Ticket::read(argument)?,
+            None if present.hosts.iter().any(|host| *host != self.address) => {
+                join::Ticket::File(Box::new(present))
+            }
+            None => {
+                let mut secrets = if present.hosts.is_empty() {
+                    Secrets::generate(self.address)?
+                } else {
+                    present
+                };
+                secrets.take_files(&etc)?;
+                let own = Membership::alone(1, self.address);
+                return Ok(Setup { own, secrets, record: Some(Record::new(BTreeMap::new())) });
+            }
+        };
+        let setup = Box::pin(ticket.join(self.address)).await?;
+        setup.secrets.check_replaces(&self.place)?;
+        Ok(setup)
+    }
+
+    async fn repeat(&self, own: &Membership) -> Result<Setup, Failure> {
+        let secrets = Secrets::read(&self.place.etc())?;
+        if let Some(argument) = &self.join {
+            join::Ticket::read(argument)?.check_same_site(&secrets)?;
+        }
+        let mut own = own.clone();
+        certificates::renew(&self.place, &own, Renew::Due)?;
+        let running =
+            own.addresses().find(|it| accepts_connections(SocketAddr::new(*it, ports::MEMBER)));
+        if let Some(running) = running {
+            let client = self
+                .place
+                .session(std::iter::once(running).chain(own.addresses()), own.cluster_id)?
+                .client;
+            let members =
+                client.list_members(ListMembersRequest {}).await.map_err(ready::explain)?.members;
+            // A member that is not in the cluster yet knows none.
+            if !members.is_empty() {
+                own = own.among(&members);
+            }
+        }
+        Ok(Setup { own, secrets, record: None })
+    }
+
+    /// Writes the host's files. Returns the units whose configuration has changed.
+    fn write(&self, setup: Setup, ramdisk_dir: Option<&Path>) -> Result<Vec<String>, Failure> {
+        let Setup { own, mut secrets, record } = setup;
+        let place = &self.place;
+        secrets.hosts = own.all().into_values().collect();
+        secrets.write(place)?;
+        certificates::renew(
+            place,
+            &own,
+            if record.is_some() { Renew::NewHost } else { Renew::Due },
+        )?;
+        if place.dir.is_none() && systemd::run("id", &[USER]).is_ok() {
+            for name in SERVICE_FILES {
+                systemd::run("chown", &[USER, &place.file(name).to_string_lossy()])?;
+            }
+        }
+        if let Some(record) = record {
+            if let Some(login) = record.rotations.get(&Credential::NatsLogin) {
+                place.update_for_services(manager::NATS_LOGIN, &login.value)?;
+            }
+            record.write(place)?;
+        }
+        let merge = Merge::Init { sets_ramdisk: self.ramdisk_dir.is_some() };
+        let mut changed = Vec::new();
+        for (service, new) in (Host { own: &own, place, ramdisk_dir }).files() {
+            let name = format!("{service}.toml");
+            let text = place
+                .read(&name)?
+                .map_or_else(|| new.clone(), |old| configs::merged(&old, &new, merge));
+            if place.update(&name, &text, Kind::Public)? {
+                changed.push(format!("bessemer-{service}"));
+            }
+        }
+        crate::files::context::make_current("site", place.context(own.addresses()))?;
+        Ok(changed)
+    }
+
+    /// Leaves the settings for the manager, which submits them once the site runs.
+    fn defer(&self, own: &Membership, settings: BTreeMap<String, String>) -> Result<(), Failure> {
+        let place = &self.place;
+        if settings.is_empty() {
+            return Ok(());
+        }
+        let site = site_with(&settings);
+        if site.value(settings::BOOT_RANGE) != settings::OFF
+            && own.others.is_empty()
+            && !place.file(dnsmasq::FILE).exists()
+            && let Some(text) = dnsmasq::render(place, &site, own.address, (0, 1), "")
+        {
+            place.update(dnsmasq::FILE, &text, Kind::Public)?;
+        }
+        let mut pending: BTreeMap<_, _> =
+            record::read_json(place, PENDING_FILE)?.unwrap_or_default();
+        pending.extend(settings);
+        place.update(PENDING_FILE, &record::to_json(&pending), Kind::Secret).map(drop)
+    }
+
+    fn print_summary(
+        &self,
+        own: &Membership,
+        has_started: bool,
+        needs_restart: bool,
+    ) -> Result<(), Failure> {
+        let etc = self.place.etc().display().to_string();
+        let dir = self
+            .place
+            .dir
+            .as_ref()
+            .map(|dir| format!(" --dir {}", dir.display()))
+            .unwrap_or_default();
+        let dashboard = SocketAddr::new(self.address, 6389);
+        let mut lines = vec![
+            format!("Host {} is set up in {etc}. Hosts in the site: {}.", own.id, own.all().len()),
+            match (has_started, needs_restart) {
+                (true, _) => "Its services are running.".to_owned(),
+                (false, true) => format!("The configuration has changed. Restart: bessemer serve{dir}"),
+                (false, false) => format!("Start it: bessemer serve{dir}"),
+            },
+            format!("Dashboard: https://{dashboard}, with the token in {etc}/dashboard-token"),
+            "Enroll machines: bessemer node enroll BMC-ADDRESS --username USER --password-file FILE".to_owned(),
+            "Add a host: bessemer host join-token".to_owned(),
+            format!("Keep a copy of {etc}/{} in a safe place: a restore needs its keys.", secrets::FILE),
+        ];
+        if own.others.len() == 1 {
+            lines.push("Two hosts must both be up. Add a third.".to_owned());
+        }
+        if !self.place.read("conductor.toml")?.is_some_and(|text| text.contains("\nramdisk_dir")) {
+            eprintln!(
+                "warning: no deploy ramdisk was found, so machines cannot be cleaned or deployed \
+                 yet; build one, and repeat with --ramdisk-dir"
+            );
+        }
+        print(&(lines.join("\n") + "\n"))
+    }
+}
+
+fn site_with(settings: &BTreeMap<String, String>) -> Site {
+    let mut site = Site::default();
+    site.set(settings.clone().into_iter().map(|(key, value)| (key, Some(value))).collect());
+    site
+}

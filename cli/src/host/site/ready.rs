@@ -1,0 +1,99 @@
+//! Waits for the services of a host that has just started.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use bessemer_client::Error;
+use bessemer_domain::FeatureLevel;
+use bessemer_domain::site::ports;
+use bessemer_proto::v1;
+
+use super::place::{Membership, Place};
+use crate::failure::{Exit, Failure};
+use crate::session::Session;
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// A host's certificates pass TLS, so members refuse them only when it is retired.
+pub(super) fn is_retired(error: &Error) -> bool {
+    error.reason() == Some("UNAUTHENTICATED")
+}
+
+pub(super) fn explain(error: Error) -> Failure {
+    if !is_retired(&error) {
+        return error.into();
+    }
+    Failure::refused("this host has been retired")
+        .hint("to use it again, move its configuration and data away, and join as a new host")
+}
+
+pub(super) async fn in_time<T>(
+    wait: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    tokio::time::timeout(TIMEOUT, wait).await.map_err(|_| {
+        Failure::new(Exit::TimedOut, "the services are not ready after two minutes")
+            .hint("read their logs; with systemd: journalctl -u 'bessemer-*'")
+    })?
+}
+
+/// Asks the others first: a new member cannot answer for the cluster.
+pub(super) fn session(place: &Place, own: &Membership) -> Result<Session, Failure> {
+    place.session(own.addresses().rev(), own.cluster_id)
+}
+
+/// Makes this host's member a voter.
+pub(super) async fn until_voter(session: &Session, own: &Membership) -> Result<(), Failure> {
+    let members = loop {
+        match session.client.list_members(v1::ListMembersRequest {}).await {
+            Ok(response) if !response.members.is_empty() => break response.members,
+            Ok(_) | Err(Error::Unreachable { .. }) => tokio::time::sleep(POLL_INTERVAL).await,
+            Err(error) => return Err(explain(error)),
+        }
+    };
+    let id = own.id;
+    let address = SocketAddr::new(own.address, ports::MEMBER).to_string();
+    match members.iter().find(|member| member.id == id) {
+        Some(other) if other.address != address => Err(Failure::refused(format!(
+            "member id {id} has been taken by {} since this host was set up",
+            other.address
+        ))
+        .hint("delete this host's configuration and data, and join again")),
+        Some(member) if member.voter => Ok(()),
+        _ => {
+            session.client.add_member(v1::AddMemberRequest { id, address }).await?;
+            crate::commands::cluster::promote(session, id, true, None).await.map(drop)
+        }
+    }
+}
+
+/// Waits until the conductor is online, and the manager has registered the host. The latter is
+/// impossible while older members run.
+pub(super) async fn until_registered(
+    place: &Place,
+    session: &Session,
+    id: u64,
+) -> Result<(), Failure> {
+    let conductor = place.conductor_config()?.0.id;
+    let client = &session.client;
+    let is_ready = async || {
+        let conductors = client.list_conductors(v1::ListConductorsRequest {}).await?.conductors;
+        if !conductors.iter().any(|it| it.id == conductor && it.online) {
+            return Ok(false);
+        }
+        if client.get_status(v1::GetStatusRequest {}).await?.feature_level
+            < FeatureLevel::HOLDS_SITE.0
+        {
+            return Ok(true);
+        }
+        let hosts = client.list_hosts(v1::ListHostsRequest::default()).await?.hosts;
+        Ok(hosts.iter().any(|host| host.id == id && host.state != "joining"))
+    };
+    loop {
+        match is_ready().await {
+            Ok(true) => return Ok(()),
+            Ok(false) | Err(Error::Unreachable { .. }) => tokio::time::sleep(POLL_INTERVAL).await,
+            Err(error) => return Err(explain(error)),
+        }
+    }
+}

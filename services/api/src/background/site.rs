@@ -1,0 +1,97 @@
+//! Keeps this member and the site in step: applies the site's rules, and reports its own files.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bessemer_domain::cleaning::CleaningPolicy;
+use bessemer_domain::site::{SiteCommand, settings};
+use bessemer_domain::{CommandBody, FeatureLevel, State};
+use bessemer_runtime::telemetry;
+use bessemer_wire::Failure;
+use tokio::time::sleep;
+
+use crate::operations::api::{Api, now};
+
+const FOLLOW_INTERVAL: Duration = Duration::from_millis(20);
+const REPORT_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Where the members' files disagree at an upgrade, the leader's values stay in force.
+const FOLLOWER_DELAY: Duration = Duration::from_secs(2);
+
+/// One member's file must not make the others delete events, enroll machines or send traces.
+const LOCAL_KEYS: [&str; 3] =
+    [settings::EVENT_RETENTION, settings::DISCOVERY_DRIVER, settings::OTLP_ENDPOINT];
+
+pub(crate) async fn follow(api: Arc<Api>) {
+    let mut applied = api.ledger.applied();
+    loop {
+        let site = api.site();
+        let cluster_id = api.ledger.look(State::cluster_id);
+        api.refresh_access();
+        telemetry::follow_site(site.commanded(settings::OTLP_ENDPOINT));
+        while api.ledger.look(|it| Arc::ptr_eq(it.site(), &site) && it.cluster_id() == cluster_id) {
+            sleep(FOLLOW_INTERVAL).await;
+            if applied.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+pub(crate) async fn report_files(api: Arc<Api>) {
+    let mut able_since = None;
+    loop {
+        let result = if api.holds_site() {
+            let waited = able_since.get_or_insert_with(Instant::now).elapsed();
+            report(&api, api.is_leader() || waited > FOLLOWER_DELAY).await
+        } else {
+            configure_cleaning(&api).await
+        };
+        if let Err(error) = result {
+            tracing::warn!(%error, "this member's settings and tokens are not recorded yet");
+        }
+        sleep(REPORT_INTERVAL).await;
+    }
+}
+
+async fn report(api: &Api, with_settings: bool) -> Result<(), Failure> {
+    let changes = || {
+        let member = api.config.member_id;
+        let members = api.member_ids();
+        let mut values = api.file_settings.clone();
+        values.retain(|key, _| !LOCAL_KEYS.contains(&key.as_str()));
+        let mut changes = vec![SiteCommand::ReportTokens {
+            member,
+            tokens: api.file_tokens(),
+            members: members.clone(),
+        }];
+        changes.extend(with_settings.then_some(SiteCommand::ReportSettings {
+            member,
+            values,
+            members,
+        }));
+        changes.retain(|change| api.site().is_changed_by(change, now()));
+        changes
+    };
+    if changes().is_empty() || api.ledger.catch_up().await.is_err() {
+        return Ok(());
+    }
+    api.report_site(changes()).await
+}
+
+/// At feature level 5, the leader's file decides the erase priorities that it states.
+async fn configure_cleaning(api: &Api) -> Result<(), Failure> {
+    let (level, current) =
+        api.ledger.look(|state| (state.feature_level(), state.cleaning_policy()));
+    let own = api.config.deploy;
+    let policy = CleaningPolicy {
+        erase_devices_priority: own.erase_devices_priority.or(current.erase_devices_priority),
+        erase_devices_metadata_priority: own
+            .erase_devices_metadata_priority
+            .or(current.erase_devices_metadata_priority),
+    };
+    if api.is_leader() && level >= FeatureLevel::CONFIGURES_CLEANING && policy != current {
+        api.submit(api.own_caller(), CommandBody::ConfigureCleaning { policy }).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,78 @@
+//! The site: its settings, tokens, hosts and credentials.
+
+mod hosts;
+pub(crate) mod inventory;
+mod rotation;
+mod settings;
+mod tokens;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bessemer_domain::site::{Site, SiteCommand};
+use bessemer_domain::{CommandBody, FeatureLevel, Invalid, State};
+use bessemer_wire::Failure;
+
+use super::api::{Api, Freshness};
+use super::caller::Caller;
+
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl Api {
+    /// This member's copy of the site.
+    pub(crate) fn site(&self) -> Arc<Site> {
+        self.ledger.look(|state| Arc::clone(state.site()))
+    }
+
+    async fn latest_site(&self) -> Result<Arc<Site>, Failure> {
+        self.look(Freshness::Latest, |state| Arc::clone(state.site())).await
+    }
+
+    /// For reads that must also work without a quorum.
+    pub(super) async fn try_catch_up(&self) {
+        tokio::time::timeout(CATCH_UP_TIMEOUT, self.ledger.catch_up()).await.ok();
+    }
+
+    /// Whether the feature level allows changes to the site.
+    pub(crate) fn holds_site(&self) -> bool {
+        self.ledger.look(State::feature_level) >= FeatureLevel::HOLDS_SITE
+    }
+
+    pub(crate) fn is_leader(&self) -> bool {
+        *self.ledger.leadership().borrow()
+    }
+
+    pub(crate) fn member_ids(&self) -> BTreeSet<u64> {
+        self.ledger.status().members.iter().map(|member| member.id.0).collect()
+    }
+
+    pub(crate) fn own_caller(&self) -> Caller {
+        Caller::once(format!("member/{}", self.config.member_id))
+    }
+
+    pub(crate) async fn change_site(
+        &self,
+        caller: Caller,
+        change: SiteCommand,
+    ) -> Result<(), Failure> {
+        self.submit(caller, CommandBody::ChangeSite { changes: vec![change] }).await?;
+        self.refresh_access();
+        Ok(())
+    }
+
+    /// Submits this member's observations, if there are any.
+    pub(crate) async fn report_site(&self, changes: Vec<SiteCommand>) -> Result<(), Failure> {
+        if !changes.is_empty() {
+            self.submit(self.own_caller(), CommandBody::ChangeSite { changes }).await?;
+        }
+        Ok(())
+    }
+}
+
+fn parse_hash(field: &str, text: &str) -> Result<String, Invalid> {
+    // The value is not shown: it may be the token itself.
+    hex::decode_to_slice(text, &mut [0; 32])
+        .map(|()| text.to_ascii_lowercase())
+        .map_err(|_| Invalid::new(field, "", "must be a SHA-256 in 64 hexadecimal digits"))
+}

@@ -1,0 +1,155 @@
+//! The settings that hold for the whole site.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+
+use bessemer_domain::node::ImageDownloadSource;
+use bessemer_domain::site::settings::{self, Definition};
+use bessemer_domain::site::{Credential, Site, SiteCommand, Source};
+use bessemer_domain::{Invalid, State};
+use bessemer_proto::{message, v1};
+use bessemer_wire::Failure;
+
+use crate::config::Timing;
+use crate::operations::api::{Api, Freshness};
+use crate::operations::caller::Requester;
+
+/// The prefixes of the settings that only host managers carry out.
+const OF_HOSTS: [&str; 2] = ["network_boot.", "backup."];
+
+impl Api {
+    /// The value of a setting for this member; `None` if it is off.
+    pub(crate) fn setting<T: FromStr>(&self, key: &str) -> Option<T> {
+        let site = self.site();
+        let value = site.effective(key, self.file_settings.get(key).map(String::as_str));
+        Some(value).filter(|it| *it != settings::OFF)?.parse().ok()
+    }
+
+    pub(crate) fn download_source(&self) -> ImageDownloadSource {
+        self.setting(settings::DOWNLOAD_SOURCE).unwrap_or_default()
+    }
+
+    pub(crate) fn lease_milliseconds(&self) -> u32 {
+        self.setting(settings::CONDUCTOR_LEASE).unwrap_or(self.config.conductor_lease_milliseconds)
+    }
+
+    pub(crate) async fn get_site_settings(
+        &self,
+        _requester: &Requester,
+        _request: v1::GetSiteSettingsRequest,
+    ) -> Result<v1::SiteSettings, Failure> {
+        Ok(self.settings_message(&self.state(Freshness::Latest).await?))
+    }
+
+    pub(crate) async fn update_site_settings(
+        &self,
+        requester: &Requester,
+        mut request: v1::UpdateSiteSettingsRequest,
+    ) -> Result<v1::SiteSettings, Failure> {
+        // A login enters neither the log nor the request's fingerprint.
+        let with_login = request
+            .set
+            .get_mut(settings::NATS_URL)
+            .filter(|urls| urls.contains('@'))
+            .map(|urls| std::mem::replace(urls, settings::without_login(urls)));
+        let (caller, request) = requester.identify("update_site_settings", request)?;
+        let values = parse(request)?;
+        self.check_settings(Site::clone(&*self.latest_site().await?), &values)?;
+        if let Some(urls) = with_login {
+            self.rotate(&caller, Credential::NatsLogin, urls).await?;
+        }
+        self.change_site(caller, SiteCommand::Set { values }).await?;
+        Ok(self.settings_message(&self.ledger.state()))
+    }
+
+    fn check_settings(
+        &self,
+        mut site: Site,
+        values: &BTreeMap<String, Option<String>>,
+    ) -> Result<(), Invalid> {
+        site.set(values.clone());
+        for (key, value) in values {
+            let value = value.as_deref().unwrap_or_default();
+            if site.hosts.is_empty()
+                && !value.is_empty()
+                && OF_HOSTS.iter().any(|it| key.starts_with(it))
+            {
+                return Err(Invalid::new(
+                    key,
+                    value,
+                    "applies only to hosts that `bessemer init` has set up",
+                ));
+            }
+            match key.as_str() {
+                settings::HEARTBEAT | settings::ELECTION_TIMEOUT => {
+                    Timing::of(&site, &self.file_settings).check()?
+                }
+                settings::BOOT_RANGE | settings::BOOT_ROUTER | settings::BOOT_DNS => {
+                    site.check_network_boot()?
+                }
+                settings::IMAGE_CACHES => {
+                    for url in value.split_terminator(',') {
+                        self.transport
+                            .endpoint(url)
+                            .map_err(|it| Invalid::new(key, url, it.reason))?;
+                    }
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn settings_message(&self, state: &State) -> v1::SiteSettings {
+        let values = settings::ALL.iter().map(|it| self.describe_setting(state, it)).collect();
+        message!(v1::SiteSettings { automated_clean: Some(state.automated_clean()), values })
+    }
+
+    fn describe_setting(&self, state: &State, definition: &Definition) -> v1::SiteSetting {
+        let key = definition.key;
+        let policy = state.cleaning_policy();
+        let of_older_release = match key {
+            settings::ERASE_PRIORITY => policy.erase_devices_priority.map(|it| it.to_string()),
+            settings::METADATA_PRIORITY => {
+                policy.erase_devices_metadata_priority.map(|it| it.to_string())
+            }
+            settings::AUTOMATED_CLEAN if !state.automated_clean() => Some("false".to_owned()),
+            _ => None,
+        };
+        let recorded = state.site().settings.get(key).map(|it| (it.value.clone(), it.source));
+        let own =
+            self.file_settings.get(key).map(|it| (it.clone(), Source::File(self.config.member_id)));
+        let (value, source) = recorded
+            .or_else(|| of_older_release.map(|it| (it, Source::FormerFile)))
+            .or(own)
+            .unzip();
+        let source = match source {
+            None => "default".to_owned(),
+            Some(Source::Command) => "command".to_owned(),
+            Some(Source::File(member)) => format!("file of member {member}"),
+            Some(_) => "earlier file".to_owned(),
+        };
+        message!(v1::SiteSetting {
+            key: key.to_owned(),
+            value: value.unwrap_or_else(|| definition.default.to_owned()),
+            source,
+            description: definition.description.to_owned(),
+        })
+    }
+}
+
+fn parse(
+    request: v1::UpdateSiteSettingsRequest,
+) -> Result<BTreeMap<String, Option<String>>, Invalid> {
+    let clean = request.settings.and_then(|it| it.automated_clean);
+    let clean = clean.map(|it| (settings::AUTOMATED_CLEAN.to_owned(), it.to_string()));
+    let set = request.set.into_iter().chain(clean).map(|(key, value)| (key, Some(value)));
+    let mut values = BTreeMap::new();
+    for (key, value) in set.chain(request.unset.into_iter().map(|key| (key, None))) {
+        let definition = settings::definition(&key)?;
+        if values.insert(key, value.map(|it| definition.parse(&it)).transpose()?).is_some() {
+            return Err(Invalid::new(definition.key, "", "is given twice"));
+        }
+    }
+    Ok(values)
+}

@@ -1,0 +1,321 @@
+//! The member's client of the image caches.
+
+mod connection;
+mod prepare;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bessemer_domain::Invalid;
+use bessemer_domain::rendezvous::preference;
+use bessemer_domain::site::Site;
+use bessemer_proto::v1;
+use bessemer_proto::v1::image_service_client::ImageServiceClient;
+use bessemer_proto::v1::image_source_service_client::ImageSourceServiceClient;
+use bessemer_wire::{Failure, time};
+use futures::future::join_all;
+use futures::{StreamExt, TryStreamExt};
+use tonic::transport::Channel;
+use tonic::{Code, Response, Status};
+use tonic_types::StatusExt;
+
+pub(crate) use self::connection::{Cache, Pool, is_unreachable};
+use super::{RelayError, Relayed, within};
+
+/// Largest message taken from a cache: a list of thousands of images.
+pub(crate) const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// The timeout of a list for a dashboard page.
+const LIST_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// The timeout of a cache's requests to Keystone and Glance.
+const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// Less than a client waits for a member.
+const FIND_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The image caches, with the site's names and pins at one moment.
+#[derive(Clone, Debug)]
+pub(crate) struct ImageCaches {
+    pub(crate) all: Vec<Arc<Cache>>,
+    pub(crate) site: Arc<Site>,
+}
+
+/// The images of a cache, or the error.
+#[derive(Debug)]
+pub(crate) struct Held {
+    pub(crate) url: String,
+    pub(crate) images: Result<Vec<v1::Image>, String>,
+}
+
+/// The result of calling every cache.
+pub(crate) struct Responses<T> {
+    pub(crate) values: Vec<T>,
+    pub(crate) refusals: Vec<Status>,
+    /// The URLs of the caches that could not be reached.
+    pub(crate) unreachable: BTreeSet<String>,
+    no_cache: Failure,
+}
+
+impl<T> Responses<T> {
+    /// The values, if at least one cache succeeded.
+    pub(crate) fn any(self) -> Result<Vec<T>, Status> {
+        if !self.values.is_empty() {
+            return Ok(self.values);
+        }
+        let refusal = self.refusals.into_iter().min_by_key(|it| it.code() == Code::NotFound);
+        Err(refusal.unwrap_or_else(|| self.no_cache.into()))
+    }
+
+    /// As [`Self::any`], but fails if a cache refused for any other reason than a missing image.
+    pub(crate) fn all(self) -> Result<Vec<T>, Status> {
+        match self.refusals.iter().find(|it| it.code() != Code::NotFound) {
+            Some(refusal) => Err(refusal.clone()),
+            None => self.any(),
+        }
+    }
+}
+
+impl ImageCaches {
+    /// Sends a request to every cache concurrently.
+    pub(crate) async fn call_all<Q: Clone, T, F>(
+        &self,
+        request: Q,
+        call: impl Fn(Channel, Q) -> F,
+    ) -> Responses<T>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        let mut calls = Vec::new();
+        for cache in &self.all {
+            calls.push(self.call(cache, |channel| call(channel, request.clone())));
+        }
+        let results = join_all(calls).await;
+        let mut responses = Responses {
+            values: Vec::new(),
+            refusals: Vec::new(),
+            unreachable: BTreeSet::new(),
+            no_cache: self.no_cache(None),
+        };
+        for (cache, result) in self.all.iter().zip(results) {
+            match result {
+                Ok(value) => responses.values.push(value),
+                Err(status) if is_unreachable(&status) => {
+                    responses.unreachable.insert(cache.url.clone());
+                    responses.no_cache = self.no_cache(Some(&status));
+                }
+                Err(status) => responses.refusals.push(status),
+            }
+        }
+        responses
+    }
+
+    /// The images of each cache.
+    pub(crate) async fn held(&self) -> Vec<Held> {
+        join_all(self.all.iter().map(async |cache| {
+            let list = self.call(cache, |channel| async move {
+                service(channel).list_images(v1::ListImagesRequest {}).await
+            });
+            let images = within(LIST_TIMEOUT, list).await.map(|list| self.labeled(list.images));
+            Held { url: cache.url.clone(), images: images.map_err(|it| it.message().to_owned()) }
+        }))
+        .await
+    }
+
+    /// Has the first cache that responds describe a source. A refusal is [`Failure::Invalid`].
+    pub(crate) async fn describe(
+        &self,
+        request: &v1::DescribeSourceRequest,
+    ) -> Result<v1::DescribeSourceResponse, Failure> {
+        let image = request.image.clone().unwrap_or_default();
+        let mut last = None;
+        for cache in self.in_order(&image.source) {
+            let describe = self.call(cache, |channel| async move {
+                ImageSourceServiceClient::new(channel).describe_source(request.clone()).await
+            });
+            match within(DESCRIBE_TIMEOUT, describe).await {
+                Ok(response) => return Ok(response),
+                Err(status) if is_invalid(&status) => return Err(refusal(&status, &image).into()),
+                Err(status) => last = Some(status),
+            }
+        }
+        Err(self.no_cache(last.as_ref()))
+    }
+
+    /// The image with this name or id. The ledger decides a name, unless a cache has a newer one.
+    pub(crate) async fn get(&self, reference: &str) -> Result<v1::Image, Status> {
+        let named = self.site.image_names.get(reference);
+        let is_current = |image: &v1::Image| {
+            named.is_none_or(|named| {
+                [named.image.as_str(), reference].contains(&image.manifest_digest.as_str())
+                    || image.named_at.as_ref().map(time::from_proto) > Some(named.at)
+            })
+        };
+        let mut found = self.get_all(reference).await;
+        found.values.retain(is_current);
+        if let Some(named) = named.filter(|_| found.values.is_empty()) {
+            let by_id = self.get_all(&named.image).await;
+            found.values = by_id.values;
+            found.refusals.extend(by_id.refusals);
+            found.values.iter_mut().for_each(|image| reference.clone_into(&mut image.name));
+        }
+        // The image may exist in a cache that is down.
+        let down = Vec::from_iter(found.unreachable.iter().map(String::as_str)).join(", ");
+        let may_exist = named.is_some() || self.site.hosts.is_empty();
+        if found.values.is_empty() && !down.is_empty() && may_exist {
+            let last =
+                Status::unavailable(format!("only {down} can have `{reference}`, and it is down"));
+            return Err(self.no_cache(Some(&last)).into());
+        }
+        let mut image = last_named(found.any()?).unwrap_or_default();
+        self.apply_pin(&mut image);
+        Ok(image)
+    }
+
+    async fn get_all(&self, reference: &str) -> Responses<v1::Image> {
+        let request = v1::GetImageRequest { image: reference.to_owned() };
+        self.call_all(request, |channel, request| async move {
+            within(FIND_TIMEOUT, service(channel).get_image(request)).await
+        })
+        .await
+    }
+
+    /// [`Self::get`] for a deployment.
+    pub(crate) async fn find(&self, name: &str) -> Result<Option<v1::Image>, Failure> {
+        match self.get(name).await {
+            Ok(image) => Ok(Some(image)),
+            Err(status) if status.code() == Code::NotFound || self.all.is_empty() => Ok(None),
+            Err(status) if is_invalid(&status) => {
+                let reason = format!("is refused by the image cache: {}", status.message());
+                Err(Invalid::new("deployment.image.source", name, reason).into())
+            }
+            Err(_) => Err(self
+                .no_cache(Some(&Status::unavailable(format!("no cache that is up has `{name}`"))))),
+        }
+    }
+
+    pub(crate) async fn list(&self) -> Result<Vec<v1::Image>, RelayError> {
+        let lists = self.call_all(v1::ListImagesRequest {}, |channel, request| async move {
+            service(channel).list_images(request).await
+        });
+        Ok(self.labeled(merged(lists.await.all()?)))
+    }
+
+    pub(crate) async fn verify(
+        &self,
+        reference: &str,
+    ) -> Result<Relayed<v1::VerifyImageResponse>, RelayError> {
+        let request = v1::VerifyImageRequest { image: self.get(reference).await?.manifest_digest };
+        let streams = self.call_all(request, |channel, request| async move {
+            service(channel).verify_image(request).await
+        });
+        Ok(futures::stream::iter(streams.await.all()?)
+            .flatten_unordered(None)
+            .map_err(RelayError)
+            .boxed())
+    }
+
+    pub(crate) async fn pin(&self, id: &str, pinned: bool) -> Responses<v1::Image> {
+        let request = v1::PinImageRequest { image: id.to_owned(), pinned };
+        self.call_all(request, |channel, request| async move {
+            service(channel).pin_image(request).await
+        })
+        .await
+    }
+
+    pub(crate) async fn evict(&self, id: &str, force: bool) -> Responses<v1::EvictImageResponse> {
+        let request = v1::EvictImageRequest { image: id.to_owned(), force };
+        self.call_all(request, |channel, request| async move {
+            service(channel).evict_image(request).await
+        })
+        .await
+    }
+
+    /// The caches in the order in which all processes ask them for a source.
+    fn in_order(&self, source: &str) -> Vec<&Arc<Cache>> {
+        let urls: Vec<_> = self.all.iter().map(|cache| cache.url.clone()).collect();
+        preference(source, &urls).into_iter().map(|index| &self.all[index]).collect()
+    }
+
+    fn no_cache(&self, last: Option<&Status>) -> Failure {
+        let last = last.map_or("none is configured", Status::message).to_owned();
+        Failure::NoImageCache { configured: self.all.len(), last }
+    }
+
+    fn apply_pin(&self, image: &mut v1::Image) {
+        image.pinned =
+            self.site.image_pins.get(&image.manifest_digest).copied().unwrap_or(image.pinned);
+    }
+
+    /// Gives images the site's pins, and the newest name that a user chose. A copy can be older.
+    fn labeled(&self, mut images: Vec<v1::Image>) -> Vec<v1::Image> {
+        for index in 0..images.len() {
+            let id = images[index].manifest_digest.clone();
+            let same = || images.iter().filter(|image| image.manifest_digest == id);
+            let is_file_name = |name: &str| {
+                same().flat_map(|it| &it.spec).any(|it| it.source.contains(&format!("/{name}")))
+            };
+            let chosen = self.site.names_of(&id).into_iter().find(|name| !is_file_name(name));
+            if let Some(name) = chosen.filter(|name| same().all(|image| image.name != *name)) {
+                name.clone_into(&mut images[index].name);
+            }
+            self.apply_pin(&mut images[index]);
+        }
+        images
+    }
+}
+
+fn is_invalid(status: &Status) -> bool {
+    matches!(status.code(), Code::InvalidArgument | Code::FailedPrecondition)
+}
+
+fn service(channel: Channel) -> ImageServiceClient<Channel> {
+    ImageServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
+}
+
+/// Whether two caches tell of the same image: what was asked for, and what came of it. Each may know it by another name.
+pub(crate) fn is_same(one: &v1::Image, other: &v1::Image) -> bool {
+    one.manifest_digest == other.manifest_digest && one.spec == other.spec
+}
+
+/// Each image once, the newest first, with all places where it can be had.
+fn merged(lists: Vec<v1::ListImagesResponse>) -> Vec<v1::Image> {
+    let mut images: Vec<v1::Image> = Vec::new();
+    for image in lists.into_iter().flat_map(|list| list.images) {
+        match images.iter_mut().find(|known| is_same(known, &image)) {
+            Some(known) => {
+                let new = image.urls.into_iter().filter(|url| !known.urls.contains(url));
+                let new: Vec<_> = new.collect();
+                known.urls.extend(new);
+            }
+            None => images.push(image),
+        }
+    }
+    images
+        .sort_by_key(|image| std::cmp::Reverse(image.prepared_at.map(|at| (at.seconds, at.nanos))));
+    images
+}
+
+/// A cache's refusal, as an error of the request's field.
+fn refusal(status: &Status, image: &v1::ImageSpec) -> Invalid {
+    let metadata = status.get_details_error_info().map(|info| info.metadata).unwrap_or_default();
+    let field = metadata.get("field").map_or("image.source", String::as_str);
+    let value = metadata.get("value").unwrap_or(&image.source);
+    // The message begins by repeating the value.
+    let reason =
+        status.message().split_once(": ").map_or_else(|| status.message(), |(_, reason)| reason);
+    Invalid::new(
+        &format!("deployment.{field}"),
+        value,
+        format!("is refused by the image cache: {reason}"),
+    )
+}
+
+/// Of the images that the caches have under one name, the one that was given it last.
+fn last_named(images: Vec<v1::Image>) -> Option<v1::Image> {
+    let times = |image: &v1::Image| {
+        [image.named_at, image.prepared_at].map(|at| at.map(|at| (at.seconds, at.nanos)))
+    };
+    images.into_iter().rev().max_by_key(times)
+}
