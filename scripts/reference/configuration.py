@@ -7,17 +7,20 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from . import settings
 from .markdown import code, table
 from .source import doc, find, read
 
 INTRODUCTION = """\
-Every key of the three services. [Configuration](../configuration.md) has examples, and explains environment variables
-and `--check-config`. A table's required keys are needed only if the table is present."""
+Every key of the three services, and the [site settings](#site-settings). [Configuration](../configuration.md) has
+examples, and explains environment variables and `--check-config`. A table's required keys are needed only if the
+table is present."""
 
 # The files that define each service's tables, its `Config` first.
 FILES = {
     "bessemer-api": [
         "services/api/src/config.rs",
+        "services/api/src/config/options.rs",
         "services/api/src/config/site.rs",
         "services/api/src/rest/keystone/config.rs",
         "crates/access/src/limit.rs",
@@ -29,6 +32,13 @@ FILES = {
         "services/image-cache/src/fetch/s3.rs",
         "services/image-cache/src/glance/config.rs",
     ],
+}
+# The struct that holds the top-level keys which are newer than a service's `Config`, by the file of that `Config`.
+BINDING = ("crates/runtime/src/config/mod.rs", "Binding")
+NEWER_KEYS = {
+    "services/api/src/config.rs": ("services/api/src/config/options.rs", "Options"),
+    "services/conductor/src/config.rs": BINDING,
+    "services/image-cache/src/config.rs": BINDING,
 }
 # The files of the structs that are named `MODULE::Config`.
 MODULES = {
@@ -44,6 +54,7 @@ TYPES = {
     r"NonZero\w+": "positive integer",
     r"String|AuthStrategy|ImageDownloadSource|DeployInterface|Hook": "string",
     r"PathBuf": "path",
+    r"(uuid::)?Uuid": "UUID",
     r"SocketAddr": "address:port",
     r"BTreeMap<String, String>": "table of strings",
 }
@@ -63,7 +74,7 @@ def page(programs: Path) -> list[str]:
     blocks = ["# Configuration reference", INTRODUCTION]
     for program, files in FILES.items():
         blocks += [f"## `{program}`", *describe(files, files[0], "Config", "", defaults(programs, program))]
-    return blocks
+    return blocks + settings.section()
 
 
 def defaults(programs: Path, program: str) -> dict[str, str]:
@@ -104,7 +115,8 @@ def locate(files: list[str], kind: str) -> tuple[str, str]:
 def describe(files: list[str], file: str, struct: str, prefix: str, values: dict[str, str]) -> Iterator[str]:
     rows: list[list[str]] = []
     tables: list[str] = []
-    for field in fields(file, struct):
+    newer = [] if prefix else list(fields(*NEWER_KEYS[file]))
+    for field in [*fields(file, struct), *newer]:
         key = prefix + field.name
         kind = next((name for pattern, name in TYPES.items() if re.fullmatch(pattern, field.item)), None)
         if kind is None:

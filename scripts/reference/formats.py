@@ -25,6 +25,7 @@ FORMATS = [
     ("Token file", "token hashes and roles", "crates/access/src/token.rs", ["FORMAT"]),
     ("Contexts file", "the CLI's clusters and credentials", "cli/src/files/context.rs", ["FORMAT"]),
     ("`join.json`", "a site's keys and hosts", "cli/src/host/site/secrets.rs", ["VERSION"]),
+    ("`host.json`", "a host's applied rotations, with their keys", "cli/src/host/site/record.rs", ["VERSION"]),
 ]
 
 

@@ -1,0 +1,47 @@
+"""The site settings, from the `settings!` table of the domain crate."""
+
+import re
+
+from .markdown import table
+from .source import find
+
+FILE = "crates/domain/src/site/settings.rs"
+
+INTRODUCTION = """\
+Every key of `bessemer cluster settings`. [Running a site](../site.md#settings) explains their precedence over
+configuration files. Lists are separated by commas. A setting's default is always a valid value."""
+
+KINDS = {
+    "Boolean": "`true`, `false`",
+    "DeployInterfaces": "list of [deploy interfaces](../deploy-interfaces.md)",
+    "DownloadSource": "[download source](../images.md#download-source)",
+    "Driver": "hardware type",
+    "Url": "HTTP(S) URL",
+    "Urls": "list of HTTP(S) URLs",
+    "NatsUrls": "list of `nats://` or `tls://` URLs, `off`",
+    "Range": "IPv4 range, `proxy`",
+    "Addresses": "list of IPv4 addresses",
+}
+
+
+def section() -> list[str]:
+    entries = find(r"^settings! \{\n((?: .*\n)*)\}", FILE).split("///")[1:]
+    return ["## Site settings", INTRODUCTION, table(["key", "values", "default", "description"], map(row, entries))]
+
+
+def row(entry: str) -> list[str]:
+    match = re.fullmatch(r'(.*)\n +\w+: "(.*)" = (OFF|".*"), Kind::(.*);', entry.strip())
+    if not match:
+        raise SystemExit(f"{FILE} has the unexpected entry {entry!r}; update scripts/reference/settings.py")
+    description, key, default, kind = match.groups()
+    default = "off" if default == "OFF" else default.strip('"')
+    return [f"`{key}`", values(kind), f"`{default}`" if default else "empty", description]
+
+
+def values(kind: str) -> str:
+    if match := re.fullmatch(r"Number\((.*), (.*)\)", kind):
+        low, high = match.groups()
+        return f"{int(low)} or more" if high == "u32::MAX" else f"{int(low)} to {int(high)}"
+    if kind not in KINDS:
+        raise SystemExit(f"setting kind {kind} is unknown; add it to scripts/reference/settings.py")
+    return KINDS[kind]
