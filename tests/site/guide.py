@@ -30,6 +30,7 @@ INIT = Command("bessemer init --address {address:10.0.7.5}")
 ENROLL = Command("bessemer node enroll {bmc:10.0.7.1} --username admin --password-file ./password --name {name:first}")
 DOCTOR = Command("bessemer doctor")
 RESTART_AFTER_UPGRADE = Command("systemctl restart bessemer-api bessemer-image-cache bessemer-conductor")
+START_NATS_AFTER_UPGRADE = Command("bessemer cluster settings nats.url=hosts")
 PURGE = Command("apt purge bessemer")
 
 # Hosts

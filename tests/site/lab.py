@@ -21,6 +21,7 @@ T = TypeVar("T")
 
 # How long a change may take to reach every host.
 SETTLE_SECONDS = 90
+ARM64_RAMDISK = "/usr/share/bessemer/ramdisk/arm64"
 
 
 @dataclass(frozen=True)
@@ -55,8 +56,7 @@ class Lab(ExitStack):
         host.boot()
         self.install(host, package or self.inputs.package)
         host.follow(guide.INSTALL_NETWORK_BOOT)
-        # Only Debian 13 and later have this file.
-        host.path("/usr/lib/ipxe/ipxe-arm64.efi").write_text("stands in for iPXE for arm64")
+        _add_arm64_placeholders(host)
         return host
 
     def install(self, host: Host, package: Path) -> None:
@@ -116,6 +116,16 @@ class Lab(ExitStack):
         for log in self.dir.glob("*.log"):
             shutil.copy(log, self.inputs.logs)
         check(not self._failed, f"failed: {', '.join(self._failed)}")
+
+
+def _add_arm64_placeholders(host: Host) -> None:
+    """Debian 12 has no iPXE for arm64, and the package has a ramdisk for one architecture."""
+    host.path("/usr/lib/ipxe/ipxe-arm64.efi").write_text("placeholder")
+    ramdisk = host.path(ARM64_RAMDISK)
+    ramdisk.mkdir()
+    (ramdisk / "architecture").write_text("arm64\n")
+    for name in "vmlinuz", "initramfs.zst", "cmdline", "bessemer-ramdisk.iso", "SHA256SUMS":
+        (ramdisk / name).hardlink_to(ramdisk.with_name(name))
 
 
 def eventually(assertion: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:

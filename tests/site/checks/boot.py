@@ -45,11 +45,12 @@ def every_host_is_a_boot_proxy(lab: Lab) -> None:
     def probe(client: Client, pattern: str) -> None:
         for offer in _offers(lab, client):
             check_equal(offer.address, "0.0.0.0", "address from a proxy")
-            answers = client.ask_proxy(offer)
+            # An HTTP client reads only the offer.
+            answers = [offer] if client in HTTP_FILES else client.ask_proxy(offer)
             check_equal(len(answers), 1, f"answers of {offer.server} to {client}")
             _fetch_boot_file(client, answers[0], pattern)
 
-    for client, pattern in PXE_FILES.items():
+    for client, pattern in (PXE_FILES | HTTP_FILES).items():
         eventually(probe, client, pattern)
 
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import logging
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
@@ -13,6 +14,9 @@ from testbed.checks import Failure, check
 
 STREAM = "BESSEMER_EVENTS"
 REPLY_SECONDS = 5
+
+# asyncio warns whenever nats-py closes a TLS connection.
+logging.getLogger("asyncio").setLevel(logging.ERROR)
 
 
 def the_stream_has_every_event(lab: Lab) -> None:
@@ -57,7 +61,7 @@ def history(host: Host) -> list[tuple[str, Any]]:
 
 def _compare(host: Host) -> None:
     stream, ledger = asyncio.run(_read(host)), history(host)
-    missing = [event[1] for event in ledger if event not in stream]
+    missing = [(event[1]["revision"], event[1]["subject"]) for event in ledger if event not in stream]
     check(not missing, f"NATS on {host} lacks {len(missing)} of {len(ledger)} events, first {missing[:1]}")
     check_equal(len(stream), len(ledger), f"messages on {host}")
     sequences: dict[str, int] = {}
@@ -86,9 +90,10 @@ async def _connection(host: Host, password: str = "") -> AsyncIterator[Any]:
         errors.append(str(error))
 
     login = {"user": "subscriber", "password": password or host.etc("nats-subscriber-password").read_text().strip()}
+    once = {"allow_reconnect": False, "max_reconnect_attempts": 1, "reconnect_time_wait": 0}
     url = f"tls://{host}:4222"
     try:
-        connection = await nats.connect(url, tls=host.tls(), allow_reconnect=False, error_cb=record, **login)
+        connection = await nats.connect(url, tls=host.tls(), error_cb=record, **once, **login)
         try:
             yield connection
         finally:

@@ -8,7 +8,9 @@ from host import Host
 from lab import Lab, check_equal, eventually
 from testbed.checks import check
 
-SERVICES = ("host", "api", "conductor", "image-cache", "nats", "dnsmasq")
+ENABLED_SERVICES = ("host", "api", "conductor", "image-cache")
+# The manager starts the others, once it knows that its host still belongs to the site.
+SERVICES = (*ENABLED_SERVICES, "nats", "dnsmasq")
 
 
 def states(host: Host) -> dict[int, str]:
@@ -54,10 +56,11 @@ def doctor_finds_nothing(lab: Lab) -> None:
         eventually(finds_nothing, host)
 
 
-def check_units(host: Host, active: str, enabled: str) -> None:
+def check_running(host: Host) -> None:
     for service in SERVICES:
         found = host.unit(service), host.unit(service, "UnitFileState")
-        check_equal(found, (active, enabled), f"bessemer-{service} on {host}")
+        expected = "active", "enabled" if service in ENABLED_SERVICES else "disabled"
+        check_equal(found, expected, f"bessemer-{service} on {host}")
 
 
 def check_shut_down(host: Host) -> None:

@@ -52,7 +52,7 @@ def _the_site_returns_after_a_power_cut(lab: Lab) -> None:
     for host in lab.hosts:
         host.boot()
     for host in lab.hosts:
-        eventually(hosts.check_units, host, "active", "enabled")
+        eventually(hosts.check_running, host)
     hosts.all_hosts_know_each_other(lab)
 
 

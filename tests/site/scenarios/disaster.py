@@ -7,7 +7,7 @@ from pathlib import Path
 import guide
 from checks import boot, credentials, events, hosts, machines
 from host import Host
-from lab import Lab, check_equal, eventually
+from lab import ARM64_RAMDISK, Lab, check_equal, eventually
 from testbed.checks import check
 
 
@@ -30,16 +30,17 @@ def run(lab: Lab) -> None:
         before = events.history(third)
         lab.lose(first)
         lab.lose(second)
+        kept = _backups(third)[-1]
         third.follow(guide.RECOVER)
         check(events.history(third)[: len(before)] == before, "the history has changed")
         _resume(lab, [first, second], token)
     _verify_service(lab)
 
     with lab.step("save a scheduled backup and the keys"):
-        before, earlier = events.history(third), _backups(third)
-        eventually(lambda: check(not set(_backups(third)) & set(earlier), "the earlier backups are not replaced"))
-        (backup,) = _backups(third)
-        shutil.copy(backup, lab.dir / "site.backup")
+        before, newest = events.history(third), _backups(third)[-1]
+        eventually(lambda: check(not newest.exists(), f"{newest.name} was not replaced"))
+        check(kept.exists(), "the last backup from before the recovery was deleted")
+        shutil.copy(_backups(third)[-1], lab.dir / "site.backup")
         shutil.copy(third.etc("join.json"), lab.dir)
         key = credentials.sealing_key(third)
         lab.lose(third)
@@ -109,7 +110,8 @@ def _every_host_has_a_backup(lab: Lab) -> None:
 
 def _a_purge_leaves_only_keys_and_data(lab: Lab) -> None:
     host = lab.hosts[0]
-    hosts.check_units(host, "active", "enabled")
+    hosts.check_running(host)
+    shutil.rmtree(host.path(ARM64_RAMDISK))
     host.follow(guide.PURGE)
     check_equal(host.shell("systemctl list-units --all --no-legend 'bessemer*'"), "", "units")
     check_equal(host.shell("find /etc/systemd /usr -name 'bessemer*'"), "", "files and links")

@@ -1,6 +1,7 @@
 """Each of a site's three hosts is lost and replaced, until none of the first ones is left."""
 
 import time
+from collections.abc import Callable
 
 import guide
 from checks import boot, credentials, events, hosts, machines
@@ -10,6 +11,12 @@ from testbed.checks import check
 
 # The exit status of a member that must not be restarted.
 CANNOT_SERVE = "78"
+# Each runs during one of the three losses.
+SLOW_CHECKS = (
+    credentials.the_sealing_key_rotates,
+    credentials.certificates_are_renewed,
+    boot.a_new_dns_server_reaches_every_host,
+)
 
 
 def run(lab: Lab) -> None:
@@ -28,8 +35,8 @@ def run(lab: Lab) -> None:
         events.the_stream_has_three_replicas,
     )
 
-    for host in list(lab.hosts):
-        _lose(lab, host)
+    for host, slow_check in zip(list(lab.hosts), SLOW_CHECKS, strict=True):
+        _lose(lab, host, slow_check)
         _replace(lab, host)
 
     with lab.step("the first host's tokens hold"):
@@ -44,18 +51,16 @@ def run(lab: Lab) -> None:
     )
 
 
-def _lose(lab: Lab, host: Host) -> None:
+def _lose(lab: Lab, host: Host, slow_check: Callable[[Lab], None]) -> None:
     with lab.step(f"lose the leader {host} while machines deploy"):
         host.shell(f"bessemer cluster transfer-leader {host.id}")
         with machines.deploying(lab):
             lab.lose(host)
     lab.verify(
         credentials.tokens_are_issued_and_revoked,
-        credentials.the_sealing_key_rotates,
-        credentials.certificates_are_renewed,
+        slow_check,
         _the_authority_does_not_rotate,
         machines.a_new_upload_deploys,
-        boot.a_new_dns_server_reaches_every_host,
         boot.every_host_leases_addresses,
         events.the_stream_has_every_event,
         machines.the_pinned_image_has_two_copies,
@@ -113,5 +118,7 @@ def _an_emptied_first_host_founds_no_cluster(lab: Lab) -> None:
     check(exit_of_member() == first_exit, "the emptied member was restarted")
 
     other.follow(guide.REMOVE_MEMBER, id=emptied.id)
+    before = events.history(other)
     emptied.follow(guide.INIT)
     hosts.all_hosts_know_each_other(lab)
+    check(events.history(emptied)[: len(before)] == before, "the history has changed")

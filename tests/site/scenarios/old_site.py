@@ -30,13 +30,18 @@ def run(lab: Lab) -> None:
         credentials.check_token(lab, token, 200)
         lab.hosts[1].follow(guide.REVOKE_TOKEN)
         credentials.check_token(lab, token, 401)
+        check(first.address in [offer.server for offer in boot.BIOS.discover(1)], "network boot has stopped")
     lab.verify(
-        monitoring.every_service_is_ready,
-        boot.every_host_is_a_boot_proxy,
         machines.the_pinned_image_has_two_copies,
         credentials.tokens_are_issued_and_revoked,
         credentials.the_sealing_key_rotates,
     )
+
+    with lab.step("turn on events, metrics, and network boot on every host"):
+        first.follow(guide.START_NATS_AFTER_UPGRADE)
+        for host in lab.hosts:
+            host.follow(guide.INIT_PROXY if host is first else guide.INIT)
+    lab.verify(monitoring.every_service_is_ready, boot.every_host_is_a_boot_proxy, events.the_stream_has_three_replicas)
 
     with lab.step("replace the first host, with the old join.json"):
         identity = credentials.admin_identity(first)
@@ -61,6 +66,8 @@ def run(lab: Lab) -> None:
         credentials.the_authority_rotates,
         machines.the_pinned_image_deploys,
         boot.every_host_is_a_boot_proxy,
+        events.the_stream_has_every_event,
+        machines.the_pinned_image_has_two_copies,
         hosts.doctor_finds_nothing,
     )
 
