@@ -1,10 +1,11 @@
 """Three hosts of the old release are upgraded, with no file edited."""
 
+import json
 import shutil
 
 import guide
 from checks import boot, credentials, events, hosts, machines, monitoring
-from lab import Lab, check_equal
+from lab import Lab, check_equal, eventually
 from testbed.checks import check
 
 
@@ -32,6 +33,7 @@ def run(lab: Lab) -> None:
         credentials.check_token(lab, token, 401)
         check(first.address in [offer.server for offer in boot.BIOS.discover(1)], "network boot has stopped")
     lab.verify(
+        _the_image_name_moves_into_the_ledger,
         machines.the_pinned_image_has_two_copies,
         credentials.tokens_are_issued_and_revoked,
         credentials.the_sealing_key_rotates,
@@ -70,6 +72,16 @@ def run(lab: Lab) -> None:
         machines.the_pinned_image_has_two_copies,
         hosts.doctor_finds_nothing,
     )
+
+
+def _the_image_name_moves_into_the_ledger(lab: Lab) -> None:
+    """A copy may have the name too, so the loss of the first host does not always show this."""
+
+    def is_recorded() -> None:
+        records = [record for _, record in events.history(lab.hosts[0]) if record["subject"] == "cluster"]
+        check(f'"{machines.GOLDEN}"' in json.dumps(records), f"no event of the cluster names {machines.GOLDEN}")
+
+    eventually(is_recorded)
 
 
 def _set_up(lab: Lab) -> str:
