@@ -38,6 +38,7 @@ mod rescue_and_service;
 mod rollouts;
 mod shared_bmc;
 mod shares;
+mod site;
 mod standby;
 mod templates;
 mod volumes;

@@ -6,6 +6,7 @@ mod backup;
 mod damage;
 mod fixture;
 mod kill;
+mod latency;
 mod members;
 mod single;
 mod three;

@@ -125,3 +125,28 @@ async fn traces_reach_a_collector_by_https() {
     .await
     .unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_site_setting_gives_running_processes_a_collector() {
+    let (endpoint, collector) = collect().await;
+    let cluster =
+        Cluster::start(&Options { members: 1, conductors: 1, nats: false, ..Options::default() })
+            .await
+            .unwrap();
+    let run =
+        |arguments: &[&str]| assert!(cluster.bessemer(&[1], arguments).unwrap().status.success());
+    run(&["cluster", "settings", &format!("telemetry.otlp_endpoint={endpoint}")]);
+    let image = crate::images::placed(&cluster);
+    wait_for("a span of each service", Duration::from_secs(120), async || {
+        run(&["image", "prepare", image.to_str().unwrap()]);
+        cluster
+            .available_node(&format!("m{}", Uuid::new_v4().simple()), LARGE_DISK_BYTES)
+            .await
+            .unwrap();
+        let services: BTreeSet<_> =
+            collector.0.lock().unwrap().iter().map(|it| it.1.clone()).collect();
+        (services.len() == 3).then_some(()).ok_or_else(|| format!("{services:?}"))
+    })
+    .await
+    .unwrap();
+}

@@ -1,0 +1,234 @@
+//! The site's settings, tokens, hosts and images.
+
+use std::net::IpAddr;
+
+use bessemer_domain::conductor::PublishTarget;
+use bessemer_domain::ids::{ConductorId, Incarnation};
+use bessemer_domain::site::settings::{self, ERASE_PRIORITY};
+use bessemer_domain::site::{Credential, Grant, HostState, Phase, Service, SiteCommand};
+use bessemer_domain::{CommandBody, Outcome, Subject, Timestamp};
+use uuid::Uuid;
+
+use crate::world::World;
+
+const NEVER: Timestamp = Timestamp::from_micros(1 << 52);
+
+fn change(world: &mut World, change: SiteCommand) -> Outcome {
+    world.send(CommandBody::ChangeSite { changes: vec![change] })
+}
+
+fn address(number: u8) -> IpAddr {
+    [10, 0, 7, number].into()
+}
+
+fn start_host(world: &mut World, id: u8) {
+    let services = [Service::Nats, Service::NetworkBoot].into();
+    change(
+        world,
+        SiteCommand::ReportHost {
+            id: id.into(),
+            address: address(id),
+            services,
+            is_upgraded: false,
+        },
+    )
+    .unwrap();
+}
+
+fn retire(world: &mut World, id: u64) -> Outcome {
+    change(world, SiteCommand::RetireHost { id, state: HostState::Retired })
+}
+
+fn join(world: &mut World, number: u8, token: &str) -> Outcome {
+    change(
+        world,
+        SiteCommand::AddHost {
+            address: address(number),
+            token_sha256: Some(token.into()),
+            members: [1].into(),
+        },
+    )
+}
+
+fn report_priority(world: &mut World, member: u64, value: Option<&str>) -> Option<u32> {
+    let values = value.map(|it| (ERASE_PRIORITY.to_owned(), it.to_owned())).into_iter().collect();
+    change(world, SiteCommand::ReportSettings { member, values, members: [1, 2].into() }).unwrap();
+    world.state.cleaning_policy().erase_devices_priority
+}
+
+fn set_priority(world: &mut World, value: Option<&str>) {
+    change(
+        world,
+        SiteCommand::Set { values: [(ERASE_PRIORITY.into(), value.map(Into::into))].into() },
+    )
+    .unwrap();
+}
+
+fn grant(role: &str) -> Grant {
+    let mut grant = Grant::default();
+    grant.name = "alice".into();
+    grant.role = role.into();
+    grant
+}
+
+/// Returns whether the token is valid on members that do not list it.
+fn report_token(world: &mut World, member: u64, role: Option<&str>) -> bool {
+    let tokens = role.map(|role| ("aa".to_owned(), grant(role))).into_iter().collect();
+    change(world, SiteCommand::ReportTokens { member, tokens, members: [1, 2].into() }).unwrap();
+    world.state.site().tokens.get("aa").is_some_and(|it| it.is_site_wide && !it.is_revoked)
+}
+
+fn second() -> ConductorId {
+    ConductorId::try_new("c2").unwrap()
+}
+
+fn publish(world: &mut World) {
+    world.register("c2", 2);
+    world.expect(CommandBody::AnnouncePublishing {
+        conductor: second(),
+        target: Some(PublishTarget::File),
+    });
+}
+
+fn forget(world: &mut World) {
+    let incarnation = Incarnation::new(Uuid::from_u128(2));
+    world.expect(CommandBody::UnregisterConductor { conductor: second(), incarnation });
+    world.expect(CommandBody::ForgetConductor { conductor: second() });
+}
+
+pub(crate) fn scenario() -> World {
+    let mut world = World::new().upgraded();
+    report_priority(&mut world, 1, Some("10"));
+    set_priority(&mut world, Some("20"));
+    report_token(&mut world, 1, Some("admin"));
+    start_host(&mut world, 1);
+    let image = || "11".repeat(32);
+    let changes = vec![
+        SiteCommand::IssueToken { sha256: "bb".into(), grant: grant("reader") },
+        SiteCommand::RevokeToken { token: "alice".into() },
+        SiteCommand::IssueJoinToken { sha256: "cc".into(), expires_at: NEVER },
+        SiteCommand::Rotate {
+            credential: Credential::SealingKey,
+            id: "k1".into(),
+            phase: Phase::Staged,
+        },
+        SiteCommand::NameImage { name: "golden".into(), image: image(), at: NEVER },
+        SiteCommand::ForgetImageName { name: "golden".into(), at: Timestamp::default() },
+        SiteCommand::PinImage { image: image(), pinned: false },
+        SiteCommand::ReportPin { image: image(), pinned: true },
+        SiteCommand::EvictImage {
+            image: image(),
+            missed: ["https://a".into(), "https://b".into()].into(),
+        },
+        SiteCommand::FinishEviction { image: image(), cache: "https://a".into() },
+    ];
+    world.expect(CommandBody::ChangeSite { changes });
+    join(&mut world, 2, "cc").unwrap();
+    retire(&mut world, 2).unwrap();
+    change(
+        &mut world,
+        SiteCommand::KeepOnlyHost { id: 4, address: address(4), lost: vec![(3, address(3))] },
+    )
+    .unwrap();
+    publish(&mut world);
+    forget(&mut world);
+    world
+}
+
+#[test]
+fn a_late_report_undoes_neither_a_name_nor_an_unpin() {
+    let world = scenario();
+    let site = world.state.site();
+    assert!(!site.is_pinned(&site.image_names["golden"].image));
+}
+
+#[test]
+fn only_a_command_or_the_first_file_changes_a_setting() {
+    let world = &mut World::new().upgraded();
+    assert_eq!(report_priority(world, 1, Some("10")), Some(10));
+    assert_eq!(report_priority(world, 2, None), Some(10));
+    assert_eq!(report_priority(world, 2, Some("0")), Some(10));
+    assert_eq!(report_priority(world, 1, Some("20")), Some(20));
+    assert_eq!(report_priority(world, 1, None), Some(20));
+    set_priority(world, Some("30"));
+    assert_eq!(report_priority(world, 1, Some("20")), Some(30));
+    set_priority(world, None);
+    assert_eq!(world.state.cleaning_policy().erase_devices_priority, None);
+}
+
+#[test]
+fn an_invalid_value_names_its_key_and_shows_no_password() {
+    for definition in settings::ALL {
+        assert_eq!(definition.parse(definition.default).unwrap(), definition.default);
+        for value in ["-1", "yes please", "http://u:hunter2@host", "nats://a:99999", "1\nport=53"] {
+            let error = definition.parse(value).unwrap_err().to_string();
+            assert!(error.starts_with(definition.key) && !error.contains("hunter2"), "{error}");
+        }
+    }
+}
+
+#[test]
+fn a_token_of_the_files_spreads_only_while_all_agree_on_it() {
+    let world = &mut World::new().upgraded();
+    assert!(!report_token(world, 1, Some("admin")));
+    assert!(!report_token(world, 2, Some("reader")));
+    assert!(report_token(world, 2, Some("admin")));
+    assert!(!report_token(world, 1, None));
+    assert!(!report_token(world, 2, Some("admin")));
+    change(world, SiteCommand::RevokeToken { token: "alice".into() }).unwrap();
+    assert!(!report_token(world, 1, Some("admin")));
+}
+
+#[test]
+fn a_join_token_admits_one_host_and_ids_are_not_reused() {
+    let world = &mut World::new().upgraded();
+    start_host(world, 1);
+    for (token, expires_at) in [("one", NEVER), ("two", NEVER), ("old", Timestamp::default())] {
+        change(world, SiteCommand::IssueJoinToken { sha256: token.into(), expires_at }).unwrap();
+    }
+    assert!(join(world, 2, "old").unwrap_err().to_string().contains("expired"));
+    assert!(join(world, 1, "one").unwrap_err().to_string().contains("host retire 1"));
+    join(world, 2, "one").unwrap();
+    join(world, 2, "one").unwrap();
+    assert!(join(world, 3, "one").unwrap_err().to_string().contains("has been used"));
+    start_host(world, 2);
+    assert!(join(world, 2, "one").is_err());
+    retire(world, 2).unwrap();
+    join(world, 2, "two").unwrap();
+    assert_eq!(world.state.site().host_at(address(2)), Some(3));
+    assert!(retire(world, 1).unwrap_err().to_string().contains("last active host"));
+}
+
+#[test]
+fn a_replacement_takes_the_slot_of_the_retired_host() {
+    let world = &mut World::new().upgraded();
+    let nats = |world: &World| world.state.site().slots[&Service::Nats].clone();
+    for (host, expected) in [(1, &[1][..]), (2, &[1]), (3, &[1, 2, 3]), (4, &[1, 2, 3])] {
+        start_host(world, host);
+        assert_eq!(nats(world), expected);
+    }
+    retire(world, 2).unwrap();
+    retire(world, 1).unwrap();
+    assert_eq!(nats(world), [1, 4, 3]);
+    start_host(world, 5);
+    assert_eq!(nats(world), [5, 4, 3]);
+}
+
+#[test]
+fn every_subject_goes_to_a_conductor_that_publishes() {
+    let mut world = World::available().upgraded();
+    (3..20).for_each(|number| world.register(&format!("c{number}"), number));
+    publish(&mut world);
+    assert!(world.state.subjects().all(|it| world.state.publisher(&it) == Some(&second())));
+}
+
+#[test]
+fn a_forgotten_conductor_continues_its_history() {
+    let mut world = World::new().upgraded();
+    publish(&mut world);
+    assert!(world.send(CommandBody::ForgetConductor { conductor: second() }).is_err());
+    forget(&mut world);
+    assert!(world.state.conductor(&second()).is_none());
+    world.register("c2", 3);
+    assert_eq!(world.state.version_of(&Subject::Conductor(second())), 5);
+}

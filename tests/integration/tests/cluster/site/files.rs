@@ -1,0 +1,106 @@
+//! A host's files, and the settings that come from them.
+
+use std::fs;
+
+use super::{LIMIT, NODE, Site, assert_refused};
+
+#[tokio::test]
+async fn init_keeps_every_file_that_it_cannot_read() {
+    let site = Site::of(0).await;
+    for name in [
+        "api.toml",
+        "conductor.toml",
+        "image-cache.toml",
+        "secret-keys",
+        "tokens",
+        "ca.pem",
+        "join.json",
+        "member.pem",
+    ] {
+        let path = site.path(&format!("h1/etc/{name}"));
+        let good = fs::read(&path).unwrap();
+        let bad = [&good[..], b"# f\xfcr Halle 2\n"].concat();
+        fs::write(&path, &bad).unwrap();
+        assert_refused(site.init(1, "").await, name);
+        assert_eq!(fs::read(&path).unwrap(), bad);
+        fs::write(&path, good).unwrap();
+    }
+    assert_refused(
+        site.init(1, "--network-boot 192.0.2.10,192.0.2.20").await,
+        "outside the subnet",
+    );
+    assert_refused(
+        site.init(1, "--network-boot proxy --router 127.0.0.9").await,
+        "network_boot.router",
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_joined_leader_keeps_the_settings_and_a_command_overrides_the_files() {
+    let mut site = Site::of(0).await;
+    let config = format!(
+        "erase_devices = true\n{}[deploy]\nerase_devices_priority = 10\n",
+        site.read(1, "api.toml")
+    );
+    fs::write(site.path("h1/etc/api.toml"), config).unwrap();
+    site.serve(1).await;
+    site.join(2, 1).await;
+    site.must(2, "cluster transfer-leader 2").await;
+    site.until(2, "doctor", "cleaning erases all data").await;
+    site.must(2, NODE).await;
+    assert_eq!(site.json(2, "node show kept").await["spec"]["erase_devices"], true);
+
+    site.must(2, "cluster settings erase_devices=false").await;
+    site.until(1, "doctor", "overrides `true` in the file of member 1").await;
+    site.must(1, "node create --name later --driver ipmi").await;
+    assert_ne!(site.json(1, "node show later").await["spec"]["erase_devices"], true);
+    assert_refused(
+        site.run(1, "cluster settings raft.heartbeat_milliseconds=400").await,
+        "at least 6 times",
+    );
+
+    assert_refused(
+        site.run(1, "cluster settings network_boot.range=192.0.2.10,192.0.2.20").await,
+        "no host",
+    );
+
+    let nats = format!("cluster settings nats.url=nats://user:hunter2@{}:4333", site.address(9));
+    site.must(1, &nats).await;
+    assert!(site.read(2, "nats-login").contains("hunter2"));
+    site.must(1, "cluster backup all").await;
+    assert!(!fs::read_to_string(site.path("all")).unwrap().contains("hunter2"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_is_founded_once_and_no_process_takes_another() {
+    let mut site = Site::of(1).await;
+    let other = uuid::Uuid::max().to_string();
+    assert_refused(
+        site.run(1, &format!("node list --cluster-id {other}")).await,
+        "belongs to cluster",
+    );
+    site.until_file(1, "conductor.toml", "cluster_id").await;
+    let own =
+        site.json(1, "cluster status").await["status"]["cluster_id"].as_str().unwrap().to_owned();
+    site.kill(1);
+
+    for (name, error) in
+        [("conductor.toml", "this server belongs to cluster"), ("api.toml", "holds cluster")]
+    {
+        let good = site.read(1, name);
+        let path = site.path(&format!("h1/etc/{name}"));
+        fs::write(&path, good.replace(&own, &other)).unwrap();
+        let mut process = site.start(1);
+        let is_refused = async || {
+            process.log().contains(error).then_some(()).ok_or_else(|| process.last_words())
+        };
+        bessemer_testkit::wait_for(error, LIMIT, is_refused).await.unwrap();
+        process.kill();
+        fs::write(&path, good).unwrap();
+    }
+
+    fs::remove_dir_all(site.path("h1/var/api")).unwrap();
+    let mut emptied = site.start(1);
+    assert!(!emptied.ended(LIMIT).await.unwrap().success());
+    assert!(emptied.log().contains("restore a backup"), "{}", emptied.last_words());
+}
