@@ -170,7 +170,8 @@ async fn retire(
     }
     print(&format!("Host {} is retired, and its certificates are refused.\n", host.id))?;
     eprintln!(
-        "Its disk holds the site's keys. Unless you erase it, run `bessemer host rotate-authority` and `bessemer secrets rotate --new-key`."
+        "Its disk holds the site's keys and first token. Unless you erase it, run `bessemer host \
+         rotate-authority`, `bessemer secrets rotate --new-key` and `bessemer token revoke admin`."
     );
     Ok(())
 }

@@ -107,7 +107,10 @@ impl Issue {
         // Version 0.1.0 never needed a cluster for this, so the line is printed in any case.
         let is_recorded = !offline
             && record(session, token).await.unwrap_or_else(|failure| {
-                eprintln!("warning: the cluster has NOT recorded the token: {}", failure.message());
+                eprintln!(
+                    "warning: the cluster has not confirmed the token: {}",
+                    failure.message()
+                );
                 false
             });
         if format.is_data() {

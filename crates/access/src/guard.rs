@@ -141,7 +141,7 @@ impl Guard {
                 .and_then(|peer| peer.uris.last())
                 .is_some_and(|uri| self.site().refused_certificates.contains(uri))
             {
-                let why = "the certificate is that of a retired host".to_owned();
+                let why = "the certificate has the name of one on a retired host".to_owned();
                 let refusal = Refusal::Unauthenticated { what: what.to_owned(), why };
                 self.refused.note(&refusal, peer.map(|peer| peer.address));
                 return Err(refusal);

@@ -51,6 +51,7 @@ impl Need {
             Permission::ReadImages => whole(&[Admin, Operator, Reader, Member]),
             Permission::OperateImages => whole(&[Admin, Operator, Member]),
             Permission::PrepareImages => whole(&[Admin, Operator, Member, Conductor, ImageCache]),
+            Permission::DeployImages => by_project(&[Admin, Operator, Member]),
             Permission::Member => whole(&[Member]),
             Permission::Conductor => whole(&[Conductor]),
             Permission::ImageCache => whole(&[ImageCache]),

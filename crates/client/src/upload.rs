@@ -77,10 +77,8 @@ impl Client {
         match self.find_local_image(request).await {
             Ok(found) if !found.is_readable => {}
             Ok(_) => return Ok(image),
-            // An older cluster takes no uploads.
-            Err(Error::Refused(refusal)) if refusal.code == Code::Unimplemented => {
-                return Ok(image);
-            }
+            // An older cluster takes no uploads. Anyone else who is denied cannot deploy either.
+            Err(Error::Refused(it)) if may_be_unknown(it.code) => return Ok(image),
             Err(error) => return Err(error.into()),
         }
         let content = Content::of(path).await?;
@@ -95,7 +93,23 @@ impl Client {
         {
             return Ok(ImageSpec { source, disk_format, ..image });
         }
-        let source = self.send(path, &content, &mut observe).await?;
+        match self.send_and_prepare(path, &content, image.clone(), &mut observe).await {
+            // A cache was lost, or another caller's upload of the same content was refused.
+            Err(UploadError::Call(error))
+                if matches!(error.reason(), Some("INVALID_FIELD" | "IMAGE_SOURCE_REFUSED")) => {}
+            result => return result,
+        }
+        self.send_and_prepare(path, &content, image, &mut observe).await
+    }
+
+    async fn send_and_prepare(
+        &self,
+        path: &Path,
+        content: &Content,
+        mut image: ImageSpec,
+        observe: &mut impl FnMut(UploadProgress),
+    ) -> Result<ImageSpec, UploadError> {
+        let source = self.send(path, content, observe).await?;
         // Checksum files list the file by its name.
         let name = image.source.rsplit('/').next().unwrap_or_default();
         image.source = format!("{source}/{name}");
@@ -140,12 +154,7 @@ impl Client {
             message!(BeginUploadRequest { upload_id: content.id(), size_bytes, data_bytes });
         let stored_bytes = match self.begin_upload(request).await {
             Ok(response) => Some(response.offset_bytes),
-            // With TLS, an older member denies the RPCs that it does not know.
-            Err(Error::Refused(it))
-                if matches!(it.code, Code::Unimplemented | Code::PermissionDenied) =>
-            {
-                None
-            }
+            Err(Error::Refused(it)) if may_be_unknown(it.code) => None,
             Err(error) => return Err(error.into()),
         };
         let is_sized = stored_bytes.is_some();
@@ -184,6 +193,11 @@ impl Client {
         }
         Ok(format!("{UPLOADS}/{upload_id}"))
     }
+}
+
+/// With TLS, an older member denies the RPCs that it does not know.
+fn may_be_unknown(code: Code) -> bool {
+    matches!(code, Code::Unimplemented | Code::PermissionDenied)
 }
 
 /// Adapts the size of pieces to the link.

@@ -3,6 +3,7 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
+use bessemer_access::{ClusterChannel as Channel, OwnCluster};
 use bessemer_domain::Reason;
 use bessemer_domain::ids::CommandId;
 use bessemer_domain::rendezvous::preference;
@@ -17,7 +18,6 @@ use bessemer_proto::v1::{
 };
 use bessemer_runtime::tls::{InvalidUrl, Transport};
 use bessemer_runtime::trace::{self, Trace};
-use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 use tonic_types::StatusExt;
 
@@ -74,6 +74,7 @@ pub(crate) trait Images: Send + Sync {
 /// The caches of this site. Each image has one that is asked first, by all conductors, so that one of them prepares it.
 #[derive(Debug)]
 pub(crate) struct ImageCaches {
+    pub(crate) cluster: OwnCluster,
     transport: Transport,
     caches: Mutex<Vec<Cache>>,
     /// Signs URLs, if they are signed.
@@ -124,7 +125,12 @@ impl ImageCaches {
         key: Option<PermitKey>,
         transport: &Transport,
     ) -> Result<Self, InvalidUrl> {
-        let caches = Self { transport: transport.clone(), caches: Mutex::default(), key };
+        let caches = Self {
+            transport: transport.clone(),
+            caches: Mutex::default(),
+            cluster: OwnCluster::default(),
+            key,
+        };
         caches.set_urls(urls)?;
         Ok(caches)
     }
@@ -140,7 +146,7 @@ impl ImageCaches {
                 .connect_timeout(CONNECT_LIMIT);
             Ok(Cache {
                 url: url.clone(),
-                channel: self.transport.channel(&endpoint),
+                channel: self.cluster.on(self.transport.channel(&endpoint)),
                 failed_at: None,
             })
         };

@@ -17,7 +17,7 @@ use crate::error::PrepareError;
 use crate::layout::Layout;
 use crate::request::{ImageSpec, Request};
 use crate::retention::{NoRoom, Retention, Usage};
-use crate::{boot, durable};
+use crate::{boot, durable, uploads};
 
 /// Digits of an id that name an image: 32 bits tell a few thousand images apart.
 const MIN_ID_DIGITS: usize = 8;
@@ -401,10 +401,13 @@ impl Catalogue {
         File::open(self.layout.entry(key))?.set_modified(kept.used_at)
     }
 
-    /// Drops unused images until `bytes` fit within the limit.
+    /// Drops unused images until `bytes` fit within the limit. Uploaded images cannot be prepared
+    /// again, so they give way only to a finished image, in [`Self::insert`].
     pub(crate) fn make_room(&self, bytes: u64) -> Result<(), NotInserted> {
         let mut all = self.lock();
-        let images = self.retention.in_the_way(&usage(&all), bytes)?;
+        let mut images = self.retention.in_the_way(&usage(&all), bytes)?;
+        let is_upload = |kept: &Kept| uploads::id_of(&kept.entry.spec.source).is_some();
+        images.retain(|image| !all.values().any(|kept| kept.id == image.id && is_upload(kept)));
         Ok(self.give_up(&mut all, &images)?)
     }
 

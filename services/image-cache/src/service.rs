@@ -225,6 +225,7 @@ async fn serve_grpc(
             shared: Arc::clone(&shared),
             guard: guard.clone(),
             copying: Arc::default(),
+            maintainer: Arc::default(),
         }))
         .add_service(ImageReplicaServiceServer::new(Images(Arc::clone(&shared))))
         .add_service(

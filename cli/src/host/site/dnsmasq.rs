@@ -57,8 +57,9 @@ pub(super) fn check(address: IpAddr, range: &str) -> Result<(), Failure> {
         return Err(Failure::refused("network boot needs an IPv4 --address"));
     };
     if let Some(missing) = [PROGRAM, IPXE_DIR].into_iter().find(|it| !Path::new(it).exists()) {
-        return Err(Failure::refused(format!("network boot needs {missing}"))
-            .hint("apt-get install dnsmasq-base ipxe"));
+        return Err(Failure::refused(format!(
+            "network boot needs {missing} (packages dnsmasq-base and ipxe)"
+        )));
     }
     let Some((first, last)) = settings::address_range(range) else { return Ok(()) };
     if (first..=last).contains(&address) {
@@ -105,8 +106,13 @@ fn part((first, last): (Ipv4Addr, Ipv4Addr), index: usize, count: usize) -> Opti
 
 /// The lines of an existing file that are the operator's.
 fn own_lines(existing: &str) -> Vec<&str> {
-    let is_released =
-        |line: &&str| *line == NO_ROUTER || RELEASED_LINES.iter().any(|it| line.starts_with(it));
+    let mut expected = RELEASED_LINES.to_vec();
+    let mut is_released = |line: &&str| {
+        let is_expected = expected.iter().any(|it| line.starts_with(it));
+        // A second range or address is the operator's.
+        expected.retain(|it| it.starts_with("pxe-service") || !line.starts_with(it));
+        is_expected || *line == NO_ROUTER
+    };
     match existing.split_once(BEGIN).zip(existing.split_once(END)) {
         Some(((before, _), (_, after))) => before.lines().chain(after.lines().skip(1)).collect(),
         None => existing.lines().filter(|line| !is_released(line)).collect(),
@@ -194,7 +200,7 @@ mod tests {
         let render = |old: &str| {
             render(&Place { dir: None }, &site, [10, 0, 7, 5].into(), (0, 1), old).unwrap()
         };
-        let own = "dhcp-option=option:router,10.0.7.1\nlog-dhcp\n";
+        let own = "dhcp-option=option:router,10.0.7.1\ndhcp-range=10.0.8.8,10.0.8.9\n";
         let first = render(&format!("port=0\ndhcp-range=10.0.7.8,10.0.7.9,12h\n{own}"));
         assert!(first.ends_with(&format!("{END}\n{own}")), "{first}");
         assert_eq!(first.matches(NO_ROUTER).count(), 1);

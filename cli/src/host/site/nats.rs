@@ -110,14 +110,16 @@ impl Server {
         Ok(Some(Self { config, store }))
     }
 
-    /// Deletes the stream of another topology, or from before a restore. The conductors publish
-    /// it again from the ledger.
-    pub(super) fn remove_other_stores(&self) -> Result<(), Failure> {
+    /// Moves the stream of another topology, or from before a restore, to `previous`. The
+    /// conductors publish it again from the ledger.
+    pub(super) fn set_other_store_aside(&self) -> Result<(), Failure> {
         let entries = self.store.parent().and_then(|it| Path::read_dir(it).ok());
         for entry in entries.into_iter().flatten().flatten() {
             let path = entry.path();
             if path != self.store && entry.file_name().to_string_lossy().starts_with(STORE_PREFIX) {
-                std::fs::remove_dir_all(&path).map_err(cannot("remove", &path))?;
+                let previous = path.with_file_name("previous");
+                std::fs::remove_dir_all(&previous).ok();
+                std::fs::rename(&path, previous).map_err(cannot("move", &path))?;
             }
         }
         Ok(())

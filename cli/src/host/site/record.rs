@@ -23,6 +23,9 @@ pub(super) struct Record {
     /// Whether version 0.1.0 set the host up.
     pub(super) is_upgraded: bool,
     pub(super) rotations: BTreeMap<Credential, Applied>,
+    /// The id and value of rotations that this host has generated, until they are applied.
+    #[serde(default)]
+    pub(super) drafts: BTreeMap<Credential, (String, String)>,
 }
 
 /// A rotation as far as this host has applied it, with the value that other hosts may fetch.
@@ -34,7 +37,7 @@ pub(super) struct Applied {
 
 impl Record {
     pub(super) const fn new(rotations: BTreeMap<Credential, Applied>) -> Self {
-        Self { version: VERSION, is_upgraded: false, rotations }
+        Self { version: VERSION, is_upgraded: false, rotations, drafts: BTreeMap::new() }
     }
 
     pub(super) fn read(place: &Place) -> Result<Self, Failure> {

@@ -24,7 +24,7 @@ pub(super) struct Secrets {
     /// Members to ask for the others.
     pub(super) hosts: Vec<IpAddr>,
     pub(super) ca_certificate: String,
-    ca_key: String,
+    pub(super) ca_key: String,
     pub(super) secret_keys: String,
     url_key: String,
     pub(super) tokens: String,

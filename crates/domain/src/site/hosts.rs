@@ -34,7 +34,7 @@ pub struct Host {
     pub state: HostState,
     /// The optional services that it is able to run.
     pub services: BTreeSet<Service>,
-    /// Whether version 0.1.0 set it up, whose `admin` certificates do not name their host.
+    /// Whether it has had a still valid `admin` certificate of version 0.1.0, which names no host.
     pub is_upgraded: bool,
 }
 
@@ -323,8 +323,11 @@ impl Site {
     }
 
     pub(super) fn keep_only_host(&mut self, id: u64, address: IpAddr, lost: &[(u64, IpAddr)]) {
+        let is_upgraded = self.hosts.is_empty();
         for (id, address) in lost {
-            self.hosts.entry(*id).or_insert_with(|| Host::new(*address, HostState::Retired, true));
+            self.hosts
+                .entry(*id)
+                .or_insert_with(|| Host::new(*address, HostState::Retired, is_upgraded));
         }
         for (_, host) in self.hosts.iter_mut().filter(|(other, _)| **other != id) {
             host.state = HostState::Retired;
@@ -349,6 +352,10 @@ impl Site {
                 drop(self.rotations.insert(credential, Rotation { id, phase }))
             }
             _ => return Err(Invalid::new("rotation", &id, "was superseded by another one")),
+        }
+        if credential == Credential::Authority && phase == Phase::Complete {
+            self.hosts.values_mut().for_each(|host| host.is_upgraded = false);
+            self.join_tokens.clear();
         }
         Ok(())
     }

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use bessemer_domain::CommandBody;
 use bessemer_domain::site::{Site, SiteCommand};
+use bessemer_domain::{CommandBody, State};
 use bessemer_proto::v1;
 use bessemer_proto::v1::prepare_image_response::Update;
 use bessemer_wire::{Failure, deployment, redact, time};
@@ -146,6 +146,9 @@ impl Api {
 
     /// The caches, with this member's copy of the site.
     pub(crate) fn image_caches(&self) -> ImageCaches {
+        if let Some(cluster_id) = self.ledger.look(State::cluster_id) {
+            self.cache_pool.cluster.bind(cluster_id);
+        }
         self.cache_pool.of(self.site())
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bessemer_domain::site::{Host, ports};
+use bessemer_domain::site::{Host, Site, ports};
 use bessemer_proto::v1;
 use bessemer_proto::v1::host_service_client::HostServiceClient;
 use bessemer_runtime::tls::Transport;
@@ -33,4 +33,19 @@ pub(crate) async fn draft(
     request: v1::CredentialValue,
 ) -> Result<(), Status> {
     within(TIMEOUT, client(transport, host)?.draft_credential(request)).await.map(drop)
+}
+
+/// Each running host's objection to a change, if it has one or does not respond.
+pub(crate) async fn objections(
+    transport: &Transport,
+    site: &Site,
+    change: v1::CheckChangeRequest,
+) -> Vec<(u64, Option<Status>)> {
+    let mut checks = Vec::new();
+    for (id, host) in site.running_hosts() {
+        let change = change.clone();
+        let check = async move { client(transport, host)?.check_change(change).await };
+        checks.push(async move { (id, within(TIMEOUT, check).await.err()) });
+    }
+    futures::future::join_all(checks).await
 }

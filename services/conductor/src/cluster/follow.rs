@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use bessemer_access::ClusterChannel as Channel;
 use bessemer_domain::effects::{Touched, touched};
 use bessemer_domain::outbox::Notice;
 use bessemer_domain::share::{Change, Follower};
@@ -18,7 +19,6 @@ use tokio::time::timeout;
 
 use tonic::{Code, Status, Streaming};
 
-use super::members::Channel;
 use super::{ANSWER_BYTES_MAX, Members, RETRY_PAUSE};
 use crate::metrics::Metrics;
 
@@ -294,9 +294,7 @@ impl Followers {
     async fn tell(&mut self, changes: Vec<Touched>, notice: Notice) {
         // The other end lives as long as the conductor.
         self.changes.send(changes).await.ok();
-        if !self.follower.publishes {
-            return;
-        }
+
         // A publisher that waits for NATS must not hold up the copy, which every step waits for.
         let notice = if self.has_missed { Notice::Everything } else { notice };
         self.has_missed = self.notices.try_send(notice).is_err();

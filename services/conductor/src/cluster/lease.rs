@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
+use bessemer_access::ClusterChannel as Channel;
 use bessemer_domain::FeatureLevel;
 use bessemer_domain::command::CommandBody;
 use bessemer_domain::conductor::Registration;
@@ -19,7 +20,6 @@ use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::members::Channel;
 use super::{Cluster, Members};
 use crate::metrics::Metrics;
 use crate::progress::ProgressBoard;

@@ -4,17 +4,14 @@
 //! heard by a leader that came later, and lose its nodes.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
-use bessemer_proto::CLUSTER_METADATA;
+use bessemer_access::{ClusterChannel as Channel, OwnCluster};
 use bessemer_proto::v1::ListMembersRequest;
 use bessemer_proto::v1::cluster_service_client::ClusterServiceClient;
 use bessemer_runtime::tls::{InvalidUrl, Transport};
-use tonic::metadata::AsciiMetadataValue;
-use tonic::service::interceptor::{InterceptedService, Interceptor};
 use tonic::transport::Endpoint;
-use tonic::{Request, Status};
 use uuid::Uuid;
 
 /// How long a member has to accept a connection; another one is tried then.
@@ -30,22 +27,6 @@ const PING_ANSWER_LIMIT: Duration = Duration::from_secs(2);
 /// before it misses it.
 const LEARN_EVERY: Duration = Duration::from_millis(500);
 
-/// A connection to a member.
-pub(crate) type Channel = InterceptedService<tonic::transport::Channel, OwnCluster>;
-
-/// Names the conductor's cluster in each request, so that members of another one refuse it.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct OwnCluster(Arc<OnceLock<String>>);
-
-impl Interceptor for OwnCluster {
-    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        if let Some(id) = self.0.get().and_then(|id| id.parse::<AsciiMetadataValue>().ok()) {
-            request.metadata_mut().insert(CLUSTER_METADATA, id);
-        }
-        Ok(request)
-    }
-}
-
 /// One of them.
 #[derive(Debug, Clone)]
 pub(super) struct Member {
@@ -60,7 +41,7 @@ pub(super) struct Member {
 pub(crate) struct Members {
     transport: Transport,
     configured: Vec<String>,
-    cluster: OwnCluster,
+    pub(crate) cluster: OwnCluster,
     known: RwLock<Arc<[Member]>>,
     current: AtomicUsize,
     /// Whether the leader has named the voters since [`learn`] last checked.
@@ -87,11 +68,6 @@ impl Members {
             current: AtomicUsize::new(usize::from(Uuid::new_v4().as_bytes()[0])),
             is_reported: AtomicBool::new(false),
         }))
-    }
-
-    /// Binds the conductor to a cluster, unless it is bound already.
-    pub(crate) fn bind(&self, cluster_id: Uuid) {
-        self.cluster.0.get_or_init(|| cluster_id.to_string());
     }
 
     fn known(&self) -> Arc<[Member]> {
@@ -163,11 +139,7 @@ fn connect(
 ) -> Result<Member, InvalidUrl> {
     let endpoint = noticing_silence(transport.endpoint(url)?, PING_ANSWER_LIMIT)
         .connect_timeout(CONNECT_LIMIT);
-    Ok(Member {
-        url: url.to_owned(),
-        channel: InterceptedService::new(transport.channel(&endpoint), cluster.clone()),
-        votes,
-    })
+    Ok(Member { url: url.to_owned(), channel: cluster.on(transport.channel(&endpoint)), votes })
 }
 
 /// A peer that the network has swallowed sends no goodbye. One that does not answer pings has its connection ended, and

@@ -11,6 +11,7 @@ pub(crate) mod replica;
 
 use std::time::Duration;
 
+use bessemer_access::ClusterChannel as Channel;
 use bessemer_domain::Subject;
 use bessemer_proto::v1::event_service_client::EventServiceClient;
 use bessemer_proto::v1::{Event, EventFilter, ListEventsRequest};
@@ -20,7 +21,7 @@ pub(crate) use directory::{Directory, Unavailable};
 pub(crate) use follow::{Followers, follow};
 pub(crate) use handle::{Cluster, Identity, Proposer};
 pub(crate) use lease::{Heartbeats, keep_lease};
-pub(crate) use members::{Channel, Members, learn, noticing_silence};
+pub(crate) use members::{Members, learn, noticing_silence};
 pub(crate) use propose::Proposals;
 
 /// Largest answer that is taken: a slice of the state, or a batch of events with their config drives.

@@ -40,7 +40,7 @@ const AUDIT_EVERY: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// The interval at which the choice of servers is checked.
-const SELECT_INTERVAL: Duration = Duration::from_millis(250);
+const SELECT_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(crate) struct Publisher {
     pub(crate) conductor: ConductorId,
@@ -62,8 +62,15 @@ pub(crate) async fn run(
     loop {
         let selected = select();
         let until_changed = async {
+            let mut target = None;
             while select().map(identity) == selected.clone().map(identity) {
-                announce(&cluster, selected.as_ref().map(|(target, _)| *target)).await;
+                if let (None, Some((kind, config))) = (target, &selected) {
+                    // Without the site's login or authority, it must leave the events to others.
+                    let is_able =
+                        *kind == PublishTarget::File || EventStream::open(config).await.is_ok();
+                    target = is_able.then_some(*kind);
+                }
+                announce(&cluster, target).await;
                 tokio::time::sleep(SELECT_INTERVAL).await;
             }
         };
@@ -75,7 +82,7 @@ pub(crate) async fn run(
             }
         };
         tokio::select! {
-            () = until_changed => {}
+            () = Box::pin(until_changed) => {}
             () = Box::pin(publishing) => return,
         }
     }

@@ -43,6 +43,10 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 /// How often a silent server is asked whether it is there; after two pings without an answer another one is tried.
 const PING_EVERY: Duration = Duration::from_secs(2);
 
+/// The audit then opens a new connection with the current login. Without a limit, a dropped client
+/// would retry its old login for ever.
+const RECONNECTS_MAX: usize = 10;
+
 /// An event as it is published.
 #[derive(Debug, Clone)]
 pub(crate) struct Message {
@@ -144,6 +148,7 @@ impl EventStream {
         let client = options
             .connection_timeout(ANSWER_LIMIT)
             .ping_interval(PING_EVERY)
+            .max_reconnects(RECONNECTS_MAX)
             .connect(&servers)
             .await
             .map_err(|source| PublishError::Connect { url: servers.join(","), source })?;

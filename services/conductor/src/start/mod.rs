@@ -178,7 +178,7 @@ pub async fn start_with(
 ) -> Result<Handle, StartError> {
     let parts = Parts::new(&config).await?;
     if let Some(cluster_id) = binding.cluster_id {
-        parts.members.bind(cluster_id);
+        parts.members.cluster.bind(cluster_id);
     }
     let listeners =
         Listeners::bind(&config, parts.transport.clone(), parts.ramdisk.clone()).await?;

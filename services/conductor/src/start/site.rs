@@ -31,7 +31,9 @@ pub(super) struct SiteFollower {
 
 impl SiteFollower {
     pub(super) async fn run(self) {
-        self.members.bind(self.replica.until(State::cluster_id).await.as_uuid());
+        let cluster_id = self.replica.until(State::cluster_id).await;
+        self.members.cluster.bind(cluster_id);
+        self.images.cluster.bind(cluster_id);
         let Config { http, api_urls, image_caches, .. } = &self.config;
         let has_own_urls = http.as_ref().is_some_and(|http| http.ramdisk_api_urls.is_some());
         loop {

@@ -1,7 +1,7 @@
 //! The gRPC service by which the leader maintains this cache.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bessemer_access::{Guard, SiteRules};
@@ -24,6 +24,8 @@ use crate::{request, uploads};
 pub(crate) struct Maintenance {
     pub(crate) shared: Arc<Shared>,
     pub(crate) guard: Guard,
+    /// Clusters can share a cache without a `cluster_id`, but only the first one maintains it.
+    pub(crate) maintainer: Arc<OnceLock<String>>,
     /// Held during a copy, so that maintenance takes one stream of the link at most.
     pub(crate) copying: Arc<Mutex<()>>,
 }
@@ -36,11 +38,11 @@ impl ImageMaintenanceService for Maintenance {
         request: Request<v1::SyncCacheRequest>,
     ) -> Result<Response<v1::CacheInventory>, Status> {
         let directive = request.into_inner().directive;
-        let own = self.guard.site().cluster_id.clone();
-        if let Some((own, directive)) = own.zip(directive.as_ref())
-            && own != directive.cluster_id
+        if let Some(v1::CacheDirective { cluster_id, .. }) = &directive
+            && let own = self.maintainer.get_or_init(|| cluster_id.clone())
+            && own != cluster_id
         {
-            return Err(Status::failed_precondition(format!("it belongs to cluster {own}")));
+            return Err(Status::failed_precondition(format!("cluster {own} maintains it")));
         }
         let this = self.clone();
         let inventory = blocking(move || {
@@ -82,8 +84,7 @@ impl ImageMaintenanceService for Maintenance {
 impl Maintenance {
     fn apply(&self, directive: v1::CacheDirective) -> std::io::Result<()> {
         let Shared { config, catalogue, replicas, .. } = &*self.shared;
-        let mut rules = SiteRules::default();
-        rules.cluster_id = Some(directive.cluster_id);
+        let mut rules = SiteRules::clone(&self.guard.site());
         rules.refused_certificates = directive.refused_certificates.into_iter().collect();
         self.guard.follow(rules);
         telemetry::follow_site(Some(directive.otlp_endpoint.as_str()).filter(|it| !it.is_empty()));
@@ -154,6 +155,10 @@ impl Maintenance {
             .ok()
             .filter(|it: &Entry| it.entry_version == Entry::VERSION);
         let entry = entry.ok_or_else(|| failed("the peer's entry is of a newer version"))?;
+        shared
+            .catalogue
+            .make_room(entry.stored_bytes())
+            .map_err(|error| error.of_source(&entry.name, &shared.config.data_dir))?;
         let space = Space::of(&shared.config.data_dir).map_or(0, Space::spare_bytes);
         if entry.stored_bytes() > space {
             return Err(PrepareError::OutOfSpace { path: shared.config.data_dir.clone() });

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use bessemer_api::MemberId;
 use bessemer_api::backup::{self, Restored, SoleMember};
-use bessemer_domain::site::{HostState, SiteCommand, ports};
+use bessemer_domain::site::{Credential, HostState, Phase, Site, SiteCommand, ports};
 use bessemer_runtime::chain;
 
 use super::{Init, Setup};
@@ -45,7 +45,17 @@ impl Init {
         let mut lost = hosts_among(header.members.iter().map(|(id, it)| (id.0, &it.address)));
         let highest =
             header.members.iter().map(|(id, _)| id.0).chain(site.hosts.keys().copied()).max();
-        let id = existing.map_or_else(|| highest.unwrap_or(0) + 1, |own| own.id);
+        let mut next_id = highest.unwrap_or(0) + 1;
+        let given = Secrets::read(&self.keys.clone().unwrap_or_else(|| self.place.etc()))?;
+        // Hosts that joined after the backup got the next ids, in this order.
+        for host in given.hosts.iter().filter(|_| existing.is_none()) {
+            if !lost.values().chain(site.hosts.values().map(|it| &it.address)).any(|it| it == host)
+            {
+                lost.insert(next_id, *host);
+                next_id += 1;
+            }
+        }
+        let id = existing.map_or(next_id, |own| own.id);
         if let Some(own) = existing {
             let is_other = own.cluster_id.is_some_and(|it| it != cluster_id)
                 || site
@@ -70,10 +80,9 @@ impl Init {
         lost.remove(&id);
         check_down(&lost)?;
 
-        let given = Secrets::read(&self.keys.clone().unwrap_or_else(|| self.place.etc()))?;
         self.check_keys(&keys_needed(&state), &given)?;
         let mut secrets = given;
-        if secrets.ca_certificate.is_empty() {
+        if secrets.ca_certificate.is_empty() || self.is_superseded(site, &secrets)? {
             eprintln!(
                 "warning: the site gets a new certificate authority, which its clients must trust"
             );
@@ -84,12 +93,29 @@ impl Init {
             secrets.tokens.clear();
         }
         secrets.authority()?;
+        if site.rotations.contains_key(&Credential::NatsLogin) && existing.is_none() {
+            eprintln!("warning: no backup holds the NATS login; set nats.url again, with it");
+        }
         secrets.check_replaces(&self.place)?;
         stop_services(&self.place)?;
         let own =
             Membership { cluster_id: Some(cluster_id), ..Membership::alone(id, self.address) };
         let record = existing.is_none().then(|| Record::new(BTreeMap::new()));
         Ok((Setup { own, secrets, record }, Restoration { backup: path.to_owned(), lost }))
+    }
+
+    /// An authority that was replaced may have leaked, and must not come back.
+    fn is_superseded(&self, site: &Site, given: &Secrets) -> Result<bool, Failure> {
+        let rotation =
+            site.rotations.get(&Credential::Authority).filter(|it| it.phase > Phase::Staged);
+        let is_superseded = rotation.is_some_and(|it| !given.ca_key.contains(&it.id));
+        if is_superseded && !self.without_keys {
+            return Err(Failure::refused(
+                "the keys are from before the site's authority was rotated",
+            )
+            .hint("give a newer join.json, or add --without-keys to create a new authority"));
+        }
+        Ok(is_superseded)
     }
 
     fn check_keys(&self, needed: &[String], given: &Secrets) -> Result<(), Failure> {

@@ -96,7 +96,8 @@ async fn until_services_run(
     for (service, name) in
         [(Service::Nats, manager::NATS), (Service::NetworkBoot, manager::NETWORK_BOOT)]
     {
-        while site.servers(service).any(|(id, _)| id == own.id) {
+        let is_on = service != Service::Nats || site.value(settings::NATS_URL) == "hosts";
+        while is_on && site.servers(service).any(|(id, _)| id == own.id) {
             let status = client.get_host_status(v1::GetHostStatusRequest::default()).await;
             let status = status.map_err(|_| stopped(systemd::MANAGER))?.into_inner();
             if let Some(error) = status.errors.get(name) {

@@ -16,10 +16,15 @@ use crate::host::site::place::cannot;
 const RETRY_DELAY: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(manager: &Manager) {
+    let mut newest_host = None;
     loop {
         tokio::time::sleep(INTERVAL).await;
         let Some(view) = manager.view() else { continue };
-        let result = back_up_if_due(manager, &view).await;
+        // A restore retires the hosts that its backup knows, so a new host needs a new backup.
+        let highest = view.own.all().into_keys().max();
+        let has_grown = newest_host.is_some() && highest > newest_host;
+        newest_host = newest_host.max(highest);
+        let result = back_up_if_due(manager, &view, has_grown).await;
         let has_failed = result.is_err();
         manager.report("backup", result);
         if has_failed {
@@ -28,7 +33,7 @@ pub(super) async fn run(manager: &Manager) {
     }
 }
 
-async fn back_up_if_due(manager: &Manager, view: &View) -> Result<(), Failure> {
+async fn back_up_if_due(manager: &Manager, view: &View, has_grown: bool) -> Result<(), Failure> {
     let directory = manager.place.var().join("backups");
     DirBuilder::new()
         .recursive(true)
@@ -44,7 +49,9 @@ async fn back_up_if_due(manager: &Manager, view: &View) -> Result<(), Failure> {
     let newest = files.filter_map(|it| it.modified().ok().filter(|at| at.elapsed().is_ok())).max();
     manager.status.send_modify(|status| status.last_backup_at = newest.map(Into::into));
     let interval = Duration::from_mins(view.site.get(settings::BACKUP_INTERVAL).unwrap_or(0));
-    if interval.is_zero() || newest.is_some_and(|at| at.elapsed().is_ok_and(|age| age < interval)) {
+    if interval.is_zero()
+        || newest.is_some_and(|at| at.elapsed().is_ok_and(|age| age < interval && !has_grown))
+    {
         return Ok(());
     }
     let spare_bytes = Space::of(&directory).map_err(cannot("examine", &directory))?.spare_bytes();

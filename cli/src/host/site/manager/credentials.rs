@@ -21,6 +21,25 @@ const RELOAD_DELAY: Duration = Duration::from_millis(1100);
 
 pub(in crate::host::site) const NATS_LOGIN: &str = "nats-login";
 
+/// Refuses a rotation that this host cannot carry out, or that its services would not notice.
+pub(super) fn check(place: &Place, credential: Credential) -> Result<(), Failure> {
+    if matches!(credential, Credential::Authority | Credential::Certificates) {
+        certificates::check_in_use(place)?;
+        Secrets::read(&place.etc())?.authority()?;
+    }
+    if credential == Credential::SealingKey {
+        let path = place.file("secret-keys").canonicalize().ok();
+        let files = [
+            place.member_config()?.0.secret_keys_file,
+            place.conductor_config()?.0.secret_keys_file,
+        ];
+        if files.into_iter().any(|file| file.and_then(|it| it.canonicalize().ok()) != path) {
+            return Err(Failure::refused("secret_keys_file is not this host's secret-keys"));
+        }
+    }
+    Ok(())
+}
+
 /// The value of a new rotation.
 pub(super) fn generate(
     place: &Place,
@@ -28,14 +47,15 @@ pub(super) fn generate(
     id: &str,
     given: String,
 ) -> Result<String, Failure> {
-    if matches!(credential, Credential::Authority | Credential::Certificates) {
-        certificates::check_in_use(place)?;
-        Secrets::read(&place.etc())?.authority()?;
-    }
     Ok(match credential {
         Credential::Authority => {
             let authority = Authority::make(AUTHORITY_VALIDITY)?;
-            to_json(&(authority.certificate_pem(), authority.key_pem()))
+            // By these comments, a restore tells whether a key is older than its backup.
+            let old = place.read("ca-key.pem")?.unwrap_or_default();
+            let earlier: String =
+                old.split_inclusive('\n').filter(|it| it.starts_with('#')).collect();
+            let key = format!("{earlier}# Rotation {id}\n{}", authority.key_pem());
+            to_json(&(authority.certificate_pem(), key))
         }
         // With the older keys, for a host that has missed several rotations.
         Credential::SealingKey => {
@@ -66,6 +86,7 @@ impl Manager {
         let mut next = record.clone();
         block_in_place(|| apply(&self.place, &view.own, credential, rotation, &value))?;
         next.rotations.insert(credential, Applied { rotation: rotation.clone(), value });
+        next.drafts.retain(|_, (id, _)| *id != rotation.id);
         next.write(&self.place)?;
         *record = next;
         drop(record);
@@ -76,8 +97,9 @@ impl Manager {
 
     /// The value of a rotation, if this host has it.
     pub(super) async fn value(&self, credential: Credential, id: &str) -> Option<String> {
-        let draft = self.drafts.lock().await.get(&credential).cloned();
-        let applied = self.record.lock().await.rotations.get(&credential).cloned();
+        let record = self.record.lock().await;
+        let draft = record.drafts.get(&credential).cloned();
+        let applied = record.rotations.get(&credential).cloned();
         let mut known = draft.into_iter().chain(applied.map(|it| (it.rotation.id, it.value)));
         known.find(|(other, _)| other == id).map(|(_, value)| value)
     }
@@ -117,22 +139,15 @@ fn apply(
     rotation: &Rotation,
     value: &str,
 ) -> Result<(), Failure> {
+    check(place, credential)?;
     let phase = rotation.phase;
     match credential {
         Credential::Authority => apply_authority(place, own, phase, value),
         Credential::Certificates if phase == Phase::Complete => {
             certificates::renew(place, own, Renew::All)
         }
-        Credential::Certificates => certificates::check_in_use(place),
+        Credential::Certificates => Ok(()),
         Credential::SealingKey => {
-            let path = place.file("secret-keys").canonicalize().ok();
-            let files = [
-                place.member_config()?.0.secret_keys_file,
-                place.conductor_config()?.0.secret_keys_file,
-            ];
-            if files.into_iter().any(|file| file.and_then(|it| it.canonicalize().ok()) != path) {
-                return Err(Failure::refused("secret_keys_file is not this host's secret-keys"));
-            }
             let present = place.read("secret-keys")?.unwrap_or_default();
             let first = (phase > Phase::Staged).then_some(rotation.id.as_str());
             place.update_for_services("secret-keys", &merged_keys(&present, value, first))
@@ -148,7 +163,6 @@ fn apply_authority(
     phase: Phase,
     value: &str,
 ) -> Result<(), Failure> {
-    certificates::check_in_use(place)?;
     let (certificate, key): (String, String) = from_json(value, "the new authority")?;
     let present = place.read("ca.pem")?.unwrap_or_default();
     let others = || Certificate::all(&present).filter(|it| it.pem.trim() != certificate.trim());

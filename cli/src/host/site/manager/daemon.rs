@@ -12,8 +12,8 @@ const START_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct Daemon {
     unit: Option<&'static str>,
     child: Option<Child>,
-    /// `None` until the manager has enabled or disabled it.
-    is_enabled: Option<bool>,
+    /// Whether the manager has stopped it.
+    is_stopped: bool,
     /// Its process at the previous check.
     pid: Option<u32>,
     down_since: Option<Instant>,
@@ -21,7 +21,7 @@ pub(super) struct Daemon {
 
 impl Daemon {
     pub(super) const fn new(unit: Option<&'static str>) -> Self {
-        Self { unit, child: None, is_enabled: None, pid: None, down_since: None }
+        Self { unit, child: None, is_stopped: false, pid: None, down_since: None }
     }
 
     /// Starts it if necessary. Returns whether the same process has run since the previous call.
@@ -49,10 +49,8 @@ impl Daemon {
     }
 
     fn ensure_unit(&mut self, unit: &str) -> Result<Option<u32>, Failure> {
-        if self.is_enabled != Some(true) {
-            systemctl(&["enable", unit])?;
-            self.is_enabled = Some(true);
-        }
+        // Never enabled: a host that was replaced while it was down must not serve when it boots.
+        self.is_stopped = false;
         if self.pid.is_none() {
             systemctl(&["start", unit])?;
         }
@@ -93,10 +91,10 @@ impl Daemon {
 
     pub(super) fn stop(&mut self) -> Result<(), Failure> {
         self.end_child();
-        if let Some(unit) = self.unit.filter(|_| self.is_enabled != Some(false)) {
+        if let Some(unit) = self.unit.filter(|_| !self.is_stopped) {
             systemctl(&["disable", "--now", unit])?;
         }
-        self.is_enabled = Some(false);
+        self.is_stopped = true;
         self.pid = None;
         self.down_since = None;
         Ok(())

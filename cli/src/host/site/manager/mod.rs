@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_client::Client;
-use bessemer_domain::site::{Credential, Host, Site};
+use bessemer_domain::site::{Host, Site};
 use bessemer_proto::{message, v1};
 use futures::future::join_all;
 use tokio::sync::{Mutex, watch};
@@ -53,8 +53,7 @@ struct Manager {
     place: Place,
     /// Locked while keys and certificates are read or written.
     record: Mutex<Record>,
-    /// The id and value of rotations that this host has generated, until they are applied.
-    drafts: Mutex<BTreeMap<Credential, (String, String)>>,
+
     /// `None` until the host is registered.
     view: watch::Sender<Option<View>>,
     status: watch::Sender<v1::HostStatus>,
@@ -70,7 +69,7 @@ pub(super) async fn run(
     let own = place.membership()?;
     let manager = Arc::new(Manager {
         record: Mutex::new(Record::read(&place)?),
-        drafts: Mutex::default(),
+
         view: watch::Sender::default(),
         status: watch::Sender::default(),
         guard: bessemer_access::Guard::holding(None, None),
@@ -142,7 +141,8 @@ impl Manager {
         let Some(View { site, .. }) = send(request.clone()).await? else { return Ok(None) };
         request.id = own.id;
         request.is_upgraded = self.record.lock().await.is_upgraded;
-        request.can_run_nats = services::can_run_nats(&self.place, &site, request.is_upgraded);
+        request.can_run_nats =
+            services::can_run_nats(&self.place, &site, own.id, request.is_upgraded);
         request.can_run_network_boot = services::can_run_network_boot(&site, own);
         send(request).await
     }

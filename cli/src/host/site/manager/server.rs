@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bessemer_access::GuardLayer;
 use bessemer_client::Error;
-use bessemer_domain::site::{Credential, Host, ports};
+use bessemer_domain::site::{Credential, Host, Phase, ports};
 use bessemer_proto::v1::host_service_client::HostServiceClient;
 use bessemer_proto::v1::host_service_server::{HostService, HostServiceServer};
 use bessemer_proto::{message, v1};
@@ -20,6 +20,7 @@ use tower::Layer;
 
 use super::{Manager, View, credentials};
 use crate::failure::Failure;
+use crate::host::site::dnsmasq;
 use crate::host::site::place::url;
 use crate::host::site::record::to_json;
 use crate::host::site::secrets::Secrets;
@@ -76,6 +77,20 @@ impl HostService for Manager {
         Ok(Response::new(self.status.borrow().clone()))
     }
 
+    async fn check_change(
+        &self,
+        request: Request<v1::CheckChangeRequest>,
+    ) -> Result<Response<v1::CheckChangeResponse>, Status> {
+        let v1::CheckChangeRequest { credential, boot_range, .. } = request.into_inner();
+        let checked = if credential.is_empty() {
+            self.place.membership().and_then(|own| dnsmasq::check(own.address, &boot_range))
+        } else {
+            credentials::check(&self.place, parse(&credential)?)
+        };
+        checked.map_err(|failure| Status::failed_precondition(failure.message()))?;
+        Ok(Response::new(v1::CheckChangeResponse::default()))
+    }
+
     async fn draft_credential(
         &self,
         request: Request<v1::CredentialValue>,
@@ -86,7 +101,9 @@ impl HostService for Manager {
         if self.value(credential, &rotation_id).await.is_none() {
             let value = credentials::generate(&self.place, credential, &rotation_id, value)
                 .map_err(unavailable)?;
-            self.drafts.lock().await.insert(credential, (rotation_id, value));
+            let mut record = self.record.lock().await;
+            record.drafts.insert(credential, (rotation_id, value));
+            record.write(&self.place).map_err(unavailable)?;
         }
         Ok(Response::new(v1::CredentialValue::default()))
     }
@@ -122,7 +139,9 @@ impl HostService for Manager {
         })?;
         let latest = View::parse(&own, &client, &site).map_err(unavailable)?.site;
         let record = self.record.lock().await;
-        if !latest.rotations.iter().all(|(credential, it)| record.has_applied(*credential, it)) {
+        if !latest.rotations.iter().all(|(credential, it)| {
+            it.phase == Phase::Staged || record.has_applied(*credential, it)
+        }) {
             return Err(Status::unavailable("this host does not have the current keys yet"));
         }
         let mut secrets = Secrets::read(&self.place.etc()).map_err(unavailable)?;

@@ -23,11 +23,15 @@ pub(super) struct Services {
 }
 
 /// An upgrade starts no server unasked, and neither does a host with a `[nats]` of its own.
-pub(super) fn can_run_nats(place: &Place, site: &Site, is_upgraded: bool) -> bool {
+pub(super) fn can_run_nats(place: &Place, site: &Site, id: u64, is_upgraded: bool) -> bool {
+    // Its slot and its stream stay while events go elsewhere.
+    let has_slot = site.servers(Service::Nats).any(|(other, _)| other == id);
     let by_default =
         || !is_upgraded && !place.conductor_config().is_ok_and(|it| it.0.nats.is_some());
     Path::new(nats::PROGRAM).exists()
-        && site.commanded(settings::NATS_URL).map_or_else(by_default, |url| url == "hosts")
+        && site
+            .commanded(settings::NATS_URL)
+            .map_or_else(by_default, |url| url == "hosts" || has_slot)
 }
 
 pub(super) fn can_run_network_boot(site: &Site, own: &Membership) -> bool {
@@ -71,6 +75,9 @@ impl Services {
     }
 
     fn run_nats(&mut self, place: &Place, view: &View) -> Result<bool, Failure> {
+        if view.site.value(settings::NATS_URL) != "hosts" {
+            return self.nats.stop().map(|()| false);
+        }
         if view.site.slots.contains_key(&Service::Nats) {
             nats::write_passwords(place)?;
         }
@@ -80,7 +87,7 @@ impl Services {
         // Stopped first, so that it cannot go on with the old file if the manager dies here.
         if place.read(nats::FILE)?.as_ref() != Some(&server.config) {
             self.nats.stop()?;
-            server.remove_other_stores()?;
+            server.set_other_store_aside()?;
         }
         place.update_for_services(nats::FILE, &server.config)?;
         self.nats.ensure(&[nats::PROGRAM, "-c", &place.file(nats::FILE).to_string_lossy()])
@@ -108,6 +115,9 @@ impl Services {
                 return self.dnsmasq.stop().map(|()| false);
             };
             if text != existing {
+                if present.as_deref().is_some_and(dnsmasq::is_unmanaged) {
+                    place.update("dnsmasq.conf.old", existing, Kind::Public)?;
+                }
                 self.dnsmasq.stop()?;
                 place.update(dnsmasq::FILE, &text, Kind::Public)?;
             }

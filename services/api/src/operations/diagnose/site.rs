@@ -88,6 +88,15 @@ impl SeenSite<'_> {
                 subject.warn(format!("members disagree on {key}: {values}"), advice);
             }
         }
+        let election = site
+            .get::<u64>(settings::ELECTION_TIMEOUT)
+            .filter(|_| site.settings.contains_key(settings::ELECTION_TIMEOUT));
+        if site.get(settings::CONDUCTOR_LEASE) < election.map(|it| it * 2) {
+            subject.warn(
+                "conductors stop work during each election".to_owned(),
+                format!("set {} to three times the election timeout", settings::CONDUCTOR_LEASE),
+            );
+        }
         let is_local = |token: &&bessemer_domain::site::Token| {
             !token.is_site_wide
                 && !token.is_revoked
@@ -184,7 +193,7 @@ impl SeenSite<'_> {
             return subject.or_well(|| "not published to NATS".to_owned());
         }
         let advice =
-            "`bessemer cluster settings nats.url=URL` applies to all; nothing is lost meanwhile";
+            "check that NATS is up, and nats.url in `bessemer cluster settings`; nothing is lost";
         if publishers.is_empty() {
             subject.warn("no online conductor publishes to NATS".to_owned(), advice);
         } else if !others.is_empty() {
@@ -194,8 +203,7 @@ impl SeenSite<'_> {
         if url == "hosts" && self.state.publishers().all(|(_, it)| it == PublishTarget::Site) {
             let running = self.running("nats").len();
             let message = format!("NATS runs on {running} of {} hosts", self.hosts.len());
-            let advice =
-                "it needs three hosts that are up, on which `bessemer init` found nats-server";
+            let advice = "install nats-server on three hosts; upgraded ones need nats.url=hosts";
             if running * 2 <= servers {
                 subject.problem(message, advice);
             } else if running < SLOTS && self.hosts.len().max(servers) >= SLOTS {

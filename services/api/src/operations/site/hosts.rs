@@ -156,6 +156,8 @@ impl Api {
         let unknown = || Failure::not_found("host", &id.to_string());
         let state = if request.force { HostState::Leaving } else { HostState::Retiring };
         let mut host = self.latest_site().await?.hosts.get(&id).cloned().ok_or_else(unknown)?;
+        // A host that never started has nothing to hand over.
+        let state = if host.state == HostState::Joining { HostState::Leaving } else { state };
         if host.state < state {
             self.check_quorum_without(id).await?;
             self.change_site(
@@ -202,7 +204,13 @@ impl Api {
             return Some("its nodes to move to other conductors".to_owned());
         }
         let inventory = Inventory::collect(&self.image_caches(), None).await;
-        let images = inventory.only_in(&host.url(ports::IMAGE_CACHE));
+        let cache = host.url(ports::IMAGE_CACHE);
+        if inventory.errors.contains_key(&cache)
+            && self.members().await.iter().any(|it| it.id == id && it.up != Some(false))
+        {
+            return Some("its image cache, which may have the only copy of an image".to_owned());
+        }
+        let images = inventory.only_in(&cache);
         (!images.is_empty()).then(|| format!("another cache to copy {}", images.join(", ")))
     }
 }

@@ -3,6 +3,7 @@
 //! A request starts a rotation and waits. The leader advances it whenever the hosts have confirmed
 //! a phase, so it ends even if the client or this member dies.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use bessemer_access::Who;
@@ -119,13 +120,20 @@ impl Api {
         let drafter = hosts.iter().filter(|it| it.status.is_some()).max_by_key(|it| is_current(it));
         let drafter = drafter.and_then(|it| site.hosts.get(&it.id)).ok_or_else(no_hosts)?;
         let required = self.required_hosts(site, credential).await;
-        if let Some(host) = hosts.iter().find(|it| it.status.is_none() && required.contains(&it.id))
-        {
+        let change =
+            message!(v1::CheckChangeRequest { credential: credential.as_str().to_owned() });
+        let mut objections: BTreeMap<_, _> =
+            hosts::objections(&self.transport, site, change).await.into_iter().collect();
+        for id in required {
+            let error = match objections.remove(&id) {
+                Some(None) => continue,
+                Some(Some(status)) => status.message().to_owned(),
+                None => "it has not started".to_owned(),
+            };
             let reason = format!(
-                "must take part, but its manager does not respond ({}); start bessemer-host there, or retire the host",
-                host.message
+                "must take part, and cannot: {error}; repair it, with bessemer-host running, or retire it"
             );
-            return Err(Invalid::new("host", &host.id.to_string(), reason));
+            return Err(Invalid::new("host", &id.to_string(), reason));
         }
         if credential == Credential::Certificates {
             return Ok(drafter);

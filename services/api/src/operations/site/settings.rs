@@ -13,6 +13,7 @@ use bessemer_wire::Failure;
 use crate::config::Timing;
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::Requester;
+use crate::upstream::hosts;
 
 /// The prefixes of the settings that only host managers carry out.
 const OF_HOSTS: [&str; 2] = ["network_boot.", "backup."];
@@ -55,11 +56,31 @@ impl Api {
         let (caller, request) = requester.identify("update_site_settings", request)?;
         let values = parse(request)?;
         self.check_settings(Site::clone(&*self.latest_site().await?), &values)?;
+        if let Some(Some(range)) = values.get(settings::BOOT_RANGE)
+            && range != settings::OFF
+        {
+            self.check_served(range).await?;
+        }
         if let Some(urls) = with_login {
             self.rotate(&caller, Credential::NatsLogin, urls).await?;
         }
         self.change_site(caller, SiteCommand::Set { values }).await?;
         Ok(self.settings_message(&self.ledger.state()))
+    }
+
+    /// A mistyped range must not stop DHCP on all hosts.
+    async fn check_served(&self, range: &str) -> Result<(), Invalid> {
+        let change = message!(v1::CheckChangeRequest { boot_range: range.to_owned() });
+        let objections = hosts::objections(&self.transport, &self.site(), change).await.into_iter();
+        let reasons: Option<Vec<_>> =
+            objections.map(|(id, it)| Some(format!("host {id}: {}", it?.message()))).collect();
+        reasons.map_or(Ok(()), |reasons| {
+            Err(Invalid::new(
+                settings::BOOT_RANGE,
+                range,
+                format!("can be served by no host ({})", reasons.join("; ")),
+            ))
+        })
     }
 
     fn check_settings(
@@ -119,6 +140,13 @@ impl Api {
         let recorded = state.site().settings.get(key).map(|it| (it.value.clone(), it.source));
         let own =
             self.file_settings.get(key).map(|it| (it.clone(), Source::File(self.config.member_id)));
+        // The erase priorities are the same for all members. Any other key of the own file applies here.
+        let overrides = |(value, source): &(String, Source)| {
+            *source == Source::Command
+                || of_older_release.is_some()
+                || own.as_ref().is_none_or(|own| own.0 == *value)
+        };
+        let recorded = recorded.filter(overrides);
         let (value, source) = recorded
             .or_else(|| of_older_release.map(|it| (it, Source::FormerFile)))
             .or(own)

@@ -62,8 +62,13 @@ impl Api {
         let (caller, mut request) = requester.identify("revoke_token", request)?;
         // A token that is given by mistake must not enter the log.
         let hash = bessemer_access::token_hash(&request.token);
-        if self.latest_site().await?.tokens.contains_key(&hash) {
+        let site = self.latest_site().await?;
+        if site.tokens.contains_key(&hash) {
             request.token = hash;
+        }
+        if site.find_tokens(&request.token).next().is_none() {
+            let shown = if request.token.contains("bsm_") { "bsm_…" } else { &request.token };
+            return Err(Failure::not_found("token", shown));
         }
         self.change_site(caller, SiteCommand::RevokeToken { token: request.token.clone() }).await?;
         Ok(list(self.site().find_tokens(&request.token)))

@@ -4,10 +4,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
+use bessemer_access::{ClusterChannel as Channel, OwnCluster};
 use bessemer_domain::site::Site;
 use bessemer_runtime::tls::{InvalidUrl, Transport};
 use tokio::time::{sleep, timeout};
-use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
@@ -37,6 +37,7 @@ pub(crate) struct Cache {
 /// The connections to the caches of the configuration and of the site.
 #[derive(Debug)]
 pub(crate) struct Pool {
+    pub(crate) cluster: OwnCluster,
     configured: Vec<String>,
     transport: Transport,
     caches: Mutex<Vec<Arc<Cache>>>,
@@ -44,9 +45,13 @@ pub(crate) struct Pool {
 
 impl Pool {
     pub(crate) fn new(configured: &[String], transport: &Transport) -> Result<Self, InvalidUrl> {
-        let caches =
-            configured.iter().map(|url| Cache::new(url, transport)).collect::<Result<_, _>>()?;
+        let cluster = OwnCluster::default();
+        let caches = configured
+            .iter()
+            .map(|url| Cache::new(url, transport, &cluster))
+            .collect::<Result<_, _>>()?;
         Ok(Self {
+            cluster,
             configured: configured.to_vec(),
             transport: transport.clone(),
             caches: Mutex::new(caches),
@@ -58,7 +63,7 @@ impl Pool {
         let connect = |url: &String| {
             let known = caches.iter().find(|cache| cache.url == *url).cloned();
             // The site's URLs were checked when they were set.
-            known.or_else(|| Cache::new(url, &self.transport).ok())
+            known.or_else(|| Cache::new(url, &self.transport, &self.cluster).ok())
         };
         *caches = site.image_caches(&self.configured).iter().filter_map(connect).collect();
         ImageCaches { all: caches.clone(), site }
@@ -66,14 +71,18 @@ impl Pool {
 }
 
 impl Cache {
-    fn new(url: &str, transport: &Transport) -> Result<Arc<Self>, InvalidUrl> {
+    fn new(
+        url: &str,
+        transport: &Transport,
+        cluster: &OwnCluster,
+    ) -> Result<Arc<Self>, InvalidUrl> {
         let endpoint = transport
             .endpoint(url)?
             .connect_timeout(CONNECT_TIMEOUT)
             .tcp_nodelay(true)
             .http2_keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(PING_TIMEOUT);
-        let channel = transport.channel(&endpoint);
+        let channel = cluster.on(transport.channel(&endpoint));
         Ok(Arc::new(Self { url: url.to_owned(), channel, is_silent: AtomicBool::new(false) }))
     }
 

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bessemer_access::ClusterChannel as Channel;
 use bessemer_domain::Invalid;
 use bessemer_domain::rendezvous::preference;
 use bessemer_domain::site::Site;
@@ -16,7 +17,6 @@ use bessemer_proto::v1::image_source_service_client::ImageSourceServiceClient;
 use bessemer_wire::{Failure, time};
 use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt};
-use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 use tonic_types::StatusExt;
 
