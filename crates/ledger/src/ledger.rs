@@ -8,6 +8,7 @@ use bessemer_domain::{Command, FeatureLevel, Outcome, Revision, State, Subject, 
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use openraft::async_runtime::watch::WatchReceiver;
+use openraft::storage::RaftLogStorage;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -15,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
+use crate::catch_up::CatchUp;
 use crate::entry::Encoded;
 use crate::form::{Formation, Leadership};
 use crate::home::Home;
@@ -150,7 +152,12 @@ impl Ledger {
         let network =
             Network::new(clients.clone(), config.silence_max(), Arc::clone(&store), tasks.token());
         let awaited = network.awaited.clone();
-        let raft = Raft::new(config.member_id, config.raft()?, network, log, machine)
+        let is_empty = log.clone().get_log_state().await.map_err(data_dir)?.last_log_id.is_none()
+            && views.view.reached().last_applied.is_none();
+        let catch_up = CatchUp::begin(&config.data_dir, is_empty).map_err(data_dir)?;
+        let mut raft_config = config.raft()?;
+        Arc::make_mut(&mut raft_config).enable_elect = catch_up.is_none();
+        let raft = Raft::new(config.member_id, raft_config, network, log, machine)
             .await
             .map_err(|fatal| OpenError::Raft { reason: fatal.to_string() })?;
         if matches!(raft.is_initialized().await, Ok(true)) {
@@ -164,6 +171,14 @@ impl Ledger {
             Proposer::new(route.clone(), views.view.clone(), config.propose_timeout);
         let (reader, confirmer) =
             Reader::new(route.clone(), views.view.clone(), config.read_timeout);
+        if let Some(catch_up) = catch_up {
+            let run = catch_up.run(
+                route.clone(),
+                reader.clone(),
+                config.members.keys().copied().collect(),
+            );
+            tasks.spawn(stopping.clone().run_until_cancelled_owned(run));
+        }
         let (leadership, led) = Leadership::new(route.clone(), views.view.clone());
         let formation = Formation {
             route: route.clone(),

@@ -5,6 +5,7 @@
 //! `bessemer-domain` on every member; its events are kept and can be read and watched. Knows nothing of what a node is.
 
 pub mod backup;
+mod catch_up;
 mod change;
 mod check_quorum;
 mod checked_file;

@@ -129,7 +129,9 @@ fn remove_old_data(dir: &Path, building: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let name = entry.file_name();
-        if name != "log" && name != "log-end" && !building.join(&name).exists() {
+        if ["log", "log-end", crate::catch_up::FILE].iter().all(|it| name != *it)
+            && !building.join(&name).exists()
+        {
             continue;
         }
         if entry.file_type()?.is_dir() {

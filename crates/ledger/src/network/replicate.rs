@@ -28,6 +28,9 @@ use crate::MemberId;
 use crate::raft::{TypeConfig, Vote};
 use crate::store::{SnapshotFile, Store};
 
+/// openraft can retry a refused connection without a pause, and logs each attempt.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
+
 /// One peer, for one of Raft's purposes.
 #[derive(Debug)]
 pub(crate) struct Connection {
@@ -180,9 +183,11 @@ impl NetStreamAppend<TypeConfig> for Connection {
                 let response = response.await.map_err(|status| failed(target, &status));
                 return Ok(futures::stream::iter([response]).boxed());
             }
-            let answers = within(self.timeout, client.stream_append(requests))
-                .await
-                .map_err(|status| self.failed(&status))?;
+            let opened = within(self.timeout, client.stream_append(requests)).await;
+            if opened.is_err() {
+                tokio::time::sleep(RETRY_DELAY).await;
+            }
+            let answers = opened.map_err(|status| self.failed(&status))?;
             let answers = answers.into_inner().map(move |answer| {
                 answer.and_then(appended_from_pb).map_err(|status| failed(target, &status))
             });

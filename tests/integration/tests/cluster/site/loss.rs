@@ -84,3 +84,19 @@ async fn a_site_continues_from_a_survivor_and_from_a_backup() {
     site.until_status(8, &format!("-H X-Auth-Token:{}", site.read(1, "dashboard-token")), "200")
         .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_emptied_first_host_rejoins_without_replacing_the_history() {
+    let mut site = Site::of(3).await;
+    site.must(1, NODE).await;
+    site.until_file(1, "api.toml", &site.address(3)).await;
+    site.kill(1);
+    std::fs::remove_dir_all(site.path("h1/var/api")).unwrap();
+    assert!(!site.start(1).ended(LIMIT).await.unwrap().success());
+    site.must(2, "cluster remove 1").await;
+    site.serve(1).await;
+    assert_eq!(site.must(1, "node list -o name").await, "kept");
+    assert_eq!(site.must(1, "cluster status -o name").await, "1\n2\n3");
+    // It stands for election again.
+    assert!(!site.path("h1/var/api/catching-up").exists());
+}
