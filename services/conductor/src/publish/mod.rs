@@ -164,6 +164,18 @@ async fn still_whole(stream: Option<&EventStream>) -> bool {
 }
 
 fn note(publisher: &Publisher, backlog: &mut Backlog, notice: Notice) {
+    let notice = match notice {
+        // Its share lacked the subjects to publish until it announced itself.
+        Notice::Moved(before)
+            if before.publish_target(&publisher.conductor).is_none()
+                && publisher
+                    .replica
+                    .look(|it| it.publish_target(&publisher.conductor).is_some()) =>
+        {
+            Notice::Everything
+        }
+        notice => notice,
+    };
     backlog.note(&publisher.replica.state(), &publisher.conductor, notice);
 }
 
