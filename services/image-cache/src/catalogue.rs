@@ -136,8 +136,9 @@ impl Entry {
     /// The names that users gave it, each with its time. Version 0.1.0 kept no times, so there a
     /// name counts if it is not that of the source.
     pub(crate) fn user_names(&self) -> impl Iterator<Item = (String, u64)> {
-        let is_untimed = !self.names.contains_key(&self.name)
-            && !self.spec.source.contains(&format!("/{}", self.name));
+        let file_name = Request::try_new(self.spec.clone(), String::new(), true).map(|it| it.name);
+        let is_untimed =
+            !self.names.contains_key(&self.name) && file_name.is_ok_and(|it| it != self.name);
         let untimed = is_untimed.then(|| (self.name.clone(), self.prepared_at_unix_seconds));
         self.names.clone().into_iter().filter(|(_, at)| *at > 0).chain(untimed)
     }

@@ -24,7 +24,7 @@ use crate::heal;
 use crate::metrics::Lookup;
 use crate::prepare::{Job, JobState, Joined};
 use crate::registry::PullSecret;
-use crate::{request, resolve, uploads};
+use crate::{request, resolve};
 
 /// How often callers hear of progress: what a progress bar can show.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
@@ -148,13 +148,9 @@ impl ImageService for Images {
         let v1::EvictImageRequest { image, force } = request.into_inner();
         let (entry, id) = self.find(&image)?;
         let (shared, dropped) = (Arc::clone(&self.0), entry.clone());
-        blocking(move || {
-            shared.catalogue.evict(&dropped, id, force)?;
-            let upload = uploads::id_of(&dropped.spec.source);
-            Ok(upload.map_or(Ok(()), |upload| shared.uploads.end(&shared, upload, true))?)
-        })
-        .await?
-        .map_err(|error| not_evicted(error, &self.0.layout.pack(id)))?;
+        blocking(move || shared.catalogue.evict(&dropped, id, force))
+            .await?
+            .map_err(|error| not_evicted(error, &self.0.layout.pack(id)))?;
         tracing::info!(image.id = %id, image.name = entry.name, force, "image evicted");
         let image = Some(self.0.image(&entry));
         Ok(Response::new(v1::EvictImageResponse { image }))

@@ -254,7 +254,12 @@ impl ImageCaches {
             let id = images[index].manifest_digest.clone();
             let same = || images.iter().filter(|image| image.manifest_digest == id);
             let is_file_name = |name: &str| {
-                same().flat_map(|it| &it.spec).any(|it| it.source.contains(&format!("/{name}")))
+                same().flat_map(|it| &it.spec).any(|it| {
+                    it.source
+                        .split('?')
+                        .next()
+                        .is_some_and(|url| url.ends_with(&format!("/{name}")))
+                })
             };
             let chosen = self.site.names_of(&id).into_iter().find(|name| !is_file_name(name));
             if let Some(name) = chosen.filter(|name| same().all(|image| image.name != *name)) {
