@@ -173,7 +173,8 @@ impl Guard {
         }
         match &self.provider {
             Some(provider) if Provider::could_be(token) => provider.identity(token).await,
-            _ => Err("the token is unknown, or has expired".to_owned()),
+            _ => Err("the token is not in this service's token_file or the ledger, or has expired"
+                .to_owned()),
         }
     }
 

@@ -148,6 +148,7 @@ mod tests {
         assert_eq!(
             of(Role::ImageCache),
             BTreeSet::from([
+                "bessemer.v1.ImageMaintenanceService/GetOriginal",
                 "bessemer.v1.ImageReplicaService/FindPreparedImage",
                 "bessemer.v1.ImageService/PrepareImage",
             ])
@@ -173,6 +174,8 @@ mod tests {
             let (service, _) = name.split_once('/').unwrap();
             let services = [
                 ".RaftService",
+                ".HostService",
+                ".ImageMaintenanceService",
                 ".ImageService",
                 ".ImageSourceService",
                 ".ImageUploadService",

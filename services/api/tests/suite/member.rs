@@ -67,6 +67,7 @@ impl Running {
             ..Config::new(1, data_dir, vec![only])
         };
         change(&mut config);
+        let lease = config.conductor_lease_milliseconds.to_string();
         let shutdown = CancellationToken::new();
         let handle = start(config, shutdown.clone()).await.unwrap();
         let address = format!("http://{}", handle.address);
@@ -84,6 +85,21 @@ impl Running {
         running
             .wait_for("a leader", async || {
                 running.client.get_status(v1::GetStatusRequest {}).await.unwrap().revision > 0
+            })
+            .await;
+        // So that no test sees the member record its settings.
+        running
+            .wait_for("the lease setting", async || {
+                let recorded = running
+                    .client
+                    .list_events(v1::ListEventsRequest::default())
+                    .await
+                    .unwrap()
+                    .events;
+                lease == "3000"
+                    || recorded
+                        .iter()
+                        .any(|it| String::from_utf8_lossy(&it.record).contains("conductor_lease"))
             })
             .await;
         running

@@ -20,7 +20,8 @@ async fn commands_and_nodes_are_counted() {
     for line in [
         "bessemer_api_commands_total{kind=\"create_node\",outcome=\"accepted\"} 2",
         "bessemer_api_commands_total{kind=\"create_node\",outcome=\"rejected\"} 1",
-        "bessemer_api_commit_seconds_count 4",
+        "bessemer_api_commands_total{kind=\"change_site\",outcome=\"accepted\"} 1",
+        "bessemer_api_commit_seconds_count 5",
         "bessemer_api_nodes{provision_state=\"enroll\"} 2",
         "bessemer_api_nodes{provision_state=\"active\"} 0",
         "bessemer_api_conductors{state=\"online\"} 1",

@@ -211,8 +211,8 @@ impl Manager {
     /// still form a quorum of their own. Renews certificates meanwhile.
     async fn until_retired(&self, at_start: &Membership) {
         let mut clients = BTreeMap::new();
+        let mut own = at_start.clone();
         loop {
-            let own = self.view().map_or_else(|| at_start.clone(), |view| view.own);
             self.maintain_certificates(&own).await;
             clients.retain(|address, _| own.addresses().any(|it| it == *address));
             for address in own.addresses() {
@@ -223,12 +223,22 @@ impl Manager {
                 }
             }
             let responses =
-                join_all(clients.values().map(|it| it.get_status(v1::GetStatusRequest {}))).await;
+                join_all(clients.values().map(|it| it.list_members(v1::ListMembersRequest {})))
+                    .await;
             let admin = certificates::read(&self.place, "admin").ok().flatten();
             if admin.is_some_and(|it| it.uris.contains(&Host::uri(own.id)))
                 && responses.iter().any(|it| it.as_ref().is_err_and(ready::is_retired))
             {
                 return;
+            }
+            // The file may be older than the last join.
+            if let Some(list) = responses
+                .iter()
+                .flatten()
+                .filter(|it| !it.members.is_empty())
+                .max_by_key(|it| it.members.len())
+            {
+                own = own.among(&list.members);
             }
             sleep(LOCAL_INTERVAL).await;
         }
