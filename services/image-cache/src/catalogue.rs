@@ -314,7 +314,8 @@ impl Catalogue {
         }
         for (key, Kept { entry, .. }) in all.iter_mut() {
             if entry.id == image.id && entry.spec == image.spec {
-                if request.is_named {
+                // Its earlier name may have moved to another image.
+                if request.is_named || entry.rank(&entry.name).is_none() {
                     entry.name.clone_from(name);
                 }
                 entry.names.insert(name.clone(), at);

@@ -164,7 +164,9 @@ fn check_size(shared: &Shared, id: Uuid, image_bytes: u64) -> Result<(), Prepare
 fn reserve(shared: &Shared, active: &mut Active, id: Uuid, bytes: u64) -> Result<(), PrepareError> {
     let written_bytes = paths(shared, id).iter().map(|path| allocated(path)).sum();
     active.insert(id, Reservation { bytes, written_bytes, used_at: Instant::now() });
-    make_room(shared, active, id).inspect_err(|_| drop(active.remove(&id)))
+    make_room(shared, active, id).inspect_err(|_| {
+        active.remove(&id);
+    })
 }
 
 fn make_room(shared: &Shared, active: &Active, id: Uuid) -> Result<(), PrepareError> {

@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bessemer_domain::site::SiteCommand;
+use bessemer_domain::site::{HostState, SiteCommand};
 use futures::TryStreamExt;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use tokio_util::task::TaskTracker;
@@ -74,8 +74,12 @@ impl Survivor {
         actor: &str,
         changes: Vec<SiteCommand>,
     ) -> Result<Restored, RestoreError> {
-        let own = self.members.iter().find(|(id, _)| *id == self.id).cloned();
-        let removed = || OpenError::Config { reason: format!("member {} was removed", self.id) };
+        let host_state = self.view.look(|state| Some(state.site().hosts.get(&self.id.0)?.state));
+        // Its data ends before the site's does.
+        let has_left = host_state >= Some(HostState::Leaving);
+        let own = self.members.iter().find(|(id, _)| *id == self.id && !has_left).cloned();
+        let removed =
+            || OpenError::Config { reason: format!("member {} was removed or retired", self.id) };
         let (id, MemberAddress { address }) = own.ok_or_else(removed)?;
         self.export(backup)
             .await

@@ -343,7 +343,7 @@ impl Init {
                 (false, true) => format!("The configuration has changed. Restart: bessemer serve{dir}"),
                 (false, false) => format!("Start it: bessemer serve{dir}"),
             },
-            format!("Dashboard: https://{dashboard}, with the token in {etc}/dashboard-token"),
+            format!("Dashboard: https://{dashboard}, first token: {etc}/dashboard-token"),
             "Enroll machines: bessemer node enroll BMC-ADDRESS --username USER --password-file FILE".to_owned(),
             "Add a host: bessemer host join-token".to_owned(),
             format!("Keep a copy of {etc}/{} in a safe place: a restore needs its keys.", secrets::FILE),

@@ -198,6 +198,7 @@ fn print_result(restored: &Restored) -> Result<(), Failure> {
     print(&format!(
         "Cluster {} continues from revision {} of {}. Its other hosts are retired.\n\
          Later changes are lost, including revocations: check `bessemer token list`.\n\
+         If a lost or retired host's disk is not erased, run `bessemer host rotate-authority`.\n\
          Every node is held: review `bessemer cluster holds`, then `bessemer cluster release`.\n\n",
         backup.cluster_id,
         backup.revision,

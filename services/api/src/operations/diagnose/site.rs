@@ -202,11 +202,12 @@ impl SeenSite<'_> {
         }
         if url == "hosts" && self.state.publishers().all(|(_, it)| it == PublishTarget::Site) {
             let running = self.running("nats").len();
-            let message = format!("NATS runs on {running} of {} hosts", self.hosts.len());
+            let hosts = self.site().running_hosts().count();
+            let message = format!("NATS runs on {running} of {hosts} hosts");
             let advice = "install nats-server on three hosts; upgraded ones need nats.url=hosts";
             if running * 2 <= servers {
                 subject.problem(message, advice);
-            } else if running < SLOTS && self.hosts.len().max(servers) >= SLOTS {
+            } else if running < SLOTS && hosts.max(servers) >= SLOTS {
                 subject.warn(message, advice);
             }
         }

@@ -62,6 +62,9 @@ async fn a_host_catches_up_on_rotations_and_is_refused_once_retired() {
     site.must(1, "host retire 3").await;
     assert_eq!(site.must(1, "conductor list -o name").await, "host-1\nhost-2");
     assert_refused(site.init(3, "").await, "has been retired");
+    site.kill(1);
+    site.kill(2);
+    assert_refused(site.init(3, "--recover").await, "was removed or retired");
 }
 
 #[tokio::test(flavor = "multi_thread")]
