@@ -76,6 +76,13 @@ async fn init_sets_up_a_secure_site_that_grows_to_three_members() {
         .unwrap();
     }
 
+    // The manager writes this file last when the site has grown.
+    wait_for("the first host's manager", LIMIT, async || {
+        let config = fs::read_to_string(home.join("h1/etc/nats.conf")).unwrap_or_default();
+        config.contains(&address(3)).then_some(()).ok_or_else(|| hosts[0].last_words())
+    })
+    .await
+    .unwrap();
     let again = format!("init --address {} --dir h1", address(1));
     succeeds(home, &again).await;
     assert!(
