@@ -37,7 +37,8 @@ const TOKENS: View<v1::AccessToken> = View {
 /// `bessemer token`.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum TokenCommand {
-    /// Issue a token that all members accept; it is shown only once. Without a cluster, print its line for `token_file`.
+    /// Issue a token that all members accept; it is shown only once. Without a cluster, print its
+    /// line for `token_file`.
     Issue(Issue),
     /// List tokens, including those in the members' token files.
     List,
@@ -140,7 +141,8 @@ async fn record(
     Ok(session.is_secure)
 }
 
-/// 32 bytes of the operating system's randomness: three random UUIDs without the bits that are fixed, hashed.
+/// 32 bytes of the operating system's randomness: three random UUIDs without the bits that are
+/// fixed, hashed.
 pub(crate) fn random() -> [u8; 32] {
     use sha2::Digest;
     let mut digest = sha2::Sha256::new();

@@ -88,7 +88,8 @@ pub struct Config {
     /// member can then create nodes in state `enroll`.
     #[serde(default)]
     pub discovery_driver: Option<String>,
-    /// Default for new nodes: whether automated cleaning erases all data on all disks. A site setting.
+    /// Default for new nodes: whether automated cleaning erases all data on all disks. A site
+    /// setting.
     /// To affect existing nodes too, see `deploy.erase_devices_priority`.
     #[serde(default)]
     pub erase_devices: bool,

@@ -77,7 +77,8 @@ pub(crate) enum ClusterCommand {
     },
     /// Restore a backup into the data directory of a new one-member cluster; the directory must not be in use.
     Restore(backup::Restore),
-    /// Make a stopped member the only one, after the others were lost. On a host that `init` set up, use `init --recover`.
+    /// Make a stopped member the only one, after the others were lost. On a host that `init` set
+    /// up, use `init --recover`.
     Recover(recover::Recover),
     /// List the nodes that are held since a restore, and what would happen to them.
     Holds,

@@ -40,7 +40,8 @@ pub struct Options {
 pub struct RaftConfig {
     /// The interval of the leader's heartbeats. If unset: the site's, at first 100.
     pub heartbeat_milliseconds: Option<u32>,
-    /// The least silence after which members elect a new leader. If unset: the site's, at first 1000.
+    /// The least silence after which members elect a new leader. If unset: the site's, at first
+    /// 1000.
     pub election_timeout_milliseconds: Option<u32>,
 }
 

@@ -42,7 +42,8 @@ pub(crate) struct Init {
     /// This host's IP address, as machines, their BMCs and the site's other hosts reach it
     #[arg(long, value_name = "IP")]
     address: IpAddr,
-    /// Add this host to a site: a token from `bessemer host join-token`, a file that holds one, or the site's join.json
+    /// Add this host to a site: a token from `bessemer host join-token`, a file that holds one, or
+    /// the site's join.json
     #[arg(long, value_name = "FILE", group = "origin")]
     join: Option<PathBuf>,
     /// Serve network boot with dnsmasq: with these DHCP addresses, or beside another DHCP server
@@ -54,7 +55,8 @@ pub(crate) struct Init {
     /// The DNS servers in DHCP leases
     #[arg(long, value_name = "IP,IP", requires = "network_boot")]
     dns: Option<String>,
-    /// Publish events to these NATS servers, or with `off` to none. Default: `hosts`, which run nats-server if it is installed
+    /// Publish events to these NATS servers, or with `off` to none. Default: `hosts`, which run
+    /// nats-server if it is installed
     #[arg(long, value_name = "URL")]
     nats: Option<String>,
     /// Restore a site from this backup, with this host as its only one

@@ -140,7 +140,8 @@ impl Api {
         let recorded = state.site().settings.get(key).map(|it| (it.value.clone(), it.source));
         let own =
             self.file_settings.get(key).map(|it| (it.clone(), Source::File(self.config.member_id)));
-        // The erase priorities are the same for all members. Any other key of the own file applies here.
+        // The erase priorities are the same for all members. Any other key of the own file applies
+        // here.
         let overrides = |(value, source): &(String, Source)| {
             *source == Source::Command
                 || of_older_release.is_some()

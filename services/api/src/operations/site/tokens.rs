@@ -88,7 +88,8 @@ impl Api {
         self.guard.file_tokens().into_iter().map(|(hash, entry)| (hash, grant(entry))).collect()
     }
 
-    /// Gives the guard the site's current rules. Under the state's lock, so that they stay in order.
+    /// Gives the guard the site's current rules. Under the state's lock, so that they stay in
+    /// order.
     pub(crate) fn refresh_access(&self) {
         self.ledger.look(|state| {
             let mut rules = SiteRules::default();

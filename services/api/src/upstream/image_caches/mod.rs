@@ -279,7 +279,8 @@ fn service(channel: Channel) -> ImageServiceClient<Channel> {
     ImageServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
-/// Whether two caches tell of the same image: what was asked for, and what came of it. Each may know it by another name.
+/// Whether two caches tell of the same image: what was asked for, and what came of it. Each may
+/// know it by another name.
 pub(crate) fn is_same(one: &v1::Image, other: &v1::Image) -> bool {
     one.manifest_digest == other.manifest_digest && one.spec == other.spec
 }
