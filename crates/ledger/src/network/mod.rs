@@ -125,7 +125,7 @@ async fn blocking<T: Send + 'static>(
 #[derive(Debug)]
 pub(crate) struct Network {
     clients: Clients,
-    /// How long a response still counts.
+    /// The timeout of a request to another member.
     timeout: Duration,
     store: Arc<Store>,
     pub(crate) awaited: Awaited,
