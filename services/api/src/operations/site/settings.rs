@@ -108,6 +108,11 @@ impl Api {
                 settings::BOOT_RANGE | settings::BOOT_ROUTER | settings::BOOT_DNS => {
                     site.check_network_boot()?
                 }
+                settings::NATS_REPLICAS
+                    if !value.is_empty() && !site.value(settings::NATS_URL).contains("://") =>
+                {
+                    return Err(Invalid::new(key, value, "needs external servers in nats.url"));
+                }
                 settings::IMAGE_CACHES => {
                     for url in value.split_terminator(',') {
                         self.transport

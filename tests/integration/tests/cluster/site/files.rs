@@ -64,6 +64,7 @@ async fn a_joined_leader_keeps_the_settings_and_a_command_overrides_the_files() 
         "no host",
     );
 
+    assert_refused(site.run(1, "cluster settings nats.replicas=3").await, "external servers");
     let nats = format!("cluster settings nats.url=nats://user:hunter2@{}:4333", site.address(9));
     site.must(1, &nats).await;
     assert!(site.read(2, "nats-login").contains("hunter2"));
