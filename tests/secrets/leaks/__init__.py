@@ -1,0 +1,1 @@
+"""Searches every response, log and support bundle for planted secrets. See docs/testing.md."""
