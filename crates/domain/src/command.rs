@@ -13,6 +13,7 @@ use crate::ids::{
     NodeName, PlanId, PortId, RolloutId, TemplateId,
 };
 use crate::inspection::InspectionRuleSpec;
+use crate::network::Vif;
 use crate::node::{
     BootOnce, DeploymentSpec, FieldChange, InstallerStatus, JsonMap, MachineFact, MachineHealth,
     ManagementChange, ManagementRequest, NodeSpec, PowerState, PowerTarget, RequestedStep, Step,
@@ -578,6 +579,22 @@ pub enum CommandBody {
         /// The base URL of its `[http]`, if it has one.
         url: Option<String>,
     },
+    /// Attaches a tenant's Neutron port.
+    AttachVif {
+        /// The node.
+        node: NodeId,
+        /// The Neutron port, and the port or port group that it must go to, if any.
+        vif: Vif,
+        /// The physical networks of the Neutron port's network.
+        physical_networks: Vec<String>,
+    },
+    /// Detaches a tenant's Neutron port.
+    DetachVif {
+        /// The node.
+        node: NodeId,
+        /// The UUID of the Neutron port.
+        id: String,
+    },
 }
 
 impl CommandBody {
@@ -647,6 +664,8 @@ impl CommandBody {
             Self::AnnouncePublishing { .. } => "announce_publishing",
             Self::SetAutomatedClean { .. } => "set_automated_clean",
             Self::AnnounceHttpUrl { .. } => "announce_http_url",
+            Self::AttachVif { .. } => "attach_vif",
+            Self::DetachVif { .. } => "detach_vif",
             Self::BindAgent { .. } => "bind_agent",
             Self::ReportInstaller { .. } => "report_installer",
         }

@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use crate::ids::{ConductorId, Incarnation, NodeId, PlanId};
-use crate::node::{BootOnce, ManagementRequest, Node, PowerTarget, Step, StepStatus};
+use crate::network::OUTSIDE_PLAN;
+use crate::node::{BootOnce, ManagementRequest, Node, PowerState, PowerTarget, Step, StepStatus};
 use crate::{State, Timestamp};
 
 /// Work on a node that its owner must have in progress.
@@ -17,7 +18,7 @@ pub enum Effect {
         /// Epoch of the claim.
         epoch: u64,
     },
-    /// Do a step of its plan.
+    /// Do a step of its plan, or move its ports [outside of a plan](OUTSIDE_PLAN).
     RunStep {
         /// Epoch of the claim.
         epoch: u64,
@@ -79,22 +80,34 @@ pub fn effect(
 /// What must be happening for a node, whoever does it. In maintenance that is only what an operator asks of its BMC.
 fn work(state: &State, node: &Node) -> Option<Effect> {
     let hold = state.facts(node.id).hold.as_ref();
-    wanted(node).filter(|work| !is_held_up(node, work) && !hold.is_some_and(|it| it.blocks(work)))
+    wanted(state, node)
+        .filter(|work| !is_held_up(node, work) && !hold.is_some_and(|it| it.blocks(work)))
 }
 
 fn is_held_up(node: &Node, work: &Effect) -> bool {
+    let precedes_power =
+        matches!(work, Effect::RunStep { index: OUTSIDE_PLAN, .. }) && node.power.request.is_some();
     node.maintenance.is_some()
+        && !precedes_power
         && !matches!(work, Effect::SetPower { .. } | Effect::SetManagement { .. })
 }
 
 /// What is to be done for a node. What was asked of its BMC is done in that order, and before the plan's next step.
-fn wanted(node: &Node) -> Option<Effect> {
+/// The ports are moved after a request to power off, and before any other.
+fn wanted(state: &State, node: &Node) -> Option<Effect> {
     let epoch = node.epoch();
     let power = node.power.request.as_ref();
     if let Some(request) = node.management.requests.first()
         && power.is_none_or(|power| request.since <= power.since)
     {
         return Some(Effect::SetManagement { epoch, request: request.clone() });
+    }
+    if let Some(due) = state.facts(node.id).network.due_move()
+        && node.current_step().is_none()
+        && power.is_none_or(|request| request.target.state() != PowerState::Off)
+    {
+        let step = Step::switch_to(due.target.network);
+        return Some(Effect::RunStep { epoch, plan: due.id, index: OUTSIDE_PLAN, step });
     }
     if let Some(request) = power {
         return Some(Effect::SetPower {
@@ -112,8 +125,8 @@ fn wanted(node: &Node) -> Option<Effect> {
 }
 
 /// Whether the node has work, even if maintenance holds it up.
-pub(crate) fn has_work(node: &Node) -> bool {
-    wanted(node).is_some()
+pub(crate) fn has_work(state: &State, node: &Node) -> bool {
+    wanted(state, node).is_some()
 }
 
 /// The conductor that has to let go of the node, because another one is to go on with its work, or nobody.
@@ -137,7 +150,7 @@ pub struct WaitingOn {
 /// What a node waits for; none when it is at rest.
 #[must_use]
 pub fn waiting_on(state: &State, node: &Node) -> Option<WaitingOn> {
-    let work = wanted(node).filter(|work| !matches!(work, Effect::Idle { .. }))?;
+    let work = wanted(state, node).filter(|work| !matches!(work, Effect::Idle { .. }))?;
     let since = node.provision.since;
     if let Some(maintenance) = node.maintenance.as_ref().filter(|_| is_held_up(node, &work)) {
         let what = format!("the end of maintenance ({})", maintenance.reason);
@@ -174,6 +187,9 @@ pub fn waiting_on(state: &State, node: &Node) -> Option<WaitingOn> {
             since: request.since,
             until: Some(request.until),
         },
+        Effect::RunStep { index: OUTSIDE_PLAN, step, .. } => {
+            WaitingOn { what: step.waits_for().to_owned(), since: node.updated_at, until: None }
+        }
         Effect::RunStep { .. } | Effect::Claim | Effect::Release { .. } | Effect::Idle { .. } => {
             waiting_on_step(node, owner)?
         }

@@ -23,6 +23,7 @@ use crate::ids::{
     AllocationId, ClusterId, ConductorId, Incarnation, NodeId, NodeName, RestorationId,
 };
 use crate::inspection::InspectionRuleSpec;
+use crate::network::{Move, Placement, Vif};
 use crate::node::{
     BootChangeCause, BootMode, BootOnce, Deployment, Disk, EarlyBoot, Fault, Firmware,
     ImageChecksum, InstallerStatus, Inventory, MachineHealth, MachineModel, ManagementChange,
@@ -654,5 +655,38 @@ pub enum Event {
     PreviewConfirmed {
         /// The facts.
         facts: String,
+    },
+    /// The node's switch ports are about to be changed.
+    #[serde(rename = "node.network_move_started")]
+    NetworkMoveStarted {
+        /// The settings to undo and to apply.
+        change: Box<Move>,
+    },
+    /// The node's switch ports are on a network.
+    #[serde(rename = "node.network_move_finished")]
+    NetworkMoveFinished {
+        /// The network and the applied settings.
+        placement: Box<Placement>,
+    },
+    /// The ports of a node without a plan could not be moved to where they belong.
+    #[serde(rename = "node.network_move_failed")]
+    NetworkMoveFailed {
+        /// The cause.
+        message: String,
+    },
+    /// The network interface changed, so the settings of the switch ports are no longer known.
+    #[serde(rename = "node.network_forgotten")]
+    NetworkForgotten {},
+    /// A tenant's Neutron port was attached.
+    #[serde(rename = "node.vif_attached")]
+    VifAttached {
+        /// The Neutron port, and the node's port or port group.
+        vif: Vif,
+    },
+    /// A tenant's Neutron port was detached.
+    #[serde(rename = "node.vif_detached")]
+    VifDetached {
+        /// The UUID of the Neutron port.
+        id: String,
     },
 }

@@ -9,6 +9,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::command::ProvisionVerb;
+use crate::network::Backend;
 use crate::node::{
     DeployInterface, FieldChange, HardwareType, ManagementChange, NodeSpec, RequestedStep, Step,
     StepReport, StepResult,
@@ -77,6 +78,9 @@ impl FeatureLevel {
     /// From here on the results of steps and erasures are recorded, and cleaning runs runbooks.
     pub const OBSERVES_RESULTS: Self = Self(6);
 
+    /// From here on switch ports are moved, and inspections record them.
+    pub const MOVES_PORTS: Self = Self(6);
+
     /// Whether it is that of clusters from before there were levels.
     pub(crate) const fn is_first(&self) -> bool {
         self.0 == 0
@@ -140,6 +144,9 @@ impl NodeSpec {
             boot_device_persistent,
             console_enabled,
         } = self;
+        if self.network_backend().is_some() {
+            return FeatureLevel::MOVES_PORTS;
+        }
         let matches_ironic = !interfaces.is_empty()
             || !instance_name.is_empty()
             || *disable_power_off
@@ -167,7 +174,14 @@ impl FieldChange {
 
     fn feature_level(&self) -> FeatureLevel {
         let needs = |is_new| if is_new { FeatureLevel::MATCHES_IRONIC } else { FeatureLevel(0) };
+        let moves_ports = |name: &String| Backend::named(name).is_some();
         match self {
+            Self::Interface(kind, Some(name)) if kind == "network" && moves_ports(name) => {
+                FeatureLevel::MOVES_PORTS
+            }
+            Self::Interfaces(all) if all.get("network").is_some_and(moves_ports) => {
+                FeatureLevel::MOVES_PORTS
+            }
             Self::Interface(..)
             | Self::Interfaces(_)
             | Self::InstanceName(_)
@@ -297,6 +311,7 @@ impl CommandBody {
             Self::ChangeSite { .. }
             | Self::ForgetConductor { .. }
             | Self::AnnouncePublishing { .. } => return FeatureLevel::HOLDS_SITE,
+            Self::AttachVif { .. } | Self::DetachVif { .. } => return FeatureLevel::MOVES_PORTS,
             Self::RecordCheckpoint { .. } => return FeatureLevel::RECORDS_PROGRESS,
             Self::ProvideAndDeploy { .. } => return FeatureLevel::CHAINS_DEPLOYMENTS,
             Self::ConfigureCleaning { .. } => return FeatureLevel::CONFIGURES_CLEANING,

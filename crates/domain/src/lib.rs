@@ -29,6 +29,7 @@ mod invalid;
 pub mod json_limits;
 pub mod lease;
 pub mod lookup;
+pub mod network;
 pub mod node;
 pub mod outbox;
 pub mod outcome;

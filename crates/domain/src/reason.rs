@@ -81,6 +81,9 @@ reasons! {
     BootModeNotApplied = "BOOT_MODE_NOT_APPLIED",
         "Change the mode in the firmware's menus. To deploy anyway, set the node property \
          `skip_boot_check=true`.";
+    /// The agent heard another switch port by LLDP than the node's port names.
+    CableMoved = "CABLE_MOVED",
+        "Put the cable back and inspect the node, or correct the port's `local_link_connection`.";
     /// The agent's task was cancelled before it finished.
     Cancelled = "CANCELLED",
         "Retry the operation. If the error persists, check the agent's and the conductor's logs.";
@@ -298,6 +301,15 @@ reasons! {
     MachineChanged = "MACHINE_CHANGED",
         "Correct the BMC's address. If the board was replaced, run `bessemer node \
          accept-machine`.";
+    /// The switch service or Neutron did not move the node's ports.
+    NetworkFailed = "NETWORK_FAILED",
+        "Fix the cause in the message, and retry. The service's log has the details.";
+    /// A network setting, a port's link or the tenant's network is missing or invalid.
+    NetworkNotConfigured = "NETWORK_NOT_CONFIGURED",
+        "Make the setting that the message names. `bessemer node validate` checks it.";
+    /// The tenant's VLAN or VIF belongs to the site or to another tenant.
+    NetworkOfAnother = "NETWORK_OF_ANOTHER",
+        "Give the node a VLAN or VIF of its own tenant.";
     /// The BMC accepted a change, but does not show it.
     NotApplied = "NOT_APPLIED",
         "Check the jobs and the event log of the BMC. If it only needs more time, raise \
@@ -462,6 +474,9 @@ reasons! {
     /// The conductor does not implement the requested firmware step.
     StepUnknown = "STEP_UNKNOWN",
         "Upgrade the conductor to the members' release.";
+    /// Two ports name the same switch port.
+    SwitchPortShared = "SWITCH_PORT_SHARED",
+        "Find both with `bessemer port list -o wide`, and correct one `local_link_connection`.";
     /// The step, or the check of the deployment's sources, exceeded its time limit.
     TimedOut = "TIMED_OUT",
         "The message names what the step waited for, and any last error. Fix that cause, and \

@@ -198,7 +198,7 @@ impl State {
 
     fn workers(&self, subject: &Subject) -> Workers<'_> {
         let of_node = |id: NodeId| {
-            self.node(id).map_or([None; 2], |node| [self.owner(node), busy_claimant(node)])
+            self.node(id).map_or([None; 2], |node| [self.owner(node), busy_claimant(self, node)])
         };
         match subject {
             Subject::Cluster | Subject::Conductor(_) | Subject::InspectionRule(_) => Workers::All,
@@ -294,9 +294,9 @@ impl State {
 
 /// The conductor whose reports about a node would still be accepted, even if it is offline. A step that lost sight of its node
 /// would report a failure.
-fn busy_claimant(node: &Node) -> Option<&ConductorId> {
+fn busy_claimant<'a>(state: &State, node: &'a Node) -> Option<&'a ConductorId> {
     let claim = node.claim.as_ref().filter(|claim| !claim.released)?;
-    effects::has_work(node).then_some(&claim.conductor)
+    effects::has_work(state, node).then_some(&claim.conductor)
 }
 
 pub(crate) fn copy_entry<K: Ord + Clone, V: Clone>(

@@ -113,11 +113,13 @@ impl State {
         let decided = self.refuse_late_repeat(command).and_then(|()| decide(self, command));
         let (outcome, events) = match decided {
             Ok(events) => {
+                let misplaced = self.nodes_to_place(&events);
                 let mut sealed: Vec<_> = events
                     .into_iter()
                     .map(|(subject, event)| self.seal(&command.actor, command.id, subject, event))
                     .collect();
                 self.follow_rollouts(command.id, &mut sealed);
+                self.place_nodes(command, misplaced, &mut sealed);
                 (Ok(self.accepted(&sealed)), sealed)
             }
             Err(rejection) => (Err(rejection), Vec::new()),

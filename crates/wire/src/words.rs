@@ -92,6 +92,22 @@ pub fn describe(kind: &str, data: &Value) -> String {
         "node.machine_accepted" => "another machine was accepted".to_owned(),
         "node.idle_timeout_cancelled" => format!("idle timeout cancelled: {}", text("reason")),
         "node.vacancy_confirmed" => "the machine is unused, as in the backup".to_owned(),
+        "node.network_move_started" => {
+            let network = data["change"]["target"]["network"].as_str().unwrap_or_default();
+            format!("moving the ports to the {network} network")
+        }
+        "node.network_move_finished" => {
+            let network = data["placement"]["network"].as_str().unwrap_or_default();
+            format!("the ports are on the {network} network")
+        }
+        "node.network_move_failed" => format!("the ports were not moved: {}", text("message")),
+        "node.network_forgotten" => {
+            "the settings of the switch ports are no longer known".to_owned()
+        }
+        "node.vif_attached" => {
+            format!("VIF {} attached", data["vif"]["id"].as_str().unwrap_or_default())
+        }
+        "node.vif_detached" => format!("VIF {} detached", text("id")),
         "node.hold_released" => "released after the restore".to_owned(),
         "rollout.node_skipped" => format!("node {} skipped: {}", text("node"), text("reason")),
         "node.root_disk_chosen" => format!(

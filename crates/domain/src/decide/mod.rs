@@ -5,10 +5,12 @@ mod allocation;
 mod chassis;
 mod conductor;
 mod hold;
+mod inspected_ports;
 mod inspection_rule;
 mod installer;
 mod machine;
 mod management;
+pub(crate) mod network;
 mod node;
 mod observation;
 mod occupant;
@@ -44,6 +46,9 @@ pub(crate) fn decide(state: &State, command: &Command) -> Decision {
     let terms = if let Body::WithTerms { terms, .. } = &command.body { terms } else { &none };
     let mut events = dispatch(state, command, terms)?;
     if state.feature_level >= FeatureLevel::BINDS_ORDERS {
+        network::check_edits(state, &events)?;
+        network::complete_plans(state, &mut events);
+        events.extend(network::detach_vifs(state, &events));
         events = terms::apply(state, terms, events)?;
         if let Some(expected) = &terms.expected {
             events.push(state.confirm_preview(&events, expected)?);
@@ -130,6 +135,10 @@ fn dispatch(state: &State, command: &Command, terms: &Terms) -> Decision {
             port::update(state, *port, *expected_version, changes)
         }
         Body::DeletePort { port } => port::delete(state, *port),
+        Body::AttachVif { node, vif, physical_networks } => {
+            network::attach(state, known(state, *node)?, vif, physical_networks)
+        }
+        Body::DetachVif { node, id } => network::detach(state, known(state, *node)?, id),
         Body::Portgroup(edit) => portgroup::decide(state, edit),
         Body::VolumeTarget(edit) => volume::target(state, edit),
         Body::VolumeConnector(edit) => volume::connector(state, edit),

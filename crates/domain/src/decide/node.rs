@@ -116,6 +116,7 @@ pub(super) fn delete(state: &State, node: &Node) -> Decision {
             format!("{HAS_ALLOCATION} {allocation}; delete that, or set maintenance, first");
         return Err(Invalid::new("node", &node.label(), reason).into());
     }
+    super::network::check_delete(state, node)?;
     // First, so that the outcome speaks of the node.
     let mut events = vec![(Subject::Node(node.id), Event::NodeDeleted {})];
     let ports = state.ports.of(node.id).map(|it| Subject::Port(it.id));
@@ -185,6 +186,7 @@ fn check_spec(state: &State, spec: &NodeSpec) -> Result<(), Rejection> {
     };
     if known().any(|types| types.contains(&spec.driver)) {
         spec.check_interfaces()?;
+        spec.check_network_interface()?;
         return Ok(spec
             .boot_interface()
             .check_supported_by(&spec.driver)

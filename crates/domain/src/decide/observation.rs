@@ -69,6 +69,9 @@ pub(super) fn record(
             let message = "the BMC will disable Secure Boot at the machine's next start";
             events.extend(warn(Topic::SecureBoot, Some(message.to_owned())));
         }
+        Observation::NetworkMoved { id, failure } => {
+            events.extend(super::network::reported(state, node, *id, failure.as_deref()));
+        }
         Observation::Vacant => {
             events.extend(state.is_unverified(node.id).then_some(Event::VacancyConfirmed {}));
         }

@@ -56,5 +56,5 @@ pub(super) fn cleaned(node: &Node, id: PlanId) -> Vec<Event> {
 /// Whether a cleaning plan has started to erase.
 pub(super) fn has_erased(plan: &Plan) -> bool {
     let mut started = plan.steps.iter().filter(|planned| planned.status != StepStatus::Pending);
-    started.any(|planned| !checks_source(planned) && !planned.step.boots_agent())
+    started.any(|it| !checks_source(it) && !it.step.boots_agent() && it.step.network().is_none())
 }

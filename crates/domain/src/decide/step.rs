@@ -1,6 +1,5 @@
 //! How plans advance: what conductors report of steps.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::allocation::released;
@@ -8,15 +7,15 @@ use super::provision::{is_cleaned, power_off};
 use super::{Decision, provide_and_deploy};
 use crate::event::{Event, Subject};
 use crate::facts::disks::selected;
-use crate::ids::{PlanId, PortId};
+use crate::ids::PlanId;
 use crate::node::{
     Disk, FieldChange, Firmware, Inventory, JsonMap, Node, NodeSpec, Plan, PlanKind, PlannedStep,
     PowerState, ProvisionState, RequestedStep, Step, StepReport, StepResult, StepStatus, Trigger,
     Verb, Volumes, check_agent_steps, check_template_steps,
 };
-use crate::port::{MacAddress, PortSpec};
+
 use crate::progress::Checkpoint;
-use crate::{Command, FeatureLevel, Reason, Rejection, State, readiness};
+use crate::{Command, FeatureLevel, Reason, Rejection, State, network, readiness};
 
 pub(super) fn report(
     state: &State,
@@ -32,7 +31,7 @@ pub(super) fn report(
     };
     let place = Place { node, plan, index, step, site: state };
     let events = match report {
-        StepReport::Started => place.started(state),
+        StepReport::Started => place.started(state, command),
         StepReport::Completed(result) => match place.refusal(state, result) {
             Some((reason, message)) => place.failed(state, reason, &message),
             None => place.other_disks(result).unwrap_or_else(|| place.completed(command, result)),
@@ -48,7 +47,7 @@ pub(super) fn report(
     if let StepReport::Completed(result) = report
         && let StepResult::Inspected(inspected) = &**result
     {
-        all.extend(new_ports(state, node, &inspected.ports));
+        all.extend(super::inspected_ports::record(state, node, inspected));
     }
     Ok(all)
 }
@@ -125,17 +124,25 @@ struct Place<'a> {
 }
 
 impl Place<'_> {
-    fn started(&self, state: &State) -> Vec<Event> {
+    fn started(&self, state: &State, command: &Command) -> Vec<Event> {
         // The other readiness checks are the conductor's, but it does not see every node.
         if state.feature_level >= FeatureLevel::REFUSES_SHARED_BMCS
             && self.index == 0
             && self.step.status == StepStatus::Pending
             && let Err(problem) = readiness::check_bmc_for(state, self.node, self.plan)
                 .and_then(|()| state.check_runbook(self.node, self.plan))
+                .and_then(|()| self.check_networks(state))
         {
             return self.failed(state, problem.reason, &problem.message);
         }
         let step = &self.step.step;
+        let moved = step
+            .network()
+            .map(|it| super::network::step_started(state, command.id, self.node, self.plan, it));
+        let moved = match moved.transpose() {
+            Ok(event) => event.flatten(),
+            Err(problem) => return self.failed(state, problem.reason, &problem.message),
+        };
         let (attempt, until) = match self.step.status {
             StepStatus::Running { attempt, until, .. } => (attempt + 1, until),
             StepStatus::Pending | StepStatus::Done { .. } | StepStatus::Failed { .. } => {
@@ -146,6 +153,7 @@ impl Place<'_> {
         };
         let mut events =
             vec![Event::StepStarted { index: self.index, step: step.to_string(), attempt, until }];
+        events.extend(moved);
         if step.waits_for_agent() {
             events.extend(self.moved(Trigger::Wait));
         }
@@ -155,8 +163,17 @@ impl Place<'_> {
         events
     }
 
+    fn check_networks(&self, state: &State) -> Result<(), readiness::Problem> {
+        network::check_plan(state, self.node, self.plan)?;
+        let pending = self.node.pending_deployment();
+        pending.map_or(Ok(()), |it| network::check_deployment(state, self.node, &it.spec))
+    }
+
     fn completed(&self, command: &Command, result: &StepResult) -> Vec<Event> {
         let mut events = Vec::new();
+        if self.step.step.network().is_some() {
+            events.extend(super::network::step_completed(self.site, self.node));
+        }
         if let Some(inventory) = inventory_of(result)
             && self.node.inventory.as_deref() != Some(inventory)
         {
@@ -357,16 +374,6 @@ fn changed(node: &Node, changes: &[FieldChange]) -> Option<Event> {
     let (mut name, mut spec) = (node.name.clone(), NodeSpec::clone(&node.spec));
     changes.iter().for_each(|change| change.apply(&mut name, &mut spec));
     (spec != *node.spec).then(|| Event::NodeUpdated { name, spec: Arc::new(spec) })
-}
-
-/// Ports for the interfaces whose addresses are nobody's.
-fn new_ports(state: &State, node: &Node, found: &[(PortId, MacAddress)]) -> Vec<(Subject, Event)> {
-    let mut seen = BTreeSet::new();
-    let specs = found.iter().map(|(id, address)| (*id, PortSpec::new(node.id, *address)));
-    let free = specs
-        .filter(|(id, spec)| seen.insert(spec.address) && state.ports.check_new(*id, spec).is_ok());
-    free.map(|(id, spec)| (Subject::Port(id), Event::PortCreated { spec: Box::new(spec) }))
-        .collect()
 }
 
 /// What was put on the machine is nothing that the next user should get.

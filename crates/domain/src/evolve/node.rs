@@ -120,6 +120,12 @@ impl Node {
             | Event::DeploymentReverted {}
             | Event::HttpUrlChanged { .. }
             | Event::PreviewConfirmed { .. }
+            | Event::NetworkMoveStarted { .. }
+            | Event::NetworkMoveFinished { .. }
+            | Event::NetworkMoveFailed { .. }
+            | Event::NetworkForgotten {}
+            | Event::VifAttached { .. }
+            | Event::VifDetached { .. }
             | Event::NodeCreated { .. }
             | Event::NodeDeleted {}
             | Event::ClusterInitialised { .. }
@@ -329,7 +335,7 @@ impl Node {
         let Some(planned) = step_of(self.plan.as_mut(), index) else { return };
         let (attempt, started_at) = begun(&planned.status, at);
         planned.status = StepStatus::Done { attempt, started_at, finished_at: at };
-        if planned.step != Step::PrepareImage {
+        if planned.step != Step::PrepareImage && planned.step.network().is_none() {
             self.machine.early_boot = None;
         }
         if planned.step.boots_agent() {

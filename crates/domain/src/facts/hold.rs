@@ -61,7 +61,9 @@ impl State {
                 idle_until: node.machine.idle.as_ref().map(|idle| idle.until),
                 is_unverified,
             };
-            Arc::make_mut(self.facts.entry(node.id).or_default()).hold = Some(hold);
+            let facts = Arc::make_mut(self.facts.entry(node.id).or_default());
+            facts.hold = Some(hold);
+            facts.network.is_stale = node.spec.network_backend().is_some();
         }
     }
 

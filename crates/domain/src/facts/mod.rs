@@ -18,7 +18,8 @@ use std::sync::LazyLock;
 use serde::{Deserialize, Serialize};
 
 use crate::erasure::{ChainedReport, Erasure};
-use crate::ids::{NodeId, PlanId};
+use crate::ids::{CommandId, NodeId, PlanId};
+use crate::network::Attachment;
 use crate::node::{Disk, ImageChecksum, SystemIdentity};
 use crate::{State, Timestamp};
 
@@ -78,6 +79,9 @@ pub struct Facts {
     /// When the last inspection succeeded. The next inspection clears it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub inspected_at: Option<Timestamp>,
+    /// The settings of the node's switch ports, and its VIFs.
+    #[serde(skip_serializing_if = "Attachment::is_empty")]
+    pub network: Attachment,
 }
 
 /// What a warning is about. A node has at most one warning for each. The names are stored.
@@ -133,6 +137,13 @@ pub enum Observation {
         index: usize,
         /// The finding.
         note: String,
+    },
+    /// A move of the ports outside of a plan has ended.
+    NetworkMoved {
+        /// The move.
+        id: CommandId,
+        /// The cause, if it failed.
+        failure: Option<String>,
     },
 }
 

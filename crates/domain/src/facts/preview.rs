@@ -177,7 +177,9 @@ impl State {
         let cleans = plan.kind == PlanKind::Undeploy && provision::is_cleaned(self, node);
         let cleaning = cleans.then(|| self.cleaning_plan(plan.id, node));
         let pending = node.pending_deployment().map(|it| Plan::deploy(it.id, &it.spec));
-        [plan.clone()].into_iter().chain(cleaning).chain(pending).collect()
+        let mut plans: Vec<_> = [plan.clone()].into_iter().chain(cleaning).chain(pending).collect();
+        plans.iter_mut().for_each(|plan| plan.add_network_steps(self, node));
+        plans
     }
 }
 

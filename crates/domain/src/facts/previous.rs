@@ -52,7 +52,7 @@ impl Facts {
                 source_checksum: self.source_checksum.clone(),
                 was_stopped: false,
             }));
-        } else if started == Some(&Step::Deploy) {
+        } else if started.is_some_and(|step| *step == Step::Deploy || step.network().is_some()) {
             self.previous.iter_mut().for_each(|it| it.was_stopped = true);
         } else if started.is_some_and(Step::touches_machine) || is_unknown || has_ended {
             // From here on, the system's place is the disk that the rebuild has chosen.

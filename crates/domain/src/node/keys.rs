@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::boot::{capabilities, parse_bool, text_of};
 use super::{JsonMap, NodeSpec};
+use crate::network::is_network_key;
 
 /// A shorter key is too likely to resemble an unrelated one.
 const NEAR_MISS_CHARACTERS_MIN: usize = 8;
@@ -79,7 +80,14 @@ pub fn key_problems(spec: &NodeSpec) -> Vec<KeyProblem> {
             if section == "instance_info" && is_own_interface(spec, name, value) {
                 continue;
             }
-            let Some(problem) = problem(section, name, value) else { continue };
+            let has_no_effect = section == "driver_info"
+                && is_network_key(name)
+                && spec.network_backend().is_none()
+                && text_of(value).is_some();
+            let unused = has_no_effect.then(|| {
+                "is not supported: the network interface `noop` moves no ports".to_owned()
+            });
+            let Some(problem) = unused.or_else(|| problem(section, name, value)) else { continue };
             let interface = match section {
                 "driver_info" if name.starts_with(&spec.driver) => "power",
                 "driver_info" => "boot",

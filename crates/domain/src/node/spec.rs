@@ -162,11 +162,13 @@ impl NodeSpec {
         }
     }
 
-    /// Whether `driver_info.force_persistent_boot_device` is `Always`.
+    /// Whether `driver_info.force_persistent_boot_device` is `Always`. So it is for a node that
+    /// separates tenants: a restart by its firmware must not boot the disk on a service network.
     #[must_use]
     pub fn boots_agent_persistently(&self) -> bool {
         let text = self.driver_info.get("force_persistent_boot_device").and_then(text_of);
-        text.is_some_and(|it| ["always", "true"].contains(&it.to_ascii_lowercase().as_str()))
+        self.separates_tenants()
+            || text.is_some_and(|it| ["always", "true"].contains(&it.to_ascii_lowercase().as_str()))
     }
 
     /// Whether `driver_info.force_persistent_boot_device` is `Never`.

@@ -77,7 +77,7 @@ pub enum Step {
     TearDownService,
     /// Switch the machine on, as an operator asked for.
     PowerOn(Box<RequestedStep>),
-    /// Switch the machine off, as an operator asked for.
+    /// Switch the machine off, as an operator asked for, or to [move its ports](Self::switch_to).
     PowerOff(Box<RequestedStep>),
     /// Switch the machine off and on, as an operator asked for.
     Reboot(Box<RequestedStep>),
@@ -171,6 +171,9 @@ impl Step {
             Self::TearDownRescue => ("rescue", "tear_down_rescue", 100, minutes(10), false),
             Self::PrepareService => ("deploy", "prepare_service", 300, minutes(30), true),
             Self::TearDownService => ("deploy", "tear_down_service", 80, minutes(10), false),
+            Self::PowerOff(step) if self.network().is_some() => {
+                ("deploy", step.step.as_str(), step.priority, step.limit(), false)
+            }
             Self::PowerOn(step) | Self::PowerOff(step) | Self::Reboot(step) => {
                 ("power", step.step.as_str(), step.priority, step.limit(), false)
             }
@@ -280,7 +283,7 @@ impl Step {
         | Self::Wait(step)
         | Self::Firmware(step) = self
         {
-            return Some(step);
+            return self.network().is_none().then_some(step);
         }
         self.requested()
     }
@@ -360,6 +363,7 @@ impl Step {
             Self::TearDownRescue => "the BMC to power off",
             Self::TearDownService => "the agent to flush the disks and the BMC to power off",
             Self::PowerOn(_) => "the BMC to power on",
+            Self::PowerOff(_) if self.network().is_some() => "its switch ports to be moved",
             Self::PowerOff(_) => "the BMC to power off",
             Self::Reboot(_) => "the BMC to power off and on",
             Self::Hold(_) => "a person to end the hold with `unhold`",

@@ -334,7 +334,9 @@ pub fn is_pretended(state: &State, node: &Node, kind: PlanKind) -> bool {
 fn check_steps(node: &Node, plan: &Plan) -> Result<(), Problem> {
     let problem = |reason, message| Err(Problem { reason, message });
     for step in plan.steps.iter().map(|planned| &planned.step) {
-        if node.spec.disable_power_off && matches!(step, Step::PowerOff(_) | Step::RunInstaller) {
+        let powers_off =
+            matches!(step, Step::PowerOff(_) | Step::RunInstaller) && step.network().is_none();
+        if node.spec.disable_power_off && powers_off {
             return problem(
                 Reason::PowerOffDisabled.as_str(),
                 format!("{step} powers the machine off, which disable_power_off forbids"),
@@ -421,5 +423,6 @@ pub fn check_order(
 ) -> Result<(), Problem> {
     check_bmc_for(state, node, plan)?;
     state.check_runbook(node, plan)?;
+    crate::network::check_plan(state, node, plan)?;
     check_work(state, node, plan, node.deployment.as_ref().map(|it| &it.spec), ramdisks)
 }

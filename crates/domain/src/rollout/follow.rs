@@ -20,7 +20,8 @@ impl State {
             }
             for id in concerned {
                 while let Some(rollout) = self.rollouts.get(&id) {
-                    let next = decide::rollout::follow(self, rollout, node);
+                    let mut next = decide::rollout::follow(self, rollout, node);
+                    decide::network::complete_plans(self, &mut next);
                     if next.is_empty() {
                         break;
                     }

@@ -24,6 +24,7 @@ mod lifecycle;
 mod lives;
 mod lookup;
 mod management;
+mod networks;
 mod node_keys;
 mod occupants;
 mod plans;

@@ -3,7 +3,9 @@
 use bessemer_domain::command::ProvisionVerb;
 use bessemer_domain::conductor::Registration;
 use bessemer_domain::effects::{Effect, effect};
+use bessemer_domain::facts::Observation;
 use bessemer_domain::ids::{ClusterId, CommandId, ConductorId, Incarnation, NodeId, NodeName};
+use bessemer_domain::network::OUTSIDE_PLAN;
 use bessemer_domain::node::{
     BootcOptions, DeployInterface, DeploymentSpec, DiskFormat, FieldChange, Firmware,
     FirmwareComponent, ImageDownloadSource, ImageInput, ImageSpec, InstallReport, Installation,
@@ -216,9 +218,18 @@ impl World {
                 let (node, request) = (self.subject, Box::new(request));
                 self.expect(CommandBody::ReportManagement { node, epoch, request, failure: None });
             }
+            Some(Effect::RunStep { plan: id, index: OUTSIDE_PLAN, .. }) => {
+                crate::facts::observe(self, Observation::NetworkMoved { id, failure: None });
+            }
             Some(Effect::RunStep { step, .. }) => {
                 self.report(StepReport::Started);
-                self.report(StepReport::Completed(Box::new(result_of(step))));
+                // The ledger fails a step at its start if the plan's checks no longer hold.
+                if self.node().current_step().is_some() {
+                    let due = self.state.facts(self.subject).network.due_move();
+                    let keeps_power = step.network().is_some() && due.is_none_or(|it| it.is_live);
+                    let result = if keeps_power { StepResult::Done } else { result_of(step) };
+                    self.report(StepReport::Completed(Box::new(result)));
+                }
             }
         }
         true

@@ -1,0 +1,169 @@
+//! The switch port at the other end of a cable: as a port names it, and as LLDP reports it.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::node::{Inventory, JsonMap, Neighbour, Node};
+use crate::port::{MacAddress, PortSpec};
+use crate::readiness::Problem;
+use crate::{Reason, State};
+
+/// A switch port.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct Link {
+    /// The switch's MAC address or datapath id.
+    pub switch_id: String,
+    /// The port's name on the switch.
+    pub port_id: String,
+    /// The switch's name, or empty.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub switch_info: String,
+}
+
+impl Link {
+    /// The switch port that a port names, unless it is unmanaged.
+    #[must_use]
+    pub fn of(port: &PortSpec) -> Option<Self> {
+        Self::in_connection(&port.local_link_connection).filter(|_| !is_unmanaged(port))
+    }
+
+    pub(super) fn in_connection(connection: &JsonMap) -> Option<Self> {
+        let text = |key| connection.get(key).and_then(Value::as_str);
+        let switch_id = text("switch_id")?;
+        Some(Self {
+            switch_id: switch_id
+                .parse::<MacAddress>()
+                .map_or_else(|_| switch_id.to_ascii_lowercase(), |it| it.to_string()),
+            port_id: text("port_id")?.to_owned(),
+            switch_info: text("switch_info").unwrap_or_default().to_owned(),
+        })
+    }
+
+    /// Whether both name one switch port. Neutron finds a switch by its name, and sites that use
+    /// names fill `switch_id` with a placeholder.
+    #[must_use]
+    pub fn is_same_port(&self, other: &Self) -> bool {
+        let has_names = !self.switch_info.is_empty() && !other.switch_info.is_empty();
+        let is_same_switch = (has_names
+            && self.switch_info.eq_ignore_ascii_case(&other.switch_info))
+            || (self.switch_id == other.switch_id && !(has_names && self.has_placeholder_id()));
+        is_same_switch && is_same_port_name(&self.port_id, &other.port_id)
+    }
+
+    fn has_placeholder_id(&self) -> bool {
+        self.switch_id.chars().all(|it| it == '0' || it == ':')
+    }
+
+    /// Some switches announce an index as the port's id, and its name as the description.
+    fn is_heard_as(&self, neighbour: &Neighbour) -> bool {
+        let is_same_switch = self.switch_id.eq_ignore_ascii_case(&neighbour.chassis_id)
+            || (!self.switch_info.is_empty()
+                && self.switch_info.eq_ignore_ascii_case(&neighbour.system_name));
+        let names = [&neighbour.port_id, &neighbour.port_description];
+        is_same_switch && names.iter().any(|name| is_same_port_name(&self.port_id, name))
+    }
+}
+
+impl fmt::Display for Link {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} of switch {}", self.port_id, self.switch_id)
+    }
+}
+
+pub(super) fn is_unmanaged(port: &PortSpec) -> bool {
+    port.local_link_connection.get("network_type").is_some_and(|it| it == "unmanaged")
+}
+
+/// Switches abbreviate the letters before a port's number: `Gi1/0/1` is `GigabitEthernet1/0/1`.
+pub(super) fn is_same_port_name(one: &str, other: &str) -> bool {
+    fn split(name: &str) -> (&[u8], &[u8]) {
+        let (kind, number) = name.split_at(name.find(|it: char| it.is_ascii_digit()).unwrap_or(0));
+        (kind.trim_end().as_bytes(), number.as_bytes())
+    }
+    let (kind, number) = split(one);
+    let (other_kind, other_number) = split(other);
+    let shared = kind.len().min(other_kind.len());
+    number.eq_ignore_ascii_case(other_number)
+        && kind[..shared].eq_ignore_ascii_case(&other_kind[..shared])
+        && (shared >= 2 || kind.len() == other_kind.len())
+}
+
+fn neighbour_of(inventory: &Inventory, address: MacAddress) -> Option<&Neighbour> {
+    let interface = inventory.interfaces.iter().find(|it| it.mac_address.parse() == Ok(address))?;
+    let details = &inventory.details.as_ref()?.interfaces;
+    details.iter().find(|it| it.name == interface.name)?.neighbour.as_ref()
+}
+
+/// Whether a linked port has announced its switch port before, and has not yet in `inventory`.
+#[must_use]
+pub fn awaits_lldp(state: &State, node: &Node, inventory: &Inventory) -> bool {
+    let Some(earlier) = node.inventory.as_deref().filter(|_| node.spec.separates_tenants()) else {
+        return false;
+    };
+    state.ports().of(node.id).any(|port| {
+        checked_link(&port.spec).is_some()
+            && neighbour_of(earlier, port.spec.address).is_some()
+            && neighbour_of(inventory, port.spec.address).is_none()
+    })
+}
+
+fn checked_link(port: &PortSpec) -> Option<Link> {
+    Link::of(port).filter(|_| port.extra.get("check_lldp").is_none_or(|it| it != false))
+}
+
+/// Checks each port's link against the switch port that the agent has heard. Events store the text.
+pub(crate) fn check_cables(
+    state: &State,
+    node: &Node,
+    inventory: &Inventory,
+) -> Result<(), Problem> {
+    if !node.spec.separates_tenants() {
+        return Ok(());
+    }
+    for port in state.ports().of(node.id).map(|port| &port.spec) {
+        if let Some(link) = checked_link(port)
+            && let Some(heard) = neighbour_of(inventory, port.address)
+            && !link.is_heard_as(heard)
+        {
+            // The switch is not trusted with the text of a shell command.
+            let quoted = |text: &str| format!("'{}'", text.replace('\'', ""));
+            let message = format!(
+                "port {address} names {link}, but the agent heard {} of switch {}. Put the cable \
+                 back and inspect the node, or accept the change: bessemer port set {address} \
+                 --local-link-connection switch_id={} --local-link-connection port_id={}",
+                heard.port_id,
+                heard.chassis_id,
+                quoted(&heard.chassis_id),
+                quoted(&heard.port_id),
+                address = port.address,
+            );
+            return Err(Problem { reason: Reason::CableMoved.as_str(), message });
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_same_port_name;
+
+    #[test]
+    fn port_names_match_by_abbreviation_and_never_by_a_part_of_the_number() {
+        for (one, other, is_same) in [
+            ("Gi1/0/1", "GigabitEthernet1/0/1", true),
+            ("ethernet 1/1", "Ethernet1/1", true),
+            ("uplink", "UPLINK", true),
+            ("Ethernet1", "Ethernet10", false),
+            ("Gi1/0/1", "Te1/0/1", false),
+            ("1", "Ethernet1", false),
+            ("p-a", "p-ab", false),
+            ("é1", "è1", false),
+        ] {
+            assert_eq!(is_same_port_name(one, other), is_same, "{one} {other}");
+        }
+    }
+}
