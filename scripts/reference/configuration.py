@@ -25,7 +25,7 @@ FILES = {
         "services/api/src/rest/keystone/config.rs",
         "crates/access/src/limit.rs",
     ],
-    "bessemer-conductor": ["services/conductor/src/config.rs"],
+    "bessemer-conductor": ["services/conductor/src/config.rs", "services/conductor/src/network/options.rs"],
     "bessemer-image-cache": [
         "services/image-cache/src/config.rs",
         "services/image-cache/src/fetch/origins.rs",
@@ -37,7 +37,7 @@ FILES = {
 BINDING = ("crates/runtime/src/config/mod.rs", "Binding")
 NEWER_KEYS = {
     "services/api/src/config.rs": ("services/api/src/config/options.rs", "Options"),
-    "services/conductor/src/config.rs": BINDING,
+    "services/conductor/src/config.rs": ("services/conductor/src/network/options.rs", "Options"),
     "services/image-cache/src/config.rs": BINDING,
 }
 # The files of the structs that are named `MODULE::Config`.

@@ -21,6 +21,7 @@ pub mod inventory;
 pub mod json;
 pub mod machine;
 pub mod mask;
+pub mod network;
 pub mod node;
 pub mod plan;
 pub mod port;

@@ -135,6 +135,10 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
         lookup_conflict: node.machine.lookup_conflict.clone().unwrap_or_default(),
         problems: Vec::new(),
         can_revert: state.can_revert(node),
+        network: node
+            .spec
+            .network_backend()
+            .map(|_| crate::network::to_proto(&state.facts(node.id).network)),
         root_disk: state.root_disk(node).as_ref().map(inventory::disk_to_proto),
         warnings: warnings(state, node),
         has_unsealed_secrets: false,
@@ -157,7 +161,10 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
 fn warnings(state: &State, node: &Node) -> Vec<String> {
     let held = state.is_held(node.id).then(|| format!("the node {}", hold::WARNING));
     let revert = state.can_revert(node).then(|| "`abort` returns the node to `active`".to_owned());
-    state.facts(node.id).warnings.values().cloned().chain(held).chain(revert).collect()
+    let facts = state.facts(node.id);
+    let network =
+        facts.network.failure.as_ref().map(|it| format!("the ports were not moved: {it}"));
+    facts.warnings.values().cloned().chain(network).chain(held).chain(revert).collect()
 }
 
 fn management_to_proto(management: &Management) -> v1::ManagementStatus {

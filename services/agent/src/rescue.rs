@@ -41,6 +41,9 @@ pub(crate) async fn admit(
         .map_err(|error| failed(format!("cannot print to {}: {error}", printed.display())))?;
     let mut command = Command::new(program);
     command.arg(&hash).stdin(Stdio::null()).stdout(output).kill_on_drop(true);
+    if task.network_changes {
+        command.env("BESSEMER_NETWORK_CHANGES", "1");
+    }
     let mut process = command.spawn().map_err(|error| match error.kind() {
         ErrorKind::NotFound => {
             failed("is not in this ramdisk: rescue logins are not possible".to_owned())

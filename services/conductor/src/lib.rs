@@ -11,6 +11,7 @@ mod config;
 mod http;
 mod images;
 mod metrics;
+mod network;
 mod progress;
 mod publish;
 mod reconcile;
@@ -26,4 +27,5 @@ pub use config::{
     PowerSyncConfig, RedfishConfig, SensorsConfig, SignedUrlsConfig,
 };
 pub use http::kickstart::{is_renderer, render_kickstart};
-pub use start::{Handle, StartError, check, start, start_with};
+pub use network::{NeutronConfig, Options, SwitchServiceConfig};
+pub use start::{Handle, StartError, check, check_with, start, start_with, start_with_options};

@@ -10,7 +10,6 @@ use std::time::Duration;
 use bessemer_domain::site::ports;
 use bessemer_runtime::config::{Binding, ConfigError, Settings};
 use bessemer_runtime::{chain, tls};
-use serde::de::DeserializeOwned;
 use uuid::Uuid;
 
 use crate::failure::Failure;
@@ -169,16 +168,12 @@ impl Place {
 
     pub(super) fn conductor_config(
         &self,
-    ) -> Result<(bessemer_conductor::Config, Binding), Failure> {
-        self.config("conductor.toml")
+    ) -> Result<(bessemer_conductor::Config, bessemer_conductor::Options), Failure> {
+        load(&self.file("conductor.toml"), bessemer_conductor::Options::read)
     }
 
     pub(super) fn cache_config(&self) -> Result<(bessemer_image_cache::Config, Binding), Failure> {
-        self.config("image-cache.toml")
-    }
-
-    fn config<T: DeserializeOwned>(&self, name: &str) -> Result<(T, Binding), Failure> {
-        load(&self.file(name), |settings| settings.split(Binding::KEYS))
+        load(&self.file("image-cache.toml"), |settings| settings.split(Binding::KEYS))
     }
 
     /// The administrator's context for the members on these hosts.

@@ -63,7 +63,7 @@ impl Serve {
         let own = place.membership()?;
         super::certificates::renew(place, &own, super::certificates::Renew::Due)?;
         let (member, options) = place.member_config()?;
-        let (conductor, conductor_binding) = place.conductor_config()?;
+        let (conductor, conductor_options) = place.conductor_config()?;
         let (cache, cache_binding) = place.cache_config()?;
         let cache = bessemer_image_cache::start_with(cache, &cache_binding, stop.clone())
             .await
@@ -83,9 +83,9 @@ impl Serve {
         services.spawn(manager::run(place.clone(), false, stop.clone()));
         let agent =
             conductor.fake.as_ref().map(|fake| fake.agent_program.clone()).unwrap_or_default();
-        let conductor = bessemer_conductor::start_with(
+        let conductor = bessemer_conductor::start_with_options(
             conductor,
-            &conductor_binding,
+            &conductor_options,
             AgentRunner::Program(agent),
             stop.clone(),
         )

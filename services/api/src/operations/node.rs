@@ -9,6 +9,7 @@ mod list;
 mod order;
 mod past;
 mod preview;
+mod vif;
 mod watch;
 
 use bessemer_domain::command::ProvisionVerb;
@@ -97,12 +98,12 @@ impl Api {
         let node = reference.find(&state)?;
         project::check_look(who.project(), node)?;
         let verdicts = self.verdicts(requester, &state, node, request.deployment.as_ref()).await;
-        let interfaces = verdicts.map(|(interface, verdict)| v1::InterfaceVerdict {
+        let interfaces = verdicts.into_iter().map(|(interface, verdict)| v1::InterfaceVerdict {
             interface: interface.to_owned(),
             result: verdict.is_ok(),
             reason: verdict.err().map(|reason| redact::text(&reason)).unwrap_or_default(),
         });
-        Ok(v1::ValidateNodeResponse { interfaces: interfaces.into() })
+        Ok(v1::ValidateNodeResponse { interfaces: interfaces.collect() })
     }
 
     pub(crate) async fn list_nodes(
@@ -350,6 +351,10 @@ impl Api {
     ) -> Result<(NodeId, CommandBody), Failure> {
         if let Some(spec) = &mut request.spec {
             self.fill_in(spec);
+            let default: Option<String> = self.setting(settings::DEFAULT_NETWORK_INTERFACE);
+            if let Some(name) = default.filter(|it| it != "noop") {
+                spec.interfaces.entry("network".to_owned()).or_insert(name);
+            }
         }
         let node = NodeId::new(new_id(&request.id)?);
         let spec = spec::from_proto(request.spec.as_ref())?;

@@ -43,6 +43,8 @@ pub(crate) fn check_change(
         | CommandBody::ProvideAndDeploy { .. }
         | CommandBody::SetPower { .. }
         | CommandBody::SetManagement { .. }
+        | CommandBody::AttachVif { .. }
+        | CommandBody::DetachVif { .. }
         | CommandBody::CallBack { .. } => Ok(()),
         CommandBody::SetMaintenance { .. } | CommandBody::StageImage { .. } if is_owner => Ok(()),
         CommandBody::StageImage { .. } => {

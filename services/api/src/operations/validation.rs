@@ -29,7 +29,7 @@ impl Api {
         state: &State,
         node: &Node,
         given: Option<&v1::DeploymentSpec>,
-    ) -> [Verdict; 5] {
+    ) -> Vec<Verdict> {
         let deploy = match requested(node, given) {
             None => {
                 Err("no deployment is given, nor does instance_info describe one (image_source, …)"
@@ -51,7 +51,7 @@ impl Api {
             reasons.dedup();
             (interface, if reasons.is_empty() { Ok(()) } else { Err(reasons.join("; ")) })
         };
-        [
+        let mut verdicts = vec![
             verdict(
                 "boot",
                 &[driven(state, node)
@@ -61,7 +61,11 @@ impl Api {
             verdict("inspect", &[driven(state, node)]),
             verdict("management", &[driven(state, node)]),
             verdict("power", &[own_bmc(state, node), power(node, requester.expects_ironic)]),
-        ]
+        ];
+        if node.spec.network_backend().is_some() {
+            verdicts.insert(4, verdict("network", &[network(state, node)]));
+        }
+        verdicts
     }
 
     /// The faults in a node's settings. Unlike [`Self::verdicts`], nothing that is merely still to be done.
@@ -82,6 +86,7 @@ impl Api {
         let results = [
             own_bmc(state, node),
             self.agent(state, node),
+            network(state, node),
             settings(node, None),
             deploy.unwrap_or(Ok(())),
         ];
@@ -139,6 +144,10 @@ fn settings(node: &Node, given: Option<&v1::DeploymentSpec>) -> Result<(), Strin
     let has_own_hints = given.is_some_and(|given| !given.root_device.is_empty());
     let deployment = if has_own_hints { Ok(()) } else { readiness::check_deployment(node, None) };
     deployment.and_then(|()| readiness::check_disks(node)).map_err(|problem| problem.message)
+}
+
+fn network(state: &State, node: &Node) -> Result<(), String> {
+    bessemer_domain::network::check_node(state, node).map_err(|problem| problem.message)
 }
 
 fn own_bmc(state: &State, node: &Node) -> Result<(), String> {

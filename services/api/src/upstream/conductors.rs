@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bessemer_domain::Invalid;
 use bessemer_domain::node::{Node, SystemIdentity};
+use bessemer_proto::v1::DescribeVifRequest;
 use bessemer_proto::v1::conductor_bmc_service_client::ConductorBmcServiceClient;
 use bessemer_proto::v1::conductor_console_service_client::ConductorConsoleServiceClient;
 use bessemer_proto::v1::python_agent_relay_service_client::PythonAgentRelayServiceClient;
@@ -173,6 +174,25 @@ pub(crate) async fn identify(
         Err(status) if status.code() == Code::InvalidArgument => {
             let reason = format!("cannot be identified: {}", status.message());
             Err(Invalid::new("node", &node.label(), reason).into())
+        }
+        Err(status) => Err(unreachable(&status, address)),
+    }
+}
+
+/// The physical networks of a Neutron port, if it may be attached.
+pub(crate) async fn describe_vif(
+    transport: &Transport,
+    address: &str,
+    request: DescribeVifRequest,
+) -> Result<Vec<String>, Failure> {
+    let vif = request.vif.clone();
+    let relay = |channel| async move {
+        ConductorBmcServiceClient::new(channel).describe_vif(request).await
+    };
+    match call(transport, address, VENDOR_TIMEOUT, relay).await {
+        Ok(found) => Ok(found.physical_networks),
+        Err(status) if status.code() == Code::InvalidArgument => {
+            Err(Invalid::new("vif", &vif, format!("is refused: {}", status.message())).into())
         }
         Err(status) => Err(unreachable(&status, address)),
     }

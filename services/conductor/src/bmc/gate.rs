@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bessemer_domain::State;
 use bessemer_domain::ids::{ConductorId, NodeId};
+use bessemer_domain::network::check_start;
 use bessemer_domain::node::{BootMode, JsonMap, Node, NodeSpec};
 use bessemer_hardware::{
     self as hardware, BootDevice, Firmware, FirmwareChange, FirmwareFile, HardwareError,
@@ -158,7 +159,13 @@ impl Bmc<'_> {
         Ok(self.machine.set_indicator(indicator, &|| permit.entitled()).await?)
     }
 
+    /// Every start of a machine passes here, so none runs a tenant's system on a wrong network.
     pub(crate) async fn power_on(&self) -> Result<(), BmcError> {
+        let refusal =
+            self.cluster.replica.look(|state| check_start(state, state.node(self.node)?).err());
+        if let Some(message) = refusal {
+            return if self.is_on().await? { Ok(()) } else { Err(BmcError::WrongNetwork(message)) };
+        }
         let permit = self.permit().await?;
         Ok(self.machine.power_on(&|| permit.entitled()).await?)
     }

@@ -22,6 +22,8 @@ pub(crate) enum BmcError {
     Hardware(#[from] HardwareError),
     #[error("{0}")]
     MachineChanged(String),
+    #[error("{0}")]
+    WrongNetwork(String),
     #[error("the BMC is writing firmware: {0}")]
     Flashing(String),
 }

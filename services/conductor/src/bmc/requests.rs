@@ -1,4 +1,4 @@
-//! Serves the members' requests for a BMC that need no claim: probes, sensors and subscriptions.
+//! Serves the members' requests that need no claim: probes, sensors, subscriptions and VIFs.
 
 use std::sync::Arc;
 
@@ -10,6 +10,7 @@ use bessemer_proto::v1::{
     CallVendorMethodRequest, CallVendorMethodResponse, GetNodeHealthRequest, IdentifyRequest,
     IdentifyResponse, NodeHealth, ProbeBmcRequest, ProbeBmcResponse,
 };
+use bessemer_proto::v1::{DescribeVifRequest, DescribeVifResponse};
 use bessemer_runtime::chain;
 use bessemer_wire::{Failure, json};
 use serde_json::Value;
@@ -19,6 +20,7 @@ use super::gate::Gate;
 use super::probe::probe_bmc;
 use crate::bmc::sensors;
 use crate::cluster::epoch::Epoch;
+use crate::network::{Call, NetworkError, Services};
 
 /// The arguments of `create_subscription`.
 const PROPERTIES: [&str; 5] = ["Destination", "Context", "Protocol", "EventTypes", "HttpHeaders"];
@@ -26,6 +28,7 @@ const PROPERTIES: [&str; 5] = ["Destination", "Context", "Protocol", "EventTypes
 pub(crate) struct BmcRequests {
     pub(crate) gate: Gate,
     pub(crate) readings: Arc<sensors::Readings>,
+    pub(crate) networks: Arc<Services>,
     pub(crate) timeouts: Timeouts,
 }
 
@@ -93,6 +96,23 @@ impl ConductorBmcService for BmcRequests {
             Err(error) if error.is_retryable() => Err(Status::unavailable(chain(&error))),
             Err(error) => Err(Status::invalid_argument(chain(&error))),
         }
+    }
+
+    async fn describe_vif(
+        &self,
+        request: Request<DescribeVifRequest>,
+    ) -> Result<Response<DescribeVifResponse>, Status> {
+        let request = request.into_inner();
+        let node = self.node(&request.node_id)?;
+        let call = Call::new(&self.gate.cluster, &node, Epoch(node.epoch()))
+            .ok_or_else(|| Status::unavailable("the node's network interface has just changed"))?;
+        let described = self.networks.neutron.describe_vif(&call, &request.vif, &request.project);
+        let mut response = DescribeVifResponse::default();
+        response.physical_networks = described.await.map_err(|error| match error {
+            NetworkError::Invalid(problem) => Status::invalid_argument(problem.message),
+            error => Status::failed_precondition(error.to_string()),
+        })?;
+        Ok(Response::new(response))
     }
 
     async fn identify(

@@ -6,6 +6,7 @@ use bessemer_domain::command::CommandBody;
 use bessemer_domain::effects::Effect;
 use bessemer_domain::facts::Observation;
 use bessemer_domain::ids::NodeId;
+use bessemer_domain::network::OUTSIDE_PLAN;
 use bessemer_domain::node::{Node, PowerTarget};
 
 use crate::bmc::management;
@@ -34,6 +35,9 @@ pub(super) async fn perform(workers: &Workers, node: NodeId, effect: Effect) {
         Effect::RunStep { epoch, plan, index, step } => {
             let board = workers.steps.progress.clone();
             let mut job = Job::new(node, Epoch(epoch), plan, index, step, board);
+            if index == OUTSIDE_PLAN {
+                return steps::run_outside_plan(&workers.steps, &job).await;
+            }
             job.trace = cluster.replica.look(|it| step_span(it.node(node)?)).unwrap_or(job.trace);
             steps::run(&workers.steps, &job).await;
         }

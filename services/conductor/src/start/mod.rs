@@ -45,6 +45,7 @@ use crate::http::boot_media::BootMedia;
 use crate::http::network_boot::DeployRamdisk;
 use crate::images::{ImageCaches, Images};
 use crate::metrics::Metrics;
+use crate::network::{self, Options};
 use crate::progress::ProgressBoard;
 use crate::reconcile::perform::Workers;
 use crate::reconcile::{health_checks, work};
@@ -90,10 +91,12 @@ struct Parts {
     images: Arc<ImageCaches>,
     keys: Option<KeyRing>,
     ramdisk: Option<DeployRamdisk>,
+    networks: Arc<network::Services>,
 }
 
 impl Parts {
-    async fn new(config: &Config) -> Result<Self, StartError> {
+    async fn new(config: &Config, options: &Options) -> Result<Self, StartError> {
+        options.check().map_err(StartError::Setting)?;
         let transport = listeners::transport(config)?;
         listeners::check_advertised(config, &transport)?;
         let ramdisk = match config.http.as_ref().and_then(|http| http.ramdisk_dir.clone()) {
@@ -120,6 +123,7 @@ impl Parts {
             ),
             keys: config.secret_keys_file.as_deref().map(KeyRing::open).transpose()?,
             ramdisk,
+            networks: Arc::new(network::Services::new(options)),
             transport,
         })
     }
@@ -130,7 +134,15 @@ impl Parts {
 /// # Errors
 /// As [`start`].
 pub async fn check(config: &Config) -> Result<(), StartError> {
-    Parts::new(config).await.map(drop)
+    check_with(config, &Options::default()).await
+}
+
+/// As [`check`], with the further keys of the file.
+///
+/// # Errors
+/// As [`start`].
+pub async fn check_with(config: &Config, options: &Options) -> Result<(), StartError> {
+    Parts::new(config, options).await.map(drop)
 }
 
 /// The files that a conductor with this configuration has for machines to boot.
@@ -176,8 +188,22 @@ pub async fn start_with(
     runner: AgentRunner,
     stop: CancellationToken,
 ) -> Result<Handle, StartError> {
-    let parts = Parts::new(&config).await?;
-    if let Some(cluster_id) = binding.cluster_id {
+    let options = Options { cluster_id: binding.cluster_id, ..Options::default() };
+    start_with_options(config, &options, runner, stop).await
+}
+
+/// As [`start`], with the further keys of the file.
+///
+/// # Errors
+/// As [`start`].
+pub async fn start_with_options(
+    config: Config,
+    options: &Options,
+    runner: AgentRunner,
+    stop: CancellationToken,
+) -> Result<Handle, StartError> {
+    let parts = Parts::new(&config, options).await?;
+    if let Some(cluster_id) = options.cluster_id {
         parts.members.cluster.bind(cluster_id);
     }
     let listeners =
@@ -201,7 +227,7 @@ fn assemble(
     runner: AgentRunner,
     handle: &mut Handle,
 ) {
-    let Parts { id, transport, members, images, keys, ramdisk } = parts;
+    let Parts { id, transport, members, images, keys, ramdisk, networks } = parts;
     let metrics = Metrics::new(&id);
     let progress = ProgressBoard::default();
 
@@ -281,6 +307,7 @@ fn assemble(
         gate: gate.clone(),
         agents: Arc::new(sessions.clone()),
         images,
+        networks: networks.clone(),
         programs: Arc::new(steps::HostPrograms),
         boot_media: Arc::clone(&boot_media),
         progress: progress.clone(),
@@ -314,7 +341,12 @@ fn assemble(
         boot_media,
         sessions,
         consoles,
-        bmc_requests: BmcRequests { gate, readings, timeouts: redfish_timeouts(&config.redfish) },
+        bmc_requests: BmcRequests {
+            gate,
+            readings,
+            networks,
+            timeouts: redfish_timeouts(&config.redfish),
+        },
         metrics: metrics.clone(),
     };
     for server in listeners.serve(handlers) {

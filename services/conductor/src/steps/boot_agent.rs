@@ -89,6 +89,7 @@ async fn power_cycle(context: &Context, job: &Job) -> Result<(), Failure> {
         forget_agent(context, job).await?;
     }
     boot_settings::apply(context, job, Booting::Agent).await?;
+    Box::pin(super::network::renew_boot_options(context, job)).await?;
     // Made after that: an IPMI client states the recorded boot mode with every boot device.
     let bmc = bmc(context, job)?;
     // Again from the first, if the last fails: a BMC that was restarted in between holds no medium any more.

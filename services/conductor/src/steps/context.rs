@@ -21,14 +21,17 @@ use crate::config::{
 };
 use crate::http::boot_media::BootMedia;
 use crate::images::Images;
+use crate::network::Networks;
 use crate::progress::ProgressBoard;
 
-/// Steps reach the ledger, BMCs, agents, caches and programs through traits, which tests replace.
+/// Steps reach the ledger, BMCs, agents, caches, switches and programs through traits, which tests
+/// replace.
 pub(crate) struct Context {
     pub(crate) cluster: Cluster,
     pub(crate) gate: Gate,
     pub(crate) agents: Arc<dyn Agents>,
     pub(crate) images: Arc<dyn Images>,
+    pub(crate) networks: Arc<dyn Networks>,
     pub(crate) programs: Arc<dyn Programs>,
     pub(crate) boot_media: Arc<BootMedia>,
     pub(crate) progress: ProgressBoard,

@@ -27,6 +27,7 @@ impl From<BmcError> for Trouble {
         match error {
             BmcError::Hardware(error) => error.into(),
             BmcError::Flashing(_) => Self::Passing(error.to_string()),
+            BmcError::WrongNetwork(message) => Failure::new(Reason::NetworkFailed, message).into(),
             BmcError::MachineChanged(message) => {
                 Failure::new(Reason::MachineChanged, message).into()
             }

@@ -23,6 +23,7 @@ mod inspection;
 mod installer;
 mod job;
 mod machine;
+mod network;
 mod next_boot;
 mod playbook;
 mod plugin;
@@ -48,5 +49,6 @@ mod volumes;
 
 pub(crate) use context::{Context, Settings};
 pub(crate) use job::Job;
+pub(crate) use network::run_outside_plan;
 pub(crate) use programs::HostPrograms;
 pub(crate) use run::run;

@@ -40,6 +40,7 @@ pub(super) async fn check(context: &Context, job: &Job) -> Result<(), Failure> {
     }
     check_plan(context, job)?;
     playbook::clean::offered(context, &node)?;
+    super::network::check(context, job, &node).await?;
     super::first_boot::check(context, job, &node).await?;
     check_secure_boot(context, job, &node).await?;
     timeout(SOURCES_TIMEOUT, check_sources(context, job, &node)).await.unwrap_or_else(|_| {

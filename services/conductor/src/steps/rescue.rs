@@ -13,13 +13,15 @@ use super::job::{Failure, Job};
 /// Has the agent take the password's hash. What it says of the way in is kept in history. Asked again it does the same once
 /// more.
 pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<StepResult, Failure> {
-    let password_hash = node_of(context, job)?.rescue_password_hash.ok_or_else(|| {
+    let node = node_of(context, job)?;
+    let network_changes = node.spec.separates_tenants();
+    let password_hash = node.rescue_password_hash.ok_or_else(|| {
         Failure::new(
             Reason::RescuePasswordMissing,
             format!("node {} has no rescue password", job.node),
         )
     })?;
-    let task = Task::Rescue(RescueTask { password_hash });
+    let task = Task::Rescue(RescueTask { password_hash, network_changes });
     match agent_task::perform(context, job, resume, task).await? {
         Some(TaskResult::Rescue(report)) if report.message.is_empty() => Ok(StepResult::Done),
         Some(TaskResult::Rescue(report)) => {

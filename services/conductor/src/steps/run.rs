@@ -95,6 +95,9 @@ async fn report(context: &Context, job: &Job, report: StepReport) -> Result<(), 
 }
 
 async fn perform(context: &Context, job: &Job, resume: bool) -> Result<StepResult, Failure> {
+    if job.step.network().is_some() {
+        return Box::pin(super::network::run(context, job, resume)).await;
+    }
     let is_pretended = context.cluster.replica.look(|state| {
         state.node(job.node).is_some_and(|node| {
             node.plan.as_ref().is_some_and(|plan| {

@@ -30,8 +30,12 @@ pub(super) async fn check_power(context: &Context, job: &Job) -> Result<(), Fail
     if job.persist(|| bmc.is_on()).await? {
         return Err(refusal("it is powered on"));
     }
-    if !job.step.boots_agent() && job.step != Step::BootRamdisk {
-        return Err(refusal(&format!("{} would run before its disks are checked", job.step)));
+    let plan = node_of(context, job)?.plan;
+    let mut steps = plan.iter().flat_map(|plan| &plan.steps).map(|planned| &planned.step);
+    let first =
+        steps.find(|it| it.touches_machine() && it.network().is_none()).unwrap_or(&job.step);
+    if !first.boots_agent() && *first != Step::BootRamdisk {
+        return Err(refusal(&format!("{first} would run before its disks are checked")));
     }
     Ok(())
 }

@@ -32,6 +32,7 @@ impl Api {
             .ramdisks(state, node)
             .filter(|_| state.feature_level() >= FeatureLevel::EXTENDS_DEPLOYMENTS);
         check_boot_report(state, node, spec, ramdisks)?;
+        bessemer_domain::network::check_deployment(state, node, spec)?;
         match readiness::check_request(state, node, spec, ramdisks) {
             // The conductor first asks the BMC for a system UUID.
             Err(problem) if problem.reason == Reason::NodeNotIdentifiable.as_str() => Ok(()),

@@ -4,6 +4,7 @@
 //! Made from the node's state for each request, so any conductor answers for any node, and nothing is written when a
 //! node's state changes. In the clear and to anybody, as firmware knows nothing else: a script holds no secret.
 
+pub(crate) mod dhcp;
 mod iso;
 mod ramdisk;
 mod script;

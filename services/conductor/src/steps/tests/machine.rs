@@ -7,6 +7,7 @@ use bessemer_hardware::{Disk, Firmware, Upkeep, Volume};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::agent::{self, Writes};
+use super::switch::{SERVICE_VLAN, TENANT_VLAN};
 use super::world::World;
 
 /// Longer than a conductor waits for an agent that was connected before.
@@ -29,6 +30,8 @@ pub(super) struct State {
     pub(super) pending: Vec<Change>,
     pub(super) upkeep: Option<Upkeep>,
     pub(super) writes: Writes,
+    /// Of its switch port, once that has been set.
+    pub(super) vlan: Option<u16>,
 }
 
 #[derive(Debug, Clone)]
@@ -115,7 +118,14 @@ impl Machine {
             return;
         }
         hardware.boots += 1;
-        let once = hardware.state.boot_once.take();
+        let state = &mut hardware.state;
+        // With a network interface, the agent is set to boot until further notice.
+        let is_agent = state.boot_always.contains("deploy-isos");
+        let once = state.boot_once.take().or_else(|| is_agent.then(|| state.boot_always.clone()));
+        let expected = if once.is_some() { SERVICE_VLAN } else { TENANT_VLAN };
+        if let Some(vlan) = state.vlan.filter(|vlan| *vlan != expected) {
+            self.world.log().faults.push(format!("started on VLAN {vlan}"));
+        }
         hardware.system = Some(AbortOnDropHandle::new(tokio::spawn(self.clone().boot(once))));
     }
 

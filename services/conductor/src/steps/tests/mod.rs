@@ -9,6 +9,7 @@ mod machine;
 mod scenarios;
 mod services;
 mod site;
+mod switch;
 mod world;
 
 use bessemer_domain::node::{PlanKind, Step};
@@ -65,6 +66,9 @@ table! {
     service: Plan::Service => [PrepareService, Plugin(_), TearDownService];
     service_without_agent: Plan::Service => [Reboot(_), PowerOff(_), PowerOn(_), Wait(_)];
     abort_service: Plan::AbortService => [TearDownRescue, BootInstance];
+    deploy_on_tenant_network: Plan::Deploy => [PowerOff(_)];
+    rescue_on_tenant_network: Plan::Rescue => [PowerOff(_)];
+    undeploy_from_tenant_network: Plan::Undeploy => [PowerOff(_)];
     software_raid: Plan::ManualClean => [DeleteRaid, CreateRaid];
     staged_volumes: Plan::ManualClean => [DeleteVolumes, CreateVolumes];
     deleted_root_volume: Plan::ManualClean => [DeleteVolumes];

@@ -273,3 +273,18 @@ pub(super) fn firmware_update() -> Scenario {
 pub(super) fn firmware_update_without_agent() -> Scenario {
     active().then(Verb::Service(vec![step("firmware.update", 1, firmware_images())])).staged()
 }
+
+pub(super) fn deploy_on_tenant_network() -> Scenario {
+    let interface = ("network".to_owned(), "ironic-networking".to_owned());
+    let mut scenario = active().with(|spec| spec.interfaces.extend([interface]));
+    scenario.commands.splice(0..0, super::switch::setup());
+    scenario
+}
+
+pub(super) fn rescue_on_tenant_network() -> Scenario {
+    deploy_on_tenant_network().then(Verb::Rescue { password_hash: "hash".to_owned() })
+}
+
+pub(super) fn undeploy_from_tenant_network() -> Scenario {
+    deploy_on_tenant_network().with(|spec| spec.automated_clean = Some(true)).then(Verb::Undeploy)
+}

@@ -57,6 +57,7 @@ pub(super) fn context(link: Link, cluster: Cluster, sessions: Sessions) -> Conte
         agents: Arc::new(WatchedSessions(link.clone(), sessions)),
         images: Arc::new(link.clone()),
         boot_media: Arc::new(BootMedia::new(Arc::new(link.clone()), None)),
+        networks: Arc::new(link.clone()),
         programs: Arc::new(link),
         progress: Default::default(),
         settings,

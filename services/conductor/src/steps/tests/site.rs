@@ -78,7 +78,12 @@ async fn run_to_end(scenario: &Scenario, interrupt_at: Option<usize>) -> Run {
         &node.machine.volumes,
         node.machine.secure_boot_by_deployment,
     );
-    let end_state = format!("{:?} {recorded:?}", machine.lock().state);
+    let end_state = {
+        let state = &mut machine.lock().state;
+        // The URL of a deploy ISO ends in a random secret.
+        state.boot_always.truncate(state.boot_always.find('_').unwrap_or(usize::MAX));
+        format!("{state:?} {recorded:?}")
+    };
     let boots = machine.lock().boots;
     let mut log = std::mem::take(&mut *world.log());
     log.faults.extend(node.last_error);

@@ -1,0 +1,120 @@
+//! Attaches tenants' Neutron ports to a node, and detaches them.
+
+use std::time::Duration;
+
+use bessemer_domain::ids::NodeId;
+use bessemer_domain::network::{Backend, Vif};
+use bessemer_domain::node::Node;
+use bessemer_domain::resource::{Resources, Spec};
+use bessemer_domain::{CommandBody, Invalid, State};
+use bessemer_proto::v1;
+use bessemer_wire::Failure;
+use uuid::Uuid;
+
+use super::order::Target;
+use crate::operations::api::{Api, Freshness};
+use crate::operations::caller::Requester;
+use crate::operations::lookup::conductor_address;
+use crate::operations::resource;
+use crate::upstream::conductors;
+
+/// After this time the node is returned with its move unfinished. Nova gives up after a minute.
+const MOVE_TIMEOUT: Duration = Duration::from_secs(40);
+
+impl Api {
+    pub(crate) async fn attach_vif(
+        &self,
+        requester: &Requester,
+        request: v1::AttachVifRequest,
+    ) -> Result<v1::Node, Failure> {
+        let (caller, request) = requester.identify("attach_vif", request)?;
+        let state = self.state(Freshness::Latest).await?;
+        let mut reference = request.node.clone();
+        // An error counts only if the request is not a retry of one that has an outcome.
+        let body = match Target::find(requester, &state, &reference) {
+            Ok(target) => {
+                reference = target.node.id.to_string();
+                self.attachment(target, &request).await
+            }
+            Err(failure) => Err(failure),
+        };
+        let node = self.mutate(caller, &reference, Freshness::Any, |_, _| body).await?;
+        self.until_moved(node, &request.vif, "attached").await?;
+        self.committed_node(node)
+    }
+
+    pub(crate) async fn detach_vif(
+        &self,
+        requester: &Requester,
+        request: v1::DetachVifRequest,
+    ) -> Result<v1::Node, Failure> {
+        let (caller, request) = requester.identify("detach_vif", request)?;
+        let body = |_: &State, node| Ok(CommandBody::DetachVif { node, id: vif_id(&request.vif)? });
+        let node = self.mutate(caller, &request.node, Freshness::Any, body).await?;
+        self.until_moved(node, &request.vif, "detached").await?;
+        self.committed_node(node)
+    }
+
+    async fn attachment(
+        &self,
+        Target { requester, state, node, .. }: Target<'_>,
+        request: &v1::AttachVifRequest,
+    ) -> Result<CommandBody, Failure> {
+        if !request.port.is_empty() && !request.portgroup.is_empty() {
+            return Err(Invalid::new("portgroup", &request.portgroup, "excludes `port`").into());
+        }
+        let mut vif = Vif::default();
+        vif.id = vif_id(&request.vif)?;
+        vif.port = part_of(node, state.ports(), &request.port)?;
+        vif.portgroup = part_of(node, state.portgroups(), &request.portgroup)?;
+        let mut physical_networks = Vec::new();
+        // The ledger refuses the command for any other node.
+        if node.spec.network_backend().is_some_and(Backend::has_vifs) {
+            let mut question = v1::DescribeVifRequest::default();
+            question.node_id = node.id.to_string();
+            question.vif.clone_from(&vif.id);
+            requester.who.project().unwrap_or_default().clone_into(&mut question.project);
+            let address = conductor_address(state, node)?;
+            physical_networks =
+                conductors::describe_vif(&self.transport, &address, question).await?;
+        }
+        Ok(CommandBody::AttachVif { node: node.id, vif, physical_networks })
+    }
+
+    /// Waits for the move that the change has started on a deployed node.
+    async fn until_moved(&self, id: NodeId, vif: &str, change: &str) -> Result<(), Failure> {
+        let is_moving = |state: &State| {
+            state.facts(id).network.due_move().is_some()
+                && state.node(id).is_some_and(|node| node.maintenance.is_none())
+        };
+        let mut tips = self.ledger.applied();
+        let moved = async { while self.ledger.look(is_moving) && tips.changed().await.is_ok() {} };
+        tokio::time::timeout(MOVE_TIMEOUT, moved).await.ok();
+        let failure = self.ledger.look(|state| {
+            let is_deployed = state.node(id)?.deployment.is_some();
+            state.facts(id).network.failure.clone().filter(|_| is_deployed)
+        });
+        failure.map_or(Ok(()), |cause| {
+            let reason = format!("is {change}, but the ports were not moved: {cause}");
+            Err(Invalid::new("vif", vif, reason).into())
+        })
+    }
+}
+
+fn vif_id(given: &str) -> Result<String, Invalid> {
+    let id = Uuid::try_parse(given).map(|id| id.to_string());
+    id.map_err(|_| Invalid::new("vif", given, "is not the UUID of a Neutron port"))
+}
+
+/// One of the node's ports or port groups. That of another node is reported as missing.
+fn part_of<S: Spec>(
+    node: &Node,
+    all: &Resources<S>,
+    reference: &str,
+) -> Result<Option<S::Id>, Failure> {
+    if reference.is_empty() {
+        return Ok(None);
+    }
+    let found = resource::find(all, reference).ok().filter(|it| it.spec.node() == Some(node.id));
+    Ok(Some(found.ok_or_else(|| Failure::not_found(S::KIND, reference))?.id))
+}

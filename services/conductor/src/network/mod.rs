@@ -1,0 +1,122 @@
+//! The clients of the services that move switch ports.
+
+mod endpoint;
+mod neutron;
+mod options;
+mod switch_service;
+
+use bessemer_domain::network::{Backend, Binding};
+use bessemer_domain::node::Node;
+use bessemer_domain::readiness::Problem;
+use bessemer_domain::{Reason, State};
+
+use self::endpoint::InFlight;
+pub(crate) use self::neutron::Neutron;
+pub use self::options::{NeutronConfig, Options, SwitchServiceConfig};
+use self::switch_service::SwitchService;
+use crate::cluster::Cluster;
+use crate::cluster::epoch::Epoch;
+
+/// A call that has not had its effect.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NetworkError {
+    /// The service is unreachable or not ready.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The service reported an error, which a busy switch can cause too.
+    #[error("{0}")]
+    Failed(String),
+    /// A retry would not help, or would hide the error.
+    #[error("{0}")]
+    Refused(String),
+    /// A rule of tenant separation, or a missing setting.
+    #[error("{}", .0.message)]
+    Invalid(Problem),
+}
+
+impl NetworkError {
+    pub(crate) fn reason(&self) -> &'static str {
+        match self {
+            Self::Invalid(problem) => problem.reason,
+            _ => Reason::NetworkFailed.as_str(),
+        }
+    }
+}
+
+/// The node for which calls are made, and the claim under which they are made.
+pub(crate) struct Call<'a> {
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) node: &'a Node,
+    pub(crate) epoch: Epoch,
+    pub(crate) backend: Backend,
+    /// The VLAN to which the switch service resets a port.
+    pub(crate) idle_vlan: Option<u16>,
+    /// The DHCP options of the ports from which the machine boots.
+    pub(crate) dhcp_options: Vec<(&'static str, String)>,
+}
+
+impl<'a> Call<'a> {
+    /// `None` for a node with the network interface `noop`.
+    pub(crate) fn new(cluster: &'a Cluster, node: &'a Node, epoch: Epoch) -> Option<Self> {
+        let backend = node.spec.network_backend()?;
+        Some(Self { cluster, node, epoch, backend, idle_vlan: None, dhcp_options: Vec::new() })
+    }
+
+    fn read<T>(&self, read: impl FnOnce(&State) -> Result<T, Problem>) -> Result<T, NetworkError> {
+        self.cluster.replica.look(read).map_err(NetworkError::Invalid)
+    }
+
+    fn url(&self) -> Result<String, NetworkError> {
+        self.read(|state| self.backend.url(state))
+    }
+}
+
+/// Changes switch ports. Each method is idempotent.
+#[tonic::async_trait]
+pub(crate) trait Networks: Send + Sync {
+    /// Checks that the service answers and knows the node's networks. Changes nothing.
+    async fn check(&self, call: &Call<'_>) -> Result<(), NetworkError>;
+
+    async fn apply(&self, call: &Call<'_>, binding: &Binding) -> Result<(), NetworkError>;
+
+    async fn reset(&self, call: &Call<'_>, binding: &Binding) -> Result<(), NetworkError>;
+}
+
+/// The real services.
+pub(crate) struct Services {
+    switches: SwitchService,
+    pub(crate) neutron: Neutron,
+}
+
+impl Services {
+    pub(crate) fn new(options: &Options) -> Self {
+        let in_flight = InFlight::default();
+        Self {
+            switches: SwitchService::new(options.ironic_networking.clone(), in_flight.clone()),
+            neutron: Neutron::new(options.neutron.clone(), in_flight),
+        }
+    }
+
+    fn of(&self, call: &Call<'_>) -> &dyn Networks {
+        if call.backend.has_vifs() { &self.neutron } else { &self.switches }
+    }
+}
+
+#[tonic::async_trait]
+impl Networks for Services {
+    async fn check(&self, call: &Call<'_>) -> Result<(), NetworkError> {
+        self.of(call).check(call).await
+    }
+
+    async fn apply(&self, call: &Call<'_>, binding: &Binding) -> Result<(), NetworkError> {
+        self.of(call).apply(call, binding).await
+    }
+
+    async fn reset(&self, call: &Call<'_>, binding: &Binding) -> Result<(), NetworkError> {
+        self.of(call).reset(call, binding).await
+    }
+}
+
+fn unsupported(binding: &Binding) -> NetworkError {
+    NetworkError::Refused(format!("the node's network interface cannot set `{binding}`"))
+}

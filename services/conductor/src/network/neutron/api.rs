@@ -1,0 +1,220 @@
+//! Authenticated requests to Neutron, and the fields of its resources.
+
+use bessemer_access::keystone::{Account, LoginError, tokens_url};
+use bessemer_domain::node::JsonMap;
+use bessemer_runtime::chain;
+use reqwest::{Method, RequestBuilder, StatusCode, Url};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use tokio::sync::Mutex;
+
+use crate::network::endpoint::{self, InFlight, Response};
+use crate::network::{Call, NetworkError, NeutronConfig};
+
+const SERVICE: &str = "Neutron";
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Port {
+    pub(super) id: String,
+    pub(super) name: String,
+    pub(super) network_id: String,
+    pub(super) project_id: String,
+    pub(super) mac_address: String,
+    pub(super) status: String,
+    pub(super) admin_state_up: bool,
+    /// Neutron hides the binding from an account without the role `service`.
+    #[serde(rename = "binding:vif_type")]
+    pub(super) vif_type: String,
+    #[serde(rename = "binding:host_id")]
+    host: Option<String>,
+    #[serde(rename = "binding:profile")]
+    pub(super) profile: Option<JsonMap>,
+    #[serde(default)]
+    pub(super) extra_dhcp_opts: Vec<Value>,
+}
+
+impl Port {
+    /// Empty if the port is unbound.
+    pub(super) fn host(&self) -> &str {
+        self.host.as_deref().unwrap_or_default()
+    }
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Segment {
+    #[serde(rename = "provider:physical_network")]
+    physical_network: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Network {
+    pub(super) id: String,
+    pub(super) name: String,
+    pub(super) project_id: String,
+    #[serde(flatten)]
+    segment: Segment,
+    #[serde(default)]
+    segments: Vec<Segment>,
+}
+
+impl Network {
+    pub(super) fn physical_networks(self) -> Vec<String> {
+        let segments = self.segments.into_iter().chain([self.segment]);
+        segments.filter_map(|it| it.physical_network).collect()
+    }
+}
+
+pub(super) struct Api {
+    config: NeutronConfig,
+    in_flight: InFlight,
+    token: Mutex<Option<String>>,
+}
+
+impl Api {
+    pub(super) fn new(config: NeutronConfig, in_flight: InFlight) -> Self {
+        Self { config, in_flight, token: Mutex::default() }
+    }
+
+    async fn token(&self) -> Result<Option<String>, NetworkError> {
+        let NeutronConfig {
+            auth_url: Some(url),
+            username: Some(user),
+            password_file: Some(file),
+            ..
+        } = &self.config
+        else {
+            return Ok(None);
+        };
+        let mut token = self.token.lock().await;
+        if token.is_none() {
+            let account = Account::User {
+                name: user.clone(),
+                domain: self.config.user_domain_name.clone(),
+                project: self.config.project_name.clone(),
+                project_domain: self.config.project_domain_name.clone(),
+            };
+            let http = endpoint::client(url, self.config.ca_file.as_deref())?;
+            let login = account.log_in(&http, &tokens_url(url), &endpoint::password(file)?).await;
+            *token = Some(login.map_err(login_error)?.0);
+        }
+        Ok(token.clone())
+    }
+
+    async fn request(&self, method: Method, url: Url) -> Result<RequestBuilder, NetworkError> {
+        let http = endpoint::client(url.as_str(), self.config.ca_file.as_deref())?;
+        let request = http.request(method, url);
+        Ok(match self.token().await? {
+            Some(token) => request.header("X-Auth-Token", token),
+            // A Neutron without authentication still applies its policy, to these roles.
+            None => request.header("X-Roles", "service"),
+        })
+    }
+
+    /// The body of a successful response, or `None` for status 404 of a resource.
+    async fn body(&self, what: &str, response: Response) -> Result<Option<Value>, NetworkError> {
+        let Response { status, body } = response;
+        let error = &body["NeutronError"];
+        let message = || {
+            format!("Neutron answers {status} to {what}: {}", endpoint::message(&error["message"]))
+        };
+        match status {
+            _ if status.is_success() => Ok(Some(body)),
+            StatusCode::NOT_FOUND if error["type"] == "PortNotFound" => Ok(None),
+            StatusCode::UNAUTHORIZED => {
+                // The token may have expired.
+                self.token.lock().await.take();
+                Err(NetworkError::Failed(
+                    "Neutron rejects the login; check [neutron] in the conductor's configuration"
+                        .to_owned(),
+                ))
+            }
+            _ if status.is_server_error() && error.is_null() => {
+                Err(NetworkError::Unavailable(message()))
+            }
+            StatusCode::CONFLICT | StatusCode::TOO_MANY_REQUESTS => {
+                Err(NetworkError::Failed(message()))
+            }
+            // Neutron has committed the change before its driver failed. A retry would succeed
+            // without touching the switch.
+            _ => Err(NetworkError::Refused(message())),
+        }
+    }
+
+    async fn get(&self, url: Url) -> Result<Option<Value>, NetworkError> {
+        let what = format!("GET {}", url.path());
+        let response = endpoint::send(SERVICE, self.request(Method::GET, url).await?).await?;
+        if response.status.is_server_error() {
+            return Err(NetworkError::Unavailable(format!("Neutron answers {}", response.status)));
+        }
+        self.body(&what, response).await
+    }
+
+    pub(super) async fn port(
+        &self,
+        call: &Call<'_>,
+        id: &str,
+    ) -> Result<Option<Port>, NetworkError> {
+        let body = self.get(url(call, &["ports", id])?).await?;
+        body.map(|body| parse(&body["port"])).transpose()
+    }
+
+    pub(super) async fn list<T: DeserializeOwned>(
+        &self,
+        call: &Call<'_>,
+        kind: &str,
+        filter: &[(&str, &str)],
+    ) -> Result<Vec<T>, NetworkError> {
+        let mut url = url(call, &[kind])?;
+        url.query_pairs_mut().extend_pairs(filter);
+        parse(&self.get(url).await?.unwrap_or_default()[kind])
+    }
+
+    /// Creates, updates or deletes a port. Returns it, if it exists.
+    pub(super) async fn change(
+        &self,
+        call: &Call<'_>,
+        method: Method,
+        id: Option<&str>,
+        fields: Option<Value>,
+    ) -> Result<Option<Port>, NetworkError> {
+        let url = url(call, &std::iter::once("ports").chain(id).collect::<Vec<_>>())?;
+        let what = format!("{method} {}", url.path());
+        let mut request = self.request(method, url).await?;
+        if let Some(fields) = &fields {
+            request = endpoint::with_json(request, &json!({"port": fields}));
+        }
+        let response = self.in_flight.change(SERVICE, call, None, request).await?;
+        let body = self.body(&what, response).await?.filter(|_| fields.is_some());
+        body.map(|body| parse(&body["port"])).transpose()
+    }
+}
+
+fn url(call: &Call<'_>, path: &[&str]) -> Result<Url, NetworkError> {
+    let base = call.url()?;
+    let invalid = || NetworkError::Refused(format!("neutron.url is not a URL: {base}"));
+    let mut url =
+        Url::parse(base.trim_end_matches('/').trim_end_matches("/v2.0")).map_err(|_| invalid())?;
+    url.path_segments_mut().map_err(|()| invalid())?.pop_if_empty().push("v2.0").extend(path);
+    Ok(url)
+}
+
+fn parse<T: DeserializeOwned>(value: &Value) -> Result<T, NetworkError> {
+    T::deserialize(value).map_err(|error| {
+        NetworkError::Refused(format!(
+            "Neutron's response is incomplete ({error}); check neutron.url, and that the \
+             conductor's user has the role `service`"
+        ))
+    })
+}
+
+fn login_error(error: LoginError) -> NetworkError {
+    let message = format!("{}; see [neutron] in the conductor's configuration", chain(&error));
+    match error {
+        LoginError::Unreachable(_) => NetworkError::Unavailable(message),
+        LoginError::Rejected(status) if status.is_server_error() => {
+            NetworkError::Unavailable(message)
+        }
+        _ => NetworkError::Refused(message),
+    }
+}

@@ -1,0 +1,109 @@
+//! The keys of a conductor's file that are newer than its `Config`.
+
+use std::path::PathBuf;
+
+use bessemer_runtime::config::{ConfigError, Settings, secret};
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::config::Config;
+
+/// Further keys of a conductor's file.
+#[derive(Debug, Clone, Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields, default)]
+#[non_exhaustive]
+pub struct Options {
+    /// The id from `bessemer cluster status`. Processes of any other cluster are refused. If unset,
+    /// the conductor keeps to the first cluster that it meets.
+    pub cluster_id: Option<Uuid>,
+    /// The login at the switch service. Its URL is the site setting `ironic_networking.url`.
+    pub ironic_networking: SwitchServiceConfig,
+    /// The login at Neutron. Its URL is the site setting `neutron.url`.
+    pub neutron: NeutronConfig,
+}
+
+/// The `[ironic_networking]` table.
+#[derive(Debug, Clone, Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields, default)]
+#[non_exhaustive]
+pub struct SwitchServiceConfig {
+    /// The user for basic authentication, with `password_file`. If unset, no login is sent.
+    pub username: Option<String>,
+    /// A file with the user's password. It is read for each call.
+    pub password_file: Option<PathBuf>,
+    /// CA certificates (PEM) for the service. If unset, the system's.
+    pub ca_file: Option<PathBuf>,
+}
+
+/// The `[neutron]` table.
+#[derive(Debug, Clone, Deserialize, Serialize)]
+#[serde(deny_unknown_fields, default)]
+#[non_exhaustive]
+pub struct NeutronConfig {
+    /// Keystone's URL, with `username` and `password_file`. If unset, no token is sent.
+    pub auth_url: Option<String>,
+    /// A user with the role `service`.
+    pub username: Option<String>,
+    /// A file with the user's password. It is read for each login.
+    pub password_file: Option<PathBuf>,
+    /// The user's domain.
+    pub user_domain_name: String,
+    /// The project in which the user has the role.
+    pub project_name: String,
+    /// The project's domain.
+    pub project_domain_name: String,
+    /// CA certificates (PEM) for Keystone and Neutron. If unset, the system's.
+    pub ca_file: Option<PathBuf>,
+}
+
+impl Default for NeutronConfig {
+    fn default() -> Self {
+        Self {
+            auth_url: None,
+            username: None,
+            password_file: None,
+            user_domain_name: "Default".to_owned(),
+            project_name: "service".to_owned(),
+            project_domain_name: "Default".to_owned(),
+            ca_file: None,
+        }
+    }
+}
+
+impl Options {
+    /// Reads all keys of a conductor's file.
+    ///
+    /// # Errors
+    /// As [`Settings::config`].
+    pub fn read(file: &Settings) -> Result<(Config, Self), ConfigError> {
+        file.split(&["cluster_id", "ironic_networking", "neutron"])
+    }
+
+    /// Checks that each login is complete, and that its files can be used.
+    pub(crate) fn check(&self) -> Result<(), String> {
+        let Self { ironic_networking: switches, neutron, .. } = self;
+        if switches.username.is_some() != switches.password_file.is_some() {
+            return Err("[ironic_networking] needs username and password_file, or neither".into());
+        }
+        let has_url = neutron.auth_url.is_some();
+        if [neutron.username.is_some(), neutron.password_file.is_some()] != [has_url; 2] {
+            return Err("[neutron] needs auth_url, username and password_file, or none".into());
+        }
+        if let Some(url) = &neutron.auth_url
+            && !reqwest::Url::parse(url).is_ok_and(|it| ["http", "https"].contains(&it.scheme()))
+        {
+            return Err("neutron.auth_url must be a URL such as https://HOST:5000".into());
+        }
+        for (table, password_file, ca_file) in [
+            ("ironic_networking", &switches.password_file, &switches.ca_file),
+            ("neutron", &neutron.password_file, &neutron.ca_file),
+        ] {
+            let password = password_file.as_deref().map(secret).transpose();
+            password
+                .map_err(|it| format!("{table}.password_file: {}", bessemer_runtime::chain(&it)))?;
+            let roots = ca_file.as_deref().map(super::endpoint::trusting).transpose();
+            roots.map_err(|error| format!("{table}.{error}"))?;
+        }
+        Ok(())
+    }
+}
