@@ -1,12 +1,15 @@
 //! `bessemer port`: the network interfaces of nodes.
 
 use bessemer_client::{PAGE_SIZE, pages};
+use bessemer_domain::network::{SWITCHPORT, Switchport};
 use bessemer_proto::v1::{
     CreatePortRequest, DeletePortRequest, GetPortgroupRequest, ListPortsRequest, Port, PortSpec,
     UpdatePortRequest,
 };
+use bessemer_wire::json;
 use clap::Subcommand;
 use prost_types::FieldMask;
+use serde::Deserialize;
 
 use crate::arguments::{KeyValue, Mutation, Version, object};
 use crate::failure::Failure;
@@ -30,6 +33,8 @@ const PORTS: View<Port> = View {
                 spec(port).map(|spec| spec.physical_network.clone()).unwrap_or_default()
             },
         },
+        Column { title: "SWITCH PORT", wide: true, cell: |port, _| link(port) },
+        Column { title: "TENANT VLAN", wide: true, cell: |port, _| switchport(port) },
         Column {
             title: "AGE",
             wide: false,
@@ -49,6 +54,8 @@ const PORTS: View<Port> = View {
             ("Boots the agent", pxe(port)),
             ("Port group", spec.portgroup_id),
             ("Physical network", spec.physical_network),
+            ("Switch port", link(port)),
+            ("Tenant VLAN", switchport(port)),
         ]
     },
 };
@@ -63,6 +70,25 @@ fn address(port: &Port) -> String {
 
 fn id(port: &Port) -> String {
     port.metadata.as_ref().map(|metadata| metadata.id.clone()).unwrap_or_default()
+}
+
+fn link(port: &Port) -> String {
+    let link = spec(port).and_then(|spec| spec.local_link_connection.as_ref());
+    let link = json::from_proto("", link).unwrap_or_default();
+    let keys = ["switch_info", "switch_id", "hostname", "port_id", "network_type"];
+    keys.iter().filter_map(|key| link.get(*key)?.as_str()).collect::<Vec<_>>().join(" ")
+}
+
+fn switchport(port: &Port) -> String {
+    let extra = json::from_proto("", spec(port).and_then(|spec| spec.extra.as_ref()));
+    let Some(given) = extra.unwrap_or_default().remove(SWITCHPORT) else { return String::new() };
+    Switchport::deserialize(&given).map_or_else(|_| given.to_string(), |it| it.to_string())
+}
+
+/// The value of `extra.switchport`. Null stands for none.
+fn parse_switchport(text: &str) -> Result<serde_json::Value, String> {
+    let setting = (!text.is_empty()).then(|| text.parse::<Switchport>()).transpose();
+    Ok(serde_json::json!(setting.map_err(|invalid| invalid.reason)?))
 }
 
 fn pxe(port: &Port) -> String {
@@ -112,6 +138,10 @@ pub(crate) struct Fields {
     /// Switch connection: `port_id` with `switch_id` or `hostname`; repeatable. Replaces all existing keys.
     #[arg(long, value_name = "KEY=VALUE")]
     local_link_connection: Vec<KeyValue>,
+    /// The tenant's VLANs for `ironic-networking`, such as `access/native_vlan=100`; an empty value
+    /// removes them.
+    #[arg(long, value_name = "MODE/native_vlan=N", value_parser = parse_switchport)]
+    switchport: Option<serde_json::Value>,
     /// Whether the port belongs to a smart NIC.
     #[arg(long, value_name = "true|false")]
     is_smartnic: Option<bool>,
@@ -198,6 +228,7 @@ impl Fields {
             ("description", self.description.is_some()),
             ("portgroup_id", self.portgroup.is_some()),
             ("local_link_connection", !self.local_link_connection.is_empty()),
+            ("extra.switchport", self.switchport.is_some()),
             ("is_smartnic", self.is_smartnic.is_some()),
             ("vendor", self.vendor.is_some()),
             ("category", self.category.is_some()),
@@ -207,7 +238,9 @@ impl Fields {
         fields.map(|(field, _)| format!("spec.{field}")).chain(keys).collect()
     }
 
-    async fn spec(self, session: &Session, address: String) -> Result<PortSpec, Failure> {
+    async fn spec(mut self, session: &Session, address: String) -> Result<PortSpec, Failure> {
+        let switchport = self.switchport.filter(|value| !value.is_null());
+        self.extra.extend(switchport.map(|value| KeyValue { key: SWITCHPORT.to_owned(), value }));
         let portgroup_id = match self.portgroup.filter(|group| !group.is_empty()) {
             None => String::new(),
             Some(portgroup) => {

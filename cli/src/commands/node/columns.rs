@@ -97,6 +97,16 @@ fn image(node: &Node) -> String {
     source.rsplit('/').next().unwrap_or_default().to_owned()
 }
 
+fn network(status: &NodeStatus) -> String {
+    let Some(network) = &status.network else { return String::new() };
+    let mut lines = vec![bessemer_wire::network::summary(network)];
+    lines.extend(network.bindings.iter().cloned());
+    let is_bound = |id: &str| network.bindings.iter().any(|it| it.contains(id));
+    let unbound = network.vifs.iter().filter(|vif| !is_bound(&vif.id));
+    lines.extend(unbound.map(|vif| format!("VIF {}, not bound", vif.id)));
+    lines.join("\n")
+}
+
 fn staged_image(node: &Node) -> String {
     let staged = status(node).staged_image.as_ref();
     staged.map(|image| format!("{} on {}", image.source, image.device)).unwrap_or_default()
@@ -113,6 +123,7 @@ fn details(node: &Node, now: SystemTime) -> Vec<(&'static str, String)> {
         ("ID", metadata.id),
         ("State", state_with_age(node, now)),
         ("Power", power(node)),
+        ("Network", network(status)),
         ("Idle agent", status.idle_until.map(|until| format!("until {until}")).unwrap_or_default()),
         ("Staged image", staged_image(node)),
         ("Health", status.health.clone()),

@@ -26,6 +26,7 @@ mod spec;
 mod stage;
 pub(crate) mod steps;
 mod validate;
+mod vif;
 pub(crate) mod wait;
 
 use bessemer_proto::v1::Node;
@@ -92,6 +93,9 @@ pub(crate) enum NodeCommand {
     BootMode(management::BootMode),
     /// Enable or disable Secure Boot, without a reboot
     SecureBoot(management::SecureBoot),
+    /// Attach, detach or list the tenant's Neutron ports.
+    #[command(subcommand)]
+    Vif(vif::VifCommand),
     /// Attach to the serial console.
     Console(console::Console),
     /// Turn maintenance mode on or off.
@@ -141,6 +145,7 @@ impl NodeCommand {
             Self::Media(media) => Box::pin(media.run(session)).await,
             Self::BootMode(mode) => Box::pin(mode.run(session)).await,
             Self::SecureBoot(state) => Box::pin(state.run(session)).await,
+            Self::Vif(vif) => Box::pin(vif.run(session)).await,
             Self::Console(console) => console.run(session).await,
             Self::Maintenance(maintenance) => maintenance.run(session).await,
             Self::Validate(validate) => validate.run(session).await,

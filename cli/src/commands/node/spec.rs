@@ -39,6 +39,9 @@ pub(crate) struct SpecArguments {
     /// RAID interface: `agent` (software RAID) or `redfish` (RAID controllers).
     #[arg(long)]
     raid_interface: Option<String>,
+    /// Network interface: `noop`, `ironic-networking`, `neutron` or `flat`.
+    #[arg(long)]
+    network_interface: Option<String>,
     /// Whether the node is cleaned before it becomes `available`.
     #[arg(long, value_name = "true|false")]
     automated_clean: Option<bool>,
@@ -97,9 +100,13 @@ pub(crate) struct SpecArguments {
 
 impl SpecArguments {
     fn interfaces(&self) -> impl Iterator<Item = (&'static str, &String)> {
-        [("inspect", &self.inspect_interface), ("raid", &self.raid_interface)]
-            .into_iter()
-            .filter_map(|(kind, name)| Some((kind, name.as_ref()?)))
+        [
+            ("inspect", &self.inspect_interface),
+            ("raid", &self.raid_interface),
+            ("network", &self.network_interface),
+        ]
+        .into_iter()
+        .filter_map(|(kind, name)| Some((kind, name.as_ref()?)))
     }
 
     /// The spec with what was given, and the rest unset.

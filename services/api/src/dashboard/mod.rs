@@ -80,6 +80,8 @@ fn routes() -> Vec<Route<Arc<Dashboard>>> {
         POST "/selection/{action}" Operate => node::many::act;
         GET "/nodes/{node}/edit" Operate => node::edit::form;
         POST "/nodes/{node}/edit" Operate => node::edit::save;
+        GET "/nodes/{node}/network" Operate => node::network::form;
+        POST "/nodes/{node}/network" Operate => node::network::save;
         GET "/nodes/{node}" Read => node::page;
         GET "/nodes/{node}/erase-report" Read => node::erase_report::page;
         GET "/nodes/{node}/live" Read => node::live;

@@ -6,7 +6,6 @@ use bessemer_domain::State;
 use bessemer_domain::port::{MacAddress, Port, PortSpec};
 use bessemer_proto::v1;
 use bessemer_wire::port;
-use serde_json::json;
 
 use super::Shared;
 use super::asked::Asked;
@@ -47,8 +46,11 @@ const FIELDS: &[F] = &[
     .settable(),
     F::created_at(1),
     F::updated_at(1),
-    // What a port of this cluster never has.
-    F::new("internal_info", 18, |_, _| json!({}).into()).unsortable(),
+    F::new("internal_info", 18, |it, context| {
+        super::node::vif::internal_info(context.state, it.spec.node, |vif| vif.port == Some(it.id))
+            .into()
+    })
+    .unsortable(),
 ];
 
 impl Collection for Ports {

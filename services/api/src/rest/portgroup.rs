@@ -5,7 +5,6 @@ use bessemer_domain::port::MacAddress;
 use bessemer_domain::portgroup::{Portgroup, PortgroupSpec};
 use bessemer_proto::v1;
 use bessemer_wire::portgroup;
-use serde_json::json;
 
 use super::collection::{Collection, Test, node_of, of_node};
 use super::fault::Fault;
@@ -41,8 +40,13 @@ const FIELDS: &[F] = &[
         Links { asked: context.asked, path: format!("portgroups/{}/ports", it.id) }.into()
     })
     .unsortable(),
-    // What a port group of this cluster never has.
-    F::new("internal_info", SINCE, |_, _| json!({}).into()).unsortable(),
+    F::new("internal_info", SINCE, |it, context| {
+        super::node::vif::internal_info(context.state, it.spec.node, |vif| {
+            vif.portgroup == Some(it.id)
+        })
+        .into()
+    })
+    .unsortable(),
     F::new("dynamic_portgroup", 111, |_, _| false.into()),
 ];
 

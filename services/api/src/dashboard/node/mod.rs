@@ -8,6 +8,7 @@ mod form;
 mod health;
 mod history;
 pub(super) mod many;
+pub(super) mod network;
 mod panels;
 mod preview;
 mod verb;

@@ -27,6 +27,7 @@ pub(super) fn head(known: &Known, may_act: bool) -> Markup {
         @if may_act {
             div.actions role="group" aria-label="What can be done" {
                 a.button href=(format!("/nodes/{}/edit", known.metadata().id)) { "Edit…" }
+                a.button href=(format!("/nodes/{}/network", metadata.id)) { "Network…" }
                 @for action in Action::allowed(&status) {
                     a.button href=(format!("/nodes/{}/{}", metadata.id, action.name())) { (action.title()) "…" }
                 }
@@ -132,6 +133,7 @@ pub(super) fn facts(known: &Known) -> Markup {
                 (structure("Properties", spec.properties.as_ref()))
                 (structure("Extra", spec.extra.as_ref()))
             }
+            (super::network::panel(known))
             @if let Some(deployment) = &status.deployment { (self::deployment(deployment)) }
             @if let Some(inventory) = &status.inventory { (self::inventory(inventory)) }
         }

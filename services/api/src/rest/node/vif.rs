@@ -1,10 +1,6 @@
-//! `/v1/nodes/{node}/vifs`: virtual interfaces, as Ironic's network interface `noop` has them, which is that of all nodes here: a machine
-//! keeps the network that it is wired to, so that attaching one is agreed to, and none is ever attached.
-
-use axum::extract::Path;
-use axum::http::StatusCode;
-use axum::response::Response;
-use serde_json::{Value, json};
+//! `/v1/nodes/{node}/vifs`: the tenant's Neutron ports.
+//!
+//! As in Ironic, a network interface without VIFs accepts every request and attaches nothing.
 
 use super::reference;
 use crate::operations::api::Freshness;
@@ -13,14 +9,35 @@ use crate::rest::answer;
 use crate::rest::asked::Asked;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;
+use crate::rest::value::Fields;
+use axum::extract::Path;
+use axum::http::StatusCode;
+use axum::response::Response;
+use bessemer_domain::State;
+use bessemer_domain::ids::NodeId;
+use bessemer_domain::network::{Backend, Vif};
+use bessemer_proto::v1;
+use serde_json::{Value, json};
 
 const SINCE: u16 = 28;
 
-async fn known(rest: &Shared, asked: &Asked, node: &str) -> Result<(), Fault> {
+/// The node's VIFs, or `None` if its network interface has none.
+async fn attached(rest: &Shared, asked: &Asked, node: &str) -> Result<Option<Vec<Vif>>, Fault> {
     asked.version.has("VIFs", SINCE)?;
     let state = rest.api.state(Freshness::Latest).await?;
-    reference(node)?.find(&state)?;
-    Ok(())
+    let node = reference(node)?.find(&state)?;
+    let has_vifs = node.spec.network_backend().is_some_and(Backend::has_vifs);
+    Ok(has_vifs.then(|| state.facts(node.id).network.vifs.clone()))
+}
+
+/// The `internal_info` of the port or port group whose VIF `is_own` selects.
+pub(in crate::rest) fn internal_info(
+    state: &State,
+    node: NodeId,
+    is_own: impl Fn(&Vif) -> bool,
+) -> Value {
+    let vif = state.facts(node).network.vifs.iter().find(|vif| is_own(vif));
+    vif.map_or_else(|| json!({}), |vif| json!({ "tenant_vif_port_id": vif.id }))
 }
 
 /// `GET`
@@ -29,8 +46,9 @@ pub(in crate::rest) async fn list(
     asked: Asked,
     Path(node): Path<String>,
 ) -> Result<Response, Fault> {
-    known(&rest, &asked, &node).await?;
-    Ok(answer::ok(&json!({ "vifs": [] })))
+    let vifs = attached(&rest, &asked, &node).await?.unwrap_or_default();
+    let vifs: Vec<_> = vifs.iter().map(|vif| json!({ "id": vif.id })).collect();
+    Ok(answer::ok(&json!({ "vifs": vifs })))
 }
 
 /// `POST`
@@ -40,20 +58,35 @@ pub(in crate::rest) async fn attach(
     Path(node): Path<String>,
     body: Body,
 ) -> Result<StatusCode, Fault> {
-    known(&rest, &asked, &node).await?;
-    match body.object()?.get("id") {
-        Some(Value::String(id)) if !id.is_empty() => Ok(StatusCode::NO_CONTENT),
-        Some(other) => Err(Fault::bad_request(format!("id `{other}` does not name a VIF"))),
-        None => Err(Fault::bad_request("id is required: that of the VIF")),
+    let has_vifs = attached(&rest, &asked, &node).await?.is_some();
+    let fields = Fields(body.object()?);
+    let mut message = v1::AttachVifRequest::default();
+    message.vif = fields.text("id")?;
+    if message.vif.is_empty() {
+        return Err(Fault::bad_request("id is required: that of the VIF"));
     }
+    if has_vifs {
+        message.command_id = asked.command_id(&body.0, "");
+        message.node = node;
+        message.port = fields.text("port_uuid")?;
+        message.portgroup = fields.text("portgroup_uuid")?;
+        rest.api.attach_vif(&asked.requester(), message).await?;
+    }
+    Ok(StatusCode::NO_CONTENT)
 }
 
 /// `DELETE …/{vif}`
 pub(in crate::rest) async fn detach(
     rest: Shared,
     asked: Asked,
-    Path((node, _vif)): Path<(String, String)>,
+    Path((node, vif)): Path<(String, String)>,
 ) -> Result<StatusCode, Fault> {
-    known(&rest, &asked, &node).await?;
+    if attached(&rest, &asked, &node).await?.is_some() {
+        let mut message = v1::DetachVifRequest::default();
+        message.command_id = asked.command_id(&[], "");
+        message.node = node;
+        message.vif = vif;
+        rest.api.detach_vif(&asked.requester(), message).await?;
+    }
     Ok(StatusCode::NO_CONTENT)
 }
