@@ -10,6 +10,7 @@ use futures::{StreamExt, stream};
 use serde_json::{Map, Value};
 
 use super::ironic_api::Source;
+use super::networks;
 use crate::commands::node::wait::{POLL_INTERVAL, follow};
 use crate::commands::node::{label, state};
 use crate::failure::Failure;
@@ -65,6 +66,7 @@ struct Run<'a> {
     session: &'a Session,
     dry_run: bool,
     passwords: Map<String, Value>,
+    settings: Vec<v1::SiteSetting>,
     skipped: std::cell::Cell<usize>,
 }
 
@@ -90,9 +92,13 @@ impl Import {
             session,
             dry_run: self.dry_run,
             passwords: passwords.transpose()?.unwrap_or_default(),
+            settings: session
+                .client
+                .get_site_settings(v1::GetSiteSettingsRequest::default())
+                .await?
+                .values,
             skipped: 0.into(),
         };
-        session.client.get_status(v1::GetStatusRequest {}).await?;
         let ironic = self.source.connect().await?;
         let mut nodes = ironic.nodes().await?;
         nodes.sort_by_key(|node| node["parent_node"].is_string());
@@ -172,9 +178,19 @@ impl Run<'_> {
                 self.report(kind, item, outcome)?;
             }
         }
+        for (kind, items) in parts.into_iter().filter(|_| !self.dry_run) {
+            for item in items.iter().filter(|item| ids.contains(&text(item, "node_uuid"))) {
+                let outcome =
+                    networks::attach_vif(&self.session.client, item, kind == "port group").await;
+                incomplete.extend(outcome.is_err().then(|| text(item, "node_uuid")));
+                if outcome != Ok(false) {
+                    self.report(&format!("VIF of {kind}"), item, outcome)?;
+                }
+            }
+        }
         let finish = async |(item, is_new): (&Value, bool)| {
             let outcome = if incomplete.contains(&text(item, "uuid")) {
-                Err("one of its ports or its allocation is skipped".to_owned())
+                Err("one of its ports, a VIF or its allocation is skipped".to_owned())
             } else {
                 Box::pin(self.reach_state(item))
                     .await
@@ -347,17 +363,15 @@ impl Run<'_> {
                 "it is `{state}`; bring it to enroll, manageable, available or active in Ironic"
             ));
         }
-        if let Some((field, name)) =
-            [("network_interface", "neutron"), ("storage_interface", "cinder")]
-                .into_iter()
-                .find(|(field, name)| item[*field] == *name)
-        {
-            return Err(format!(
-                "it needs {field} `{name}`; keep it in Ironic, or set `noop` there"
-            ));
+        if item["storage_interface"] == "cinder" {
+            let remedy = "keep it in Ironic, or set `noop` there";
+            return Err(format!("it needs storage_interface `cinder`; {remedy}"));
         }
+        let network = text(item, "network_interface");
+        let network = networks::interface(&network, &self.settings, lost)?;
         let mut item = item.clone();
         self.unmask(&mut item)?;
+        item["network_interface"] = Value::Null;
         if let Some(info) = item["instance_info"].as_object_mut() {
             lost.extend(
                 info.iter()
@@ -373,11 +387,12 @@ impl Run<'_> {
                 .map(str::to_owned),
         );
         lost.extend((item["console_enabled"] == true).then(|| "console_enabled".to_owned()));
-        let spec = v1::NodeSpec {
+        let mut spec = v1::NodeSpec {
             chassis_id: text(&item, "chassis_uuid"),
             parent_node: text(&item, "parent_node"),
             ..node::spec(&item, lost)?
         };
+        spec.interfaces.insert("network".to_owned(), network.to_owned());
         let request = v1::CreateNodeRequest {
             id: id.clone(),
             name: text(&item, "name"),

@@ -2,6 +2,7 @@
 
 mod ironic;
 mod ironic_api;
+mod networks;
 
 use std::path::{Path, PathBuf};
 

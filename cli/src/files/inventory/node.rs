@@ -82,7 +82,8 @@ pub(crate) fn spec(node: &Value, lost: &mut Vec<String>) -> Result<NodeSpec, Str
         let Some((kind, name)) = field.strip_suffix("_interface").zip(name.as_str()) else {
             continue;
         };
-        if implementations(driver, kind).any(|known| known == name) {
+        // Files name `flat`, which is Ironic's default, also at sites without Neutron.
+        if name != "flat" && implementations(driver, kind).any(|known| known == name) {
             spec.interfaces.insert(kind.to_owned(), name.to_owned());
         } else {
             lost.push(format!("{field} `{name}`"));
