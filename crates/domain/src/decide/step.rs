@@ -34,7 +34,10 @@ pub(super) fn report(
         StepReport::Started => place.started(state, command),
         StepReport::Completed(result) => match place.refusal(state, result) {
             Some((reason, message)) => place.failed(state, reason, &message),
-            None => place.other_disks(result).unwrap_or_else(|| place.completed(command, result)),
+            None => place
+                .other_disks(result)
+                .or_else(|| place.other_cables(result))
+                .unwrap_or_else(|| place.completed(command, result)),
         },
         StepReport::Failed { reason, message } => place.failed(state, reason, message),
     };
@@ -307,6 +310,15 @@ impl Place<'_> {
             }
         }
         Some(event)
+    }
+
+    /// Fails a plan whose agent hears another switch port than the one that was moved.
+    fn other_cables(&self, result: &StepResult) -> Option<Vec<Event>> {
+        let StepResult::Agent(inventory) = result else { return None };
+        let problem = network::check_cables(self.site, self.node, inventory).err()?;
+        let mut events = vec![Event::InventoryRecorded { inventory: Box::new(inventory.clone()) }];
+        events.extend(self.failed(self.site, problem.reason, &problem.message));
+        Some(events)
     }
 
     /// Fails a previewed order if the agent finds other disks than the preview has shown.

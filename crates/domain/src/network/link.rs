@@ -98,6 +98,19 @@ fn neighbour_of(inventory: &Inventory, address: MacAddress) -> Option<&Neighbour
     details.iter().find(|it| it.name == interface.name)?.neighbour.as_ref()
 }
 
+/// The `local_link_connection` of an interface, if its switch has announced a MAC address.
+pub(crate) fn heard_link(inventory: &Inventory, address: MacAddress) -> Option<JsonMap> {
+    let neighbour = neighbour_of(inventory, address)?;
+    let switch_id = neighbour.chassis_id.parse::<MacAddress>().ok()?.to_string();
+    let fields = [
+        ("switch_id", &switch_id),
+        ("port_id", &neighbour.port_id),
+        ("switch_info", &neighbour.system_name),
+    ];
+    let given = fields.into_iter().filter(|(_, value)| !value.is_empty());
+    Some(given.map(|(key, value)| (key.to_owned(), value.as_str().into())).collect())
+}
+
 /// Whether a linked port has announced its switch port before, and has not yet in `inventory`.
 #[must_use]
 pub fn awaits_lldp(state: &State, node: &Node, inventory: &Inventory) -> bool {

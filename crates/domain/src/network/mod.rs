@@ -15,8 +15,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 pub use self::attachment::{Attachment, Binding, Move, Placement, Reset, Usage, Vif, check_start};
-pub(crate) use self::link::check_cables;
 pub use self::link::{Link, awaits_lldp};
+pub(crate) use self::link::{check_cables, heard_link};
 pub(crate) use self::placement::{placement, tenant_bindings};
 pub use self::plan::{OUTSIDE_PLAN, check_deployment, check_node, check_plan};
 pub(crate) use self::switchport::parse_vlans;

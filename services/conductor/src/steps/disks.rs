@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bessemer_domain::Reason;
 use bessemer_domain::facts::{Observation, Topic};
+use bessemer_domain::network::awaits_lldp;
 use bessemer_domain::node::{DeployInterface, DiskPolicy, Inventory, Node, PlanKind, Step};
 use bessemer_proto::v1::WaitForDisksTask;
 use bessemer_proto::v1::start_task::Task;
@@ -33,11 +34,28 @@ pub(super) async fn inventory(
     if job.step == Step::PrepareInspection && !super::machine::is_simulated(&node) {
         return Ok(find_disks(context, job, &node, session, 0).await?.1);
     }
+    let can_wait = session.can_wait_for_disks;
     let mut inventory = with_all_disks(context, job, &node, session).await?;
+    if can_wait && context.cluster.replica.look(|state| awaits_lldp(state, &node, &inventory)) {
+        inventory.keep_neighbours(&Box::pin(hear_switches(context, job)).await?);
+    }
     if let Some(earlier) = &node.inventory {
         inventory.keep_neighbours(earlier);
     }
     Ok(inventory)
+}
+
+/// An inventory with LLDP neighbours, so that a moved cable is found before anything is written.
+async fn hear_switches(context: &Context, job: &Job) -> Result<Inventory, Failure> {
+    let mut job = job.clone();
+    job.task_suffix = "-lldp".into();
+    let task = WaitForDisksTask { waits_for_neighbours: true, ..Default::default() };
+    match agent_task::perform(context, &job, false, Task::WaitForDisks(task)).await? {
+        Some(TaskResult::Disks(report)) => {
+            Ok(recordable_inventory(&context.cluster, report.inventory))
+        }
+        other => Err(agent_task::unexpected(&job, other.as_ref())),
+    }
 }
 
 async fn with_all_disks(

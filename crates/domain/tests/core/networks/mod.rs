@@ -1,5 +1,6 @@
 //! Moves of switch ports, as the ledger plans and records them.
 
+mod cables;
 mod vifs;
 
 use bessemer_domain::command::ProvisionVerb;

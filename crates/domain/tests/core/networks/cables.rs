@@ -1,0 +1,72 @@
+//! Links from LLDP, moved cables, and switch ports that two nodes name.
+
+use bessemer_domain::node::{Inspected, Inventory, StepResult};
+
+use super::*;
+
+fn hearing(switch_port: &str) -> Inventory {
+    let mut inventory = crate::world::inventory(4 << 30);
+    let interface = bessemer_domain::node::NetworkInterface {
+        name: "eth0".to_owned(),
+        mac_address: "52:54:00:00:00:01".to_owned(),
+        ..Default::default()
+    };
+    inventory.interfaces.push(interface);
+    let neighbour = bessemer_domain::node::Neighbour {
+        chassis_id: SWITCH.to_owned(),
+        port_id: switch_port.to_owned(),
+        ..Default::default()
+    };
+    let details = bessemer_domain::node::InterfaceDetails {
+        name: "eth0".to_owned(),
+        neighbour: Some(neighbour),
+        ..Default::default()
+    };
+    inventory.details.get_or_insert_default().interfaces.push(details);
+    inventory
+}
+
+fn inspect(world: &mut World, switch_port: &str) {
+    world.verb(ProvisionVerb::Inspect).unwrap();
+    world.begin(Step::PrepareInspection);
+    let inventory = hearing(switch_port);
+    let inspected = Inspected { inventory, changes: vec![], ports: vec![], firmware: None };
+    world.report(StepReport::Completed(Box::new(StepResult::Inspected(inspected.into()))));
+    world.settle();
+}
+
+#[test]
+fn inspection_fills_an_empty_link_and_never_overwrites_one() {
+    for interface in ["noop", "ironic-networking"] {
+        let mut world = site();
+        add_node(&mut world, 1, interface, None);
+        inspect(&mut world, "p7");
+        inspect(&mut world, "p8");
+        let port = world.state.ports().get(port_id(&world)).unwrap();
+        assert_eq!(port.spec.local_link_connection, link("p7"), "{interface}");
+    }
+}
+
+#[test]
+fn moved_cable_stops_a_deployment_before_it_writes() {
+    let mut world = available();
+    deploy(&mut world, deployment());
+    world.begin(Step::Deploy);
+    world.report(StepReport::Completed(Box::new(StepResult::Agent(hearing("p2")))));
+    world.settle();
+    assert_eq!(reason(&world), "CABLE_MOVED");
+    assert!(applied(&world).starts_with("idle"));
+    assert_eq!(moves(&mut world, run_deploy), []);
+
+    edit_port(&mut world, PortChange::LocalLinkConnection(link("p2"))).unwrap();
+    run_deploy(&mut world);
+    assert_eq!(applied(&world), "tenant: p2 of switch S: access/native_vlan=100");
+}
+
+#[test]
+fn second_node_on_a_switch_port_leaves_the_first_alone() {
+    let mut world = active();
+    add_node(&mut world, 2, "ironic-networking", Some("P1"));
+    assert_eq!(moves(&mut world, |world| run(world, ProvisionVerb::Provide)), []);
+    assert_eq!(reason(&world), "SWITCH_PORT_SHARED");
+}
