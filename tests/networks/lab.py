@@ -24,6 +24,8 @@ from .watch import Watch
 # Exit codes of `bessemer`.
 FAILED, REFUSED = 1, 2
 LEASE_MILLISECONDS = 8000
+# Each poll starts an unoptimised `bessemer`, which takes processor time from the other scenarios.
+POLL_SECONDS = 0.5
 
 
 class Lab(Cluster):
@@ -122,6 +124,7 @@ class Lab(Cluster):
         """Waits until the node is at rest, which must be in `state`."""
 
         def is_at_rest() -> bool:
+            time.sleep(POLL_SECONDS)
             current = self.state(machine.name)
             return not current.endswith("ing") and "wait" not in current
 
@@ -130,7 +133,16 @@ class Lab(Cluster):
         check(status["provision_state"] == state, f"not {state}: {json.dumps(status)}")
 
     def wait_for_network(self, machine: WiredMachine, condition: Callable[[Any], object], what: str) -> None:
-        self.wait_until(lambda: condition(self.network(machine)), what)
+        def holds() -> object:
+            time.sleep(POLL_SECONDS)
+            return condition(self.network(machine))
+
+        self.wait_until(holds, what)
+
+    def wait_for_move(self, machine: WiredMachine, network: Network) -> None:
+        """Waits for a move that no command waits for: one that follows a failure, or an edit of a deployed node."""
+        self.switch.wait_for_vlan(machine.switch_port, network)
+        self.wait_for_network(machine, lambda status: not status.get("moving_to"), "the move to finish")
 
     def node_id(self, machine: WiredMachine) -> str:
         return str(self.json("node", "show", machine.name)["metadata"]["id"])

@@ -7,7 +7,7 @@ from testbed.checks import check
 from .lab import Lab
 from .machine import WiredMachine
 from .neutron import Neutron
-from .switch import CONDUCTORS, PARKED, PROVISIONING, RED, RED_STORAGE, SERVICE, Network
+from .switch import CONDUCTORS, PARKED, PROVISIONING, RED, RED_STORAGE, SERVICE
 
 
 def neutron_of(lab: Lab) -> Neutron:
@@ -23,7 +23,7 @@ def vifs(lab: Lab) -> None:
 
     with a.moved_live():
         lab.cli("node", "vif", "detach", a.name, first)
-        _wait_for_move(lab, a, PARKED)
+        lab.wait_for_move(a, PARKED)
     lab.expect_reach(a, PARKED)
     expect_unbound(lab, a, first)
     check(_attached(lab, a) == [], "the VIF is still listed")
@@ -31,7 +31,7 @@ def vifs(lab: Lab) -> None:
     second = neutron.create_port(RED_STORAGE)
     with a.moved_live():
         lab.rest("POST", f"/v1/nodes/{a.name}/vifs", {"id": second})
-        _wait_for_move(lab, a, RED_STORAGE)
+        lab.wait_for_move(a, RED_STORAGE)
     lab.expect_tenant(a, RED_STORAGE)
     expect_bound(lab, a, second)
     check(_attached(lab, a) == [second], "the VIF is not listed")
@@ -112,11 +112,6 @@ def _attached(lab: Lab, machine: WiredMachine) -> list[str]:
     of_port = [info["tenant_vif_port_id"]] if "tenant_vif_port_id" in info else []
     check(listed == shown == of_port, f"the VIFs differ: REST {listed}, node {shown}, port {of_port}")
     return listed
-
-
-def _wait_for_move(lab: Lab, machine: WiredMachine, network: Network) -> None:
-    lab.switch.wait_for_vlan(machine.switch_port, network)
-    lab.wait_for_network(machine, lambda status: not status.get("moving_to"), "the move to finish")
 
 
 def _dhcp_options(port: dict[str, Any]) -> dict[str, str]:

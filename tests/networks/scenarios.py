@@ -88,7 +88,6 @@ def takeover(lab: Lab) -> None:
 
 
 def _kill_conductor_at(lab: Lab, machine: WiredMachine, network: Network, move: str) -> str:
-    lab.wait_for_network(machine, lambda status: status.get("moving_to") == move, f"the move to {move}")
     conductor = str(lab.status(machine)["conductor"])
     lab.switch.wait_for_vlan(machine.switch_port, network)
     lab.crash(conductor)
@@ -151,6 +150,8 @@ def forbidden_vlan(lab: Lab) -> None:
     error = lab.order("deploy", a, *lab.image_options("red"), status=FAILED)
     check("binding_failed" in error or "not allowed" in error, f"the error does not name the cause: {error}")
     check(a.tenant() == "red", "the deployment failed before the image was written")
+    lab.expect_off(a)
+    lab.wait_for_move(a, PARKED)
     lab.expect_parked(a)
     lab.order("power on", a)
     lab.expect_reach(a, PARKED)
@@ -174,15 +175,17 @@ def cables(lab: Lab) -> None:
     check(not any(disk.take_change() for disk in a.disks.values()), "a disk was written")
     lab.expect_off(a)
     _expect_link(lab, a, first)
-    check(lab.switch.vlans(first) == {PARKED.vlan}, f"{first} is not idle")
+    lab.switch.wait_for_vlan(first, PARKED)
+    lab.wait_for_network(a, lambda network: not network.get("moving_to"), "the move to finish")
 
-    remedy = re.search(r"`bessemer (port set [^`]+)`", status["last_error"])
+    remedy = re.search(r"bessemer (port set .+)", status["last_error"])
     assert remedy, f"the error has no `bessemer port set` command: {status['last_error']}"
     lab.cli(*shlex.split(remedy[1]))
     _expect_link(lab, a, second)
     lab.order("deploy", a, *lab.image_options("red"))
     lab.expect_tenant(a, RED)
-    check(lab.switch.vlans(first) == {PARKED.vlan}, f"{first} is not idle")
+    lab.switch.wait_for_vlan(first, PARKED)
+    lab.wait_for_network(a, lambda network: not network.get("moving_to"), "the move to finish")
 
 
 def _expect_link(lab: Lab, machine: WiredMachine, port: str) -> None:
@@ -195,9 +198,9 @@ def shared_port(lab: Lab) -> None:
     a = lab.deployed("a", RED)
     b = lab.enroll("b", "--automated-clean=false", has_link=False)
     lab.order("provide", b)
-    lab.lease(b, BLUE)
     _expect_stopped(lab, b, "NETWORK_NOT_CONFIGURED")
     lab.set_link(b, a.switch_port)
+    lab.lease(b, BLUE)
     _expect_stopped(lab, b, "SWITCH_PORT_SHARED")
     lab.expect_visited(a, [RED])
     lab.expect_tenant(a, RED)

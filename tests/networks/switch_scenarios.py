@@ -49,8 +49,7 @@ def _edit_live(lab: Lab, machine: WiredMachine, setting: str, native: Network, *
     lab.say(f"set the switchport to `{setting}`")
     with machine.moved_live():
         _set_switchport(lab, machine, setting)
-        lab.switch.wait_for_vlan(machine.switch_port, native)
-        lab.wait_for_network(machine, lambda status: not status.get("moving_to"), "the move to finish")
+        lab.wait_for_move(machine, native)
     lab.expect_reach(machine, native)
     lab.expect_probes(machine, [native, *tagged])
     lab.expect_settled(machine, "tenant")
