@@ -70,7 +70,7 @@ class Lab(Cluster):
         if options:
             self.cli("node", "set", name, *options)
         if has_link:
-            self.set_link(machine, machine.switch_port)
+            self.set_link(machine.board.mac, machine.switch_port)
         self.order("manage", machine)
         return machine
 
@@ -88,9 +88,9 @@ class Lab(Cluster):
         self.expect_tenant(machine, network)
         return machine
 
-    def set_link(self, machine: WiredMachine, port: str, switch: str = CHASSIS_ID) -> None:
-        link = [f"--local-link-connection=switch_id={switch}", f"--local-link-connection=port_id={port}"]
-        self.cli("port", "set", machine.board.mac, *link)
+    def set_link(self, address: str, port: str) -> None:
+        link = [f"--local-link-connection=switch_id={CHASSIS_ID}", f"--local-link-connection=port_id={port}"]
+        self.cli("port", "set", address, *link)
 
     def lease(self, machine: WiredMachine, network: Network) -> None:
         """Gives the node to the network's tenant, and connects it to that network."""
@@ -139,9 +139,10 @@ class Lab(Cluster):
 
         self.wait_until(holds, what)
 
-    def wait_for_move(self, machine: WiredMachine, network: Network) -> None:
+    def wait_for_move(self, machine: WiredMachine, *networks: Network) -> None:
         """Waits for a move that no command waits for: one that follows a failure, or an edit of a deployed node."""
-        self.switch.wait_for_vlan(machine.switch_port, network)
+        vlans = {network.vlan for network in networks}
+        self.wait_for_network(machine, lambda _: vlans <= self.switch.vlans(machine.switch_port), f"VLANs {vlans}")
         self.wait_for_network(machine, lambda status: not status.get("moving_to"), "the move to finish")
 
     def node_id(self, machine: WiredMachine) -> str:

@@ -29,7 +29,9 @@ Scenario = Callable[[Lab], None]
 COMMON: list[Scenario] = [
     scenarios.tenants,
     scenarios.rescue,
+    scenarios.service,
     scenarios.takeover,
+    scenarios.fast_track,
     scenarios.refusal,
     scenarios.forbidden_vlan,
     scenarios.outage,
@@ -38,7 +40,8 @@ COMMON: list[Scenario] = [
 ]
 GROUPS: list[tuple[type[Backend], list[Scenario]]] = [
     (NeutronWithKeystone, [nova]),
-    (Neutron, [*COMMON, neutron_scenarios.vifs, neutron_scenarios.ipxe, neutron_scenarios.flat]),
+    (Neutron, [*COMMON, neutron_scenarios.vifs, neutron_scenarios.port_group]),
+    (Neutron, [neutron_scenarios.ipxe, neutron_scenarios.flat]),
     (SwitchService, [*COMMON, switch_scenarios.trunk, switch_scenarios.vlan_ownership, scenarios.control]),
 ]
 SCENARIOS = {

@@ -43,6 +43,33 @@ def vifs(lab: Lab) -> None:
     check(_attached(lab, a) == [], "undeploy left the VIF attached")
 
 
+def port_group(lab: Lab) -> None:
+    """A port group's VIF moves all its members. Undeploy works although the VIF has been deleted in Neutron."""
+    neutron, a = neutron_of(lab), lab.available("a")
+    # The second member has no cable, so its switch port is judged by its configuration.
+    address, port = "52:54:00:00:0a:ff", "port-second"
+    lab.switch.add_empty_port(port, PARKED.vlan)
+    lab.cli("port", "create", a.name, address, "--pxe-enabled=false")
+    lab.set_link(address, port)
+    group = {"node_uuid": lab.node_id(a), "name": "bond", "address": a.board.mac, "mode": "active-backup"}
+    lab.rest("POST", "/v1/portgroups", group)
+    for member in a.board.mac, address:
+        lab.cli("port", "set", member, "--portgroup=bond")
+    vif = neutron.create_port(RED)
+    lab.cli("node", "vif", "attach", a.name, vif, "--portgroup=bond")
+    lab.order("deploy", a, *lab.image_options("red"))
+    lab.expect_tenant(a, RED)
+    expect_bound(lab, a, vif)
+    check(lab.switch.vlans(port) == {RED.vlan}, "the second member is not on the tenant's network")
+
+    with a.moved_live():
+        neutron.call("DELETE", f"ports/{vif}")
+    lab.order("undeploy", a)
+    lab.expect_parked(a)
+    check(lab.switch.vlans(port) == {PARKED.vlan}, "the second member is not idle")
+    check(not lab.network(a).get("vifs"), f"the deleted VIF is still attached: {lab.network(a)}")
+
+
 def ipxe(lab: Lab) -> None:
     """The machine boots the agent by the DHCP options of its service port, which is deleted afterwards."""
     neutron, a = neutron_of(lab), lab.available("a")

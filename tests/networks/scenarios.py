@@ -71,6 +71,40 @@ def _rescue(lab: Lab, machine: WiredMachine, network: Network) -> None:
     lab.expect_settled(machine, "tenant")
 
 
+def service(lab: Lab) -> None:
+    """Service with an agent returns to the tenant's network. An aborted one leaves the machine off and idle."""
+    a = lab.deployed("a", RED)
+    wait_for_agent = '--service-steps=[{"interface": "deploy", "step": "wait"}]'
+    lab.order("service", a, wait_for_agent)
+    lab.expect_visited(a, [RED, PROVISIONING])
+    lab.expect_tenant(a, RED)
+
+    a.stalls = True
+    lab.begin("service", a, wait_for_agent)
+    lab.wait_until(lambda: a.running == Running.STALLED, "the machine to boot its CD")
+    lab.order("abort", a)
+    lab.wait_for_move(a, PARKED)
+    lab.expect_parked(a)
+    lab.order("abort", a)
+    lab.expect_tenant(a, RED)
+
+
+def fast_track(lab: Lab) -> None:
+    """One agent cleans and deploys. The next one stays on the service network only until it is powered off."""
+    a = lab.enroll("a", "--driver-info=fast_track=true")
+    lab.order("provide", a)
+    lab.lease(a, RED)
+    lab.order("deploy", a, *lab.image_options("red"))
+    check(a.starts == 2, f"the machine was started {a.starts} times, for one agent and one system")
+    lab.expect_tenant(a, RED)
+    lab.order("undeploy", a)
+    check(a.running == Running.AGENT, "the agent was not kept")
+    lab.expect_probes(a, [PROVISIONING])
+    lab.order("power off", a)
+    lab.wait_for_move(a, PARKED)
+    lab.expect_parked(a)
+
+
 def takeover(lab: Lab) -> None:
     """The node's conductor is killed during a call to the switch: to the tenant's network, then away from it."""
     a = lab.available("a")
@@ -199,13 +233,13 @@ def shared_port(lab: Lab) -> None:
     b = lab.enroll("b", "--automated-clean=false", has_link=False)
     lab.order("provide", b)
     _expect_stopped(lab, b, "NETWORK_NOT_CONFIGURED")
-    lab.set_link(b, a.switch_port)
+    lab.set_link(b.board.mac, a.switch_port)
     lab.lease(b, BLUE)
     _expect_stopped(lab, b, "SWITCH_PORT_SHARED")
     lab.expect_visited(a, [RED])
     lab.expect_tenant(a, RED)
 
-    lab.set_link(b, b.switch_port)
+    lab.set_link(b.board.mac, b.switch_port)
     lab.order("deploy", b, *lab.image_options("blue"))
     lab.expect_tenant(b, BLUE)
     lab.expect_tenant(a, RED)

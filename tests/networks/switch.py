@@ -9,7 +9,6 @@ import json
 import os
 import socket
 import struct
-from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
@@ -82,8 +81,11 @@ class Switch:
         # The switch would follow the interface to its new name if the port stayed open.
         run("ovs-vsctl", "del-port", port)
         run("ip", "-n", NAMESPACE, "link", "set", port, "down", "name", new_port)
-        run("ovs-vsctl", "add-port", "tor", port, f"tag={vlan}")
+        self.add_empty_port(port, vlan)
         self._add_port(new_port, network)
+
+    def add_empty_port(self, port: str, vlan: int) -> None:
+        run("ovs-vsctl", "add-port", "tor", port, f"tag={vlan}")
 
     def vlans(self, port: str) -> set[int]:
         """Returns the VLANs that the port is configured to carry."""
@@ -158,7 +160,7 @@ def packet_socket(namespace: str, interface: str, ether_type: int) -> socket.soc
 
 def lldp_frame(port: str) -> bytes:
     """Returns the announcement of a switch port: chassis id, port name, time to live and end."""
-    values: Iterable[tuple[int, bytes]] = [
+    values = [
         (1, b"\x04" + bytes.fromhex(CHASSIS_ID.replace(":", ""))),
         (2, b"\x05" + port.encode()),
         (3, struct.pack("!H", 120)),

@@ -49,7 +49,7 @@ def _edit_live(lab: Lab, machine: WiredMachine, setting: str, native: Network, *
     lab.say(f"set the switchport to `{setting}`")
     with machine.moved_live():
         _set_switchport(lab, machine, setting)
-        lab.wait_for_move(machine, native)
+        lab.wait_for_move(machine, native, *tagged)
     lab.expect_reach(machine, native)
     lab.expect_probes(machine, [native, *tagged])
     lab.expect_settled(machine, "tenant")
