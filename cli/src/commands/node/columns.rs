@@ -117,6 +117,7 @@ fn details(node: &Node, now: SystemTime) -> Vec<(&'static str, String)> {
     let metadata = node.metadata.clone().unwrap_or_default();
     let shown = json(node);
     let management = status.management.clone().unwrap_or_default();
+    let secure_boot = status.secure_boot.map(|on| if on { "on" } else { "off" });
     let root_disk = status.root_disk.clone().map(|it| disk_from_proto(it).to_string());
     let mut fields = vec![
         ("Name", metadata.name),
@@ -130,14 +131,7 @@ fn details(node: &Node, now: SystemTime) -> Vec<(&'static str, String)> {
         ("Model", format!("{} {}", status.vendor, status.product).trim().to_owned()),
         ("Architecture", status.architecture.clone()),
         ("Boot mode", status.boot_mode.clone()),
-        (
-            "Secure Boot",
-            status
-                .secure_boot
-                .map(|on| if on { "on" } else { "off" })
-                .unwrap_or_default()
-                .to_owned(),
-        ),
+        ("Secure Boot", secure_boot.unwrap_or_default().to_owned()),
         ("System UUID", status.system_uuid.clone()),
         ("Serial numbers", status.serial_numbers.join(", ")),
         ("Lookup conflict", status.lookup_conflict.clone()),

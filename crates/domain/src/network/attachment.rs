@@ -110,6 +110,8 @@ pub struct Move {
     pub is_live: bool,
     /// Whether it replaces an unfinished move, whose calls may still be under way.
     pub supersedes: bool,
+    /// The first claim under which it can run. A later one has taken it over.
+    pub first_epoch: u64,
 }
 
 /// A setting to undo.
@@ -245,6 +247,9 @@ pub fn check_start(state: &State, node: &Node) -> Result<(), String> {
     });
     let finding = match &attachment.applied {
         None => format!("the move of its ports to the {network} network has not finished"),
+        Some(_) if attachment.is_stale && attachment.failure.is_some() => {
+            "the settings of its ports are unknown since a restore".to_owned()
+        }
         Some(_) if network.is_service() && !boots_agent => {
             format!("its ports are on the {network} network")
         }

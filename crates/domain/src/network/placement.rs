@@ -16,11 +16,14 @@ pub(crate) fn placement(
     backend: Backend,
     network: Network,
 ) -> Result<Placement, Problem> {
-    let bindings = match backend {
-        Backend::SwitchService => vlans::bindings(state, node, network)?,
-        _ if backend.uses_vifs_on(network) => vif_bindings(state, node, backend)?,
-        _ if network == Network::Idle => Vec::new(),
-        _ => service_ports(state, node, backend, network)?,
+    let bindings = if backend == Backend::SwitchService {
+        vlans::bindings(state, node, network)?
+    } else if backend.uses_vifs_on(network) {
+        vif_bindings(state, node, backend)?
+    } else if network == Network::Idle {
+        Vec::new()
+    } else {
+        service_ports(state, node, backend, network)?
     };
     let usage = (backend == Backend::SwitchService).then(|| vlans::usage(state, node, network));
     Ok(Placement { network, bindings, usage: usage.flatten() })

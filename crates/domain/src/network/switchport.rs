@@ -73,10 +73,10 @@ impl Switchport {
     /// [`Invalid`] if `extra.switchport` is malformed.
     pub fn of(port: &PortSpec) -> Result<Option<Self>, Invalid> {
         let Some(given) = port.extra.get(SWITCHPORT) else { return Ok(None) };
-        let parsed = match given {
-            Value::Object(fields) if fields.is_empty() => return Ok(None),
-            Value::Object(fields) => Self::from_fields(fields),
-            _ => Err("must be an object with mode and native_vlan".to_owned()),
+        let parsed = match given.as_object() {
+            Some(fields) if fields.is_empty() => return Ok(None),
+            Some(fields) => Self::from_fields(fields),
+            None => Err("must be an object with mode and native_vlan".to_owned()),
         };
         parsed
             .map(Some)

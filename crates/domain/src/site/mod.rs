@@ -4,6 +4,7 @@ mod change;
 mod command;
 mod hosts;
 mod images;
+mod network_settings;
 pub mod settings;
 mod tokens;
 

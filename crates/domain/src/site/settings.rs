@@ -7,7 +7,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use super::Site;
-use crate::network::{Backend, Mode, Switchport, parse_vlans};
+use super::network_settings::NetworkKind;
 use crate::node::{DeployInterface, HardwareType, ImageDownloadSource, KernelArguments};
 use crate::{Event, Invalid, State};
 
@@ -59,12 +59,8 @@ enum Kind {
     Driver,
     EraseLevel,
     KernelArguments,
-    Name,
-    NetworkInterface,
+    Network(NetworkKind),
     Runbook,
-    ServiceUrl,
-    Switchport,
-    Vlans,
     Runbooks,
     Url,
     Urls,
@@ -144,39 +140,39 @@ settings! {
     /// The DNS servers in DHCP leases.
     BOOT_DNS: "network_boot.dns" = OFF, Kind::Addresses;
     /// The network interface of new nodes that name none.
-    DEFAULT_NETWORK_INTERFACE: "default_network_interface" = "noop", Kind::NetworkInterface;
+    DEFAULT_NETWORK_INTERFACE: "default_network_interface" = "noop", Kind::Network(NetworkKind::Interface);
     /// The URL of the switch service.
-    SWITCH_URL: "ironic_networking.url" = OFF, Kind::ServiceUrl;
+    SWITCH_URL: "ironic_networking.url" = OFF, Kind::Network(NetworkKind::Url);
     /// The number of concurrent calls that each conductor makes for one switch.
     CALLS_PER_SWITCH: "ironic_networking.calls_per_switch" = "2", Kind::Number(1, 64);
     /// The VLANs that several projects may use.
-    SHARED_VLANS: "ironic_networking.shared_vlans" = OFF, Kind::Vlans;
+    SHARED_VLANS: "ironic_networking.shared_vlans" = OFF, Kind::Network(NetworkKind::Vlans);
     /// The VLAN of unused ports, as access/native_vlan=N.
-    IDLE_VLAN: "ironic_networking.idle_network" = OFF, Kind::Switchport;
+    IDLE_VLAN: "ironic_networking.idle_network" = OFF, Kind::Network(NetworkKind::AccessPort);
     /// The VLAN for deployments, and the default for the other service networks.
-    PROVISIONING_VLAN: "ironic_networking.provisioning_network" = OFF, Kind::Switchport;
+    PROVISIONING_VLAN: "ironic_networking.provisioning_network" = OFF, Kind::Network(NetworkKind::Switchport);
     /// The VLAN for cleaning and staging.
-    CLEANING_VLAN: "ironic_networking.cleaning_network" = OFF, Kind::Switchport;
+    CLEANING_VLAN: "ironic_networking.cleaning_network" = OFF, Kind::Network(NetworkKind::Switchport);
     /// The VLAN for inspections.
-    INSPECTION_VLAN: "ironic_networking.inspection_network" = OFF, Kind::Switchport;
+    INSPECTION_VLAN: "ironic_networking.inspection_network" = OFF, Kind::Network(NetworkKind::Switchport);
     /// The VLAN for the start of a rescue.
-    RESCUING_VLAN: "ironic_networking.rescuing_network" = OFF, Kind::Switchport;
+    RESCUING_VLAN: "ironic_networking.rescuing_network" = OFF, Kind::Network(NetworkKind::Switchport);
     /// The VLAN for services.
-    SERVICING_VLAN: "ironic_networking.servicing_network" = OFF, Kind::Switchport;
+    SERVICING_VLAN: "ironic_networking.servicing_network" = OFF, Kind::Network(NetworkKind::Switchport);
     /// The URL of Neutron.
-    NEUTRON_URL: "neutron.url" = OFF, Kind::ServiceUrl;
+    NEUTRON_URL: "neutron.url" = OFF, Kind::Network(NetworkKind::Url);
     /// The TFTP server in the DHCP options of Neutron ports. If off, the conductor's host.
-    NEUTRON_TFTP: "neutron.tftp_server" = OFF, Kind::Name;
+    NEUTRON_TFTP: "neutron.tftp_server" = OFF, Kind::Network(NetworkKind::Name);
     /// The Neutron network for deployments, and the default for the other service networks.
-    PROVISIONING_NETWORK: "neutron.provisioning_network" = OFF, Kind::Name;
+    PROVISIONING_NETWORK: "neutron.provisioning_network" = OFF, Kind::Network(NetworkKind::Name);
     /// The Neutron network for cleaning and staging.
-    CLEANING_NETWORK: "neutron.cleaning_network" = OFF, Kind::Name;
+    CLEANING_NETWORK: "neutron.cleaning_network" = OFF, Kind::Network(NetworkKind::Name);
     /// The Neutron network for inspections.
-    INSPECTION_NETWORK: "neutron.inspection_network" = OFF, Kind::Name;
+    INSPECTION_NETWORK: "neutron.inspection_network" = OFF, Kind::Network(NetworkKind::Name);
     /// The Neutron network for the start of a rescue.
-    RESCUING_NETWORK: "neutron.rescuing_network" = OFF, Kind::Name;
+    RESCUING_NETWORK: "neutron.rescuing_network" = OFF, Kind::Network(NetworkKind::Name);
     /// The Neutron network for services.
-    SERVICING_NETWORK: "neutron.servicing_network" = OFF, Kind::Name;
+    SERVICING_NETWORK: "neutron.servicing_network" = OFF, Kind::Network(NetworkKind::Name);
     /// The interval of each host's backups; 0 disables them.
     BACKUP_INTERVAL: "backup.interval_minutes" = "720", Kind::Number(0, 525_600);
     /// The number of backups that each host keeps.
@@ -203,25 +199,7 @@ impl Definition {
         let value = items.join(",");
         let are_urls = |schemes: &[&str]| items.iter().all(|item| is_url(item, schemes));
         let (is_valid, expected) = match self.kind {
-            Kind::Name => {
-                (is_name(&value), "a UUID, or a name of letters, digits and `._-`".into())
-            }
-            Kind::NetworkInterface => (
-                Backend::named(&value).is_some(),
-                "noop, ironic-networking, neutron or flat".into(),
-            ),
-            Kind::ServiceUrl => {
-                (is_service_url(&value), "a URL such as https://HOST:PORT/PATH".into())
-            }
-            Kind::Switchport => (
-                value
-                    .parse()
-                    .is_ok_and(|it: Switchport| self.key != IDLE_VLAN || it.mode == Mode::Access),
-                "of the form access/native_vlan=10, with a VLAN from 1 to 4094".into(),
-            ),
-            Kind::Vlans => {
-                (parse_vlans(&value).is_some(), "a list of VLANs such as 200,210-215".into())
-            }
+            Kind::Network(kind) => (kind.accepts(&value), kind.expected().into()),
             Kind::Boolean => (value.parse::<bool>().is_ok(), "true or false".into()),
             Kind::Number(min, max) => (
                 value.parse().is_ok_and(|number| (min..=max).contains(&number)),
@@ -297,7 +275,7 @@ impl Definition {
     }
 }
 
-fn is_url(text: &str, schemes: &[&str]) -> bool {
+pub(super) fn is_url(text: &str, schemes: &[&str]) -> bool {
     text.split_once("://").is_some_and(|(scheme, rest)| {
         let host = rest.trim_end_matches('/');
         let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_.:[]".contains(it);
@@ -307,18 +285,6 @@ fn is_url(text: &str, schemes: &[&str]) -> bool {
             && host.chars().all(is_plain)
             && port.is_none_or(|port| port.parse::<u16>().is_ok())
     })
-}
-
-fn is_name(text: &str) -> bool {
-    text.starts_with(|it: char| it.is_ascii_alphanumeric())
-        && text.len() <= 255
-        && text.chars().all(|it| it.is_ascii_alphanumeric() || "._-".contains(it))
-}
-
-fn is_service_url(text: &str) -> bool {
-    let path = text.match_indices('/').nth(2).map_or(text.len(), |(at, _)| at);
-    let is_plain = |it: char| it.is_ascii_alphanumeric() || "/-_.".contains(it);
-    is_url(&text[..path], &["http", "https"]) && text[path..].chars().all(is_plain)
 }
 
 /// The first and last address of a DHCP range.

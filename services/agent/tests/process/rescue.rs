@@ -13,7 +13,7 @@ use crate::{MIB, Machine};
 /// Its server has the output open for as long as there is a machine.
 const PROGRAM: &str = r#"#!/bin/sh
 while [ -e "$0" ]; do sleep 0.1; done &
-echo "come in by $(cat "$1")"
+echo "come in by $(cat "$1") $BESSEMER_NETWORK_CHANGES"
 "#;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -26,14 +26,17 @@ async fn the_way_in_is_told_while_the_server_stays() {
     std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();
     machine.start(&api);
     conductor.session(1).await;
-    let task = Task::Rescue(RescueTask { password_hash: "$6$salt$hash".to_owned() });
+    let task = Task::Rescue(RescueTask {
+        password_hash: "$6$salt$hash".to_owned(),
+        network_changes: true,
+    });
     let task_id = "plan/2";
     conductor
         .send(StartTask { task_id: task_id.to_owned(), task: Some(task), ..StartTask::default() })
         .await;
     match conductor.end(task_id).await {
         Update::Succeeded(TaskSucceeded { result: Some(TaskResult::Rescue(report)) }) => {
-            assert_eq!(report.message, "come in by $6$salt$hash");
+            assert_eq!(report.message, "come in by $6$salt$hash 1");
         }
         other => panic!("not let in: {other:?}"),
     }

@@ -38,8 +38,7 @@ pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<St
 /// Moves the ports of a node that has no plan. The job's `plan` is the id of the move.
 pub(crate) async fn run_outside_plan(context: &Context, job: &Job) {
     let Some(change) = due_move(context, job).filter(|it| it.id == job.plan) else { return };
-    let claim = node_of(context, job).ok().and_then(|node| node.claim);
-    let is_taken_over = claim.is_some_and(|it| context.cluster.now().since(it.at) < SETTLE_TIME);
+    let is_taken_over = job.epoch.0 > change.first_epoch;
     let failure =
         match timeout(job.step.limit(), carry_out(context, job, &change, is_taken_over)).await {
             Ok(outcome) => outcome.err().map(|failure| failure.message),

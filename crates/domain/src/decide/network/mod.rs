@@ -14,7 +14,7 @@ use crate::network::{
     Backend, Binding, Move, Network, Placement, Reset, Switchport, idle_vlan, placement,
     tenant_bindings,
 };
-use crate::node::{Node, Plan, PlanKind, ProvisionState};
+use crate::node::{Node, Plan, PlanKind, PowerTarget, ProvisionState};
 use crate::readiness::Problem;
 
 /// Adds the network steps to each plan that the events start.
@@ -127,7 +127,8 @@ fn start(
         }
     }
     let supersedes = attachment.due_move().is_some();
-    let change = Box::new(Move { id, resets, target, idle_vlan, is_live, supersedes });
+    let first_epoch = node.epoch() + u64::from(state.claimant(node).is_none());
+    let change = Box::new(Move { id, resets, target, idle_vlan, is_live, supersedes, first_epoch });
     Ok(Event::NetworkMoveStarted { change })
 }
 
@@ -150,9 +151,8 @@ fn correct(state: &State, command: CommandId, node: &Node, has_request: bool) ->
     let backend = node.spec.network_backend().filter(|_| node.current_step().is_none())?;
     let attachment = &state.facts(node.id).network;
     let network = resting_network(state, node)?;
-    // After a restore, a machine that the backup has as unused may be a tenant's.
-    let was_idle = attachment.applied.as_ref().is_some_and(|it| it.network == Network::Idle);
-    if (attachment.is_stale || state.is_held(node.id)) && (!has_request || was_idle) {
+    // After a restore, a machine that the backup has as unused may be running for a tenant.
+    if (attachment.is_stale || state.is_held(node.id)) && !has_request {
         return None;
     }
     let started = placement(state, node, backend, network).and_then(|target| {
@@ -207,7 +207,7 @@ impl State {
         nodes: BTreeSet<NodeId>,
         events: &mut Vec<SealedEvent>,
     ) {
-        let has_request = matches!(command.body.order(), crate::CommandBody::SetPower { .. });
+        let has_request = matches!(command.body.order(), crate::CommandBody::SetPower { target, .. } if *target != PowerTarget::Nmi);
         for id in nodes {
             if let Some(event) =
                 self.node(id).and_then(|it| correct(self, command.id, it, has_request))
