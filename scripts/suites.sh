@@ -40,6 +40,7 @@ suite ephemeral slow programs "virtual machine: a system in memory" "tests/e2e-v
 suite bootc slow programs "virtual machine: a bootable container" "tests/e2e-vm/run bootc"
 suite erasure slow programs "virtual machine: erasure of every medium, and the TPM" tests/erasure/run
 suite browser slow programs "the dashboard in Chromium" tests/dashboard/run
+suite networks slow programs "tenant networks on Open vSwitch, with ironic-networking and Neutron" tests/networks/run
 suite package slow programs "from the Debian package to SSH on a virtual machine" tests/first-hour/run
 suite upgrade slow programs "a rolling upgrade from the last release, under load" scripts/upgrade-test
 
