@@ -20,7 +20,7 @@ use crate::conductor::{PublishTarget, Registration};
 use crate::facts::Topic;
 use crate::facts::terms::Terms;
 use crate::ids::{
-    AllocationId, ClusterId, ConductorId, Incarnation, NodeId, NodeName, RestorationId,
+    AllocationId, ClusterId, CommandId, ConductorId, Incarnation, NodeId, NodeName, RestorationId,
 };
 use crate::inspection::InspectionRuleSpec;
 use crate::network::{Move, Placement, Vif};
@@ -655,6 +655,14 @@ pub enum Event {
     PreviewConfirmed {
         /// The facts.
         facts: String,
+    },
+    /// A conductor has drawn the secret for a machine's URLs.
+    #[serde(rename = "node.url_secret_chosen")]
+    UrlSecretChosen {
+        /// The deployment. Without one, the URLs are those of the node's own deploy ramdisk.
+        deployment: Option<CommandId>,
+        /// The secret.
+        secret: String,
     },
     /// The node's switch ports are about to be changed.
     #[serde(rename = "node.network_move_started")]

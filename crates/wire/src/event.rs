@@ -85,7 +85,7 @@ pub fn masked_record(stored: &[u8]) -> Result<JsonMap, Failure> {
 /// [`Failure::Stored`] if the record is not a JSON object.
 pub fn summary(stored: &[u8]) -> Result<JsonMap, Failure> {
     let mut record = masked_record(stored)?;
-    // It is also the id of a deployment, which is part of the URL of its config drive.
+    // It is also the id of a deployment. Below feature level 6, that protects its URLs.
     record.remove("command_id");
     let Some(event) = record.get_mut("event").filter(|it| it.is_object()) else {
         return Ok(record);

@@ -92,6 +92,7 @@ pub fn describe(kind: &str, data: &Value) -> String {
         "node.machine_accepted" => "another machine was accepted".to_owned(),
         "node.idle_timeout_cancelled" => format!("idle timeout cancelled: {}", text("reason")),
         "node.vacancy_confirmed" => "the machine is unused, as in the backup".to_owned(),
+        "node.url_secret_chosen" => "the machine's URLs have a new secret".to_owned(),
         "node.network_move_started" => {
             let network = data["change"]["target"]["network"].as_str().unwrap_or_default();
             format!("moving the ports to the {network} network")

@@ -87,8 +87,9 @@ def _report_boot(cluster: Cluster) -> None:
     """Acts as cloud-init on the node whose deployment waits for the first boot."""
     node = web.request(REST, "GET", "/v1/nodes/boot-report").json()
     if (node.get("deploy_step") or {}).get("step") == "wait_for_boot":
-        deployment = cluster.json("node", "show", node["uuid"])["status"]["deployment"]["id"]
-        web.request(BOOT, "POST", f"/v1/booted/{node['uuid']}/{deployment}")
+        disk = (cluster.dir / "machines" / node["uuid"] / "disk.img").read_bytes()
+        for path in re.findall(rb"/v1/booted/[0-9a-f-]+/[0-9a-f-]+", disk)[:1]:
+            web.request(BOOT, "POST", path.decode())
 
 
 def _boot(cluster: Cluster, node: str, power: Path) -> None:

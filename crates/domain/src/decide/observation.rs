@@ -72,6 +72,15 @@ pub(super) fn record(
         Observation::NetworkMoved { id, failure } => {
             events.extend(super::network::reported(state, node, *id, failure.as_deref()));
         }
+        Observation::UrlSecret { deployment, secret } => {
+            let held = node.deployment.as_ref().map(|it| it.id);
+            if deployment.is_none_or(|id| held == Some(id) && !facts.url_secrets.has(id)) {
+                events.push(Event::UrlSecretChosen {
+                    deployment: *deployment,
+                    secret: secret.clone(),
+                });
+            }
+        }
         Observation::Vacant => {
             events.extend(state.is_unverified(node.id).then_some(Event::VacancyConfirmed {}));
         }

@@ -116,6 +116,7 @@ names! {
     DeploymentReverted => "node.deployment_reverted",
     HttpUrlChanged => "cluster.http_url_changed",
     PreviewConfirmed => "node.preview_confirmed",
+    UrlSecretChosen => "node.url_secret_chosen",
     NetworkMoveStarted => "node.network_move_started",
     NetworkMoveFinished => "node.network_move_finished",
     NetworkMoveFailed => "node.network_move_failed",

@@ -120,6 +120,7 @@ impl Node {
             | Event::DeploymentReverted {}
             | Event::HttpUrlChanged { .. }
             | Event::PreviewConfirmed { .. }
+            | Event::UrlSecretChosen { .. }
             | Event::NetworkMoveStarted { .. }
             | Event::NetworkMoveFinished { .. }
             | Event::NetworkMoveFailed { .. }

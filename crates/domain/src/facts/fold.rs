@@ -29,6 +29,7 @@ impl Facts {
         self.fold_machine(node, event);
         self.fold_content(event);
         self.network.fold(event);
+        self.fold_url_secrets(event);
         if let Event::StepNoted { index, note } = event {
             self.step_notes.push((*index, note.clone()));
         } else if matches!(event, Event::PlanStarted { .. } | Event::DeploymentReverted {}) {

@@ -11,6 +11,7 @@ pub mod machine;
 pub mod preview;
 mod previous;
 pub mod terms;
+pub mod url_secrets;
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -82,6 +83,9 @@ pub struct Facts {
     /// The settings of the node's switch ports, and its VIFs.
     #[serde(skip_serializing_if = "Attachment::is_empty")]
     pub network: Attachment,
+    /// The secrets of the machine's URLs.
+    #[serde(skip_serializing_if = "url_secrets::UrlSecrets::is_empty")]
+    pub url_secrets: url_secrets::UrlSecrets,
 }
 
 /// What a warning is about. A node has at most one warning for each. The names are stored.
@@ -137,6 +141,13 @@ pub enum Observation {
         index: usize,
         /// The finding.
         note: String,
+    },
+    /// A random secret for the URLs of a deployment or, without one, of the deploy ramdisk.
+    UrlSecret {
+        /// The deployment.
+        deployment: Option<CommandId>,
+        /// The secret.
+        secret: String,
     },
     /// A move of the ports outside of a plan has ended.
     NetworkMoved {

@@ -77,6 +77,10 @@ impl Facts {
         self.used_root_disk(node).zip(node.deployment.as_deref()).or_else(previous)
     }
 
+    pub(super) fn previous_deployment(&self) -> Option<&Deployment> {
+        self.previous.as_ref()?.deployment.as_deref()
+    }
+
     /// The previous deployment, if a return to it needs a boot.
     pub(crate) fn stopped_deployment(&self) -> Option<&Deployment> {
         self.previous.as_ref().filter(|it| it.was_stopped)?.deployment.as_deref()

@@ -43,5 +43,6 @@ mod shares;
 mod site;
 mod standby;
 mod templates;
+mod url_secrets;
 mod volumes;
 mod world;

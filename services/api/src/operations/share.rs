@@ -90,10 +90,13 @@ impl Api {
             None => lookup::by_address(&state, &request.mac_addresses),
         };
         let node = node.filter(|node| !state.has_held_work(node.id));
+        let secrets = node.map(|node| serde_json::to_vec(&state.facts(node.id).url_secrets));
+        let secrets = secrets.transpose().map_err(|error| unencoded(&error))?;
         let node = node.map(serde_json::to_vec).transpose().map_err(|error| unencoded(&error))?;
         Ok(v1::FindNodeResponse {
             rest_url: self.rest_url().unwrap_or_default(),
             node: node.unwrap_or_default(),
+            url_secrets: secrets.unwrap_or_default(),
         })
     }
 }

@@ -1,5 +1,6 @@
 //! The device or media from which a machine boots.
 
+use bessemer_domain::facts::url_secrets::UrlSecrets;
 use bessemer_domain::node::{
     BootInterface, BootOnce, DeployInterface, Deployment, Node, ProvisionState,
 };
@@ -18,10 +19,13 @@ pub(crate) fn media(
     http_url: Option<&str>,
     node: &Node,
     deployment: &Deployment,
+    secrets: &UrlSecrets,
 ) -> (Option<String>, Option<String>) {
     let base = base_url(node, http_url.unwrap_or_default());
     let iso = match node.spec.boot_interface() {
-        BootInterface::RedfishVirtualMedia => Some(Part::Iso.url(base, node.id, deployment)),
+        BootInterface::RedfishVirtualMedia => {
+            Some(Part::Iso.url(base, node.id, deployment, secrets))
+        }
         // A simulated machine only records what it boots.
         BootInterface::Fake => [Part::Iso, Part::Kernel]
             .iter()
@@ -35,7 +39,7 @@ pub(crate) fn media(
             .spec
             .config_drive
             .as_ref()
-            .map(|_| format!("{base}{}", config_drives::path(node.id, deployment.id))),
+            .map(|_| format!("{base}{}", config_drives::path(node.id, deployment.id, secrets))),
     )
 }
 
@@ -56,7 +60,7 @@ pub(crate) async fn renew_boot_source(
         .filter(|it| runs_instance && it.spec.deploy_interface == DeployInterface::Ramdisk);
     match deployment
         .filter(|_| !node.spec.is_fake())
-        .map(|deployment| media(http_url, &node, deployment))
+        .map(|deployment| media(http_url, &node, deployment, &bmc.url_secrets()))
     {
         Some((Some(iso), config_drive)) => bmc.renew_boot_iso(&iso, config_drive.as_deref()).await,
         Some((None, _)) => bmc.set_boot_device(NETWORK).await,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bessemer_domain::State;
+use bessemer_domain::facts::url_secrets::UrlSecrets;
 use bessemer_domain::ids::{ConductorId, NodeId};
 use bessemer_domain::network::check_start;
 use bessemer_domain::node::{BootMode, JsonMap, Node, NodeSpec};
@@ -61,6 +62,10 @@ pub(crate) struct Bmc<'a> {
 impl Bmc<'_> {
     pub(super) fn node(&self) -> Option<Node> {
         self.cluster.replica.look(|state| state.node(self.node).cloned())
+    }
+
+    pub(super) fn url_secrets(&self) -> UrlSecrets {
+        self.cluster.replica.url_secrets(self.node)
     }
 
     fn has(&self, test: impl FnOnce(&NodeSpec) -> bool) -> bool {

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::response::{IntoResponse, Response};
+use bessemer_domain::facts::url_secrets::UrlSecrets;
 use bessemer_domain::ids::NodeId;
 use bessemer_domain::node::Node;
 use bessemer_domain::site::settings;
@@ -35,6 +36,12 @@ impl IntoResponse for Unavailable {
     }
 }
 
+/// A node with the secrets of its URLs.
+pub(crate) struct Found {
+    pub(crate) node: Node,
+    pub(crate) secrets: UrlSecrets,
+}
+
 /// Looks in the conductor's own share first, and then asks a member.
 #[derive(Debug, Clone)]
 pub(crate) struct Directory {
@@ -50,7 +57,7 @@ impl Directory {
         Self { replica, is_whole, members, lookups: Arc::new(Semaphore::new(LOOKUPS_MAX)) }
     }
 
-    pub(crate) async fn node(&self, id: NodeId) -> Result<Option<Node>, Unavailable> {
+    pub(crate) async fn node(&self, id: NodeId) -> Result<Option<Found>, Unavailable> {
         let request = FindNodeRequest { node_id: id.to_string(), mac_addresses: Vec::new() };
         self.find(|state| state.node(id).cloned(), request).await
     }
@@ -58,7 +65,7 @@ impl Directory {
     pub(crate) async fn node_by_address(
         &self,
         addresses: Vec<String>,
-    ) -> Result<Option<Node>, Unavailable> {
+    ) -> Result<Option<Found>, Unavailable> {
         let request = FindNodeRequest { node_id: String::new(), mac_addresses: addresses.clone() };
         self.find(|state| lookup::by_address(state, &addresses).cloned(), request).await
     }
@@ -95,20 +102,27 @@ impl Directory {
         &self,
         locally: impl FnOnce(&State) -> Option<Node>,
         request: FindNodeRequest,
-    ) -> Result<Option<Node>, Unavailable> {
+    ) -> Result<Option<Found>, Unavailable> {
         let is_whole = self.is_whole.load(Ordering::Relaxed);
-        let found = self.replica.look(locally);
+        let found = self.replica.look(|state| {
+            let node = locally(state)?;
+            Some(Found { secrets: state.facts(node.id).url_secrets.clone(), node })
+        });
         if found.is_some() || is_whole {
             // A machine that boots from the network must not get the installer of a held plan.
             return Ok(
-                found.filter(|node| !self.replica.look(|state| state.has_held_work(node.id)))
+                found.filter(|it| !self.replica.look(|state| state.has_held_work(it.node.id)))
             );
         }
-        let node = self.ask(request).await?.node;
+        let FindNodeResponse { node, url_secrets, .. } = self.ask(request).await?;
         if node.is_empty() {
             return Ok(None);
         }
-        serde_json::from_slice(&node).map_err(|error| {
+        // A member below feature level 6 sends no secrets.
+        let secrets = if url_secrets.is_empty() { b"{}".as_slice() } else { &url_secrets };
+        let found = serde_json::from_slice(&node)
+            .and_then(|node| Ok(Some(Found { node, secrets: serde_json::from_slice(secrets)? })));
+        found.map_err(|error| {
             tracing::error!(%error, "cannot read a node from a member; upgrade this conductor");
             Unavailable
         })

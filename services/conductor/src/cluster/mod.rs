@@ -17,7 +17,7 @@ use bessemer_proto::v1::event_service_client::EventServiceClient;
 use bessemer_proto::v1::{Event, EventFilter, ListEventsRequest};
 use tonic::Status;
 
-pub(crate) use directory::{Directory, Unavailable};
+pub(crate) use directory::{Directory, Found, Unavailable};
 pub(crate) use follow::{Followers, follow};
 pub(crate) use handle::{Cluster, Identity, Proposer};
 pub(crate) use lease::{Heartbeats, keep_lease};

@@ -1,5 +1,7 @@
 //! This conductor's share of the replicated state.
 
+use bessemer_domain::facts::url_secrets::UrlSecrets;
+use bessemer_domain::ids::NodeId;
 use bessemer_domain::{Revision, State};
 use tokio::sync::watch;
 
@@ -10,6 +12,10 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
+    pub(crate) fn url_secrets(&self, node: NodeId) -> UrlSecrets {
+        self.look(|state| state.facts(node).url_secrets.clone())
+    }
+
     pub(crate) const fn new(state: watch::Receiver<State>) -> Self {
         Self { state }
     }

@@ -1,10 +1,8 @@
 //! The files of a `ramdisk` deployment, and the URLs from which a machine gets them.
 
+use bessemer_domain::facts::url_secrets::{Purpose, UrlSecrets};
 use bessemer_domain::ids::NodeId;
 use bessemer_domain::node::{BootInterface, Deployment, DeploymentSpec, Node};
-
-/// Takes the place of the deployment's id in the URLs of the deploy ramdisk.
-pub(super) const AGENT: &str = "agent";
 
 /// A file that a machine boots.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -59,15 +57,22 @@ impl Part {
         named.filter(|(_, source)| is_local(source)).collect()
     }
 
-    pub(crate) fn agent_url(self, base: &str, node: NodeId) -> String {
-        format!("{base}/v1/boot-media/{node}/{AGENT}/{}", self.name())
+    pub(crate) fn agent_url(self, base: &str, node: NodeId, secrets: &UrlSecrets) -> String {
+        format!("{base}/v1/boot-media/{node}/{}/{}", secrets.agent_token(), self.name())
     }
 
     /// The URL from which a machine gets this file: its source, or a path below `base`, the URL of a conductor.
-    pub(crate) fn url(self, base: &str, node: NodeId, deployment: &Deployment) -> String {
+    pub(crate) fn url(
+        self,
+        base: &str,
+        node: NodeId,
+        deployment: &Deployment,
+        secrets: &UrlSecrets,
+    ) -> String {
+        let token = secrets.token(deployment.id, Purpose::BootMedia);
         match self.source(&deployment.spec).filter(|source| !is_local(source)) {
             Some(source) => source.to_owned(),
-            None => format!("{base}/v1/boot-media/{node}/{}/{}", deployment.id, self.name()),
+            None => format!("{base}/v1/boot-media/{node}/{token}/{}", self.name()),
         }
     }
 }

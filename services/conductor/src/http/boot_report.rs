@@ -1,6 +1,6 @@
 //! The call by which a deployed system reports in, which the config drive's vendor data sets up.
 //!
-//! The URL holds the deployment's id, which only the config drive and callers of the API have.
+//! The URL has a secret token that only the config drive holds. It counts until the first report.
 
 use std::time::Duration;
 
@@ -9,12 +9,14 @@ use axum::extract::{ConnectInfo, Path, State};
 use axum::routing::post;
 use bessemer_configdrive::Files;
 use bessemer_domain::command::CommandBody;
+use bessemer_domain::facts::url_secrets::{Purpose, UrlSecrets};
 use bessemer_domain::ids::{CommandId, NodeId};
 use bessemer_domain::node::Node;
 use bessemer_runtime::tls::Peer;
 use http::StatusCode;
 use serde_json::{Value, json};
 
+use crate::cluster::Found;
 use crate::cluster::replica::Replica;
 use crate::cluster::{Cluster, Directory};
 
@@ -31,15 +33,13 @@ pub(crate) fn router(cluster: Cluster, directory: Directory) -> Router {
 async fn report(
     State((cluster, directory)): State<(Cluster, Directory)>,
     ConnectInfo(peer): ConnectInfo<Peer>,
-    Path((node, deployment)): Path<(NodeId, CommandId)>,
+    Path((node, token)): Path<(NodeId, String)>,
 ) -> StatusCode {
     let Ok(found) = directory.node(node).await else {
         return StatusCode::SERVICE_UNAVAILABLE;
     };
     // A late or repeated call is answered as the first, or cloud-init would retry and then fail.
-    if !found.is_some_and(|it| it.expects_boot_report(deployment)) {
-        return StatusCode::OK;
-    }
+    let Some(deployment) = found.and_then(|it| awaited(&it, &token)) else { return StatusCode::OK };
     let body = CommandBody::ReportBoot {
         node,
         deployment,
@@ -51,15 +51,20 @@ async fn report(
     }
 }
 
+/// The deployment that waits for the report with this token.
+fn awaited(Found { node, secrets }: &Found, token: &str) -> Option<CommandId> {
+    let id = node.deployment.as_ref()?.id;
+    (node.expects_boot_report(id) && token == secrets.token(id, Purpose::BootReport)).then_some(id)
+}
+
+/// The URL at which the node's deployment reports to the conductor at `base`.
+pub(super) fn url(base: &str, node: &Node, secrets: &UrlSecrets) -> Option<String> {
+    let token = secrets.token(node.deployment.as_ref()?.id, Purpose::BootReport);
+    Some(format!("{base}/v1/booted/{}/{token}", node.id))
+}
+
 /// Adds the call to the vendor data of every version on the drive, after what is there.
-pub(crate) fn add_to(
-    files: &mut Files,
-    base_urls: &[String],
-    node: NodeId,
-    deployment: CommandId,
-) -> Result<(), String> {
-    let urls: Vec<_> =
-        base_urls.iter().map(|base| format!("{base}/v1/booted/{node}/{deployment}")).collect();
+pub(crate) fn add_to(files: &mut Files, urls: &[String]) -> Result<(), String> {
     // User data replaces keys of a vendor's cloud-config, but not its scripts.
     let script =
         include_str!("boot_report.sh").replace("@URLS@", &urls.join(" ").replace('\'', "%27"));
@@ -96,7 +101,12 @@ pub(crate) fn add_to(
 }
 
 /// Where the node's system can report: at `own`, and at other conductors of its group.
-pub(crate) fn base_urls(replica: &Replica, node: &Node, own: Option<&str>) -> Vec<String> {
+pub(crate) fn report_urls(
+    replica: &Replica,
+    node: &Node,
+    secrets: &UrlSecrets,
+    own: Option<&str>,
+) -> Vec<String> {
     replica.look(|state| {
         let mut others: Vec<_> = state
             .conductors()
@@ -107,7 +117,11 @@ pub(crate) fn base_urls(replica: &Replica, node: &Node, own: Option<&str>) -> Ve
             .iter()
             .filter_map(|it| state.http_url(&it.id))
             .filter(|url| url.starts_with("http://") && Some(*url) != own);
-        own.into_iter().chain(others).take(URLS_MAX).map(str::to_owned).collect()
+        own.into_iter()
+            .chain(others)
+            .take(URLS_MAX)
+            .filter_map(|base| url(base, node, secrets))
+            .collect()
     })
 }
 
@@ -140,18 +154,11 @@ mod tests {
             file("meta_data.json", "{}"),
             file("vendor_data.json", r#"{"a": 1, "cloud-init": "own"}"#),
         ]);
-        let id = "00000000-0000-4000-8000-000000000001";
-        add_to(&mut files, &["http://c".to_owned()], id.parse().unwrap(), id.parse().unwrap())
-            .unwrap();
+        add_to(&mut files, &["http://c/v1/booted/a/b".to_owned()]).unwrap();
         let document: Value =
             serde_json::from_slice(&files["openstack/latest/vendor_data.json"]).unwrap();
         assert_eq!((&document["a"], &document["cloud-init"][0]), (&json!(1), &json!("own")));
-        assert!(
-            document["cloud-init"][1]
-                .as_str()
-                .unwrap()
-                .contains(&format!("http://c/v1/booted/{id}/{id}"))
-        );
+        assert!(document["cloud-init"][1].as_str().unwrap().contains("http://c/v1/booted/a/b"));
     }
 
     #[test]
@@ -161,13 +168,7 @@ mod tests {
             given.map(|(name, text)| (format!("openstack/latest/{name}"), text.as_bytes().into())),
         );
         let urls = ["http://one", "http://two"].map(str::to_owned);
-        add_to(
-            &mut files,
-            &urls,
-            NodeId::new(uuid::Uuid::nil()),
-            CommandId::new(uuid::Uuid::nil()),
-        )
-        .unwrap();
+        add_to(&mut files, &urls).unwrap();
         let text = String::from_utf8_lossy(&files["openstack/latest/vendor_data.json"]);
         assert!(
             urls.iter().all(|url| text.contains(url)) && !text.contains("phone_home"),

@@ -1,8 +1,7 @@
 //! Config drives over HTTP, for BMCs that show them to machines as a virtual USB stick.
 //!
-//! Made anew for each request from the state, byte for byte alike, so any conductor can serve any node's. Only who knows the
-//! deployment's id gets it, as with an image's URL; it is drawn at random, and callers of the API can see the config drive
-//! anyway.
+//! The drive is built from the state for each request, with the same bytes each time, so any
+//! conductor serves any node's. Only a `ramdisk` deployment has this URL, while it is in use.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -15,6 +14,7 @@ use axum::routing::get;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bessemer_configdrive::{ConfigDrive as Documents, Files, META_DATA, build_volume};
+use bessemer_domain::facts::url_secrets::{Purpose, UrlSecrets};
 use bessemer_domain::ids::{CommandId, NodeId};
 use bessemer_domain::node::{ConfigDrive, JsonMap, Node};
 use flate2::Compression;
@@ -23,11 +23,13 @@ use http::{HeaderMap, StatusCode};
 use serde_json::Value;
 
 use crate::cluster::Directory;
+use crate::cluster::Found;
+use crate::http::boot_report;
 use crate::http::ranges;
 
 /// The path of the config drive of a node's deployment. Older iDRACs accept only `.img` for a USB stick.
-pub(crate) fn path(node: NodeId, deployment: CommandId) -> String {
-    format!("/v1/config-drives/{node}/{deployment}.img")
+pub(crate) fn path(node: NodeId, deployment: CommandId, secrets: &UrlSecrets) -> String {
+    format!("/v1/config-drives/{node}/{}.img", secrets.token(deployment, Purpose::ConfigDrive))
 }
 
 pub(crate) fn router(directory: Directory, url: String) -> Router {
@@ -57,31 +59,30 @@ async fn serve(
     }
 }
 
-fn find(node: &Node, url: &str, name: &str) -> Option<Result<Vec<u8>, String>> {
-    let deployment: CommandId =
-        name.strip_suffix(".img").or_else(|| name.strip_suffix(".iso"))?.parse().ok()?;
-    if node.deployment.as_ref()?.id != deployment {
+fn find(Found { node, secrets }: &Found, url: &str, name: &str) -> Option<Result<Vec<u8>, String>> {
+    let token = name.strip_suffix(".img").or_else(|| name.strip_suffix(".iso"))?;
+    if token != secrets.token(node.served_deployment()?.id, Purpose::ConfigDrive) {
         return None;
     }
     // The system reads this drive from here as it boots, and its bytes must not change meanwhile.
-    config_drive_iso(node, &[url.to_owned()])
+    config_drive_iso(node, &Vec::from_iter(boot_report::url(url, node, secrets)))
 }
 
 /// The config drive of the node's deployment, if it has one: the same bytes each time.
 pub(crate) fn config_drive_iso(
     node: &Node,
-    base_urls: &[String],
+    report_urls: &[String],
 ) -> Option<Result<Vec<u8>, String>> {
-    let files = config_drive_files(node, base_urls)?;
+    let files = config_drive_files(node, report_urls)?;
     Some(files.and_then(|files| build_volume(&files).map_err(|error| error.to_string())))
 }
 
 /// The same in Ironic's form: compressed with gzip, in base64.
 pub(crate) fn encoded_config_drive(
     node: &Node,
-    base_urls: &[String],
+    report_urls: &[String],
 ) -> Result<Option<String>, String> {
-    let Some(iso) = config_drive_iso(node, base_urls).transpose()? else { return Ok(None) };
+    let Some(iso) = config_drive_iso(node, report_urls).transpose()? else { return Ok(None) };
     let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
     let zipped = encoder.write_all(&iso).and_then(|()| encoder.finish());
     Ok(Some(BASE64.encode(zipped.map_err(|error| error.to_string())?)))
@@ -90,13 +91,13 @@ pub(crate) fn encoded_config_drive(
 /// The files of that drive.
 pub(crate) fn config_drive_files(
     node: &Node,
-    base_urls: &[String],
+    report_urls: &[String],
 ) -> Option<Result<Files, String>> {
     let deployment = node.deployment.as_ref()?;
     let files = files_of(&node.label(), deployment.id, deployment.spec.config_drive.as_ref()?);
     Some(files.and_then(|mut files| {
-        if !base_urls.is_empty() && deployment.spec.boot_timeout_seconds.is_some() {
-            crate::http::boot_report::add_to(&mut files, base_urls, node.id, deployment.id)?;
+        if !report_urls.is_empty() && deployment.spec.boot_timeout_seconds.is_some() {
+            boot_report::add_to(&mut files, report_urls)?;
         }
         Ok(files)
     }))

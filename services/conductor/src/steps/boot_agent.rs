@@ -7,7 +7,7 @@ use bessemer_domain::command::CommandBody;
 use bessemer_domain::node::{BootInterface, BootOnce, MachineFact, Node};
 use bessemer_domain::readiness::boots_own_iso;
 use bessemer_hardware::BootDevice;
-use sha2::{Digest, Sha256};
+
 use tokio::time::timeout;
 use uuid::Uuid;
 
@@ -119,7 +119,8 @@ async fn own_iso(context: &Context, job: &Job, node: &Node) -> Result<Option<Str
     if let Some(url) = &context.settings.http_url
         && Part::of_agent(node).iter().any(|it| it.0 == Part::Iso)
     {
-        return Ok(Some(Part::Iso.agent_url(base_url(node, url), node.id)));
+        let secrets = context.cluster.replica.url_secrets(node.id);
+        return Ok(Some(Part::Iso.agent_url(base_url(node, url), node.id, &secrets)));
     }
     let has_token = machine::can_record(context);
     if !boots_own_iso(node, context.settings.ramdisks)
@@ -138,7 +139,7 @@ async fn own_iso(context: &Context, job: &Job, node: &Node) -> Result<Option<Str
     })?;
     let secret = has_token.then(Uuid::new_v4);
     if let Some(secret) = secret {
-        let digest = hex::encode(Sha256::digest(secret.simple().to_string()));
+        let digest = crate::http::network_boot::iso_digest(secret);
         machine::record(context, job, vec![MachineFact::BootToken(digest)]).await?;
     }
     Ok(Some(format!("{}{}", base_url(node, url), iso_path(node.id, secret))))

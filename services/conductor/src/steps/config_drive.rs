@@ -9,7 +9,7 @@ use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use super::agent_task;
 use super::context::{Context, deployment_of, node_of};
 use super::job::{Failure, Job};
-use crate::http::boot_report::base_urls;
+use crate::http::boot_report::report_urls;
 use crate::http::config_drives::{config_drive_iso, encoded_config_drive};
 
 pub(super) async fn write(
@@ -19,8 +19,7 @@ pub(super) async fn write(
 ) -> Result<StepResult, Failure> {
     let node = node_of(context, job)?;
     let deployment = deployment_of(context, job)?;
-    let urls = base_urls(&context.cluster.replica, &node, context.settings.http_url.as_deref());
-    let Some(iso) = config_drive_iso(&node, &urls) else {
+    let Some(iso) = config_drive_iso(&node, &urls(context, &node)) else {
         return Ok(StepResult::Done);
     };
     let iso = iso.map_err(|message| Failure::new(Reason::ConfigDrive, message))?;
@@ -46,6 +45,11 @@ pub(super) async fn write(
 
 /// The deployment's config drive in Ironic's form, if it has one.
 pub(super) fn encoded(context: &Context, node: &Node) -> Result<Option<String>, Failure> {
-    let urls = base_urls(&context.cluster.replica, node, context.settings.http_url.as_deref());
-    encoded_config_drive(node, &urls).map_err(|message| Failure::new(Reason::ConfigDrive, message))
+    encoded_config_drive(node, &urls(context, node))
+        .map_err(|message| Failure::new(Reason::ConfigDrive, message))
+}
+
+fn urls(context: &Context, node: &Node) -> Vec<String> {
+    let replica = &context.cluster.replica;
+    report_urls(replica, node, &replica.url_secrets(node.id), context.settings.http_url.as_deref())
 }

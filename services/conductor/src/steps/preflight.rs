@@ -3,12 +3,16 @@
 use std::time::Duration;
 
 use bessemer_domain::Reason;
+use bessemer_domain::facts::Observation;
 use bessemer_domain::node::{
     BootRequest, ImageDownloadSource, Node, PlannedStep, Step, StepStatus,
 };
+use bessemer_domain::node::{DeployInterface, PlanKind};
 use bessemer_domain::readiness::{self, Problem};
 use tokio::time::timeout;
+use uuid::Uuid;
 
+use super::context::observe;
 use super::context::{Context, bmc, deploy_plan, node_of};
 use super::job::{Failure, Job};
 use super::{image, machine, playbook, ramdisk, vacancy};
@@ -34,6 +38,7 @@ pub(super) async fn check(context: &Context, job: &Job) -> Result<(), Failure> {
     if !node.current_step().is_some_and(is_first) {
         return Ok(());
     }
+    draw_url_secrets(context, job, &node).await?;
     if check_plan(context, job).is_err() && !machine::is_simulated(&node) {
         // The BMC may know a system UUID by which a node without ports can be identified.
         machine::observe(context, job).await?;
@@ -51,6 +56,22 @@ pub(super) async fn check(context: &Context, job: &Job) -> Result<(), Failure> {
             format!("gave up after {seconds} s while waiting for the deployment's sources{last}"),
         ))
     })
+}
+
+/// Records a secret for each kind of URL that the plan gives to the machine.
+async fn draw_url_secrets(context: &Context, job: &Job, node: &Node) -> Result<(), Failure> {
+    let Some(plan) = &node.plan else { return Ok(()) };
+    let deployment = node.deployment.as_deref().filter(|it| {
+        [PlanKind::Deploy, PlanKind::Adopt].contains(&plan.kind)
+            && (it.spec.deploy_interface == DeployInterface::Ramdisk
+                || it.spec.boot_timeout_seconds.is_some())
+    });
+    let of_agent = (plan.uses_agent() && !Part::of_agent(node).is_empty()).then_some(None);
+    for deployment in deployment.map(|it| Some(it.id)).into_iter().chain(of_agent) {
+        let secret = Uuid::new_v4().simple().to_string();
+        observe(context, job, Observation::UrlSecret { deployment, secret }).await?;
+    }
+    Ok(())
 }
 
 /// Resolves the sources of a deployment that has no `prepare_image` step, so that a wrong one fails before the first boot.

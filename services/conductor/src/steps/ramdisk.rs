@@ -31,7 +31,9 @@ pub(super) async fn boot(context: &Context, job: &Job) -> Result<StepResult, Fai
     deployment.spec.check_bootable_by(node.spec.boot_interface())?;
     readiness::check_boot_files(&node, &deployment.spec, context.settings.ramdisks)?;
     prepare(context, job).await?;
-    let (iso, config_drive) = media(context.settings.http_url.as_deref(), &node, &deployment);
+    let secrets = context.cluster.replica.url_secrets(node.id);
+    let (iso, config_drive) =
+        media(context.settings.http_url.as_deref(), &node, &deployment, &secrets);
     let lasting = !node.spec.boots_ramdisk_once()?;
     let device = match &iso {
         // An installer must not run again after a rescue or a service.

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 
 use super::commands::{CommandError, Commands};
 use crate::cluster::replica::Replica;
-use crate::http::boot_report::base_urls;
+use crate::http::boot_report::report_urls;
 use crate::http::config_drives::encoded_config_drive;
 
 /// Steps in which the agent writes to disks that `skip_block_devices` names.
@@ -252,5 +252,9 @@ fn config_drive(
 ) -> Result<Option<String>, Refusal> {
     let failed = |message| Refusal { reason: Reason::ConfigDrive, message };
     let Some(node) = replica.look(|state| state.node(node).cloned()) else { return Ok(None) };
-    encoded_config_drive(&node, &base_urls(replica, &node, http_url)).map_err(failed)
+    encoded_config_drive(
+        &node,
+        &report_urls(replica, &node, &replica.url_secrets(node.id), http_url),
+    )
+    .map_err(failed)
 }

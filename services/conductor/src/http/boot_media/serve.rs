@@ -1,4 +1,4 @@
-//! Serves boot media to BMCs and iPXE, in ranges. The URL contains the deployment's id, which is random.
+//! Serves boot media to BMCs and iPXE, in ranges. The URL contains a secret token.
 
 use std::io;
 use std::ops::Range;
@@ -11,7 +11,8 @@ use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use bessemer_domain::ids::{CommandId, NodeId};
-use bessemer_domain::node::Node;
+
+use bessemer_domain::facts::url_secrets::Purpose;
 use bessemer_image::permit::masked;
 use bessemer_proto::v1::Image;
 use bessemer_runtime::chain;
@@ -22,7 +23,8 @@ use reqwest::Client;
 
 use super::{Boot, BootMedia, Medium, size_of};
 use crate::cluster::Directory;
-use crate::http::boot_part::{AGENT, Part};
+use crate::cluster::Found;
+use crate::http::boot_part::Part;
 use crate::http::ranges;
 
 /// Bytes that are read from a cache in one request.
@@ -104,15 +106,16 @@ fn body(server: Arc<Server>, boot: Boot, medium: Arc<Medium>, range: Range<u64>)
 }
 
 impl Server {
-    fn find(node: &Node, owner: &str, name: &str) -> Option<Boot> {
-        if owner == AGENT {
+    fn find(Found { node, secrets }: &Found, token: &str, name: &str) -> Option<Boot> {
+        if token == secrets.agent_token() {
             let plan =
                 node.plan.as_ref().filter(|_| node.expects_agent() || node.agent.is_some())?;
             let (_, source) = Part::of_agent(node).into_iter().find(|it| it.0.name() == name)?;
             return Some(Boot::of_agent(plan.id, source));
         }
-        let deployment =
-            node.deployment.as_deref().filter(|held| owner.parse().ok() == Some(held.id))?;
+        let deployment = node
+            .served_deployment()
+            .filter(|it| token == secrets.token(it.id, Purpose::BootMedia))?;
         let served = Part::served(&deployment.spec, node.spec.boot_interface());
         Some(Boot::of_instance(
             node,

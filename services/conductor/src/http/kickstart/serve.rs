@@ -21,8 +21,9 @@ use sha2::{Digest, Sha256};
 use tokio::time::timeout;
 use uuid::Uuid;
 
+use crate::cluster::Found;
 use crate::cluster::{Cluster, Directory};
-use crate::http::boot_report::base_urls;
+use crate::http::boot_report::report_urls;
 use crate::http::origin;
 
 /// How long the cluster may take to answer an installer, which then asks again.
@@ -68,7 +69,7 @@ async fn stage2(
     Path((node, path)): Path<(String, String)>,
 ) -> Result<Redirect, Refusal> {
     let missing = || (StatusCode::NOT_FOUND, "the second stage has no such file".to_owned());
-    let node = face.installing(&node).await?;
+    let node = face.installing(&node).await?.node;
     let url = node.deployment.and_then(|it| it.spec.installation?.stage2).ok_or_else(missing)?;
     let path = path.trim_start_matches('/');
     let is_file =
@@ -91,10 +92,10 @@ async fn heartbeat(
 impl Face {
     /// The node's kickstart, for the first who asks since the machine was booted.
     async fn kickstart(&self, node: &str) -> Result<String, Refusal> {
-        let node = self.installing(node).await?;
+        let Found { node, secrets } = self.installing(node).await?;
         let token = self.token(&node)?;
         let template = node.deployment.as_deref().and_then(|it| it.ks_template.clone());
-        let urls = base_urls(&self.cluster.replica, &node, Some(&self.base_url));
+        let urls = report_urls(&self.cluster.replica, &node, &secrets, Some(&self.base_url));
         let text =
             super::render(&node, &template.unwrap_or_default(), &self.base_url, &urls, &token)
                 .await;
@@ -109,7 +110,7 @@ impl Face {
 
     /// Notes what an installer says.
     async fn heartbeat(&self, node: &str, body: &[u8]) -> Result<(), Refusal> {
-        let node = self.installing(node).await?;
+        let node = self.installing(node).await?.node;
         let said: Heartbeat = serde_json::from_slice(body)
             .map_err(|error| (StatusCode::BAD_REQUEST, error.to_string()))?;
         if !is_bound(&node, &said.agent_token) {
@@ -124,19 +125,21 @@ impl Face {
     }
 
     /// The node, if an installer is expected on it.
-    async fn installing(&self, id: &str) -> Result<Node, Refusal> {
+    async fn installing(&self, id: &str) -> Result<Found, Refusal> {
         let node = match id.parse() {
             Ok(id) => self.directory.node(id).await,
             Err(_) => Ok(None),
         };
         let node = node.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
-        let node = node.ok_or_else(|| (StatusCode::NOT_FOUND, format!("there is no node {id}")))?;
+        let found =
+            node.ok_or_else(|| (StatusCode::NOT_FOUND, format!("there is no node {id}")))?;
+        let node = &found.node;
         if !node.expects_installer() {
             let state = node.provision.state;
             let reason = format!("node {} is `{state}` and expects no installer", node.label());
             return Err((StatusCode::CONFLICT, reason));
         }
-        Ok(node)
+        Ok(found)
     }
 
     /// A new token, or the one that was given to an installer that has not begun yet.

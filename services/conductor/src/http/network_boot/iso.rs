@@ -19,6 +19,7 @@ use bessemer_domain::ids::NodeId;
 use bessemer_domain::node::{Architecture, Node, StaticNetwork};
 use futures::stream::try_unfold;
 use http::{HeaderMap, StatusCode};
+use sha2::{Digest, Sha256};
 use tokio::task::spawn_blocking;
 use uuid::Uuid;
 
@@ -46,6 +47,17 @@ const PIECE_BYTES: u64 = 256 << 10;
 pub(crate) fn path(node: NodeId, secret: Option<Uuid>) -> String {
     let secret = secret.map_or_else(String::new, |secret| format!("_{}", secret.simple()));
     format!("/v1/deploy-isos/{node}{secret}.iso")
+}
+
+/// The form in which the ledger records the secret of a node's ISO.
+pub(crate) fn digest(secret: Uuid) -> String {
+    hex::encode(Sha256::digest(secret.simple().to_string()))
+}
+
+/// The ISO has the node's network, so it is served only for the latest boot of its agent.
+fn is_served(node: &Node, secret: Option<Uuid>) -> bool {
+    let is_in_use = node.current_step().is_some() || node.agent.is_some();
+    is_in_use && node.machine.boot_token_digest == secret.map(digest)
 }
 
 /// The content of the file that is replaced.
@@ -86,7 +98,8 @@ impl Isos {
         let (Ok(id), Ok(secret)) = (id.parse(), secret.map(str::parse).transpose()) else {
             return Ok(None);
         };
-        Ok(self.directory.node(id).await?.and_then(|node| self.file_of(&node, secret)))
+        let node = self.directory.node(id).await?.map(|found| found.node);
+        Ok(node.filter(|it| is_served(it, secret)).and_then(|node| self.file_of(&node, secret)))
     }
 
     fn file_of(&self, node: &Node, secret: Option<Uuid>) -> Option<NodeFile> {

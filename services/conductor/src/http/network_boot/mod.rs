@@ -2,14 +2,15 @@
 //! BMCs, the deploy ISO with their own network in it.
 //!
 //! Made from the node's state for each request, so any conductor answers for any node, and nothing is written when a
-//! node's state changes. In the clear and to anybody, as firmware knows nothing else: a script holds no secret.
+//! node's state changes. Firmware cannot authenticate, so anybody who knows a MAC address gets its
+//! machine's script and the files that it names.
 
 pub(crate) mod dhcp;
 mod iso;
 mod ramdisk;
 mod script;
 
-pub(crate) use iso::path as iso_path;
+pub(crate) use iso::{digest as iso_digest, path as iso_path};
 pub(crate) use ramdisk::DeployRamdisk;
 
 use std::sync::Arc;
@@ -24,8 +25,10 @@ use http::header;
 use tower_http::services::ServeDir;
 
 use crate::cluster::Directory;
+use crate::cluster::Found;
 use crate::http::boot_part::Part;
 use crate::http::kickstart;
+use bessemer_domain::facts::url_secrets::UrlSecrets;
 use script::Script;
 
 /// Where the scripts are.
@@ -75,7 +78,7 @@ impl Face {
         if addresses.is_empty() {
             return Script::Introduce;
         }
-        let node = &match self.directory.node_by_address(addresses).await {
+        let Found { node, secrets } = &match self.directory.node_by_address(addresses).await {
             Ok(Some(node)) => node,
             Ok(None) => return Script::Disk { of: None },
             Err(error) => {
@@ -102,7 +105,7 @@ impl Face {
                 Err(error) => return Script::Wait { of: node.label(), reason: error.to_string() },
             }
         }
-        script_of(node, &self.url, own, &defaults)
+        script_of(node, secrets, &self.url, own, &defaults)
     }
 }
 
@@ -133,6 +136,7 @@ fn installer_script(node: &Node, url: &str) -> Script {
 /// `defaults` precede the node's kernel parameters: the agent takes the last of a repeated one.
 fn script_of(
     node: &Node,
+    secrets: &UrlSecrets,
     url: &str,
     own: Result<Option<KernelAndRamdisk>, String>,
     defaults: &str,
@@ -143,7 +147,7 @@ fn script_of(
         matches!(planned.step, Step::BootInstance | Step::BootRamdisk)
     });
     if node.expects_agent() && !boots_instance {
-        let mut info = with_served_files(node, url);
+        let mut info = with_served_files(node, secrets, url);
         let given = info.entry("kernel_append_params").or_insert(serde_json::Value::Null);
         *given = format!("{defaults} {}", given.as_str().unwrap_or_default()).into();
         return match own.and_then(|own| deploy_ramdisk(&info, own)) {
@@ -151,11 +155,11 @@ fn script_of(
             Err(reason) => Script::Wait { of: label, reason },
         };
     }
-    // The URLs reveal the deployment's id, which protects the config drive of a node that boots by virtual media.
+    // Anybody can ask for a script, so it must not have the URLs that a BMC uses.
     let deployment =
         node.deployment.as_deref().filter(|_| node.spec.boot_interface() == BootInterface::Ipxe);
     let Some(deployment) = deployment else { return Script::Disk { of: Some(label) } };
-    let url_of = |part: Part| part.url(url, node.id, deployment);
+    let url_of = |part: Part| part.url(url, node.id, deployment, secrets);
     match (&deployment.spec.network_boot, &deployment.spec.boot_iso) {
         (Some(boot), _) => {
             let (kernel, ramdisk) = (url_of(Part::Kernel), url_of(Part::Ramdisk));
@@ -175,16 +179,19 @@ pub(crate) fn check_own_ramdisk(node: &Node, url: &str) -> Result<(), String> {
         .iter()
         .any(|key| node.spec.driver_info.get(*key).is_some_and(|it| it.is_string()));
     if has_own && node.spec.boot_interface() == BootInterface::Ipxe {
-        deploy_ramdisk(&with_served_files(node, url), None)?;
+        deploy_ramdisk(&with_served_files(node, &UrlSecrets::default(), url), None)?;
     }
     Ok(())
 }
 
 /// The node's `driver_info`, with this conductor's URLs in place of `file://` ones.
-fn with_served_files(node: &Node, url: &str) -> JsonMap {
+fn with_served_files(node: &Node, secrets: &UrlSecrets, url: &str) -> JsonMap {
     let mut info = node.spec.driver_info.clone();
     for (part, _) in Part::of_agent(node) {
-        info.insert(format!("deploy_{}", part.name()), part.agent_url(url, node.id).into());
+        info.insert(
+            format!("deploy_{}", part.name()),
+            part.agent_url(url, node.id, secrets).into(),
+        );
     }
     info
 }

@@ -1,0 +1,73 @@
+//! The secrets of a machine's URLs.
+
+use bessemer_domain::command::ProvisionVerb;
+use bessemer_domain::facts::Observation;
+use bessemer_domain::facts::url_secrets::Purpose;
+use bessemer_domain::node::{Step, StepReport};
+
+use crate::facts::observe;
+use crate::standby::deploy;
+use crate::world::{World, deployment, ramdisk};
+
+fn draw(world: &mut World, secret: &str) {
+    while world.node().claim.is_none() {
+        world.work();
+    }
+    let deployment = world.node().deployment.as_ref().map(|it| it.id);
+    observe(world, Observation::UrlSecret { deployment, secret: secret.to_owned() });
+}
+
+fn token(world: &World, purpose: Purpose) -> String {
+    let id = world.node().deployment.as_ref().unwrap().id;
+    world.state.facts(world.subject).url_secrets.token(id, purpose)
+}
+
+pub(crate) fn scenario() -> World {
+    let mut world = World::available().upgraded();
+    deploy(&mut world, ramdisk());
+    draw(&mut world, "first");
+    observe(&mut world, Observation::UrlSecret { deployment: None, secret: "agent".to_owned() });
+    world.settle();
+    world
+}
+
+#[test]
+fn tokens_keep_their_derivation_and_differ_by_purpose() {
+    let world = scenario();
+    assert_eq!(token(&world, Purpose::ConfigDrive), "d843f644-9e4b-8518-fb26-999d20f7ec21");
+    assert_ne!(token(&world, Purpose::ConfigDrive), token(&world, Purpose::BootMedia));
+    assert_ne!(token(&world, Purpose::ConfigDrive), token(&world, Purpose::BootReport));
+}
+
+#[test]
+fn deployment_without_a_secret_keeps_the_url_of_its_release() {
+    let world = World::active(ramdisk());
+    let id = world.node().served_deployment().unwrap().id;
+    assert_eq!(token(&world, Purpose::ConfigDrive), id.to_string());
+}
+
+#[test]
+fn secret_survives_a_second_draw_and_a_reverted_rebuild() {
+    let mut world = scenario();
+    let first = token(&world, Purpose::BootMedia);
+    draw(&mut world, "again");
+    for secret in ["second", "third"] {
+        world.verb(ProvisionVerb::Rebuild(None)).unwrap();
+        draw(&mut world, secret);
+        assert_ne!(token(&world, Purpose::BootMedia), first);
+        world.report(StepReport::Failed { reason: "NOT_SERVED".into(), message: "no".into() });
+    }
+    world.verb(ProvisionVerb::Abort).unwrap();
+    assert_eq!(token(&world, Purpose::BootMedia), first);
+}
+
+#[test]
+fn only_a_ramdisk_deployment_is_served_and_only_while_in_use() {
+    assert_eq!(World::active(deployment()).node().served_deployment(), None);
+    let mut world = World::deploying(ramdisk());
+    assert_eq!(world.node().served_deployment(), None);
+    world.begin(Step::BootRamdisk);
+    assert!(world.node().served_deployment().is_some());
+    world.report(StepReport::Failed { reason: "HARDWARE".into(), message: "no".into() });
+    assert_eq!(world.node().served_deployment(), None);
+}
