@@ -27,6 +27,7 @@ suite clippy ci nothing "Rust lints" "cargo clippy --workspace --all-targets --t
 suite freeze ci programs "a trial freeze of the working tree" "tests/compat/freeze.py \"\$BESSEMER_BIN\" --trial"
 suite tempest ci programs "Ironic's own API tests" tests/ironic/run-tempest
 suite model ci programs "orders in a changing world: regressions and fixed seeds" tests/model/run
+suite secrets ci programs "planted secrets in every response, page, log and bundle" tests/secrets/run
 suite sdk ci programs "the Python SDK, its example controller, and Go stubs" tests/sdk/run
 suite deploy ci programs "virtual machine: enroll, inspect, clean, deploy" "tests/e2e-vm/run deploy"
 

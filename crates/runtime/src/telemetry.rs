@@ -142,11 +142,11 @@ pub fn init_instance(
     });
     let traces = tracing_opentelemetry::layer().with_tracer(tracer).with_filter(is_traced);
     let logs = if let Some(path) = &config.file {
-        fmt::layer().with_writer(Mutex::new(append(path)?)).with_ansi(false).boxed()
+        fmt::layer().with_writer(Mutex::new(Redacting(append(path)?))).with_ansi(false).boxed()
     } else if std::io::stderr().is_terminal() {
-        fmt::layer().with_writer(std::io::stderr).with_target(false).boxed()
+        fmt::layer().with_writer(|| Redacting(std::io::stderr())).with_target(false).boxed()
     } else {
-        fmt::layer().with_writer(std::io::stderr).json().flatten_event(true).boxed()
+        fmt::layer().with_writer(|| Redacting(std::io::stderr())).json().flatten_event(true).boxed()
     };
     tracing_subscriber::registry().with(logs.with_filter(filter)).with(traces).init();
     Ok(Guard(()))
@@ -181,5 +181,19 @@ pub fn export(span: trace::Finished) {
 pub fn export_for_agent(span: trace::Finished) {
     if let Some(collector) = COLLECTOR.get() {
         collector.relay(span.into_data());
+    }
+}
+
+/// Removes the logins and queries of URLs from log records, each of which is written at once.
+struct Redacting<W>(W);
+
+impl<W: std::io::Write> std::io::Write for Redacting<W> {
+    fn write(&mut self, record: &[u8]) -> std::io::Result<usize> {
+        let redacted = bessemer_text::redact::markup(&String::from_utf8_lossy(record));
+        self.0.write_all(redacted.as_bytes()).map(|()| record.len())
+    }
+
+    fn flush(&mut self) -> std::io::Result<()> {
+        self.0.flush()
     }
 }

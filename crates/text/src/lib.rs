@@ -5,6 +5,7 @@
 pub mod first_boot;
 mod message;
 mod parse_error;
+pub mod redact;
 #[cfg(feature = "yaml")]
 pub mod user_data;
 #[cfg(feature = "yaml")]

@@ -4,6 +4,7 @@
 //! is removed only for those who write nothing back: readers, logs, pages and support bundles.
 
 use bessemer_domain::node::JsonMap;
+pub use bessemer_text::redact::{markup, text, without_login};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -13,47 +14,6 @@ use crate::mask::MASK;
 
 /// [`MASK`] in base64, the encoding of user data.
 const MASK_BASE64: &str = "KioqKioq";
-
-/// The text without the login and the query of any URL in it.
-#[must_use]
-pub fn text(text: &str) -> String {
-    text.split_inclusive([' ', '\n', '\t']).flat_map(urls).map(word).collect()
-}
-
-/// Splits a list of URLs at each comma before a scheme. Other commas may be part of a password or a query.
-fn urls(list: &str) -> impl Iterator<Item = &str> {
-    let begins_url = |rest: &str| {
-        let after_scheme =
-            rest.trim_start_matches(|it: char| it.is_ascii_alphanumeric() || "+-\"'".contains(it));
-        after_scheme.starts_with("://")
-    };
-    let ends =
-        list.match_indices(',').map(|(at, _)| at + 1).filter(move |at| begins_url(&list[*at..]));
-    ends.chain([list.len()]).scan(0, |start, end| Some(&list[std::mem::replace(start, end)..end]))
-}
-
-fn word(word: &str) -> String {
-    let Some((scheme, rest)) = word.split_once("://") else { return word.to_owned() };
-    let rest = without_login(rest);
-    let Some((place, query)) = rest.split_once('?') else { return format!("{scheme}://{rest}") };
-    let secret = query.trim_end_matches(|it: char| !it.is_alphanumeric() && !"*=%-_".contains(it));
-    format!("{scheme}://{place}?{MASK}{}", &query[secret.len()..])
-}
-
-/// An address, with or without a scheme, without its login.
-#[must_use]
-pub fn without_login(address: &str) -> String {
-    let start = address.find("://").map_or(0, |at| at + "://".len());
-    let (scheme, rest) = address.split_at(start);
-    let authority = rest.split('/').next().unwrap_or_default();
-    // A password with an unescaped slash looks like a port that is no number.
-    let port = authority.rsplit(['@', ']']).next().and_then(|host| host.split_once(':'));
-    let is_cut = port.is_some_and(|(_, port)| port.parse::<u16>().is_err());
-    match if is_cut { rest } else { authority }.rfind('@') {
-        Some(at) => format!("{scheme}{MASK}{}", &rest[at..]),
-        None => address.to_owned(),
-    }
-}
 
 /// A value that is one HTTP URL may have an unescaped space or slash in its password.
 fn without_any_login(value: &str) -> String {
@@ -75,6 +35,13 @@ pub fn object(object: &mut JsonMap) {
             (_, Value::Null) => {}
             ("user_data" | "file_content", Value::String(data)) if !data.is_empty() => {
                 MASK_BASE64.clone_into(data)
+            }
+            // Protobuf's name of `file_content`.
+            ("files", Value::Array(files)) => {
+                for file in files {
+                    file.get_mut("content").into_iter().for_each(|it| *it = MASK_BASE64.into());
+                    value(file);
+                }
             }
             ("configdrive", drive) => *drive = MASK.into(),
             ("meta_data" | "vendor_data", Value::Object(data)) => {

@@ -5,10 +5,12 @@
 
 use std::sync::Arc;
 
+use axum::body::{Body, Bytes, HttpBody, to_bytes};
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use futures::TryStreamExt;
 
 use super::Dashboard;
 use super::problem::Problem;
@@ -45,6 +47,18 @@ pub(super) async fn guard(
     let no_store = HeaderValue::from_static("no-store");
     response.headers_mut().entry(header::CACHE_CONTROL).or_insert(no_store);
     response
+}
+
+/// Redacts a page for every viewer. Each part of a stream is a whole event or line.
+pub(super) async fn redact(response: Response) -> Response {
+    let (mut parts, body) = response.into_parts();
+    parts.headers.remove(header::CONTENT_LENGTH);
+    let redacted = |bytes: Bytes| bessemer_wire::redact::markup(&String::from_utf8_lossy(&bytes));
+    let body = match body.size_hint().exact() {
+        Some(_) => redacted(to_bytes(body, usize::MAX).await.unwrap_or_default()).into(),
+        None => Body::from_stream(body.into_data_stream().map_ok(redacted)),
+    };
+    Response::from_parts(parts, body)
 }
 
 fn refusal(hosts: &[String], method: &Method, headers: &HeaderMap) -> Option<Problem> {

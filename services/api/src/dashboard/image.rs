@@ -10,7 +10,7 @@ use bessemer_domain::State as ClusterState;
 use bessemer_domain::node::Step;
 use bessemer_proto::v1;
 use bessemer_wire::quantity;
-use bessemer_wire::redact;
+
 use futures::FutureExt;
 use maud::{Markup, html};
 use tokio::time::Instant;
@@ -130,7 +130,7 @@ fn line(line: &Line<'_>, caches: usize) -> Markup {
     html! {
         tr {
             td { (image.name) @if image.pinned { " " span.chip { "pinned" } } }
-            td.break { code { (redact::text(source)) } }
+            td.break { code { (source) } }
             td { (resolved.source_format) }
             td.right { (quantity::bytes(image.source_size_bytes)) }
             td.right { (quantity::bytes(resolved.raw_size_bytes)) }
@@ -186,7 +186,7 @@ fn preparing(preparing: &BTreeMap<&str, Preparing>) -> Markup {
             div.scroll tabindex="0" { table {
                 thead { tr { th { "Source" } th.right { "Nodes that wait" } th { "Progress" } } }
                 tbody { @for (source, image) in preparing { tr {
-                    td.break { code { (redact::text(source)) } }
+                    td.break { code { (source) } }
                     td.right { (layout::grouped(image.nodes as u64)) }
                     td { @if let Some(progress) = &image.progress {
                         @if progress.total_bytes > 0 { progress max=(progress.total_bytes) value=(progress.done_bytes) {} " " }

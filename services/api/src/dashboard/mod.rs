@@ -30,6 +30,7 @@ use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::middleware;
 use bessemer_access::table::Need;
+use bessemer_proto::v1::Permission;
 use bessemer_runtime::server::{self, Protocol};
 use bessemer_runtime::tls::Listener;
 
@@ -120,7 +121,14 @@ pub fn dashboard_routes() -> &'static [(&'static str, &'static str, Need)] {
 }
 
 fn router(dashboard: Arc<Dashboard>) -> Router {
-    crate::http::routes::router(routes())
+    // A form is exempt: it shows a refused value again, which is then submitted once more.
+    let routes = routes().into_iter().map(|mut route| {
+        if route.need == Need::of(Permission::Read) {
+            route.handler = route.handler.layer(middleware::map_response(guard::redact));
+        }
+        route
+    });
+    crate::http::routes::router(routes.collect())
         .fallback(async || Problem::not_found("there is no such page"))
         .layer(DefaultBodyLimit::max(FORM_BYTES_MAX))
         .layer(middleware::from_fn_with_state(Arc::clone(&dashboard), sign_in::admit))

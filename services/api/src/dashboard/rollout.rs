@@ -137,7 +137,7 @@ fn label(rollout: &v1::Rollout) -> String {
 fn what(rollout: &v1::Rollout) -> String {
     let v1::RolloutSpec { verb, deployment, .. } = rollout.spec.clone().unwrap_or_default();
     let deployment = deployment.unwrap_or_default();
-    let image = deployment.image.map(|image| bessemer_wire::redact::text(&image.source));
+    let image = deployment.image.map(|image| image.source);
     format!("{verb} {}", image.unwrap_or(deployment.deploy_interface))
 }
 

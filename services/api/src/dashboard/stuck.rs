@@ -148,8 +148,7 @@ fn waiting(dashboard: &Dashboard, state: &ClusterState) -> Waiting {
 
 /// Its place in line, if its conductor has told one.
 fn in_line(dashboard: &Dashboard, state: &ClusterState, node: &Node) -> Option<String> {
-    let status =
-        dashboard.api.node_message(state, &bessemer_wire::redact::copy(node).ok()?).status?;
+    let status = dashboard.api.node_message(state, node).status?;
     status.progress.as_ref()?.turn?;
     Some(status.waiting_on?.what)
 }

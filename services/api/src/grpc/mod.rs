@@ -9,12 +9,14 @@ use bessemer_proto::v1::agent_lookup_service_server::SERVICE_NAME as LOOKUP_SERV
 use bessemer_proto::{FILE_DESCRIPTOR_SET, REPEAT_METADATA, v1};
 use bessemer_runtime::trace::{self, Trace};
 use futures::stream::BoxStream;
-use futures::{StreamExt, TryStreamExt};
+use futures::{Stream, StreamExt};
+use prost::Name;
 use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::operations::api::Api;
 use crate::operations::caller::Requester;
+use crate::operations::redaction::Clearance;
 
 /// Largest message received or sent; clients have the same limit.
 const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -41,6 +43,26 @@ fn split<T>(request: Request<T>) -> (Requester, T) {
     )
 }
 
+/// Every response and error leaves through here.
+fn outgoing<M: Name + Default>(
+    clearance: Clearance,
+    result: Result<M, impl Into<Status>>,
+) -> Result<M, Status> {
+    let message = result.map_err(|error| clearance.status(error.into()))?;
+    Ok(clearance.message(message)?)
+}
+
+type Responses<M> = BoxStream<'static, Result<M, Status>>;
+
+fn outgoing_stream<M: Name + Default + 'static, E: Into<Status>>(
+    requester: &Requester,
+    result: Result<impl Stream<Item = Result<M, E>> + Send + 'static, impl Into<Status>>,
+) -> Result<Response<Responses<M>>, Status> {
+    let clearance = Clearance::of(&requester.who);
+    let responses = result.map_err(|error| clearance.status(error.into()))?;
+    Ok(Response::new(responses.map(move |it| outgoing(clearance, it)).boxed()))
+}
+
 macro_rules! serve {
     ($($service:ident($module:ident::$server:ident, $client_module:ident::$client:ident) {
         unary { $(#[$doc:meta] $kind:ident $unary:ident($request:ident) -> $response:ident;)* }
@@ -51,15 +73,14 @@ macro_rules! serve {
         impl v1::$module::$service for Grpc {
             $(async fn $unary(&self, request: Request<v1::$request>) -> Result<Response<v1::$response>, Status> {
                 let (requester, request) = split(request);
-                Ok(Response::new(self.0.$unary(&requester, request).await?))
+                outgoing(Clearance::of(&requester.who), self.0.$unary(&requester, request).await).map(Response::new)
             })*
 
             $(type $stream = BoxStream<'static, Result<v1::$item, Status>>;
 
             async fn $streaming(&self, request: Request<v1::$streaming_request>) -> Result<Response<Self::$stream>, Status> {
                 let (requester, request) = split(request);
-                let responses = self.0.$streaming(&requester, request).await?;
-                Ok(Response::new(responses.map_err(Status::from).boxed()))
+                outgoing_stream(&requester, self.0.$streaming(&requester, request).await)
             })*
 
             $(type $duplex_stream = BoxStream<'static, Result<v1::$duplex_item, Status>>;
@@ -70,8 +91,7 @@ macro_rules! serve {
             ) -> Result<Response<Self::$duplex_stream>, Status> {
                 let (requester, requests) = split(request);
                 let requests = requests.filter_map(|request| ready(request.ok()));
-                let responses = self.0.$duplex(&requester, requests).await?;
-                Ok(Response::new(responses.map_err(Status::from).boxed()))
+                outgoing_stream(&requester, self.0.$duplex(&requester, requests).await)
             })*
         })+
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, SystemTime};
 
 use bessemer_access::Guard;
-use bessemer_access::Who;
+
 use bessemer_domain::ids::NodeId;
 use bessemer_domain::lease::Leases;
 use bessemer_domain::node::Node;
@@ -27,7 +27,7 @@ use crate::operations::conductor::EncodedState;
 use crate::operations::heard::Heard;
 use crate::operations::ledger_error;
 use crate::operations::progress;
-use crate::operations::reader::visible_to;
+
 use crate::operations::request_span::RequestSpan;
 use crate::operations::share::Subscription;
 use crate::upstream::image_caches::Pool;
@@ -139,16 +139,6 @@ impl Api {
         let outcomes = proposed.map_err(ledger_error::proposing)?.outcomes;
         let outcome = outcomes.into_iter().reduce(Result::and);
         Ok(outcome.expect("the ledger gives one outcome for each command")?)
-    }
-
-    /// [`Self::node_message`], redacted for a reader.
-    pub(crate) fn node_message_for(
-        &self,
-        who: &Who,
-        state: &State,
-        node: &Node,
-    ) -> Result<v1::Node, Failure> {
-        Ok(self.node_message(state, visible_to(who, node)?.as_ref()))
     }
 
     /// The node as a message, with where its step stands.

@@ -3,10 +3,10 @@
 pub(crate) mod filter;
 mod follow;
 
-use bessemer_access::{Role, Who};
+use bessemer_access::Who;
 use bessemer_domain::{Invalid, Revision, State};
 use bessemer_proto::v1;
-use bessemer_wire::{Failure, event};
+use bessemer_wire::Failure;
 use futures::StreamExt;
 use futures::stream::once;
 use prost::Message;
@@ -15,6 +15,7 @@ use tokio::time::sleep;
 use self::filter::Filter;
 use crate::operations::api::{Answers, Api, Freshness, PERSONS_STREAM_LASTS};
 use crate::operations::caller::Requester;
+use crate::operations::redaction::Clearance;
 use crate::operations::{ledger_error, page};
 
 /// Events after the given revision that are looked at for one page, whether they match or not: bounds the work of a call.
@@ -27,7 +28,7 @@ impl Api {
         request: v1::WatchRequest,
     ) -> Result<Answers<v1::WatchResponse>, Failure> {
         let who = &requester.who;
-        let sees_secrets = sees_secrets(who);
+        let clearance = Clearance::of(who);
         let is_person = matches!(who, Who::Known(known) if known.role.is_of_a_person());
         let state = self.state(Freshness::Latest).await?;
         let filter = Filter::try_new(request.filter.unwrap_or_default(), &state)?;
@@ -43,10 +44,7 @@ impl Api {
         };
         let events = found.map(move |found| {
             let (stored, reached) = found?;
-            let mut events = filter.select(&stored)?;
-            if !sees_secrets {
-                events = events.into_iter().map(event::masked).collect::<Result<_, _>>()?;
-            }
+            let events = clearance.events(filter.select(&stored)?)?;
             Ok(v1::WatchResponse { events, revision: reached.0 })
         });
         let responses = once(std::future::ready(Ok(begin))).chain(follow::sparing(events));
@@ -63,27 +61,12 @@ impl Api {
         requester: &Requester,
         request: v1::ListEventsRequest,
     ) -> Result<v1::ListEventsResponse, Failure> {
-        let sees_secrets = sees_secrets(&requester.who);
         let state = self.state(Freshness::Latest).await?;
         let mut page = self.event_page(request, &state)?;
-        if !sees_secrets {
-            page.events = page.events.into_iter().map(event::masked).collect::<Result<_, _>>()?;
-        }
+        page.events = Clearance::of(&requester.who).events(page.events)?;
         Ok(page)
     }
-}
 
-/// Whether somebody is told records as they are stored: admins, who check and keep history, and conductors, who publish it. Where
-/// nobody is asked who they are, everybody.
-fn sees_secrets(who: &Who) -> bool {
-    match who {
-        Who::Unasked(_) => true,
-        Who::Nobody => false,
-        Who::Known(identity) => matches!(identity.role, Role::Admin | Role::Conductor),
-    }
-}
-
-impl Api {
     /// The same revision, unless this member has dropped events that follow it. From the beginning is from the first that it has.
     fn kept(&self, after: Revision) -> Result<Revision, Failure> {
         let dropped = self.ledger.dropped().revision;

@@ -7,7 +7,7 @@ use bessemer_domain::site::{Site, SiteCommand};
 use bessemer_domain::{CommandBody, State};
 use bessemer_proto::v1;
 use bessemer_proto::v1::prepare_image_response::Update;
-use bessemer_wire::{Failure, deployment, redact, time};
+use bessemer_wire::{Failure, deployment, time};
 use futures::StreamExt;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -15,7 +15,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use crate::operations::api::Api;
 use crate::operations::caller::{Caller, Requester};
 use crate::operations::commit::Commits;
-use crate::operations::reader::is_reader;
+
 use crate::upstream::image_caches::ImageCaches;
 use crate::upstream::{RelayError, Relayed};
 
@@ -67,16 +67,10 @@ impl Api {
 
     pub(crate) async fn list_images(
         &self,
-        requester: &Requester,
+        _requester: &Requester,
         _request: v1::ListImagesRequest,
     ) -> Result<v1::ListImagesResponse, RelayError> {
-        let mut images = self.current_caches().await.list().await?;
-        if is_reader(&requester.who) {
-            for spec in images.iter_mut().filter_map(|image| image.spec.as_mut()) {
-                (spec.source, spec.checksum) =
-                    (redact::text(&spec.source), redact::text(&spec.checksum));
-            }
-        }
+        let images = self.current_caches().await.list().await?;
         Ok(v1::ListImagesResponse { images })
     }
 

@@ -30,7 +30,7 @@ pub(crate) mod portgroup;
 pub(crate) mod progress;
 pub(crate) mod project;
 pub(crate) mod python_agent;
-pub(crate) mod reader;
+pub(crate) mod redaction;
 pub(crate) mod reference;
 mod request_span;
 pub(crate) mod rescue;

@@ -57,7 +57,7 @@ impl Api {
                 let now = |state: &State| {
                     let node = reference.find(state)?;
                     project::check_look(who.project(), node)?;
-                    self.node_message_for(who, state, node)
+                    Ok(self.node_message(state, node))
                 };
                 self.look(freshness, now).await?
             }

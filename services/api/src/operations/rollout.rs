@@ -16,7 +16,7 @@ use super::deployment::rebuild::reset_terms;
 use crate::operations::api::{Api, Freshness, now};
 use crate::operations::caller::{Caller, Requester};
 use crate::operations::project;
-use crate::operations::reader::visible_to;
+
 use crate::operations::reference::{NodeReference, new_id};
 use crate::operations::template::add_steps_of_traits;
 
@@ -42,30 +42,26 @@ impl Api {
 
     pub(crate) async fn get_rollout(
         &self,
-        requester: &Requester,
+        _requester: &Requester,
         request: v1::GetRolloutRequest,
     ) -> Result<v1::Rollout, Failure> {
-        let who = &requester.who;
         // Thousands of nodes take their time: no command waits for them.
         let state = self.state(Freshness::unless_stale_ok(request.stale_ok)).await?;
         let found = find(&state, &request.rollout)?;
-        Ok(rollout::whole_to_proto(&state, visible_to(who, found)?.as_ref()))
+        Ok(rollout::whole_to_proto(&state, found))
     }
 
     pub(crate) async fn list_rollouts(
         &self,
-        requester: &Requester,
+        _requester: &Requester,
         request: v1::ListRolloutsRequest,
     ) -> Result<v1::ListRolloutsResponse, Failure> {
-        let who = &requester.who;
         let freshness = Freshness::unless_stale_ok(request.stale_ok);
         let state = self.state(freshness).await?;
-        let rollouts = newest_first(&state)
-            .into_iter()
-            .map(|it| Ok(rollout::to_proto(&state, visible_to(who, it)?.as_ref())));
+        let rollouts = newest_first(&state).into_iter().map(|it| rollout::to_proto(&state, it));
         Ok(v1::ListRolloutsResponse {
             revision: state.tip().revision.0,
-            rollouts: rollouts.collect::<Result<_, Failure>>()?,
+            rollouts: rollouts.collect(),
         })
     }
 

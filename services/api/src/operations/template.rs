@@ -1,6 +1,5 @@
 //! Deploy templates and runbooks.
 
-use bessemer_access::Who;
 use bessemer_domain::ids::{NodeId, TemplateId};
 use bessemer_domain::node::{DeploymentSpec, RequestedStep, Trait};
 use bessemer_domain::resource::Edit;
@@ -12,7 +11,7 @@ use bessemer_wire::{Failure, template};
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::Requester;
 use crate::operations::page;
-use crate::operations::reader::visible_to;
+use crate::operations::redaction::Clearance;
 use crate::operations::reference::new_id;
 use crate::operations::resource::{Kind, expected};
 
@@ -46,9 +45,11 @@ impl Api {
         requester: &Requester,
         request: v1::GetTemplateRequest,
     ) -> Result<v1::Template, Failure> {
-        let who = &requester.who;
         let freshness = Freshness::unless_stale_ok(request.stale_ok);
-        let look = |state: &State| shown(who, find(state, &request.template, &request.kind)?);
+        let clearance = Clearance::of(&requester.who);
+        let look = |state: &State| {
+            find(state, &request.template, &request.kind).map(|it| clearance.template(it))
+        };
         self.look(freshness, look).await?
     }
 
@@ -57,7 +58,7 @@ impl Api {
         requester: &Requester,
         request: v1::ListTemplatesRequest,
     ) -> Result<v1::ListTemplatesResponse, Failure> {
-        self.template_page(&requester.who, request).await
+        self.template_page(Clearance::of(&requester.who), request).await
     }
 
     pub(crate) async fn update_template(
@@ -92,7 +93,7 @@ impl Api {
 impl Api {
     async fn template_page(
         &self,
-        who: &Who,
+        clearance: Clearance,
         request: v1::ListTemplatesRequest,
     ) -> Result<v1::ListTemplatesResponse, Failure> {
         let size = page::size(request.page_size);
@@ -104,20 +105,11 @@ impl Api {
         let state = self.state(Freshness::unless_stale_ok(request.stale_ok)).await?;
         let all = state.templates().after(after);
         let of_kind = all.filter(|it| kind.is_none_or(|kind| it.spec.kind == kind));
-        let templates =
-            of_kind.take(size.saturating_add(1)).map(|it| Ok((it.id.as_uuid(), shown(who, it)?)));
-        let (templates, next_page_token, revision) = page::fill_at(
-            &state,
-            &request.page_token,
-            templates.collect::<Result<Vec<_>, Failure>>()?.into_iter(),
-            size,
-        );
+        let templates = of_kind.map(|it| (it.id.as_uuid(), clearance.template(it)));
+        let (templates, next_page_token, revision) =
+            page::fill_at(&state, &request.page_token, templates, size);
         Ok(v1::ListTemplatesResponse { templates, next_page_token, revision })
     }
-}
-
-fn shown(who: &Who, stored: &Template) -> Result<v1::Template, Failure> {
-    Ok(template::to_proto(visible_to(who, stored)?.as_ref()))
 }
 
 /// A list of steps by its id, or by kind and name.

@@ -145,6 +145,7 @@ fn router(rest: Arc<Rest>) -> Router {
                 Fault::no_method(method.as_str(), uri.path())
             },
         )
+        .layer(middleware::from_fn(answer::redact))
         .layer(middleware::from_fn_with_state(Arc::clone(&rest), auth::authenticate))
         .layer(middleware::from_fn(version::negotiate))
         .with_state(rest)

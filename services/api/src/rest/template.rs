@@ -1,7 +1,7 @@
 //! Deploy templates and runbooks: the same lists of steps, told in two ways.
 
 use super::asked::Asked;
-use bessemer_access::Who;
+
 use bessemer_domain::node::Trait;
 use bessemer_domain::template::{Template, TemplateKind, TemplateSpec};
 use bessemer_domain::{FeatureLevel, Invalid, State};
@@ -16,7 +16,7 @@ use super::query::Query;
 use super::resource::{Field, Resource};
 use super::shown::{Shown, text, texts};
 use super::value::{self, Fields};
-use crate::operations::reader::is_reader;
+
 use crate::operations::resource::Kind;
 use crate::operations::template::{TEMPLATES, find};
 
@@ -36,11 +36,9 @@ const DEPLOY_TEMPLATE: Resource<Template> = Resource::new(
         F::new("name", DEPLOY_TEMPLATES_SINCE, |it, _| it.spec.name.as_str().into())
             .summary()
             .settable(),
-        F::new("steps", DEPLOY_TEMPLATES_SINCE, |it, context| {
-            visible_steps(&it.spec, &context.asked.who).into()
-        })
-        .unsortable()
-        .settable(),
+        F::new("steps", DEPLOY_TEMPLATES_SINCE, |it, _| steps(&it.spec).into())
+            .unsortable()
+            .settable(),
         F::new("extra", DEPLOY_TEMPLATES_SINCE, |it, _| Shown::Object(&it.spec.extra))
             .unsortable()
             .settable(),
@@ -56,11 +54,7 @@ const RUNBOOK: Resource<Template> = Resource::new(
         F::uuid(RUNBOOKS_SINCE),
         F::new("name", RUNBOOKS_SINCE, |it, _| it.spec.name.as_str().into()).summary().settable(),
         F::new("description", RUNBOOKS_SINCE, |it, _| text(&it.spec.description)).settable(),
-        F::new("steps", RUNBOOKS_SINCE, |it, context| {
-            visible_steps(&it.spec, &context.asked.who).into()
-        })
-        .unsortable()
-        .settable(),
+        F::new("steps", RUNBOOKS_SINCE, |it, _| steps(&it.spec).into()).unsortable().settable(),
         F::new("public", RUNBOOKS_SINCE, |it, _| it.spec.public.unwrap_or(true).into()).settable(),
         F::new("disable_ramdisk", RUNBOOKS_SINCE, |_, _| false.into()).settable(),
         F::new("owner", RUNBOOKS_SINCE, |it, _| text(&it.spec.owner)).settable(),
@@ -76,15 +70,6 @@ const RUNBOOK: Resource<Template> = Resource::new(
     |it| it.id.to_string(),
 );
 
-fn visible_steps(spec: &TemplateSpec, who: &Who) -> Value {
-    let mut steps = steps(spec);
-    if is_reader(who) {
-        bessemer_wire::redact::value(&mut steps);
-    }
-    steps
-}
-
-/// By their priorities in a template, by their places in a runbook.
 fn steps(spec: &TemplateSpec) -> Value {
     let is_runbook = spec.kind == TemplateKind::Runbook;
     let mut steps: Vec<_> = spec.steps.iter().collect();

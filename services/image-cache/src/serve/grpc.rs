@@ -5,12 +5,14 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use bessemer_access::{Role, Who};
 use bessemer_image::pack::ManifestDigest;
 use bessemer_image::permit::masked;
 use bessemer_proto::v1;
 use bessemer_proto::v1::image_replica_service_server::ImageReplicaService;
 use bessemer_proto::v1::image_service_server::ImageService;
 use bessemer_proto::v1::prepare_image_response::Update;
+use bessemer_runtime::text::redact;
 use bessemer_runtime::trace::{self, Trace};
 use futures::{Stream, TryStreamExt};
 use tokio::sync::mpsc;
@@ -62,16 +64,16 @@ impl ImageService for Images {
         &self,
         request: Request<v1::GetImageRequest>,
     ) -> Result<Response<v1::Image>, Status> {
-        let (entry, _) = self.find(&request.into_inner().image)?;
-        Ok(Response::new(self.0.image(&entry)))
+        let (entry, _) = self.find(&request.get_ref().image)?;
+        Ok(Response::new(shown_to(&request, self.0.image(&entry))))
     }
 
     async fn list_images(
         &self,
-        _: Request<v1::ListImagesRequest>,
+        request: Request<v1::ListImagesRequest>,
     ) -> Result<Response<v1::ListImagesResponse>, Status> {
         let entries = self.0.catalogue.list();
-        let images = entries.iter().map(|entry| self.0.image(entry)).collect();
+        let images = entries.iter().map(|entry| shown_to(&request, self.0.image(entry))).collect();
         Ok(Response::new(v1::ListImagesResponse { images }))
     }
 
@@ -321,4 +323,15 @@ async fn named(
 
 fn not_written(shared: &Shared, error: std::io::Error) -> Status {
     PrepareError::storage("write", shared.layout.catalogue_dir(), error).to_status()
+}
+
+/// A reader with a certificate can call a cache directly, past the members' redaction.
+fn shown_to<T>(request: &Request<T>, mut image: v1::Image) -> v1::Image {
+    let is_reader =
+        matches!(request.extensions().get(), Some(Who::Known(it)) if it.role == Role::Reader);
+    if let Some(spec) = image.spec.as_mut().filter(|_| is_reader) {
+        spec.source = redact::text(&spec.source);
+        spec.checksum = redact::text(&spec.checksum);
+    }
+    image
 }

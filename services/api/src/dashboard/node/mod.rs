@@ -34,6 +34,7 @@ use super::problem::Problem;
 use super::{Dashboard, Shared, live as stream};
 use crate::operations::event::filter;
 use crate::operations::ledger_error;
+use crate::operations::redaction::Clearance;
 use crate::operations::reference::NodeReference;
 
 pub(super) use act::act;
@@ -116,11 +117,7 @@ fn known(dashboard: &Dashboard, id: NodeId) -> Result<Known, Problem> {
     let (node, ports, version) = api.ledger.look(|state| {
         let node = state.node(id).ok_or_else(|| Failure::not_found("node", &id.to_string()))?;
         let ports = state.ports().of(id).map(|port| port.spec.address.to_string()).collect();
-        Ok::<_, Failure>((
-            api.node_message(state, &bessemer_wire::redact::copy(node)?),
-            ports,
-            node.version,
-        ))
+        Ok::<_, Failure>((api.node_message(state, node), ports, node.version))
     })?;
     let subject = Subject::Node(id);
     let (mut after, mut events) = (version.saturating_sub(EVENTS_SHOWN), Vec::new());
@@ -131,7 +128,7 @@ fn known(dashboard: &Dashboard, id: NodeId) -> Result<Known, Problem> {
         after = filter::record(last)?.sequence;
         events.extend(batch);
     }
-    Ok(Known { node, ports, events })
+    Ok(Known { node: Clearance::Redacted.message(node)?, ports, events })
 }
 
 impl Known {

@@ -8,7 +8,6 @@ mod site;
 use std::collections::HashSet;
 use std::time::{Duration, SystemTime};
 
-use bessemer_access::Who;
 use bessemer_domain::site::HostState;
 use bessemer_proto::v1;
 use bessemer_wire::Failure;
@@ -43,7 +42,7 @@ impl Api {
             members,
             conductors: self.conductors(),
             processes: versions.processes,
-            nodes: self.nodes_with_problems(&requester.who).await?,
+            nodes: self.nodes_with_problems().await?,
             images,
             has_hosts: !hosts.is_empty(),
             erases_all: cleaning::erases_all(&state),
@@ -103,11 +102,11 @@ impl Api {
         digests.map(|digests| digests.len()).ok_or_else(reason)
     }
 
-    async fn nodes_with_problems(&self, who: &Who) -> Result<Vec<v1::Node>, Failure> {
+    async fn nodes_with_problems(&self) -> Result<Vec<v1::Node>, Failure> {
         let state = self.ledger.state();
         let mut nodes = Vec::new();
         for node in state.nodes() {
-            let mut node = self.listed(who, &state, node, true)?;
+            let mut node = self.listed(&state, node, true);
             // These are large, and no check reads them.
             if let Some(status) = &mut node.status {
                 status.deployment = None;

@@ -23,35 +23,24 @@ impl Api {
         let after = page::after(&request.page_token)?.map(NodeId::new);
         let filter = Filter::try_new(request.filter.unwrap_or_default())?;
         let state = self.state(Freshness::unless_stale_ok(request.stale_ok)).await?;
-        let mut failure = None;
         let nodes = state
             .nodes_after(after)
             .filter(|node| project::is_seen(who.project(), node) && filter.matches(&state, node))
-            .map_while(|node| {
-                let message = self.listed(who, &state, node, request.with_problems);
-                Some((node.id.as_uuid(), message.map_err(|error| failure = Some(error)).ok()?))
-            });
+            .map(|node| (node.id.as_uuid(), self.listed(&state, node, request.with_problems)));
         let (nodes, next_page_token, revision) =
             page::fill_at(&state, &request.page_token, nodes, size);
         let history_id = history_id(&state);
-        failure
-            .map_or(Ok(v1::ListNodesResponse { nodes, next_page_token, revision, history_id }), Err)
+        Ok(v1::ListNodesResponse { nodes, next_page_token, revision, history_id })
     }
 
-    pub(crate) fn listed(
-        &self,
-        who: &Who,
-        state: &State,
-        node: &Node,
-        with_problems: bool,
-    ) -> Result<v1::Node, Failure> {
-        let mut message = self.node_message_for(who, state, node)?;
+    pub(crate) fn listed(&self, state: &State, node: &Node, with_problems: bool) -> v1::Node {
+        let mut message = self.node_message(state, node);
         if let Some(status) = message.status.as_mut().filter(|_| with_problems) {
             status.problems = self.problems(state, node);
             status.has_unsealed_secrets =
                 [&node.spec.driver_info, &node.spec.instance_info].into_iter().any(has_unsealed);
         }
-        Ok(message)
+        message
     }
 }
 

@@ -10,7 +10,7 @@ use crate::operations::api::Api;
 use crate::operations::event::{filter, reached};
 use crate::operations::ledger_error;
 use crate::operations::project::check_look;
-use crate::operations::reader::visible_to;
+
 use crate::operations::reference::NodeReference;
 
 /// Events read from the store at once.
@@ -42,7 +42,7 @@ impl Api {
         let past = State::of_subjects(&records);
         let Some(node) = past.node(id) else { return Err(self.absent(id, revision, &records)?) };
         check_look(who.project(), node)?;
-        let mut message = bessemer_wire::node::to_proto(&past, visible_to(who, node)?.as_ref());
+        let mut message = bessemer_wire::node::to_proto(&past, node);
         if !knows_conductors && let Some(status) = &mut message.status {
             (status.conductor, status.waiting_on) = (String::new(), None);
         }

@@ -92,7 +92,7 @@ impl Api {
             if !is_planned {
                 watcher.wait().await?;
             }
-            let part = watcher.next_part()?;
+            let part = watcher.next_part();
             let more = part.more;
             Ok(Some((part, (watcher, more))))
         });
@@ -210,13 +210,13 @@ impl Watcher {
         changed
     }
 
-    fn next_part(&mut self) -> Result<v1::WatchNodesResponse, Failure> {
+    fn next_part(&mut self) -> v1::WatchNodesResponse {
         let mut part = v1::WatchNodesResponse::default();
         let mut bytes = 0;
         for _ in 0..BATCH {
             let Some(id) = self.pending.pop_front() else { break };
             if let Some(node) = self.matching(&self.state, id) {
-                let message = self.api.node_message_for(&self.who, &self.state, node)?;
+                let message = self.api.node_message(&self.state, node);
                 bytes += message.encoded_len();
                 part.nodes.push(message);
             } else {
@@ -233,6 +233,6 @@ impl Watcher {
         }
         part.revision = self.sent.0;
         part.history_id = history_id(&self.state);
-        Ok(part)
+        part
     }
 }

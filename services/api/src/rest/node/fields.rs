@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::interfaces::{hardware_type, kind};
 use super::raid;
 use crate::operations::instance_info::deploy_interface;
-use crate::operations::reader::is_reader;
+
 use crate::rest::resource::{Context, Field, Resource};
 use crate::rest::shown::{Links, Shown, optional, text, texts};
 
@@ -66,12 +66,11 @@ const FIELDS: &[F] = &[
     F::new("conductor", 49, |node, context| optional(context.state.owner(node))).unsortable(),
     F::new("conductor_group", 46, |node, _| node.spec.conductor_group.as_str().into()),
     F::new("driver", 1, |node, _| hardware_type(&node.spec.driver).into()),
-    F::new("driver_info", 1, |node, context| masked(&node.spec.driver_info, context).into())
-        .unsortable(),
+    F::new("driver_info", 1, |node, _| mask::masked(&node.spec.driver_info).into()).unsortable(),
     F::new("driver_internal_info", 3, |node, _| found_out(node).into()).unsortable(),
-    F::new("instance_info", 1, |node, context| instance_info(node, context).into()).unsortable(),
-    F::new("properties", 1, |node, context| free_form(&node.spec.properties, context)).unsortable(),
-    F::new("extra", 1, |node, context| free_form(&node.spec.extra, context)).unsortable(),
+    F::new("instance_info", 1, |node, _| instance_info(node).into()).unsortable(),
+    F::new("properties", 1, |node, _| Shown::Object(&node.spec.properties)).unsortable(),
+    F::new("extra", 1, |node, _| Shown::Object(&node.spec.extra)).unsortable(),
     F::new("resource_class", 21, |node, _| text(&node.spec.resource_class)),
     F::new("description", 51, |node, _| text(&node.spec.description)),
     F::new("owner", 50, |node, _| text(&node.spec.owner)),
@@ -186,28 +185,9 @@ fn target_power_state(node: &Node) -> Option<&'static str> {
     })
 }
 
-/// The object without the secrets that the caller may not see.
-fn masked(object: &JsonMap, context: &Context<'_>) -> Value {
-    let mut object = mask::masked(object).into();
-    if is_reader(&context.asked.who) {
-        redact::value(&mut object);
-    }
-    object
-}
-
-/// An object without secret keys, whose URLs may still have secrets.
-fn free_form<'a>(object: &'a JsonMap, context: &Context<'_>) -> Shown<'a> {
-    if !is_reader(&context.asked.who) {
-        return Shown::Object(object);
-    }
-    let mut object = object.clone();
-    redact::object(&mut object);
-    Value::from(object).into()
-}
-
 /// What the client said, its config drive hidden.
-fn instance_info(node: &Node, context: &Context<'_>) -> Value {
-    let mut info = masked(&node.spec.instance_info, context);
+fn instance_info(node: &Node) -> JsonMap {
+    let mut info = mask::masked(&node.spec.instance_info);
     if let Some(drive) = info.get_mut("configdrive") {
         *drive = mask::MASK.into();
     }

@@ -59,14 +59,6 @@ pub(in crate::rest) async fn call(
     arguments.extend(query.take("id").map(|id| ("id".to_owned(), id.into())));
     Ok(match rest.api.call_vendor_method(asked.project(), &reference, method, arguments).await? {
         Value::Null => StatusCode::NO_CONTENT.into_response(),
-        mut result => {
-            // Readers may ask too, and the URL may hold a token.
-            if let Some(Value::String(url)) =
-                result.get_mut("Destination").filter(|_| verb == Method::GET)
-            {
-                *url = bessemer_wire::redact::text(url);
-            }
-            answer::ok(&result)
-        }
+        result => answer::ok(&result),
     })
 }

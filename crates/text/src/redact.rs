@@ -1,0 +1,69 @@
+//! Removes the logins and queries of URLs from a text.
+
+const MASK: &str = "******";
+
+/// The text without the login and the query of any URL in it.
+#[must_use]
+pub fn text(text: &str) -> String {
+    text.split_inclusive([' ', '\n', '\t']).flat_map(urls).map(word).collect()
+}
+
+/// Splits a list of URLs at each comma before a scheme. Other commas may be part of a password or a query.
+fn urls(list: &str) -> impl Iterator<Item = &str> {
+    let begins_url = |rest: &str| {
+        let after_scheme =
+            rest.trim_start_matches(|it: char| it.is_ascii_alphanumeric() || "+-\"'".contains(it));
+        after_scheme.starts_with("://")
+    };
+    let ends =
+        list.match_indices(',').map(|(at, _)| at + 1).filter(move |at| begins_url(&list[*at..]));
+    ends.chain([list.len()]).scan(0, |start, end| Some(&list[std::mem::replace(start, end)..end]))
+}
+
+fn word(word: &str) -> String {
+    let Some((scheme, rest)) = word.split_once("://") else { return word.to_owned() };
+    let rest = without_login(rest);
+    let Some((place, query)) = rest.split_once('?') else { return format!("{scheme}://{rest}") };
+    let secret = query.trim_end_matches(|it: char| !it.is_alphanumeric() && !"*=%-_".contains(it));
+    format!("{scheme}://{place}?{MASK}{}", &query[secret.len()..])
+}
+
+/// An address, with or without a scheme, without its login.
+#[must_use]
+pub fn without_login(address: &str) -> String {
+    let start = address.find("://").map_or(0, |at| at + "://".len());
+    let (scheme, rest) = address.split_at(start);
+    let authority = rest.split('/').next().unwrap_or_default();
+    // A password with an unescaped slash looks like a port that is no number.
+    let port = authority.rsplit(['@', ']']).next().and_then(|host| host.split_once(':'));
+    let is_cut = port.is_some_and(|(_, port)| port.parse::<u16>().is_err());
+    match if is_cut { rest } else { authority }.rfind('@') {
+        Some(at) => format!("{scheme}{MASK}{}", &rest[at..]),
+        None => address.to_owned(),
+    }
+}
+
+/// [`text`] for HTML, JSON or a line of a log, whose delimiters also end a URL.
+#[must_use]
+pub fn markup(markup: &str) -> String {
+    markup.split_inclusive(['<', '>', '"', '\x1b']).map(text).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn markup_keeps_its_delimiters() {
+        for (given, expected) in [
+            (
+                r#"<a href="/?a=1" title="http://u:p@h/x">http://h/x?s=1</a>"#,
+                r#"<a href="/?a=1" title="http://******@h/x">http://h/x?******</a>"#,
+            ),
+            (
+                r#"{"line":"got \"http://h/x?s=1\"","n":1}"#,
+                r#"{"line":"got \"http://h/x?******\"","n":1}"#,
+            ),
+        ] {
+            assert_eq!(super::markup(given), expected);
+        }
+    }
+}
