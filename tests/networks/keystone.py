@@ -7,7 +7,7 @@ from http.client import HTTPConnection
 from typing import Any
 
 from testbed import web
-from testbed.checks import check
+from testbed.checks import check, wait_until
 from testbed.cluster import REPOSITORY, Settings
 from testbed.processes import Processes
 
@@ -17,6 +17,8 @@ from .switch import Switch
 
 PORT = 5000
 URL = f"http://{web.LOOPBACK}:{PORT}/v3"
+# Keystone is imported five times before it serves, which is slow on a busy host.
+START_SECONDS = 480
 # The role and the project of each user.
 USERS = {
     "bessemer": ("service", "service"),
@@ -48,7 +50,12 @@ class Keystone:
         python, wrapper = environment("keystone") / "python", REPOSITORY / "tests/ironic/keystone.py"
         announce = "printenv OS_PASSWORD >admin.new && mv admin.new admin-password && exec sleep infinity"
         owner.serve("keystone", [python, wrapper, str(PORT), "sh", "-c", announce], {"TMPDIR": str(owner.dir)})
-        owner.wait_until((owner.dir / "admin-password").exists, "Keystone")
+
+        def is_ready() -> bool:
+            owner.check_servers()
+            return (owner.dir / "admin-password").exists()
+
+        wait_until(is_ready, "Keystone", START_SECONDS)
         self.admin_token = self.token("admin", (owner.dir / "admin-password").read_text().strip(), "admin")
         names = {project for _, project in USERS.values()}
         self.projects = {name: self._create("project", name=name, domain_id="default") for name in names}

@@ -39,7 +39,6 @@ COMMON: list[Scenario] = [
     scenarios.shared_port,
 ]
 GROUPS: list[tuple[type[Backend], list[Scenario]]] = [
-    (NeutronWithKeystone, [nova]),
     (Neutron, [*COMMON, neutron_scenarios.vifs, neutron_scenarios.port_group]),
     (Neutron, [neutron_scenarios.ipxe, neutron_scenarios.flat]),
     (SwitchService, [*COMMON, switch_scenarios.trunk, switch_scenarios.vlan_ownership, scenarios.control]),
@@ -49,10 +48,13 @@ SCENARIOS = {
     for backend, group in GROUPS
     for scenario in group
 }
+DEFAULT = list(SCENARIOS)
+# Installing and starting Keystone and Nova takes minutes, so this one runs only if it is named.
+SCENARIOS["nova"] = NeutronWithKeystone, nova
 
 # The scenario is the first process of its PID namespace, so everything that it starts ends with it.
 ISOLATE = "setpriv --pdeathsig=KILL unshare --net --mount --pid --fork --kill-child --mount-proc".split()
-SCENARIO_SECONDS = 600
+SCENARIO_SECONDS = 900
 
 
 def run_here(name: str) -> None:
@@ -93,7 +95,8 @@ def main() -> None:
         epilog=f"scenarios:\n{listing}",
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument("names", nargs="*", metavar="NAME", help="a scenario, or either half of its name; default: all")
+    names_help = "a scenario, or either half of its name; default: all but nova"
+    parser.add_argument("names", nargs="*", metavar="NAME", default=DEFAULT, help=names_help)
     parser.add_argument("--jobs", type=int, default=4, help="scenarios at once; most of their time is spent waiting")
     parser.add_argument("--here", help=argparse.SUPPRESS)
     arguments = parser.parse_args()
@@ -103,7 +106,7 @@ def main() -> None:
     aliases = {name: {name, *name.split("/")} for name in SCENARIOS}
     if unknown := set(arguments.names).difference(*aliases.values()):
         parser.error(f"unknown scenarios: {', '.join(sorted(unknown))}")
-    names = [name for name in SCENARIOS if not arguments.names or aliases[name] & set(arguments.names)]
+    names = [name for name in SCENARIOS if aliases[name] & set(arguments.names)]
     with ThreadPoolExecutor(arguments.jobs) as threads:
         failed = [name for name, ok in zip(names, threads.map(run_isolated, names), strict=True) if not ok]
     if failed:
