@@ -48,6 +48,7 @@ impl Need {
             Permission::OperateNodes => by_project(&[Admin, Operator]),
             Permission::Administer => whole(&[Admin]),
             Permission::ReadOrConductor => whole(&[Admin, Operator, Reader, Conductor]),
+            Permission::ReadNodesOrConductor => by_project(&[Admin, Operator, Reader, Conductor]),
             Permission::ReadImages => whole(&[Admin, Operator, Reader, Member]),
             Permission::OperateImages => whole(&[Admin, Operator, Member]),
             Permission::PrepareImages => whole(&[Admin, Operator, Member, Conductor, ImageCache]),

@@ -15,6 +15,7 @@ pub(super) fn create(
     id: AllocationId,
     spec: &AllocationSpec,
     backfill: Option<NodeId>,
+    own_nodes_only: bool,
 ) -> Decision {
     check_free(state, id, spec)?;
     spec.check(backfill.is_some())?;
@@ -24,13 +25,22 @@ pub(super) fn create(
     };
     let chosen = match backfill {
         Some(node) => Some(check_backfill(known(state, node)?, spec)?),
-        None => choose(state, spec)?,
+        None => choose(state, spec, own_nodes_only)?,
     };
     Ok(match chosen {
         Some(node) => vec![
             created(AllocationOutcome::Active(node.id)),
             (Subject::Node(node.id), Event::NodeAllocated { allocation: id }),
         ],
+        None if own_nodes_only => {
+            // A count of the site's nodes would tell of other projects.
+            let reason = format!(
+                "no node fits: the project has no node of resource class `{}` with these traits \
+                 that is `available`, not in maintenance, not allocated and not leased to another",
+                spec.resource_class
+            );
+            vec![created(AllocationOutcome::Error(reason))]
+        }
         None => vec![created(AllocationOutcome::Error(why_none(state, spec)))],
     })
 }
@@ -141,18 +151,25 @@ fn check_backfill<'a>(node: &'a Node, spec: &AllocationSpec) -> Result<&'a Node,
     Ok(node)
 }
 
-fn choose<'a>(state: &'a State, spec: &'a AllocationSpec) -> Result<Option<&'a Node>, Rejection> {
+fn choose<'a>(
+    state: &'a State,
+    spec: &'a AllocationSpec,
+    own_nodes_only: bool,
+) -> Result<Option<&'a Node>, Rejection> {
+    let fits = |node: &&Node| {
+        fits(state, node, spec) && (!own_nodes_only || node.spec.tenant() == spec.owner)
+    };
     let named = spec.name.as_ref().and_then(|name| state.node_by_name(name));
     if spec.candidate_nodes.is_empty() {
         let others = state.offered(&spec.resource_class);
-        return Ok(named.into_iter().chain(others).find(|node| fits(state, node, spec)));
+        return Ok(named.into_iter().chain(others).find(fits));
     }
     let mut candidates = Vec::new();
     for id in &spec.candidate_nodes {
         candidates.push(known(state, *id)?);
     }
     candidates.sort_by_key(|node| Some(node.id) != named.map(|named| named.id));
-    Ok(candidates.into_iter().find(|node| fits(state, node, spec)))
+    Ok(candidates.into_iter().find(fits))
 }
 
 fn fits(state: &State, node: &Node, spec: &AllocationSpec) -> bool {

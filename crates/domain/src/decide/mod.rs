@@ -144,7 +144,7 @@ fn dispatch(state: &State, command: &Command, terms: &Terms) -> Decision {
         Body::VolumeConnector(edit) => volume::connector(state, edit),
         Body::Chassis(edit) => chassis::decide(state, edit),
         Body::CreateAllocation { allocation, spec, node } => {
-            allocation::create(state, *allocation, spec, *node)
+            allocation::create(state, *allocation, spec, *node, terms.own_nodes_only)
         }
         Body::UpdateAllocation { allocation, expected_version, name, extra } => {
             allocation::update(state, *allocation, *expected_version, name.as_ref(), extra)

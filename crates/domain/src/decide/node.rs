@@ -69,6 +69,10 @@ pub(super) fn make_available(node: &Node) -> Decision {
 pub(super) fn update(state: &State, node: &Node, changes: &[FieldChange]) -> Decision {
     let mut name = node.name.clone();
     let mut spec = NodeSpec::clone(&node.spec);
+    if state.feature_level >= FeatureLevel::BINDS_ORDERS && ends_unused_lease(node, changes) {
+        spec.instance_info.clear();
+        spec.instance_name.clear();
+    }
     for change in changes {
         change.apply(&mut name, &mut spec);
     }
@@ -94,6 +98,15 @@ pub(super) fn update(state: &State, node: &Node, changes: &[FieldChange]) -> Dec
         });
     }
     Ok(vec![(Subject::Node(node.id), Event::NodeUpdated { name, spec: Arc::new(spec) })])
+}
+
+/// The next lessee would see and deploy the `instance_info` that this one has left. On a deployed
+/// node, the undeployment clears it.
+fn ends_unused_lease(node: &Node, changes: &[FieldChange]) -> bool {
+    let lessee = &node.spec.lessee;
+    let is_changed =
+        changes.iter().any(|it| matches!(it, FieldChange::Lessee(new) if new != lessee));
+    is_changed && !lessee.is_empty() && node.deployment.is_none()
 }
 
 /// Ironic's rule: a node that rests without a deployment can go; any resting one in maintenance.

@@ -11,6 +11,7 @@ impl Facts {
     pub(crate) fn fold(&mut self, node: &mut Node, event: &Event, at: Timestamp) {
         let agent = node.agent.clone();
         let idle = node.machine.idle.clone();
+        self.fold_handover(node, event);
         self.fold_previous(node, event);
         self.fold_root_disk(node, event);
         self.fold_flashed(node, event, at);

@@ -6,6 +6,7 @@ pub mod content;
 pub mod disks;
 mod firmware;
 mod fold;
+pub mod handover;
 pub mod hold;
 pub mod machine;
 pub mod preview;
@@ -83,6 +84,9 @@ pub struct Facts {
     /// The settings of the node's switch ports, and its VIFs.
     #[serde(skip_serializing_if = "Attachment::is_empty")]
     pub network: Attachment,
+    /// What the node held when its lessee last changed.
+    #[serde(skip_serializing_if = "handover::Handover::is_empty")]
+    handover: handover::Handover,
     /// The secrets of the machine's URLs.
     #[serde(skip_serializing_if = "url_secrets::UrlSecrets::is_empty")]
     pub url_secrets: url_secrets::UrlSecrets,

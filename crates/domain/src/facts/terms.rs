@@ -27,6 +27,9 @@ pub struct Terms {
     /// Why the user data or SSH keys will have no effect. It becomes a warning of the node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub first_boot_warning: Option<String>,
+    /// Whether an allocation may get only a node that its owner owns or leases.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub own_nodes_only: bool,
 }
 
 /// A part of a deployment that a rebuild keeps unless it is replaced or reset.

@@ -15,6 +15,7 @@ mod firmware;
 mod frozen;
 mod frozen_rejections;
 mod generated;
+mod handovers;
 mod inspection;
 mod installer;
 mod interruptions;

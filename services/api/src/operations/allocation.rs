@@ -1,6 +1,8 @@
 //! Allocations of nodes.
 
+use bessemer_domain::FeatureLevel;
 use bessemer_domain::allocation::{Allocation, CANDIDATE_NODES_MAX};
+use bessemer_domain::facts::terms::Terms;
 use bessemer_domain::ids::{AllocationId, NodeId, NodeName};
 use bessemer_domain::{CommandBody, Invalid, State, Subject};
 use bessemer_proto::v1;
@@ -9,6 +11,7 @@ use bessemer_wire::{Failure, allocation};
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::{Caller, Requester};
 use crate::operations::page;
+use crate::operations::project;
 use crate::operations::reference::{NodeReference, new_id};
 use crate::operations::resource::expected;
 
@@ -25,20 +28,22 @@ impl Api {
 
     pub(crate) async fn get_allocation(
         &self,
-        _requester: &Requester,
+        requester: &Requester,
         request: v1::GetAllocationRequest,
     ) -> Result<v1::Allocation, Failure> {
         let freshness = Freshness::unless_stale_ok(request.stale_ok);
-        let look = |state: &State| find(state, &request.allocation).map(allocation::to_proto);
+        let look = |state: &State| {
+            find(requester.who.project(), state, &request.allocation).map(allocation::to_proto)
+        };
         self.look(freshness, look).await?
     }
 
     pub(crate) async fn list_allocations(
         &self,
-        _requester: &Requester,
+        requester: &Requester,
         request: v1::ListAllocationsRequest,
     ) -> Result<v1::ListAllocationsResponse, Failure> {
-        self.allocation_page(request).await
+        self.allocation_page(requester.who.project(), request).await
     }
 
     pub(crate) async fn update_allocation(
@@ -83,14 +88,26 @@ impl Api {
         let candidates: Vec<_> = candidates.take(CANDIDATE_NODES_MAX + 1).collect();
         let named = candidates.iter().any(|it| it.parse::<NodeId>().is_err())
             || (!request.node.is_empty() && request.node.parse::<NodeId>().is_err());
-        let freshness = if named { Freshness::Latest } else { Freshness::Any };
+        let project = caller.project.clone();
+        let project = project.as_deref();
+        let freshness = if named || project.is_some() { Freshness::Latest } else { Freshness::Any };
         let body = self.look(freshness, |state| {
-            let id = |reference: &str| reference.parse::<NodeReference>()?.id(state);
+            let id = |reference: &str| match reference.parse::<NodeReference>()? {
+                reference if project.is_none() => reference.id(state),
+                reference => Ok(reference.find_for(project, state)?.id),
+            };
             let candidates = candidates.iter().map(|it| id(it)).collect::<Result<_, Failure>>()?;
-            let spec = Box::new(allocation::spec_from_proto(request, candidates)?);
+            let mut spec = Box::new(allocation::spec_from_proto(request, candidates)?);
             let node = Some(request.node.as_str()).filter(|node| !node.is_empty());
             let node = node.map(id).transpose()?;
-            Ok::<_, Failure>(CommandBody::CreateAllocation { allocation: new, spec, node })
+            let mut terms = Terms::default();
+            if let Some(project) = project {
+                check_for_project(project, state, &spec.owner, node)?;
+                project.clone_into(&mut spec.owner);
+                terms.own_nodes_only = true;
+            }
+            let body = CommandBody::CreateAllocation { allocation: new, spec, node };
+            Ok::<_, Failure>(body.with_terms(terms, state.feature_level()))
         });
         let accepted = self.submit(caller, body.await??).await?;
         // A repeat is told of the allocation that the first attempt made.
@@ -110,7 +127,7 @@ impl Api {
         // Once it is renamed or gone, its name means nothing, or another one.
         let look = |state: &State| {
             let first = state.first_outcome(caller.command_id, caller.fingerprint);
-            (first, find(state, reference).map(|found| found.id))
+            (first, find(caller.project.as_deref(), state, reference).map(|found| found.id))
         };
         let accepted = match self.look(Freshness::Latest, look).await? {
             (Some(first), _) => first?,
@@ -121,11 +138,12 @@ impl Api {
 
     /// One after a command that this member has applied.
     fn committed_allocation(&self, reference: &str) -> Result<v1::Allocation, Failure> {
-        self.ledger.look(|state| find(state, reference).map(allocation::to_proto))
+        self.ledger.look(|state| find(None, state, reference).map(allocation::to_proto))
     }
 
     async fn allocation_page(
         &self,
+        project: Option<&str>,
         request: v1::ListAllocationsRequest,
     ) -> Result<v1::ListAllocationsResponse, Failure> {
         let size = page::size(request.page_size);
@@ -136,11 +154,12 @@ impl Api {
         let state = self.state(Freshness::unless_stale_ok(request.stale_ok)).await?;
         let node = match request.node.as_str() {
             "" => None,
-            reference => Some(reference.parse::<NodeReference>()?.find(&state)?.id),
+            reference => Some(reference.parse::<NodeReference>()?.find_for(project, &state)?.id),
         };
         let is = |wanted: &str, actual: &str| wanted.is_empty() || wanted == actual;
         let allocations = state
             .allocations_after(after)
+            .filter(|it| project::sees_allocation(project, &state, it))
             .filter(|it| node.is_none_or(|node| it.outcome.node() == Some(node)))
             .filter(|it| is(&request.resource_class, &it.spec.resource_class))
             .filter(|it| is(&request.owner, &it.spec.owner))
@@ -152,8 +171,33 @@ impl Api {
     }
 }
 
-/// An allocation by its id, or by its name.
-pub(crate) fn find<'a>(state: &'a State, reference: &str) -> Result<&'a Allocation, Failure> {
+/// A project allocates only for itself, and only its own nodes.
+fn check_for_project(
+    project: &str,
+    state: &State,
+    owner: &str,
+    backfill: Option<NodeId>,
+) -> Result<(), Failure> {
+    if state.feature_level() < FeatureLevel::BINDS_ORDERS {
+        let message =
+            "a project can allocate once all members and conductors are upgraded".to_owned();
+        return Err(Failure::NotYetSupported { message });
+    }
+    if !owner.is_empty() && owner != project {
+        let who = format!("project {project}");
+        let message = format!("{who} may not allocate for `{owner}`; omit `owner`");
+        return Err(Failure::PermissionDenied { who, what: "allocate".to_owned(), message });
+    }
+    let node = backfill.and_then(|id| state.node(id));
+    node.map_or(Ok(()), |node| project::check_owner(Some(project), "set the instance of", node))
+}
+
+/// An allocation by its id or name, if a caller with this project sees it.
+pub(crate) fn find<'a>(
+    project: Option<&str>,
+    state: &'a State,
+    reference: &str,
+) -> Result<&'a Allocation, Failure> {
     let found = match reference.parse() {
         Ok(id) => state.allocation(id),
         Err(_) if reference.is_empty() => {
@@ -166,5 +210,7 @@ pub(crate) fn find<'a>(state: &'a State, reference: &str) -> Result<&'a Allocati
             state.allocation_by_name(&name)
         }
     };
-    found.ok_or_else(|| Failure::not_found("allocation", reference))
+    found
+        .filter(|it| project::sees_allocation(project, state, it))
+        .ok_or_else(|| Failure::not_found("allocation", reference))
 }

@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use bessemer_access::Guard;
 
+use bessemer_domain::Rejection;
 use bessemer_domain::ids::NodeId;
 use bessemer_domain::lease::Leases;
 use bessemer_domain::node::Node;
@@ -28,6 +29,7 @@ use crate::operations::heard::Heard;
 use crate::operations::ledger_error;
 use crate::operations::progress;
 
+use crate::operations::project;
 use crate::operations::request_span::RequestSpan;
 use crate::operations::share::Subscription;
 use crate::upstream::image_caches::Pool;
@@ -113,6 +115,18 @@ impl Api {
         caller: Caller,
         body: CommandBody,
     ) -> Result<Accepted, Failure> {
+        let has_project = caller.project.is_some();
+        self.submit_traced(caller, body).await.map_err(|failure| match failure {
+            // The holder may be another project's.
+            Failure::Rejected(Rejection::AlreadyExists { field, value, .. }) if has_project => {
+                Rejection::AlreadyExists { field, value, holder: "another resource".to_owned() }
+                    .into()
+            }
+            failure => failure,
+        })
+    }
+
+    async fn submit_traced(&self, caller: Caller, body: CommandBody) -> Result<Accepted, Failure> {
         if !telemetry::is_tracing() {
             return self.commit(vec![self.sealed(caller, body)?]).await;
         }
@@ -139,6 +153,21 @@ impl Api {
         let outcomes = proposed.map_err(ledger_error::proposing)?.outcomes;
         let outcome = outcomes.into_iter().reduce(Result::and);
         Ok(outcome.expect("the ledger gives one outcome for each command")?)
+    }
+
+    /// [`Self::node_message`] as a caller with this project sees it.
+    pub(crate) fn node_message_for(
+        &self,
+        project: Option<&str>,
+        state: &State,
+        node: &Node,
+    ) -> v1::Node {
+        let mut message = self.node_message(state, &project::view(project, state, node));
+        if let Some(status) = message.status.as_mut().filter(|_| project::is_lessee(project, node))
+        {
+            project::trim_status(state, node, status);
+        }
+        message
     }
 
     /// The node as a message, with where its step stands.

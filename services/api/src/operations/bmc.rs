@@ -21,8 +21,7 @@ impl Api {
     ) -> Result<v1::NodeHealth, Failure> {
         let reference: NodeReference = request.node.parse()?;
         let place = |state: &State| {
-            let node = reference.find(state)?;
-            project::check_look(requester.who.project(), node)?;
+            let node = reference.find_for(requester.who.project(), state)?;
             Ok::<_, Failure>((node.id.to_string(), conductor_address(state, node)?))
         };
         let (node, address) = self.look(Freshness::Latest, place).await??;
@@ -30,7 +29,7 @@ impl Api {
             .await
     }
 
-    /// Calls a method of the node's vendor interface. A lessee may not: subscriptions outlast a lease.
+    /// Calls a method of the node's vendor interface. As in Ironic, a project may not.
     pub(crate) async fn call_vendor_method(
         &self,
         project: Option<&str>,
@@ -39,18 +38,10 @@ impl Api {
         arguments: JsonMap,
     ) -> Result<Value, Failure> {
         let place = |state: &State| {
-            let node = reference.find(state)?;
-            project::check_look(project, node)?;
-            if let Some(project) = project.filter(|project| node.spec.owner != *project) {
-                let message = format!(
-                    "project {project} may not call vendor methods of node {}: it is not its owner",
-                    node.label()
-                );
-                return Err(Failure::PermissionDenied {
-                    who: format!("project {project}"),
-                    what: method.clone(),
-                    message,
-                });
+            let node = reference.find_for(project, state)?;
+            if project.is_some() {
+                let reason = "that requires access to all nodes";
+                return Err(project::denied(project, "call vendor methods of", node, reason));
             }
             let interface = node.spec.interface("vendor");
             if !interface.ends_with("redfish") {

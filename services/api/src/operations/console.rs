@@ -34,8 +34,8 @@ impl Api {
         let open = console::opening(requests.next().await).map_err(Failure::from)?;
         let reference: NodeReference = open.node.parse().map_err(Failure::Invalid)?;
         let place = |state: &State| {
-            let node = reference.find(state)?;
-            project::check_look(who.project(), node)?;
+            let node = reference.find_for(who.project(), state)?;
+            project::check_own_system(who.project(), state, node)?;
             Ok::<_, Failure>((node.id, conductor_address(state, node)?))
         };
         let (node, address) = self.look(Freshness::Latest, place).await??;

@@ -15,6 +15,7 @@ use tokio::time::sleep;
 use self::filter::Filter;
 use crate::operations::api::{Answers, Api, Freshness, PERSONS_STREAM_LASTS};
 use crate::operations::caller::Requester;
+use crate::operations::project::ProjectEvents;
 use crate::operations::redaction::Clearance;
 use crate::operations::{ledger_error, page};
 
@@ -31,6 +32,8 @@ impl Api {
         let clearance = Clearance::of(who);
         let is_person = matches!(who, Who::Known(known) if known.role.is_of_a_person());
         let state = self.state(Freshness::Latest).await?;
+        let mut own =
+            ProjectEvents::try_new(who.project(), &self.ledger, &state, request.filter.as_ref())?;
         let filter = Filter::try_new(request.filter.unwrap_or_default(), &state)?;
         let after = match request.after_revision {
             Some(revision) => self.kept(reached("after_revision", revision, &state)?)?,
@@ -44,7 +47,11 @@ impl Api {
         };
         let events = found.map(move |found| {
             let (stored, reached) = found?;
-            let events = clearance.events(filter.select(&stored)?)?;
+            let mut events = Vec::new();
+            for event in filter.select(&stored)? {
+                events.extend(own.shows(&event)?.then_some(event));
+            }
+            let events = clearance.events(events)?;
             Ok(v1::WatchResponse { events, revision: reached.0 })
         });
         let responses = once(std::future::ready(Ok(begin))).chain(follow::sparing(events));
@@ -62,7 +69,13 @@ impl Api {
         request: v1::ListEventsRequest,
     ) -> Result<v1::ListEventsResponse, Failure> {
         let state = self.state(Freshness::Latest).await?;
-        let mut page = self.event_page(request, &state)?;
+        let own = ProjectEvents::try_new(
+            requester.who.project(),
+            &self.ledger,
+            &state,
+            request.filter.as_ref(),
+        )?;
+        let mut page = self.event_page(request, &state, own)?;
         page.events = Clearance::of(&requester.who).events(page.events)?;
         Ok(page)
     }
@@ -81,6 +94,7 @@ impl Api {
         &self,
         request: v1::ListEventsRequest,
         state: &State,
+        mut own: ProjectEvents,
     ) -> Result<v1::ListEventsResponse, Failure> {
         let size = page::size(request.page_size);
         let filter = Filter::try_new(request.filter.unwrap_or_default(), state)?;
@@ -114,7 +128,7 @@ impl Api {
                 if stored.revision <= revision {
                     continue;
                 }
-                let wanted = Some(event).filter(|event| filter.matches(event));
+                let wanted = (filter.matches(&event) && own.shows(&event)?).then_some(event);
                 bytes += wanted.as_ref().map_or(0, Message::encoded_len);
                 let is_full = bytes > page::BYTES_MAX && !events.is_empty();
                 if is_full || events.len() == size {

@@ -41,7 +41,7 @@ impl Api {
     ) -> Result<v1::Node, Failure> {
         let (caller, request) = requester.identify("create_node", request)?;
         let node = self.create(caller, request).await?;
-        self.committed_node(node)
+        self.committed_node(requester, node)
     }
 
     pub(crate) async fn get_node(
@@ -55,17 +55,16 @@ impl Api {
         match request.at_revision {
             0 => {
                 let now = |state: &State| {
-                    let node = reference.find(state)?;
-                    project::check_look(who.project(), node)?;
-                    Ok(self.node_message(state, node))
+                    let node = reference.find_for(who.project(), state)?;
+                    Ok(self.node_message_for(who.project(), state, node))
                 };
                 self.look(freshness, now).await?
             }
             revision => {
                 let state = self.state(freshness).await?;
                 if who.project().is_some() {
-                    // Who has lost it sees nothing of it any more.
-                    project::check_look(who.project(), reference.find(&state)?)?;
+                    let node = reference.find_for(who.project(), &state)?;
+                    project::check_owner(who.project(), "read the history of", node)?;
                 }
                 self.past_node(&state, &reference, revision, who)
             }
@@ -80,8 +79,7 @@ impl Api {
         let who = &requester.who;
         let reference: NodeReference = request.node.parse()?;
         let state = self.state(Freshness::Latest).await?;
-        let node = reference.find(&state)?;
-        project::check_look(who.project(), node)?;
+        let node = reference.find_for(who.project(), &state)?;
         let untold = || Failure::not_found("record of the firmware of node", &node.label());
         let told = self.firmware_of(node)?.ok_or_else(untold)?;
         Ok(bessemer_wire::firmware::to_proto(told.firmware, told.at, told.revision))
@@ -95,8 +93,7 @@ impl Api {
         let who = &requester.who;
         let reference: NodeReference = request.node.parse()?;
         let state = self.state(Freshness::Latest).await?;
-        let node = reference.find(&state)?;
-        project::check_look(who.project(), node)?;
+        let node = reference.find_for(who.project(), &state)?;
         let verdicts = self.verdicts(requester, &state, node, request.deployment.as_ref()).await;
         let interfaces = verdicts.into_iter().map(|(interface, verdict)| v1::InterfaceVerdict {
             interface: interface.to_owned(),
@@ -150,7 +147,7 @@ impl Api {
                 Ok(CommandBody::UpdateNode { node, expected_version, changes })
             })
             .await?;
-        self.committed_node(node)
+        self.committed_node(requester, node)
     }
 
     pub(crate) async fn delete_node(
@@ -219,7 +216,7 @@ impl Api {
                 Ok(CommandBody::MakeAvailable { node })
             })
             .await?;
-        self.committed_node(node)
+        self.committed_node(requester, node)
     }
 
     pub(crate) async fn undeploy_node(
@@ -248,7 +245,7 @@ impl Api {
         let (caller, request) = requester.identify("rescue_node", request)?;
         let password_hash = rescue::hash(password).await?;
         let verb = ProvisionVerb::Rescue { password_hash };
-        self.start(caller, &request.node, request.version, verb).await
+        self.start(requester, caller, &request.node, request.version, verb).await
     }
 
     pub(crate) async fn unrescue_node(
@@ -283,7 +280,10 @@ impl Api {
     ) -> Result<v1::Node, Failure> {
         let (caller, request) = requester.identify("set_node_power", request)?;
         let body = |_: &State, node| Ok(order::power(node, &request)?);
-        self.committed_node(self.mutate(caller, &request.node, Freshness::Any, body).await?)
+        self.committed_node(
+            requester,
+            self.mutate(caller, &request.node, Freshness::Any, body).await?,
+        )
     }
 
     pub(crate) async fn set_node_indicator(
@@ -293,7 +293,7 @@ impl Api {
     ) -> Result<v1::Node, Failure> {
         let (caller, request) = requester.identify("set_node_indicator", request)?;
         let change = ManagementChange::Indicator(request.state.parse()?);
-        self.set_management(caller, &request.node, request.version, change).await
+        self.set_management(requester, caller, &request.node, request.version, change).await
     }
 
     pub(crate) async fn set_node_boot_mode(
@@ -303,7 +303,7 @@ impl Api {
     ) -> Result<v1::Node, Failure> {
         let (caller, request) = requester.identify("set_node_boot_mode", request)?;
         let change = ManagementChange::BootMode(request.boot_mode.parse()?);
-        self.set_management(caller, &request.node, request.version, change).await
+        self.set_management(requester, caller, &request.node, request.version, change).await
     }
 
     pub(crate) async fn set_node_secure_boot(
@@ -313,7 +313,7 @@ impl Api {
     ) -> Result<v1::Node, Failure> {
         let (caller, request) = requester.identify("set_node_secure_boot", request)?;
         let change = ManagementChange::SecureBoot(request.enabled);
-        self.set_management(caller, &request.node, request.version, change).await
+        self.set_management(requester, caller, &request.node, request.version, change).await
     }
 
     pub(crate) async fn set_node_virtual_media(
@@ -324,7 +324,7 @@ impl Api {
         let (caller, request) = requester.identify("set_node_virtual_media", request)?;
         let change =
             ManagementChange::VirtualMedia(Some(request.image_url).filter(|it| !it.is_empty()));
-        self.set_management(caller, &request.node, request.version, change).await
+        self.set_management(requester, caller, &request.node, request.version, change).await
     }
 
     pub(crate) async fn set_node_maintenance(
@@ -340,7 +340,7 @@ impl Api {
                 Ok(CommandBody::SetMaintenance { node, expected_version, reason })
             })
             .await?;
-        self.committed_node(node)
+        self.committed_node(requester, node)
     }
 }
 
@@ -401,11 +401,12 @@ impl Api {
         verb: ProvisionVerb,
     ) -> Result<v1::Node, Failure> {
         let (caller, request) = requester.identify(operation, request)?;
-        self.start(caller, &request.node, request.version, verb).await
+        self.start(requester, caller, &request.node, request.version, verb).await
     }
 
     async fn start(
         &self,
+        requester: &Requester,
         caller: Caller,
         node: &str,
         version: u64,
@@ -417,11 +418,12 @@ impl Api {
                 Ok(CommandBody::Provision { node, expected_version, verb })
             })
             .await?;
-        self.committed_node(node)
+        self.committed_node(requester, node)
     }
 
     async fn set_management(
         &self,
+        requester: &Requester,
         caller: Caller,
         node: &str,
         version: u64,
@@ -431,7 +433,7 @@ impl Api {
         let body =
             |_: &State, node| Ok(CommandBody::SetManagement { node, expected_version, change });
         let node = self.mutate(caller, node, Freshness::Any, body).await?;
-        self.committed_node(node)
+        self.committed_node(requester, node)
     }
 
     /// Puts a command about the node that `reference` means to the ledger, once for each command id.
@@ -461,7 +463,11 @@ impl Api {
                 };
                 return Ok((node, None));
             }
-            let node = reference.id(state)?;
+            // Before the request is validated, because those errors describe the node.
+            let node = match caller.project.as_deref() {
+                None => reference.id(state)?,
+                project => reference.find_for(project, state)?.id,
+            };
             let body = body(state, node)?;
             project::check_change(caller.project.as_deref(), state, node, &body)?;
             Ok::<_, Failure>((node, Some(body)))
@@ -474,8 +480,15 @@ impl Api {
     }
 
     /// The node after a command that this member has applied.
-    fn committed_node(&self, node: NodeId) -> Result<v1::Node, Failure> {
-        self.ledger.look(|state| Ok(self.node_message(state, known(state, node)?)))
+    fn committed_node(&self, requester: &Requester, node: NodeId) -> Result<v1::Node, Failure> {
+        let project = requester.who.project();
+        self.ledger.look(|state| {
+            Ok(self.node_message_for(
+                project,
+                state,
+                NodeReference::Id(node).find_for(project, state)?,
+            ))
+        })
     }
 }
 

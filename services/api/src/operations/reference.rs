@@ -52,6 +52,16 @@ impl NodeReference {
         }
     }
 
+    /// For a caller with a project, any other project's node is missing in the same words.
+    pub(crate) fn find_for<'a>(
+        &self,
+        project: Option<&str>,
+        state: &'a State,
+    ) -> Result<&'a Node, Failure> {
+        let found = self.find(state).ok().filter(|node| super::project::is_seen(project, node));
+        found.ok_or_else(|| Failure::not_found("node", &self.to_string()))
+    }
+
     /// The id, which needs no state when it was given.
     pub(crate) fn id(&self, state: &State) -> Result<NodeId, Failure> {
         match self {

@@ -248,8 +248,11 @@ impl Api {
         let reference: NodeReference = request.node.parse()?;
         let failure = rollout::failure_from_proto(request)?;
         let look = |state: &State| {
+            let node = match caller.project.as_deref() {
+                None => reference.id(state)?,
+                project => reference.find_for(project, state)?.id,
+            };
             let rollout = find(state, &request.rollout)?.id;
-            let node = reference.id(state)?;
             let body = CommandBody::CallBack { rollout, node, failure };
             project::check_change(caller.project.as_deref(), state, node, &body)?;
             Ok::<_, Failure>((rollout, node, body))

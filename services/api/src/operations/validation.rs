@@ -30,6 +30,9 @@ impl Api {
         node: &Node,
         given: Option<&v1::DeploymentSpec>,
     ) -> Vec<Verdict> {
+        let is_lessee = super::project::is_lessee(requester.who.project(), node);
+        let own = is_lessee.then(|| state.since_handover(node));
+        let node = own.as_ref().unwrap_or(node);
         let deploy = match requested(node, given) {
             None => {
                 Err("no deployment is given, nor does instance_info describe one (image_source, …)"

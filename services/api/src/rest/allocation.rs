@@ -24,6 +24,7 @@ use super::shown::{Shown, optional, text, texts};
 use super::value::{self, Fields};
 use crate::operations::allocation::find;
 use crate::operations::api::Freshness;
+use crate::operations::project::sees_allocation;
 
 const SINCE: u16 = 52;
 const UPDATE_SINCE: u16 = 57;
@@ -77,7 +78,8 @@ pub(super) async fn list(
     let state = rest.api.state(Freshness::Latest).await?;
     let node = node.map(|node| Ok::<_, Fault>(reference(&node)?.find(&state)?.id)).transpose()?;
     let is_wanted = |it: &&Allocation| {
-        class.as_ref().is_none_or(|class| it.spec.resource_class == *class)
+        sees_allocation(asked.project(), &state, it)
+            && class.as_ref().is_none_or(|class| it.spec.resource_class == *class)
             && owner.as_ref().is_none_or(|owner| it.spec.owner == *owner)
             && wanted.as_ref().is_none_or(|wanted| it.outcome.as_str() == wanted)
             && node.is_none_or(|node| it.outcome.node() == Some(node))
@@ -100,7 +102,7 @@ pub(super) async fn show(
     let columns = ALLOCATION.columns(&mut query, &asked)?;
     query.finish()?;
     let state = rest.api.state(Freshness::Latest).await?;
-    Ok(shown(StatusCode::OK, find(&state, &allocation)?, &columns, &state, &asked))
+    Ok(shown(StatusCode::OK, find(asked.project(), &state, &allocation)?, &columns, &state, &asked))
 }
 
 /// `GET /v1/nodes/{node}/allocation`
@@ -119,7 +121,8 @@ pub(super) async fn of_node(
             .after(&format!("Node {node} could not be found"))
     });
     let held = found?.allocation;
-    let Some(allocation) = held.and_then(|id| state.allocation(id)) else {
+    let is_seen = |it: &&Allocation| sees_allocation(asked.project(), &state, it);
+    let Some(allocation) = held.and_then(|id| state.allocation(id)).filter(is_seen) else {
         return Err(Fault::not_found(format!("node `{node}` has no allocation")));
     };
     Ok(shown(StatusCode::OK, allocation, &columns, &state, &asked))
@@ -135,7 +138,9 @@ pub(super) async fn create(rest: Shared, asked: Asked, body: Body) -> Result<Res
         .filter(|spec| spec.resource_class.is_empty() && !message.node.is_empty())
     {
         let node = reference(&message.node)?;
-        let class = |state: &State| node.find(state).map(|node| node.spec.resource_class.clone());
+        let class = |state: &State| {
+            node.find_for(asked.project(), state).map(|node| node.spec.resource_class.clone())
+        };
         spec.resource_class = rest.api.look(Freshness::Latest, class).await?.unwrap_or_default();
     }
     let created = rest.api.create_allocation(&asked.requester(), message).await?;
@@ -177,7 +182,7 @@ async fn update_once(
     if let Some(id) = first.and_then(|first| first.subject?.uuid()) {
         return Ok(id.to_string());
     }
-    let found = rest.api.ledger.look(|state| find(state, allocation).cloned())?;
+    let found = rest.api.ledger.look(|state| find(asked.project(), state, allocation).cloned())?;
     let before = [("name", json!(found.spec.name)), ("extra", found.spec.extra.into())];
     let after =
         Fields(patch.apply(Map::from_iter(before.map(|(it, value)| (it.to_owned(), value))))?);
@@ -200,7 +205,9 @@ fn committed(
     status: StatusCode,
 ) -> Result<Response, Fault> {
     let columns = ALLOCATION.all(asked.version);
-    rest.api.ledger.look(|state| Ok(shown(status, find(state, id)?, &columns, state, asked)))
+    rest.api
+        .ledger
+        .look(|state| Ok(shown(status, find(asked.project(), state, id)?, &columns, state, asked)))
 }
 
 /// `DELETE /v1/allocations/{allocation}`

@@ -14,6 +14,8 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use bessemer_access::table::{self, Need};
 use bessemer_access::{Identity, Role, Who};
+use bessemer_domain::portgroup::PortgroupSpec;
+use bessemer_domain::resource::Spec;
 use bessemer_runtime::tls::Peer;
 use bessemer_wire::Failure;
 use serde::{Deserialize, Serialize};
@@ -227,6 +229,17 @@ async fn check_nodes(rest: &Rest, project: &str, parts: &mut Parts) -> Result<()
             |state: &_| node.find(state).is_ok_and(|found| is_seen(Some(project), found));
         if !rest.api.look(Freshness::Latest, is_theirs).await? {
             return Err(Failure::not_found("node", &node.to_string()).into());
+        }
+    }
+    for (_, group) in named.iter().filter(|(name, _)| name == "portgroup") {
+        let is_theirs = |state: &bessemer_domain::State| {
+            let found = crate::operations::resource::find(state.portgroups(), group).ok();
+            found
+                .and_then(|it| state.node(it.spec.node))
+                .is_some_and(|it| is_seen(Some(project), it))
+        };
+        if !rest.api.look(Freshness::Latest, is_theirs).await? {
+            return Err(Failure::not_found(PortgroupSpec::KIND, group).into());
         }
     }
     Ok(())

@@ -437,3 +437,36 @@ async fn a_confirmation_is_refused_when_its_preview_is_out_of_date() {
     let accepted = running.submit(&path, &running.dashboard, &[("facts", facts)]).await;
     assert_eq!(accepted.status(), StatusCode::SEE_OTHER);
 }
+
+#[tokio::test]
+async fn network_form_sets_the_interface_and_a_port() {
+    let dir = tempfile::tempdir().unwrap();
+    let running = Running::start(dir.path()).await;
+    running.register_with(&["fake"]).await;
+    let port = "52:54:00:00:00:01";
+    let node = [("name", "m1"), ("driver", "fake"), ("mac_addresses", port)];
+    assert_eq!(running.submit("/enroll", &running.dashboard, &node).await.status(), 303);
+    let abort = bessemer_proto::v1::NodeVerbRequest { node: "m1".into(), ..Default::default() };
+    running.client.abort_node(abort).await.unwrap();
+    let save = async |fields: &[(&str, &str)]| {
+        running.submit("/nodes/m1/network", &running.dashboard, fields).await
+    };
+    assert_eq!(
+        save(&[("change", "interface"), ("interface", "ironic-networking")]).await.status(),
+        303
+    );
+
+    let link =
+        [("change", "port"), ("port", port), ("switch_id", "02:00:00:00:00:01"), ("port_id", "p7")];
+    let refused = save(&[&link[..], &[("switchport", "100")]].concat()).await;
+    assert_eq!(refused.status(), 400);
+    assert!(refused.text().await.unwrap().contains("needs the mode"));
+    assert_eq!(
+        save(&[&link[..], &[("switchport", "access/native_vlan=123")]].concat()).await.status(),
+        303
+    );
+    let (_, form) = running.page("/nodes/m1/network").await;
+    assert!(form.contains(r#"value="p7""#) && form.contains("native_vlan=123"), "{form}");
+    assert!(running.page("/nodes/m1").await.1.contains("not moved yet"));
+    running.stop().await;
+}

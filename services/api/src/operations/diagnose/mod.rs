@@ -106,7 +106,7 @@ impl Api {
         let state = self.ledger.state();
         let mut nodes = Vec::new();
         for node in state.nodes() {
-            let mut node = self.listed(&state, node, true);
+            let mut node = self.listed(None, &state, node, true);
             // These are large, and no check reads them.
             if let Some(status) = &mut node.status {
                 status.deployment = None;

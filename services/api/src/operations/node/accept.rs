@@ -28,6 +28,6 @@ impl Api {
             force: request.force,
         };
         self.submit(caller, body).await?;
-        self.committed_node(node.id)
+        self.committed_node(requester, node.id)
     }
 }

@@ -39,7 +39,7 @@ impl Api {
         let resolved = Box::pin(self.resolve_image(requester, given)).await;
         let node = self.mutate(caller, &request.node, Freshness::Latest, |state, id| {
             let node = known(state, id)?;
-            project::check_look(requester.who.project(), node)?;
+
             let resolved = resolved?;
             let spec = self.deployment_for(state, node, &resolved.spec)?;
             let mut terms = Terms::default();
@@ -47,7 +47,7 @@ impl Api {
             Ok(command(state, Intent::Adopt, node, expected(request.version), Some(spec))?
                 .with_terms(terms, state.feature_level()))
         });
-        self.committed_node(node.await?)
+        self.committed_node(requester, node.await?)
     }
 
     pub(crate) async fn deploy_node(
@@ -97,6 +97,7 @@ impl Api {
         terms: &mut Terms,
     ) -> Result<CommandBody, Failure> {
         let Target { requester, state, node, needs_digest } = target;
+        project::check_own_deployment(requester.who.project(), state, node)?;
         let old = node.deployment.as_deref().filter(|_| intent == Intent::Rebuild);
         let mut given = request.deployment;
         // Ironic's clients name the image in every request.

@@ -9,8 +9,8 @@ use bessemer_wire::{Failure, erasure};
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::Requester;
 use crate::operations::event::filter;
+use crate::operations::ledger_error;
 use crate::operations::reference::NodeReference;
-use crate::operations::{ledger_error, project};
 
 impl Api {
     pub(crate) async fn get_erase_report(
@@ -24,8 +24,7 @@ impl Api {
             // The history outlives a node.
             NodeReference::Id(id) if request.revision > 0 && project.is_none() => id,
             reference => {
-                let node = reference.find(&state)?;
-                project::check_look(project, node)?;
+                let node = reference.find_for(project, &state)?;
                 node.id
             }
         };

@@ -26,16 +26,26 @@ impl Api {
         let nodes = state
             .nodes_after(after)
             .filter(|node| project::is_seen(who.project(), node) && filter.matches(&state, node))
-            .map(|node| (node.id.as_uuid(), self.listed(&state, node, request.with_problems)));
+            .map(|node| {
+                (node.id.as_uuid(), self.listed(who.project(), &state, node, request.with_problems))
+            });
         let (nodes, next_page_token, revision) =
             page::fill_at(&state, &request.page_token, nodes, size);
         let history_id = history_id(&state);
         Ok(v1::ListNodesResponse { nodes, next_page_token, revision, history_id })
     }
 
-    pub(crate) fn listed(&self, state: &State, node: &Node, with_problems: bool) -> v1::Node {
-        let mut message = self.node_message(state, node);
-        if let Some(status) = message.status.as_mut().filter(|_| with_problems) {
+    pub(crate) fn listed(
+        &self,
+        project: Option<&str>,
+        state: &State,
+        node: &Node,
+        with_problems: bool,
+    ) -> v1::Node {
+        let mut message = self.node_message_for(project, state, node);
+        if let Some(status) =
+            message.status.as_mut().filter(|_| with_problems && !project::is_lessee(project, node))
+        {
             status.problems = self.problems(state, node);
             status.has_unsealed_secrets =
                 [&node.spec.driver_info, &node.spec.instance_info].into_iter().any(has_unsealed);

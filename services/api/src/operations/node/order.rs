@@ -12,7 +12,7 @@ use bessemer_wire::{Failure, plan, step};
 use super::deploy::Intent;
 use super::{Api, Caller, Freshness, NodeReference, Requester, expected};
 use crate::operations::deployment::rebuild::reset_terms;
-use crate::operations::{project, rescue, template};
+use crate::operations::{rescue, template};
 
 /// The node that an order is for, in the state on which it is checked.
 #[derive(Clone, Copy)]
@@ -30,8 +30,7 @@ impl<'a> Target<'a> {
         state: &'a State,
         reference: &str,
     ) -> Result<Self, Failure> {
-        let node = reference.parse::<NodeReference>()?.find(state)?;
-        project::check_look(requester.who.project(), node)?;
+        let node = reference.parse::<NodeReference>()?.find_for(requester.who.project(), state)?;
         Ok(Self { requester, state, node, needs_digest: false })
     }
 
@@ -78,7 +77,10 @@ impl Api {
             }
             Err(failure) => Err(failure),
         };
-        self.committed_node(self.mutate(caller, &reference, Freshness::Any, |_, _| body).await?)
+        self.committed_node(
+            requester,
+            self.mutate(caller, &reference, Freshness::Any, |_, _| body).await?,
+        )
     }
 
     pub(super) async fn command_for(

@@ -9,7 +9,7 @@ use bessemer_wire::Failure;
 use crate::operations::api::Api;
 use crate::operations::event::{filter, reached};
 use crate::operations::ledger_error;
-use crate::operations::project::check_look;
+use crate::operations::project::is_lessee;
 
 use crate::operations::reference::NodeReference;
 
@@ -41,7 +41,14 @@ impl Api {
         }
         let past = State::of_subjects(&records);
         let Some(node) = past.node(id) else { return Err(self.absent(id, revision, &records)?) };
-        check_look(who.project(), node)?;
+        if is_lessee(who.project(), node) {
+            return Err(Invalid::new(
+                "at_revision",
+                &revision.to_string(),
+                "is before the project owned the node",
+            )
+            .into());
+        }
         let mut message = bessemer_wire::node::to_proto(&past, node);
         if !knows_conductors && let Some(status) = &mut message.status {
             (status.conductor, status.waiting_on) = (String::new(), None);

@@ -47,7 +47,10 @@ impl Api {
         }
         preview.notes.extend(warning);
         preview.notes.extend(self.confirm_machine(target).await?);
-        Ok(bessemer_wire::preview::to_proto(preview, self.node_message(&state, node)))
+        Ok(bessemer_wire::preview::to_proto(
+            preview,
+            self.node_message_for(requester.who.project(), &state, node),
+        ))
     }
 
     /// Returns a note if the BMC cannot be asked.

@@ -40,7 +40,7 @@ impl Api {
         };
         let node = self.mutate(caller, &reference, Freshness::Any, |_, _| body).await?;
         self.until_moved(node, &request.vif, "attached").await?;
-        self.committed_node(node)
+        self.committed_node(requester, node)
     }
 
     pub(crate) async fn detach_vif(
@@ -52,7 +52,7 @@ impl Api {
         let body = |_: &State, node| Ok(CommandBody::DetachVif { node, id: vif_id(&request.vif)? });
         let node = self.mutate(caller, &request.node, Freshness::Any, body).await?;
         self.until_moved(node, &request.vif, "detached").await?;
-        self.committed_node(node)
+        self.committed_node(requester, node)
     }
 
     async fn attachment(

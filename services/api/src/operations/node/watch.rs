@@ -67,8 +67,7 @@ impl Api {
             given => Some(match given.parse()? {
                 NodeReference::Id(id) => id,
                 name @ NodeReference::Name(_) => {
-                    let node = name.find(&state)?;
-                    project::check_look(who.project(), node)?;
+                    let node = name.find_for(who.project(), &state)?;
                     node.id
                 }
             }),
@@ -216,7 +215,7 @@ impl Watcher {
         for _ in 0..BATCH {
             let Some(id) = self.pending.pop_front() else { break };
             if let Some(node) = self.matching(&self.state, id) {
-                let message = self.api.node_message(&self.state, node);
+                let message = self.api.node_message_for(self.who.project(), &self.state, node);
                 bytes += message.encoded_len();
                 part.nodes.push(message);
             } else {

@@ -14,6 +14,7 @@ use uuid::Uuid;
 use super::reference;
 use crate::operations::api::Freshness;
 use crate::operations::ledger_error;
+use crate::operations::project::check_owner;
 use crate::rest::Shared;
 use crate::rest::answer;
 use crate::rest::asked::Asked;
@@ -110,7 +111,9 @@ async fn known(rest: &Shared, asked: &Asked, node: &str) -> Result<NodeId, Fault
     }
     let node = reference(node)?;
     let state = rest.api.state(Freshness::Latest).await?;
-    Ok(node.find(&state)?.id)
+    let node = node.find(&state)?;
+    check_owner(asked.project(), "read the history of", node)?;
+    Ok(node.id)
 }
 
 /// Something that has happened.

@@ -46,18 +46,6 @@ impl Association {
         }
     }
 
-    /// Refuses somebody who is held to a project: what is allocated is for who sees all nodes.
-    pub(super) fn check(asked: &Asked) -> Result<(), Fault> {
-        match asked.project() {
-            None => Ok(()),
-            Some(project) => {
-                let message = format!("project {project} may not set {FIELD}");
-                let reason = ErrorCode::PermissionDenied.reason();
-                Err(Fault::new(StatusCode::FORBIDDEN, reason, message))
-            }
-        }
-    }
-
     /// Refuses an instance that another node has, before a node is created for it.
     pub(super) fn check_unused(
         &self,

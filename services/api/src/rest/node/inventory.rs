@@ -10,6 +10,7 @@ use serde_json::{Map, Value, json};
 
 use super::reference;
 use crate::operations::api::Freshness;
+use crate::operations::project::check_owner;
 use crate::rest::Shared;
 use crate::rest::answer;
 use crate::rest::asked::Asked;
@@ -30,6 +31,7 @@ pub(in crate::rest) async fn show(
     let node = reference(&node)?;
     let state = rest.api.state(Freshness::Latest).await?;
     let node = node.find(&state)?;
+    check_owner(asked.project(), "read the inventory of", node)?;
     let Some(inventory) = &node.inventory else {
         let message = format!("node {} has no inventory yet; `inspect` makes one", node.label());
         return Err(Fault::not_found(message));

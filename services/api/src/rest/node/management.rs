@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use super::reference;
 use crate::operations::api::Freshness;
 
+use crate::operations::project::view;
 use crate::rest::asked::Asked;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;
@@ -30,9 +31,11 @@ const MEDIA_SHOWN_SINCE: u16 = 93;
 /// Ironic's kinds of virtual media. Only the first is had.
 const DEVICE_TYPES: [&str; 3] = ["cdrom", "disk", "floppy"];
 
-async fn management(rest: &Shared, node: &str) -> Result<Management, Fault> {
+async fn management(rest: &Shared, asked: &Asked, node: &str) -> Result<Management, Fault> {
     let node = reference(node)?;
-    let look = |state: &State| node.find(state).map(|found| found.management.clone());
+    let look = |state: &State| {
+        node.find(state).map(|found| view(asked.project(), state, found).management.clone())
+    };
     Ok(rest.api.look(Freshness::Latest, look).await??)
 }
 
@@ -42,7 +45,7 @@ pub(in crate::rest) async fn indicators(
     asked: Asked,
     Path(node): Path<String>,
 ) -> Result<Response, Fault> {
-    management(&rest, &node).await?;
+    management(&rest, &asked, &node).await?;
     let states: Vec<_> = IndicatorState::ALL.iter().map(|state| state.as_str()).collect();
     let path = format!("nodes/{node}/management/indicators/{INDICATOR}");
     let indicator = json!({
@@ -55,10 +58,11 @@ pub(in crate::rest) async fn indicators(
 /// `GET /v1/nodes/{node}/management/indicators/{indicator}`: as it was set last. Clients take it for done once they have asked.
 pub(in crate::rest) async fn indicator(
     rest: Shared,
+    asked: Asked,
     Path((node, indicator)): Path<(String, String)>,
 ) -> Result<Response, Fault> {
     check_indicator(&indicator)?;
-    let management = management(&rest, &node).await?;
+    let management = management(&rest, &asked, &node).await?;
     let asked_for = management.requests.iter().find_map(|request| match request.change {
         ManagementChange::Indicator(state) => Some(state),
         ManagementChange::VirtualMedia(_)
@@ -119,7 +123,7 @@ pub(in crate::rest) async fn media(
     Path(node): Path<String>,
 ) -> Result<Response, Fault> {
     asked.version.has("lists of virtual media", MEDIA_SHOWN_SINCE)?;
-    let image = management(&rest, &node).await?.virtual_media;
+    let image = management(&rest, &asked, &node).await?.virtual_media;
 
     let drive =
         json!({ "media_types": ["CD", "DVD"], "inserted": image.is_some(), "image": image });
@@ -174,7 +178,7 @@ pub(in crate::rest) async fn detach(
     if kinds.is_empty() || kinds.iter().any(|kind| kind == DEVICE_TYPES[0]) {
         return set_media(&rest, &asked, &node, &body, String::new()).await;
     }
-    management(&rest, &node).await.map(|_| StatusCode::NO_CONTENT)
+    management(&rest, &asked, &node).await.map(|_| StatusCode::NO_CONTENT)
 }
 
 async fn set_media(

@@ -21,6 +21,9 @@ pub(super) mod validate;
 pub(super) mod vendor;
 pub(super) mod vif;
 
+use std::borrow::Cow;
+use std::sync::Arc;
+
 use self::instance::Association;
 use super::version::Microversion;
 use axum::extract::{Path, Query as Pairs};
@@ -48,6 +51,7 @@ use super::query::Query;
 use super::resource::{Columns, Context};
 use crate::operations::api::Freshness;
 use crate::operations::project::is_seen;
+use crate::operations::project::view;
 use crate::operations::reference::NodeReference;
 
 /// The version of the API in which nodes are parts of others.
@@ -128,8 +132,14 @@ async fn page(
     query.finish()?;
     let state = rest.api.state(Freshness::Latest).await?;
     let context = Context { state: &state, asked };
-    let is_wanted = |node: &Node| is_seen(asked.project(), node) && filter.matches(node, &context);
-    let nodes = state.shared_nodes().filter(|node| is_wanted(node));
+    let seen = state.shared_nodes().filter(|node| is_seen(asked.project(), node));
+    let seen: Vec<_> = seen
+        .map(|node| match view(asked.project(), &state, node) {
+            Cow::Borrowed(_) => Arc::clone(node),
+            Cow::Owned(node) => Arc::new(node),
+        })
+        .collect();
+    let nodes = seen.iter().filter(|node| filter.matches(node, &context));
     Ok(listing.page(nodes, &context, path, &pairs)?.answer(&rest.api.ledger))
 }
 
@@ -146,7 +156,7 @@ pub(super) async fn show(
     let node = reference(&node)?;
     let look = |state: &State| {
         let context = Context { state, asked: &asked };
-        Ok(shown(StatusCode::OK, node.find(state)?, &columns, &context))
+        Ok(shown(StatusCode::OK, node.find_for(asked.project(), state)?, &columns, &context))
     };
     rest.api.look(Freshness::Latest, look).await?
 }
@@ -394,6 +404,7 @@ fn shown(
     columns: &Columns<Node>,
     context: &Context<'_>,
 ) -> Response {
+    let node = &*view(context.asked.project(), context.state, node);
     let mut response = NODE.answer(status, node, columns, context);
     answer::set(&mut response, ETAG, &format!("\"{}\"", node.version));
     response

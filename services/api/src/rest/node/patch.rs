@@ -14,6 +14,7 @@ use super::instance::Association;
 use super::interfaces::{KINDS, kind};
 use super::settings::{self, Draft, Setting, setting};
 use crate::operations::project::check_change;
+use crate::operations::project::{check_owner, view};
 use crate::rest::asked::Asked;
 use crate::rest::body::Body;
 use crate::rest::fault::Fault;
@@ -81,7 +82,9 @@ impl Change {
             check_change(asked.project(), state, id, &set)?;
         }
         let Some(association) = &self.association else { return Ok(()) };
-        Association::check(asked)?;
+        if let Some(node) = state.node(id) {
+            check_owner(asked.project(), "set the instance_uuid of", node)?;
+        }
         // Nobody compares versions when an allocation is made or ended.
         if let Some(node) = state.node(id).filter(|node| ![0, node.version].contains(&expected)) {
             let (node, current) = (node.label(), node.version);
@@ -94,6 +97,7 @@ impl Change {
 
 /// What patches can change of a node, as clients see it: in any version of the API, with its secrets masked.
 pub(super) fn patchable(node: &Node, context: &Context<'_>) -> Map<String, Value> {
+    let node = &*view(context.asked.project(), context.state, node);
     let is_patchable =
         |name: &str| name == "maintenance" || settings::all().any(|(field, _)| field == name);
     let fields = NODE.fields.iter().filter(|field| is_patchable(field.name));

@@ -15,6 +15,7 @@ use super::steps::{deploy_steps, requested, steps_of};
 use super::{config_drive, reference};
 use crate::operations::api::{Api, Freshness};
 use crate::operations::instance_info::{self, Brought, Malformed};
+use crate::operations::project::{check_own_deployment, view};
 use crate::rest::Shared;
 use crate::rest::answer;
 use crate::rest::asked::Asked;
@@ -34,7 +35,7 @@ pub(in crate::rest) async fn show(
 ) -> Result<Response, Fault> {
     let node = reference(&node)?;
     let state = rest.api.state(Freshness::Latest).await?;
-    let node = node.find(&state)?;
+    let node = &*view(asked.project(), &state, node.find(&state)?);
     let context = Context { state: &state, asked: &asked };
     let columns = NODE.all(asked.version).into_iter().filter(|it| STATES.contains(&it.name));
     let states = columns.map(|field| (field.name, (field.show)(node, &context)));
@@ -244,12 +245,13 @@ impl Ask<'_> {
         of: impl FnOnce(&Node) -> Result<Option<v1::DeploymentSpec>, Malformed>,
     ) -> Result<v1::DeployNodeRequest, Fault> {
         let state = self.api.state(Freshness::Latest).await?;
-        let node = reference(&self.node)?;
+        let node = reference(&self.node)?.find(&state)?;
+        check_own_deployment(self.asked.project(), &state, node)?;
         Ok(v1::DeployNodeRequest {
             command_id: self.command_id.clone(),
             node: self.node.clone(),
             version: self.asked.expected_version(),
-            deployment: of(node.find(&state)?)?,
+            deployment: of(node)?,
         })
     }
 

@@ -1,5 +1,7 @@
 //! Tokens of Keystone's, from a small server that answers as Keystone does.
 
+mod projects;
+
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
@@ -209,7 +211,8 @@ async fn a_token_opens_what_its_roles_and_project_may() {
     ironic.by("owner", Method::PATCH, "/v1/nodes/n1", give).await.expect(403);
     let instance = uuid::Uuid::new_v4().to_string();
     let take = json!([{ "op": "add", "path": "/instance_uuid", "value": instance }]);
-    ironic.by("owner", Method::PATCH, "/v1/nodes/n1", take).await.expect(403);
+    ironic.by("lessee", Method::PATCH, "/v1/nodes/n1", take.clone()).await.expect(403);
+    ironic.by("owner", Method::PATCH, "/v1/nodes/n1", take).await.expect(200);
     let another = json!({ "driver": "fake-hardware" });
     ironic.by("owner", Method::POST, "/v1/nodes", another).await.expect(403);
     let manage = json!({ "target": "manage" });

@@ -1,0 +1,123 @@
+//! What a new lessee inherits, and what a project can allocate.
+
+use bessemer_domain::allocation::AllocationSpec;
+use bessemer_domain::command::ProvisionVerb;
+use bessemer_domain::facts::handover::Inherited;
+use bessemer_domain::facts::terms::Terms;
+use bessemer_domain::ids::AllocationId;
+use bessemer_domain::node::{FieldChange, Step, StepReport};
+use bessemer_domain::{CommandBody, FeatureLevel};
+use uuid::Uuid;
+
+use crate::standby::deploy;
+use crate::world::{World, deployment};
+
+fn lease(world: &mut World, project: &str) {
+    world.update(FieldChange::Lessee(project.to_owned())).unwrap();
+}
+
+fn describe(world: &mut World) {
+    let source = Some("http://images/debian.qcow2".into());
+    world.update(FieldChange::InstanceInfoKey("image_source".to_owned(), source)).unwrap();
+}
+
+fn deploying_for(project: &str) -> World {
+    let mut world = World::available().upgraded();
+    lease(&mut world, project);
+    describe(&mut world);
+    deploy(&mut world, deployment());
+    world
+}
+
+fn shows_the_image(world: &World) -> bool {
+    serde_json::to_string(&world.state.since_handover(world.node())).unwrap().contains("debian")
+}
+
+fn allocate(world: &mut World, number: u128) -> bool {
+    let allocation = AllocationId::new(Uuid::from_u128(number));
+    let spec = AllocationSpec {
+        resource_class: "gold".to_owned(),
+        owner: "blue".to_owned(),
+        ..Default::default()
+    };
+    let mut terms = Terms::default();
+    terms.own_nodes_only = true;
+    let body = CommandBody::CreateAllocation { allocation, spec: Box::new(spec), node: None };
+    world.expect(body.with_terms(terms, FeatureLevel::SUPPORTED));
+    world.node().allocation == Some(allocation)
+}
+
+pub(crate) fn scenario() -> World {
+    let mut world = World::available().upgraded();
+    world.update(FieldChange::ResourceClass("gold".to_owned())).unwrap();
+    lease(&mut world, "red");
+    describe(&mut world);
+    lease(&mut world, "blue");
+    assert!(allocate(&mut world, 1));
+    deploy(&mut world, deployment());
+    world.settle();
+    lease(&mut world, "green");
+    world
+}
+
+#[test]
+fn deployment_is_hidden_from_every_lessee_but_its_own() {
+    let mut world = deploying_for("red");
+    world.settle();
+    for (project, inherited) in [
+        ("blue", Some(Inherited::FromLessee)),
+        ("green", Some(Inherited::FromLessee)),
+        ("red", None),
+    ] {
+        lease(&mut world, "");
+        lease(&mut world, project);
+        assert_eq!(world.state.inherited(world.node()), inherited, "{project}");
+        assert_eq!(shows_the_image(&world), inherited.is_none(), "{project}");
+    }
+}
+
+#[test]
+fn rebuild_by_an_operator_stays_hidden_and_an_undeployment_ends_that() {
+    let mut world = deploying_for("");
+    world.settle();
+    lease(&mut world, "blue");
+    world.verb(ProvisionVerb::Rebuild(None)).unwrap();
+    world.settle();
+    assert_eq!(world.state.inherited(world.node()), Some(Inherited::FromOwner));
+    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.settle();
+    assert!(!shows_the_image(&world));
+    deploy(&mut world, deployment());
+    assert!(shows_the_image(&world));
+}
+
+#[test]
+fn later_failure_of_an_earlier_tenants_plan_is_hidden() {
+    let mut world = deploying_for("red");
+    world.begin(Step::PrepareImage);
+    lease(&mut world, "blue");
+    world.report(StepReport::Failed { reason: "IMAGE".into(), message: "no debian".into() });
+    assert!(world.node().last_error.is_some() && !shows_the_image(&world));
+}
+
+#[test]
+fn instance_info_ends_with_its_lease_and_may_be_prepared_for_the_first() {
+    let mut world = World::available().upgraded();
+    describe(&mut world);
+    lease(&mut world, "red");
+    assert!(shows_the_image(&world));
+    lease(&mut world, "");
+    assert!(world.node().spec.instance_info.is_empty());
+}
+
+#[test]
+fn project_allocates_neither_an_unowned_node_nor_one_that_it_has_leased_out() {
+    let mut world = World::available().upgraded();
+    world.update(FieldChange::ResourceClass("gold".to_owned())).unwrap();
+    assert!(!allocate(&mut world, 1));
+    world.update(FieldChange::Owner("blue".to_owned())).unwrap();
+    lease(&mut world, "red");
+    assert!(!allocate(&mut world, 2));
+    lease(&mut world, "");
+    assert!(allocate(&mut world, 3));
+}

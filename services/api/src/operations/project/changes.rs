@@ -1,0 +1,144 @@
+//! The commands that a project may give for its nodes.
+
+use bessemer_domain::command::ProvisionVerb;
+use bessemer_domain::ids::NodeId;
+use bessemer_domain::network::is_network_key;
+use bessemer_domain::node::{
+    DeployInterface, FieldChange, ManagementChange, Node, NodeSpec, PowerTarget,
+};
+use bessemer_domain::{CommandBody, State};
+use bessemer_wire::Failure;
+
+use super::{check_own_deployment, check_own_system, check_owner, denied};
+use crate::operations::reference::NodeReference;
+
+const NEEDS_ALL_NODES: &str = "that requires access to all nodes";
+
+/// The keys of `driver_info` that select the site's keys, files or cleaning.
+const SITE_KEYS: [&str; 4] =
+    ["ansible_key_file", "cleaning_runbook", "directory", "fail_on_binding_failure"];
+
+/// Refuses a command that a caller with this project may not give.
+pub(crate) fn check_change(
+    project: Option<&str>,
+    state: &State,
+    node: NodeId,
+    body: &CommandBody,
+) -> Result<(), Failure> {
+    if project.is_none() {
+        return Ok(());
+    }
+    let node = NodeReference::Id(node).find_for(project, state)?;
+    if state.is_held(node.id) {
+        // The node may have gone to another project since the backup.
+        return Err(denied(
+            project,
+            "change",
+            node,
+            "an operator has not released it since a restore",
+        ));
+    }
+    let as_owner = |action| check_owner(project, action, node);
+    match body.order() {
+        CommandBody::Provision {
+            verb: ProvisionVerb::Undeploy | ProvisionVerb::Abort | ProvisionVerb::Manage,
+            ..
+        }
+        | CommandBody::CallBack { .. } => Ok(()),
+        CommandBody::Provision {
+            verb: ProvisionVerb::Deploy(_) | ProvisionVerb::Rebuild(_) | ProvisionVerb::Adopt(_),
+            ..
+        }
+        | CommandBody::ProvideAndDeploy { .. } => check_own_deployment(project, state, node),
+        CommandBody::SetPower { target: PowerTarget::Nmi, .. } => as_owner("send an NMI to"),
+        CommandBody::SetPower { boot_device: Some(_), .. } => as_owner("set the boot device of"),
+        CommandBody::SetManagement { change: ManagementChange::Indicator(_), .. } => {
+            as_owner("set the indicator of")
+        }
+        CommandBody::SetPower { .. } => Ok(()),
+        CommandBody::Provision { .. }
+        | CommandBody::SetManagement { .. }
+        | CommandBody::AttachVif { .. }
+        | CommandBody::DetachVif { .. } => check_own_system(project, state, node),
+        CommandBody::SetMaintenance { .. } => as_owner("set the maintenance of"),
+        CommandBody::StageImage { .. } => as_owner("stage an image on"),
+        CommandBody::UpdateNode { changes, .. } if changes.iter().all(is_of_instance) => {
+            check_own_system(project, state, node)
+        }
+        CommandBody::UpdateNode { changes, .. } => {
+            as_owner("change more than the instance_info of")?;
+            check_update(project, state, node, changes)
+        }
+        _ => Err(denied(project, body.name(), node, NEEDS_ALL_NODES)),
+    }
+}
+
+/// Judges an owner's update by its effect, so that no form of a request evades a rule.
+fn check_update(
+    project: Option<&str>,
+    state: &State,
+    node: &Node,
+    changes: &[FieldChange],
+) -> Result<(), Failure> {
+    let mut spec = NodeSpec::clone(&node.spec);
+    changes.iter().for_each(|change| change.apply(&mut None, &mut spec));
+    if let Some(field) = changed_site_field(&node.spec, &spec) {
+        return Err(denied(project, &format!("change the {field} of"), node, NEEDS_ALL_NODES));
+    }
+    if let Some(field) = weakened_cleaning(state, &node.spec, &spec) {
+        let reason = format!("this {field} would, and {NEEDS_ALL_NODES}");
+        return Err(denied(project, "reduce the cleaning of", node, &reason));
+    }
+    // A duplicate blocks both nodes.
+    let before = state.nodes_on_bmc_of(&node.spec);
+    if state.nodes_on_bmc_of(&spec).iter().any(|other| before.iter().all(|it| it.id != other.id)) {
+        return Err(denied(project, "set this BMC for", node, "another node has it"));
+    }
+    Ok(())
+}
+
+fn changed_site_field(old: &NodeSpec, new: &NodeSpec) -> Option<String> {
+    let fields = [
+        ("owner", old.owner != new.owner),
+        ("chassis", old.chassis != new.chassis),
+        ("conductor_group", old.conductor_group != new.conductor_group),
+        ("shard", old.shard != new.shard),
+        ("parent_node", old.parent_node != new.parent_node),
+        ("disable_power_off", old.disable_power_off != new.disable_power_off),
+        ("network_interface", old.network_backend() != new.network_backend()),
+    ];
+    let mut keys = old.driver_info.keys().chain(new.driver_info.keys());
+    let key = keys.find(|key| {
+        (SITE_KEYS.contains(&key.as_str()) || is_network_key(key))
+            && old.driver_info.get(*key) != new.driver_info.get(*key)
+    });
+    let field = fields.into_iter().find(|(_, is_changed)| *is_changed);
+    field.map(|(name, _)| name.to_owned()).or_else(|| Some(format!("driver_info.{}", key?)))
+}
+
+fn weakened_cleaning(state: &State, old: &NodeSpec, new: &NodeSpec) -> Option<&'static str> {
+    let weaknesses = |spec: &NodeSpec| {
+        let erases_nothing = [DeployInterface::Noop, DeployInterface::Fake];
+        [
+            ("automated_clean", spec.automated_clean == Some(false)),
+            ("automated_clean", !spec.automated_clean.unwrap_or_else(|| state.automated_clean())),
+            ("erase_devices", !spec.erase_devices),
+            (
+                "deploy_interface",
+                spec.deploy_interface.is_some_and(|it| erases_nothing.contains(&it)),
+            ),
+            ("driver", spec.is_fake()),
+        ]
+    };
+    let mut pairs = weaknesses(old).into_iter().zip(weaknesses(new));
+    pairs.find(|((_, was_weak), (_, is_weak))| *is_weak && !was_weak).map(|((field, _), _)| field)
+}
+
+const fn is_of_instance(change: &FieldChange) -> bool {
+    matches!(
+        change,
+        FieldChange::InstanceInfo(_)
+            | FieldChange::InstanceInfoKey(..)
+            | FieldChange::InstanceName(_)
+    )
+}

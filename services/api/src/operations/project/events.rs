@@ -1,0 +1,111 @@
+//! The events that a project reads: those of the nodes that it owns, and the changes of state and
+//! power of those that it leases, from the start of the lease.
+
+use std::collections::HashMap;
+
+use bessemer_domain::State;
+use bessemer_domain::event::{Event, Subject};
+use bessemer_domain::ids::NodeId;
+use bessemer_domain::node::Node;
+use bessemer_ledger::Ledger;
+use bessemer_proto::v1;
+use bessemer_wire::Failure;
+
+use super::{is_lessee, is_seen};
+use crate::operations::event::filter;
+use crate::operations::ledger_error;
+use crate::operations::reference::NodeReference;
+
+/// These say nothing of a deployment or of the node's settings.
+const LESSEE_TYPES: [&str; 5] = [
+    "node.provision_state_changed",
+    "node.power_requested",
+    "node.power_changed",
+    "node.maintenance_set",
+    "node.maintenance_cleared",
+];
+
+const BATCH: usize = 1000;
+
+/// Selects the events of one request or stream.
+pub(crate) struct ProjectEvents {
+    ledger: Ledger,
+    project: Option<String>,
+    leases: HashMap<NodeId, Lease>,
+}
+
+/// What a node's history has shown so far.
+#[derive(Default)]
+struct Lease {
+    /// Of the last event that was read.
+    sequence: u64,
+    /// The first revision of the lease. `None` if no retained event has a lessee.
+    start: Option<u64>,
+}
+
+impl ProjectEvents {
+    /// Refuses a filter for another project's node as for a node that does not exist.
+    pub(crate) fn try_new(
+        project: Option<&str>,
+        ledger: &Ledger,
+        state: &State,
+        wanted: Option<&v1::EventFilter>,
+    ) -> Result<Self, Failure> {
+        if let Some(wanted) = wanted.filter(|_| project.is_some()) {
+            if !wanted.node.is_empty() {
+                wanted.node.parse::<NodeReference>()?.find_for(project, state)?;
+            }
+            if let Ok(Subject::Node(id)) = wanted.subject.parse() {
+                NodeReference::Id(id).find_for(project, state)?;
+            }
+        }
+        Ok(Self {
+            ledger: ledger.clone(),
+            project: project.map(str::to_owned),
+            leases: HashMap::new(),
+        })
+    }
+
+    /// Whether the caller may read the event, by the node's owner and lessee as they are now.
+    pub(crate) fn shows(&mut self, event: &v1::Event) -> Result<bool, Failure> {
+        let project @ Some(_) = self.project.as_deref() else { return Ok(true) };
+        let Ok(Subject::Node(id)) = event.subject.parse() else { return Ok(false) };
+        let role =
+            |node: &Node| is_seen(project, node).then(|| (is_lessee(project, node), node.version));
+        match self.ledger.look(|state| state.node(id).and_then(role)) {
+            None => Ok(false),
+            Some((false, _)) => Ok(true),
+            Some((true, _)) if !LESSEE_TYPES.contains(&event.r#type.as_str()) => Ok(false),
+            Some((true, version)) => Ok(event.revision >= self.lease_start(id, version)?),
+        }
+    }
+
+    fn lease_start(&mut self, node: NodeId, version: u64) -> Result<u64, Failure> {
+        let lease = self.leases.entry(node).or_default();
+        while lease.sequence < version {
+            let batch =
+                self.ledger.subject_events_after(&Subject::Node(node), lease.sequence, BATCH);
+            let batch = batch.map_err(ledger_error::loading)?;
+            if batch.is_empty() {
+                break;
+            }
+            for stored in &batch {
+                let record = filter::record(stored)?;
+                lease.sequence = record.sequence;
+                if let Event::NodeCreated { spec, .. } | Event::NodeUpdated { spec, .. } =
+                    record.event
+                {
+                    let start = lease.start.unwrap_or(u64::MAX).min(record.revision.0);
+                    let is_leased = self.project.as_ref() == Some(&spec.lessee);
+                    lease.start = Some(if is_leased { start } else { u64::MAX });
+                }
+            }
+        }
+        Ok(lease.start.unwrap_or(0))
+    }
+}
+
+#[test]
+fn lessee_types_exist() {
+    assert!(LESSEE_TYPES.iter().all(|name| Event::NAMES.contains(name)));
+}
