@@ -3,8 +3,9 @@
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from . import administration, events, orders, rollouts
+from . import administration, events, networks, orders, rollouts
 from .steps import Step
+from .switch import FAULTS, STALLS
 from .world import World
 
 Options = dict[str, list[str]]
@@ -36,6 +37,16 @@ IMAGE = {"image": ["", "", "url", "id", "name"]}
 ROOT = {"root": [""] * 5 + ["large", "large", "large", "sdb", "small", "data"]}
 DRIVE = {"drive": ["", "new"]}
 DISK = NODE | {"disk": ["", "large", "data"]}
+MODE = {"mode": ["", "trunk"]}
+# Only episodes and replays set these options.
+UNDRAWN_OPTIONS = {"stall": ["boot", "origin", *STALLS], "fault": FAULTS, "vlan": ["keep"]} | MODE
+
+# These have no effect with the network interface `noop`.
+NETWORK_ACTIONS = {
+    "isolate": Action(networks.isolate, {"node": ["", "", "a"]} | MODE),
+    "assign-vlan": Action(networks.assign_vlan, NODE | MODE),
+    "outlast": Action(networks.outlast),
+}
 
 ACTIONS = {
     **dict.fromkeys(["manage", "inspect", "provide", "clean", "adopt", "undeploy"], Action(orders.give, ORDER)),
@@ -73,4 +84,5 @@ ACTIONS = {
     "wait": _event(events.wait),
     "kill": _event(events.kill, {"process": ["", "conductor-1", "conductor-2", "api", "image-cache"]}),
     "proceed": _event(events.proceed),
+    **NETWORK_ACTIONS,
 }

@@ -4,6 +4,7 @@ import json
 import time
 from copy import deepcopy
 
+from . import networks
 from .machine import Running
 from .oracle import Node, Order, Rule, Violation
 from .orders import reach
@@ -32,9 +33,19 @@ def fast_track(world: World, step: Step) -> None:
 
 
 def lease(world: World, step: Step) -> None:
-    number = next(world.numbers)
-    if _set(world, step, f"--{step['field'] or 'lessee'}=project-{number}"):
-        world.node(step).occupant = number
+    """Gives the node to a new project, with a new VLAN unless `vlan` is `keep`."""
+    node, number = world.node(step), next(world.numbers)
+    before, project = node.project, f"project-{number}"
+    if not _set(world, step, f"--{step['field'] or 'lessee'}={project}"):
+        return
+    node.occupant = number
+    node.owner, node.lessee = (project, node.lessee) if step["field"] else (node.owner, project)
+    if node.vlans and node.project != before:
+        node.needs_vlan = True
+        for order in world.orders_of(node):
+            order.must_succeed &= order.verb not in ("deploy", "rebuild")
+        if not step["vlan"]:
+            networks.assign_vlan(world, step)
 
 
 def allocate(world: World, step: Step) -> None:
@@ -62,7 +73,11 @@ def swap_addresses(world: World, _step: Step) -> None:
 def accept_machine(world: World, step: Step) -> None:
     node = world.node(step)
     if reach(world, node, ()):
-        board = world.addresses[node.address].machine.board
+        machine = world.addresses[node.address].machine
+        if machine.name != node.name and any(each.port for each in world.machines.values()):
+            # The node's link would name another machine's switch port, and the model has no LLDP.
+            return
+        board = machine.board
         is_new = all(other.board != board for other in world.records.nodes.values())
         reply = world.services.command("node", "accept-machine", node.name)
         if is_new and not reply.is_accepted:
@@ -70,6 +85,8 @@ def accept_machine(world: World, step: Step) -> None:
             world.services.wait_until(lambda: not world.services.status(node.name).is_busy, "the node to rest")
             reply = world.services.command("node", "accept-machine", node.name)
         if world.record("accept-machine", reply, is_new) and is_new:
+            if node.vlans:
+                world.services.cli("port", "set", node.board.mac, f"--address={board.mac}")
             node.board = board
 
 
@@ -103,6 +120,7 @@ def restore(world: World, _step: Step) -> None:
     for node in world.records.nodes.values():
         node.is_held = node.is_uncertain = True
         node.is_described = node.is_revertible = False
+        networks.forget_port(world, node)
     world.services.restore("backup")
     world.proceed()
     # Gives stale orders the time to act.

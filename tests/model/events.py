@@ -8,6 +8,7 @@ from dataclasses import replace
 from .disks import GIB, MIB
 from .machine import Machine, Running
 from .oracle import choose_root
+from .ports import SERVICE_VLANS
 from .services import IDLE_SECONDS
 from .steps import Step
 from .world import World
@@ -50,10 +51,14 @@ def press_button(world: World, step: Step) -> None:
     machine = world.machine(node)
     with machine.lock:
         if machine.running == Running.OFF:
+            # The manual's limit: the cluster cannot prevent this during a move or under fast track.
+            is_moving = bool(world.orders_of(node)) or node.may_be_stranded
+            machine.is_unguarded = is_moving or bool(machine.port and machine.port.native in SERVICE_VLANS)
             machine.power_on()
             # A machine without an occupant may still be powered off by its idle limit.
             machine.is_in_use &= node.deployment is not None
         else:
+            machine.has_lost_agent |= machine.running == Running.AGENT
             machine.power_off()
     node.is_uncertain = True
     for order in world.orders:
@@ -74,14 +79,23 @@ def withdraw(world: World, _step: Step) -> None:
         order.must_succeed &= not order.follows_origin
 
 
-def wait(_world: World, _step: Step) -> None:
+def wait(world: World, _step: Step) -> None:
     time.sleep(IDLE_SECONDS + 1)
+    for node in world.records.nodes.values():
+        if not world.orders_of(node):
+            world.wait_for_moves(node)
+            world.check_port(node)
 
 
 def kill(world: World, step: Step) -> None:
     services = [step["process"]] if step["process"] else world.services.conductors
     world.services.crash(*services)
+    moving = [node for node in world.records.nodes.values() if world.switch.stalled(node.name)]
+    for node in moving:
+        world.end_switch_stall(node, is_late=True)
     world.services.revive(*services)
+    for node in moving:
+        world.settle(node)
 
 
 def proceed(world: World, _step: Step) -> None:
@@ -95,6 +109,7 @@ def _repair(world: World, step: Step) -> Iterator[Machine]:
     orders = [order for order in world.orders if world.machine(order.node) is machine]
     with machine.lock:
         if machine.running == Running.AGENT:
+            machine.has_lost_agent = True
             machine.power_off()
         world.judge()
         yield machine

@@ -9,8 +9,9 @@ from collections.abc import Collection
 from hypothesis import HealthCheck, Phase, given, seed, settings
 from hypothesis import strategies as st
 
-from .actions import ACTIONS
+from .actions import ACTIONS, NETWORK_ACTIONS
 from .steps import Step, parse
+from .switch import FAULTS
 from .verbs import VERBS
 
 EPISODES_PER_SEQUENCE = 3
@@ -26,7 +27,7 @@ STALLED = "; ".join(
     [f"{verb} stall=boot" for verb in ("deploy", "rebuild", "undeploy", "provide", "stage", "inspect", "rescue")]
     + [f"{verb} stall=origin" for verb in ("deploy", "rebuild", "rebuild", "stage")]
 )
-ANY = "; ".join(ACTIONS)
+ANY = "; ".join(action for action in ACTIONS if action not in NETWORK_ACTIONS)
 
 # Each entry of an episode lists the alternatives for one step. A leading `?` makes it optional.
 EPISODES = [
@@ -50,16 +51,45 @@ EPISODES = [
     ["preview", f"?{HANDOVER}; {CHANGE}", "confirm"],
 ]
 
+# The orders that make each kind of call to the switch.
+MOVES = {
+    "reset": ["deploy", "rebuild", "undeploy", "rescue", "unrescue", "inspect"],
+    "service": ["deploy", "rebuild", "undeploy", "rescue", "provide"],
+    "tenant": ["deploy", "rebuild", "rescue"],
+}
+MOVING = {
+    fault: "; ".join(
+        f"{verb} stall={stall}" + (f" fault={fault}" if fault else "") for stall in MOVES for verb in MOVES[stall]
+    )
+    for fault in FAULTS
+}
+ANY_MOVING = "; ".join(MOVING.values())
+POWER = "power-on; power-on; power-reboot; press-button"
+NEW_TENANT = "lease; lease mode=trunk; lease vlan=keep"
+
+# `outlast` takes a minute or more. This order keeps it out of the fixed seeds.
+NETWORK_EPISODES = [
+    [STALLED, "abort", POWER, f"?{ORDER}"],
+    ["deploy", "?undeploy", NEW_TENANT, f"?{POWER}", "deploy; rebuild; rescue", "assign-vlan", ORDER],
+    ["deploy", "?power-off; rescue", "assign-vlan", f"{POWER}; unrescue; service"],
+    ["fast-track", IDLE, f"{POWER}; {NEW_TENANT}; wait", f"{POWER}; {ORDER}"],
+    [ANY_MOVING, "kill; abort", f"?{POWER}", ORDER],
+    [ANY_MOVING, f"{CHANGE}; {NEW_TENANT}; assign-vlan; power-on blind=yes", "proceed; abort", POWER],
+    [MOVING["error"], "outlast", POWER, f"?{ORDER}"],
+]
+
 
 def sequence(number: int, actions: Collection[str]) -> list[Step]:
-    """Returns the sequence of a seed."""
-    episode = st.one_of([st.tuples(*(_entry(entry, actions) for entry in entries)) for entries in EPISODES])
+    """Returns the sequence of a seed. Odd seeds have managed switch ports."""
+    parts = [EPISODES] * EPISODES_PER_SEQUENCE
+    if number % 2 and "isolate" in actions:
+        parts = [[["isolate"]], NETWORK_EPISODES, *parts[1:]]
     examples: list[list[Step]] = []
 
     def collect(episodes: tuple[tuple[Step | None, ...], ...]) -> None:
         examples.append([step for steps in episodes for step in steps if step])
 
-    generate = given(st.tuples(*[episode] * EPISODES_PER_SEQUENCE))(collect)
+    generate = given(st.tuples(*(_episode(episodes, actions) for episodes in parts)))(collect)
     configure = settings(
         max_examples=8,
         phases=[Phase.generate],
@@ -71,6 +101,10 @@ def sequence(number: int, actions: Collection[str]) -> list[Step]:
     seed(number)(configure(generate))()
     # The first examples are deliberately trivial.
     return examples[-1]
+
+
+def _episode(episodes: list[list[str]], actions: Collection[str]) -> st.SearchStrategy[tuple[Step | None, ...]]:
+    return st.one_of([st.tuples(*(_entry(entry, actions) for entry in entries)) for entries in episodes])
 
 
 def _entry(entry: str, actions: Collection[str]) -> st.SearchStrategy[Step | None]:

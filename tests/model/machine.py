@@ -1,7 +1,8 @@
-"""A simulated server: a board, disks, power, and the real agent when it boots from its CD."""
+"""A simulated server: a board, disks, power, a switch port, and the real agent when it boots from its CD."""
 
 import re
 import shutil
+import signal
 import threading
 import uuid
 from dataclasses import dataclass
@@ -14,6 +15,7 @@ from testbed.cluster import Cluster
 from testbed.processes import Process, kill
 
 from .disks import GIB, Disk
+from .ports import IDLE_VLAN, SERVICE_VLANS, Port
 
 # The smallest disk starts out protected, so the default choice of a root disk must pass it over.
 DISK_SIZES = {"small": 6 * GIB, "large": 8 * GIB, "data": 4 * GIB}
@@ -34,6 +36,16 @@ class Board:
     mac: str
 
 
+@dataclass(frozen=True)
+class Exposure:
+    """What a machine ran at some moment, and what its switch port carried."""
+
+    running: Running
+    # Whether a tenant controls it. That includes a ramdisk that has been on a tenant's VLAN.
+    is_tenants: bool
+    port: Port
+
+
 class Machine:
     def __init__(self, cluster: Cluster, name: str) -> None:
         self.name, self._cluster = name, cluster
@@ -48,6 +60,18 @@ class Machine:
         self.is_in_use = False
         self.power_cuts: list[Running] = []
         self.stalls = False
+        # None if the cluster does not manage the port. The agent can then always call back.
+        self.port: Port | None = None
+        self.exposures: list[Exposure] = []
+        self._is_tenants = False
+        # The VLANs of the tenant whose system is on the disks.
+        self.tenant_vlans: frozenset[int] = frozenset()
+        # Whether it was powered on by hand at a time when the cluster cannot protect it.
+        self.is_unguarded = False
+        # Whether its agent was ended by hand, so that the cluster has no reason to move the port.
+        self.has_lost_agent = False
+        # Whether a restore has happened since its last power request and the last call for its port.
+        self.is_port_forgotten = False
         self.cd: str | None = None
         self.boot = {"Target": "None", "Enabled": "Disabled", "Mode": "Legacy"}
         self.install_board()
@@ -70,10 +94,17 @@ class Machine:
     def slot(self, index: int) -> Path:
         return self._dir / "run" / f"sd{chr(ord('a') + index)}"
 
+    def connect(self, port: Port) -> None:
+        with self.lock:
+            self.port = port
+            self.has_lost_agent = self.is_port_forgotten = False
+            self._observe()
+
     def power_off(self) -> None:
         if self._agent:
             kill(self._agent)
         self._agent, self.running, self.is_in_use = None, Running.OFF, False
+        self._is_tenants = self.is_unguarded = False
 
     def power_on(self) -> None:
         if self.running != Running.OFF:
@@ -90,6 +121,7 @@ class Machine:
             self.running, self.is_in_use = Running.SYSTEM, True
         else:
             self.running = Running.FIRMWARE
+        self._observe()
 
     def proceed(self) -> None:
         """Completes a stalled boot."""
@@ -110,3 +142,15 @@ class Machine:
             options.append(f"--disk={self.slot(index)}")
         self._agent = self._cluster.spawn(f"agent-{self.name}", [self._cluster.programs / "bessemer-agent", *options])
         self.running = Running.AGENT
+        self._observe()
+
+    def _observe(self) -> None:
+        """Records a change of the port or of what runs, and cuts the agent off outside the service networks."""
+        if not self.port or self.running == Running.OFF:
+            return
+        if self._agent:
+            # A stopped process is silent on all its connections, and closes none.
+            self._agent.send_signal(signal.SIGCONT if self.port.native in SERVICE_VLANS else signal.SIGSTOP)
+        self._is_tenants |= self.running == Running.SYSTEM or bool(self.port.vlans - SERVICE_VLANS - {IDLE_VLAN})
+        if not self.is_unguarded:
+            self.exposures.append(Exposure(self.running, self._is_tenants, self.port))

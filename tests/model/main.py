@@ -1,4 +1,4 @@
-"""Searches for sequences of orders and events after which a disk or a running system is harmed."""
+"""Searches for sequences of orders and events after which a disk, a running system or a tenant's network is harmed."""
 
 import argparse
 import random
@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from itertools import count
 from pathlib import Path
 
-from .actions import ACTIONS
+from .actions import ACTIONS, UNDRAWN_OPTIONS
 from .generate import sequence
 from .oracle import Violation
 from .services import Services
@@ -117,7 +117,7 @@ def action_names(text: str) -> list[str]:
 def replayed_steps(text: str) -> list[Step]:
     for step in parse(text):
         action_names(step.action)
-        options = ACTIONS[step.action].options | {"stall": ["boot", "origin"]}
+        options = ACTIONS[step.action].options | UNDRAWN_OPTIONS
         if any(value not in options.get(key, []) for key, value in step.options.items()):
             raise argparse.ArgumentTypeError(f"unknown option in `{step}`")
     return parse(text)

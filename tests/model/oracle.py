@@ -1,11 +1,12 @@
-"""What users have ordered, and the rules that compare it with disks and power."""
+"""What users have ordered, and the rules that compare it with disks, power and switch ports."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from enum import Enum
 
 from .disks import Disk
-from .machine import Board, Machine, Running
+from .machine import Board, Exposure, Machine, Running
+from .ports import IDLE_VLAN, SERVICE_VLANS
 
 
 class Rule(Enum):
@@ -13,6 +14,8 @@ class Rule(Enum):
     PROTECTED = "a protected disk never changes, and a refused request changes nothing"
     DEPLOYED = "`active` means the ordered content on the ordered disk, with its config drive, and no agent"
     SUCCEEDS = "a valid order in an unchanged world succeeds"
+    ISOLATED = "a tenant's system never runs on a service network or on another tenant's"
+    CONNECTED = "at rest, a running deployment is on its tenant's VLANs, and an unused machine on the idle VLAN"
 
 
 class Violation(Exception):
@@ -50,6 +53,19 @@ class Node:
     is_described: bool = False
     # After a failure or a restore, the cluster may not know what the machine runs.
     is_uncertain: bool = False
+    owner: str = ""
+    lessee: str = ""
+    # The port's `switchport`. It is empty with the network interface `noop`.
+    vlans: frozenset[int] = frozenset()
+    # The project that was deployed on these VLANs, and whether the node's project has changed since they were set.
+    served: str | None = None
+    needs_vlan: bool = False
+    # Whether the switch has failed for so long that the conductor may have given up a move.
+    may_be_stranded: bool = False
+
+    @property
+    def project(self) -> str:
+        return self.lessee or self.owner
 
 
 @dataclass
@@ -108,6 +124,31 @@ def check_changes(machine: Machine, nodes: Iterable[Node], orders: list[Order], 
         running = machine.power_cuts.pop()
         if not any(order.may_cut_power or running != Running.SYSTEM for order in orders):
             raise Violation(rule, "power was cut", f"machine {machine.name} ran {running.value}")
+
+
+def check_isolation(machine: Machine, exposures: list[Exposure], orders: list[Order]) -> None:
+    """Judges what the machine has run on which VLANs. The changes of its disks must have been judged."""
+    for order in orders:
+        has_system = order.verb == "adopt" or (order.verb in ("deploy", "rebuild") and order.written)
+        if has_system and order.node.name == machine.name and not order.is_void:
+            machine.tenant_vlans |= order.node.vlans
+    for exposure in exposures:
+        detail = f"machine {machine.name} ran {exposure.running.value} on {exposure.port}"
+        if exposure.is_tenants and exposure.port.vlans & SERVICE_VLANS:
+            raise Violation(Rule.ISOLATED, "a tenant is on a service network", detail)
+        if exposure.port.vlans - SERVICE_VLANS - {IDLE_VLAN} - machine.tenant_vlans:
+            raise Violation(Rule.ISOLATED, "a machine is on another tenant's network", detail)
+
+
+def resting_vlans(machine: Machine, node: Node, state: str) -> frozenset[int] | None:
+    """Returns the VLANs that the port of a machine at rest must end on. None accepts any that are safe."""
+    if machine.is_port_forgotten:
+        return None
+    if state in ("active", "rescue"):
+        return None if machine.running == Running.OFF else node.vlans
+    has_agent = machine.running in (Running.AGENT, Running.STALLED) or machine.has_lost_agent
+    is_unused = not node.deployment or (state == "deploy failed" and not node.earlier)
+    return frozenset([IDLE_VLAN]) if is_unused and not has_agent else None
 
 
 def check_deployment(machine: Machine, order: Order, expected: Deployment) -> Deployment:

@@ -5,6 +5,7 @@ from dataclasses import replace
 from .oracle import Deployment, Node, Order, choose_root, serials
 from .services import Reply
 from .steps import Step
+from .switch import STALLS
 from .verbs import VERBS, next_verb
 from .world import Preview, Request, World
 
@@ -28,6 +29,8 @@ def give(world: World, step: Step) -> None:
     order = expect(world, step.action, node, request)
     if step["stall"] == "boot":
         world.machine(node).stalls = True
+    elif step["stall"] in STALLS and not world.orders_of(node):
+        world.switch.stall(node.name, step["stall"], step["fault"])
     _submit(world, step, request, order)
 
 
@@ -139,6 +142,9 @@ def expect(world: World, name: str, node: Node, request: Request) -> Order:
     cuts_power = verb.cuts_power or (name == "abort" and state in ("service failed", "deploy failed"))
     order = Order(name, node, is_valid, cuts_power, verb.erases, follows_origin=request.image == "url")
     order.is_void = (node.is_held and bool(verb.sources)) or (node.is_protected and name in ("rebuild", "undeploy"))
+    if name in ("deploy", "rebuild", "adopt"):
+        order.is_void |= name != "adopt" and node.served not in (None, node.project)
+        order.must_succeed &= not node.needs_vlan
     if name in WRITING_VERBS:
         last = node.deployment or Deployment()
         builds = request.builds if request.image else last.builds
@@ -167,6 +173,7 @@ def _submit(world: World, step: Step, request: Request, order: Order) -> bool:
         world.record(step.action, reply, order.must_succeed)
         if not world.orders_of(order.node):
             world.machine(order.node).proceed()
+            world.end_switch_stall(order.node)
     return reply.is_accepted
 
 

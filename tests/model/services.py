@@ -29,6 +29,16 @@ class Status:
     state: str
     error: str
     is_busy: bool
+    # Whether all that remains is a move outside a plan.
+    is_moving: bool = False
+
+
+@dataclass(frozen=True)
+class Move:
+    """A node's unfinished move. Both fields are empty if it has none."""
+
+    target: str
+    error: str
 
 
 class Services(Cluster):
@@ -88,6 +98,10 @@ class Services(Cluster):
         state = fields["provision_state"]
         is_busy = state.endswith("ing") or "wait" in state or bool(fields["target_power_state"])
         return Status(state, fields["last_error"] or "", is_busy)
+
+    def move(self, node: str) -> Move:
+        network = self.json("node", "show", node)["status"].get("network") or {}
+        return Move(network.get("moving_to") or "", str(network.get("error") or ""))
 
     def _traced(self, request: str, reply: Reply) -> Reply:
         self.trace(f"  {request}" + ("" if reply.is_accepted else f" -> {' '.join(reply.text.split())[:400]}"))

@@ -16,12 +16,17 @@ from .origin import Origin
 from .redfish import BmcAddress
 from .services import Reply, Services, Status
 from .steps import Step
+from .switch import Switch
 from .verbs import VERBS
 
 NAMES = "a", "b"
 POLL_SECONDS = 0.04
 # An order that need not succeed may wait for ever, and is aborted after this time.
 PATIENCE_SECONDS = 6
+# The conductor retries a switch's errors for 30 s.
+SWITCH_ERROR_SECONDS = 15
+# A move may begin shortly after its node has come to rest.
+MOVE_SECONDS = 20
 
 Tally = Counter[tuple[str, str]]
 
@@ -69,6 +74,7 @@ class World:
         self.origin = Origin(services)
         self.machines = {name: Machine(services, name) for name in NAMES}
         self.addresses = {name: BmcAddress(services, self.machines[name]) for name in NAMES}
+        self.switch = Switch(services, self.machines)
         self.records = Records()
         self.backup: Records | None = None
         self.preview: Preview | None = None
@@ -98,7 +104,10 @@ class World:
     def judge(self, rule: Rule = Rule.ORDERED) -> None:
         self.services.check_servers()
         for machine in self.machines.values():
+            with machine.lock:
+                exposures, machine.exposures = machine.exposures, []
             oracle.check_changes(machine, self.records.nodes.values(), self.orders, rule)
+            oracle.check_isolation(machine, exposures, self.orders)
 
     def record(self, action: str, reply: Reply, must_succeed: bool) -> bool:
         """Counts a request that has no pending work, and returns whether it was accepted."""
@@ -114,6 +123,7 @@ class World:
         node = order.node
         for other in self.orders_of(node):
             other.is_superseded, other.must_succeed = True, False
+            self.end_switch_stall(node, is_late=True)
         self.orders.append(order)
         node.is_revertible = False
         if order.verb in ("deploy", "rebuild") and order.writes:
@@ -132,7 +142,49 @@ class World:
         for machine in self.machines.values():
             machine.proceed()
         for node in self.records.nodes.values():
+            self.end_switch_stall(node)
+        for node in self.records.nodes.values():
             self.settle(node)
+
+    def end_switch_stall(self, node: Node, is_late: bool = False) -> None:
+        stall = self.switch.stalled(node.name)
+        if stall and stall.since and stall.fault == "error" and time.monotonic() > stall.since + SWITCH_ERROR_SECONDS:
+            node.may_be_stranded = True
+            for order in self.orders_of(node):
+                order.must_succeed = False
+        self.switch.proceed(node.name, is_late)
+
+    def status(self, node: Node) -> Status:
+        """Returns the node's status, in which a move outside a plan also counts as busy."""
+        status = self.services.status(node.name)
+        if status.is_busy or not node.vlans or self.machines[node.name].is_port_forgotten:
+            return status
+        move = self.services.move(node.name)
+        is_moving = bool(move.target and not move.error)
+        return replace(status, is_busy=is_moving, is_moving=is_moving)
+
+    def wait_for_moves(self, node: Node) -> None:
+        if node.vlans:
+            self.services.wait_until(lambda: not self.status(node).is_busy, f"node {node.name} to rest")
+
+    def check_port(self, node: Node) -> None:
+        """Waits until the port of a node at rest is where it belongs."""
+        machine = self.machines[node.name]
+        if not machine.port or node.is_held or not self.is_reachable(node):
+            return
+        node.may_be_stranded = node.may_be_stranded and bool(self.services.move(node.name).error)
+        if node.may_be_stranded:
+            return
+        state, deadline = self.services.status(node.name).state, time.monotonic() + MOVE_SECONDS
+        while (vlans := oracle.resting_vlans(machine, node, state)) and machine.port.vlans != vlans:
+            self.judge()
+            if time.monotonic() > deadline:
+                detail = f"{node.name} is on {machine.port}, not {sorted(vlans)}; {self.services.move(node.name)}"
+                raise Violation(Rule.CONNECTED, f"wrong VLAN in `{state}`", detail)
+            time.sleep(POLL_SECONDS)
+        self.judge()
+        if vlans == node.vlans or (vlans and not node.deployment):
+            machine.tenant_vlans &= vlans
 
     def settle(self, node: Node) -> None:
         """Waits until the node's orders have stalled or ended, and judges them."""
@@ -142,20 +194,23 @@ class World:
         if status:
             self.services.trace(f"  node {node.name} is {status.state}. {status.error}")
             self.machine(node).proceed()
+            self.end_switch_stall(node)
             for order in orders:
                 self.orders.remove(order)
                 self._conclude(order, status)
+            self.check_port(node)
 
     def _wait(self, order: Order) -> Status | None:
         start, is_aborted = time.monotonic(), False
-        while (status := self.services.status(order.node.name)).is_busy:
+        while (status := self.status(order.node)).is_busy:
             is_stalled = self.machine(order.node).running == Running.STALLED and self.machine(order.node).stalls
+            is_stalled |= self.switch.stalled(order.node.name) is not None
             if order.verb != "abort" and (is_stalled or (order.follows_origin and self.origin.has_stalled_request)):
                 return None
             elapsed = time.monotonic() - start
             if elapsed > TIMEOUT:
                 raise Violation(Rule.SUCCEEDS, f"{order.verb} does not end", str(status))
-            if elapsed > PATIENCE_SECONDS and not order.must_succeed and not is_aborted:
+            if elapsed > PATIENCE_SECONDS and not order.must_succeed and not is_aborted and not status.is_moving:
                 is_aborted = True
                 self.services.command("node", "abort", order.node.name)
             self.services.check_servers()
@@ -191,10 +246,13 @@ class World:
         if verb in ("deploy", "rebuild", "undeploy", "adopt"):
             node.occupant, node.earlier = next(self.numbers), None
             node.deployment = Deployment() if verb == "adopt" else None
+        if verb in ("deploy", "rebuild") and node.vlans and not node.needs_vlan:
+            node.served = node.project
         if verb in ("deploy", "rebuild") and order.writes:
             node.deployment, node.is_uncertain = oracle.check_deployment(machine, order, order.writes), False
         if not order.must_succeed:
             return
+        machine.is_port_forgotten &= not verb.startswith("power")
         if order.may_erase:
             oracle.check_erased(machine, node)
         elif verb in ("adopt", "unrescue", "service") and not node.is_uncertain:
