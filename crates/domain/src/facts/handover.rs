@@ -87,6 +87,15 @@ impl State {
         }
     }
 
+    /// The project whose system the node runs or is to run. A deployment stays that of its lessee.
+    pub(crate) fn user_of<'a>(&'a self, node: &'a Node) -> &'a str {
+        let earlier = node
+            .deployment
+            .as_ref()
+            .and_then(|it| self.facts(node.id).handover.deployments.get(&it.id));
+        earlier.filter(|it| !it.is_empty()).map_or_else(|| node.spec.tenant(), String::as_str)
+    }
+
     /// The node without what it held before its lessee had it.
     #[must_use]
     pub fn since_handover(&self, node: &Node) -> Node {
@@ -94,6 +103,7 @@ impl State {
         let mut seen = node.clone();
         let deployment = seen.deployment.take_if(|_| self.inherited(node).is_some());
         if deployment.is_some() {
+            seen.allocation = None;
             let spec = NodeSpec::clone(&node.spec);
             seen.spec =
                 NodeSpec { instance_info: JsonMap::new(), instance_name: String::new(), ..spec }

@@ -21,7 +21,7 @@ pub(crate) use self::placement::{placement, tenant_bindings};
 pub use self::plan::{OUTSIDE_PLAN, check_deployment, check_node, check_plan};
 pub(crate) use self::switchport::parse_vlans;
 pub use self::switchport::{Mode, SWITCHPORT, Switchport};
-pub(crate) use self::vlans::idle_vlan;
+pub(crate) use self::vlans::{check_site_vlan, check_tenant_port, idle_vlan};
 use crate::node::{HardwareType, Node, NodeSpec, text_of};
 use crate::readiness::Problem;
 use crate::site::settings::OFF;

@@ -126,8 +126,10 @@ impl Placement {
         if backend.separates() {
             check_exclusive(state, node)?;
         }
-        if self.network == Network::Tenant && backend == Backend::SwitchService {
+        if backend == Backend::SwitchService && self.network == Network::Tenant {
             vlans::check_tenant(state, node)?;
+        } else if backend == Backend::SwitchService {
+            vlans::check_vacant(state, node, self)?;
         }
         let is_agent_cut_off = self.network.is_service()
             && self.network != Network::Inspection

@@ -60,6 +60,7 @@ pub(crate) fn decide(state: &State, commands: &[SiteCommand], now: Timestamp) ->
             commanded.extend(values.keys().map(String::as_str));
         }
     }
+    commanded.iter().try_for_each(|key| crate::network::check_site_vlan(state, &site, key))?;
     let changes = state.site.changes_to(&site).into_iter();
     let events = changes.map(|change| Event::SiteChanged { change: Box::new(change) });
     let events = events.chain(settings::policy_events(state, &site, &commanded));

@@ -173,17 +173,18 @@ impl Api {
     /// The node as a message, with where its step stands.
     pub(crate) fn node_message(&self, state: &State, node: &Node) -> v1::Node {
         let mut message = bessemer_wire::node::to_proto(state, node);
-        if let (Some(status), Some((plan, _, planned))) = (&mut message.status, node.current_step())
-        {
-            let progress = self
-                .progress
-                .lock()
-                .expect("nothing panics while it holds the lock")
-                .of(&node.id, Instant::now())
-                // A retried error comes without a step.
-                .filter(|it| it.step.is_empty() || it.step == planned.step.to_string())
-                .cloned();
+        let Some(status) = &mut message.status else { return message };
+        let heard = || {
+            let all = self.progress.lock().expect("nothing panics while it holds the lock");
+            all.of(&node.id, Instant::now()).cloned()
+        };
+        if let Some((plan, _, planned)) = node.current_step() {
+            // A retried error comes without a step.
+            let progress =
+                heard().filter(|it| it.step.is_empty() || it.step == planned.step.to_string());
             progress::tell(status, plan.kind, &planned.status, progress);
+        } else if state.facts(node.id).network.due_move().is_some() {
+            progress::tell_retry(status, heard().as_ref());
         }
         message
     }

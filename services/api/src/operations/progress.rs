@@ -10,11 +10,7 @@ pub(crate) fn tell(
     step: &StepStatus,
     progress: Option<v1::Progress>,
 ) {
-    if let (Some(progress), Some(waiting_on)) = (&progress, &mut status.waiting_on)
-        && !progress.retried_error.is_empty()
-    {
-        waiting_on.what += &format!(" (retrying: {})", progress.retried_error);
-    }
+    tell_retry(status, progress.as_ref());
     match step {
         StepStatus::Running { started_at, .. } => {
             // A deployment before this one may have had the same step a moment ago.
@@ -34,5 +30,14 @@ pub(crate) fn tell(
             }
         }
         StepStatus::Done { .. } | StepStatus::Failed { .. } => {}
+    }
+}
+
+/// Adds the error that the conductor is retrying to what the node waits for.
+pub(crate) fn tell_retry(status: &mut v1::NodeStatus, progress: Option<&v1::Progress>) {
+    if let (Some(progress), Some(waiting_on)) = (progress, &mut status.waiting_on)
+        && !progress.retried_error.is_empty()
+    {
+        waiting_on.what += &format!(" (retrying: {})", progress.retried_error);
     }
 }

@@ -194,6 +194,10 @@ pub(crate) async fn describe_vif(
         Err(status) if status.code() == Code::InvalidArgument => {
             Err(Invalid::new("vif", &vif, format!("is refused: {}", status.message())).into())
         }
+        Err(status) if status.code() == Code::FailedPrecondition => {
+            Err(Invalid::new("vif", &vif, format!("cannot be checked: {}", status.message()))
+                .into())
+        }
         Err(status) => Err(unreachable(&status, address)),
     }
 }

@@ -115,9 +115,13 @@ async fn carry_out(
         };
         // A link that never worked and has been corrected must not block the node for ever.
         let is_dropped = matches!(&reset.binding, Binding::Vlans { link, .. }
-            if !targets.iter().any(|it| it.is_same_port(link)));
-        if reset.is_confirmed || !is_dropped {
+            if !targets.iter().any(|it| (&it.switch_id, &it.port_id) == (&link.switch_id, &link.port_id)));
+        if !is_dropped {
             return Err(failure);
+        }
+        if reset.is_confirmed {
+            let remedy = "if that switch port is gone, set the network interface to noop and back";
+            return Err(Failure { message: format!("{}; {remedy}", failure.message), ..failure });
         }
         tracing::warn!(node.id = %job.node, error = failure.message, "former switch port not reset");
     }

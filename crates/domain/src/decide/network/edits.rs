@@ -1,7 +1,7 @@
 //! The rules for changing a node or port while the node's ports are managed.
 
 use crate::event::{Event, Subject};
-use crate::network::{Backend, Link, SWITCHPORT, Switchport};
+use crate::network::{Backend, Link, SWITCHPORT, Switchport, check_tenant_port};
 use crate::node::{Node, NodeSpec, PlanKind, ProvisionState};
 use crate::port::PortSpec;
 use crate::{Invalid, Rejection, State};
@@ -55,10 +55,22 @@ fn check_port(
         check_no_plan(node, "a change of its ports")?;
     }
     if let Some(port) = after.filter(|_| backend == Backend::SwitchService) {
-        Switchport::of(port).map_err(|invalid| invalid.under("spec"))?;
+        let setting = Switchport::of(port).map_err(|invalid| invalid.under("spec"))?;
+        let is_new = before.and_then(|it| Switchport::of(it).ok()?) != setting;
+        // On a deployed node it would take effect at once.
+        if let Some(setting) = setting.filter(|_| is_new && is_running(node)) {
+            check_tenant_port(state, node, &port.address.to_string(), &setting).map_err(|it| {
+                Invalid::new(
+                    "spec.extra.switchport",
+                    &setting.to_string(),
+                    format!("is refused: {}", it.message),
+                )
+            })?;
+        }
     }
     if before.and_then(Link::of).is_some_and(|link| Some(link) != after.and_then(Link::of)) {
-        check_unused(node, "spec.local_link_connection", "")?;
+        let field = if after.is_some() { "spec.local_link_connection" } else { "port" };
+        check_unused(node, field, "")?;
     }
     Ok(())
 }
@@ -67,11 +79,13 @@ pub(super) fn check_no_plan(node: &Node, change: &str) -> Result<(), Rejection> 
     crate::decide::check_idle(node, change)
 }
 
+fn is_running(node: &Node) -> bool {
+    [ProvisionState::Active, ProvisionState::Rescue].contains(&node.provision.state)
+}
+
 fn check_unused(node: &Node, field: &str, value: &str) -> Result<(), Invalid> {
     let state = node.provision.state;
-    if node.maintenance.is_some()
-        || ![ProvisionState::Active, ProvisionState::Rescue].contains(&state)
-    {
+    if node.maintenance.is_some() || !is_running(node) {
         return Ok(());
     }
     let reason =
@@ -98,12 +112,8 @@ pub(in crate::decide) fn check_delete(state: &State, node: &Node) -> Result<(), 
     if is_placed || node.maintenance.is_some() {
         return Ok(());
     }
-    Err(Rejection::Busy {
-        node: node.label(),
-        work: "ports that are not on the idle network yet (power it off, or set maintenance)"
-            .into(),
-        verb: "delete".to_owned(),
-    })
+    let reason = "has ports that are not on the idle network yet; power it off, or set maintenance";
+    Err(Invalid::new("node", &node.label(), reason).into())
 }
 
 /// The events that end VIFs and records with the deployment, tenant or back end that they were for.

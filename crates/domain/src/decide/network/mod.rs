@@ -133,12 +133,13 @@ fn start(
 }
 
 /// The network of a node without a plan. `None` if its ports are to be left alone.
-fn resting_network(state: &State, node: &Node) -> Option<Network> {
+fn resting_network(state: &State, node: &Node, has_request: bool) -> Option<Network> {
     let attachment = &state.facts(node.id).network;
     if [ProvisionState::Active, ProvisionState::Rescue].contains(&node.provision.state) {
         return Some(Network::Tenant);
     }
-    attachment.latest().filter(|_| node.machine.idle.is_none())?;
+    // An idle agent keeps its network, but a machine that is powered on may boot anything.
+    attachment.latest().filter(|_| node.machine.idle.is_none() || has_request)?;
     // The plan has failed without taking the system off its network.
     let stays = node.deployment.is_some()
         && attachment.applied.as_ref().is_some_and(|it| it.network == Network::Tenant);
@@ -150,7 +151,7 @@ fn resting_network(state: &State, node: &Node) -> Option<Network> {
 fn correct(state: &State, command: CommandId, node: &Node, has_request: bool) -> Option<Event> {
     let backend = node.spec.network_backend().filter(|_| node.current_step().is_none())?;
     let attachment = &state.facts(node.id).network;
-    let network = resting_network(state, node)?;
+    let network = resting_network(state, node, has_request)?;
     // After a restore, a machine that the backup has as unused may be running for a tenant.
     if (attachment.is_stale || state.is_held(node.id)) && !has_request {
         return None;

@@ -55,7 +55,7 @@ pub(in crate::decide) fn attach(
         );
         return Err(Invalid::new("vif", &wanted.id, reason).into());
     };
-    let project = node.spec.tenant().to_owned();
+    let project = state.user_of(node).to_owned();
     let vif = Vif { id: wanted.id.clone(), port, portgroup, project };
     Ok(vec![(Subject::Node(node.id), Event::VifAttached { vif })])
 }

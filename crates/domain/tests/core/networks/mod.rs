@@ -334,3 +334,45 @@ fn restored_settings_are_applied_again_before_a_start() {
     world.expect(CommandBody::ReleaseHolds { nodes, resume: false, keep_available: false });
     assert_eq!(moves(&mut world, |world| power(world, PowerTarget::Reboot)), [Network::Tenant]);
 }
+
+#[test]
+fn running_system_keeps_its_project_when_the_lessee_changes() {
+    let mut world = site();
+    add_available(&mut world, 2, "blue", 200);
+    run_deploy(&mut world);
+    add_available(&mut world, 1, "red", 100);
+    deploy(&mut world, deployment());
+    lease(&mut world, "blue");
+    world.settle();
+    assert!(set_vlan(&mut world, 200).unwrap_err().to_string().contains("another project"));
+    add_available(&mut world, 3, "blue", 100);
+    run_deploy(&mut world);
+    assert_eq!(reason(&world), "NETWORK_OF_ANOTHER");
+}
+
+#[test]
+fn no_service_network_gets_a_vlan_on_which_a_system_runs() {
+    let mut world = active();
+    for (key, vlan) in [("cleaning", 100), ("idle", 100), ("idle", 10), ("cleaning", 999)] {
+        let value = (
+            format!("ironic_networking.{key}_network"),
+            Some(format!("access/native_vlan={vlan}")),
+        );
+        let changes = vec![SiteCommand::Set { values: [value].into() }];
+        assert!(world.send(CommandBody::ChangeSite { changes }).is_err(), "{key} {vlan}");
+    }
+    add_node(&mut world, 2, "ironic-networking", Some("p2"));
+    let own = Some("access/native_vlan=100".into());
+    world.update(FieldChange::DriverInfoKey("cleaning_network".to_owned(), own)).unwrap();
+    assert_eq!(moves(&mut world, |world| run(world, ProvisionVerb::Provide)), []);
+    assert_eq!(reason(&world), "NETWORK_OF_ANOTHER");
+}
+
+#[test]
+fn former_idle_vlan_is_reserved_while_a_node_is_on_it() {
+    let mut world = available();
+    set(&mut world, &[("ironic_networking.idle_network", "access/native_vlan=998")]);
+    add_available(&mut world, 2, "blue", 999);
+    run_deploy(&mut world);
+    assert_eq!(reason(&world), "NETWORK_OF_ANOTHER");
+}

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bessemer_domain::facts::handover::Inherited;
 use bessemer_domain::ids::NodeId;
 use bessemer_domain::network::{Backend, Vif};
 use bessemer_domain::node::Node;
@@ -62,6 +63,10 @@ impl Api {
     ) -> Result<CommandBody, Failure> {
         if !request.port.is_empty() && !request.portgroup.is_empty() {
             return Err(Invalid::new("portgroup", &request.portgroup, "excludes `port`").into());
+        }
+        if state.inherited(node) == Some(Inherited::FromLessee) {
+            let reason = "runs an earlier lessee's system; undeploy it first";
+            return Err(Invalid::new("node", &node.label(), reason).into());
         }
         let mut vif = Vif::default();
         vif.id = vif_id(&request.vif)?;
