@@ -78,7 +78,7 @@ class Response:
         if (
             self.role is Role.ADMIN
             and endpoint.rpc
-            and ("EventService/" in endpoint.name or "/Backup" in endpoint.name)
+            and any(it in endpoint.name for it in ("EventService/", "TemplateService/", "/Backup"))
         ):
             return Surface.RAW
         return Surface.EVENTS if "EventService/" in endpoint.name or endpoint.name == "GET /v1/events" else Surface.API

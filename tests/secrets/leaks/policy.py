@@ -84,4 +84,7 @@ STRANGER_PRIVATE = private(Role.STRANGER)
 LEASED_PRIVATE = private(*OWNERS, *LESSEES, Role.EARLIER)
 
 #: Protobuf messages that no response to a lessee may contain.
-HIDDEN_FROM_LESSEES = frozenset({"bessemer.v1.Inventory", "bessemer.v1.Event"})
+HIDDEN_FROM_LESSEES = frozenset({"bessemer.v1.Inventory"})
+
+#: The beginnings of the only event types that a lessee may read.
+LESSEE_EVENTS = ("node.provision_state_changed", "node.power_", "node.maintenance_")

@@ -3,7 +3,7 @@
 from typing import Any
 
 from .fixtures import RESOURCE_CLASS, Fixtures
-from .policy import LESSEES, OWNERS, Role
+from .policy import LESSEE_EVENTS, LESSEES, OWNERS, Role
 from .report import Report
 
 SECTION = "Projects"
@@ -26,13 +26,16 @@ def check_reads(fixtures: Fixtures, report: Report) -> None:
             "REST history": _rest(fixtures, role, f"/v1/nodes/{node}/history").get("history"),
             "REST inventory": _rest(fixtures, role, f"/v1/nodes/{node}/inventory").get("inventory"),
             "REST driver_info": _rest(fixtures, role, f"/v1/nodes/{node}").get("driver_info", {}).get("disk_bytes"),
-            "REST events": _rest(fixtures, role, f"/v1/events?node={node}").get("events"),
-            "gRPC events": (it := client.rpc(role, "ListEvents", filter={"node": node})).is_ok
-            and it.json().get("events"),
         }
         for name, view in views.items():
             if bool(view) != (role in OWNERS):
                 report.add(SECTION, f"{role.value} {'sees' if view else 'does not see'} a leased node's", name)
+        listed = client.must(role, "ListEvents", filter={"node": node}, page_size=1000).get("events", [])
+        records = _rest(fixtures, role, f"/v1/events?node={node}").get("events", [])
+        for name, types in ("gRPC", [it["type"] for it in listed]), ("REST", [it["event"]["type"] for it in records]):
+            has_others = any(not it.startswith(LESSEE_EVENTS) for it in types)
+            if not types or has_others != (role in OWNERS):
+                report.add(SECTION, f"{role.value} reads the wrong events of a leased node", f"{name}: {set(types)}")
     for role in LESSEES:
         errors = {
             "gRPC": client.must(role, "GetNode", node="failed")["status"].get("last_error", ""),

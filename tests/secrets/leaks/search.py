@@ -17,7 +17,7 @@ from testbed.cluster import CACHE
 from . import markers
 from .client import Response, message_class
 from .endpoints import DASHBOARD, Endpoint
-from .policy import HIDDEN_FROM_LESSEES, LESSEES, MASKED, SEALED, Role, Surface
+from .policy import HIDDEN_FROM_LESSEES, LESSEES, MASKED, OWNERS, SEALED, Role, Surface
 from .report import Report
 from .site import SERVICES, Site
 from .sweep import Pair
@@ -138,6 +138,9 @@ def check_coverage(site: Site, report: Report) -> None:
 
 def compare_pairs(pairs: list[Pair], report: Report) -> None:
     for pair in pairs:
+        if pair.foreign.role in OWNERS and "?instance_uuid=" in str(pair.foreign.request):
+            # This filters by a field of the owner's own node, which holds its lessee's allocation.
+            continue
         foreign = _comparable(pair.foreign, pair.foreign_reference)
         absent = _comparable(pair.absent, pair.absent_reference)
         if foreign != absent:

@@ -69,7 +69,9 @@ pub(super) fn make_available(node: &Node) -> Decision {
 pub(super) fn update(state: &State, node: &Node, changes: &[FieldChange]) -> Decision {
     let mut name = node.name.clone();
     let mut spec = NodeSpec::clone(&node.spec);
-    if state.feature_level >= FeatureLevel::BINDS_ORDERS && ends_unused_lease(node, changes) {
+    let ends_lease =
+        state.feature_level >= FeatureLevel::BINDS_ORDERS && ends_unused_lease(node, changes);
+    if ends_lease {
         spec.instance_info.clear();
         spec.instance_name.clear();
     }
@@ -97,11 +99,17 @@ pub(super) fn update(state: &State, node: &Node, changes: &[FieldChange]) -> Dec
             verb: "update of driver, driver_info or conductor_group".to_owned(),
         });
     }
-    Ok(vec![(Subject::Node(node.id), Event::NodeUpdated { name, spec: Arc::new(spec) })])
+    let mut events =
+        vec![(Subject::Node(node.id), Event::NodeUpdated { name, spec: Arc::new(spec) })];
+    let allocation = node.allocation.and_then(|id| state.allocation(id));
+    if ends_lease && allocation.is_some_and(|it| it.spec.owner == node.spec.lessee) {
+        events.extend(super::allocation::released(node));
+    }
+    Ok(events)
 }
 
-/// The next lessee would see and deploy the `instance_info` that this one has left. On a deployed
-/// node, the undeployment clears it.
+/// The next lessee would get the `instance_info` and allocation that this one has left. On a
+/// deployed node, the undeployment ends them.
 fn ends_unused_lease(node: &Node, changes: &[FieldChange]) -> bool {
     let lessee = &node.spec.lessee;
     let is_changed =

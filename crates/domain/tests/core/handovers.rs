@@ -121,3 +121,13 @@ fn project_allocates_neither_an_unowned_node_nor_one_that_it_has_leased_out() {
     lease(&mut world, "");
     assert!(allocate(&mut world, 3));
 }
+
+#[test]
+fn allocation_of_an_unused_node_ends_with_its_lease() {
+    let mut world = World::available().upgraded();
+    world.update(FieldChange::ResourceClass("gold".to_owned())).unwrap();
+    lease(&mut world, "blue");
+    assert!(allocate(&mut world, 1));
+    lease(&mut world, "red");
+    assert_eq!(world.node().allocation, None);
+}

@@ -3,6 +3,7 @@
 
 use bessemer_domain::Rejection;
 use bessemer_domain::ids::NodeId;
+use bessemer_domain::node::Node;
 use bessemer_proto::v1;
 use bessemer_wire::Failure;
 use bessemer_wire::python_agent::awaits_inventory;
@@ -36,11 +37,11 @@ impl Api {
         let (state, node) = self.node_of_machine(machine).await?;
         // For other work the agent's lookup follows, which a bound token would refuse.
         if !awaits_inventory(&node) {
-            let (node, state) = (node.label(), node.provision.state);
+            let (node, state) = (node.id.to_string(), node.provision.state);
             return Err(Rejection::AgentNotExpected { node, state }.into());
         }
         let address = conductor_address(&state, &node)?;
-        let token = self.bind(&state, &node, "").await?;
+        let token = self.bind(&state, &node, "").await.map_err(|it| without_name(it, &node))?;
         let request = v1::RelayInventoryRequest {
             node_id: node.id.to_string(),
             agent_token: token.clone(),
@@ -62,11 +63,22 @@ impl Api {
                 .as_ref()
                 .is_none_or(|agent| agent.token_digest != digest(&heartbeat.agent_token))
             {
-                return Err(Failure::SessionNotAdmitted { node: node.label() });
+                return Err(Failure::SessionNotAdmitted { node: node.id.to_string() });
             }
             conductor_address(state, node)
         });
         let address = address.await??;
         conductors::relay_heartbeat(&self.transport, &address, heartbeat).await
     }
+}
+
+/// These routes need no login, and are on the listener that projects use.
+fn without_name(mut failure: Failure, of: &Node) -> Failure {
+    if let Failure::Rejected(
+        Rejection::AgentNotExpected { node, .. } | Rejection::AgentAlreadyBound { node },
+    ) = &mut failure
+    {
+        *node = of.id.to_string();
+    }
+    failure
 }

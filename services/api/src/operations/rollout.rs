@@ -6,6 +6,7 @@ use bessemer_domain::facts::content::Content;
 use bessemer_domain::facts::terms::Terms;
 use bessemer_domain::ids::{NodeId, NodeName, RolloutId};
 use bessemer_domain::node::{DeployInterface, ImageChecksum, Verb};
+use bessemer_domain::rollout::HealthCheckKind;
 use bessemer_domain::rollout::{NODES_MAX, Rollout, RolloutSpec, RolloutVerb};
 use bessemer_domain::{CommandBody, Invalid, State, Subject};
 use bessemer_proto::v1;
@@ -252,7 +253,17 @@ impl Api {
                 None => reference.id(state)?,
                 project => reference.find_for(project, state)?.id,
             };
-            let rollout = find(state, &request.rollout)?.id;
+            let found = find(state, &request.rollout)?;
+            // To a project, a rollout exists only if it asks for the health of this node.
+            let kind = found.spec.health_check.as_ref().map(|check| &check.kind);
+            let asks = || {
+                kind == Some(&HealthCheckKind::CallBack {})
+                    && found.stages(state).any(|it| it.0 == node)
+            };
+            if caller.project.is_some() && !asks() {
+                return Err(Failure::not_found("rollout", &request.rollout));
+            }
+            let rollout = found.id;
             let body = CommandBody::CallBack { rollout, node, failure };
             project::check_change(caller.project.as_deref(), state, node, &body)?;
             Ok::<_, Failure>((rollout, node, body))

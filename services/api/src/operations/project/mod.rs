@@ -7,10 +7,10 @@ mod events;
 
 use std::borrow::Cow;
 
-use bessemer_domain::State;
 use bessemer_domain::allocation::Allocation;
 use bessemer_domain::facts::handover::Inherited;
 use bessemer_domain::node::{JsonMap, Node, NodeSpec};
+use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
 use bessemer_wire::{Failure, redact};
 
@@ -63,8 +63,8 @@ pub(crate) fn check_own_deployment(
     node: &Node,
 ) -> Result<(), Failure> {
     if is_lessee(project, node) && state.inherited(node).is_some() {
-        let reason = "its deployment is older than the lease; undeploy it first";
-        return Err(denied(project, "deploy", node, reason));
+        let reason = "has a deployment that is older than the lease; undeploy it first";
+        return Err(Invalid::new("node", &node.label(), reason).into());
     }
     Ok(())
 }
@@ -76,8 +76,8 @@ pub(crate) fn check_own_system(
     node: &Node,
 ) -> Result<(), Failure> {
     if is_lessee(project, node) && state.inherited(node) == Some(Inherited::FromLessee) {
-        let reason = "it holds an earlier tenant's system; undeploy it first";
-        return Err(denied(project, "use", node, reason));
+        let reason = "holds an earlier tenant's system; undeploy it first";
+        return Err(Invalid::new("node", &node.label(), reason).into());
     }
     Ok(())
 }
