@@ -40,7 +40,10 @@ use crate::world::{
 /// A life and the directory that holds it.
 type Life = (&'static str, fn() -> World);
 
-pub(crate) const LIVES: [Life; 31] = [
+pub(crate) const LIVES: [Life; 34] = [
+    ("handovers", crate::handovers::scenario),
+    ("url_secrets", crate::url_secrets::scenario),
+    ("networks", crate::networks::scenario),
     ("erasure", crate::erasure::scenario),
     ("site", crate::site::scenario),
     ("facts", crate::facts::scenario),
