@@ -55,6 +55,7 @@ suite ironic release programs "the same client session against a real Ironic" te
 suite keystone release programs "roles and projects of a real Keystone" tests/ironic/run-keystone
 suite glance release programs "images from a real Glance" tests/ironic/run-glance
 suite nova release programs "Nova's Ironic driver" tests/ironic/run-nova
+suite nova-vifs release programs "Nova's Ironic driver with a Neutron port, on Open vSwitch" "tests/networks/run nova"
 suite ansible release programs "the Ansible collection openstack.cloud" tests/ironic/run-ansible
 suite import release programs "import of a site from a real Ironic" tests/ironic/run-import
 suite simulation release nothing "1,000 seeds of the simulation" scripts/simulate
