@@ -203,8 +203,14 @@ pub(crate) fn browser(transport: &Transport) -> reqwest::Client {
 fn released_routes_keep_their_permissions() {
     for (released, served) in [(REST_ROUTES, rest_routes()), (DASHBOARD_ROUTES, dashboard_routes())]
     {
-        for route in released {
-            assert!(served.contains(route), "{route:?}");
+        for route @ (method, path, need) in released {
+            // Projects have gained their own allocations and events, with the same roles.
+            let is_opened = path.contains("/allocation") || *path == "/v1/events";
+            let need = match *need {
+                Need::One { roles, .. } if is_opened => Need::One { roles, by_project: true },
+                need @ (Need::One { .. } | Need::Nothing) => need,
+            };
+            assert!(served.contains(&(method, path, need)), "{route:?}");
         }
     }
 }

@@ -7,7 +7,7 @@ use bessemer_hardware::{Disk, Firmware, Upkeep, Volume};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::agent::{self, Writes};
-use super::switch::{SERVICE_VLAN, TENANT_VLAN};
+use super::scenarios::{SERVICE_VLAN, TENANT_VLAN};
 use super::world::World;
 
 /// Longer than a conductor waits for an agent that was connected before.

@@ -3,9 +3,12 @@
 use bessemer_domain::CommandBody;
 use bessemer_domain::command::ProvisionVerb as Verb;
 use bessemer_domain::ids::NodeId;
+use bessemer_domain::ids::PortId;
 use bessemer_domain::node::{
     BootInterface, DeployInterface, DeploymentSpec, NodeSpec, RaidConfig, RequestedStep, Step,
 };
+use bessemer_domain::port::PortChange;
+use bessemer_domain::site::SiteCommand;
 use bessemer_proto::v1;
 use bessemer_wire::deployment::spec_from_proto;
 use serde_json::{Value, json};
@@ -277,7 +280,7 @@ pub(super) fn firmware_update_without_agent() -> Scenario {
 pub(super) fn deploy_on_tenant_network() -> Scenario {
     let interface = ("network".to_owned(), "ironic-networking".to_owned());
     let mut scenario = active().with(|spec| spec.interfaces.extend([interface]));
-    scenario.commands.splice(0..0, super::switch::setup());
+    scenario.commands.splice(0..0, network_setup());
     scenario
 }
 
@@ -287,4 +290,28 @@ pub(super) fn rescue_on_tenant_network() -> Scenario {
 
 pub(super) fn undeploy_from_tenant_network() -> Scenario {
     deploy_on_tenant_network().with(|spec| spec.automated_clean = Some(true)).then(Verb::Undeploy)
+}
+
+pub(super) const SERVICE_VLAN: u16 = 10;
+pub(super) const TENANT_VLAN: u16 = 100;
+
+/// The site's networks, and the node's link and VLAN.
+fn network_setup() -> [CommandBody; 2] {
+    let values = [
+        ("url", "http://switches".to_owned()),
+        ("idle_network", "access/native_vlan=999".to_owned()),
+        ("provisioning_network", format!("access/native_vlan={SERVICE_VLAN}")),
+    ];
+    let values = values.map(|(key, value)| (format!("ironic_networking.{key}"), Some(value)));
+    let link = json!({"switch_id": "02:00:00:00:00:01", "port_id": "p1"});
+    let vlan = json!({"mode": "access", "native_vlan": TENANT_VLAN});
+    let changes = vec![
+        PortChange::LocalLinkConnection(serde_json::from_value(link).unwrap()),
+        PortChange::ExtraKey("switchport".to_owned(), Some(vlan)),
+    ];
+    let port = PortId::new(Uuid::from_u128(1));
+    [
+        CommandBody::ChangeSite { changes: vec![SiteCommand::Set { values: values.into() }] },
+        CommandBody::UpdatePort { port, expected_version: None, changes },
+    ]
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bessemer_domain::CommandBody;
 use bessemer_domain::command::ProvisionVerb;
 use bessemer_domain::effects::{Effect, effect};
+use bessemer_domain::facts::url_secrets::Purpose;
 use bessemer_domain::lease::OwnLease;
 use bessemer_domain::node::Step;
 use tokio::sync::watch;
@@ -84,6 +85,10 @@ async fn run_to_end(scenario: &Scenario, interrupt_at: Option<usize>) -> Run {
         state.boot_always.truncate(state.boot_always.find('_').unwrap_or(usize::MAX));
         format!("{state:?} {recorded:?}")
     };
+    // The URL of a deployment's medium must have the recorded secret, which is random.
+    let secrets = world.state.borrow().facts(NODE).url_secrets.clone();
+    let token = node.deployment.as_ref().map(|it| secrets.token(it.id, Purpose::BootMedia));
+    let end_state = token.map_or(end_state.clone(), |token| end_state.replace(&token, "TOKEN"));
     let boots = machine.lock().boots;
     let mut log = std::mem::take(&mut *world.log());
     log.faults.extend(node.last_error);

@@ -1,38 +1,10 @@
 //! A switch port, which records a fault if a system runs on the wrong VLAN.
 
-use bessemer_domain::CommandBody;
-use bessemer_domain::ids::PortId;
 use bessemer_domain::network::Binding;
-use bessemer_domain::port::PortChange;
-use bessemer_domain::site::SiteCommand;
-use serde_json::json;
-use uuid::Uuid;
 
 use super::bmc::Link;
+use super::scenarios::SERVICE_VLAN;
 use crate::network::{Call, NetworkError, Networks};
-
-pub(super) const SERVICE_VLAN: u16 = 10;
-pub(super) const TENANT_VLAN: u16 = 100;
-
-pub(super) fn setup() -> [CommandBody; 2] {
-    let values = [
-        ("url", "http://switches".to_owned()),
-        ("idle_network", "access/native_vlan=999".to_owned()),
-        ("provisioning_network", format!("access/native_vlan={SERVICE_VLAN}")),
-    ];
-    let values = values.map(|(key, value)| (format!("ironic_networking.{key}"), Some(value)));
-    let link = json!({"switch_id": "02:00:00:00:00:01", "port_id": "p1"});
-    let vlan = json!({"mode": "access", "native_vlan": TENANT_VLAN});
-    let changes = vec![
-        PortChange::LocalLinkConnection(serde_json::from_value(link).unwrap()),
-        PortChange::ExtraKey("switchport".to_owned(), Some(vlan)),
-    ];
-    let port = PortId::new(Uuid::from_u128(1));
-    [
-        CommandBody::ChangeSite { changes: vec![SiteCommand::Set { values: values.into() }] },
-        CommandBody::UpdatePort { port, expected_version: None, changes },
-    ]
-}
 
 impl Link {
     async fn set_vlan(&self, name: &str, call: &Call<'_>, vlan: u16) -> Result<(), NetworkError> {

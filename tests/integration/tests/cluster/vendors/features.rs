@@ -107,19 +107,17 @@ async fn an_arm_machine_gets_its_own_ramdisk_by_tls_1_2_from_its_second_drive() 
         bmc.tree.edit("/redfish/v1/Systems/1/Processors/1")["InstructionSet"] = "ARM-A64".into();
     });
     // The test's agent will report this host's architecture, which would count before the BMC's.
-    machine.enroll("--property cpu_arch=aarch64").await;
+    // Fast track keeps the agent, and with it the URL of its ISO.
+    machine.enroll("--property cpu_arch=aarch64 --driver-info fast_track=true").await;
     assert!(machine.node("history", "-o json").await.contains(r#""architecture": "aarch64""#));
     machine.node("clean", "--clean-step erase_devices_metadata --wait").await;
     let booted = machine.bmc(|bmc| bmc.boots[0].clone());
     let url = booted.strip_prefix("cd ").filter(|url| url.starts_with("https://")).expect(&booted);
-    let fetched = Command::new("curl")
-        .args(["--silent", "--insecure", "--noproxy", "*", "--tls-max", "1.2", url])
-        .output()
-        .unwrap();
-    assert_eq!(
-        fetched.stdout,
-        fs::read(lab.ramdisk.path().join("arm64/bessemer-ramdisk.iso")).unwrap()
-    );
+    let arguments = ["--silent", "--insecure", "--noproxy", "*", "--tls-max", "1.2", url];
+    let fetch = || Command::new("curl").args(arguments).output().unwrap().stdout;
+    assert_eq!(fetch(), fs::read(lab.ramdisk.path().join("arm64/bessemer-ramdisk.iso")).unwrap());
+    machine.node("power off", "--wait").await;
+    assert_eq!(fetch(), b"", "the URL ends with the agent");
 }
 
 #[tokio::test(flavor = "multi_thread")]
