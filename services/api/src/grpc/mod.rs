@@ -48,8 +48,14 @@ fn outgoing<M: Name + Default>(
     clearance: Clearance,
     result: Result<M, impl Into<Status>>,
 ) -> Result<M, Status> {
-    let message = result.map_err(|error| clearance.status(error.into()))?;
+    let message = result.map_err(|error| outgoing_error(clearance, error.into()))?;
     Ok(clearance.message(message)?)
+}
+
+/// A redacted error loses its details, because they repeat the message.
+fn outgoing_error(clearance: Clearance, status: Status) -> Status {
+    let code = status.code();
+    clearance.error(status.message()).map_or(status, |message| Status::new(code, message))
 }
 
 type Responses<M> = BoxStream<'static, Result<M, Status>>;
@@ -59,7 +65,7 @@ fn outgoing_stream<M: Name + Default + 'static, E: Into<Status>>(
     result: Result<impl Stream<Item = Result<M, E>> + Send + 'static, impl Into<Status>>,
 ) -> Result<Response<Responses<M>>, Status> {
     let clearance = Clearance::of(&requester.who);
-    let responses = result.map_err(|error| clearance.status(error.into()))?;
+    let responses = result.map_err(|error| outgoing_error(clearance, error.into()))?;
     Ok(Response::new(responses.map(move |it| outgoing(clearance, it)).boxed()))
 }
 

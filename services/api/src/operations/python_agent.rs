@@ -3,7 +3,6 @@
 
 use bessemer_domain::Rejection;
 use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::Node;
 use bessemer_proto::v1;
 use bessemer_wire::Failure;
 use bessemer_wire::python_agent::awaits_inventory;
@@ -41,7 +40,7 @@ impl Api {
             return Err(Rejection::AgentNotExpected { node, state }.into());
         }
         let address = conductor_address(&state, &node)?;
-        let token = self.bind(&state, &node, "").await.map_err(|it| without_name(it, &node))?;
+        let token = self.bind(&state, &node, "").await.map_err(without_name)?;
         let request = v1::RelayInventoryRequest {
             node_id: node.id.to_string(),
             agent_token: token.clone(),
@@ -72,13 +71,13 @@ impl Api {
     }
 }
 
-/// These routes need no login, and are on the listener that projects use.
-fn without_name(mut failure: Failure, of: &Node) -> Failure {
+/// The agent's REST routes need no login, so their errors must not name a node.
+pub(crate) fn without_name(mut failure: Failure) -> Failure {
     if let Failure::Rejected(
         Rejection::AgentNotExpected { node, .. } | Rejection::AgentAlreadyBound { node },
     ) = &mut failure
     {
-        *node = of.id.to_string();
+        "of this machine".clone_into(node);
     }
     failure
 }

@@ -15,7 +15,6 @@ use bessemer_wire::{Failure, event, redact, template};
 use prost::Name;
 use prost_reflect::{DescriptorPool, DynamicMessage, ReflectMessage, Value};
 use serde_json::json;
-use tonic::Status;
 
 /// The fields of a config drive that hold its files.
 const FILE_FIELDS: [&str; 2] = ["user_data", "content"];
@@ -65,13 +64,9 @@ impl Clearance {
             .ok_or_else(|| Failure::Stored { what: format!("a {} cannot be redacted", M::NAME) })
     }
 
-    /// The error of any RPC. Its details are dropped with a secret, because they repeat it.
-    pub(crate) fn status(self, status: Status) -> Status {
-        let text = redact::text(status.message());
-        if self == Self::Redacted && text != status.message() {
-            return Status::new(status.code(), text);
-        }
-        status
+    /// The message of an error, if the caller must not see it as it is.
+    pub(crate) fn error(self, message: &str) -> Option<String> {
+        Some(redact::text(message)).filter(|text| self == Self::Redacted && text != message)
     }
 
     /// A template. Only admins, who send it back, see the secrets in its steps' arguments.

@@ -15,6 +15,7 @@ use super::node::inventory;
 use super::query::Query;
 use super::value::Fields;
 use super::{Shared, answer};
+use crate::operations::python_agent::without_name;
 
 /// The agent's heartbeat timeout. It bounds how long a new conductor waits for the agent after a takeover.
 const HEARTBEAT_SECONDS: u32 = 30;
@@ -35,7 +36,7 @@ pub(super) async fn lookup(
     let node_uuid = query.take("node_uuid");
     query.finish()?;
     let machine = machine(&rest, addresses.split(',').map(str::to_owned).collect(), node_uuid)?;
-    let found = rest.api.lookup(&asked.requester(), machine).await?;
+    let found = rest.api.lookup(&asked.requester(), machine).await.map_err(without_name)?;
     Ok(answer::ok(&welcome(&rest, found.node_id.parse()?, &found.token)))
 }
 

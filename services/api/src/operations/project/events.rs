@@ -34,7 +34,7 @@ pub(crate) struct ProjectEvents {
     leases: HashMap<NodeId, Lease>,
 }
 
-/// What a node's history has shown so far.
+/// A lease, as far as the node's history has been read.
 #[derive(Default)]
 struct Lease {
     /// Of the last event that was read.
@@ -105,7 +105,12 @@ impl ProjectEvents {
     }
 }
 
-#[test]
-fn lessee_types_exist() {
-    assert!(LESSEE_TYPES.iter().all(|name| Event::NAMES.contains(name)));
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lessee_types_exist() {
+        assert!(LESSEE_TYPES.iter().all(|name| Event::NAMES.contains(name)));
+    }
 }

@@ -1,4 +1,4 @@
-//! What a caller with a project sees and may do, as in Ironic's default policy.
+//! The rules for a caller with a project, which are those of Ironic's default policy.
 //!
 //! The project's nodes are those that it owns or leases. All others are reported as missing.
 
