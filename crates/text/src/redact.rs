@@ -8,7 +8,8 @@ pub fn text(text: &str) -> String {
     text.split_inclusive([' ', '\n', '\t']).flat_map(urls).map(word).collect()
 }
 
-/// Splits a list of URLs at each comma before a scheme. Other commas may be part of a password or a query.
+/// Splits a list of URLs at each comma before a scheme. Other commas may be part of a password or
+/// a query.
 fn urls(list: &str) -> impl Iterator<Item = &str> {
     let begins_url = |rest: &str| {
         let after_scheme =

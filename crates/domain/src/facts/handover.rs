@@ -1,4 +1,5 @@
-//! What a node held when its lessee changed, which the new lessee must not see.
+//! The deployment, plan and errors that a node had when its lessee changed. The new lessee must not
+//! see them.
 
 use std::collections::BTreeMap;
 

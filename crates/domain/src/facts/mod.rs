@@ -84,7 +84,7 @@ pub struct Facts {
     /// The settings of the node's switch ports, and its VIFs.
     #[serde(skip_serializing_if = "Attachment::is_empty")]
     pub network: Attachment,
-    /// What the node held when its lessee last changed.
+    /// The data from before the last change of lessee.
     #[serde(skip_serializing_if = "handover::Handover::is_empty")]
     handover: handover::Handover,
     /// The secrets of the machine's URLs.

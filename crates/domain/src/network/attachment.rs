@@ -1,4 +1,4 @@
-//! What the ledger records of a node's switch ports: the applied and the intended settings.
+//! The applied and the intended settings of a node's switch ports.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! What a new lessee inherits, and what a project can allocate.
+//! Changes of lessee, and allocations by a project.
 
 use bessemer_domain::allocation::AllocationSpec;
 use bessemer_domain::command::ProvisionVerb;

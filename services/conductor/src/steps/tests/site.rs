@@ -88,7 +88,8 @@ async fn run_to_end(scenario: &Scenario, interrupt_at: Option<usize>) -> Run {
     // The URL of a deployment's medium must have the recorded secret, which is random.
     let secrets = world.state.borrow().facts(NODE).url_secrets.clone();
     let token = node.deployment.as_ref().map(|it| secrets.token(it.id, Purpose::BootMedia));
-    let end_state = token.map_or(end_state.clone(), |token| end_state.replace(&token, "TOKEN"));
+    let end_state =
+        token.map_or_else(|| end_state.clone(), |token| end_state.replace(&token, "TOKEN"));
     let boots = machine.lock().boots;
     let mut log = std::mem::take(&mut *world.log());
     log.faults.extend(node.last_error);
