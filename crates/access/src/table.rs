@@ -165,6 +165,7 @@ mod tests {
                 "bessemer.v1.ConductorService/Replicate",
                 "bessemer.v1.ContainerService/GetContainerManifest",
                 "bessemer.v1.ContainerService/PinContainer",
+                "bessemer.v1.ImageRelayService/UpdateRelayMember",
                 "bessemer.v1.ImageSourceService/DescribeSource",
                 "bessemer.v1.EventService/ListEvents",
                 "bessemer.v1.ImageService/PrepareImage",

@@ -23,6 +23,7 @@ mod manifests;
 mod metrics;
 mod prepare;
 mod registry;
+mod relay;
 mod replicas;
 mod request;
 mod resolve;

@@ -8,6 +8,7 @@ use bessemer_access::{Guard, GuardLayer, SiteRules};
 use bessemer_image::permit::{PermitKey, WeakSecret};
 use bessemer_proto::v1::container_service_server::ContainerServiceServer;
 use bessemer_proto::v1::image_maintenance_service_server::ImageMaintenanceServiceServer;
+use bessemer_proto::v1::image_relay_service_server::ImageRelayServiceServer;
 use bessemer_proto::v1::image_replica_service_server::ImageReplicaServiceServer;
 use bessemer_proto::v1::image_service_server::ImageServiceServer;
 use bessemer_proto::v1::image_source_service_server::ImageSourceServiceServer;
@@ -25,6 +26,7 @@ use crate::cache::Shared;
 use crate::config::{Config, InvalidConfig};
 use crate::fetch::Origins;
 use crate::metrics;
+use crate::relay::Relay;
 use crate::replicas::Replicas;
 use crate::serve::{Containers, Images, Maintenance, Sources, Uploads, router};
 
@@ -233,6 +235,7 @@ async fn serve_grpc(
                 Uploads(Arc::clone(&shared)),
             ),
         )
+        .add_service(ImageRelayServiceServer::new(Relay::default()))
         .add_service(ImageSourceServiceServer::new(Sources(Arc::clone(&shared))))
         .add_service(ContainerServiceServer::new(Containers(Arc::clone(&shared))))
         .add_service(ImageServiceServer::new(Images(shared)));
