@@ -17,7 +17,8 @@ use bessemer_proto::v1::conductor_message::Message as FromConductor;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_update::Update;
 use bessemer_proto::v1::{
-    AgentHeartbeat, AgentHello, AgentMessage, ConductorMessage, Progress, StartTask, TaskUpdate,
+    AgentHeartbeat, AgentHello, AgentMessage, ConductorMessage, Progress, RelayStatus, StartTask,
+    TaskUpdate,
 };
 use bessemer_runtime::tls::{InvalidUrl, Transport};
 use bessemer_runtime::trace::Trace;
@@ -70,6 +71,11 @@ pub trait Agent: Send {
 
     /// Memory that it takes.
     fn resident_bytes(&self) -> u64;
+
+    /// The state of the relay of the task that was started last, if it has one.
+    fn relay_status(&self) -> Option<RelayStatus> {
+        None
+    }
 }
 
 /// A task in progress.
@@ -275,13 +281,16 @@ impl<A: Agent> Sessions<A> {
                             task_id: running.task_id().to_owned(),
                             update: Some(Update::Progress(running.progress())),
                             span: None,
+                            relay: self.agent.relay_status(),
                         };
                         // The next report tells all that this one would have.
                         outbox.try_send(message(ToConductor::TaskUpdate(update))).ok();
                     }
                 }
                 Act::Send(Answer { task_id, answer }) => {
-                    let mut update = TaskUpdate { task_id, update: Some(answer), span: None };
+                    let relay = self.agent.relay_status();
+                    let mut update =
+                        TaskUpdate { task_id, update: Some(answer), span: None, relay };
                     self.timer.finish(&mut update);
                     // What follows is done all the same: the desk counts on it.
                     if outbox.send(message(ToConductor::TaskUpdate(update))).await.is_err() {

@@ -1,7 +1,8 @@
 //! The agent: runs on the machine, finds its conductor, and does what only somebody on the machine
 //! can do: erase disks, write images, put a config drive beside them.
 //!
-//! It dials out and has no port. Tasks outlive the sessions that asked for them.
+//! It listens on a port only while it relays an image. Tasks outlive the sessions that asked for
+//! them.
 
 mod boot_loader;
 mod bootc;

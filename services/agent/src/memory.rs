@@ -10,6 +10,12 @@ pub(crate) fn peak_resident_bytes() -> u64 {
     status_field_bytes("VmHWM:")
 }
 
+/// The machine's memory that can be used without swapping, if the kernel reports it.
+pub(crate) fn available_bytes() -> Option<u64> {
+    let info = std::fs::read_to_string("/proc/meminfo").ok()?;
+    Some(kibibytes(&info, "MemAvailable:")? * 1024)
+}
+
 fn status_field_bytes(field: &str) -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     kibibytes(&status, field).unwrap_or_default() * 1024

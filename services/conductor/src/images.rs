@@ -9,12 +9,14 @@ use bessemer_domain::ids::CommandId;
 use bessemer_domain::rendezvous::preference;
 use bessemer_image::permit::{Permit, PermitKey, masked};
 use bessemer_proto::v1::container_service_client::ContainerServiceClient;
+use bessemer_proto::v1::image_relay_service_client::ImageRelayServiceClient;
 use bessemer_proto::v1::image_service_client::ImageServiceClient;
 use bessemer_proto::v1::image_source_service_client::ImageSourceServiceClient;
 use bessemer_proto::v1::prepare_image_response::Update;
 use bessemer_proto::v1::{
     ContainerManifest, DescribeSourceRequest, DescribeSourceResponse, GetContainerManifestRequest,
-    Image, PinContainerRequest, PinnedContainer, PrepareImageRequest, PrepareProgress,
+    Image, PinContainerRequest, PinnedContainer, PrepareImageRequest, PrepareProgress, RelayPeer,
+    UpdateRelayMemberRequest,
 };
 use bessemer_runtime::tls::{InvalidUrl, Transport};
 use bessemer_runtime::trace::{self, Trace};
@@ -35,6 +37,9 @@ const VALID_FOR: Duration = Duration::from_secs(6 * 3600);
 
 /// How long a cache that did not answer is asked last.
 const SHUNNED: Duration = Duration::from_secs(15);
+
+/// The timeout of a call to the relay's tracker, whose link may be saturated.
+const TRACKER_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) type OnProgress<'a> = &'a (dyn Fn(PrepareProgress) + Sync);
 
@@ -66,6 +71,12 @@ pub(crate) trait Images: Send + Sync {
         &self,
         request: &DescribeSourceRequest,
     ) -> Result<DescribeSourceResponse, PrepareError>;
+
+    /// Reports an agent's status to the relay's tracker, and returns the agent's parent.
+    async fn update_relay(
+        &self,
+        request: &UpdateRelayMemberRequest,
+    ) -> Result<Option<RelayPeer>, PrepareError>;
 
     /// Where an image can be read for a deployment: signed, if caches want that.
     fn urls_for(&self, deployment: CommandId, image: &Image) -> Vec<String>;
@@ -277,6 +288,20 @@ impl Images for ImageCaches {
             let response =
                 ImageSourceServiceClient::new(channel).describe_source(request.clone()).await;
             response.map(tonic::Response::into_inner)
+        })
+        .await
+    }
+
+    async fn update_relay(
+        &self,
+        request: &UpdateRelayMemberRequest,
+    ) -> Result<Option<RelayPeer>, PrepareError> {
+        self.first_answer(&request.image_id, |channel| async move {
+            let mut client = ImageRelayServiceClient::new(channel);
+            let call =
+                tokio::time::timeout(TRACKER_TIMEOUT, client.update_relay_member(request.clone()));
+            let response = call.await.map_err(|_| Status::unavailable("timed out"))?;
+            Ok(response?.into_inner().parent)
         })
         .await
     }

@@ -54,6 +54,13 @@ impl Link {
         is_same_switch && is_same_port_name(&self.port_id, &other.port_id)
     }
 
+    /// A name that is the same for all ports of the switch.
+    #[must_use]
+    pub fn switch(&self) -> String {
+        let name = if self.has_placeholder_id() { &self.switch_info } else { &self.switch_id };
+        name.to_ascii_lowercase()
+    }
+
     fn has_placeholder_id(&self) -> bool {
         self.switch_id.chars().all(|it| it == '0' || it == ':')
     }

@@ -125,6 +125,8 @@ settings! {
     IMAGE_CACHES: "image_caches" = "", Kind::Urls;
     /// The number of caches that hold each image.
     IMAGE_COPIES: "image_copies" = "2", Kind::Number(1, 100);
+    /// Whether machines that are given the same image in one project pass it on to each other.
+    IMAGE_RELAY: "image_relay" = "false", Kind::Boolean;
     /// How long an image server may be silent before a cache retries.
     SOURCE_TIMEOUT: "image_source_timeout_seconds" = "30", Kind::Number(1, 3600);
     /// The NATS servers that receive events: URLs, `hosts` for the hosts' own servers, or `off`.

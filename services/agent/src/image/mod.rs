@@ -14,9 +14,11 @@ mod plan;
 mod preflight;
 mod ranges;
 mod raw;
+mod relay;
 mod server;
 mod slots;
 mod source;
+mod supply;
 mod target;
 mod work;
 
@@ -38,18 +40,25 @@ use crate::task::{Meter, TaskError, blocking};
 pub(crate) use blob::BlobReader;
 use pack::PackWriter;
 pub(crate) use preflight::find_root_device;
+pub(crate) use relay::RelayLink;
 use server::HttpClient;
 pub(crate) use server::http_client;
 use source::{MISSING_PACK_PATIENCE, Sources};
 use target::Target;
 
-/// Writes the task's image to the root device. Stopped, it ends between two chunks. `urls` tell where a pack is; they
-/// may change meanwhile.
+/// The places from which a pack comes. They can change during a write.
+#[derive(Debug)]
+pub(crate) struct Locations {
+    pub(crate) urls: watch::Receiver<Vec<String>>,
+    pub(crate) relay: RelayLink,
+}
+
+/// Writes the task's image to the root device. If it is stopped, it ends between two chunks.
 pub(crate) async fn write(
     machine: &Machine,
     task: WriteImageTask,
     resume: bool,
-    urls: watch::Receiver<Vec<String>>,
+    locations: Locations,
     meter: &Arc<Meter>,
     stop: &CancellationToken,
 ) -> Result<WriteReport, TaskError> {
@@ -59,7 +68,7 @@ pub(crate) async fn write(
     let client = HttpClient::new(machine.transport(), meter)?;
     let report = match task.source {
         Some(Source::Pack(pack)) => {
-            write_pack(&target, &pack, resume, urls, &client, meter, stop).await?
+            write_pack(&target, &pack, resume, locations, &client, meter, stop).await?
         }
         Some(Source::Raw(_)) if task.stage => {
             return Err(TaskError::invalid("stage", "true", "needs an image from the cache"));
@@ -111,7 +120,7 @@ async fn write_pack(
     target: &Arc<Target>,
     pack: &PackSource,
     resume: bool,
-    urls: watch::Receiver<Vec<String>>,
+    Locations { urls, relay }: Locations,
     client: &HttpClient,
     meter: &Arc<Meter>,
     stop: &CancellationToken,
@@ -136,7 +145,7 @@ async fn write_pack(
         let place = Arc::clone(target.place());
         let client = client.clone();
         let mut writer = PackWriter::new(place, manifest, start, client, urls, Arc::clone(meter));
-        let mut outcome = unless_stopped(stop, Box::pin(writer.write(resume))).await;
+        let mut outcome = unless_stopped(stop, Box::pin(writer.write(resume, &relay))).await;
         // Not to be stopped: the thread that writes the tables would go on while they are wiped.
         if outcome.is_ok() {
             outcome = writer.write_held(!target.is_staging()).await;

@@ -15,9 +15,11 @@ use super::crew::{Crew, Job, Outcome};
 use super::fetch::{Arrived, Fetch};
 use super::moved::{self, Moved};
 use super::plan::{self, ChunkSet};
+use super::relay::{Caches, Relay, RelayLink};
 use super::server::{HttpClient, Trouble};
 use super::slots::{Slot, Slots};
 use super::source::{MISSING_PACK_PATIENCE, Sources};
+use super::supply::Supply;
 use super::work::PIECE_CHUNKS;
 use tokio::sync::watch;
 
@@ -141,6 +143,8 @@ pub(super) struct PackWriter {
     meter: Arc<Meter>,
     crew: Crew,
     slots: Slots,
+    /// Kept after the last frame, to serve the child while the tables are written.
+    relay: Option<Box<Relay>>,
     /// Not to be fetched: the first chunk, and those found right on the disk, with the last of these.
     present: ChunkSet,
     last_present: Option<ChunkIndex>,
@@ -183,6 +187,7 @@ impl PackWriter {
             urls,
             meter,
             slots: Slots::new(),
+            relay: None,
             missing: 0,
             refusals: BTreeMap::new(),
             wrong_in_a_row: 0,
@@ -194,30 +199,37 @@ impl PackWriter {
 
     /// Writes the image, except for what the disk holds already: of an earlier attempt, or of an
     /// image that was there before; and except for partition tables, see [`Self::write_held`].
-    pub(super) async fn write(&mut self, resume: bool) -> Result<(), TaskError> {
+    pub(super) async fn write(&mut self, resume: bool, link: &RelayLink) -> Result<(), TaskError> {
         self.look_at_samples().await?;
         if resume || self.last_present.is_some() {
             self.find_present().await?;
         }
         self.write_moved().await?;
-        self.write_missing().await
+        self.write_missing(link).await
     }
 
     /// Fetches and writes what is not present, and zeroes what is to be zero, until all of it is done.
-    async fn write_missing(&mut self) -> Result<(), TaskError> {
+    async fn write_missing(&mut self, link: &RelayLink) -> Result<(), TaskError> {
         let manifest = Arc::clone(&self.manifest);
         let present = std::mem::replace(&mut self.present, ChunkSet::new(0));
         let wanted = manifest.chunks().filter(|chunk| plan::is_wanted(chunk, &present));
         self.missing = wanted.count() as u64;
         let (client, urls) = (self.client.clone(), self.urls.clone());
-        let mut fetch = Fetch::start(client, urls, &manifest, present, &self.slots);
+        let mut fetch = if link.is_on() {
+            let caches = Caches { client, urls, slots: self.slots.clone() };
+            Supply::Relayed(Box::new(
+                Relay::start(link, caches, &manifest, present, &self.meter).await,
+            ))
+        } else {
+            Supply::Direct(Box::new(Fetch::start(client, urls, &manifest, present, &self.slots)))
+        };
         let slots = self.slots.clone();
         let mut zeros = plan::zero_runs(&manifest).peekable();
         while self.missing > 0 || zeros.peek().is_some() || self.crew.is_busy() {
             tokio::select! {
                 outcome = self.crew.outcome(), if self.crew.is_busy() => {
                     if let Some(outcome) = outcome? {
-                        self.settle(outcome, Some(&fetch))?;
+                        self.settle(outcome, Some(&mut fetch))?;
                     }
                 }
                 arrived = fetch.next(), if self.missing > 0 => {
@@ -231,12 +243,16 @@ impl PackWriter {
                 }
             }
         }
+        self.relay = fetch.into_relay();
         Ok(())
     }
 
     /// Stops, and waits until nothing is being written any more.
     pub(super) async fn end(self) {
         self.crew.disband().await;
+        if let Some(relay) = self.relay {
+            relay.finish().await;
+        }
     }
 
     /// Reads a few chunks back, as far apart as they can be.
@@ -331,7 +347,7 @@ impl PackWriter {
     }
 
     /// Takes note of how a job ended.
-    fn settle(&mut self, outcome: Outcome, fetch: Option<&Fetch>) -> Result<(), TaskError> {
+    fn settle(&mut self, outcome: Outcome, fetch: Option<&mut Supply>) -> Result<(), TaskError> {
         match outcome {
             Outcome::Zeroed => {}
             Outcome::Written => self.missing -= 1,
@@ -361,7 +377,7 @@ impl PackWriter {
         &mut self,
         refused: ChunkRefused,
         source: usize,
-        fetch: &Fetch,
+        fetch: &mut Supply,
     ) -> Result<(), TaskError> {
         let (index, url) = (refused.index, masked(fetch.url(source)));
         tracing::warn!(url, %refused, "damaged chunk not written");

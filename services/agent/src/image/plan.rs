@@ -15,7 +15,7 @@ const REQUEST_COST_BYTES: u64 = 16 << 10;
 const ZERO_RUN_CHUNKS: u64 = 64;
 
 /// A set of chunks: one bit each.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct ChunkSet {
     words: Vec<u64>,
 }
@@ -31,6 +31,21 @@ impl ChunkSet {
         if let Some(word) = self.words.get_mut((index / 64) as usize) {
             *word |= 1 << (index % 64);
         }
+    }
+
+    pub(super) fn remove(&mut self, ChunkIndex(index): ChunkIndex) {
+        if let Some(word) = self.words.get_mut((index / 64) as usize) {
+            *word &= !(1 << (index % 64));
+        }
+    }
+
+    /// The set as it is sent to another agent.
+    pub(super) fn encode(&self) -> Vec<u8> {
+        self.words.iter().flat_map(|word| word.to_le_bytes()).collect()
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Self {
+        Self { words: bytes.as_chunks().0.iter().map(|word| u64::from_le_bytes(*word)).collect() }
     }
 
     pub(super) fn contains(&self, ChunkIndex(index): ChunkIndex) -> bool {

@@ -7,12 +7,13 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_proto::v1::{AgentHello, LookupRequest, LookupResponse};
+use bessemer_proto::v1::{AgentHello, LookupRequest, LookupResponse, RelayStatus};
 use bessemer_runtime::{Backoff, chain};
 use bessemer_session::{Agent, Sessions, Wanted};
 use bessemer_wire::step::offered_to_proto;
 
 use crate::identity::Identity;
+use crate::image::RelayLink;
 use crate::machine::Machine;
 use crate::memory;
 use crate::task::{RunningTask, begin};
@@ -27,13 +28,17 @@ const PAUSE_LONGEST: Duration = Duration::from_secs(2);
 struct OnMachine {
     machine: Arc<Machine>,
     identity: Identity,
+    /// That of the last task.
+    relay: Option<RelayLink>,
 }
 
 impl Agent for OnMachine {
     type Running = RunningTask;
 
     fn begin(&mut self, wanted: Wanted) -> RunningTask {
-        begin(Arc::clone(&self.machine), wanted)
+        let task = begin(Arc::clone(&self.machine), wanted);
+        self.relay = Some(task.relay.clone());
+        task
     }
 
     fn keep_epoch(&mut self, epoch: u64) -> Result<(), Box<dyn Error + Send + Sync>> {
@@ -43,12 +48,17 @@ impl Agent for OnMachine {
     fn resident_bytes(&self) -> u64 {
         memory::resident_bytes()
     }
+
+    fn relay_status(&self) -> Option<RelayStatus> {
+        self.relay.as_ref()?.status.borrow().clone()
+    }
 }
 
 /// Serves whichever conductor drives the machine, until the cluster gives this agent up.
 pub(crate) async fn serve(machine: Arc<Machine>, identity: Identity, api_urls: &[String]) {
     let epoch = identity.epoch();
-    let mut sessions = Sessions::new(OnMachine { machine: Arc::clone(&machine), identity }, epoch);
+    let mut sessions =
+        Sessions::new(OnMachine { machine: Arc::clone(&machine), identity, relay: None }, epoch);
     let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_LONGEST);
     loop {
         let request = || LookupRequest {
@@ -93,6 +103,7 @@ fn hello(machine: &Machine, found: LookupResponse) -> AgentHello {
         installs_cached_containers: true,
         can_wait_for_disks: true,
         can_stage: true,
+        can_relay: true,
         examines_disks: true,
         supports_playbooks: true,
         has_ssh_login: crate::playbook::has_login(machine),

@@ -14,7 +14,8 @@ use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::task_update::Update;
 use bessemer_proto::v1::write_image_task::Source;
 use bessemer_proto::v1::{
-    PackSource, Progress, RescueReport, SyncReport, TaskFailed, TaskSucceeded, WriteImageTask,
+    PackSource, Progress, RelayOrder, RescueReport, SyncReport, TaskFailed, TaskSucceeded,
+    WriteImageTask,
 };
 use bessemer_runtime::{chain, telemetry};
 use bessemer_session::step_of;
@@ -24,6 +25,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::disk::OpenDisk;
+use crate::image::{Locations, RelayLink};
 use crate::machine::Machine;
 use crate::{bootc, config_drive, erase, image, plugin, raid, rescue, wait_for_disks};
 pub(crate) use error::TaskError;
@@ -41,6 +43,7 @@ pub(crate) struct RunningTask {
     /// The pack that is written, if one is, and where it is as far as is known now.
     pack: Option<PackSource>,
     urls: watch::Sender<Vec<String>>,
+    pub(crate) relay: RelayLink,
     work: JoinHandle<Result<TaskResult, TaskError>>,
     _stop_on_drop: DropGuard,
 }
@@ -51,6 +54,8 @@ pub(crate) fn begin(machine: Arc<Machine>, start: Start<Option<Task>>) -> Runnin
     let stop = CancellationToken::new();
     let pack = pack_of(start.task.as_ref()).cloned();
     let urls = watch::Sender::new(pack.iter().flat_map(|pack| pack.urls.clone()).collect());
+    let relay = RelayLink::new(relay_of(start.task.as_ref()));
+    let locations = Locations { urls: urls.subscribe(), relay: relay.clone() };
     let step = step_of(start.task.as_ref());
 
     tracing::info!(task.id = start.task_id, step, start.epoch, start.resume, "task began");
@@ -61,9 +66,10 @@ pub(crate) fn begin(machine: Arc<Machine>, start: Start<Option<Task>>) -> Runnin
         stop: stop.clone(),
         _stop_on_drop: stop.clone().drop_guard(),
         task_id: start.task_id.clone(),
-        work: tokio::spawn(perform(machine, start, urls.subscribe(), meter, stop)),
+        work: tokio::spawn(perform(machine, start, locations, meter, stop)),
         pack,
         urls,
+        relay,
     }
 }
 
@@ -82,6 +88,7 @@ impl bessemer_session::RunningTask for RunningTask {
         if told.manifest_digest != known.manifest_digest {
             return false;
         }
+        self.relay.order.send_replace(relay_of(task));
         self.urls.send_if_modified(|urls| {
             let is_new = !told.urls.is_empty() && *urls != told.urls;
             if is_new {
@@ -134,10 +141,14 @@ const fn pack_of(task: Option<&Task>) -> Option<&PackSource> {
     }
 }
 
+fn relay_of(task: Option<&Task>) -> Option<RelayOrder> {
+    if let Some(Task::WriteImage(task)) = task { task.relay.clone() } else { None }
+}
+
 async fn perform(
     machine: Arc<Machine>,
     start: Start<Option<Task>>,
-    urls: watch::Receiver<Vec<String>>,
+    locations: Locations,
     meter: Arc<Meter>,
     stop: CancellationToken,
 ) -> Result<TaskResult, TaskError> {
@@ -154,7 +165,7 @@ async fn perform(
             wait_for_disks::run(&machine, &task, &meter, &stop).await.map(TaskResult::Disks)
         }
         Some(Task::WriteImage(task)) => {
-            let write = image::write(&machine, task, resume, urls, &meter, &stop);
+            let write = image::write(&machine, task, resume, locations, &meter, &stop);
             Box::pin(write).await.map(TaskResult::WriteImage)
         }
         Some(Task::EraseDevicesMetadata(_)) => {

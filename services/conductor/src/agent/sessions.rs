@@ -103,6 +103,7 @@ pub(crate) struct Session {
     pub(crate) can_wait_for_disks: bool,
     pub(crate) installs_cached_containers: bool,
     pub(crate) can_stage: bool,
+    pub(crate) can_relay: bool,
     pub(crate) examines_disks: bool,
     pub(crate) supports_playbooks: bool,
     pub(crate) has_ssh_login: bool,
@@ -113,7 +114,7 @@ pub(crate) struct Session {
     token_digest: String,
     /// Weak, so that a step which still holds an ended session does not keep its stream open.
     outbox: mpsc::WeakSender<Result<ConductorMessage, Status>>,
-    updates: Updates,
+    pub(crate) updates: Updates,
     end: CancellationToken,
 }
 
@@ -228,6 +229,7 @@ impl Sessions {
             boot_mode: hello.boot_mode.parse().ok(),
             installs_cached_containers: hello.installs_cached_containers,
             can_stage: hello.can_stage,
+            can_relay: hello.can_relay,
             examines_disks: hello.examines_disks,
             supports_playbooks: hello.supports_playbooks,
             has_ssh_login: hello.has_ssh_login,

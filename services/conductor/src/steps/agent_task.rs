@@ -8,8 +8,8 @@ use bessemer_proto::v1::EraseDevicesTask;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::task_update::Update;
-use bessemer_proto::v1::{StartTask, SyncTask, TaskFailed, TaskUpdate};
-use tokio::sync::watch;
+use bessemer_proto::v1::{DiskPolicy, StartTask, SyncTask, TaskFailed, TaskUpdate};
+use tokio::sync::{OnceCell, watch};
 use tokio::time::{Instant, timeout};
 
 use super::context::{Context, bmc, node_of};
@@ -41,9 +41,11 @@ pub(super) async fn perform_newest(
     loop {
         let session =
             boot_agent::connected(context, job, context.settings.limits.silence()).await?;
+        // Resolving it can take requests to the BMC, and the agent reads it only once.
+        let policy = OnceCell::new();
         loop {
             let newest = task.borrow_and_update().clone();
-            let started = start(context, job, &session, resume, newest).await?;
+            let started = send(context, job, &session, resume, newest, &policy).await?;
             // Whoever answers next may find work half done.
             resume = true;
             let Some(updates) = started else {
@@ -117,6 +119,17 @@ pub(super) async fn start(
     resume: bool,
     task: Task,
 ) -> Result<Option<Updates>, Failure> {
+    send(context, job, session, resume, task, &OnceCell::new()).await
+}
+
+async fn send(
+    context: &Context,
+    job: &Job,
+    session: &Session,
+    resume: bool,
+    task: Task,
+    policy: &OnceCell<DiskPolicy>,
+) -> Result<Option<Updates>, Failure> {
     if matches!(task, Task::WriteImage(_)) {
         check_can_stage(&node_of(context, job)?, session)?;
     }
@@ -130,8 +143,9 @@ pub(super) async fn start(
         task: Some(task),
         ..Default::default()
     };
-    let checked =
-        CheckedTask::new(start, Box::pin(protection::for_agent(context, job, session))).await?;
+    let resolve = || Box::pin(protection::for_agent(context, job, session));
+    let policy = async { policy.get_or_try_init(resolve).await.cloned() };
+    let checked = CheckedTask::new(start, policy).await?;
     Ok(context.agents.start(job.node, session, checked).await)
 }
 

@@ -10,7 +10,8 @@ use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::write_image_task::Source;
 use bessemer_proto::v1::{
-    DescribeSourceRequest, PackSource, PrepareProgress, Progress, RawSource, WriteImageTask,
+    DescribeSourceRequest, PackSource, PrepareProgress, Progress, RawSource, RelayOrder,
+    WriteImageTask,
 };
 use bessemer_wire::deployment::{
     image_spec_from_proto, image_spec_to_proto, partitions_to_proto, resolved_image_from_proto,
@@ -25,6 +26,7 @@ use tokio::sync::watch;
 use super::context::{Context, deployment_of, node_of, observe};
 use super::image_request::{image_of, prepare_request};
 use super::job::{Failure, Job, Trouble};
+use super::relay::{self, Relay};
 use super::{agent_task, boot_check, boot_settings, standby};
 use crate::images::PrepareError;
 
@@ -90,7 +92,9 @@ pub(super) async fn write(
         }
     };
     let skip_boot_check = BootRequest::of(&node_of(context, job)?.spec)?.skips_check;
+    let is_relayed = matches!(source, Source::Pack(_)) && relay::is_enabled(context);
     let task = WriteImageTask {
+        relay: is_relayed.then(RelayOrder::default),
         needs_partition_table: !skip_boot_check && matches!(source, Source::Raw(_)),
         source: Some(source),
         root_device: deployment.spec.root_device.clone().into_iter().collect(),
@@ -100,10 +104,13 @@ pub(super) async fn write(
         stage: agent_task::stages(&node_of(context, job)?),
     };
     let (newest, task) = watch::channel(Task::WriteImage(task));
+    let mut relay = Relay::new(context, job, &newest);
     let written = tokio::select! {
         written = agent_task::perform_newest(context, job, resume, task) => written?,
         failure = keep_supplied(context, job, &deployment, &newest) => return Err(failure),
+        never = Box::pin(relay.coordinate()) => match never {},
     };
+    Box::pin(relay.finish()).await?;
     match written {
         Some(TaskResult::WriteImage(report)) => {
             let node = node_of(context, job)?;

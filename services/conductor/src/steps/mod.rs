@@ -34,6 +34,7 @@ mod protection;
 mod raid;
 mod ramdisk;
 mod read_back;
+mod relay;
 mod rescue;
 mod restart;
 mod root_disk;

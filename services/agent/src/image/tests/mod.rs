@@ -5,6 +5,7 @@ mod origin;
 mod pack;
 mod partition;
 mod raw;
+mod relay;
 
 use std::num::NonZeroUsize;
 use std::path::Path;
@@ -22,7 +23,7 @@ use clap::Parser;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::write;
+use super::{Locations, RelayLink, write};
 use crate::config::Config;
 use crate::disk::OpenDisk;
 use crate::machine::Machine;
@@ -127,6 +128,7 @@ fn has_table(disk: &Path) -> bool {
 /// A task of writing, and the ways to look at it.
 struct Writing {
     urls: watch::Sender<Vec<String>>,
+    relay: RelayLink,
     meter: Arc<Meter>,
     stop: CancellationToken,
     work: tokio::task::JoinHandle<Result<WriteReport, TaskError>>,
@@ -141,11 +143,13 @@ fn begin(disk: &Path, task: WriteImageTask, resume: bool) -> Writing {
     let (meter, stop) = (Arc::new(Meter::default()), CancellationToken::new());
     let (task_meter, task_stop) = (Arc::clone(&meter), stop.clone());
     let (urls, task_urls) = watch::channel(pack_urls(&task));
+    let relay = RelayLink::new(task.relay.clone());
+    let locations = Locations { urls: task_urls, relay: relay.clone() };
     let work = tokio::spawn(async move {
-        let work = write(&machine, task, resume, task_urls, &task_meter, &task_stop);
+        let work = write(&machine, task, resume, locations, &task_meter, &task_stop);
         tokio::time::timeout(PATIENCE, work).await.expect("stuck")
     });
-    Writing { urls, meter, stop, work }
+    Writing { urls, relay, meter, stop, work }
 }
 
 fn pack_urls(task: &WriteImageTask) -> Vec<String> {

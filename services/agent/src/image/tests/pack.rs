@@ -348,7 +348,8 @@ async fn write_to_open(
     let client =
         super::super::HttpClient::new(&bessemer_runtime::tls::Transport::plain(), &meter).unwrap();
     let (_unchanged, urls) = watch::channel(pack.urls.clone());
-    super::super::write_pack(&target, &pack, false, urls, &client, &meter, &stop).await
+    let locations = Locations { urls, relay: RelayLink::new(None) };
+    super::super::write_pack(&target, &pack, false, locations, &client, &meter, &stop).await
 }
 
 /// An empty GPT, laid out for sectors of 4096 bytes.

@@ -159,6 +159,13 @@ impl Images for Link {
         self.world.call("describe_source", async { Ok(Default::default()) }).await
     }
 
+    async fn update_relay(
+        &self,
+        _: &v1::UpdateRelayMemberRequest,
+    ) -> Result<Option<v1::RelayPeer>, PrepareError> {
+        Ok(None)
+    }
+
     fn urls_for(&self, _: CommandId, _: &v1::Image) -> Vec<String> {
         vec!["http://cache/image".to_owned()]
     }
