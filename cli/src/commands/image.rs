@@ -70,8 +70,7 @@ fn source(image: &Image) -> &str {
 }
 
 fn digest(image: &Image) -> String {
-    let resolved = resolved(image);
-    format!("{}:{}", resolved.raw_hash_algo, resolved.raw_hash_value)
+    bessemer_wire::deployment::raw_digest(resolved(image))
 }
 
 /// The part of the image that is empty and never sent.

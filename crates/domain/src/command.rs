@@ -560,6 +560,16 @@ pub enum CommandBody {
         /// The changes, in order.
         changes: Vec<SiteCommand>,
     },
+    /// Completes the deployments and rollouts that were given an image before its raw digest was
+    /// computed.
+    RecordImageDigest {
+        /// The image's id.
+        image: String,
+        /// The digest's algorithm.
+        algorithm: String,
+        /// The digest, in hexadecimal.
+        digest: String,
+    },
     /// Removes an offline conductor.
     ForgetConductor {
         /// The conductor.
@@ -660,6 +670,7 @@ impl CommandBody {
             Self::ReleaseHolds { .. } => "release_holds",
             Self::WithTerms { order, .. } => order.name(),
             Self::ChangeSite { .. } => "change_site",
+            Self::RecordImageDigest { .. } => "record_image_digest",
             Self::ForgetConductor { .. } => "forget_conductor",
             Self::AnnouncePublishing { .. } => "announce_publishing",
             Self::SetAutomatedClean { .. } => "set_automated_clean",

@@ -618,6 +618,12 @@ pub enum Event {
         /// The digest that it lists.
         checksum: ImageChecksum,
     },
+    /// An image cache has computed the raw digest of the deployment's image.
+    #[serde(rename = "node.image_digest_recorded")]
+    ImageDigestRecorded {
+        /// The digest, in hexadecimal.
+        digest: String,
+    },
     /// The site's default for `automated_clean` changed.
     #[serde(rename = "cluster.automated_clean_set")]
     AutomatedCleanSet {

@@ -309,6 +309,7 @@ impl CommandBody {
                 return FeatureLevel::BINDS_ORDERS;
             }
             Self::ChangeSite { .. }
+            | Self::RecordImageDigest { .. }
             | Self::ForgetConductor { .. }
             | Self::AnnouncePublishing { .. } => return FeatureLevel::HOLDS_SITE,
             Self::AttachVif { .. } | Self::DetachVif { .. } => return FeatureLevel::MOVES_PORTS,

@@ -379,6 +379,15 @@ pub fn write_report_from_proto(report: v1::WriteReport) -> WriteReport {
     }
 }
 
+/// An image's raw digest for display, as `ALGORITHM:VALUE`.
+#[must_use]
+pub fn raw_digest(image: &v1::ResolvedImage) -> String {
+    if image.raw_hash_value.is_empty() {
+        return "not computed yet".to_owned();
+    }
+    format!("{}:{}", image.raw_hash_algo, image.raw_hash_value)
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::HashMap;

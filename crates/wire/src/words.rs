@@ -118,6 +118,7 @@ pub fn describe(kind: &str, data: &Value) -> String {
         ),
         "rollout.terms_recorded" => "content and options recorded".to_owned(),
         "node.source_resolved" => "checksum file read".to_owned(),
+        "node.image_digest_recorded" => "raw digest of the image recorded".to_owned(),
         "cluster.automated_clean_set" => {
             format!("automated_clean of the site: {}", data["enabled"])
         }

@@ -233,10 +233,10 @@ impl Images for ImageCaches {
         on_progress: OnProgress<'_>,
     ) -> Result<Image, PrepareError> {
         let source = request.image.as_ref().map_or("", |image| &image.source);
-        let digest = &request.raw_hash_value;
+
         let mut silent = None;
         for Cache { url, channel, .. } in
-            self.in_order(source).into_iter().filter(|_| !digest.is_empty())
+            self.in_order(source).into_iter().filter(|_| is_pinned(request))
         {
             match ask(channel, trace, request, &on_progress).await {
                 Ok(image) => return check_content(image, request),
@@ -250,7 +250,11 @@ impl Images for ImageCaches {
                 }
             }
         }
-        let from_source = PrepareImageRequest { raw_hash_value: String::new(), ..request.clone() };
+        let mut from_source = request.clone();
+        from_source.raw_hash_value.clear();
+        from_source.image_id.clear();
+        // A new pack may have another id, and then only its digest shows that it is the same image.
+        from_source.digest_optional &= request.raw_hash_value.is_empty();
         let prepared = self
             .first_answer(source, |channel| ask(channel, trace, &from_source, &on_progress))
             .await;
@@ -374,10 +378,19 @@ const fn is_refusal(code: Code) -> bool {
     }
 }
 
+/// Whether the request is for content that was resolved before.
+const fn is_pinned(request: &PrepareImageRequest) -> bool {
+    !request.raw_hash_value.is_empty() || !request.image_id.is_empty()
+}
+
 fn check_content(image: Image, request: &PrepareImageRequest) -> Result<Image, PrepareError> {
-    let wanted = &request.raw_hash_value;
-    let found = image.resolved.as_ref().map_or("", |it| &it.raw_hash_value);
-    if wanted.is_empty() || wanted == found {
+    let resolved = image.resolved.clone().unwrap_or_default();
+    let (wanted, found) = if request.raw_hash_value.is_empty() {
+        (&request.image_id, &resolved.id)
+    } else {
+        (&request.raw_hash_value, &resolved.raw_hash_value)
+    };
+    if !is_pinned(request) || wanted == found || request.image_id == resolved.id {
         return Ok(image);
     }
     let source = request.image.as_ref().map_or("", |image| &image.source);

@@ -11,6 +11,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::catalogue::{Catalogue, Entry};
 use crate::config::Config;
+use crate::digests::Digests;
 use crate::error::PrepareError;
 use crate::fetch::Origins;
 use crate::heal::Healer;
@@ -49,6 +50,7 @@ pub(crate) struct Shared {
     pub(crate) manifests: Manifests,
     pub(crate) block_lists: Arc<BlockLists>,
     pub(crate) healer: Healer,
+    pub(crate) digests: Digests,
     pub(crate) uploads: Uploads,
     pub(crate) origins: Arc<Origins>,
     pub(crate) replicas: Replicas,
@@ -84,6 +86,7 @@ impl Shared {
             manifests: Manifests::default(),
             block_lists: Arc::default(),
             healer: Healer::default(),
+            digests: Digests::default(),
             uploads: Uploads::default(),
             metrics: Metrics::default(),
             jobs: Jobs::default(),

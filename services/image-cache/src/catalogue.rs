@@ -9,6 +9,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bessemer_image::boot::Boot;
+use bessemer_image::digest::Digest;
 use bessemer_image::pack::{CHUNK_BYTES, Manifest, ManifestDigest};
 use bessemer_proto::v1;
 use serde::{Deserialize, Serialize};
@@ -67,6 +68,7 @@ pub(crate) struct Entry {
     pub(crate) source_bytes: u64,
     pub(crate) raw_bytes: u64,
     pub(crate) raw_hash_algo: String,
+    /// Empty until [`crate::digests`] has computed it.
     pub(crate) raw_hash_value: String,
     pub(crate) pack_bytes: u64,
     pub(crate) manifest_bytes: u64,
@@ -286,17 +288,21 @@ impl Catalogue {
         Ok(Some(kept.entry.clone()))
     }
 
-    /// An entry with this raw digest, if possible of this source; counts as a use.
+    /// An entry with this raw digest or this id, if possible with both and of this source; counts
+    /// as a use.
     pub(crate) fn use_content(
         &self,
         raw_hash_value: &str,
+        id: &str,
         source: &str,
     ) -> io::Result<Option<Entry>> {
         let mut all = self.lock();
-        let same = all.iter_mut().filter(|(_, kept)| kept.entry.raw_hash_value == raw_hash_value);
-        let Some((key, kept)) =
-            same.max_by_key(|(_, it)| (it.entry.spec.source == source, it.entry.boot.is_some()))
-        else {
+        let has_digest =
+            |it: &Entry| !raw_hash_value.is_empty() && it.raw_hash_value == raw_hash_value;
+        let same = all.iter_mut().filter(|(_, it)| has_digest(&it.entry) || it.entry.id == id);
+        let Some((key, kept)) = same.max_by_key(|(_, Kept { entry, .. })| {
+            (has_digest(entry), entry.spec.source == source, entry.boot.is_some())
+        }) else {
             return Ok(None);
         };
         self.mark_used(key, kept)?;
@@ -464,6 +470,18 @@ impl Catalogue {
         for (key, kept) in self.lock().iter_mut().filter(|(_, kept)| kept.id == id) {
             kept.entry.pinned = pinned;
             self.write(key, &kept.entry)?;
+        }
+        Ok(())
+    }
+
+    /// Completes the entries of an image that wait for this digest.
+    pub(crate) fn set_digest(&self, id: ManifestDigest, digest: Digest) -> io::Result<()> {
+        for (key, Kept { entry, .. }) in self.lock().iter_mut().filter(|(_, kept)| kept.id == id) {
+            if entry.raw_hash_value.is_empty() && entry.raw_hash_algo == digest.algorithm().name() {
+                let completed = Entry { raw_hash_value: digest.to_string(), ..entry.clone() };
+                self.write(key, &completed)?;
+                *entry = completed;
+            }
         }
         Ok(())
     }

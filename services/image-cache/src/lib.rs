@@ -13,6 +13,7 @@ mod cache;
 mod catalogue;
 mod config;
 mod decode;
+mod digests;
 mod durable;
 mod error;
 mod fetch;

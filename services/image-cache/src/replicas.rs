@@ -234,6 +234,8 @@ impl Peer {
             is_copy: true,
             named_at: entry.named_at().map(Into::into),
             raw_hash_value: String::new(),
+            image_id: String::new(),
+            digest_optional: entry.raw_hash_value.is_empty(),
             // The source names the manifest.
             architecture: String::new(),
             pull_secret: pull_secret.0.clone(),

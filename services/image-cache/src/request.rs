@@ -101,6 +101,8 @@ pub(crate) struct Request {
     pub(crate) is_copy: bool,
     /// Whether somebody waits for the image, as a deployment does; else it is prepared ahead.
     pub(crate) is_awaited: bool,
+    /// Whether the caller does not wait for the raw digest.
+    pub(crate) digest_optional: bool,
 }
 
 impl Request {
@@ -181,6 +183,7 @@ impl Request {
             is_copy: false,
             named_at: None,
             is_awaited: true,
+            digest_optional: false,
         })
     }
 

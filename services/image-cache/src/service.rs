@@ -25,10 +25,10 @@ use tower::Layer;
 use crate::cache::Shared;
 use crate::config::{Config, InvalidConfig};
 use crate::fetch::Origins;
-use crate::metrics;
 use crate::relay::Relay;
 use crate::replicas::Replicas;
 use crate::serve::{Containers, Images, Maintenance, Sources, Uploads, router};
+use crate::{digests, metrics};
 
 /// What waits in the kernel to be sent on one connection. By default it would be megabytes, which hundreds of connections
 /// would take of the memory and, when they begin at different times, of each other's share.
@@ -175,6 +175,9 @@ pub async fn start_with(
         .unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
         .map_err(|source| StartError::DataDir { data_dir, source })?;
     shared.spawn_task(Arc::clone(&shared).keep_sweeping());
+    for entry in shared.catalogue.list() {
+        digests::compute(&shared, &entry);
+    }
     tracing::info!(grpc = %grpc_address, http = %http_address, base_url, "image cache started");
     let servers = tokio::spawn(async move {
         // A server that fails takes the other one with it.

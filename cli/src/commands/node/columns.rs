@@ -283,7 +283,7 @@ fn deployment(status: &NodeStatus) -> Vec<(&'static str, String)> {
         let size = quantity::bytes(image.raw_size_bytes);
         let pack = quantity::bytes(image.pack_size_bytes);
         fields.push(("Image size", format!("{size} ({}, {pack} packed)", image.source_format)));
-        fields.push(("Image digest", format!("{}:{}", image.raw_hash_algo, image.raw_hash_value)));
+        fields.push(("Image digest", bessemer_wire::deployment::raw_digest(image)));
     }
     if let Some(write) = &deployment.write {
         let took = write

@@ -215,6 +215,9 @@ fn dispatch(state: &State, command: &Command, terms: &Terms) -> Decision {
         }
         Body::WithTerms { .. } => Err(Invalid::new("terms", "", "are given twice").into()),
         Body::ChangeSite { changes } => crate::site::decide(state, changes, command.at),
+        Body::RecordImageDigest { image, algorithm, digest } => {
+            Ok(state.record_image_digest(image, algorithm, digest))
+        }
         Body::ForgetConductor { conductor } => conductor::forget(state, conductor),
         Body::AnnouncePublishing { conductor, target } => {
             conductor::announce_publishing(state, conductor, *target)

@@ -109,6 +109,7 @@ names! {
     RootDiskChosen => "node.root_disk_chosen",
     RolloutTermsRecorded => "rollout.terms_recorded",
     SourceResolved => "node.source_resolved",
+    ImageDigestRecorded => "node.image_digest_recorded",
     SiteChanged => "cluster.site_changed",
     ConductorForgotten => "conductor.forgotten",
     PublishingChanged => "conductor.publishing_changed",

@@ -100,6 +100,7 @@ impl Node {
                 self.inventory = Some(inventory.clone());
             }
             Event::FirmwareRecorded { .. }
+            | Event::ImageDigestRecorded { .. }
             | Event::CheckpointReached { .. }
             | Event::WarningChanged { .. }
             | Event::ErasureRecorded { .. }

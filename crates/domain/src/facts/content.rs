@@ -1,6 +1,6 @@
 //! The bytes that an image's source meant when it was resolved.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::Facts;
 use super::terms::Terms;
 use crate::State;
-use crate::event::Event;
+use crate::event::{Event, Subject};
 use crate::ids::RolloutId;
 use crate::node::{
     DeployInterface, Deployment, DeploymentSpec, ImageChecksum, ImageDownloadSource, Node,
@@ -33,6 +33,25 @@ fn variant<'a>(node: &'a Node, spec: &DeploymentSpec) -> &'a str {
     let is_in_registry = spec.image.as_ref().is_some_and(|it| it.source.starts_with("oci://"));
     let architecture = node.spec.properties.get("cpu_arch").and_then(|it| it.as_str());
     if is_in_registry { architecture.unwrap_or("unset") } else { "" }
+}
+
+impl ResolvedImage {
+    /// Whether both are known to be the same raw image. Two packs of one image can differ in their
+    /// ids, which only the digests reveal.
+    #[must_use]
+    pub fn has_same_content(&self, other: &Self) -> bool {
+        if self.lacks_digest() || other.lacks_digest() || self.raw_hash_algo != other.raw_hash_algo
+        {
+            return self.id == other.id;
+        }
+        self.raw_hash_value == other.raw_hash_value
+    }
+
+    /// Whether its raw digest is still being computed.
+    #[must_use]
+    pub const fn lacks_digest(&self) -> bool {
+        self.raw_hash_value.is_empty()
+    }
 }
 
 impl Content {
@@ -77,7 +96,7 @@ impl Content {
     pub(crate) fn learn(&mut self, node: &Node, result: &StepResult) -> bool {
         if let (StepResult::Image(image), Some(deployment)) = (result, &node.deployment) {
             if let Some(known) = self.image_for(node, &deployment.spec) {
-                return known.raw_hash_value == image.raw_hash_value;
+                return known.has_same_content(image);
             }
             self.images.insert(variant(node, &deployment.spec).to_owned(), image.clone());
         } else if let StepResult::Pinned(container) = result {
@@ -105,6 +124,45 @@ impl State {
         }
     }
 
+    /// The id and digest algorithm of each image that a deployment or rollout has without its
+    /// digest.
+    #[must_use]
+    pub fn images_without_digest(&self) -> BTreeSet<(String, String)> {
+        let deployed = self.nodes().filter_map(|node| node.deployment.as_ref()?.image.as_ref());
+        let pinned = self.rollout_terms.values().flat_map(|terms| terms.content.images.values());
+        let lacking = deployed.chain(pinned).filter(|image| image.lacks_digest());
+        let keys: BTreeSet<_> = lacking.map(|image| (&image.id, &image.raw_hash_algo)).collect();
+        keys.into_iter().map(|(id, algorithm)| (id.clone(), algorithm.clone())).collect()
+    }
+
+    /// The events that add a digest wherever it is missing. A recorded digest never changes.
+    pub(crate) fn record_image_digest(
+        &self,
+        id: &str,
+        algorithm: &str,
+        digest: &str,
+    ) -> Vec<(Subject, Event)> {
+        let waits =
+            |it: &ResolvedImage| it.lacks_digest() && it.id == id && it.raw_hash_algo == algorithm;
+        let mut events = Vec::new();
+        for node in self.nodes() {
+            if node.deployment.as_ref().and_then(|it| it.image.as_ref()).is_some_and(waits) {
+                let event = Event::ImageDigestRecorded { digest: digest.to_owned() };
+                events.push((Subject::Node(node.id), event));
+            }
+        }
+        for (rollout, known) in &self.rollout_terms {
+            let mut terms = Box::new(known.clone());
+            for image in terms.content.images.values_mut().filter(|it| waits(it)) {
+                digest.clone_into(&mut image.raw_hash_value);
+            }
+            if *terms != *known {
+                events.push((Subject::Rollout(*rollout), Event::RolloutTermsRecorded { terms }));
+            }
+        }
+        events
+    }
+
     /// The rollout that is deploying the node, and its terms.
     pub(crate) fn rollout_of(&self, node: &Node) -> Option<(RolloutId, Terms)> {
         let first = (node.id, RolloutId::new(Uuid::nil()));
@@ -114,8 +172,12 @@ impl State {
 }
 
 impl Facts {
-    pub(super) fn fold_content(&mut self, event: &Event) {
-        if let Event::SourceResolved { checksum } = event {
+    pub(super) fn fold_content(&mut self, node: &mut Node, event: &Event) {
+        if let Event::ImageDigestRecorded { digest } = event {
+            if let Some(image) = node.deployment.as_mut().and_then(|it| it.image.as_mut()) {
+                image.raw_hash_value.clone_from(digest);
+            }
+        } else if let Event::SourceResolved { checksum } = event {
             self.source_checksum = Some(checksum.clone());
         } else if matches!(event, Event::DeploymentRequested { .. } | Event::DeploymentCleared {}) {
             self.source_checksum = None;

@@ -28,7 +28,7 @@ impl Facts {
             self.learn_protected_disks(node);
         }
         self.fold_machine(node, event);
-        self.fold_content(event);
+        self.fold_content(node, event);
         self.network.fold(event);
         self.fold_url_secrets(event);
         if let Event::StepNoted { index, note } = event {

@@ -300,6 +300,9 @@ fn digest_of(deployment: &Deployment, listed: Option<&ImageChecksum>) -> Option<
         return Some(format!("{algorithm}:{value}"));
     }
     if let Some(image) = &deployment.image {
+        if image.lacks_digest() {
+            return Some(format!("id:{}", image.id));
+        }
         return Some(format!("{}:{}", image.raw_hash_algo, image.raw_hash_value));
     }
     let reference = deployment

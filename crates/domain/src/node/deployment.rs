@@ -517,7 +517,7 @@ pub struct ResolvedImage {
     pub raw_size_bytes: u64,
     /// Algorithm of `raw_hash_value`.
     pub raw_hash_algo: String,
-    /// Digest of the whole raw image, hexadecimal.
+    /// Digest of the whole raw image, hexadecimal. Empty while it is being computed.
     pub raw_hash_value: String,
     /// Size of the pack.
     pub pack_size_bytes: u64,

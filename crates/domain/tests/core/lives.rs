@@ -40,7 +40,8 @@ use crate::world::{
 /// A life and the directory that holds it.
 type Life = (&'static str, fn() -> World);
 
-pub(crate) const LIVES: [Life; 34] = [
+pub(crate) const LIVES: [Life; 35] = [
+    ("image_digests", crate::image_digests::scenario),
     ("handovers", crate::handovers::scenario),
     ("url_secrets", crate::url_secrets::scenario),
     ("networks", crate::networks::scenario),

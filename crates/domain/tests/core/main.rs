@@ -16,6 +16,7 @@ mod frozen;
 mod frozen_rejections;
 mod generated;
 mod handovers;
+mod image_digests;
 mod inspection;
 mod installer;
 mod interruptions;

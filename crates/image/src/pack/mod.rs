@@ -40,7 +40,7 @@ pub use manifest::{
     manifest_bytes,
 };
 pub use source::{RawBytes, RawSource, SequentialSource};
-pub use write::{PackOptions, Packed, WritePackError, write_pack};
+pub use write::{PackOptions, Packed, WritePackError, write_pack, write_pack_without_digest};
 
 /// Raw bytes in a chunk. One MiB is the unit of verification, resumption and healing: small enough
 /// that an agent holds a handful of them (raw and compressed) within its 64 MiB, large enough that

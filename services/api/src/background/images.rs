@@ -1,11 +1,11 @@
-//! The leader's maintenance of the image caches: peers, pins, names, evictions and copies.
+//! The leader's maintenance of the image caches: peers, pins, names, digests, evictions and copies.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bessemer_domain::State;
 use bessemer_domain::site::SiteCommand;
+use bessemer_domain::{CommandBody, State};
 use bessemer_proto::v1::image_maintenance_service_client::ImageMaintenanceServiceClient;
 use bessemer_proto::{message, v1};
 use tokio::task::JoinSet;
@@ -65,6 +65,7 @@ impl Maintenance {
             tracing::warn!(%error, "cannot record image names and pins");
         }
 
+        record_digests(api, &inventory).await;
         self.down_since.retain(|url, _| inventory.errors.contains_key(url));
         for url in inventory.errors.keys() {
             self.down_since.entry(url.clone()).or_insert_with(Instant::now);
@@ -78,6 +79,21 @@ impl Maintenance {
         due.retain(|transfer| self.missing.contains(transfer));
         if self.copying.is_empty() && self.down_since.values().all(|at| at.elapsed() > GRACE) {
             self.copying.spawn(copy(caches, due));
+        }
+    }
+}
+
+/// Records the raw digests that caches have computed after a deployment got its image.
+async fn record_digests(api: &Api, inventory: &Inventory) {
+    let images = || inventory.caches.values().flat_map(|cache| &cache.images);
+    for (image, algorithm) in api.ledger.look(State::images_without_digest) {
+        let found = images().find(|it| {
+            it.id == image && it.raw_hash_algo == algorithm && !it.raw_hash_value.is_empty()
+        });
+        let Some(digest) = found.map(|it| it.raw_hash_value.clone()) else { continue };
+        let command = CommandBody::RecordImageDigest { image, algorithm, digest };
+        if let Err(error) = api.submit(api.own_caller(), command).await {
+            tracing::warn!(%error, "cannot record an image's digest");
         }
     }
 }

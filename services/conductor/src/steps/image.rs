@@ -65,7 +65,10 @@ pub(super) async fn prepare(context: &Context, job: &Job) -> Result<StepResult, 
     let prepare = job.persist(async || context.images.prepare(job.trace, &request, &note).await);
     let image = standby::boot_during(context, job, prepare).await?;
     let node = node_of(context, job)?;
-    let resolved = resolved_image_from_proto(image.resolved.unwrap_or_default());
+    let found = resolved_image_from_proto(image.resolved.unwrap_or_default());
+    // Another cache may have computed the digest already.
+    let known = node.deployment.as_ref().and_then(|it| it.image.clone());
+    let resolved = known.filter(|it| found.lacks_digest() && it.id == found.id).unwrap_or(found);
     let boot = image.boot.map(image_boot_from_proto);
     readiness::image::check(
         &node,

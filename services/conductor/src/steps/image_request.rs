@@ -1,7 +1,7 @@
 //! The request for a node's image, with the node's registry login.
 
-use bessemer_domain::Reason;
 use bessemer_domain::node::{DeploymentSpec, ImageSpec, Node};
+use bessemer_domain::{FeatureLevel, Reason};
 use bessemer_proto::v1::PrepareImageRequest;
 use bessemer_secrets::registry_login;
 use bessemer_wire::deployment::image_spec_to_proto;
@@ -21,7 +21,8 @@ pub(super) fn pull_secret(
         .map_err(|error| Failure::new(Reason::SecretNotOpened, error.to_string()))
 }
 
-/// What image caches are asked for a node to get an image.
+/// The request for a node's image. The response may lack the raw digest, which the leader then
+/// records later.
 pub(super) fn prepare_request(
     context: &Context,
     node: &Node,
@@ -31,6 +32,9 @@ pub(super) fn prepare_request(
     let resolved = node.deployment.as_ref().and_then(|it| it.image.as_ref());
     Ok(PrepareImageRequest {
         raw_hash_value: resolved.map(|it| it.raw_hash_value.clone()).unwrap_or_default(),
+        image_id: resolved.map(|it| it.id.clone()).unwrap_or_default(),
+        digest_optional: context.cluster.replica.state().feature_level()
+            >= FeatureLevel::HOLDS_SITE,
         image: Some(image_spec_to_proto(image)),
         architecture: architecture.unwrap_or_default().to_owned(),
         pull_secret: pull_secret(context, node, image)?,

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use bessemer_image::digest::Algorithm;
 use bessemer_image::disk::{Disk, DiskError};
 use bessemer_image::format::{self, DiskFormat, PROBE_BYTES};
-use bessemer_image::pack::{Packed, RawSource};
+use bessemer_image::pack::RawSource;
 
 use super::confine::{bound_cpu_time, confine};
 use super::growing::GrowingFile;
@@ -24,7 +24,7 @@ use super::repair::{Pack, Repaired};
 use super::{Work, process};
 use crate::durable;
 use crate::error::PrepareError;
-use crate::prepare::{Output, Packing};
+use crate::prepare::{Output, Packed, Packing};
 
 /// How often the cache hears of progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
@@ -144,7 +144,7 @@ impl<'a> Decoding<'a> {
                 Ok(Said::Converted {
                     format,
                     raw_algorithm: packed.raw_digest.algorithm(),
-                    raw_digest: packed.raw_digest.to_string(),
+                    raw_digest: packed.raw_digest.value(),
                 })
             }
             Target::Pack { pack, format } => {
@@ -220,6 +220,7 @@ impl<'a> Decoding<'a> {
         let packing = Packing {
             source_url: &self.job.source_url,
             raw_algorithm,
+            may_defer_digest: self.job.may_defer_digest,
             level: self.job.level,
             workers: self.job.workers,
             progress: &|done_bytes, total_bytes| self.voice.progress(done_bytes, total_bytes),

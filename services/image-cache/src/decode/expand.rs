@@ -9,13 +9,13 @@ use std::thread;
 
 use bessemer_image::digest::Algorithm;
 use bessemer_image::format::{Content, DiskFormat, PROBE_BYTES, probe};
-use bessemer_image::pack::{Packed, SequentialSource};
+use bessemer_image::pack::SequentialSource;
 use bessemer_image::{SequentialReader, archive};
 
 use super::child::Decoding;
 use super::growing::GrowingFile;
 use crate::error::PrepareError;
-use crate::prepare::Output;
+use crate::prepare::{Output, Packed};
 
 /// What is unpacked at once.
 const PIECE_BYTES: usize = 1 << 20;

@@ -22,6 +22,8 @@ pub(crate) struct Job {
     /// What the caller says the image is.
     pub(crate) declared: Option<DiskFormat>,
     pub(crate) max_image_bytes: u64,
+    /// Whether the raw digest of a large image may be left out.
+    pub(crate) may_defer_digest: bool,
     /// zstd level of the chunks.
     pub(crate) level: i32,
     pub(crate) workers: NonZeroUsize,
@@ -78,6 +80,7 @@ pub(super) enum Said {
     Converted {
         format: DiskFormat,
         raw_algorithm: Algorithm,
+        /// Empty if it is deferred.
         raw_digest: String,
     },
     Repaired {

@@ -10,7 +10,6 @@ use std::process::{ExitStatus, Stdio};
 use std::sync::Once;
 use std::time::Duration;
 
-use bessemer_image::digest::Digest;
 use bessemer_image::format::DiskFormat;
 use rustix::process::Signal;
 use serde::de::DeserializeOwned;
@@ -23,6 +22,7 @@ use tokio::time::timeout;
 
 use super::job::{self, Growth, Job, MESSAGE_BYTES_MAX, Said};
 use crate::error::PrepareError;
+use crate::prepare::RawDigest;
 
 /// By this name a program knows that it is to decode.
 pub(super) const DECODER_NAME: &str = "bessemer-decoder";
@@ -35,7 +35,7 @@ const END_LIMIT: Duration = Duration::from_secs(10);
 
 /// What a decoder did.
 pub(crate) enum Answer {
-    Converted { format: DiskFormat, raw_digest: Digest },
+    Converted { format: DiskFormat, raw_digest: RawDigest },
     Repaired { frames: usize },
     Different { index: u64 },
 }
@@ -145,7 +145,7 @@ async fn hear(
             }
             Said::Converted { format, raw_algorithm, raw_digest } => {
                 let raw_digest =
-                    Digest::parse_as(raw_algorithm, &raw_digest).map_err(io::Error::other)?;
+                    RawDigest::parse(raw_algorithm, &raw_digest).map_err(io::Error::other)?;
                 Answer::Converted { format, raw_digest }
             }
             Said::Repaired { frames } => Answer::Repaired { frames },

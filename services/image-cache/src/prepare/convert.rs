@@ -1,16 +1,60 @@
 //! From a raw image to a pack and a manifest, synced, under temporary names.
 
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::{self, BufWriter, Write};
 use std::num::{NonZeroU64, NonZeroUsize};
 use std::path::{Path, PathBuf};
 
-use bessemer_image::digest::{Algorithm, Digest};
-use bessemer_image::pack::{Manifest, PackOptions, Packed, RawSource, write_pack};
+use bessemer_image::digest::{Algorithm, Digest, InvalidDigest};
+use bessemer_image::pack::{
+    Manifest, PackOptions, RawSource, write_pack, write_pack_without_digest,
+};
 use rustix::fs::{Advice, fadvise};
 
 use crate::error::PrepareError;
 use crate::space;
+
+/// The digest of a smaller image takes a fraction of a second, and is never deferred.
+const DEFERRED_BYTES_MIN: u64 = 1 << 30;
+
+/// The digest of a raw image.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum RawDigest {
+    Known(Digest),
+    /// To be computed after the image is published.
+    Deferred(Algorithm),
+}
+
+impl RawDigest {
+    /// The inverse of [`Self::value`].
+    pub(crate) fn parse(algorithm: Algorithm, value: &str) -> Result<Self, InvalidDigest> {
+        if value.is_empty() {
+            return Ok(Self::Deferred(algorithm));
+        }
+        Digest::parse_as(algorithm, value).map(Self::Known)
+    }
+
+    pub(crate) fn algorithm(self) -> Algorithm {
+        match self {
+            Self::Known(digest) => digest.algorithm(),
+            Self::Deferred(algorithm) => algorithm,
+        }
+    }
+
+    /// In hexadecimal; empty if it is deferred.
+    pub(crate) fn value(self) -> String {
+        match self {
+            Self::Known(digest) => digest.to_string(),
+            Self::Deferred(_) => String::new(),
+        }
+    }
+}
+
+/// The result of packing.
+pub(crate) struct Packed {
+    pub(crate) manifest: Manifest,
+    pub(crate) raw_digest: RawDigest,
+}
 
 /// The files that a preparation makes, open.
 pub(crate) struct Output {
@@ -45,6 +89,8 @@ impl Output {
 pub(crate) struct Packing<'a> {
     pub(crate) source_url: &'a str,
     pub(crate) raw_algorithm: Algorithm,
+    /// Whether neither the caller nor the check of the source needs the raw digest.
+    pub(crate) may_defer_digest: bool,
     pub(crate) level: i32,
     pub(crate) workers: NonZeroUsize,
     /// Hears how many bytes are done, and of how many; 0 while that is unknown.
@@ -56,7 +102,7 @@ pub(crate) struct Packing<'a> {
 /// A pack and a manifest that are durable but not published.
 pub(crate) struct Staged {
     pub(crate) manifest: Manifest,
-    pub(crate) raw_digest: Digest,
+    pub(crate) raw_digest: RawDigest,
     /// zstd level of the chunks.
     pub(crate) level: i32,
     pub(crate) pack: PathBuf,
@@ -72,17 +118,27 @@ impl Packing<'_> {
         read_failed: impl FnOnce(R::Error) -> PrepareError,
     ) -> Result<Packed, PrepareError> {
         let Self { level, raw_algorithm, workers, .. } = *self;
-        let mut sink = Sink::new(&output.pack, self.is_cancelled);
-        let options = PackOptions { level, raw_algorithm, workers };
+        // The frame of a zero chunk has a few dozen bytes.
+        let mut sink = BufWriter::new(Sink::new(&output.pack, self.is_cancelled));
         let total_bytes = raw.raw_bytes().unwrap_or_default();
-        let packed = write_pack(raw, &mut sink, &options, |done_bytes| {
-            (self.progress)(done_bytes, total_bytes);
-        })
-        .map_err(|error| {
+        let progress = |done_bytes| (self.progress)(done_bytes, total_bytes);
+        let packed = if self.may_defer_digest && total_bytes >= DEFERRED_BYTES_MIN {
+            let raw_digest = RawDigest::Deferred(raw_algorithm);
+            write_pack_without_digest(raw, &mut sink, level, workers, progress)
+                .map(|manifest| Packed { manifest, raw_digest })
+        } else {
+            let options = PackOptions { level, raw_algorithm, workers };
+            write_pack(raw, &mut sink, &options, progress).map(|it| Packed {
+                manifest: it.manifest,
+                raw_digest: RawDigest::Known(it.raw_digest),
+            })
+        };
+        let packed = packed.map_err(|error| {
             let path = output.pack_path.clone();
             PrepareError::from_pack(error, path, read_failed, self.source_url)
         })?;
         let failed = |source| PrepareError::storage("write", &output.pack_path, source);
+        sink.flush().map_err(failed)?;
         // Frees what was reserved and not needed.
         output.pack.set_len(packed.manifest.pack_bytes()).map_err(failed)?;
         output.pack.sync_all().map_err(failed)?;

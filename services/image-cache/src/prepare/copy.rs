@@ -6,7 +6,6 @@ use std::io::{self, Read as _, Write as _};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use bessemer_image::digest::{Algorithm, Digest};
 use bessemer_image::format::DiskFormat;
 use bessemer_image::pack::{MAX_FRAME_BYTES, Manifest, ManifestDigest, manifest_bytes};
 use bessemer_image::permit::Permit;
@@ -16,7 +15,7 @@ use url::Url;
 use uuid::Uuid;
 
 use super::convert::store_manifest;
-use super::{Converted, Phase, Preparation, Staged};
+use super::{Converted, Phase, Preparation, RawDigest, Staged};
 use crate::error::PrepareError;
 use crate::fetch::{Body, Download, fetch_small};
 use crate::replicas::Found;
@@ -30,7 +29,7 @@ struct Described {
     id: ManifestDigest,
     url: String,
     format: DiskFormat,
-    raw_digest: Digest,
+    raw_digest: RawDigest,
     raw_bytes: u64,
     source_bytes: u64,
 }
@@ -79,9 +78,7 @@ pub(super) async fn convert(
 fn describe(found: &Found) -> Option<Described> {
     let ResolvedImage { id, source_format, raw_size_bytes, raw_hash_algo, raw_hash_value, .. } =
         found.image.resolved.as_ref()?;
-    let algorithm: Algorithm = raw_hash_algo.parse().ok()?;
-    let raw_digest = Digest::parse(raw_hash_value).ok()?;
-    (raw_digest.algorithm() == algorithm).then_some(())?;
+    let raw_digest = RawDigest::parse(raw_hash_algo.parse().ok()?, raw_hash_value).ok()?;
     Some(Described {
         id: id.parse().ok()?,
         url: found.image.urls.first()?.clone(),

@@ -49,6 +49,7 @@ impl Preparation {
             source_url: self.source_url().to_owned(),
             declared: self.request.declared,
             max_image_bytes: self.shared.config.max_image_bytes,
+            may_defer_digest: self.may_defer_digest(),
             level: self.level,
             workers: workers()?,
             expanded: self.shared.layout.staged(&self.key, "expanded"),

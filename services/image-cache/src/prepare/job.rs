@@ -107,6 +107,10 @@ impl Progress {
         }
     }
 
+    pub(crate) fn subscribe(&self) -> Job {
+        self.0.subscribe()
+    }
+
     fn finish(&self, outcome: Outcome) {
         self.0.send_modify(|state| state.outcome = Some(outcome));
     }

@@ -74,10 +74,7 @@ async fn convert_file(
             preparation.pack_raw(&disk, failed)
         });
         let staged = packed.await?;
-        // The digest of a raw source is the digest of its raw image.
-        if preparation.expected.is_some() {
-            preparation.check_digest(staged.raw_digest)?;
-        }
+        preparation.check_raw_digest(&staged)?;
         return Ok(Converted { staged, format: DiskFormat::Raw, source_bytes });
     }
     let growth = whole(&file).map_err(|error| unreadable(preparation, &error))?;

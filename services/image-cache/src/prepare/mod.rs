@@ -14,12 +14,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use bessemer_image::digest::{Algorithm, Digest};
 use bessemer_image::format::{self, DiskFormat};
-use bessemer_image::pack::{Packed, RawSource};
+use bessemer_image::pack::RawSource;
 use bessemer_image::permit::masked;
 use url::Url;
 
-pub(crate) use convert::{Output, Packing};
-pub(crate) use job::{Begun, Job, JobState, Jobs, Joined, Phase, Progress};
+pub(crate) use convert::{Output, Packed, Packing, RawDigest};
+pub(crate) use job::{Begun, Job, JobState, Jobs, Joined, Outcome, Phase, Progress};
 pub(crate) use local::hash_file;
 pub(crate) use remote::download_whole;
 
@@ -30,7 +30,7 @@ use crate::fetch::Origins;
 use crate::registry::Reference;
 use crate::replicas::Found;
 use crate::request::{Request, Source};
-use crate::{durable, uploads};
+use crate::{digests, durable, uploads};
 use convert::Staged;
 
 const STAGED_PACK: &str = "pack";
@@ -181,6 +181,7 @@ impl Preparation {
         let packing = Packing {
             source_url: self.source_url(),
             raw_algorithm: Algorithm::for_raw(self.given(), true),
+            may_defer_digest: self.may_defer_digest() && self.expected.is_none(),
             level,
             workers: workers()?,
             progress: &|done_bytes, total_bytes| {
@@ -209,6 +210,20 @@ impl Preparation {
         self.given().is_none_or(|given| Algorithm::for_raw(Some(given), true) == given)
     }
 
+    /// Files such as kernels are served under their digest.
+    const fn may_defer_digest(&self) -> bool {
+        self.request.digest_optional && !self.request.is_verbatim
+    }
+
+    /// Checks a raw source by the digest of its raw image.
+    fn check_raw_digest(&self, staged: &Staged) -> Result<(), PrepareError> {
+        match staged.raw_digest {
+            RawDigest::Known(digest) => self.check_digest(digest),
+            RawDigest::Deferred(_) if self.expected.is_none() => Ok(()),
+            RawDigest::Deferred(_) => Err(PrepareError::Lost),
+        }
+    }
+
     /// Whether the source is what the caller expects.
     pub(crate) fn check_digest(&self, found: Digest) -> Result<(), PrepareError> {
         match self.expected {
@@ -233,7 +248,9 @@ impl Preparation {
         }
         catalogue
             .insert(key, id, entry.clone(), &staged.pack, &staged.manifest_file)
-            .map_err(refused)
+            .map_err(refused)?;
+        digests::compute(&self.shared, entry);
+        Ok(())
     }
 
     /// Copies a peer's image, with its entry, under `key`.
@@ -269,7 +286,7 @@ impl Preparation {
             source_bytes,
             raw_bytes: manifest.raw_bytes(),
             raw_hash_algo: raw_digest.algorithm().name().to_owned(),
-            raw_hash_value: raw_digest.to_string(),
+            raw_hash_value: raw_digest.value(),
             pack_bytes: manifest.pack_bytes(),
             manifest_bytes: manifest.encoded().len() as u64,
             chunk_count: manifest.chunk_count(),

@@ -105,7 +105,7 @@ async fn stream_raw(
     let (fed, staged) = tokio::join!(feed, conversion);
     fed?;
     let staged = staged?;
-    preparation.check_digest(staged.raw_digest)?;
+    preparation.check_raw_digest(&staged)?;
     Ok(Converted { staged, format: DiskFormat::Raw, source_bytes: total_bytes })
 }
 

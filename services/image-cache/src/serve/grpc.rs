@@ -23,11 +23,11 @@ use tonic_types::{ErrorDetails, StatusExt as _};
 use crate::cache::Shared;
 use crate::catalogue::{Entry, NotEvicted};
 use crate::error::{ERROR_DOMAIN, PrepareError};
-use crate::heal;
+
 use crate::metrics::Lookup;
-use crate::prepare::{Job, JobState, Joined};
+use crate::prepare::{Job, JobState, Joined, Outcome};
 use crate::registry::PullSecret;
-use crate::{request, resolve};
+use crate::{digests, heal, request, resolve};
 
 /// How often callers hear of progress: what a progress bar can show.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
@@ -157,6 +157,7 @@ impl Images {
             pull_secret: PullSecret(asked.pull_secret),
             is_copy: asked.is_copy,
             is_awaited: !asked.in_every_cache,
+            digest_optional: asked.digest_optional,
             ..request
         };
         let config = &self.0.config;
@@ -167,18 +168,20 @@ impl Images {
         };
         // zstd's own range; who says another one has it from nowhere.
         let level = asked.compression_level.map_or(level, |level| level.clamp(-50, 19));
-        let joined = if asked.raw_hash_value.is_empty() {
+        let joined = if asked.raw_hash_value.is_empty() && asked.image_id.is_empty() {
             self.0.prepare(request.clone(), level).await.map_err(|error| error.to_status())?
         } else {
-            self.by_content(asked.raw_hash_value, &request).await?
+            self.by_content(asked.raw_hash_value, asked.image_id, &request).await?
         };
-        Ok(match joined {
-            Joined::Prepared(entry) => {
-                let image = named(Arc::clone(&self.0), *entry, request).await?;
-                Box::pin(tokio_stream::once(Ok(image)))
+        let (sender, responses) = mpsc::channel(1);
+        let shared = Arc::clone(&self.0);
+        tokio::spawn(async move {
+            tokio::select! {
+                last = follow(shared, joined, request, &sender) => drop(sender.send(last).await),
+                () = sender.closed() => {}
             }
-            Joined::Job(job) => Box::pin(follow(job, Arc::clone(&self.0), request)),
-        })
+        });
+        Ok(Box::pin(ReceiverStream::new(responses)))
     }
 
     fn find(&self, reference: &str) -> Result<(Entry, ManifestDigest), Status> {
@@ -195,11 +198,12 @@ impl Images {
     async fn by_content(
         &self,
         digest: String,
+        id: String,
         request: &request::Request,
     ) -> Result<Joined, Status> {
         let shared = Arc::clone(&self.0);
         let source = request.spec.source.clone();
-        let found = blocking(move || shared.catalogue.use_content(&digest, &source)).await?;
+        let found = blocking(move || shared.catalogue.use_content(&digest, &id, &source)).await?;
         let found = found.map_err(|error| not_written(&self.0, error))?;
         let entry = found.ok_or_else(|| Status::not_found("no prepared image has this digest"))?;
         self.0.metrics.looked_up(Lookup::Hit);
@@ -258,38 +262,44 @@ fn not_evicted(error: NotEvicted, pack: &Path) -> Status {
     Status::with_error_details(Code::FailedPrecondition, error.to_string(), details)
 }
 
-/// Progress now and then, and at the end the image or the error.
-fn follow(
-    job: Job,
+type Responses = mpsc::Sender<Result<v1::PrepareImageResponse, Status>>;
+
+/// Sends progress until the image is as complete as the caller needs it. Returns the last response.
+async fn follow(
     shared: Arc<Shared>,
+    joined: Joined,
     request: request::Request,
-) -> impl Stream<Item = Result<v1::PrepareImageResponse, Status>> {
-    futures::stream::unfold((Some(job), true), move |(job, is_first)| {
-        let shared = Arc::clone(&shared);
-        let request = request.clone();
-        async move {
-            let mut job = job?;
-            let interval = if is_first { Duration::ZERO } else { PROGRESS_INTERVAL };
-            let ended = tokio::time::timeout(interval, job.wait_for(|s| s.outcome.is_some()))
-                .await
-                .map(|ended| ended.map(|state| state.outcome.clone()));
-            let outcome = match ended {
-                Ok(Ok(outcome)) => outcome,
-                // The job was dropped without an outcome.
-                Ok(Err(_)) => None,
-                Err(_) => {
-                    let progress = progress(&job.borrow());
-                    return Some((Ok(response(Update::Progress(progress))), (Some(job), false)));
-                }
-            };
-            let last = match outcome.as_deref() {
-                Some(Ok(entry)) => named(shared, entry.clone(), request).await,
-                Some(Err(error)) => Err(error.to_status()),
-                None => Err(PrepareError::Lost.to_status()),
-            };
-            Some((last, (None, false)))
+    responses: &Responses,
+) -> Result<v1::PrepareImageResponse, Status> {
+    let mut entry = match joined {
+        Joined::Prepared(entry) => *entry,
+        Joined::Job(job) => match until_ended(job, responses).await.as_deref() {
+            Some(Ok(entry)) => entry.clone(),
+            Some(Err(error)) => return Err(error.to_status()),
+            None => return Err(PrepareError::Lost.to_status()),
+        },
+    };
+    if !request.digest_optional
+        && let Some(job) = digests::compute(&shared, &entry)
+    {
+        until_ended(job, responses).await;
+        entry = digests::completed(&shared, entry).map_err(|error| error.to_status())?;
+    }
+    named(shared, entry, request).await
+}
+
+/// Sends a job's progress at intervals. Returns its outcome, unless it was dropped without one.
+async fn until_ended(mut job: Job, responses: &Responses) -> Option<Outcome> {
+    let mut interval = Duration::ZERO;
+    loop {
+        let ended = async { job.wait_for(|it| it.outcome.is_some()).await.ok()?.outcome.clone() };
+        if let Ok(outcome) = tokio::time::timeout(interval, ended).await {
+            return outcome;
         }
-    })
+        let progress = progress(&job.borrow());
+        responses.send(Ok(response(Update::Progress(progress)))).await.ok();
+        interval = PROGRESS_INTERVAL;
+    }
 }
 
 fn response(update: Update) -> v1::PrepareImageResponse {

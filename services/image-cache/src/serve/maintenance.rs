@@ -118,6 +118,8 @@ impl Maintenance {
                 pinned: entry.pinned,
                 id: entry.id,
                 name: entry.name,
+                raw_hash_algo: entry.raw_hash_algo,
+                raw_hash_value: entry.raw_hash_value,
             })
         });
         Ok(message!(v1::CacheInventory {

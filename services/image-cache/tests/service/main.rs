@@ -5,6 +5,7 @@
 mod client;
 mod crash;
 mod decoder;
+mod digests;
 mod heal;
 mod images;
 mod limits;

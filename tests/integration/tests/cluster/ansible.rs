@@ -178,6 +178,16 @@ impl Site {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn playbook_gets_the_digest_that_a_preparation_has_deferred() {
+    let site = start(WRITE).await;
+    let (deployment, digest) = crate::image_digest::large_deployment(&site.cluster);
+    site.play(deployment).await;
+    site.cluster.until_state(NAME, "active").await.unwrap();
+    let log = site.log();
+    assert!(log.lines().next().unwrap().ends_with(&format!("sha256:{digest}")), "{log}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_playbook_writes_the_image_that_the_cache_prepared() {
     let site = start(WRITE).await;
     site.play(deployment(&site.cluster)).await;

@@ -22,6 +22,7 @@ mod full_disk;
 mod glance;
 mod health_checks;
 mod identity_provider;
+mod image_digest;
 mod images;
 mod ipmi;
 mod ironic;

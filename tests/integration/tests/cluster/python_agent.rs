@@ -15,6 +15,7 @@ use tokio::sync::mpsc;
 
 use crate::baremetal::baremetal;
 use crate::config_drive::drive_file;
+use crate::image_digest::{DEFERRED_BYTES, large_deployment};
 use crate::images::{IMAGE_BYTES, assert_disk_holds_image, deployment};
 use crate::loop_device::LoopDevice;
 
@@ -176,7 +177,7 @@ struct Site {
 }
 
 impl Site {
-    async fn start(members: u64) -> Self {
+    async fn start(members: u64, large_bytes: u64) -> Self {
         let cluster =
             Cluster::start(&Options { members, conductors: 1, nats: false, ..Options::default() })
                 .await
@@ -185,7 +186,7 @@ impl Site {
         let home = cluster.home().join("python-agent");
         install_manager(&home);
         let files =
-            [("small.img", SMALL_BYTES), ("large.img", LARGE_BYTES)].map(|(name, bytes)| {
+            [("small.img", SMALL_BYTES), ("large.img", large_bytes)].map(|(name, bytes)| {
                 let mut file = fs::File::create(home.join(name)).unwrap();
                 file.write_all(&vec![0xa5; 2 << 20]).unwrap();
                 file.set_len(bytes).unwrap();
@@ -238,7 +239,7 @@ impl Drop for Site {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ironic_python_agent_inspects_and_deploys_to_the_hinted_disk_with_a_config_drive() {
-    let site = Site::start(3).await;
+    let site = Site::start(3, LARGE_BYTES).await;
     let (cluster, [small, large]) = (&site.cluster, &site.files);
     inspect(cluster, [(&site.disks[0].0, SMALL_BYTES), (&site.disks[1].0, LARGE_BYTES)]).await;
     cluster.client.provide_node(verb("m")).await.unwrap();
@@ -275,7 +276,7 @@ async fn ironic_python_agent_inspects_and_deploys_to_the_hinted_disk_with_a_conf
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ironic_python_agent_erases_devices_and_runs_its_own_deploy_steps() {
-    let site = Site::start(1).await;
+    let site = Site::start(1, LARGE_BYTES).await;
     let cluster = &site.cluster;
     assert!(
         cluster
@@ -304,4 +305,15 @@ async fn ironic_python_agent_erases_devices_and_runs_its_own_deploy_steps() {
         ["deploy", "first", "second", "prepare_instance_boot", "tear_down_agent", "boot_instance"]
     );
     assert_eq!(fs::read_to_string(site.home.join("steps")).unwrap(), "file:///os.img then second");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ironic_python_agent_gets_the_digest_that_a_preparation_has_deferred() {
+    let site = Site::start(1, DEFERRED_BYTES + (128 << 20)).await;
+    site.cluster.make_available("m").await.unwrap();
+    let (deployment, digest) = large_deployment(&site.cluster);
+    site.cluster.deploy("m", deployment).await.unwrap();
+    let deployed = site.until("active").await.status.unwrap().deployment.unwrap();
+    assert_eq!(deployed.image.unwrap().raw_hash_value, digest);
+    assert_disk_holds_image(&site.files[1]);
 }

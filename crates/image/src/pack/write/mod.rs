@@ -81,44 +81,82 @@ pub fn write_pack<S: RawSource>(
     options: &PackOptions,
     progress: impl FnMut(u64),
 ) -> Result<Packed, WritePackError<S::Error>> {
+    let (free, slots) = new_slots(options.workers);
+    let (hash_sender, to_hash) = sync_channel(slot_count(options.workers));
+    thread::scope(|scope| {
+        let raw_digest = RawDigest::new(options.raw_algorithm);
+        let digest = scope.spawn(move || raw_digest.compute(source, &to_hash, &free));
+        // The digest thread lives as long as the sender.
+        let on_written = move |chunk| drop(hash_sender.send(chunk));
+        let manifest =
+            write_frames(source, pack, options.level, options.workers, slots, on_written, progress);
+        let raw_digest = digest.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        Ok(Packed { manifest: manifest?, raw_digest })
+    })
+}
+
+/// [`write_pack`] without the raw image's digest, so that zeros take almost no time.
+pub fn write_pack_without_digest<S: RawSource>(
+    source: &S,
+    pack: &mut impl Write,
+    level: i32,
+    workers: NonZeroUsize,
+    progress: impl FnMut(u64),
+) -> Result<Manifest, WritePackError<S::Error>> {
+    let (free, slots) = new_slots(workers);
+    let on_written = move |chunk: ToHash| drop(free.send(chunk.slot));
+    write_frames(source, pack, level, workers, slots, on_written, progress)
+}
+
+const fn slot_count(workers: NonZeroUsize) -> usize {
+    workers.get() * 2 + SLOTS_TO_HASH
+}
+
+/// A channel that holds all slots.
+fn new_slots(workers: NonZeroUsize) -> (SyncSender<Slot>, Receiver<Slot>) {
+    let (free, slots) = sync_channel(slot_count(workers));
+    (0..slot_count(workers)).for_each(|_| drop(free.send(Slot::new())));
+    (free, slots)
+}
+
+/// `on_written` gets each chunk in order, and must see that its slot returns to `slots`. Dropping it
+/// must close that channel, which ends the workers.
+fn write_frames<S: RawSource>(
+    source: &S,
+    pack: &mut impl Write,
+    level: i32,
+    workers: NonZeroUsize,
+    slots: Receiver<Slot>,
+    on_written: impl Fn(ToHash),
+    progress: impl FnMut(u64),
+) -> Result<Manifest, WritePackError<S::Error>> {
     let raw_bytes = source.raw_bytes();
     if let Some(raw_bytes) = raw_bytes.filter(|&raw_bytes| raw_bytes > MAX_RAW_BYTES) {
         return Err(WritePackError::TooLarge { raw_bytes });
     }
     let encode_failed = |source| WritePackError::Encode { index: ChunkIndex(0), source };
-    let zero = ZeroChunk::encode(options.level).map_err(encode_failed)?;
-    let slots = options.workers.get() * 2 + SLOTS_TO_HASH;
-    let (free_sender, free) = sync_channel(slots);
-    for _ in 0..slots {
-        // Has room: the channel holds as many as there are slots.
-        let _ = free_sender.send(Slot::new());
-    }
+    let zero = ZeroChunk::encode(level).map_err(encode_failed)?;
     let claims = Claims {
         chunk_count: raw_bytes.map(|raw_bytes| raw_bytes.div_ceil(CHUNK_BYTES as u64)),
-        next: Mutex::new((free, 0)),
+        next: Mutex::new((slots, 0)),
         stopped: AtomicBool::new(false),
     };
-    let (finished_sender, finished) = sync_channel(slots);
-    let (hash_sender, to_hash) = sync_channel(slots);
+    let (finished_sender, finished) = sync_channel(slot_count(workers));
     thread::scope(|scope| {
-        let raw_digest = RawDigest::new(options.raw_algorithm);
-        let digest = scope.spawn(move || raw_digest.compute(source, &to_hash, &free_sender));
-        for _ in 0..options.workers.get() {
+        for _ in 0..workers.get() {
             let finished = finished_sender.clone();
             let claims = &claims;
-            scope.spawn(move || work(source, claims, options.level, &finished));
+            scope.spawn(move || work(source, claims, level, &finished));
         }
         drop(finished_sender);
+
         let mut order =
             InOrder { pack, zero: &zero, offset_bytes: 0, raw_bytes: 0, entries: Vec::new() };
-        let written = order.write_all(claims.chunk_count, &finished, &hash_sender, progress);
+        let written = order.write_all(claims.chunk_count, &finished, on_written, progress);
         claims.stopped.store(true, Ordering::Relaxed);
-        drop(hash_sender);
         drop(finished);
-        let raw_digest = digest.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         written?;
-        let manifest = order.finish()?;
-        Ok(Packed { manifest, raw_digest })
+        order.finish()
     })
 }
 
@@ -150,7 +188,7 @@ impl<W: Write> InOrder<'_, W> {
         &mut self,
         chunk_count: Option<u64>,
         finished: &Receiver<Finished<E>>,
-        to_hash: &SyncSender<ToHash>,
+        on_written: impl Fn(ToHash),
         mut progress: impl FnMut(u64),
     ) -> Result<(), WritePackError<E>> {
         // Holds at most one item a slot.
@@ -188,8 +226,7 @@ impl<W: Write> InOrder<'_, W> {
             }
             write_at(self.pack, &mut self.offset_bytes, frame)?;
             self.entries.push(entry);
-            // The digest thread lives as long as this sender.
-            let _ = to_hash.send(ToHash { index, slot, encoded });
+            on_written(ToHash { index, slot, encoded });
             progress(self.raw_bytes);
             if chunk_bytes < CHUNK_BYTES {
                 break;

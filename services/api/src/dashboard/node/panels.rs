@@ -1,6 +1,7 @@
 //! The panels of a node's page that follow from its newest state.
 
 use bessemer_proto::v1;
+use bessemer_wire::deployment::raw_digest;
 use bessemer_wire::quantity;
 use maud::{Markup, html};
 
@@ -198,7 +199,7 @@ fn deployment(deployment: &v1::Deployment) -> Markup {
                     ("Format", text(&resolved.source_format)),
                     ("Raw", text(&quantity::bytes(resolved.raw_size_bytes))),
                     ("Stored", text(&quantity::bytes(resolved.pack_size_bytes))),
-                    ("Raw digest", code(&format!("{} {}", resolved.raw_hash_algo, resolved.raw_hash_value))),
+                    ("Raw digest", code(&raw_digest(resolved))),
                 ]))
             }
             @if let Some(write) = &deployment.write { (self::write(write)) }

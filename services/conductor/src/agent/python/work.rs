@@ -2,9 +2,9 @@
 
 use std::time::Instant;
 
-use bessemer_domain::Reason;
 use bessemer_domain::ids::NodeId;
 use bessemer_domain::node::{Deployment, JsonMap, Node, PlanKind};
+use bessemer_domain::{Reason, State};
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as Done;
 use bessemer_proto::v1::write_image_task::Source;
@@ -67,6 +67,7 @@ pub(super) async fn perform(
 ) -> Result<TaskSucceeded, Refusal> {
     let done = match task {
         Some(Task::WriteImage(task)) => {
+            until_digest_is_recorded(replica, node).await;
             let image = image_info(replica, node, &task)?;
             let params = json!({ "image_info": image, "configdrive": config_drive(replica, http_url, node)? });
             let began = Instant::now();
@@ -179,6 +180,13 @@ fn instance_info(node: &Node) -> JsonMap {
         info.insert("image_source".to_owned(), image.source.clone().into());
     }
     info
+}
+
+/// The agent verifies a prepared image by its raw digest, which the cache may still be computing.
+async fn until_digest_is_recorded(replica: &Replica, node: NodeId) {
+    let lacks_digest =
+        |state: &State| Some(state.node(node)?.deployment.as_ref()?.image.as_ref()?.lacks_digest());
+    replica.until(|state| (lacks_digest(state) != Some(true)).then_some(())).await;
 }
 
 /// What the agent is told of an image. From our cache it streams the raw bytes; anything else it reads itself.

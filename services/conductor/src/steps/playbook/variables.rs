@@ -86,7 +86,8 @@ async fn image(
 ) -> Result<Value, Failure> {
     let spec = &deployment.spec;
     let mut image = if spec.image_download_source == ImageDownloadSource::Local {
-        let request = prepare_request(context, node, given)?;
+        let mut request = prepare_request(context, node, given)?;
+        request.digest_optional = false;
         let found = job
             .persist(async || context.images.prepare(job.trace, &request, &|_| {}).await)
             .await?;

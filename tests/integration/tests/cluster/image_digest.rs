@@ -1,0 +1,52 @@
+//! A deployment of a large new image, which does not wait for the raw digest.
+
+use std::process::Command;
+use std::time::Duration;
+
+use bessemer_proto::v1::DeploymentSpec;
+use bessemer_testkit::{Cluster, Options, deployment_of, digest_of_file, run, wait_for};
+
+use crate::images::{LARGE_DISK_BYTES, assert_holds_image, placed};
+
+/// The size from which a cache defers the digest.
+pub(crate) const DEFERRED_BYTES: u64 = 1 << 30;
+
+/// A deployment of the tests' image on a larger virtual disk, and the digest of that disk.
+pub(crate) fn large_deployment(cluster: &Cluster) -> (DeploymentSpec, String) {
+    let qcow2 = placed(cluster);
+    let raw = cluster.home().join("large.raw");
+    let qemu_img = |command: &mut Command| run(command, "apt-get install qemu-utils");
+    qemu_img(Command::new("qemu-img").arg("resize").arg(&qcow2).arg(DEFERRED_BYTES.to_string()));
+    qemu_img(Command::new("qemu-img").args(["convert", "-O", "raw"]).args([&qcow2, &raw]));
+    (deployment_of(&qcow2, &digest_of_file(&qcow2).unwrap()), digest_of_file(&raw).unwrap())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn digest_is_recorded_after_the_image_step_and_binds_a_rebuild() {
+    let options = Options { members: 1, caches: 2, nats: false, ..Options::default() };
+    let cluster = Cluster::start(&options).await.unwrap();
+    let (deployment, digest) = large_deployment(&cluster);
+    let node = cluster.available_node("m", LARGE_DISK_BYTES).await.unwrap();
+    cluster.deploy("m", deployment).await.unwrap();
+    cluster.until_state("m", "active").await.unwrap();
+    assert_holds_image(&cluster, &node);
+
+    let recorded = async || {
+        let status = cluster.node("m").await.unwrap().status.unwrap();
+        status.deployment.unwrap().image.unwrap().raw_hash_value
+    };
+    wait_for("the digest", Duration::from_secs(180), async || {
+        let found = recorded().await;
+        if found == digest { Ok(()) } else { Err(found) }
+    })
+    .await
+    .unwrap();
+    let events = cluster.events("m").await.unwrap();
+    let mut steps = events.iter().filter(|it| it.r#type == "node.step_completed");
+    assert!(steps.any(|it| String::from_utf8_lossy(&it.record).contains("raw_hash_value\":\"\"")));
+
+    std::fs::remove_file(placed(&cluster)).unwrap();
+    let output = cluster.bessemer(&[1], &["node", "rebuild", "m", "--yes", "--wait"]).unwrap();
+    assert!(output.status.success(), "{output:?}");
+    assert_eq!(recorded().await, digest);
+}
