@@ -280,6 +280,14 @@ impl Agent {
     pub fn kill(self) -> anyhow::Result<()> {
         Ok(kill_process(self.pid, Signal::KILL)?)
     }
+
+    /// Stops it (SIGSTOP), or with `false` lets it continue.
+    ///
+    /// # Errors
+    /// When it is gone.
+    pub fn set_paused(self, is_paused: bool) -> anyhow::Result<()> {
+        Ok(kill_process(self.pid, if is_paused { Signal::STOP } else { Signal::CONT })?)
+    }
 }
 
 /// Kills every process that was started with a path below `directory` among its arguments.

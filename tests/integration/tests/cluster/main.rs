@@ -42,6 +42,7 @@ mod ramdisk;
 mod redfish_site;
 mod refusal;
 mod registry;
+mod relay;
 mod restart;
 mod rollout;
 mod safety;

@@ -32,8 +32,9 @@ pub(crate) const END: u64 = u64::MAX - 1;
 /// The timeout for a connection, and for any byte on it.
 pub(super) const SILENCE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The timeout for a whole frame. The tracker repairs a stall further up the chain well before it.
-pub(super) const FRAME_TIMEOUT: Duration = Duration::from_secs(15);
+/// The timeout for a whole frame. It is a last resort: the tracker repairs a stall well before it,
+/// and the first frame needs time to pass through a long chain of slow links.
+pub(super) const FRAME_TIMEOUT: Duration = Duration::from_secs(30);
 
 const SERVER_NAME: &str = "relay.invalid";
 

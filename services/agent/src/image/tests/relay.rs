@@ -23,7 +23,8 @@ struct Member {
 impl Member {
     /// An agent that listens, and waits for its assignment.
     async fn start(image: &Prepared) -> Self {
-        let disk = used_disk(IMAGE_MIB);
+        let disk = NamedTempFile::new().unwrap();
+        disk.as_file().set_len(image.raw.len() as u64).unwrap();
         let origin = image.serve().await;
         let order = message!(RelayOrder { listen_address: "127.0.0.1".to_owned() });
         let task = WriteImageTask { relay: Some(order), ..image.task(&[&origin]) };
@@ -113,8 +114,8 @@ async fn faulty_parent_is_dropped_and_the_disk_is_right() {
         (9999_u64.to_le_bytes().to_vec(), None, "chunk 9999, which was not requested"),
         (record(&image, 7)[..1000].to_vec(), None, "connection failed"),
         (Vec::new(), Some(Vec::new()), "silent for 3 s"),
-        (Vec::new(), Some(KEEPALIVE.to_le_bytes().to_vec()), "no chunk for 15 s"),
-        (7_u64.to_le_bytes().to_vec(), Some(vec![0]), "no chunk for 15 s"),
+        (Vec::new(), Some(KEEPALIVE.to_le_bytes().to_vec()), "no chunk for 30 s"),
+        (7_u64.to_le_bytes().to_vec(), Some(vec![0]), "no chunk for 30 s"),
     ];
     let runs = cases.into_iter().map(async |(bytes, repeated, reason)| {
         let parent = scripted_parent([good.as_slice(), &bytes].concat(), repeated).await;
@@ -125,9 +126,7 @@ async fn faulty_parent_is_dropped_and_the_disk_is_right() {
         assert!(dropped.reason.contains(reason), "{reason}: {dropped:?}");
         assert_eq!(status.relayed_bytes, good.len() as u64 - 8, "{reason}");
     });
-    for run in runs {
-        run.await;
-    }
+    futures::future::join_all(runs).await;
 }
 
 #[tokio::test]
