@@ -103,7 +103,11 @@ impl Host {
         Self { address: Ipv4Addr::LOCALHOST, name: None, clock: None }
     }
 
-    fn add() -> anyhow::Result<Self> {
+    /// Adds a host to the bridge.
+    ///
+    /// # Errors
+    /// Outside of the network that [`enter_own_network`] makes.
+    pub fn add() -> anyhow::Result<Self> {
         static HOSTS: AtomicU8 = AtomicU8::new(2);
         let number = HOSTS.fetch_add(1, Ordering::Relaxed);
         let [a, b, c, _] = OWN.octets();
@@ -134,8 +138,9 @@ impl Host {
         self.address
     }
 
-    /// Runs a program there.
-    pub(crate) fn command(&self, program: &Path) -> Command {
+    /// A command that runs a program there.
+    #[must_use]
+    pub fn command(&self, program: &Path) -> Command {
         let mut command = match &self.name {
             None => Command::new(program),
             Some(name) => {
@@ -213,6 +218,28 @@ impl Host {
         shell(&format!(
             "ip netns exec {name} tc qdisc replace dev eth0 root tbf rate {rate}bps {limit}"
         ))
+    }
+
+    /// Limits its link to this rate in each direction, with the short queue of a switch port.
+    ///
+    /// # Errors
+    /// When it is on loopback.
+    pub fn shape(&self, bits_per_second: u64) -> anyhow::Result<()> {
+        let name = self.name()?;
+        let limit = format!("root tbf rate {bits_per_second}bit burst 64kb latency 50ms");
+        shell(&format!(
+            "tc qdisc replace dev {name} {limit}; tc -n {name} qdisc replace dev eth0 {limit}"
+        ))
+    }
+
+    /// The bytes that it has sent, with all headers.
+    ///
+    /// # Errors
+    /// When it is on loopback.
+    pub fn sent_bytes(&self) -> anyhow::Result<u64> {
+        let counter = "/sys/class/net/eth0/statistics/tx_bytes";
+        let output = self.command(Path::new("cat")).arg(counter).output()?;
+        Ok(String::from_utf8(output.stdout)?.trim().parse()?)
     }
 
     fn change(&self, verb: &str, cut: Cut) -> anyhow::Result<()> {

@@ -12,6 +12,7 @@ mod origin;
 mod power;
 mod prepare;
 mod reimage;
+mod relay;
 mod report;
 mod scale;
 mod swarm;
@@ -52,6 +53,8 @@ enum Bench {
     Power(power::Arguments),
     /// Many machines that read one image from two caches at once, one of which is lost in the middle.
     Swarm(swarm::Arguments),
+    /// Machines that pass an image on, against one machine, direct download and libtorrent.
+    Relay(relay::Arguments),
     /// Committed writes per second, against etcd.
     Ledger(ledger::Arguments),
     /// Boots and time from a request to a running system, against the boots that Ironic needs.
@@ -67,7 +70,7 @@ enum Bench {
 fn main() -> anyhow::Result<()> {
     bessemer_runtime::install_tls_provider();
     let bench = Arguments::parse().bench;
-    if matches!(bench, Bench::Swarm(_)) {
+    if matches!(bench, Bench::Swarm(_) | Bench::Relay(_)) {
         enter_own_network()?;
     }
     let mut runtime = match bench {
@@ -90,6 +93,7 @@ async fn measure(bench: Bench) -> anyhow::Result<()> {
         Bench::Fleet(arguments) => fleet::run(arguments).await,
         Bench::Power(arguments) => power::run(arguments).await,
         Bench::Swarm(arguments) => swarm::run(arguments).await,
+        Bench::Relay(arguments) => relay::run(arguments).await,
         Bench::Ledger(arguments) => ledger::run(arguments).await,
         Bench::TimeToActive(arguments) => time_to_active::run(arguments).await,
         Bench::Conductors(arguments) => conductors::run(arguments).await,
