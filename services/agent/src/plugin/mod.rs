@@ -114,9 +114,10 @@ fn executables(directory: &Path) -> std::io::Result<Vec<PathBuf>> {
         let path = entry?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let is_meant = !name.starts_with('.') && !name.ends_with('~');
-        // Through links, which are how packages install what is elsewhere.
-        let metadata = std::fs::metadata(&path)?;
-        if is_meant && metadata.is_file() && metadata.permissions().mode() & 0o111 != 0 {
+        // Follows links. One that is broken stays in the list, and is reported when it cannot run.
+        let is_program = std::fs::metadata(&path)
+            .map_or(true, |it| it.is_file() && it.permissions().mode() & 0o111 != 0);
+        if is_meant && is_program {
             files.push(path);
         }
     }
@@ -186,6 +187,18 @@ mod tests {
         );
         assert!(faults[1].contains("30-words: `describe` prints an invalid description"));
         assert!(faults[2].ends_with("`describe` ended with exit status: 3: no such card"));
+    }
+
+    #[tokio::test]
+    async fn broken_link_is_a_fault_and_hides_no_other_plugin() {
+        let home = tempfile::tempdir().unwrap();
+        for name in ["10-broken", ".#20-editor"] {
+            std::os::unix::fs::symlink("missing", home.path().join(name)).unwrap();
+        }
+        std::os::unix::fs::symlink("/bin/false", home.path().join("30-asked")).unwrap();
+        let plugins = Plugins::ask(home.path()).await;
+        let [broken, asked] = plugins.faults() else { panic!("{plugins:?}") };
+        assert!(broken.contains("10-broken") && asked.contains("30-asked"), "{plugins:?}");
     }
 
     #[tokio::test]
