@@ -41,7 +41,7 @@ Exit codes:
   3  --timeout passed; the operation continues
   4  the cluster cannot be reached";
 
-/// Provisions bare metal: enrols machines, deploys images and records their history.
+/// Provisions bare metal: enrolls machines, deploys images and records their history.
 #[derive(Debug, Parser)]
 #[command(name = "bessemer", version, after_help = EXIT_CODES)]
 pub(crate) struct CommandLine {

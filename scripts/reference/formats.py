@@ -16,10 +16,13 @@ FORMATS = [
     ("Event index", "the positions of events", "crates/ledger/src/store/tree.rs", ["FORMAT"]),
     ("Snapshot", "the state at a revision", "crates/ledger/src/store/snapshot.rs", ["FORMAT"]),
     ("`member` file", "a data directory's identity", "crates/ledger/src/standing.rs", ["FORMAT"]),
+    ("`log-end` file", "the acknowledged end of the log", "crates/ledger/src/log/end_mark.rs", ["V1"]),
+    ("`checkpoint` file", "what rebuilds a lost event index", "crates/ledger/src/store/checkpoint.rs", ["V1"]),
     ("Feature level", "the commands and events in use", "crates/domain/src/feature.rs", ["SUPPORTED"]),
     ("Backup", "the event history and the state", "crates/ledger/src/backup/mod.rs", ["FORMAT", "VERSION"]),
     ("Pack manifest", "the chunks of a prepared image", "crates/image/src/pack/manifest.rs", ["MAGIC", "VERSION"]),
     ("Image cache entry", "an image's source and digests", "services/image-cache/src/catalogue.rs", ["ENTRY_VERSION"]),
+    ("Upload", "the bytes of an uploaded file, unchanged", "services/image-cache/src/uploads.rs", []),
     ("Sealed secret", "an encrypted node secret", "crates/secrets/src/seal.rs", ["PREFIX"]),
     ("Key ring file", "the keys that seal secrets", "crates/secrets/src/keys.rs", ["FORMAT"]),
     ("Token file", "token hashes and roles", "crates/access/src/token.rs", ["FORMAT"]),
@@ -31,14 +34,16 @@ FORMATS = [
 
 def page() -> list[str]:
     rows = [
-        [name, content, " ".join(value(file, it) for it in constants), f"[`{file}`](../../{file})"]
+        [name, content, " ".join(value(file, it) for it in constants) or "none", f"[`{file}`](../../{file})"]
         for name, content, file, constants in FORMATS
     ]
     return ["# Stored formats", INTRODUCTION, table(["format", "holds", "marker and version", "definition"], rows)]
 
 
 def value(file: str, constant: str) -> str:
-    """The strings and numbers in a constant's initialiser."""
+    """The strings and numbers in a constant's initialiser, or the stored name of an enum's variant."""
+    if constant == "V1":
+        return find(rf'#\[serde\(rename = "(\d+)"\)\]\n *{constant}\(', file)
     expression = find(rf"const {constant}: [^=]+= (.*);$", file)
     parts = expression.split('"')
     digits = "".join(filter(str.isdigit, "".join(parts[::2])))

@@ -42,7 +42,7 @@ pub(crate) enum ChassisCommand {
     List,
     /// Show a chassis; `node list --chassis` shows its nodes.
     Show {
-        /// Id of the entry.
+        /// Id of the chassis.
         chassis: String,
     },
     /// Create a chassis; `node set --chassis` adds nodes to it.
@@ -54,7 +54,7 @@ pub(crate) enum ChassisCommand {
     },
     /// Update the given fields, and keep the others.
     Set {
-        /// Id of the entry.
+        /// Id of the chassis.
         chassis: String,
         #[command(flatten)]
         fields: Fields,
@@ -65,7 +65,7 @@ pub(crate) enum ChassisCommand {
     },
     /// Delete a chassis that has no nodes.
     Delete {
-        /// Id of the entry.
+        /// Id of the chassis.
         chassis: String,
         #[command(flatten)]
         mutation: Mutation,

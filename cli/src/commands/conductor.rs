@@ -54,7 +54,7 @@ pub(crate) enum ConductorCommand {
     List,
     /// Move a conductor's nodes and running work to other conductors, and assign it no new nodes.
     Drain {
-        /// Id of the entry.
+        /// Id of the conductor.
         conductor: String,
         /// Drain even if no other conductor can take over; the nodes then wait for one.
         #[arg(long, help_heading = "Safety")]
@@ -74,7 +74,7 @@ pub(crate) enum ConductorCommand {
     },
     /// Assign nodes to a drained conductor again.
     Resume {
-        /// Id of the entry.
+        /// Id of the conductor.
         conductor: String,
     },
 }

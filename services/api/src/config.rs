@@ -34,7 +34,8 @@ pub struct Config {
     /// All members, including this one. A member with an empty `data_dir` asks them whether a cluster exists; if all are
     /// new, they form one.
     pub members: Vec<Member>,
-    /// gRPC URLs of the image caches, tried in order. Without one, image requests are refused.
+    /// gRPC URLs of the image caches. Their order has no effect: a hash of an image's source decides
+    /// which is asked first. Without one, image requests are refused.
     #[serde(default)]
     pub image_caches: Vec<String>,
     /// Listen address of the dashboard; off if unset. Without TLS there is no sign-in, and every visitor has full access.

@@ -42,7 +42,7 @@ pub(crate) enum ClusterCommand {
     },
     /// Promote a learner that has caught up to a voter.
     Promote {
-        /// Id of the entry.
+        /// Id of the member.
         #[arg(value_parser = clap::value_parser!(u64).range(1..))]
         id: u64,
         /// Wait until the member has caught up.
@@ -55,7 +55,7 @@ pub(crate) enum ClusterCommand {
     },
     /// Remove a member permanently. A leader first transfers its leadership.
     Remove {
-        /// Id of the entry.
+        /// Id of the member.
         #[arg(value_parser = clap::value_parser!(u64).range(1..))]
         id: u64,
         /// Remove the member even if that loses quorum; the cluster is then unavailable until enough voters return.
@@ -64,7 +64,7 @@ pub(crate) enum ClusterCommand {
     },
     /// Transfer leadership to another voter.
     TransferLeader {
-        /// Id of the entry.
+        /// Id of the member.
         #[arg(value_parser = clap::value_parser!(u64).range(1..))]
         id: u64,
     },

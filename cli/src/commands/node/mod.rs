@@ -39,9 +39,9 @@ use crate::session::Session;
 /// What can be asked of nodes.
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodeCommand {
-    /// Enrol the machines behind Redfish BMCs and make them `manageable`. Erases nothing
+    /// Enroll  the machines behind Redfish BMCs and make them `manageable`. Erases nothing
     Enroll(enroll::Enroll),
-    /// Enrol machines from a spreadsheet (CSV, XLSX), instackenv.json, a Bifrost inventory or a `baremetal create` file
+    /// Enroll  machines from a spreadsheet (CSV, XLSX), instackenv.json, a Bifrost inventory or a `baremetal create` file
     Import(self::import::Import),
     /// Create a node.
     Create(edit::Create),

@@ -51,7 +51,7 @@ pub(crate) struct Dev {
     /// Use TLS with a generated certificate authority; callers must then authenticate.
     #[arg(long)]
     tls: bool,
-    /// Number of simulated machines to enrol, named machine-1, machine-2 and so on.
+    /// Number of simulated machines to enroll, named machine-1, machine-2 and so on.
     #[arg(long, value_name = "N", default_value_t = 0)]
     machines: u32,
 }

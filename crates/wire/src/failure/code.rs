@@ -58,7 +58,7 @@ error_codes! {
     VersionConflict = "VERSION_CONFLICT", Aborted;
     /// The verb is not allowed in maintenance mode.
     ///
-    /// Remedy: run `bessemer node maintenance NODE off`.
+    /// Remedy: run `bessemer node maintenance off NODE`.
     InMaintenance = "IN_MAINTENANCE", FailedPrecondition;
     /// The node is protected.
     ///
