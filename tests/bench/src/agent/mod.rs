@@ -5,13 +5,14 @@
 //! done by Ironic's agent (raw streaming) and by hand: a raw image through `curl | dd` with its digest taken on the
 //! way, and a qcow2 that is downloaded, checked and converted to the disk.
 
+mod first;
 mod image;
 mod parts;
 mod peer;
 mod target;
 
 use std::fs::{self, File};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use bessemer_proto::v1::{
@@ -23,7 +24,7 @@ use futures::StreamExt as _;
 
 use crate::report::{Report, mebibytes, median};
 use crate::{disk, run};
-use image::{Image, Qcow2};
+use image::Image;
 use target::Disk;
 
 /// How long the largest image may take to be prepared and written.
@@ -38,7 +39,7 @@ pub(crate) struct Arguments {
     #[arg(long, default_value_t = 3)]
     runs: usize,
     /// Images to write.
-    #[arg(long, value_enum, value_delimiter = ',', default_values_t = [Kind::System, Kind::Full, Kind::Large])]
+    #[arg(long, value_enum, value_delimiter = ',', default_values_t = [Kind::System, Kind::First, Kind::Full, Kind::Large])]
     images: Vec<Kind>,
     /// Size of the large image in GiB.
     #[arg(long, default_value_t = 300)]
@@ -49,6 +50,8 @@ pub(crate) struct Arguments {
 enum Kind {
     /// A system's disk, partly empty: against how it is written by hand.
     System,
+    /// The first deployment of that disk as a new qcow2, also in the size of the large image.
+    First,
     /// A disk without zeros: against the slowest of what a write is made of.
     Full,
     /// The system's disk, made much larger and left empty: for the agent's memory.
@@ -71,6 +74,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
         let cluster = cluster().await?;
         match kind {
             Kind::System => write_system(&cluster, &arguments, &mut report).await?,
+            Kind::First => first::run(cluster.home(), &arguments, &mut report).await?,
             Kind::Full => write_full(&cluster, &arguments, &mut report).await?,
             Kind::Large => write_large(&cluster, &arguments, &mut report).await?,
         }
@@ -98,19 +102,18 @@ async fn write_system(
     arguments.disk.make(cluster.home())?;
     let image = Image::of(cluster.home())?;
     let qcow2 = image.qcow2("disk.qcow2", &["-c"])?;
-    let (zstd, plain_qcow2) = (image.zstd_with_bmap()?, image.qcow2("plain.qcow2", &[])?);
+    let zstd = image.zstd_with_bmap()?;
     prefetch(cluster, spec(&image)).await?;
     let (mut pack, mut raw, mut by_dd, mut by_qemu) = (vec![], vec![], vec![], vec![]);
     let (mut by_ironic, mut by_zstd, mut by_bmaptool) = (vec![], vec![], vec![]);
-    let (mut first, mut first_by_qemu) = (vec![], vec![]);
+
     for number in 0..arguments.runs {
         eprintln!("run {}", number + 1);
         by_dd.push(peer::by_dd(&image)?);
         pack.push(deploy(cluster, &image, &format!("pack-{number}"), "local").await?);
         by_zstd.push(peer::by_zstd(&image, zstd)?);
         by_bmaptool.push(peer::by_bmaptool(&image, zstd)?);
-        first.push(deploy_first(&image, &plain_qcow2).await?);
-        first_by_qemu.push(peer::by_qemu(&image, &plain_qcow2)?);
+
         by_ironic.push(peer::by_ironic_agent(&image)?);
         by_qemu.push(peer::by_qemu(&image, &qcow2)?);
         raw.push(deploy(cluster, &image, &format!("raw-{number}"), "http").await?);
@@ -118,7 +121,7 @@ async fn write_system(
     compare(report, "pack-vs-raw", &pack, &by_dd);
     compare(report, "pack-vs-zstd", &pack, &by_zstd);
     compare(report, "pack-vs-bmaptool", &pack, &by_bmaptool);
-    compare(report, "first-vs-qcow2", &first, &first_by_qemu);
+
     compare(report, "pack-vs-ipa", &pack, &by_ironic);
     compare(report, "pack-vs-qcow2", &pack, &by_qemu);
     compare(report, "raw-vs-raw", &raw, &by_dd);
@@ -256,29 +259,6 @@ async fn deploy(
     let written = written(cluster, name, deployment).await?;
     checked(image, &disk)?;
     Ok(written)
-}
-
-/// The first deployment of an image, by a new cluster. The time runs from the request to `active`.
-async fn deploy_first(image: &Image, qcow2: &Qcow2) -> anyhow::Result<Written> {
-    let cluster = cluster().await?;
-    let disk = Disk::make(&image.directory, image.raw_bytes)?;
-    disk.machine(&cluster, "first").await?;
-    let spec = ImageSpec {
-        source: qcow2.url.clone(),
-        checksum: qcow2.sha256.clone(),
-        ..ImageSpec::default()
-    };
-    let began = Instant::now();
-    let written = written(
-        &cluster,
-        "first",
-        DeploymentSpec { image: Some(spec), ..DeploymentSpec::default() },
-    )
-    .await?;
-    let seconds = began.elapsed().as_secs_f64();
-    drop(cluster);
-    checked(image, &disk)?;
-    Ok(Written { seconds, ..written })
 }
 
 /// Deploys, and answers what the agent said of its write.
