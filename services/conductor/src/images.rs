@@ -97,6 +97,8 @@ struct Cache {
     url: String,
     channel: Channel,
     failed_at: Option<Instant>,
+    /// The same as a tracker, which says nothing about its preparations.
+    tracker_failed_at: Option<Instant>,
 }
 
 /// Why an image was not prepared.
@@ -159,6 +161,7 @@ impl ImageCaches {
                 url: url.clone(),
                 channel: self.cluster.on(self.transport.channel(&endpoint)),
                 failed_at: None,
+                tracker_failed_at: None,
             })
         };
         *caches = urls.iter().map(connect).collect::<Result<_, _>>()?;
@@ -210,13 +213,16 @@ impl ImageCaches {
 
     /// The caches as they are to be asked for an image; those that did not answer a moment ago last.
     fn in_order(&self, source: &str) -> Vec<Cache> {
+        let mut ordered = self.preferred(source);
+        ordered.sort_by_cached_key(|cache| is_recent(cache.failed_at));
+        ordered
+    }
+
+    /// The caches in the order that all conductors have for a key.
+    fn preferred(&self, key: &str) -> Vec<Cache> {
         let caches = self.lock();
         let urls: Vec<_> = caches.iter().map(|cache| cache.url.clone()).collect();
-        let mut ordered: Vec<_> =
-            preference(source, &urls).into_iter().map(|it| caches[it].clone()).collect();
-        ordered
-            .sort_by_cached_key(|cache| cache.failed_at.is_some_and(|at| at.elapsed() < SHUNNED));
-        ordered
+        preference(key, &urls).into_iter().map(|it| caches[it].clone()).collect()
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Cache>> {
@@ -300,14 +306,23 @@ impl Images for ImageCaches {
         &self,
         request: &UpdateRelayMemberRequest,
     ) -> Result<Option<RelayPeer>, PrepareError> {
-        self.first_answer(&request.image_id, |channel| async move {
+        let mut caches = self.preferred(&request.image_id);
+        caches.sort_by_cached_key(|cache| is_recent(cache.tracker_failed_at));
+        let mut last = PrepareError::Transient { message: "none is configured".to_owned() };
+        for Cache { url, channel, .. } in caches {
             let mut client = ImageRelayServiceClient::new(channel);
-            let call =
-                tokio::time::timeout(TRACKER_TIMEOUT, client.update_relay_member(request.clone()));
-            let response = call.await.map_err(|_| Status::unavailable("timed out"))?;
-            Ok(response?.into_inner().parent)
-        })
-        .await
+            let call = client.update_relay_member(request.clone());
+            let message = match tokio::time::timeout(TRACKER_TIMEOUT, call).await {
+                Ok(Ok(response)) => return Ok(response.into_inner().parent),
+                Ok(Err(status)) => format!("{}: {}", status.code(), status.message()),
+                Err(elapsed) => elapsed.to_string(),
+            };
+            for cache in self.lock().iter_mut().filter(|cache| cache.url == url) {
+                cache.tracker_failed_at = Some(Instant::now());
+            }
+            last = PrepareError::Unreachable { url, message };
+        }
+        Err(last)
     }
 
     fn urls_for(&self, deployment: CommandId, image: &Image) -> Vec<String> {
@@ -320,6 +335,10 @@ impl Images for ImageCaches {
         let sign = |url: &String| permit.sign_url(url, key).unwrap_or_else(|| url.clone());
         image.urls.iter().map(sign).collect()
     }
+}
+
+fn is_recent(failed_at: Option<Instant>) -> bool {
+    failed_at.is_some_and(|at| at.elapsed() < SHUNNED)
 }
 
 /// When a URL that is signed now expires: once or twice [`VALID_FOR`] from now, at a time that stays the same, so that an

@@ -54,6 +54,9 @@ pub(crate) fn compute(shared: &Arc<Shared>, entry: &Entry) -> Option<Job> {
     shared.spawn_task(async move {
         this.stopping().run_until_cancelled(until_recorded(&this, subject, &progress)).await;
         this.digests.lock().remove(&subject);
+        // An entry of the same image may have been added after the digest was recorded.
+        let entries = this.catalogue.list().into_iter().filter(|_| !this.stopping().is_cancelled());
+        entries.for_each(|entry| drop(compute(&this, &entry)));
     });
     Some(job)
 }

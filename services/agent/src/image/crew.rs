@@ -36,7 +36,9 @@ pub(super) enum Outcome {
     /// The disk holds zeros where it should.
     Zeroed,
     /// The disk holds the chunk.
-    Written,
+    Written {
+        index: ChunkIndex,
+    },
     /// The chunk is right, and to be written last.
     Held {
         index: ChunkIndex,
@@ -202,7 +204,7 @@ impl Worker {
             Ok(raw) => {
                 self.disk.write_at(raw, index.raw_offset_bytes())?;
                 self.meter.add_written(index.raw_offset_bytes(), raw.len() as u64);
-                Ok(Outcome::Written)
+                Ok(Outcome::Written { index })
             }
             Err(refused) => Ok(Outcome::Refused { refused, source }),
         }

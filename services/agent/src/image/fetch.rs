@@ -106,6 +106,11 @@ impl Fetch {
         }
     }
 
+    /// Whether a chunk was missing when this fetch started.
+    pub(super) fn wants(&self, index: ChunkIndex) -> bool {
+        !self.shared.present.contains(index)
+    }
+
     /// Has a chunk fetched once more, which arrived damaged, if possible from another server.
     pub(super) fn again(&self, ChunkIndex(index): ChunkIndex, server: usize) {
         let piece = Piece { chunks: index..index + 1, last_asked: Some(server) };

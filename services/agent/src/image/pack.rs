@@ -211,7 +211,7 @@ impl PackWriter {
     /// Fetches and writes what is not present, and zeroes what is to be zero, until all of it is done.
     async fn write_missing(&mut self, link: &RelayLink) -> Result<(), TaskError> {
         let manifest = Arc::clone(&self.manifest);
-        let present = std::mem::replace(&mut self.present, ChunkSet::new(0));
+        let present = self.present.clone();
         let wanted = manifest.chunks().filter(|chunk| plan::is_wanted(chunk, &present));
         self.missing = wanted.count() as u64;
         let (client, urls) = (self.client.clone(), self.urls.clone());
@@ -350,9 +350,9 @@ impl PackWriter {
     fn settle(&mut self, outcome: Outcome, fetch: Option<&mut Supply>) -> Result<(), TaskError> {
         match outcome {
             Outcome::Zeroed => {}
-            Outcome::Written => self.missing -= 1,
+            Outcome::Written { index } => self.arrived(index),
             Outcome::Held { index, raw } => {
-                self.missing -= 1;
+                self.arrived(index);
                 self.held.insert(index, raw);
             }
             Outcome::Right { index, bytes } => {
@@ -370,6 +370,12 @@ impl PackWriter {
             Outcome::Failed(error) => return Err(error.into()),
         }
         Ok(())
+    }
+
+    /// Counts each chunk once, so that a duplicate cannot end the write early.
+    fn arrived(&mut self, index: ChunkIndex) {
+        self.missing -= u64::from(!self.present.contains(index));
+        self.present.insert(index);
     }
 
     /// Has a damaged chunk fetched again, unless that was tried often enough.

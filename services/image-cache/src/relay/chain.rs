@@ -20,6 +20,13 @@ pub(super) const DROPS_MAX: usize = 3;
 /// Longer than a conductor needs to take a node over.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(6);
 
+/// How long a member stays after it has received everything: longer than it waits for its child.
+const COMPLETE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A demoted member can be ahead of its new parent, and then receives nothing until that has caught
+/// up. It is detached after this many measurements.
+const SLOW_MEASUREMENTS_MAX: u32 = 3;
+
 /// The shortest measurement that is judged. A longer one is more exact, but hides a sudden stall.
 const MEASURE_MIN: Duration = Duration::from_millis(1900);
 const MEASURE_MAX: Duration = Duration::from_secs(6);
@@ -48,10 +55,14 @@ struct Member {
     node: String,
     report: Report,
     reported_at: Instant,
+    /// The last report in which it still needed data.
+    incomplete_at: Instant,
     demotions: u32,
     /// Whether its last child was demoted for being slow.
     is_suspect: bool,
     is_detached: bool,
+    /// Consecutive measurements in which it was slower than its parent.
+    slow_measurements: u32,
     measurement: Measurement,
     /// The last probe of this member.
     baseline: Option<Baseline>,
@@ -97,6 +108,8 @@ impl Member {
             node: node.to_owned(),
             report,
             reported_at: now,
+            incomplete_at: now,
+            slow_measurements: 0,
             demotions: 0,
             is_suspect: false,
             is_detached: false,
@@ -137,19 +150,20 @@ impl Chain {
         self.retain(|member| member.node != node);
     }
 
-    /// Removes the members that are no longer reported.
+    /// Removes the members that are no longer reported, or that have nothing more to pass on.
     pub(super) fn expire(&mut self, now: Instant) {
-        self.retain(|member| now - member.reported_at < MEMBER_TIMEOUT);
+        self.retain(|member| {
+            now - member.reported_at < MEMBER_TIMEOUT
+                && member.reported_at - member.incomplete_at < COMPLETE_TIMEOUT
+        });
     }
 
     /// Records a member's report, and returns its parent.
     pub(super) fn update(&mut self, node: &str, report: Report, now: Instant) -> Option<RelayPeer> {
-        // Other credentials mean that the agent has restarted.
-        self.retain(|member| member.node != node || member.report.peer == report.peer);
         if let Some(index) = self.position(node) {
             self.record(index, report, now);
             self.judge(self.position(node)?);
-        } else {
+        } else if report.remaining_bytes > 0 {
             let index = self.members.iter().take_while(|member| member.demotions == 0).count();
             self.members.insert(index, Member::new(node, report, now));
         }
@@ -190,20 +204,26 @@ impl Chain {
             report.dropped.split_off(member.report.dropped.len().min(report.dropped.len()));
         report.dropped = [member.report.dropped.as_slice(), &accused].concat();
         let received_bytes = report.received_bytes;
+        let has_restarted = member.report.peer != report.peer;
+        if report.remaining_bytes > 0 {
+            member.incomplete_at = now;
+        }
+        let parent = member.measurement.parent.clone();
         member.report = report;
         member.reported_at = now;
         let node = member.node.clone();
         if let Some(child) = self.members.get_mut(index + 1)
-            && child.measurement.parent == Some(node)
+            && child.measurement.parent.as_ref() == Some(&node)
         {
             child.measurement.parent_bytes.get_or_insert(received_bytes);
         }
-        for address in accused {
-            if let Some(index) =
-                self.members.iter().position(|it| it.report.peer.address == address)
-            {
-                self.demote(index, "its child dropped it");
-            }
+        if has_restarted {
+            self.members[index].restart_measurement(None);
+            self.demote(index, "its agent has restarted");
+        } else if let Some(parent) = parent.and_then(|parent| self.position(&parent))
+            && accused.contains(&self.members[parent].report.peer.address)
+        {
+            self.demote(parent, "its child dropped it");
         }
     }
 
@@ -237,6 +257,7 @@ impl Chain {
             return;
         }
         member.restart_measurement(Some(parent.node.clone()));
+        member.slow_measurements = if is_slow { member.slow_measurements + 1 } else { 0 };
         if !is_slow {
             parent.is_suspect &= offered_bytes <= 2 * SLACK_BYTES;
         } else if member.demotions <= parent.demotions {
@@ -245,7 +266,9 @@ impl Chain {
             } else {
                 self.demote(index, "it is slower than its parent");
             }
-        } else if member.report.remaining_bytes > parent.report.remaining_bytes {
+        } else if member.report.remaining_bytes > parent.report.remaining_bytes
+            || (!has_follower && member.slow_measurements > SLOW_MEASUREMENTS_MAX)
+        {
             member.is_detached = true;
         } else if has_follower {
             self.demote(index, "it does not need what its parent receives");
@@ -264,8 +287,8 @@ impl Chain {
         let followers = (index + 1..self.len()).take_while(|it| self.parent_of(*it).is_some());
         let prober = followers
             .map(|follower| &self.members[follower])
-            .filter(|it| it.demotions == head.demotions && it.report.remaining_bytes > 0)
-            .last();
+            .filter(|it| it.report.remaining_bytes > 0)
+            .max_by_key(|it| it.demotions == head.demotions);
         if let Some(prober) = prober.filter(|_| !is_plausible && self.probe.is_none()) {
             let prober = prober.node.clone();
             self.probe = Some(Probe { head: head.node.clone(), head_rate: rate, prober });

@@ -49,10 +49,11 @@ impl Tracker {
             Group { image: request.image_id, project: request.project, switch: request.switch };
         let node = request.node_id;
         let chains = self.groups.entry(group).or_default();
-        let Some(report) = request.status.and_then(|it| report(&request.address, it)) else {
+        let Some(status) = request.status else {
             chains.iter_mut().for_each(|chain| chain.remove(&node));
             return None;
         };
+        let report = report(&request.address, status)?;
         let own = chains.iter().position(|chain| chain.contains(&node));
         let with_room = || chains.iter().position(|chain| chain.len() < CHAIN_LENGTH_MAX);
         let index = own.or_else(with_room).unwrap_or(chains.len());

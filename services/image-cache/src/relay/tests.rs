@@ -183,3 +183,31 @@ fn silent_members_expire_and_leave_nothing() {
     tracker.sweep(at(20));
     assert!(tracker.groups.is_empty());
 }
+
+#[test]
+fn parent_that_sends_nothing_loses_its_child_whatever_it_reports() {
+    type Lie = fn(&mut v1::RelayStatus, u64);
+    let lies: [Lie; 5] = [
+        |_, _| {},
+        |status, tick| status.remaining_bytes = u64::from(tick == 0),
+        |status, tick| status.received_bytes = tick << 26,
+        |status, tick| (status.received_bytes, status.remaining_bytes) = (tick << 26, u64::MAX),
+        |status, tick| status.token = vec![tick as u8],
+    ];
+    for (case, lie) in lies.into_iter().enumerate() {
+        let mut tracker = Tracker::default();
+        let start = Instant::now();
+        let mut received = 0.0;
+        for tick in 0..40 {
+            let now = start + Duration::from_millis(500 * tick);
+            let mut liar = request(0, 0.0);
+            lie(liar.status.as_mut().unwrap(), tick);
+            tracker.update(liar, now);
+            if parent(&mut tracker, request(1, received), now).is_none() {
+                received += LINK / 2.0;
+            }
+        }
+        let lost_seconds = 20.0 - received / LINK;
+        assert!(lost_seconds <= 9.0, "lie {case} cost {lost_seconds} s");
+    }
+}

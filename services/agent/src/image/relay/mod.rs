@@ -76,7 +76,8 @@ pub(super) struct Relay {
     meter: Arc<Meter>,
     order: watch::Receiver<Option<RelayOrder>>,
     status: watch::Sender<Option<RelayStatus>>,
-    /// The chunks that are on the disk, or whose verified frames were handed on.
+    /// The chunks that are on the disk, or that the writer was given and has not refused. No chunk
+    /// is handed on twice, whatever becomes of its source.
     present: ChunkSet,
     window: Window,
     server: Option<Server>,
@@ -160,8 +161,7 @@ impl Relay {
             tokio::select! {
                 Ok(()) = self.order.changed() => self.follow_order(),
                 received = received => match received? {
-                    // A damaged frame can be requested from two successive sources.
-                    Ok(arrived) if self.present.contains(arrived.index) => {}
+
                     Ok(arrived) => {
                         self.accept(&arrived);
                         return Ok(arrived);
@@ -174,12 +174,11 @@ impl Relay {
 
     /// Fetches a chunk again whose frame the writer has refused.
     pub(super) fn again(&mut self, index: ChunkIndex, server: usize) {
-        if self.present.contains(index) {
-            // The frame passed its short check, so no source is going to send it again.
-            self.present.remove(index);
-            self.source = None;
-        } else if let Some(Source::Caches(fetch)) = &self.source {
-            fetch.again(index, server);
+        self.present.remove(index);
+        match &self.source {
+            Some(Source::Caches(fetch)) if fetch.wants(index) => fetch.again(index, server),
+            // This source takes the chunk for present.
+            Some(_) | None => self.source = None,
         }
     }
 
@@ -235,11 +234,11 @@ impl Relay {
 
     /// Offers a frame to the child, unless it is damaged. The writer refuses such a frame itself.
     fn accept(&mut self, Arrived { slot, index, server }: &Arrived) {
+        self.present.insert(*index);
         let is_relayed = *server == PARENT;
         if !is_relayed && self.manifest.verify_frame(*index, &slot.frame).is_err() {
             return;
         }
-        self.present.insert(*index);
         if self.server.is_some() {
             self.window.push(*index, &slot.frame);
         }

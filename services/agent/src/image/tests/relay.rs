@@ -174,3 +174,20 @@ async fn member_without_instructions_reads_from_the_cache() {
     member.origin.damage("/pack", damaged, 2);
     assert_eq!(member.finish(&image).await.relayed_bytes, 0);
 }
+
+#[tokio::test]
+async fn damaged_frames_and_changing_sources_lose_no_chunk() {
+    let image = Prepared::of(partitioned_image(IMAGE_MIB));
+    let member = Member::start(&image).await;
+    for chunk in image.manifest.chunks().filter(|it| it.index.0 > 0 && !it.is_zero) {
+        member.origin.damage("/pack", chunk.frame_offset_bytes as usize + 20, 3);
+    }
+    while !member.writing.work.is_finished() {
+        member.follow(Some(&scripted_parent(END.to_le_bytes().to_vec(), None).await));
+        sleep(Duration::from_millis(15)).await;
+        if member.origin.served().len() > 40 {
+            break;
+        }
+    }
+    member.finish(&image).await;
+}
