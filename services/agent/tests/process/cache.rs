@@ -93,6 +93,7 @@ impl Cache {
             urls: vec![format!("http://{}", self.address)],
             manifest_digest: self.manifest.digest().as_bytes().to_vec(),
             raw_size_bytes: self.manifest.raw_bytes(),
+            ..PackSource::default()
         };
         let write =
             WriteImageTask { source: Some(Source::Pack(pack)), ..WriteImageTask::default() };

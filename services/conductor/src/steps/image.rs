@@ -27,7 +27,7 @@ use super::context::{Context, deployment_of, node_of, observe};
 use super::image_request::{image_of, prepare_request};
 use super::job::{Failure, Job, Trouble};
 use super::relay::{self, Relay};
-use super::{agent_task, boot_check, boot_settings, standby};
+use super::{agent_task, boot_agent, boot_check, boot_settings, standby};
 use crate::images::PrepareError;
 
 /// How long an agent may write nothing and receive nothing before the caches are asked again where the image is. A slow
@@ -51,17 +51,7 @@ impl From<PrepareError> for Trouble {
 pub(super) async fn prepare(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     let deployment = deployment_of(context, job)?;
     let request = prepare_request(context, &node_of(context, job)?, image_of(&deployment.spec)?)?;
-    let note = |progress: PrepareProgress| {
-        let progress = Progress {
-            step: job.step.to_string(),
-            done_bytes: progress.done_bytes,
-            total_bytes: progress.total_bytes,
-            bytes_per_second: progress.bytes_per_second,
-            message: progress.phase,
-            ..Progress::default()
-        };
-        context.progress.note(job.node, progress);
-    };
+    let note = |progress| note_progress(context, job, progress);
     let prepare = job.persist(async || context.images.prepare(job.trace, &request, &note).await);
     let image = standby::boot_during(context, job, prepare).await?;
     let node = node_of(context, job)?;
@@ -80,6 +70,18 @@ pub(super) async fn prepare(context: &Context, job: &Job) -> Result<StepResult, 
     Ok(StepResult::Image(resolved))
 }
 
+fn note_progress(context: &Context, job: &Job, progress: PrepareProgress) {
+    let progress = Progress {
+        step: job.step.to_string(),
+        done_bytes: progress.done_bytes,
+        total_bytes: progress.total_bytes,
+        bytes_per_second: progress.bytes_per_second,
+        message: progress.phase,
+        ..Progress::default()
+    };
+    context.progress.note(job.node, progress);
+}
+
 pub(super) async fn write(
     context: &Context,
     job: &Job,
@@ -88,7 +90,7 @@ pub(super) async fn write(
     let deployment = deployment_of(context, job)?;
     let source = match deployment.spec.image_download_source {
         ImageDownloadSource::Local => {
-            Source::Pack(job.persist(async || pack_source(context, job, &deployment).await).await?)
+            Source::Pack(Box::pin(first_pack_source(context, job, &deployment)).await?)
         }
         ImageDownloadSource::Http | ImageDownloadSource::Swift => {
             Source::Raw(raw_source(context, job, &deployment.spec).await?)
@@ -147,7 +149,7 @@ async fn keep_supplied(
             hopeless_since = None;
             continue;
         }
-        match pack_source(context, job, deployment).await {
+        match pack_source(context, job, deployment, false).await {
             Ok(found) => {
                 hopeless_since = None;
                 task.send_if_modified(|task| has_moved(task, found));
@@ -176,18 +178,45 @@ fn has_moved(task: &mut Task, found: PackSource) -> bool {
     }
 }
 
+/// [`pack_source`], with the raw digest if the agent may verify the image by it.
+async fn first_pack_source(
+    context: &Context,
+    job: &Job,
+    deployment: &Deployment,
+) -> Result<PackSource, Failure> {
+    let source = job.persist(|| pack_source(context, job, deployment, false)).await?;
+    if !source.raw_hash_value.is_empty() {
+        return Ok(source);
+    }
+    let session = boot_agent::connected(context, job, context.settings.limits.silence()).await?;
+    // Every Bessemer agent that can stage verifies by the manifest.
+    if session.can_stage {
+        return Ok(source);
+    }
+    job.persist(|| pack_source(context, job, deployment, true)).await
+}
+
 /// Where the pack is now. Asking again is cheap, and makes it anew if no cache has it any more.
 async fn pack_source(
     context: &Context,
     job: &Job,
     deployment: &Deployment,
+    needs_digest: bool,
 ) -> Result<PackSource, Trouble> {
     if deployment.image.is_none() {
         let message = "the plan has no prepared image to write";
         return Err(Trouble::Final(Failure::new(Reason::ImageNotPrepared, message)));
     }
-    let request = prepare_request(context, &node_of(context, job)?, image_of(&deployment.spec)?)?;
-    let image = context.images.prepare(job.trace, &request, &|_| {}).await?;
+    let mut request =
+        prepare_request(context, &node_of(context, job)?, image_of(&deployment.spec)?)?;
+    request.digest_optional &= !needs_digest;
+    // Otherwise the node shows the agent's progress.
+    let note = |progress| {
+        if needs_digest {
+            note_progress(context, job, progress);
+        }
+    };
+    let image = context.images.prepare(job.trace, &request, &note).await?;
     let mut urls = context.images.urls_for(deployment.id, &image);
     let found = image.resolved.unwrap_or_default();
     let manifest_digest = hex::decode(&found.id).map_err(|_| {
@@ -197,7 +226,13 @@ async fn pack_source(
     // Each cache is the first for its share of the nodes.
     let share = job.node.as_uuid().as_u128() % urls.len().max(1) as u128;
     urls.rotate_left(share as usize);
-    Ok(PackSource { urls, manifest_digest, raw_size_bytes: found.raw_size_bytes })
+    Ok(PackSource {
+        urls,
+        manifest_digest,
+        raw_size_bytes: found.raw_size_bytes,
+        raw_hash_algo: found.raw_hash_algo,
+        raw_hash_value: found.raw_hash_value,
+    })
 }
 
 /// The URL and digest of an image that the agent downloads itself. A cache reads the checksum file and signs the temporary URL,

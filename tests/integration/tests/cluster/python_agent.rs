@@ -311,9 +311,9 @@ async fn ironic_python_agent_erases_devices_and_runs_its_own_deploy_steps() {
 async fn ironic_python_agent_gets_the_digest_that_a_preparation_has_deferred() {
     let site = Site::start(1, DEFERRED_BYTES + (128 << 20)).await;
     site.cluster.make_available("m").await.unwrap();
-    let (deployment, digest) = large_deployment(&site.cluster);
+    let (deployment, _) = large_deployment(&site.cluster);
     site.cluster.deploy("m", deployment).await.unwrap();
-    let deployed = site.until("active").await.status.unwrap().deployment.unwrap();
-    assert_eq!(deployed.image.unwrap().raw_hash_value, digest);
+    // The agent fails without a digest, and with a wrong one.
+    site.until("active").await;
     assert_disk_holds_image(&site.files[1]);
 }

@@ -74,6 +74,7 @@ impl Prepared {
             urls: origins.iter().map(|origin| origin.url.clone()).collect(),
             manifest_digest: self.manifest.digest().as_bytes().to_vec(),
             raw_size_bytes: self.manifest.raw_bytes(),
+            ..PackSource::default()
         };
         WriteImageTask { source: Some(Source::Pack(pack)), ..WriteImageTask::default() }
     }

@@ -2,9 +2,9 @@
 
 use std::time::Instant;
 
+use bessemer_domain::Reason;
 use bessemer_domain::ids::NodeId;
 use bessemer_domain::node::{Deployment, JsonMap, Node, PlanKind};
-use bessemer_domain::{Reason, State};
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as Done;
 use bessemer_proto::v1::write_image_task::Source;
@@ -67,7 +67,6 @@ pub(super) async fn perform(
 ) -> Result<TaskSucceeded, Refusal> {
     let done = match task {
         Some(Task::WriteImage(task)) => {
-            until_digest_is_recorded(replica, node).await;
             let image = image_info(replica, node, &task)?;
             let params = json!({ "image_info": image, "configdrive": config_drive(replica, http_url, node)? });
             let began = Instant::now();
@@ -182,13 +181,6 @@ fn instance_info(node: &Node) -> JsonMap {
     info
 }
 
-/// The agent verifies a prepared image by its raw digest, which the cache may still be computing.
-async fn until_digest_is_recorded(replica: &Replica, node: NodeId) {
-    let lacks_digest =
-        |state: &State| Some(state.node(node)?.deployment.as_ref()?.image.as_ref()?.lacks_digest());
-    replica.until(|state| (lacks_digest(state) != Some(true)).then_some(())).await;
-}
-
 /// What the agent is told of an image. From our cache it streams the raw bytes; anything else it reads itself.
 fn image_info(replica: &Replica, node: NodeId, task: &WriteImageTask) -> Result<Value, Refusal> {
     if task.partitions.is_some() {
@@ -202,12 +194,12 @@ fn image_info(replica: &Replica, node: NodeId, task: &WriteImageTask) -> Result<
         "disk_format": "raw",
         "stream_raw_images": true,
         "image_type": "whole-disk",
-        "os_hash_algo": deployment.image.as_ref().map(|image| &image.raw_hash_algo),
-        "os_hash_value": deployment.image.as_ref().map(|image| &image.raw_hash_value),
     });
     match &task.source {
         Some(Source::Pack(pack)) => {
             image["urls"] = pack.urls.iter().map(|url| format!("{url}/raw")).collect();
+            image["os_hash_algo"] = pack.raw_hash_algo.as_str().into();
+            image["os_hash_value"] = pack.raw_hash_value.as_str().into();
         }
         Some(Source::Raw(raw)) => {
             image["urls"] = json!([raw.url]);

@@ -129,6 +129,7 @@ impl Images for Link {
             let resolved = v1::ResolvedImage {
                 id: "ab".repeat(32),
                 raw_size_bytes: 1 << 30,
+                raw_hash_value: "cd".repeat(32),
                 ..Default::default()
             };
             Ok(v1::Image { resolved: Some(resolved), ..Default::default() })
