@@ -20,8 +20,9 @@ pub(super) const DROPS_MAX: usize = 3;
 /// Longer than a conductor needs to take a node over.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// How long a member stays after it has received everything: longer than it waits for its child.
-const COMPLETE_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a member stays after it has received everything. Its child gets the last frames
+/// meanwhile, or else another source before this one is powered off.
+const COMPLETE_TIMEOUT: Duration = Duration::from_millis(1200);
 
 /// A demoted member can be ahead of its new parent, and then receives nothing until that has caught
 /// up. It is detached after this many measurements.
@@ -150,19 +151,17 @@ impl Chain {
         self.retain(|member| member.node != node);
     }
 
-    /// Removes the members that are no longer reported, or that have nothing more to pass on.
+    /// Removes the members that are no longer reported.
     pub(super) fn expire(&mut self, now: Instant) {
-        self.retain(|member| {
-            now - member.reported_at < MEMBER_TIMEOUT
-                && member.reported_at - member.incomplete_at < COMPLETE_TIMEOUT
-        });
-    }
+        self.retain(|member| now - member.reported_at < MEMBER_TIMEOUT);
+}
 
-    /// Records a member's report, and returns its parent.
+/// Records a member's report, and returns its parent.
     pub(super) fn update(&mut self, node: &str, report: Report, now: Instant) -> Option<RelayPeer> {
         if let Some(index) = self.position(node) {
             self.record(index, report, now);
-            self.judge(self.position(node)?);
+            self.retain(|member| member.reported_at - member.incomplete_at < COMPLETE_TIMEOUT);
+self.judge(self.position(node)?);
         } else if report.remaining_bytes > 0 {
             let index = self.members.iter().take_while(|member| member.demotions == 0).count();
             self.members.insert(index, Member::new(node, report, now));

@@ -27,7 +27,7 @@ const PORT: u16 = 6392;
 const CONNECTIONS_MAX: u32 = 8;
 
 /// How long a finished write waits for its child.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
