@@ -15,8 +15,8 @@ use crate::error::PrepareError;
 use crate::fetch::{open_source, whole};
 use crate::resolve::file_version;
 
-/// What is hashed at once: large enough that system calls do not matter.
-const HASH_BYTES: usize = 1 << 20;
+/// The size of a read for hashing. It fits into the processor's cache.
+const HASH_BYTES: usize = 64 << 10;
 
 pub(super) async fn convert(
     preparation: &Arc<Preparation>,

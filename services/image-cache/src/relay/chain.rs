@@ -154,14 +154,14 @@ impl Chain {
     /// Removes the members that are no longer reported.
     pub(super) fn expire(&mut self, now: Instant) {
         self.retain(|member| now - member.reported_at < MEMBER_TIMEOUT);
-}
+    }
 
-/// Records a member's report, and returns its parent.
+    /// Records a member's report, and returns its parent.
     pub(super) fn update(&mut self, node: &str, report: Report, now: Instant) -> Option<RelayPeer> {
         if let Some(index) = self.position(node) {
             self.record(index, report, now);
             self.retain(|member| member.reported_at - member.incomplete_at < COMPLETE_TIMEOUT);
-self.judge(self.position(node)?);
+            self.judge(self.position(node)?);
         } else if report.remaining_bytes > 0 {
             let index = self.members.iter().take_while(|member| member.demotions == 0).count();
             self.members.insert(index, Member::new(node, report, now));

@@ -35,18 +35,18 @@ impl RawDigest {
         to_hash: &Receiver<ToHash>,
         free: &SyncSender<Slot>,
     ) -> Digest {
-        let mut buffer = Vec::new();
+        let mut buffer = Slot::new();
         loop {
             let next = match to_hash.try_recv() {
                 Err(TryRecvError::Empty) if self.run_ahead(source, &mut buffer) => continue,
                 Err(TryRecvError::Empty) => to_hash.recv().ok(),
                 next => next.ok(),
             };
-            let Some(ToHash { index, slot, encoded }) = next else { break };
+            let Some(ToHash { index, mut slot, encoded }) = next else { break };
             if index.raw_offset_bytes() == self.done_bytes {
                 match encoded {
                     Encoded::Zero => self.update(&ZEROS),
-                    Encoded::Data { raw_bytes, .. } => self.update(&slot.raw[..raw_bytes]),
+                    Encoded::Data { raw_bytes, .. } => self.update(slot.parts(raw_bytes).0),
                     Encoded::Nothing => {}
                 }
             }
@@ -57,16 +57,16 @@ impl RawDigest {
     }
 
     /// Hashes the next chunk if the source gives it cheaply.
-    fn run_ahead<S: RawSource>(&mut self, source: &S, buffer: &mut Vec<u8>) -> bool {
+    fn run_ahead<S: RawSource>(&mut self, source: &S, buffer: &mut Slot) -> bool {
         let rest_bytes = source.raw_bytes().unwrap_or_default().saturating_sub(self.done_bytes);
         let wanted_bytes = rest_bytes.min(CHUNK_BYTES as u64) as usize;
         if wanted_bytes == 0 || self.refused_at == Some(self.done_bytes) {
             return false;
         }
-        buffer.resize(CHUNK_BYTES, 0);
-        match source.copy(self.done_bytes, &mut buffer[..wanted_bytes]) {
+        let (buffer, _) = buffer.parts(wanted_bytes);
+        match source.copy(self.done_bytes, buffer) {
             Some(RawBytes::Zero) => self.update(&ZEROS[..wanted_bytes]),
-            Some(RawBytes::Data) => self.update(&buffer[..wanted_bytes]),
+            Some(RawBytes::Data) => self.update(buffer),
             Some(RawBytes::End { .. }) | None => {
                 self.refused_at = Some(self.done_bytes);
                 return false;

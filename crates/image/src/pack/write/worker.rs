@@ -9,15 +9,27 @@ use crate::pack::manifest::{ChunkIndex, Entry};
 use crate::pack::source::{RawBytes, RawSource};
 use crate::pack::{CHUNK_BYTES, ZEROS};
 
+/// The alignment of a slot's raw bytes. A large allocation starts 16 bytes into a page, and AMD
+/// processors copy from the page cache to such an address four times slower.
+const ALIGNMENT_BYTES: usize = 4096;
+
 /// A chunk's raw bytes and its frame.
+#[derive(Default)]
 pub(super) struct Slot {
-    pub(super) raw: Box<[u8]>,
+    buffer: Box<[u8]>,
     pub(super) frame: Vec<u8>,
 }
 
 impl Slot {
     pub(super) fn new() -> Self {
-        Self { raw: vec![0; CHUNK_BYTES].into_boxed_slice(), frame: Vec::new() }
+        let buffer = vec![0; CHUNK_BYTES + ALIGNMENT_BYTES].into_boxed_slice();
+        Self { buffer, frame: Vec::new() }
+    }
+
+    /// The first `length` raw bytes, and the frame.
+    pub(super) fn parts(&mut self, length: usize) -> (&mut [u8], &mut Vec<u8>) {
+        let start = self.buffer.as_ptr().addr().wrapping_neg() % ALIGNMENT_BYTES;
+        (&mut self.buffer[start..][..length], &mut self.frame)
     }
 }
 
@@ -76,8 +88,7 @@ struct Claim<'a, E> {
 
 impl<E> Drop for Claim<'_, E> {
     fn drop(&mut self) {
-        let slot =
-            std::mem::replace(&mut self.slot, Slot { raw: Box::default(), frame: Vec::new() });
+        let slot = std::mem::take(&mut self.slot);
         let outcome = self.outcome.take();
         // Fails only when the writer has given up.
         let _ = self.finished.send(Finished { index: self.index, slot, outcome });
@@ -109,13 +120,13 @@ fn encode_chunk<S: RawSource>(
     let offset_bytes = index.raw_offset_bytes();
     let rest_bytes = source.raw_bytes().map_or(u64::MAX, |raw_bytes| raw_bytes - offset_bytes);
     let wanted_bytes = rest_bytes.min(CHUNK_BYTES as u64) as usize;
-    let read = source.read(offset_bytes, &mut slot.raw[..wanted_bytes]).map_err(Failure::Read)?;
+    let read = source.read(offset_bytes, slot.parts(wanted_bytes).0).map_err(Failure::Read)?;
     let raw_bytes = match read {
         RawBytes::Zero | RawBytes::Data => wanted_bytes,
         RawBytes::End { bytes: 0 } => return Ok(Encoded::Nothing),
         RawBytes::End { bytes } => bytes,
     };
-    let raw = &mut slot.raw[..raw_bytes];
+    let (raw, frame) = slot.parts(raw_bytes);
     if raw_bytes == CHUNK_BYTES && (read == RawBytes::Zero || raw == ZEROS) {
         return Ok(Encoded::Zero);
     }
@@ -126,6 +137,6 @@ fn encode_chunk<S: RawSource>(
         Some(encoder) => encoder,
         None => encoder.insert(ChunkEncoder::new(level).map_err(Failure::Encode)?),
     };
-    let entry = encoder.encode(raw, &mut slot.frame).map_err(Failure::Encode)?;
+    let entry = encoder.encode(raw, frame).map_err(Failure::Encode)?;
     Ok(Encoded::Data { entry, raw_bytes })
 }

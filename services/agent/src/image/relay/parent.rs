@@ -118,7 +118,7 @@ async fn read_exact(
     while !buffer.is_empty() {
         let read = timeout(SILENCE_TIMEOUT, stream.read(buffer)).await;
         // The kind alone, because the TLS library's message is for programmers.
-match read.map_err(|_| PeerError::Silent)?.map_err(|it| io::Error::from(it.kind()))? {
+        match read.map_err(|_| PeerError::Silent)?.map_err(|it| io::Error::from(it.kind()))? {
             0 => return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
             length => buffer = &mut buffer[length..],
         }
