@@ -157,6 +157,18 @@ impl<S: ReadAt> RawSource for Disk<S> {
             .map_err(|fault| fault.of(self.format))
     }
 
+    fn zero_bytes(&self, offset_bytes: u64, length: u64) -> u64 {
+        let source = Arrived(&self.source);
+        let mut zeros = 0;
+        while zeros < length
+            && let Ok(Extent { origin: Origin::Zero, bytes }) =
+                self.layout.locate(&source, offset_bytes + zeros, length - zeros)
+        {
+            zeros += bytes;
+        }
+        zeros
+    }
+
     fn copy(&self, offset_bytes: u64, into: &mut [u8]) -> Option<RawBytes> {
         // The digest of a raw source has to be that of the very bytes that are packed.
         if self.format == DiskFormat::Raw {

@@ -34,6 +34,12 @@ pub trait RawSource: Sync {
     /// length.
     fn read(&self, offset_bytes: u64, into: &mut [u8]) -> Result<RawBytes, Self::Error>;
 
+    /// How many of the `length` bytes at `offset_bytes` are known to be zero, without reading or
+    /// waiting. [`super::write_pack`] does not read the chunks that lie within them.
+    fn zero_bytes(&self, _offset_bytes: u64, _length: u64) -> u64 {
+        0
+    }
+
     /// Reads the same as [`Self::read`] would, where that costs no more than a copy: then who needs only the bytes gets them
     /// sooner than from somebody who also compresses them. Nothing where it costs more, would wait, fails, or can be done only once.
     fn copy(&self, _offset_bytes: u64, _into: &mut [u8]) -> Option<RawBytes> {

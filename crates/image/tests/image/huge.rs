@@ -1,6 +1,11 @@
 //! Disks of 1 TiB with next to nothing on them: read in seconds, from little.
 
-use bessemer_image::pack::{RawBytes, RawSource as _};
+use std::fs::File;
+
+use bessemer_image::digest::Algorithm;
+use bessemer_image::pack::{
+    PackOptions, RawBytes, RawSource as _, SequentialSource, write_pack, write_pack_without_digest,
+};
 
 use crate::sample::{MIB, Sample, open, run, text};
 
@@ -57,4 +62,26 @@ fn huge_disks_are_read_as_sparse_as_they_are() {
         // A format's own blocks may be larger than a chunk.
         assert!((4..=128).contains(&data_chunks), "{format}: {data_chunks}");
     }
+}
+
+#[test]
+fn runs_of_zeros_give_the_same_pack_and_digest_as_a_stream() {
+    let bytes = 1100 * MIB + 512;
+    let starts = [0, 3 * MIB - 100, 5 * MIB, 1040 * MIB + 7];
+    let sample = Sample::with_data_at(bytes, starts.into_iter());
+    let (raw, image) = (sample.path("raw"), sample.path("image"));
+    run("qemu-img", &["convert", "-f", "raw", "-O", "qcow2", text(&raw), text(&image)]);
+    let disk = open("qcow2", &image).unwrap();
+    assert_eq!(disk.zero_bytes(6 * MIB as u64, 1 << 30), 1 << 30);
+
+    let workers = 3.try_into().unwrap();
+    let options = PackOptions { level: 1, raw_algorithm: Algorithm::Sha256, workers };
+    let [mut expected, mut with, mut without] = [Vec::new(), Vec::new(), Vec::new()];
+    let stream = SequentialSource::new(File::open(raw).unwrap(), Some(bytes as u64));
+    let streamed = write_pack(&stream, &mut expected, &options, |_| {}).unwrap();
+    let packed = write_pack(&disk, &mut with, &options, |_| {}).unwrap();
+    let manifest = write_pack_without_digest(&disk, &mut without, 1, workers, |_| {}).unwrap();
+    assert_eq!(packed.raw_digest, streamed.raw_digest);
+    assert_eq!([packed.manifest.digest(), manifest.digest()], [streamed.manifest.digest(); 2]);
+    assert!(with == expected && without == expected);
 }

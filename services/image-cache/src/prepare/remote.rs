@@ -166,7 +166,11 @@ async fn spool_and_convert(
         preparation.check_digest(digest)?;
     }
     let (staged, format) = match converted? {
-        Some(decoded) => decoded,
+        Some(decoded) => {
+            // Closing the last handle frees the file, which takes a fraction of a second per GiB.
+            drop(tokio::task::spawn_blocking(move || drop(stored)));
+            decoded
+        }
         None => (preparation.blocking(move |it| pack_stored(it, stored)).await?, DiskFormat::Raw),
     };
     Ok(Converted { staged, format, source_bytes })

@@ -72,7 +72,7 @@ pub enum WritePackError<E: std::error::Error + 'static> {
 }
 
 /// Reads all of `source`, writes its pack to `pack` and answers its manifest. `progress` hears
-/// after each chunk how many raw bytes are done.
+/// after each chunk or run of zero chunks how many raw bytes are done.
 ///
 /// `pack` is written strictly in order. Making it durable is the caller's.
 pub fn write_pack<S: RawSource>(
@@ -193,8 +193,8 @@ impl<W: Write> InOrder<'_, W> {
     ) -> Result<(), WritePackError<E>> {
         // Holds at most one item a slot.
         let mut early = BTreeMap::new();
-        for next in 0..chunk_count.unwrap_or(u64::MAX) {
-            let index = ChunkIndex(next);
+        while Some(self.entries.len() as u64) != chunk_count {
+            let index = ChunkIndex(self.entries.len() as u64);
             let (slot, outcome) = loop {
                 if let Some(arrived) = early.remove(&index) {
                     break arrived;
@@ -215,17 +215,21 @@ impl<W: Write> InOrder<'_, W> {
                 }
                 None => return Err(WritePackError::WorkerDied { index }),
             };
-            let (entry, frame, chunk_bytes) = match &encoded {
-                Encoded::Zero => (self.zero.entry, &self.zero.frame, CHUNK_BYTES),
-                Encoded::Data { entry, raw_bytes } => (*entry, &slot.frame, *raw_bytes),
+            let (entry, frame, chunk_bytes, chunks) = match &encoded {
+                Encoded::Zero { chunks } => {
+                    (self.zero.entry, &self.zero.frame, CHUNK_BYTES, *chunks)
+                }
+                Encoded::Data { entry, raw_bytes } => (*entry, &slot.frame, *raw_bytes, 1),
                 Encoded::Nothing => break,
             };
-            self.raw_bytes += chunk_bytes as u64;
+            self.raw_bytes += chunk_bytes as u64 * chunks;
             if self.raw_bytes > MAX_RAW_BYTES {
                 return Err(WritePackError::TooLarge { raw_bytes: self.raw_bytes });
             }
-            write_at(self.pack, &mut self.offset_bytes, frame)?;
-            self.entries.push(entry);
+            for _ in 0..chunks {
+                write_at(self.pack, &mut self.offset_bytes, frame)?;
+                self.entries.push(entry);
+            }
             on_written(ToHash { index, slot, encoded });
             progress(self.raw_bytes);
             if chunk_bytes < CHUNK_BYTES {

@@ -43,12 +43,16 @@ impl RawDigest {
                 next => next.ok(),
             };
             let Some(ToHash { index, mut slot, encoded }) = next else { break };
-            if index.raw_offset_bytes() == self.done_bytes {
-                match encoded {
-                    Encoded::Zero => self.update(&ZEROS),
-                    Encoded::Data { raw_bytes, .. } => self.update(slot.parts(raw_bytes).0),
-                    Encoded::Nothing => {}
+            match encoded {
+                Encoded::Zero { chunks } => {
+                    while self.done_bytes < ChunkIndex(index.0 + chunks).raw_offset_bytes() {
+                        self.update(&ZEROS);
+                    }
                 }
+                Encoded::Data { raw_bytes, .. } if index.raw_offset_bytes() == self.done_bytes => {
+                    self.update(slot.parts(raw_bytes).0)
+                }
+                Encoded::Data { .. } | Encoded::Nothing => {}
             }
             // Nobody wants it after the last chunk.
             let _ = free.send(slot);

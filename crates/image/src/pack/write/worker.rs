@@ -13,6 +13,10 @@ use crate::pack::{CHUNK_BYTES, ZEROS};
 /// processors copy from the page cache to such an address four times slower.
 const ALIGNMENT_BYTES: usize = 4096;
 
+/// The longest run of zero chunks that is claimed at once. Passing each between the threads would
+/// take seconds for a large empty disk.
+const ZERO_RUN_BYTES_MAX: u64 = 1 << 30;
+
 /// A chunk's raw bytes and its frame.
 #[derive(Default)]
 pub(super) struct Slot {
@@ -43,22 +47,27 @@ pub(super) struct Claims {
 }
 
 impl Claims {
-    fn next(&self) -> Option<(ChunkIndex, Slot)> {
+    /// The next chunk, a slot, and the number of zero chunks from there on that are claimed with it.
+    fn next(&self, source: &impl RawSource) -> Option<(ChunkIndex, Slot, u64)> {
         let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
         if self.stopped.load(Ordering::Relaxed) || Some(next.1) == self.chunk_count {
             return None;
         }
         let slot = next.0.recv().ok()?;
         let index = ChunkIndex(next.1);
-        next.1 += 1;
-        Some((index, slot))
+        let offset_bytes = index.raw_offset_bytes();
+        let rest_bytes = source.raw_bytes().unwrap_or_default().saturating_sub(offset_bytes);
+        let zero_bytes = source.zero_bytes(offset_bytes, rest_bytes.min(ZERO_RUN_BYTES_MAX));
+        let zero_chunks = zero_bytes.min(rest_bytes) / CHUNK_BYTES as u64;
+        next.1 += zero_chunks.max(1);
+        Some((index, slot, zero_chunks))
     }
 }
 
 /// What became of a chunk.
 pub(super) enum Encoded {
-    /// A full chunk of zeros.
-    Zero,
+    /// Full chunks of zeros, from this one on.
+    Zero { chunks: u64 },
     /// The slot holds the raw bytes and the frame.
     Data { entry: Entry, raw_bytes: usize },
     /// The image ended before this chunk.
@@ -103,9 +112,12 @@ pub(super) fn work<S: RawSource>(
     finished: &SyncSender<Finished<S::Error>>,
 ) {
     let mut encoder = None;
-    while let Some((index, slot)) = claims.next() {
+    while let Some((index, slot, zero_chunks)) = claims.next(source) {
         let mut claim = Claim { finished, index, slot, outcome: None };
-        let outcome = encode_chunk(source, &mut encoder, level, index, &mut claim.slot);
+        let outcome = match zero_chunks {
+            0 => encode_chunk(source, &mut encoder, level, index, &mut claim.slot),
+            chunks => Ok(Encoded::Zero { chunks }),
+        };
         claim.outcome = Some(outcome);
     }
 }
@@ -128,7 +140,7 @@ fn encode_chunk<S: RawSource>(
     };
     let (raw, frame) = slot.parts(raw_bytes);
     if raw_bytes == CHUNK_BYTES && (read == RawBytes::Zero || raw == ZEROS) {
-        return Ok(Encoded::Zero);
+        return Ok(Encoded::Zero { chunks: 1 });
     }
     if read == RawBytes::Zero {
         raw.fill(0);
