@@ -1,7 +1,9 @@
 //! The threads that turn frames into chunks on the disk. Each has a decoder and an aligned buffer
 //! of its own, so decoding, checking and writing of different chunks overlap.
 
+use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use bessemer_image::pack::{CHUNK_BYTES, Chunk, ChunkDecoder, ChunkIndex, ChunkRefused, Manifest};
 use tokio::sync::mpsc;
@@ -15,6 +17,11 @@ use crate::task::{Meter, TaskError};
 /// Threads: enough writes of 1 MiB in flight for a fast disk, and at 1.3 MiB each (buffer, decoder)
 /// little memory. Twice as many write no faster.
 const THREADS: u64 = 4;
+
+/// A task can stop only between two operations that zero the disk. They have this size at first,
+/// and grow while they take less than [`ZERO_STEP_TIME`].
+const ZERO_STEP_BYTES: u64 = 64 << 20;
+const ZERO_STEP_TIME: Duration = Duration::from_millis(50);
 
 /// What there is to do.
 #[derive(Debug, Clone, Copy)]
@@ -167,7 +174,7 @@ impl Worker {
             && let Some((slot, job)) = next_of(queue)
             && !reports.is_closed()
         {
-            let outcome = self.perform(slot, job).unwrap_or_else(Outcome::Failed);
+            let outcome = self.perform(slot, job, reports).unwrap_or_else(Outcome::Failed);
             if reports.blocking_send(outcome).is_err() {
                 break;
             }
@@ -175,13 +182,16 @@ impl Worker {
         Ok(())
     }
 
-    fn perform(&mut self, slot: Slot, job: Job) -> Result<Outcome, DiskError> {
+    fn perform(
+        &mut self,
+        slot: Slot,
+        job: Job,
+        reports: &mpsc::Sender<Outcome>,
+    ) -> Result<Outcome, DiskError> {
         match job {
             Job::Write { index, source } => self.write(index, slot, source),
             Job::Zero { offset_bytes, length_bytes } => {
-                self.disk.zero(offset_bytes, length_bytes)?;
-                self.meter.add_written(offset_bytes, length_bytes);
-                Ok(Outcome::Zeroed)
+                self.zero(offset_bytes..offset_bytes + length_bytes, || reports.is_closed())
             }
             Job::Check { index } => Ok(self.check(index)),
             Job::Put { index } => self.put(index, &slot.frame),
@@ -208,6 +218,24 @@ impl Worker {
             }
             Err(refused) => Ok(Outcome::Refused { refused, source }),
         }
+    }
+
+    fn zero(
+        &self,
+        mut range: Range<u64>,
+        is_stopped: impl Fn() -> bool,
+    ) -> Result<Outcome, DiskError> {
+        let mut step_bytes = ZERO_STEP_BYTES;
+        while !range.is_empty() && !is_stopped() {
+            let length_bytes = step_bytes.min(range.end - range.start);
+            let began = Instant::now();
+            self.disk.zero(range.start, length_bytes)?;
+            self.meter.add_written(range.start, length_bytes);
+            range.start += length_bytes;
+            let is_fast = began.elapsed() < ZERO_STEP_TIME;
+            step_bytes = if is_fast { 4 * length_bytes } else { ZERO_STEP_BYTES };
+        }
+        Ok(Outcome::Zeroed)
     }
 
     fn check(&mut self, index: ChunkIndex) -> Outcome {

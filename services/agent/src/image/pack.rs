@@ -39,6 +39,9 @@ const SAMPLES: usize = 32;
 /// more wrong ones than that was not reached.
 const WRONG_IN_A_ROW: u32 = 4 * PIECE_CHUNKS as u32;
 
+/// Jobs that zero the disk at once while frames arrive. The other threads stay free for those.
+const ZERO_JOBS_MAX: usize = 2;
+
 /// Why what a source sent whole is not taken.
 enum Unfit {
     /// Damaged, perhaps on the way: it is fetched again, unless that was tried often enough.
@@ -150,6 +153,7 @@ pub(super) struct PackWriter {
     last_present: Option<ChunkIndex>,
     /// Chunks that are still to arrive whole.
     missing: u64,
+    zero_jobs: usize,
     /// How often each arrived damaged.
     refusals: BTreeMap<ChunkIndex, u32>,
     wrong_in_a_row: u32,
@@ -189,6 +193,7 @@ impl PackWriter {
             slots: Slots::new(),
             relay: None,
             missing: 0,
+            zero_jobs: 0,
             refusals: BTreeMap::new(),
             wrong_in_a_row: 0,
             held,
@@ -226,6 +231,7 @@ impl PackWriter {
         let slots = self.slots.clone();
         let mut zeros = plan::zero_runs(&manifest).peekable();
         while self.missing > 0 || zeros.peek().is_some() || self.crew.is_busy() {
+            let may_zero = self.missing == 0 || self.zero_jobs < ZERO_JOBS_MAX;
             tokio::select! {
                 outcome = self.crew.outcome(), if self.crew.is_busy() => {
                     if let Some(outcome) = outcome? {
@@ -236,7 +242,7 @@ impl PackWriter {
                     let Arrived { slot, index, server } = arrived?;
                     self.crew.submit(slot, Job::Write { index, source: server }).await?;
                 }
-                slot = slots.take(), if zeros.peek().is_some() => {
+                slot = slots.take(), if may_zero && zeros.peek().is_some() => {
                     if let Some(run) = zeros.next() {
                         self.zero(slot, run).await?;
                     }
@@ -323,6 +329,7 @@ impl PackWriter {
     async fn zero(&mut self, slot: Slot, run: Range<u64>) -> Result<(), TaskError> {
         let offset_bytes = ChunkIndex(run.start).raw_offset_bytes();
         let end_bytes = ChunkIndex(run.end).raw_offset_bytes().min(self.manifest.raw_bytes());
+        self.zero_jobs += 1;
         let job = Job::Zero { offset_bytes, length_bytes: end_bytes - offset_bytes };
         self.crew.submit(slot, job).await
     }
@@ -349,7 +356,7 @@ impl PackWriter {
     /// Takes note of how a job ended.
     fn settle(&mut self, outcome: Outcome, fetch: Option<&mut Supply>) -> Result<(), TaskError> {
         match outcome {
-            Outcome::Zeroed => {}
+            Outcome::Zeroed => self.zero_jobs -= 1,
             Outcome::Written { index } => self.arrived(index),
             Outcome::Held { index, raw } => {
                 self.arrived(index);

@@ -10,9 +10,8 @@ use bessemer_image::pack::{Chunk, ChunkIndex, Manifest};
 /// 0.2 ms, more bytes than this pass while another request finds its way.
 const REQUEST_COST_BYTES: u64 = 16 << 10;
 
-/// How many zero chunks are zeroed in one operation. The disk may have to write them, and the task
-/// can be stopped between operations only.
-const ZERO_RUN_CHUNKS: u64 = 64;
+/// The zero chunks in one job. Several jobs run at once, for a disk that has to write zeros.
+const ZERO_RUN_CHUNKS: u64 = 4096;
 
 /// A set of chunks: one bit each.
 #[derive(Debug, Clone)]
