@@ -409,7 +409,11 @@ fn check_content(image: Image, request: &PrepareImageRequest) -> Result<Image, P
     } else {
         (&request.raw_hash_value, &resolved.raw_hash_value)
     };
-    if !is_pinned(request) || wanted == found || request.image_id == resolved.id {
+    // Without a raw digest, only the source's checksum shows that another pack has the same bytes.
+    let mut checksums = request.image.iter().flat_map(|it| [&it.checksum, &it.os_hash_value]);
+    let is_same_source = request.raw_hash_value.is_empty()
+        && checksums.any(|it| !it.is_empty() && !it.contains("://"));
+    if !is_pinned(request) || wanted == found || request.image_id == resolved.id || is_same_source {
         return Ok(image);
     }
     let source = request.image.as_ref().map_or("", |image| &image.source);
@@ -422,6 +426,30 @@ fn check_content(image: Image, request: &PrepareImageRequest) -> Result<Image, P
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn other_pack_is_accepted_by_its_raw_digest_or_else_by_the_source_checksum() {
+        use bessemer_proto::v1::{ImageSpec, ResolvedImage};
+        let resolved =
+            ResolvedImage { id: "new".into(), raw_hash_value: "aa".into(), ..Default::default() };
+        let image = Image { resolved: Some(resolved), ..Image::default() };
+        for (id, digest, checksum, is_accepted) in [
+            ("new", "", "", true),
+            ("old", "aa", "", true),
+            ("old", "", "cc", true),
+            ("old", "bb", "cc", false),
+            ("old", "", "", false),
+            ("old", "", "http://a/SHA256SUMS", false),
+        ] {
+            let request = PrepareImageRequest {
+                image: Some(ImageSpec { checksum: checksum.into(), ..ImageSpec::default() }),
+                image_id: id.into(),
+                raw_hash_value: digest.into(),
+                ..PrepareImageRequest::default()
+            };
+            assert_eq!(check_content(image.clone(), &request).is_ok(), is_accepted, "{request:?}");
+        }
+    }
 
     #[test]
     fn a_url_outlives_the_step_that_it_is_for_and_stays_the_same_meanwhile() {
