@@ -85,8 +85,16 @@ impl<'a> Relay<'a> {
             return Ok(());
         }
         timeout(LEAVE_TIMEOUT, self.context.images.update_relay(&self.request())).await.ok();
+        let mut status = self.status();
+        if status.as_ref().is_some_and(|it| it.received_bytes == 0) {
+            return Ok(());
+        }
+        // Parents close their connections when the relay is turned off.
+        if let Some(status) = status.as_mut().filter(|_| !is_enabled(self.context)) {
+            status.dropped.clear();
+        }
         let outage = self.outage.as_ref().map(|(error, _)| error.as_str());
-        read_back::note(self.context, self.job, note(self.status().as_ref(), outage)).await
+        read_back::note(self.context, self.job, note(status.as_ref(), outage)).await
     }
 
     fn status(&self) -> Option<RelayStatus> {
@@ -150,7 +158,7 @@ fn note(status: Option<&RelayStatus>, outage: Option<&str>) -> String {
     let Some(status) = status else {
         return "not relayed: the agent does not support the relay".to_owned();
     };
-    if status.port == 0 && status.received_bytes > 0 {
+    if status.port == 0 {
         return "not relayed: the agent cannot listen on the address that its conductor sees"
             .to_owned();
     }
