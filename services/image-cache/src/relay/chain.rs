@@ -5,10 +5,12 @@
 //!
 //! - A member that receives clearly less than its parent is demoted. If the next child is slow too,
 //!   the cause is the parent, which is demoted instead.
-//! - A demoted member that still falls behind is *detached*, and reads from the caches.
+//! - A demoted member that still falls behind is *detached*: it reads from the caches, and has no
+//!   child.
 //! - A member that reads from the caches has no parent to be compared with. One of its followers
 //!   therefore reads from the caches for a moment too. This is a *probe*.
 
+use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 
 use bessemer_image::pack::MAX_FRAME_BYTES;
@@ -59,6 +61,8 @@ struct Member {
     /// The last report in which it still needed data.
     incomplete_at: Instant,
     demotions: u32,
+    /// How often it has probed. Followers take turns, because a slow one proves nothing.
+    probes: u32,
     /// Whether its last child was demoted for being slow.
     is_suspect: bool,
     is_detached: bool,
@@ -112,6 +116,7 @@ impl Member {
             incomplete_at: now,
             slow_measurements: 0,
             demotions: 0,
+            probes: 0,
             is_suspect: false,
             is_detached: false,
             measurement: Measurement { parent: None, since: now, own_bytes, parent_bytes: None },
@@ -245,7 +250,7 @@ impl Chain {
     }
 
     fn compare_with_parent(&mut self, index: usize) {
-        let has_follower = index + 1 < self.len();
+        let has_follower = self.members.get(index + 1).is_some_and(|next| !next.is_detached);
         let Ok([parent, member]) = self.members.get_disjoint_mut([index - 1, index]) else {
             return;
         };
@@ -257,18 +262,17 @@ impl Chain {
         }
         member.restart_measurement(Some(parent.node.clone()));
         member.slow_measurements = if is_slow { member.slow_measurements + 1 } else { 0 };
+        let is_peer = member.demotions <= parent.demotions;
+        let is_behind = member.report.remaining_bytes > parent.report.remaining_bytes;
         if !is_slow {
             parent.is_suspect &= offered_bytes <= 2 * SLACK_BYTES;
-        } else if member.demotions <= parent.demotions {
-            if std::mem::replace(&mut parent.is_suspect, true) {
-                self.demote(index - 1, "two children were slow");
-            } else {
-                self.demote(index, "it is slower than its parent");
-            }
-        } else if member.report.remaining_bytes > parent.report.remaining_bytes
-            || (!has_follower && member.slow_measurements > SLOW_MEASUREMENTS_MAX)
-        {
-            member.is_detached = true;
+        } else if parent.is_suspect && (is_peer || is_behind) {
+            self.demote(index - 1, "its children were slow twice");
+        } else if is_peer {
+            parent.is_suspect = true;
+            self.demote(index, "it is slower than its parent");
+        } else if is_behind || (!has_follower && member.slow_measurements > SLOW_MEASUREMENTS_MAX) {
+            self.detach(index);
         } else if has_follower {
             self.demote(index, "it does not need what its parent receives");
         }
@@ -279,18 +283,22 @@ impl Chain {
         let head = &self.members[index];
         let rate = head.rate();
         let baseline = head.baseline.or_else(|| self.baseline.filter(|_| index == 0));
+
         let is_plausible = baseline.is_some_and(|baseline| {
             rate >= (baseline.rate * 0.6).max(STALLED_RATE)
                 && head.reported_at - baseline.at < PROBE_VALIDITY
         });
         let followers = (index + 1..self.len()).take_while(|it| self.parent_of(*it).is_some());
-        let prober = followers
-            .map(|follower| &self.members[follower])
-            .filter(|it| it.report.remaining_bytes > 0)
-            .max_by_key(|it| it.demotions == head.demotions);
+        let prober =
+            followers.filter(|it| self.members[*it].report.remaining_bytes > 0).max_by_key(|it| {
+                let follower = &self.members[*it];
+                (Reverse(follower.probes), follower.demotions == head.demotions)
+            });
         if let Some(prober) = prober.filter(|_| !is_plausible && self.probe.is_none()) {
-            let prober = prober.node.clone();
-            self.probe = Some(Probe { head: head.node.clone(), head_rate: rate, prober });
+            let head = head.node.clone();
+            let prober = &mut self.members[prober];
+            prober.probes = prober.probes.saturating_add(1);
+            self.probe = Some(Probe { head, head_rate: rate, prober: prober.node.clone() });
         }
         self.members[index].restart_measurement(None);
     }
@@ -312,12 +320,20 @@ impl Chain {
         }
     }
 
+    fn detach(&mut self, index: usize) {
+        let mut member = self.members.remove(index);
+        tracing::info!(node.id = member.node, "relay member reads from the caches from now on");
+        member.is_detached = true;
+        // Keeps it behind all others, so that it is nobody's parent.
+        member.demotions = u32::MAX;
+        self.members.push(member);
+    }
+
     fn demote(&mut self, index: usize, reason: &str) {
         let mut member = self.members.remove(index);
         tracing::info!(node.id = member.node, reason, "relay member moved to the end of its chain");
         member.demotions = member.demotions.saturating_add(1);
         member.is_suspect = false;
-        member.is_detached = false;
         member.baseline = None;
         let index = self.members.partition_point(|other| other.demotions <= member.demotions);
         self.members.insert(index, member);
