@@ -70,6 +70,9 @@ enum Bench {
 fn main() -> anyhow::Result<()> {
     bessemer_runtime::install_tls_provider();
     let bench = Arguments::parse().bench;
+    if let Bench::Relay(arguments) = &bench {
+        relay::install_baseline(arguments)?;
+    }
     if matches!(bench, Bench::Swarm(_) | Bench::Relay(_)) {
         enter_own_network()?;
     }

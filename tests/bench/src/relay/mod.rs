@@ -29,6 +29,11 @@ pub(crate) struct Arguments {
     no_baselines: bool,
 }
 
+/// Installs the baseline. The benchmark's own network has no route to PyPI.
+pub(crate) fn install_baseline(arguments: &Arguments) -> anyhow::Result<()> {
+    if arguments.no_baselines { Ok(()) } else { torrent::install().map(drop) }
+}
+
 const COLUMNS: [&str; 5] = ["machines", "time", "against", "copies from the cache", "agent RSS"];
 
 fn add(report: &mut Report, name: &str, ours: &Measured, against_seconds: f64) {

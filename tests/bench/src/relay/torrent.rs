@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Stdio};
 use std::time::Instant;
 
@@ -50,10 +50,15 @@ impl Drop for Peer {
     }
 }
 
+/// Python with libtorrent. The first call needs PyPI.
+pub(super) fn install() -> anyhow::Result<PathBuf> {
+    Ok(python(binary("bessemer").parent().context("no directory")?, PACKAGE))
+}
+
 /// The seconds until every machine has the pack. Nothing is decompressed or written to a disk.
 pub(super) fn distribute(rack: &Rack, machines: usize) -> anyhow::Result<f64> {
     eprintln!("libtorrent, {machines} machines");
-    let python = python(binary("bessemer").parent().context("no directory")?, PACKAGE);
+    let python = install()?;
     let files = tempfile::tempdir_in(rack.memory.path())?;
     let hosts = &rack.hosts[..machines];
     let directory = |number: usize| files.path().join(number.to_string());
