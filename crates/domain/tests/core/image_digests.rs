@@ -3,9 +3,10 @@
 use bessemer_domain::CommandBody;
 use bessemer_domain::ids::NodeId;
 use bessemer_domain::node::{ProvisionState, ResolvedImage, Step, StepReport, StepResult};
+use bessemer_domain::rollout::RolloutSpec;
 
 use crate::rollouts;
-use crate::world::{World, resolved};
+use crate::world::{World, deployment, resolved};
 
 fn pending(id: &str) -> ResolvedImage {
     ResolvedImage { id: id.repeat(32), raw_hash_value: String::new(), ..resolved(1 << 30) }
@@ -29,7 +30,8 @@ fn record(world: &mut World, id: &str, algorithm: &str, digest: &str) {
 fn rollout() -> (World, Vec<NodeId>) {
     let (world, nodes) = rollouts::fleet(2);
     let mut world = world.upgraded();
-    rollouts::create(&mut world, 1, &rollouts::spec(1, 1, 0), &nodes).unwrap();
+    let spec = RolloutSpec { deployment: deployment(), ..rollouts::spec(1, 1, 0) };
+    rollouts::create(&mut world, 1, &spec, &nodes).unwrap();
     prepare(&mut world, nodes[0], pending("11"));
     world.settle();
     assert_eq!(world.node().provision.state, ProvisionState::Active);

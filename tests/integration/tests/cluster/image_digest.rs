@@ -46,7 +46,7 @@ async fn digest_is_recorded_after_the_image_step_and_binds_a_rebuild() {
     assert!(steps.any(|it| String::from_utf8_lossy(&it.record).contains("raw_hash_value\":\"\"")));
 
     std::fs::remove_file(placed(&cluster)).unwrap();
-    let output = cluster.bessemer(&[1], &["node", "rebuild", "m", "--yes", "--wait"]).unwrap();
+    let output = cluster.bessemer(&[1], &["node", "rebuild", "m", "--wait"]).unwrap();
     assert!(output.status.success(), "{output:?}");
     assert_eq!(recorded().await, digest);
 }
