@@ -3,8 +3,11 @@
 use axum::extract::{Path, Query as Pairs};
 use axum::http::StatusCode;
 use axum::response::Response;
+use bessemer_domain::Rejection;
 use bessemer_domain::ids::NodeId;
+use bessemer_domain::node::{Node, Step};
 use bessemer_proto::v1;
+use bessemer_wire::Failure;
 use bessemer_wire::python_agent::node_json;
 use serde_json::{Value, json};
 
@@ -19,6 +22,9 @@ use crate::operations::python_agent::without_name;
 
 /// The agent's heartbeat timeout. It bounds how long a new conductor waits for the agent after a takeover.
 const HEARTBEAT_SECONDS: u32 = 30;
+
+/// Tells the agent to keep the token that it has.
+const MASKED_TOKEN: &str = "******";
 
 const HEARTBEAT_SINCE: u16 = 22;
 
@@ -35,9 +41,25 @@ pub(super) async fn lookup(
     let addresses = query.take("addresses").unwrap_or_default();
     let node_uuid = query.take("node_uuid");
     query.finish()?;
+    let named: Option<NodeId> = node_uuid.as_deref().map(str::parse).transpose()?;
     let machine = machine(&rest, addresses.split(',').map(str::to_owned).collect(), node_uuid)?;
-    let found = rest.api.lookup(&asked.requester(), machine).await.map_err(without_name)?;
+    let found = rest.api.lookup(&asked.requester(), machine).await;
+    // An agent without root device hints repeats its lookup before it writes, without its token,
+    // and retries a refused one for ten minutes.
+    if let Err(Failure::Rejected(Rejection::AgentAlreadyBound { .. })) = found
+        && let Some(node) = named.filter(|node| is_writing_image(&rest, *node))
+    {
+        return Ok(answer::ok(&welcome(&rest, node, MASKED_TOKEN)));
+    }
+    let found = found.map_err(without_name)?;
     Ok(answer::ok(&welcome(&rest, found.node_id.parse()?, &found.token)))
+}
+
+fn is_writing_image(rest: &Shared, node: NodeId) -> bool {
+    rest.api.ledger.look(|state| {
+        let current = state.node(node).and_then(Node::current_step);
+        current.is_some_and(|(_, _, planned)| planned.step == Step::WriteImage)
+    })
 }
 
 /// A machine by the addresses that its agent has found, and by the node that its kernel's arguments name.

@@ -309,7 +309,8 @@ async fn ironic_python_agent_erases_devices_and_runs_its_own_deploy_steps() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ironic_python_agent_gets_the_digest_that_a_preparation_has_deferred() {
-    let site = Site::start(1, DEFERRED_BYTES + (128 << 20)).await;
+    // Without hints, the agent repeats its lookup, and takes a disk of at least 4 GiB.
+    let site = Site::start(1, 5 * DEFERRED_BYTES).await;
     site.cluster.make_available("m").await.unwrap();
     let (deployment, _) = large_deployment(&site.cluster);
     site.cluster.deploy("m", deployment).await.unwrap();

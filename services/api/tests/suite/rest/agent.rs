@@ -29,4 +29,6 @@ async fn an_inventory_that_no_inspection_waits_for_leaves_the_agent_its_lookup()
     ironic.post(PATH, with_logs).await.expect(404);
     assert_eq!(ironic.running.revision().await, revision);
     ironic.get(&format!("/v1/lookup?addresses={ADDRESS}")).await.expect(200);
+    let by_uuid = format!("/v1/lookup?node_uuid={}", id.as_str().unwrap());
+    ironic.get(&by_uuid).await.expect(403);
 }
