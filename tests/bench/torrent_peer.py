@@ -16,12 +16,18 @@ PORT = 6881
 TIMEOUT_SECONDS = 1800
 
 
-def metadata(path: Path) -> dict[str, object]:
+def metadata(path: Path) -> dict[bytes, object]:
     with path.open("rb") as file:
         pieces = iter(lambda: file.read(PIECE_BYTES), b"")
         hashes = b"".join(hashlib.sha1(piece, usedforsecurity=False).digest() for piece in pieces)
     size = path.stat().st_size
-    return {"name": "pack", "length": size, "piece length": PIECE_BYTES, "private": 1, "pieces": hashes}
+    return {
+        b"name": b"pack",
+        b"length": size,
+        b"piece length": PIECE_BYTES,
+        b"private": 1,
+        b"pieces": hashes,
+    }
 
 
 def main() -> None:
@@ -30,8 +36,9 @@ def main() -> None:
     settings: dict[str, object] = {f"enable_{name}": False for name in off}
     settings |= {"listen_interfaces": f"{address}:{PORT}", "dht_bootstrap_nodes": ""}
     session = lt.session(settings)
-    info = lt.torrent_info(lt.bdecode(lt.bencode({"info": metadata(Path(file))})))
-    torrent = session.add_torrent({"ti": info, "save_path": directory})
+    parameters = lt.load_torrent_buffer(lt.bencode({b"info": metadata(Path(file))}))
+    parameters.save_path = directory
+    torrent = session.add_torrent(parameters)
     states = lt.torrent_status.states
     while torrent.status().paused or torrent.status().state not in (states.downloading, states.seeding):
         time.sleep(0.1)
