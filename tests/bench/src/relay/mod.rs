@@ -19,7 +19,7 @@ pub(crate) struct Arguments {
         value_parser = clap::value_parser!(u8).range(4..=200))]
     machines: Vec<u8>,
     /// The size of the image's files in MiB. Half of it travels. Disks are kept in /dev/shm.
-    #[arg(long, default_value_t = 128)]
+    #[arg(long, default_value_t = 128, value_parser = clap::value_parser!(u64).range(64..))]
     data_mib: u64,
     /// The rate of every link in each direction, in Mbit/s.
     #[arg(long, default_value_t = 25, value_parser = clap::value_parser!(u64).range(10..))]
