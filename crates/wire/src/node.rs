@@ -113,7 +113,7 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
         }),
         claim: node.claim.as_ref().map(claim_to_proto),
         deployment: node.deployment.as_deref().map(deployment::to_proto),
-        plan: node.plan.as_ref().map(|it| plan::to_proto(it, &state.facts(node.id).step_notes)),
+        plan: plan::to_proto(node, &state.facts(node.id).step_notes),
         inventory: node.inventory.as_deref().map(inventory::to_proto),
         progress: None,
         conductor: state.owner(node).map(ToString::to_string).unwrap_or_default(),

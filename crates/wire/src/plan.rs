@@ -3,15 +3,22 @@
 use bessemer_domain::Invalid;
 use bessemer_domain::cleaning::CLEAR_TPM;
 use bessemer_domain::node::{
-    Plan, PlannedStep, RequestedStep, Step, StepStatus, check_clean_steps,
+    Node, PlannedStep, RequestedStep, Step, StepStatus, check_clean_steps,
 };
 use bessemer_proto::v1;
 
 use crate::{step, time};
 
-pub(crate) fn to_proto(plan: &Plan, notes: &[(usize, String)]) -> v1::Plan {
+pub(crate) fn to_proto(node: &Node, notes: &[(usize, String)]) -> Option<v1::Plan> {
+    let plan = node.plan.as_ref()?;
+    let has_ended = node.current_step().is_none();
     let steps = plan.steps.iter().enumerate().map(|(index, planned)| {
         let mut step = step_to_proto(planned);
+        // An abort ends the plan without an event for its step.
+        if has_ended && step.state() == v1::StepState::Running {
+            step.set_state(v1::StepState::Failed);
+            "aborted".clone_into(&mut step.error);
+        }
         step.notes.extend(notes.iter().filter(|it| it.0 == index).map(|it| it.1.clone()));
         let is_plugin = planned.step.requested().is_some() && planned.step.reads_back().is_none();
         if is_plugin && step.state() == v1::StepState::Done && step.notes.is_empty() {
@@ -19,7 +26,7 @@ pub(crate) fn to_proto(plan: &Plan, notes: &[(usize, String)]) -> v1::Plan {
         }
         step
     });
-    v1::Plan { id: plan.id.to_string(), kind: plan.kind.to_string(), steps: steps.collect() }
+    Some(v1::Plan { id: plan.id.to_string(), kind: plan.kind.to_string(), steps: steps.collect() })
 }
 
 /// Most steps that a cleaning is asked for; there are fewer.

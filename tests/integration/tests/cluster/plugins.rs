@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bessemer_proto::v1::prepare_image_response::Update;
 use bessemer_proto::v1::{
-    CleanNodeRequest, DeploymentSpec, Node, PrepareImageRequest, RequestedStep,
+    CleanNodeRequest, DeploymentSpec, Node, PrepareImageRequest, RequestedStep, StepState,
 };
 use bessemer_testkit::{Cluster, Options, prost_struct, verb, wait_for};
 use futures::StreamExt;
@@ -234,9 +234,13 @@ async fn what_the_agent_does_not_offer_fails_before_anything_is_written() {
 async fn an_aborted_step_is_stopped_with_all_that_it_started() {
     let (cluster, _) = in_the_middle_of("again").await;
     cluster.client.abort_node(verb(NAME)).await.unwrap();
-    cluster.until_state(NAME, "deploy failed").await.unwrap();
+    let aborted = cluster.until_state(NAME, "deploy failed").await.unwrap();
     until_gone(&beginnings(&cluster)[0]).await;
     assert_eq!(beginnings(&cluster).len(), 1);
+
+    let steps = aborted.status.unwrap().plan.unwrap().steps;
+    let step = steps.iter().find(|it| it.name == "again").unwrap();
+    assert_eq!((step.state(), step.error.as_str()), (StepState::Failed, "aborted"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
