@@ -53,6 +53,16 @@ impl Failure {
         self
     }
 
+    /// For a failure after the cluster has accepted a change: exit code 2 would claim that nothing
+    /// has changed.
+    #[must_use]
+    pub(crate) fn after_change(mut self) -> Self {
+        if self.exit == Exit::Refused {
+            self.exit = Exit::Failed;
+        }
+        self
+    }
+
     /// Standard output that cannot be written.
     pub(crate) fn from_output(error: std::io::Error) -> Self {
         if error.kind() == std::io::ErrorKind::BrokenPipe {

@@ -215,6 +215,19 @@ impl Applied<'_> {
         show: Show<'_>,
     ) -> Result<Node, Failure> {
         let mut last = None;
+        let result = self.take_steps(machine, may_rebuild, count, show, &mut last).await;
+        result.map_err(|failure| if last.is_some() { failure.after_change() } else { failure })
+    }
+
+    /// Leaves the last completed step in `last`.
+    async fn take_steps(
+        &self,
+        machine: &Machine,
+        may_rebuild: bool,
+        count: usize,
+        show: Show<'_>,
+        last: &mut Option<Step>,
+    ) -> Result<Node, Failure> {
         loop {
             let (node, steps) = self.look(machine).await?;
             let Some(step) = steps.into_iter().next() else {
@@ -240,7 +253,7 @@ impl Applied<'_> {
             }
             let (node, goal) = Box::pin(self.take(machine, node, &step)).await?;
             follow(self.session, node, &goal, self.timeout, poll_interval(count), show).await?;
-            last = Some(step);
+            *last = Some(step);
         }
     }
 

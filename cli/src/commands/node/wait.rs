@@ -84,8 +84,8 @@ pub(crate) async fn follow(
     Box::pin(session.client.wait_for(node, goal, options, show)).await.map_err(
         |error| match error {
             WaitError::Failed { node, message } => failed(&node, goal, &message),
-            WaitError::TimedOut(node) => timed_out(&node, timeout.unwrap_or_default()),
-            WaitError::Call(error) => error.into(),
+            WaitError::TimedOut(node) => timed_out(&node, goal, timeout.unwrap_or_default()),
+            WaitError::Call(error) => Failure::from(error).after_change(),
             error => Failure::failed(error.to_string()),
         },
     )
@@ -102,7 +102,7 @@ fn failed(node: &Node, goal: &Goal, message: &str) -> Failure {
     failure.hint(next_commands(node))
 }
 
-fn timed_out(node: &Node, timeout: Duration) -> Failure {
+fn timed_out(node: &Node, goal: &Goal, timeout: Duration) -> Failure {
     let name = super::label(node);
     let waiting = node.status.as_ref().and_then(|status| status.waiting_on.as_ref());
     let waiting = waiting.map(|on| format!(", waiting for {}", on.what)).unwrap_or_default();
@@ -111,9 +111,13 @@ fn timed_out(node: &Node, timeout: Duration) -> Failure {
         super::state(node),
         quantity::duration(timeout)
     );
-    Failure::new(Exit::TimedOut, message).hint(format!(
-        "it continues; `bessemer node show {name}` shows its progress, `bessemer node abort {name}` stops it"
-    ))
+    let abort = match goal {
+        // Requests to the BMC cannot be aborted.
+        Goal::Power(_) | Goal::Managed => String::new(),
+        _ => format!(", `bessemer node abort {name}` stops it"),
+    };
+    Failure::new(Exit::TimedOut, message)
+        .hint(format!("it continues; `bessemer node show {name}` shows its progress{abort}"))
 }
 
 fn next_commands(node: &Node) -> String {

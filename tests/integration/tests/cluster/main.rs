@@ -17,6 +17,7 @@ mod deploy;
 mod deploy_methods;
 mod disaster;
 mod erasure;
+mod exit_codes;
 mod first_hour;
 mod full_disk;
 mod glance;
