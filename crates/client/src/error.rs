@@ -64,15 +64,16 @@ impl From<Status> for Error {
     }
 }
 
-/// Reasons of image caches that members pass on: it is not the cluster that is not there, but the source of an image.
-const OF_SOURCES: [&str; 2] = ["IMAGE_SOURCE_UNREACHABLE", "IMAGE_SOURCE_CHANGED"];
+/// Reasons for `UNAVAILABLE` that concern an image's source or a BMC, and not the cluster.
+const EXTERNAL_REASONS: [&str; 3] =
+    ["IMAGE_SOURCE_UNREACHABLE", "IMAGE_SOURCE_CHANGED", "CONSOLE_CLOSED"];
 
 /// Whether another member, or the same one later, may answer the same request.
 pub(crate) fn is_transient(status: &Status) -> bool {
     match status.code() {
         Code::Unavailable => {
             let info = status.get_details_error_info();
-            info.is_none_or(|info| !OF_SOURCES.contains(&info.reason.as_str()))
+            info.is_none_or(|info| !EXTERNAL_REASONS.contains(&info.reason.as_str()))
         }
         Code::DeadlineExceeded => true,
         // What a connection that breaks in the middle looks like. A member's own errors carry their reason.
@@ -128,5 +129,6 @@ mod tests {
         };
         assert!(is_transient(&unavailable("NO_LEADER")));
         assert!(!is_transient(&unavailable("IMAGE_SOURCE_UNREACHABLE")), "the cluster is there");
+        assert!(!is_transient(&unavailable("CONSOLE_CLOSED")));
     }
 }
