@@ -12,9 +12,10 @@ const GPT_TYPES: [(&str, Uuid); 2] = [
 ];
 const MBR_TYPE_VMFS: u8 = 0xfb;
 /// Superblocks by their offset. That of OCFS2 is the third block, of 512 to 4,096 bytes.
-const SIGNATURES: [(&str, &[u8], &[u64]); 2] = [
+const SIGNATURES: [(&str, &[u8], &[u64]); 3] = [
     ("GFS2", &[0x01, 0x16, 0x19, 0x70, 0, 0, 0, 1], &[65_536]),
     ("OCFS2", b"OCFSV2", &[1024, 2048, 4096, 8192]),
+    ("VMFS", &[0x0d, 0xd0, 0x01, 0xc0], &[1 << 20]),
 ];
 
 /// The name of a cluster file system on the disk or on one of its partitions.
@@ -38,4 +39,25 @@ pub(crate) fn find(disk: &OpenDisk) -> Result<Option<&'static str>, DiskError> {
         }
     }
     Ok(by_type)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::FileExt;
+    use std::process::Command;
+
+    use super::*;
+
+    #[test]
+    fn vmfs_without_a_partition_table_is_found_as_blkid_finds_it() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        file.as_file().set_len(8 << 20).unwrap();
+        let found = || find(&OpenDisk::open(file.path()).unwrap()).unwrap();
+        assert_eq!(found(), None);
+
+        file.as_file().write_all_at(&0xc001_d00d_u32.to_le_bytes(), 1 << 20).unwrap();
+        let blkid = Command::new("blkid").arg("--probe").arg(file.path()).output().unwrap();
+        assert!(String::from_utf8_lossy(&blkid.stdout).contains("VMFS"), "{blkid:?}");
+        assert_eq!(found(), Some("VMFS"));
+    }
 }
