@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bessemer_domain::Reason;
-use bessemer_domain::node::{Node, PlanKind};
+use bessemer_domain::node::{Node, PlanKind, Step};
 use bessemer_proto::v1::EraseDevicesTask;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
@@ -87,10 +87,23 @@ pub(super) async fn follow(
 /// Has the disks flushed before the power goes. Once the machine is off there is nothing left to flush: a predecessor
 /// got that far.
 pub(super) async fn sync(context: &Context, job: &Job, resume: bool) -> Result<(), Failure> {
-    if resume && was_powered_off(context, job).await? {
+    if follows_power_off(&node_of(context, job)?)
+        || (resume && was_powered_off(context, job).await?)
+    {
         return Ok(());
     }
     perform(context, job, resume, Task::Sync(SyncTask {})).await.map(drop)
+}
+
+/// Whether a requested `power_off` has ended the agent, and no step has needed another since.
+pub(super) fn follows_power_off(node: &Node) -> bool {
+    let Some((plan, index, _)) = node.current_step() else { return false };
+    let only_waits = |step: &Step| match step {
+        Step::Wait(wait) => wait.wait_seconds().is_some(),
+        step => matches!(step, Step::Hold(_)),
+    };
+    let last = plan.steps[..index].iter().map(|it| &it.step).rfind(|step| !only_waits(step));
+    last.is_some_and(|step| matches!(step, Step::PowerOff(_)) && step.network().is_none())
 }
 
 /// Whether a predecessor has powered the machine off. BMCs take seconds to do that, so the power is polled until the agent returns.

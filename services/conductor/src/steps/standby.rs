@@ -11,7 +11,7 @@ use super::boot_agent::{self, RETURN_LIMIT};
 use super::context::{Context, bmc, node_of};
 use super::hardware::{self};
 use super::job::{Failure, Job};
-use super::{boot_settings, machine, vacancy};
+use super::{agent_task, boot_settings, machine, vacancy};
 use crate::agent::sessions::Session;
 
 /// A cached image or a wrong URL is known within this time, and then needs no early boot.
@@ -29,6 +29,7 @@ pub(super) async fn keep_or_power_off(context: &Context, job: &Job) -> Result<St
     let node = node_of(context, job)?;
     let keeps = has_fast_track(context, &node)?
         && node.spec.retired.is_none()
+        && !agent_task::follows_power_off(&node)
         && node.plan.as_ref().is_some_and(Plan::can_keep_agent)
         && context.cluster.replica.state().feature_level() >= FeatureLevel::SAVES_BOOTS;
     if keeps && timeout(RETURN_LIMIT, context.agents.connected(job.node)).await.is_ok() {

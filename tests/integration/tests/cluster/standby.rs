@@ -98,6 +98,16 @@ async fn node_overrides_the_site_and_an_idle_machine_is_powered_off() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn cleaning_that_ends_with_power_off_leaves_the_machine_off() {
+    let site = manageable("enabled = true", "").await;
+    site.succeeds(r#"runbook create CUSTOM_OFF --steps [{"step":"power_off"}]"#).await;
+    site.succeeds("cluster settings cleaning.runbook_validate_traits=false").await;
+    site.succeeds("node set n --driver-info cleaning_runbook=CUSTOM_OFF").await;
+    site.succeeds("node provide n --wait").await;
+    assert_eq!((boots(&site), site.status("n").await.power_state()), (1, PowerState::Off));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn idle_agent_in_the_wrong_boot_mode_is_booted_again() {
     let site = manageable("enabled = true", "").await;
     site.succeeds("node provide n --wait").await;
