@@ -17,7 +17,16 @@ impl Facts {
         self.fold_flashed(node, event, at);
         self.fold_inspection(node, event);
         let protected = protected_across(node, event);
+        let keeps_agent = node.has_idle_agent()
+            && matches!(event, Event::NodeUpdated { spec, .. } if node.spec.has_same_machine(spec));
         node.fold(event, at);
+        if keeps_agent && !node.has_idle_agent() {
+            // No plan reuses it, but the idle timeout needs it to answer.
+            node.agent.clone_from(&agent);
+            node.machine.idle.clone_from(&idle);
+            self.is_idle_agent_outdated = true;
+        }
+        self.is_idle_agent_outdated &= node.has_idle_agent();
         if let Some(inventory) = node.inventory.as_mut().filter(|it| it.disks.is_empty()) {
             inventory.disks = protected;
         }

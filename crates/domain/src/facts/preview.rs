@@ -129,7 +129,7 @@ impl State {
             source: deployment.and_then(Deployment::source).map(str::to_owned),
             digest: deployment
                 .and_then(|it| digest_of(it, after.facts(*id).source_checksum.as_ref())),
-            boots: boots(node, &plans),
+            boots: boots(node, &plans, after.facts(*id).is_idle_agent_outdated),
             plans,
             notes: Vec::new(),
             would_fail: false,
@@ -313,7 +313,7 @@ fn digest_of(deployment: &Deployment, listed: Option<&ImageChecksum>) -> Option<
     Some(format!("sha256:{}", reference.rsplit_once("@sha256:")?.1))
 }
 
-fn boots(node: &Node, plans: &[Plan]) -> usize {
+fn boots(node: &Node, plans: &[Plan], is_agent_outdated: bool) -> usize {
     let boots = |step: &Step| {
         step.boots_agent()
             || matches!(
@@ -334,6 +334,6 @@ fn boots(node: &Node, plans: &[Plan]) -> usize {
     let agents = plans.iter().filter(|plan| plan.uses_agent()).count();
     let is_kept = node.spec.fast_track().ok().flatten().unwrap_or_else(|| node.has_idle_agent());
     by_steps + usize::from(by_request)
-        - usize::from(agents > 0 && node.has_idle_agent())
+        - usize::from(agents > 0 && node.has_idle_agent() && !is_agent_outdated)
         - usize::from(agents > 1 && is_kept)
 }

@@ -3,6 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::bmc_target::BmcTarget;
 use super::{Node, NodeSpec, Plan, PlanKind, Step, boot};
 use crate::{Invalid, Timestamp};
 
@@ -43,6 +44,13 @@ impl NodeSpec {
             })
         };
         self.driver_info.get("fast_track").and_then(boot::text_of).map(parse).transpose()
+    }
+
+    /// Whether both specs reach the same machine.
+    pub(crate) fn has_same_machine(&self, other: &Self) -> bool {
+        self.driver == other.driver
+            && BmcTarget::of(self) == BmcTarget::of(other)
+            && self.driver_info.get("directory") == other.driver_info.get("directory")
     }
 
     /// Whether both specs reach the same machine and boot the same ramdisk on it.

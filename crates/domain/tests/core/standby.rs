@@ -195,6 +195,20 @@ fn successor_claims_a_node_with_an_idle_agent() {
 }
 
 #[test]
+fn another_login_or_ramdisk_keeps_the_agent_for_the_idle_timeout_only() {
+    for key in ["redfish_password", "deploy_iso"] {
+        let mut world = provided();
+        let is_outdated = |world: &World| world.state.facts(world.subject).is_idle_agent_outdated;
+        assert!(!is_outdated(&world));
+        world.update(FieldChange::DriverInfoKey(key.to_owned(), Some("new".into()))).unwrap();
+        assert!(world.node().has_idle_agent() && is_outdated(&world), "{key}");
+        deploy(&mut world, deployment());
+        world.settle();
+        assert!(!is_outdated(&world));
+    }
+}
+
+#[test]
 fn another_bmc_or_boot_mode_ends_trust_but_not_the_limit() {
     let changes: [fn(&mut World); 2] = [
         |world| {

@@ -92,7 +92,9 @@ pub(super) async fn reuse(context: &Context, job: &Job) -> Result<Option<Session
         return Ok(None);
     }
     let patience = if node.has_idle_agent() {
-        if !has_fast_track(context, &node)? {
+        let is_outdated =
+            context.cluster.replica.look(|state| state.facts(job.node).is_idle_agent_outdated);
+        if is_outdated || !has_fast_track(context, &node)? {
             return Ok(None);
         }
         // The agent looks its node up again: that checks its identity, and its greeting has the current inventory.

@@ -98,6 +98,19 @@ async fn node_overrides_the_site_and_an_idle_machine_is_powered_off() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn changed_boot_settings_cost_a_boot_and_keep_the_idle_timeout() {
+    let site = manageable("enabled = true\nidle_seconds = 20", "").await;
+    site.succeeds("node inspect n --wait").await;
+    site.succeeds("node set n --driver-info kernel_append_params=a").await;
+    site.succeeds("node provide n --wait").await;
+    assert_eq!(boots(&site), 2, "{:?}", site.bmc(0).orders());
+
+    site.succeeds("node set n --driver-info kernel_append_params=b").await;
+    let status = site.until("n", |status| status.power_state() == PowerState::Off).await;
+    assert_eq!(status.warnings, [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn cleaning_that_ends_with_power_off_leaves_the_machine_off() {
     let site = manageable("enabled = true", "").await;
     site.succeeds(r#"runbook create CUSTOM_OFF --steps [{"step":"power_off"}]"#).await;
