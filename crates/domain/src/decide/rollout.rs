@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Decision, conductor, known, occupant, provision};
 use crate::event::{Event, Subject};
 use crate::ids::{ConductorId, Incarnation, NodeId, RolloutId};
-use crate::node::Node;
+use crate::node::{Node, Verb};
 use crate::rollout::{
     HealthCheckKind, NODES_MAX, Next, NotDeployed, Rollout, RolloutPlan, RolloutSpec, RolloutVerb,
     Stage, Standing,
@@ -82,6 +82,9 @@ pub(crate) fn plan(
         }
         if state.is_held(node.id) {
             return Err("is held since a restore".to_owned());
+        }
+        if spec.verb == Verb::Deploy && state.can_revert(node) {
+            return Err("still has its previous system, which only a rebuild replaces".to_owned());
         }
         let inventory = node.inventory.as_deref();
         match inventory.and_then(|inventory| inventory.too_small_for(image_bytes?)) {
@@ -197,18 +200,11 @@ pub(crate) fn follow(
 
 /// A machine's turn: it is asked for its deployment, by the rules that hold for everybody who asks for one.
 fn begin(state: &State, rollout: &Rollout, id: NodeId) -> Vec<(Subject, Event)> {
-    // Below feature level 6, a change of hands did not take the node out of the rollout.
-    let is_taken = |node: &&Node| {
-        !node.is_staging()
-            && node.deployment.as_ref().is_some_and(|it| it.requested_at > rollout.created_at)
-    };
     if state.feature_level >= FeatureLevel::BINDS_ORDERS
-        && let Some(node) = state.node(id).filter(is_taken)
+        && let Some(node) = state.node(id)
+        && let Some(change) = reason_to_skip(rollout, node)
     {
-        return vec![(
-            Subject::Rollout(rollout.id),
-            occupant::skipped(node, "it was given another deployment"),
-        )];
+        return vec![(Subject::Rollout(rollout.id), occupant::skipped(node, change))];
     }
     let RolloutSpec { verb, deployment, .. } = &*rollout.spec;
     let mut events = vec![(Subject::Rollout(rollout.id), Event::RolloutNodeBegun { node: id })];
@@ -237,6 +233,22 @@ fn begin(state: &State, rollout: &Rollout, id: NodeId) -> Vec<(Subject, Event)> 
         }
     }
     events
+}
+
+/// The change that takes a node out of the rollout when its turn comes.
+fn reason_to_skip(rollout: &Rollout, node: &Node) -> Option<&'static str> {
+    // Below feature level 6, a change of hands did not take the node out of the rollout.
+    let is_taken = !node.is_staging()
+        && node.deployment.as_ref().is_some_and(|it| it.requested_at > rollout.created_at);
+    if is_taken {
+        Some("it was given another deployment")
+    } else if node.spec.protected.is_some() {
+        Some("it was protected")
+    } else {
+        // A fault is a failure, and may be the rollout's own doing.
+        let is_set_aside = node.maintenance.as_ref().is_some_and(|it| it.fault.is_none());
+        is_set_aside.then_some("it was put into maintenance")
+    }
 }
 
 /// The text of a rejection inside an event. It is a stored format, so it keeps the empty value that [`Invalid`]'s message omits.

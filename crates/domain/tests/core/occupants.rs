@@ -3,7 +3,7 @@
 use bessemer_domain::command::ProvisionVerb;
 use bessemer_domain::facts::Observation;
 use bessemer_domain::ids::{NodeId, RestorationId};
-use bessemer_domain::node::{FieldChange, ProvisionState, Step};
+use bessemer_domain::node::{FieldChange, ProvisionState, Step, Verb};
 use bessemer_domain::rollout::{RolloutSpec, Stage};
 use bessemer_domain::{CommandBody, Event};
 use serde_json::json;
@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use crate::facts::observe;
 use crate::rollouts::{create, fleet, id, spec};
-use crate::standby::{deploy, provided};
+use crate::standby::{deploy, fail, provided};
 use crate::world::{World, deployment, ramdisk, resolved};
 
 /// The first of three nodes is the canary.
@@ -28,11 +28,11 @@ fn stages(world: &World) -> Vec<Stage> {
     world.state.rollout(id(1)).unwrap().stages(&world.state).map(|it| it.1).collect()
 }
 
-fn restore(world: &mut World) {
+pub(crate) fn restore(world: &mut World) {
     world.state.restore(RestorationId::new(Uuid::max()), world.state.now(), "test");
 }
 
-fn release(world: &mut World, nodes: &[NodeId], resume: bool) {
+pub(crate) fn release(world: &mut World, nodes: &[NodeId], resume: bool) {
     world.expect(CommandBody::ReleaseHolds {
         nodes: nodes.to_vec(),
         resume,
@@ -86,6 +86,32 @@ fn a_resumed_rollout_waits_for_each_held_node() {
     assert_eq!(stages(&world), [Stage::Succeeded, Stage::Pending, Stage::Pending]);
     release(&mut world, &nodes, true);
     assert_eq!(stages(&world)[1], Stage::Deploying);
+}
+
+#[test]
+fn a_rollout_skips_nodes_that_are_set_aside_before_their_turn() {
+    let mut world = rolling().0;
+    let canary = world.subject;
+    let pending = world.state.rollout(id(1)).unwrap().plan.nodes[1];
+    let reason = Some("fan".to_owned());
+    world.expect(CommandBody::SetMaintenance { node: pending, expected_version: None, reason });
+    world.subject = canary;
+    world.settle();
+    assert_eq!(stages(&world), [Stage::Succeeded, Stage::Deploying, Stage::Skipped]);
+}
+
+#[test]
+fn only_a_rebuilding_rollout_takes_a_node_whose_previous_system_is_intact() {
+    let mut world = World::active(deployment()).upgraded();
+    world.verb(ProvisionVerb::Rebuild(None)).unwrap();
+    world.begin(Step::PrepareImage);
+    fail(&mut world);
+    assert!(world.state.can_revert(world.node()));
+    for (verb, count) in [(Verb::Deploy, 0), (Verb::Rebuild, 1)] {
+        let spec = RolloutSpec { verb, deployment: deployment(), ..spec(1, 1, 0) };
+        let plan = world.state.plan_rollout(&spec, &[world.subject], None).unwrap();
+        assert_eq!(plan.nodes.len(), count, "{verb}");
+    }
 }
 
 #[test]
