@@ -4,8 +4,9 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use bessemer_access::token_hash;
-use bessemer_domain::Invalid;
+use bessemer_domain::ids::ConductorId;
 use bessemer_domain::site::{Host, HostState, Service, Site, SiteCommand, ports};
+use bessemer_domain::{CommandBody, Invalid, Rejection};
 use bessemer_proto::{message, v1};
 use bessemer_wire::Failure;
 use futures::future::join_all;
@@ -93,7 +94,7 @@ impl Api {
         };
         let caller = Caller::once(requester.who.actor());
         // Anyone can send a wrong token, and that must not grow the log.
-        let trial = bessemer_domain::CommandBody::ChangeSite { changes: vec![change.clone()] };
+        let trial = CommandBody::ChangeSite { changes: vec![change.clone()] };
         self.ledger.look(|state| state.check(&caller.clone().command(trial)))?;
         if let Some(holder) = holder.filter(|it| !site.hosts.contains_key(&it.id.0)) {
             let reason = format!(
@@ -160,6 +161,9 @@ impl Api {
         let state = if host.state == HostState::Joining { HostState::Leaving } else { state };
         if host.state < state {
             self.check_quorum_without(id).await?;
+            if state == HostState::Retiring {
+                self.check_successors(id)?;
+            }
             self.change_site(
                 Caller::once(requester.who.actor()),
                 SiteCommand::RetireHost { id, state },
@@ -175,6 +179,19 @@ impl Api {
         let mut message = to_proto(id, &host);
         message.message = waits_for.unwrap_or_default();
         Ok(message)
+    }
+
+    /// Refuses to strand nodes, as a drain of the host's conductor would.
+    fn check_successors(&self, id: u64) -> Result<(), Failure> {
+        let changes = vec![SiteCommand::RetireHost { id, state: HostState::Retiring }];
+        let conductor = ConductorId::try_new(&Host::name(id))?;
+        let check = |body| self.ledger.look(|state| state.check(&self.own_caller().command(body)));
+        // The refusal of the last host is the more useful one.
+        check(CommandBody::ChangeSite { changes })?;
+        match check(CommandBody::DrainConductor { conductor, force: false }) {
+            Err(rejection @ Rejection::NoSuccessor { .. }) => Err(rejection.into()),
+            _ => Ok(()),
+        }
     }
 
     async fn check_quorum_without(&self, id: u64) -> Result<(), Failure> {
@@ -209,6 +226,10 @@ impl Api {
             && self.members().await.iter().any(|it| it.id == id && it.up != Some(false))
         {
             return Some("its image cache, which may have the only copy of an image".to_owned());
+        }
+        let lost = inventory.lost();
+        if inventory.errors.contains_key(&cache) && !lost.is_empty() {
+            return Some(format!("its image cache, because no other has {}", lost.join(", ")));
         }
         let images = inventory.only_in(&cache);
         (!images.is_empty()).then(|| format!("another cache to copy {}", images.join(", ")))

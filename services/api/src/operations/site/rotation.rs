@@ -131,7 +131,8 @@ impl Api {
                 None => "it has not started".to_owned(),
             };
             let reason = format!(
-                "must take part, and cannot: {error}; repair it, with bessemer-host running, or retire it"
+                "must take part, and cannot: {error}; retry if it has just stopped, or else repair \
+                 it, with bessemer-host running, or retire it"
             );
             return Err(Invalid::new("host", &id.to_string(), reason));
         }

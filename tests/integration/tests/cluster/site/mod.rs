@@ -4,6 +4,7 @@ mod credentials;
 mod events;
 mod files;
 mod loss;
+mod returns;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
