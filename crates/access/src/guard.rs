@@ -1,18 +1,23 @@
 //! Finds out who calls, and holds callers to the table and to the limits.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::time::Duration;
 
 use bessemer_runtime::tls::Peer;
+use bessemer_wire::Failure;
 
 use crate::limit::Limits;
 use crate::oidc::Provider;
 use crate::refusal::{Refusal, Refused};
 use crate::table::Need;
-use crate::{Identity, RateLimits, SiteRules, TokenEntry, Tokens, token_hash};
+use crate::{Identity, RateLimits, Role, RuleSource, SiteRules, TokenEntry, Tokens, token_hash};
 
 /// Longest name that a caller gives itself; what is beyond is cut off.
 const NAME_CHARACTERS_MAX: usize = 255;
+
+/// The longest delay of a call that must also work without a quorum.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Who calls.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,6 +61,7 @@ pub struct Guard {
     limits: Arc<Limits>,
     refused: Refused,
     site: Arc<RwLock<Arc<SiteRules>>>,
+    source: Arc<OnceLock<Box<dyn RuleSource>>>,
 }
 
 impl Guard {
@@ -70,6 +76,7 @@ impl Guard {
             limits,
             refused: Refused::default(),
             site: Arc::default(),
+            source: Arc::default(),
         }
     }
 
@@ -89,6 +96,31 @@ impl Guard {
     /// Replaces the site's rules, also in all clones.
     pub fn follow(&self, rules: SiteRules) {
         *self.site.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(rules);
+    }
+
+    /// Sets the source that [`Self::refresh`] asks, also in all clones. Only the first one counts.
+    pub fn set_source(&self, source: impl RuleSource + 'static) {
+        self.source.set(Box::new(source)).ok();
+    }
+
+    /// Brings the rules up to date before a token is checked. A member that was stopped or cut off
+    /// would accept a token that has been revoked since, and refuse a new one.
+    ///
+    /// # Errors
+    /// The source's failure, if the call changes something. Any other call gets the known rules.
+    pub async fn refresh(&self, token: Option<&str>, need: Option<Need>) -> Result<(), Failure> {
+        let Some(source) = self.source.get().filter(|_| self.asks && token.is_some()) else {
+            return Ok(());
+        };
+        let is_change = need.is_some_and(|need| {
+            need.is_for_people_alone()
+                && matches!(need, Need::One { roles, .. } if !roles.contains(&Role::Reader))
+        });
+        if is_change {
+            return source.refresh().await;
+        }
+        tokio::time::timeout(REFRESH_TIMEOUT, source.refresh()).await.ok();
+        Ok(())
     }
 
     /// The site's rules.

@@ -68,6 +68,11 @@ where
                 let message = format!("this server belongs to cluster {own}, not to {wanted}");
                 return Ok(Status::unavailable(message).into_http());
             }
+            let token = text(&parts.headers, AUTHORIZATION.as_str()).and_then(bearer);
+            let need = token.and_then(|_| table::rpc(parts.uri.path().trim_start_matches('/')));
+            if let Err(failure) = guard.refresh(token, need).await {
+                return Ok(Status::from(failure).into_http());
+            }
             match admitted(&guard, &parts).await {
                 Ok(who) => {
                     let reports_version = who != Who::Nobody && parts.uri.path() == HEALTH_CHECK;

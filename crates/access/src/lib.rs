@@ -20,5 +20,5 @@ pub use identity::{Identity, InvalidIdentity, Role};
 pub use layer::GuardLayer;
 pub use limit::{RateLimit, RateLimits};
 pub use refusal::{Refusal, Refused};
-pub use site::{ClusterChannel, OwnCluster, SiteRules};
+pub use site::{ClusterChannel, OwnCluster, RuleSource, SiteRules};
 pub use token::{InvalidTokenFile, NewToken, TokenEntry, Tokens, token_hash};

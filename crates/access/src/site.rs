@@ -1,9 +1,12 @@
 //! The access rules that come from the ledger, and change while a service runs.
 
 use std::collections::{BTreeSet, HashMap};
+use std::fmt::Debug;
 use std::sync::{Arc, OnceLock};
 
 use bessemer_proto::CLUSTER_METADATA;
+use bessemer_wire::Failure;
+use futures::future::BoxFuture;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::interceptor::{InterceptedService, Interceptor};
 use tonic::transport::Channel;
@@ -23,6 +26,12 @@ pub struct SiteRules {
     pub revoked_tokens: BTreeSet<String>,
     /// A certificate is refused if its last URI is one of these.
     pub refused_certificates: BTreeSet<String>,
+}
+
+/// The origin of a guard's [`SiteRules`].
+pub trait RuleSource: Debug + Send + Sync {
+    /// Returns once the guard has recent rules.
+    fn refresh(&self) -> BoxFuture<'_, Result<(), Failure>>;
 }
 
 /// A connection whose requests name the sender's cluster.

@@ -31,6 +31,7 @@ use crate::operations::commit::Commits;
 use crate::operations::conductor::level_of_conductors;
 use crate::operations::heard::Heard;
 use crate::operations::share;
+use crate::operations::site::LedgerRules;
 use crate::upstream::image_caches::Pool;
 use crate::{Config, Options, dashboard, grpc, rest};
 
@@ -310,6 +311,7 @@ async fn assemble(
         stopping,
     });
     api.refresh_access();
+    api.guard.set_source(LedgerRules::new(&api));
     let mut http = JoinSet::new();
     if let Some((listener, _)) = dashboard {
         http.spawn(dashboard::serve(Arc::clone(&api), transport.http(listener)));

@@ -35,6 +35,7 @@ impl Api {
         if addresses.is_empty() && evidence.identity.uuid.is_none() {
             return Ok(false);
         }
+        self.confirm_site().await?;
         let mut properties = JsonMap::new();
         if evidence.identity.uuid.is_some() {
             properties.insert("system_uuid".to_owned(), request.system_uuid.clone().into());

@@ -118,6 +118,7 @@ impl Api {
         request: v1::UpdateNodeRequest,
     ) -> Result<v1::Node, Failure> {
         let (caller, mut request) = requester.identify("update_node", request)?;
+        self.confirm_site().await?;
         self.fill_in(request.spec.get_or_insert_default());
         let untouched = NodeSpec::default();
         let is_held = caller.project.is_some();
@@ -375,6 +376,7 @@ impl Api {
         caller: Caller,
         request: v1::CreateNodeRequest,
     ) -> Result<NodeId, Failure> {
+        self.confirm_site().await?;
         let (node, body) = self.create_command(request)?;
         let accepted = self.submit(caller, body).await?;
         // A repeat is told of the node that the first attempt made.

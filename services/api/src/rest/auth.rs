@@ -193,6 +193,7 @@ async fn admitted(rest: &Rest, peer: &Peer, parts: &Parts) -> Result<Who, Fault>
             Who::Known(Identity { role: Role::Admin, name, project: None })
         }
         Auth::Guarded => {
+            guard.refresh(token(), need.flatten()).await?;
             guard.who(&what, Some(peer), token(), None).await.map_err(Failure::from)?
         }
         // Keystone is not troubled with what is for everybody.

@@ -45,6 +45,10 @@ pub(super) async fn admit(
 ) -> Response {
     let (mut parts, body) = request.into_parts();
     let is_page = parts.method == Method::GET && wants_html(&parts.headers);
+    let token = cookie(&parts.headers, COOKIE);
+    if let Err(failure) = dashboard.api.guard.refresh(token, need_of(&parts)).await {
+        return Problem::from(failure).into_response();
+    }
     match found(&dashboard, &peer, &parts).await {
         Ok(who) => {
             parts.extensions.insert(who);
@@ -57,11 +61,15 @@ pub(super) async fn admit(
     }
 }
 
+fn need_of(request: &Parts) -> Option<table::Need> {
+    let path = request.extensions.get::<MatchedPath>()?.as_str();
+    table::route(super::dashboard_routes(), request.method.as_str(), path)
+}
+
 async fn found(dashboard: &Dashboard, peer: &Peer, request: &Parts) -> Result<Who, Refusal> {
     let guard = &dashboard.api.guard;
     let path = request.extensions.get::<MatchedPath>().map(MatchedPath::as_str);
-    let need = path
-        .and_then(|path| table::route(super::dashboard_routes(), request.method.as_str(), path));
+    let need = need_of(request);
     // Anybody can make up a method, and what was refused stays among the metrics.
     let what = match (path, need) {
         (Some(path), Some(_)) => format!("dashboard {} {path}", request.method),

@@ -14,10 +14,14 @@ use bessemer_domain::site::{Site, SiteCommand};
 use bessemer_domain::{CommandBody, FeatureLevel, Invalid, State};
 use bessemer_wire::Failure;
 
+pub(crate) use self::tokens::LedgerRules;
 use super::api::{Api, Freshness};
 use super::caller::Caller;
 
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Busy members then confirm their state once a second, and not for each command.
+const STALENESS_MAX: Duration = Duration::from_secs(1);
 
 impl Api {
     /// This member's copy of the site.
@@ -27,6 +31,15 @@ impl Api {
 
     async fn latest_site(&self) -> Result<Arc<Site>, Failure> {
         self.look(Freshness::Latest, |state| Arc::clone(state.site())).await
+    }
+
+    /// Makes sure that this member's settings and tokens are recent, before a command depends on
+    /// them.
+    pub(crate) async fn confirm_site(&self) -> Result<(), Failure> {
+        if !self.ledger.is_fresh_within(STALENESS_MAX) {
+            self.look(Freshness::Latest, |_| ()).await?;
+        }
+        Ok(())
     }
 
     /// For reads that must also work without a quorum.

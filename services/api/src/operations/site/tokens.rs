@@ -1,13 +1,15 @@
 //! Access tokens.
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use bessemer_access::{Identity, InvalidIdentity, SiteRules, TokenEntry};
-use bessemer_domain::site::{Grant, SiteCommand, Token};
+use bessemer_access::{Identity, InvalidIdentity, RuleSource, SiteRules, TokenEntry};
+use bessemer_domain::site::{Grant, Site, SiteCommand, Token};
 use bessemer_domain::{Invalid, Timestamp};
 use bessemer_proto::{message, v1};
 use bessemer_wire::{Failure, time};
+use futures::future::BoxFuture;
 
 use super::parse_hash;
 use crate::operations::api::{Api, now};
@@ -107,6 +109,36 @@ impl Api {
             }
             self.guard.follow(rules);
         });
+    }
+}
+
+/// The ledger as the source of the guard's rules.
+#[derive(Debug)]
+pub(crate) struct LedgerRules {
+    api: Weak<Api>,
+    /// The site from which this last gave the guard its rules.
+    applied: Mutex<Arc<Site>>,
+}
+
+impl LedgerRules {
+    pub(crate) fn new(api: &Arc<Api>) -> Self {
+        Self { api: Arc::downgrade(api), applied: Mutex::default() }
+    }
+}
+
+impl RuleSource for LedgerRules {
+    fn refresh(&self) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async {
+            let api = self.api.upgrade().ok_or(Failure::Stopping)?;
+            api.confirm_site().await?;
+            let mut applied = self.applied.lock().unwrap_or_else(PoisonError::into_inner);
+            let site = api.site();
+            if !Arc::ptr_eq(&applied, &site) {
+                api.refresh_access();
+                *applied = site;
+            }
+            Ok(())
+        })
     }
 }
 

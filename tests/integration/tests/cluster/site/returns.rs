@@ -1,6 +1,56 @@
 //! Hosts that return after the site has changed, and retirements that would lose something.
 
+use std::time::Duration;
+
+use serde_json::json;
+
 use super::{Site, assert_refused};
+
+/// Longer than a member relies on its last contact with the leader.
+const ABSENCE: Duration = Duration::from_secs(2);
+
+/// The time for a command to start and connect.
+const HEAD_START: Duration = Duration::from_secs(2);
+
+#[tokio::test(flavor = "multi_thread")]
+async fn first_requests_to_a_returning_host_see_the_sites_tokens_and_settings() {
+    let site = Site::of(3).await;
+    let issue = async |name: &str| {
+        let token = site.must(1, &format!("token issue {name} --role operator")).await;
+        std::fs::write(site.path(name), token).unwrap();
+    };
+    let create = |name: &str, options: &str| {
+        let address = site.address(3);
+        format!("--api https://{address}:6385 {options} node create --name {name} --driver ipmi")
+    };
+    let with_token =
+        |name: &str| create(name, &format!("--ca-file h3/etc/ca.pem --token-file {name}"));
+    issue("old").await;
+    site.must(3, &with_token("old")).await;
+    site.must(1, "node delete old").await;
+
+    site.hosts[&3].pause().unwrap();
+    site.must(1, "token revoke old").await;
+    site.must(1, "cluster settings erase_devices=true").await;
+    issue("new").await;
+    tokio::time::sleep(ABSENCE).await;
+    let certificate = "--ca-file h3/etc/ca.pem --certificate-file h3/etc/admin.pem \
+                       --key-file h3/etc/admin-key.pem";
+    let lines = [with_token("old"), with_token("new"), create("plain", certificate)];
+    let resume = async {
+        tokio::time::sleep(HEAD_START).await;
+        site.hosts[&3].resume().unwrap();
+    };
+    let (results, ()) =
+        tokio::join!(futures::future::join_all(lines.iter().map(|it| site.run(3, it))), resume);
+
+    assert_refused(results[0].clone(), "revoked");
+    for (name, result) in ["new", "plain"].iter().zip(&results[1..]) {
+        assert!(result.is_ok(), "{name}: {result:?}");
+        let node = site.json(1, &format!("node show {name}")).await;
+        assert_eq!(node["spec"]["erase_devices"], json!(true), "{name}");
+    }
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn retirement_waits_for_a_lost_host_with_the_only_copy_of_a_pinned_image() {
