@@ -203,4 +203,6 @@ async fn image_name_follows_the_last_preparation_and_never_falls_back() {
     assert!(ids[0] != ids[1] && ids[0] == ids[2], "{ids:?}");
     site.succeeds("image evict os.raw --force").await;
     assert!(named().await.is_err());
+    let listed = client.list_images(Default::default()).await.unwrap().images;
+    assert_eq!(listed.iter().map(|it| it.name.as_str()).collect::<Vec<_>>(), [&ids[1][..12]]);
 }

@@ -26,6 +26,9 @@ use super::{RelayError, Relayed, within};
 /// Largest message taken from a cache: a list of thousands of images.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
+/// As in the CLI's tables; enough to name an image.
+const SHORT_ID_DIGITS: usize = 12;
+
 /// The timeout of a list for a dashboard page.
 const LIST_TIMEOUT: Duration = Duration::from_millis(1500);
 
@@ -199,7 +202,9 @@ impl ImageCaches {
         let lists = self.call_all(v1::ListImagesRequest {}, |channel, request| async move {
             service(channel).list_images(request).await
         });
-        Ok(self.labeled(merged(lists.await.all()?)))
+        let mut images = self.labeled(merged(lists.await.all()?));
+        images.iter_mut().for_each(|image| self.drop_former_name(image));
+        Ok(images)
     }
 
     pub(crate) async fn verify(
@@ -246,6 +251,17 @@ impl ImageCaches {
     fn apply_pin(&self, image: &mut v1::Image) {
         image.pinned =
             self.site.image_pins.get(&image.manifest_digest).copied().unwrap_or(image.pinned);
+    }
+
+    /// Lists an image under its id once its name refers to another image.
+    fn drop_former_name(&self, image: &mut v1::Image) {
+        let has_moved = self.site.image_names.get(&image.name).is_some_and(|named| {
+            named.image != image.manifest_digest
+                && image.named_at.as_ref().map(time::from_proto) <= Some(named.at)
+        });
+        if has_moved {
+            image.name = image.manifest_digest.chars().take(SHORT_ID_DIGITS).collect();
+        }
     }
 
     /// Gives images the site's pins, and the newest name that a user chose. A copy can be older.
