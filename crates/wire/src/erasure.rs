@@ -109,7 +109,7 @@ pub fn summary(report: &v1::NodeEraseReport) -> Vec<(&'static str, String)> {
     if report.is_outdated {
         fields.push((
             "Warning",
-            "outdated: the node has since been used, erased again or deleted".to_owned(),
+            "outdated: the node has since been used, erased again, deleted or restored".to_owned(),
         ));
     }
     fields.retain(|(_, value)| !value.is_empty());

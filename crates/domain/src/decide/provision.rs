@@ -26,6 +26,14 @@ pub(super) fn decide(
     if name == Verb::Abort && state.can_revert(node) {
         return revert(state, command, node);
     }
+    if let ProvisionVerb::Adopt(spec) = verb
+        && state.can_adopt_again(node)
+    {
+        refuse_protected(node, name.as_str())?;
+        let mut events = vec![Event::DeploymentCleared {}];
+        events.extend(adopt(state, command, node, spec)?);
+        return Ok(events.into_iter().map(|event| (Subject::Node(node.id), event)).collect());
+    }
     let to = after(node, name)?;
     check_interfaces(node, verb)?;
     let events = match verb {
@@ -41,14 +49,7 @@ pub(super) fn decide(
             let plan = if is_out_of_band { Plan::inspect_out_of_band } else { Plan::inspect };
             vec![change(node, name, to), started(plan(command.id))]
         }
-        ProvisionVerb::Adopt(spec) => {
-            refuse_in_maintenance(node, name)?;
-            vec![
-                requested(state, command.id, node, spec)?,
-                change(node, name, to),
-                started(Plan::adopt(command.id)),
-            ]
-        }
+        ProvisionVerb::Adopt(spec) => adopt(state, command, node, spec)?,
         ProvisionVerb::Clean(steps) => {
             refuse_in_maintenance(node, name)?;
             clean(command, node, to, steps)?
@@ -81,6 +82,20 @@ pub(super) fn decide(
         ProvisionVerb::Abort => abort(state, command, node, to)?,
     };
     Ok(events.into_iter().map(|event| (Subject::Node(node.id), event)).collect())
+}
+
+fn adopt(
+    state: &State,
+    command: &Command,
+    node: &Node,
+    spec: &DeploymentSpec,
+) -> Result<Vec<Event>, Rejection> {
+    refuse_in_maintenance(node, Verb::Adopt)?;
+    Ok(vec![
+        requested(state, command.id, node, spec)?,
+        change(node, Verb::Adopt, ProvisionState::Adopting),
+        started(Plan::adopt(command.id)),
+    ])
 }
 
 /// Refuses work that needs an interface that the node has switched off.

@@ -9,6 +9,8 @@ use crate::{Invalid, State};
 
 pub(super) fn apply(state: &State, terms: &Terms, mut events: Vec<(Subject, Event)>) -> Decision {
     let mut added = Vec::new();
+    // Such an adoption describes another system than the one that the node has on record.
+    let starts_anew = events.iter().any(|(_, event)| matches!(event, Event::DeploymentCleared {}));
     for (subject, event) in &mut events {
         added.extend(resolved_for_rollout(state, subject, event));
         if matches!(event, Event::RolloutCreated { .. }) && *terms != Terms::default() {
@@ -34,6 +36,9 @@ pub(super) fn apply(state: &State, terms: &Terms, mut events: Vec<(Subject, Even
                     subject.clone(),
                     Event::WarningChanged { topic: Topic::FirstBoot, message },
                 ));
+            }
+            if starts_anew {
+                continue;
             }
             if let Some(disk) = kept_disk(state, node, deployment, terms)? {
                 added.push((

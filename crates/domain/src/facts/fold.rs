@@ -138,6 +138,8 @@ impl Facts {
         ) {
             self.warnings.remove(&Topic::FirstBoot);
         }
+        self.has_restored_deployment &=
+            node.deployment.is_some() && !matches!(event, Event::DeploymentRequested { .. });
         if node.machine.idle.is_none() {
             self.warnings.remove(&Topic::IdleTimeout);
         }

@@ -63,6 +63,8 @@ impl State {
             };
             let facts = Arc::make_mut(self.facts.entry(node.id).or_default());
             facts.hold = Some(hold);
+            facts.has_restored_deployment = node.deployment.is_some();
+            facts.last_erasure.iter_mut().for_each(|report| report.is_outdated = true);
             facts.network.is_stale = node.spec.network_backend().is_some();
         }
     }
@@ -77,6 +79,11 @@ impl State {
     #[must_use]
     pub fn is_unverified(&self, node: NodeId) -> bool {
         self.facts(node).hold.as_ref().is_some_and(|hold| hold.is_unverified)
+    }
+
+    /// Whether `adopt` may replace the node's deployment, which the machine may no longer have.
+    pub(crate) fn can_adopt_again(&self, node: &Node) -> bool {
+        self.facts(node.id).has_restored_deployment && !node.provision.state.is_transient()
     }
 
     /// What would happen to the node's machine without its hold.

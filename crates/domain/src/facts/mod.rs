@@ -44,6 +44,9 @@ pub struct Facts {
     /// Set by a restore, until an operator releases the node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hold: Option<hold::Hold>,
+    /// Whether the deployment comes from a backup, so that the machine may run another system.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_restored_deployment: bool,
     /// Whether the node's boot settings have changed since its idle agent was booted.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_idle_agent_outdated: bool,

@@ -60,6 +60,13 @@ fn a_runbook_keeps_its_order_and_cannot_remove_an_erase_step() {
 }
 
 #[test]
+fn a_restore_outdates_the_report() {
+    let mut world = scenario();
+    crate::occupants::restore(&mut world);
+    assert!(world.state.facts(node_id()).last_erasure.as_ref().unwrap().is_outdated);
+}
+
+#[test]
 fn the_full_report_is_recorded_once_and_kept_without_the_history() {
     let mut world = scenario();
     let events: Vec<_> = world

@@ -115,6 +115,26 @@ fn only_a_rebuilding_rollout_takes_a_node_whose_previous_system_is_intact() {
 }
 
 #[test]
+fn adoption_replaces_the_deployment_of_a_backup_once_and_touches_nothing() {
+    let adopt = || ProvisionVerb::Adopt(Box::new(ramdisk()));
+    for order in [None, Some(ProvisionVerb::Rebuild(None)), Some(ProvisionVerb::Undeploy)] {
+        let mut world = World::active(deployment()).upgraded();
+        assert!(world.verb(adopt()).is_err());
+        order.into_iter().for_each(|order| drop(world.verb(order).unwrap()));
+        restore(&mut world);
+        let node = world.subject;
+        release(&mut world, &[node], false);
+
+        world.verb(adopt()).unwrap();
+        assert!(!world.node().plan.as_ref().unwrap().touches_machine());
+        world.settle();
+        assert_eq!(world.node().provision.state, ProvisionState::Active);
+        assert_eq!(world.node().deployment.as_ref().unwrap().spec.boot_iso, ramdisk().boot_iso);
+        assert!(world.verb(adopt()).is_err());
+    }
+}
+
+#[test]
 fn the_idle_timeout_of_a_backup_never_fires() {
     let mut world = provided();
     restore(&mut world);

@@ -2,7 +2,7 @@
 
 use bessemer_domain::Reason;
 use bessemer_domain::facts::Observation;
-use bessemer_domain::node::{DiskPolicy, Step};
+use bessemer_domain::node::{DiskPolicy, PlanKind, Step};
 use bessemer_proto::v1::WaitForDisksTask;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
@@ -23,14 +23,15 @@ fn refusal(finding: &str) -> Failure {
 
 /// Before the first step that touches the machine.
 pub(super) async fn check_power(context: &Context, job: &Job) -> Result<(), Failure> {
-    if !is_unverified(context, job) {
+    let plan = node_of(context, job)?.plan;
+    // An adoption only moves the ports of the system that runs.
+    if !is_unverified(context, job) || plan.as_ref().is_some_and(|it| it.kind == PlanKind::Adopt) {
         return Ok(());
     }
     let bmc = bmc(context, job)?;
     if job.persist(|| bmc.is_on()).await? {
         return Err(refusal("it is powered on"));
     }
-    let plan = node_of(context, job)?.plan;
     let mut steps = plan.iter().flat_map(|plan| &plan.steps).map(|planned| &planned.step);
     let first =
         steps.find(|it| it.touches_machine() && it.network().is_none()).unwrap_or(&job.step);

@@ -47,6 +47,8 @@ pub(super) fn step_started(
         target.check_for_deployment(state, node, backend)?;
     }
     let runs_agent = match (&attachment.applied, &attachment.pending) {
+        // The operator says that a system runs, whatever the backup has.
+        _ if attachment.is_stale && plan.kind == PlanKind::Adopt => false,
         (Some(applied), _) => applied.network.is_service(),
         (None, Some(pending)) => !pending.is_live,
         (None, None) => node.machine.idle.is_some(),
