@@ -40,6 +40,10 @@ pub(super) fn apply(state: &State, terms: &Terms, mut events: Vec<(Subject, Even
             if starts_anew {
                 continue;
             }
+            if let message @ Some(_) = state.handover_warning(node, deployment) {
+                let event = Event::WarningChanged { topic: Topic::Handover, message };
+                added.push((subject.clone(), event));
+            }
             if let Some(disk) = kept_disk(state, node, deployment, terms)? {
                 added.push((
                     subject.clone(),

@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
-use super::Facts;
+use super::{Facts, Topic};
 use crate::State;
 use crate::event::Event;
 use crate::ids::{CommandId, PlanId};
-use crate::node::{JsonMap, Node, NodeSpec, PlanKind, StepStatus};
+use crate::node::{Deployment, JsonMap, Node, NodeSpec, PlanKind, ProvisionState, StepStatus};
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -25,6 +26,9 @@ pub(super) struct Handover {
     virtual_media: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     media_error: Option<String>,
+    /// The lessee whose deployment has ended, until the node is `available` or `active` again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    uncleaned: Option<String>,
 }
 
 impl Handover {
@@ -61,20 +65,59 @@ impl Facts {
                 last_error: node.last_error.clone(),
                 virtual_media: node.management.virtual_media.clone(),
                 media_error: node.management.failure.clone(),
+                uncleaned: self.handover.uncleaned.take(),
             };
         } else if let Event::DeploymentRequested { deployment: new } = event
             && let Some(old) = &node.deployment
             && let Some(user) = self.handover.deployments.get(&old.id).cloned()
         {
-            // A rebuild keeps whatever it does not replace.
-            let keeps_drive = old.spec.config_drive.is_some() && new.spec.config_drive.is_some();
-            if keeps_drive || new.source() == old.source() {
+            if continues(old, new) {
                 self.handover.deployments.insert(new.id, user);
             }
         } else if matches!(event, Event::DeploymentCleared {}) {
+            if let Some(old) = &node.deployment {
+                let user = self.handover.deployments.get(&old.id).unwrap_or(&node.spec.lessee);
+                let user = Some(user.clone()).filter(|it| !it.is_empty());
+                self.handover.uncleaned = self.handover.uncleaned.take().or(user);
+            }
             self.handover.deployments.clear();
+        } else if let Event::ProvisionStateChanged { to, .. } = event
+            && [ProvisionState::Available, ProvisionState::Active].contains(to)
+        {
+            self.handover.uncleaned = None;
+        }
+        if matches!(event, Event::DeploymentCleared {} | Event::DeploymentReverted {}) {
+            self.warnings.remove(&Topic::Handover);
         }
     }
+}
+
+/// Whether a rebuild is for the user of the old deployment. A config drive that is entirely new
+/// admits somebody else, whatever the image.
+fn continues(old: &Deployment, new: &Deployment) -> bool {
+    if drive_contents(new).is_empty() {
+        new.source() == old.source()
+    } else {
+        keeps_drive(old, new)
+    }
+}
+
+fn keeps_drive(old: &Deployment, new: &Deployment) -> bool {
+    let kept = drive_contents(new);
+    drive_contents(old).iter().any(|part| kept.contains(part))
+}
+
+/// The parts of a config drive that a rebuild keeps separately, except for the machine's names.
+fn drive_contents(deployment: &Deployment) -> Vec<Value> {
+    const NAMES: [&str; 5] = ["uuid", "name", "hostname", "local-hostname", "local_hostname"];
+    let Some(drive) = &deployment.spec.config_drive else { return Vec::new() };
+    let meta_data = drive.meta_data.iter().filter(|(key, _)| !NAMES.contains(&key.as_str()));
+    let documents = [json!(drive.user_data), json!(drive.network_data), json!(drive.vendor_data)];
+    meta_data
+        .map(|entry| json!(entry))
+        .chain(documents.into_iter().filter(|document| !document.is_null()))
+        .chain(drive.files.iter().map(|file| json!(file)))
+        .collect()
 }
 
 impl State {
@@ -86,6 +129,24 @@ impl State {
             user if user.is_empty() => Some(Inherited::FromOwner),
             _ => Some(Inherited::FromLessee),
         }
+    }
+
+    /// Whether another lessee's deployment has ended, and no cleaning has succeeded since.
+    #[must_use]
+    pub fn awaits_cleaning_for_lessee(&self, node: &Node) -> bool {
+        self.facts(node.id).handover.uncleaned.as_ref().is_some_and(|it| *it != node.spec.lessee)
+    }
+
+    /// The warning for a deployment that replaces the system of an earlier lessee.
+    pub(crate) fn handover_warning(&self, node: &Node, new: &Deployment) -> Option<String> {
+        let is_handed_over =
+            self.inherited(node) == Some(Inherited::FromLessee) && !node.spec.lessee.is_empty();
+        let old = node.deployment.as_deref().filter(|_| is_handed_over)?;
+        let drive = if keeps_drive(old, new) { ", and keeps its config drive" } else { "" };
+        Some(format!(
+            "the deployment replaces an earlier lessee's system without cleaning its data{drive}; \
+             undeploy a node before you hand it over"
+        ))
     }
 
     /// The project whose system the node runs or is to run. A deployment stays that of its lessee.

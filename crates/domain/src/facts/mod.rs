@@ -116,6 +116,8 @@ pub enum Topic {
     SecureBoot,
     /// The deployment's user data or SSH keys will have no effect.
     FirstBoot,
+    /// Another lessee's system was overwritten without a cleaning.
+    Handover,
 }
 
 /// What a conductor or a lookup has seen of a machine. The names are stored.

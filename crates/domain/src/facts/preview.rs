@@ -135,6 +135,8 @@ impl State {
             would_fail: false,
             facts: String::new(),
         };
+        let handover = after.facts(*id).warnings.get(&super::Topic::Handover);
+        preview.notes.extend(handover.filter(|_| deploys).cloned());
         preview.judge_disks(&after, deployment)?;
         let mut disks: Vec<_> = preview
             .disks

@@ -2,10 +2,11 @@
 
 use bessemer_domain::allocation::AllocationSpec;
 use bessemer_domain::command::ProvisionVerb;
+use bessemer_domain::facts::Topic;
 use bessemer_domain::facts::handover::Inherited;
-use bessemer_domain::facts::terms::Terms;
+use bessemer_domain::facts::terms::{Part, Terms};
 use bessemer_domain::ids::AllocationId;
-use bessemer_domain::node::{FieldChange, Step, StepReport};
+use bessemer_domain::node::{ConfigDrive, DeploymentSpec, FieldChange, Step, StepReport};
 use bessemer_domain::{CommandBody, FeatureLevel};
 use uuid::Uuid;
 
@@ -89,6 +90,58 @@ fn rebuild_by_an_operator_stays_hidden_and_an_undeployment_ends_that() {
     assert!(!shows_the_image(&world));
     deploy(&mut world, deployment());
     assert!(shows_the_image(&world));
+}
+
+fn with_key(key: &str, user_data: Option<&str>) -> DeploymentSpec {
+    let meta_data = serde_json::json!({ "hostname": "n1", "public_keys": { "1": key } });
+    let drive = ConfigDrive {
+        meta_data: meta_data.as_object().unwrap().clone(),
+        user_data: user_data.map(str::to_owned),
+        ..ConfigDrive::default()
+    };
+    DeploymentSpec { config_drive: Some(drive), ..deployment() }
+}
+
+#[test]
+fn rebuild_is_the_new_lessees_if_it_keeps_nothing_of_the_config_drive() {
+    for resets in [true, false] {
+        let mut world = World::available().upgraded();
+        lease(&mut world, "red");
+        deploy(&mut world, with_key("red", Some("cmVk")));
+        world.settle();
+        lease(&mut world, "blue");
+
+        let verb = ProvisionVerb::Rebuild(Some(Box::new(with_key("blue", None))));
+        let body = CommandBody::Provision { node: world.subject, expected_version: None, verb };
+        let mut terms = Terms::default();
+        terms.reset.extend(resets.then_some(Part::ConfigDrive));
+        world.expect(body.with_terms(terms, FeatureLevel::SUPPORTED));
+        world.settle();
+        assert_eq!(world.state.inherited(world.node()).is_none(), resets);
+        let warning = &world.state.facts(world.subject).warnings[&Topic::Handover];
+        assert_eq!(warning.contains("keeps its config drive"), !resets, "{warning}");
+
+        world.verb(ProvisionVerb::Undeploy).unwrap();
+        world.settle();
+        assert!(world.state.facts(world.subject).warnings.is_empty());
+    }
+}
+
+#[test]
+fn disks_stay_an_earlier_lessees_until_a_cleaning_succeeds() {
+    let mut world = deploying_for("red");
+    world.settle();
+    world.verb(ProvisionVerb::Undeploy).unwrap();
+    world.begin(Step::PrepareCleaning);
+    world.verb(ProvisionVerb::Abort).unwrap();
+    world.verb(ProvisionVerb::Manage).unwrap();
+    assert!(!world.state.awaits_cleaning_for_lessee(world.node()));
+    lease(&mut world, "blue");
+    assert!(world.state.awaits_cleaning_for_lessee(world.node()));
+
+    world.verb(ProvisionVerb::Provide).unwrap();
+    world.settle();
+    assert!(!world.state.awaits_cleaning_for_lessee(world.node()));
 }
 
 #[test]

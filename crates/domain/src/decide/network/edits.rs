@@ -1,6 +1,7 @@
 //! The rules for changing a node or port while the node's ports are managed.
 
 use crate::event::{Event, Subject};
+use crate::facts::handover::Inherited;
 use crate::network::{Backend, Link, SWITCHPORT, Switchport, check_tenant_port};
 use crate::node::{Node, NodeSpec, PlanKind, ProvisionState};
 use crate::port::PortSpec;
@@ -57,20 +58,32 @@ fn check_port(
     if let Some(port) = after.filter(|_| backend == Backend::SwitchService) {
         let setting = Switchport::of(port).map_err(|invalid| invalid.under("spec"))?;
         let is_new = before.and_then(|it| Switchport::of(it).ok()?) != setting;
-        // On a deployed node it would take effect at once.
-        if let Some(setting) = setting.filter(|_| is_new && is_running(node)) {
-            check_tenant_port(state, node, &port.address.to_string(), &setting).map_err(|it| {
-                Invalid::new(
-                    "spec.extra.switchport",
-                    &setting.to_string(),
-                    format!("is refused: {}", it.message),
-                )
-            })?;
+        // After a restore, the next move checks the setting.
+        let applies_at_once = is_running(node) && !state.facts(node.id).network.is_stale;
+        if let Some(setting) = setting.filter(|_| is_new && applies_at_once) {
+            check_live_vlan(state, node, port, &setting)?;
         }
     }
     if before.and_then(Link::of).is_some_and(|link| Some(link) != after.and_then(Link::of)) {
         let field = if after.is_some() { "spec.local_link_connection" } else { "port" };
         check_unused(node, field, "")?;
+    }
+    Ok(())
+}
+
+fn check_live_vlan(
+    state: &State,
+    node: &Node,
+    port: &PortSpec,
+    setting: &Switchport,
+) -> Result<(), Invalid> {
+    let refused = |reason: &str| {
+        Invalid::new("spec.extra.switchport", &setting.to_string(), format!("is refused: {reason}"))
+    };
+    check_tenant_port(state, node, &port.address.to_string(), setting)
+        .map_err(|problem| refused(&problem.message))?;
+    if state.inherited(node) == Some(Inherited::FromLessee) && !node.spec.lessee.is_empty() {
+        return Err(refused("it would move an earlier lessee's system; undeploy that first"));
     }
     Ok(())
 }

@@ -148,12 +148,24 @@ fn resting_network(state: &State, node: &Node, has_request: bool) -> Option<Netw
     Some(if stays { Network::Tenant } else { Network::Idle })
 }
 
+/// Records an edit of the last tenant's settings while an idle agent keeps the ports in place.
+fn update_usage(state: &State, node: &Node, backend: Backend) -> Option<Event> {
+    let applied = state.facts(node.id).network.applied.as_ref();
+    let applied = applied.filter(|it| it.network.is_service() && is_settled(state, node, it))?;
+    let usage = placement(state, node, backend, applied.network).ok()?.usage;
+    (usage != applied.usage).then(|| Event::NetworkMoveFinished {
+        placement: Box::new(Placement { usage, ..applied.clone() }),
+    })
+}
+
 /// Moves the ports of a node at rest to where they belong. Such a move only takes a machine off
 /// the network or puts a tenant on its own, so it never needs to stop the machine.
 fn correct(state: &State, command: CommandId, node: &Node, has_request: bool) -> Option<Event> {
     let backend = node.spec.network_backend().filter(|_| node.current_step().is_none())?;
     let attachment = &state.facts(node.id).network;
-    let network = resting_network(state, node, has_request)?;
+    let Some(network) = resting_network(state, node, has_request) else {
+        return update_usage(state, node, backend);
+    };
     // After a restore, a machine that the backup has as unused may be running for a tenant.
     if (attachment.is_stale || state.is_held(node.id)) && !has_request {
         return None;

@@ -1,6 +1,7 @@
 //! Moves of switch ports, as the ledger plans and records them.
 
 mod cables;
+mod handovers;
 mod vifs;
 
 use bessemer_domain::command::ProvisionVerb;

@@ -1,0 +1,77 @@
+//! The VLANs of a node that changes hands, also between a backup and its restore.
+
+use bessemer_domain::command::ProvisionVerb;
+use bessemer_domain::node::{PowerState, ProvisionState, Step};
+use bessemer_domain::port::PortChange;
+
+use super::{
+    active, add_available, applied, attachment, edit_port, lease, run, run_deploy, set_vlan,
+};
+use crate::occupants::{release, restore};
+use crate::standby::keep_after;
+use crate::world::{World, deployment};
+
+fn adopt() -> ProvisionVerb {
+    ProvisionVerb::Adopt(Box::new(deployment()))
+}
+
+/// A node that `red` has used on VLAN 100. Its idle agent runs on the cleaning network.
+fn idling() -> World {
+    let mut world = active();
+    world.verb(ProvisionVerb::Undeploy).unwrap();
+    keep_after(&mut world, Step::TearDownCleaning);
+    world.settle();
+    assert!(world.node().has_idle_agent() && applied(&world).starts_with("cleaning"));
+    world
+}
+
+#[test]
+fn earlier_lessees_system_does_not_follow_the_next_lessees_vlan() {
+    let mut world = active();
+    lease(&mut world, "blue");
+    let error = set_vlan(&mut world, 200).unwrap_err().to_string();
+    assert!(error.contains("undeploy"), "{error}");
+    run(&mut world, ProvisionVerb::Undeploy);
+    set_vlan(&mut world, 200).unwrap();
+}
+
+#[test]
+fn vlan_can_be_given_to_the_next_lessee_while_the_agent_idles() {
+    let mut world = idling();
+    lease(&mut world, "blue");
+    edit_port(&mut world, PortChange::ExtraKey("switchport".to_owned(), None)).unwrap();
+    set_vlan(&mut world, 100).unwrap();
+    assert!(applied(&world).starts_with("cleaning"));
+    run_deploy(&mut world);
+    assert_eq!(world.node().provision.state, ProvisionState::Active);
+}
+
+#[test]
+fn node_that_changed_hands_after_the_backup_is_adopted_on_the_new_vlan() {
+    let mut world = active();
+    let node = world.subject;
+    add_available(&mut world, 2, "blue", 200);
+    run_deploy(&mut world);
+    world.subject = node;
+    restore(&mut world);
+
+    lease(&mut world, "blue");
+    set_vlan(&mut world, 200).unwrap();
+    assert_eq!(attachment(&world).pending, None);
+    run(&mut world, adopt());
+    assert!(applied(&world).ends_with("=200"), "{}", applied(&world));
+    assert_eq!(world.state.inherited(world.node()), None);
+}
+
+#[test]
+fn adoption_after_a_restore_keeps_the_power_of_a_machine_that_the_backup_has_idle() {
+    let mut world = idling();
+    let node = world.subject;
+    restore(&mut world);
+    release(&mut world, &[node], false);
+
+    world.verb(adopt()).unwrap();
+    world.begin(Step::VerifyPower);
+    assert_eq!(world.node().power.state, Some(PowerState::On));
+    assert!(applied(&world).starts_with("tenant"));
+}
