@@ -2,9 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::erasure::ErasePolicy;
 use crate::ids::PlanId;
 use crate::node::{
-    Node, Plan, PlanKind, PlannedStep, Step, StepStatus, Trait, check_template_steps, text_of,
+    Node, NodeSpec, Plan, PlanKind, PlannedStep, Step, StepStatus, Trait, check_template_steps,
+    text_of,
 };
 use crate::readiness::Problem;
 use crate::site::settings::{OFF, RUNBOOK, RUNBOOK_BY_CLASS, RUNBOOK_TRAITS};
@@ -123,7 +125,7 @@ impl State {
 
     /// Refuses the settings that the plans of a cluster below level 6 do not follow.
     pub(crate) fn check_cleaning_level(&self, node: &Node, plan: &Plan) -> Result<(), Problem> {
-        let needs_level = self.runbook_setting(node).is_some()
+        let needs_level = self.runbook_setting(&node.spec).is_some()
             || (self.erase_policy(node).is_ok_and(|it| it.minimum_level.is_some())
                 && !self.cleaning.overwrites(node.spec.erase_devices));
         if plan.kind != PlanKind::Clean
@@ -137,12 +139,23 @@ impl State {
         Err(Problem { reason: Reason::FeatureLevelTooLow.as_str(), message: message.to_owned() })
     }
 
+    /// The field by which an update would lower a node's erase level or replace its runbook.
+    #[must_use]
+    pub fn weakened_cleaning_rule(&self, old: &NodeSpec, new: &NodeSpec) -> Option<&'static str> {
+        let level = |spec| ErasePolicy::of(spec).ok().and_then(|it| it.minimum_level);
+        if level(new) < level(old) {
+            return Some("erase_minimum_level");
+        }
+        let runbook = |spec| self.runbook_setting(spec).map(|(_, name)| name);
+        (runbook(old).is_some() && runbook(old) != runbook(new)).then_some("resource_class")
+    }
+
     /// The most specific setting that names a runbook, and its value.
-    fn runbook_setting(&self, node: &Node) -> Option<(&'static str, String)> {
-        let of_node = node.spec.driver_info.get("cleaning_runbook").and_then(text_of);
+    fn runbook_setting(&self, spec: &NodeSpec) -> Option<(&'static str, String)> {
+        let of_node = spec.driver_info.get("cleaning_runbook").and_then(text_of);
         let mut pairs =
             self.site.value(RUNBOOK_BY_CLASS).split(',').filter_map(|it| it.rsplit_once(':'));
-        let of_class = pairs.find(|it| it.0 == node.spec.resource_class).map(|it| it.1.to_owned());
+        let of_class = pairs.find(|it| it.0 == spec.resource_class).map(|it| it.1.to_owned());
         [(NODE_RUNBOOK, of_node), (RUNBOOK_BY_CLASS, of_class), (RUNBOOK, self.site.get(RUNBOOK))]
             .into_iter()
             .find_map(|(key, name)| Some((key, name?)))
@@ -152,7 +165,7 @@ impl State {
 
     fn runbook_steps(&self, node: &Node) -> Result<Vec<Step>, Invalid> {
         let setting = self
-            .runbook_setting(node)
+            .runbook_setting(&node.spec)
             .filter(|_| self.feature_level >= FeatureLevel::OBSERVES_RESULTS);
         let Some((key, name)) = setting else { return Ok(Vec::new()) };
         let found = match name.parse() {

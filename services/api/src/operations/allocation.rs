@@ -127,7 +127,13 @@ impl Api {
         // Once it is renamed or gone, its name means nothing, or another one.
         let look = |state: &State| {
             let first = state.first_outcome(caller.command_id, caller.fingerprint);
-            (first, find(caller.project.as_deref(), state, reference).map(|found| found.id))
+            let project = caller.project.as_deref();
+            let found = find(project, state, reference).and_then(|found| {
+                let node = found.outcome.node().and_then(|id| state.node(id));
+                node.map_or(Ok(()), |node| project::check_released(project, state, node))?;
+                Ok(found.id)
+            });
+            (first, found)
         };
         let accepted = match self.look(Freshness::Latest, look).await? {
             (Some(first), _) => first?,
@@ -188,8 +194,9 @@ fn check_for_project(
         let message = format!("{who} may not allocate for `{owner}`; omit `owner`");
         return Err(Failure::PermissionDenied { who, what: "allocate".to_owned(), message });
     }
-    let node = backfill.and_then(|id| state.node(id));
-    node.map_or(Ok(()), |node| project::check_owner(Some(project), "set the instance of", node))
+    let Some(node) = backfill.and_then(|id| state.node(id)) else { return Ok(()) };
+    project::check_released(Some(project), state, node)?;
+    project::check_owner(Some(project), "set the instance of", node)
 }
 
 /// An allocation by its id or name, if a caller with this project sees it.

@@ -35,7 +35,9 @@ impl Api {
         let reference: NodeReference = open.node.parse().map_err(Failure::Invalid)?;
         let place = |state: &State| {
             let node = reference.find_for(who.project(), state)?;
+            project::check_released(who.project(), state, node)?;
             project::check_own_system(who.project(), state, node)?;
+            project::check_cleaned(who.project(), state, node)?;
             Ok::<_, Failure>((node.id, conductor_address(state, node)?))
         };
         let (node, address) = self.look(Freshness::Latest, place).await??;

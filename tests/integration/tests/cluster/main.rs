@@ -55,6 +55,7 @@ mod stale_reads;
 mod standby;
 mod summaries;
 mod survival;
+mod tenants;
 mod tls;
 mod trace;
 mod turns;

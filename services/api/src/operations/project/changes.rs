@@ -9,7 +9,9 @@ use bessemer_domain::node::{
 use bessemer_domain::{CommandBody, State};
 use bessemer_wire::Failure;
 
-use super::{check_own_deployment, check_own_system, check_owner, denied};
+use super::{
+    check_cleaned, check_own_deployment, check_own_system, check_owner, check_released, denied,
+};
 use crate::operations::reference::NodeReference;
 
 const NEEDS_ALL_NODES: &str = "that requires access to all nodes";
@@ -29,14 +31,9 @@ pub(crate) fn check_change(
         return Ok(());
     }
     let node = NodeReference::Id(node).find_for(project, state)?;
-    if state.is_held(node.id) {
-        // The node may have gone to another project since the backup.
-        return Err(denied(
-            project,
-            "change",
-            node,
-            "an operator has not released it since a restore",
-        ));
+    check_released(project, state, node)?;
+    if reaches_disks(body.order()) {
+        check_cleaned(project, state, node)?;
     }
     let as_owner = |action| check_owner(project, action, node);
     match body.order() {
@@ -71,6 +68,15 @@ pub(crate) fn check_change(
         }
         _ => Err(denied(project, body.name(), node, NEEDS_ALL_NODES)),
     }
+}
+
+/// Whether the command lets its caller use what is on the disks of a node without a deployment.
+const fn reaches_disks(body: &CommandBody) -> bool {
+    matches!(
+        body,
+        CommandBody::Provision { verb: ProvisionVerb::Adopt(_) | ProvisionVerb::Clean(_), .. }
+            | CommandBody::SetManagement { .. }
+    )
 }
 
 /// Judges an owner's update by its effect, so that no form of a request evades a rule.
@@ -131,7 +137,8 @@ fn weakened_cleaning(state: &State, old: &NodeSpec, new: &NodeSpec) -> Option<&'
         ]
     };
     let mut pairs = weaknesses(old).into_iter().zip(weaknesses(new));
-    pairs.find(|((_, was_weak), (_, is_weak))| *is_weak && !was_weak).map(|((field, _), _)| field)
+    let weakened = pairs.find(|((_, was_weak), (_, is_weak))| *is_weak && !was_weak);
+    weakened.map(|((field, _), _)| field).or_else(|| state.weakened_cleaning_rule(old, new))
 }
 
 const fn is_of_instance(change: &FieldChange) -> bool {

@@ -56,6 +56,32 @@ pub(crate) fn check_owner(project: Option<&str>, action: &str, node: &Node) -> R
     Ok(())
 }
 
+/// Refuses a held node, which may have gone to another project since the backup.
+pub(crate) fn check_released(
+    project: Option<&str>,
+    state: &State,
+    node: &Node,
+) -> Result<(), Failure> {
+    if project.is_some() && state.is_held(node.id) {
+        let reason = "an operator has not released it since a restore";
+        return Err(denied(project, "change", node, reason));
+    }
+    Ok(())
+}
+
+/// Refuses a lessee the disks of an earlier one whose cleaning has not succeeded.
+pub(crate) fn check_cleaned(
+    project: Option<&str>,
+    state: &State,
+    node: &Node,
+) -> Result<(), Failure> {
+    if is_lessee(project, node) && state.awaits_cleaning_for_lessee(node) {
+        let reason = "has not been cleaned since an earlier tenant had it; provide it first";
+        return Err(Invalid::new("node", &node.label(), reason).into());
+    }
+    Ok(())
+}
+
 /// Refuses a lessee a deployment that would be completed from an inherited one.
 pub(crate) fn check_own_deployment(
     project: Option<&str>,

@@ -1,0 +1,110 @@
+//! The rules for projects across a change of lessee, and across a restore.
+
+use bessemer_client::Client;
+use bessemer_proto::v1::{
+    AllocationSpec, CreateAllocationRequest, DeployNodeRequest, DeploymentSpec, OpenConsole,
+    UpdateNodeRequest,
+};
+use bessemer_testkit::{Cluster, Options, Process, verb};
+
+use crate::access::alone;
+use crate::images::{LARGE_DISK_BYTES, deployment};
+use crate::redfish_site::said;
+
+async fn start() -> Cluster {
+    let cluster = Cluster::start(&Options { conductors: 1, ..alone() }).await.unwrap();
+    cluster.available_node("n", LARGE_DISK_BYTES).await.unwrap();
+    cluster
+}
+
+fn admin(cluster: &Cluster, line: &str) {
+    let output = cluster.bessemer(&[1], &line.split(' ').collect::<Vec<_>>()).unwrap();
+    assert!(output.status.success(), "{line}: {}", said(&output));
+}
+
+fn project(cluster: &Cluster, name: &str) -> Client {
+    let config = cluster.pki.as_ref().unwrap().issue("operator", name, &["--project", name]);
+    Client::over(&config.unwrap().client(None).unwrap(), cluster.api_urls()).unwrap()
+}
+
+fn restore(cluster: &mut Cluster) {
+    let file = cluster.home().join("cluster.backup").display().to_string();
+    admin(cluster, &format!("cluster backup {file}"));
+    cluster.members.iter_mut().chain(&mut cluster.conductors).for_each(Process::kill);
+    let directory = cluster.member_directory(1);
+    std::fs::remove_dir_all(&directory).unwrap();
+    let member = format!("--member-id 1 --address {}", cluster.member_address(1));
+    admin(cluster, &format!("cluster restore {file} --data-dir {} {member}", directory.display()));
+    cluster.members[0].restart().unwrap();
+}
+
+async fn console_error(client: &Client) -> String {
+    let open = OpenConsole { node: "n".into(), ..OpenConsole::default() };
+    client.open_console(open).await.map(drop).unwrap_err().to_string()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn next_lessee_cannot_reach_the_disks_by_aborting_their_cleaning() {
+    let cluster = start().await;
+    admin(&cluster, "node set n --lessee red");
+    cluster.deploy("n", deployment(&cluster)).await.unwrap();
+    cluster.until_state("n", "active").await.unwrap();
+    admin(&cluster, r#"runbook create CUSTOM_HOLD --steps [{"step":"hold"}]"#);
+    admin(&cluster, "cluster settings cleaning.runbook_validate_traits=false");
+    admin(&cluster, "node set n --lessee blue --driver-info cleaning_runbook=CUSTOM_HOLD");
+
+    let blue = project(&cluster, "blue");
+    blue.undeploy_node(verb("n")).await.unwrap();
+    cluster.until_state("n", "clean hold").await.unwrap();
+    blue.abort_node(verb("n")).await.unwrap();
+    blue.manage_node(verb("n")).await.unwrap();
+    let noop = DeploymentSpec { deploy_interface: "noop".into(), ..DeploymentSpec::default() };
+    let adopt =
+        DeployNodeRequest { node: "n".into(), deployment: Some(noop), ..Default::default() };
+    for error in [blue.adopt_node(adopt).await.unwrap_err().to_string(), console_error(&blue).await]
+    {
+        assert!(error.contains("has not been cleaned"), "{error}");
+    }
+    blue.provide_node(verb("n")).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn owner_cannot_drop_the_erase_level_or_the_runbook() {
+    let cluster = start().await;
+    admin(&cluster, "node set n --owner green --property erase_minimum_level=clear");
+    admin(&cluster, "cluster settings cleaning.runbook=CUSTOM_A");
+    admin(&cluster, "cluster settings cleaning.runbook_by_resource_class=lab:off");
+
+    let green = project(&cluster, "green");
+    let update = |path: &str, class: &str| UpdateNodeRequest {
+        node: "n".into(),
+        update_mask: Some(prost_types::FieldMask { paths: vec![path.into()] }),
+        spec: Some(bessemer_proto::v1::NodeSpec {
+            resource_class: class.into(),
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    for path in ["spec.properties", "spec.resource_class"] {
+        let error = green.update_node(update(path, "lab")).await.unwrap_err().to_string();
+        assert!(error.contains("reduce the cleaning"), "{path}: {error}");
+    }
+    green.update_node(update("spec.resource_class", "gold")).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn held_node_gives_a_project_neither_its_console_nor_an_allocation() {
+    let mut cluster = start().await;
+    admin(&cluster, "node set n --owner green --resource-class gold");
+    cluster.deploy("n", deployment(&cluster)).await.unwrap();
+    cluster.until_state("n", "active").await.unwrap();
+    restore(&mut cluster);
+
+    let green = project(&cluster, "green");
+    let spec = Some(AllocationSpec { resource_class: "gold".into(), ..AllocationSpec::default() });
+    let request = CreateAllocationRequest { node: "n".into(), spec, ..Default::default() };
+    let allocation = green.create_allocation(request).await.unwrap_err().to_string();
+    for error in [allocation, console_error(&green).await] {
+        assert!(error.contains("has not released it"), "{error}");
+    }
+}
