@@ -45,11 +45,12 @@ impl SecretsCommand {
         };
         if !rotated.errors.is_empty() {
             let message = format!(
-                "those of {} were not: {}",
+                "{} nodes or volumes still have the old key: {}",
                 rotated.errors.len(),
                 rotated.errors.join("; ")
             );
-            return Err(Failure::failed(message).hint("retry if nodes changed in the meantime"));
+            return Err(Failure::failed(message)
+                .hint("run `bessemer secrets rotate`, without --new-key, when they are idle"));
         }
         if !rotated.nodes_with_old_steps.is_empty() {
             let message = format!(

@@ -57,7 +57,7 @@ pub(super) enum Step {
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Create => f.write_str("enrol it"),
+            Self::Create => f.write_str("enroll it"),
             Self::Set(paths) => write!(f, "change {}", paths.join(", ")),
             Self::AddPort(address) => write!(f, "add port {address}"),
             Self::Wait(state) => write!(f, "wait: it is `{state}`"),
@@ -385,7 +385,7 @@ mod tests {
     #[test]
     fn a_machine_goes_all_the_way_from_wherever_it_is() {
         let all =
-            ["enrol it", "take it under management", "clean and offer it", "deploy http://a/b"];
+            ["enroll it", "take it under management", "clean and offer it", "deploy http://a/b"];
         assert_eq!(told(&machine(), None), all);
         assert_eq!(told(&machine(), Some(&node("enroll", ""))), all[1..]);
         assert_eq!(told(&machine(), Some(&node("manageable", ""))), all[2..]);

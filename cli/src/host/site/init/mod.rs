@@ -44,7 +44,7 @@ pub(crate) struct Init {
     address: IpAddr,
     /// Add this host to a site: a token from `bessemer host join-token`, a file that holds one, or
     /// the site's join.json
-    #[arg(long, value_name = "FILE", group = "origin")]
+    #[arg(long, value_name = "TOKEN|FILE", group = "origin")]
     join: Option<PathBuf>,
     /// Serve network boot with dnsmasq: with these DHCP addresses, or beside another DHCP server
     #[arg(long, value_name = "FIRST,LAST|proxy")]

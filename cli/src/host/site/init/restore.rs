@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use bessemer_api::MemberId;
 use bessemer_api::backup::{self, Restored, SoleMember};
-use bessemer_domain::site::{Credential, HostState, Phase, Site, SiteCommand, ports};
+use bessemer_domain::site::{Credential, Host, HostState, Phase, Site, SiteCommand, ports};
 use bessemer_runtime::chain;
 
 use super::{Init, Setup};
@@ -47,6 +47,13 @@ impl Init {
             header.members.iter().map(|(id, _)| id.0).chain(site.hosts.keys().copied()).max();
         let mut next_id = highest.unwrap_or(0) + 1;
         let given = Secrets::read(&self.keys.clone().unwrap_or_else(|| self.place.etc()))?;
+        let is_given = |host: &Host| given.hosts.contains(&host.address);
+        if !given.hosts.is_empty() && !site.hosts.is_empty() && !site.hosts.values().any(is_given) {
+            eprintln!(
+                "warning: the keys name none of the backup's hosts, and may be another site's; \
+                 if so, restore again, or both sites share an authority"
+            );
+        }
         // Hosts that joined after the backup got the next ids, in this order.
         for host in given.hosts.iter().filter(|_| existing.is_none()) {
             if !lost.values().chain(site.hosts.values().map(|it| &it.address)).any(|it| it == host)

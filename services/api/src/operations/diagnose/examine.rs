@@ -298,23 +298,28 @@ fn conductors(seen: &Seen) -> Vec<Finding> {
         *kinds.entry(kind.unwrap_or_default()).or_default() += 1;
     }
     for ((driver, group), count) in kinds {
-        let drives = |conductor: &&&Conductor| {
+        let suits = |conductor: &&&Conductor| {
             let has = conductor.hardware_types.iter().any(|it| it == driver);
-            has && conductor.conductor_group == group && !conductor.draining
+            has && conductor.conductor_group == group
         };
+        let (drained, active): (Vec<&&Conductor>, Vec<_>) =
+            online.iter().filter(suits).partition(|it| it.draining);
+        let resume = drained.first().map(|it| format!("`bessemer conductor resume {}`", it.id));
         let of_group = match group {
             "" => String::new(),
             group => format!(" of group `{group}`"),
         };
         let nodes = if count == 1 { "the node".to_owned() } else { format!("the {count} nodes") };
-        match online.iter().filter(drives).count() {
+        match active.len() {
             0 => subject.problem(
                 format!("no conductor drives {nodes} with driver `{driver}`{of_group}"),
-                format!("start one{of_group} that has the hardware type `{driver}`"),
+                resume.unwrap_or_else(|| {
+                    format!("start one{of_group} that has the hardware type `{driver}`")
+                }),
             ),
             1 => subject.warn(
                 format!("one conductor drives {nodes} with driver `{driver}`{of_group}: no other conductor can take over"),
-                "start a second one",
+                resume.unwrap_or_else(|| "start a second one".to_owned()),
             ),
             _ => {}
         }
