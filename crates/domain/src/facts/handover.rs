@@ -124,7 +124,10 @@ impl State {
     /// The origin of the node's deployment, if that was not made for its present lessee.
     #[must_use]
     pub fn inherited(&self, node: &Node) -> Option<Inherited> {
-        match self.facts(node.id).handover.deployments.get(&node.deployment.as_ref()?.id)? {
+        let facts = self.facts(node.id);
+        // Until a rebuild writes, the machine has the previous system.
+        let mut held = facts.previous_deployment().into_iter().chain(node.deployment.as_deref());
+        match held.find_map(|it| facts.handover.deployments.get(&it.id))? {
             user if *user == node.spec.lessee => None,
             user if user.is_empty() => Some(Inherited::FromOwner),
             _ => Some(Inherited::FromLessee),
@@ -141,7 +144,8 @@ impl State {
     pub(crate) fn handover_warning(&self, node: &Node, new: &Deployment) -> Option<String> {
         let is_handed_over =
             self.inherited(node) == Some(Inherited::FromLessee) && !node.spec.lessee.is_empty();
-        let old = node.deployment.as_deref().filter(|_| is_handed_over)?;
+        let old = self.facts(node.id).previous_deployment().or(node.deployment.as_deref());
+        let old = old.filter(|_| is_handed_over)?;
         let drive = if keeps_drive(old, new) { ", and keeps its config drive" } else { "" };
         Some(format!(
             "the deployment replaces an earlier lessee's system without cleaning its data{drive}; \
@@ -151,10 +155,10 @@ impl State {
 
     /// The project whose system the node runs or is to run. A deployment stays that of its lessee.
     pub(crate) fn user_of<'a>(&'a self, node: &'a Node) -> &'a str {
-        let earlier = node
-            .deployment
-            .as_ref()
-            .and_then(|it| self.facts(node.id).handover.deployments.get(&it.id));
+        let facts = self.facts(node.id);
+        let intact = facts.previous_deployment().filter(|_| self.can_revert(node));
+        let deployment = intact.or(node.deployment.as_deref());
+        let earlier = deployment.and_then(|it| facts.handover.deployments.get(&it.id));
         earlier.filter(|it| !it.is_empty()).map_or_else(|| node.spec.tenant(), String::as_str)
     }
 

@@ -92,7 +92,7 @@ fn rebuild_by_an_operator_stays_hidden_and_an_undeployment_ends_that() {
     assert!(shows_the_image(&world));
 }
 
-fn with_key(key: &str, user_data: Option<&str>) -> DeploymentSpec {
+pub(crate) fn with_key(key: &str, user_data: Option<&str>) -> DeploymentSpec {
     let meta_data = serde_json::json!({ "hostname": "n1", "public_keys": { "1": key } });
     let drive = ConfigDrive {
         meta_data: meta_data.as_object().unwrap().clone(),

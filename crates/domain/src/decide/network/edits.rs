@@ -59,7 +59,8 @@ fn check_port(
         let setting = Switchport::of(port).map_err(|invalid| invalid.under("spec"))?;
         let is_new = before.and_then(|it| Switchport::of(it).ok()?) != setting;
         // After a restore, the next move checks the setting.
-        let applies_at_once = is_running(node) && !state.facts(node.id).network.is_stale;
+        let applies_at_once =
+            (is_running(node) || state.can_revert(node)) && !state.facts(node.id).network.is_stale;
         if let Some(setting) = setting.filter(|_| is_new && applies_at_once) {
             check_live_vlan(state, node, port, &setting)?;
         }

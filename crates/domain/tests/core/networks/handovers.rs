@@ -1,12 +1,14 @@
 //! The VLANs of a node that changes hands, also between a backup and its restore.
 
 use bessemer_domain::command::ProvisionVerb;
+use bessemer_domain::facts::handover::Inherited;
 use bessemer_domain::node::{PowerState, ProvisionState, Step};
 use bessemer_domain::port::PortChange;
 
 use super::{
     active, add_available, applied, attachment, edit_port, lease, run, run_deploy, set_vlan,
 };
+use crate::handovers::with_key;
 use crate::occupants::{release, restore};
 use crate::standby::keep_after;
 use crate::world::{World, deployment};
@@ -33,6 +35,17 @@ fn earlier_lessees_system_does_not_follow_the_next_lessees_vlan() {
     assert!(error.contains("undeploy"), "{error}");
     run(&mut world, ProvisionVerb::Undeploy);
     set_vlan(&mut world, 200).unwrap();
+}
+
+#[test]
+fn earlier_lessees_system_stays_its_own_while_a_rebuild_has_not_written() {
+    let mut world = active();
+    lease(&mut world, "blue");
+    run(&mut world, ProvisionVerb::Rebuild(Some(Box::new(with_key("blue", None)))));
+    assert!(world.state.can_revert(world.node()));
+    assert_eq!(world.state.inherited(world.node()), Some(Inherited::FromLessee));
+    assert!(set_vlan(&mut world, 200).unwrap_err().to_string().contains("undeploy"));
+    assert!(applied(&world).ends_with("=100") && attachment(&world).failure.is_none());
 }
 
 #[test]
