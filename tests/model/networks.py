@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from .oracle import Node
+from .oracle import Node, Rule, Violation
 from .ports import FIRST_TENANT_VLAN, IDLE_VLAN, PROVISIONING_VLAN, RESCUING_VLAN, Port
 from .steps import Step
 from .switch import SWITCH_ID
@@ -27,15 +27,18 @@ def isolate(world: World, step: Step) -> None:
 
 
 def assign_vlan(world: World, step: Step) -> None:
-    """Gives the node's project new VLANs. A deployed system moves to them."""
+    """Gives the node's project new VLANs. A deployed system moves to them, unless it is an earlier lessee's."""
     node = world.node(step)
     if not node.vlans:
         return
     vlans, machine = _new_vlans(world, step), world.machines[node.name]
     is_at_rest = not world.orders_of(node) and not node.is_held
     reply = world.services.command("port", "set", node.board.mac, _switchport(vlans))
-    if not world.record("assign-vlan", reply, is_at_rest and node.deployment is not None and not node.is_uncertain):
+    is_known = is_at_rest and node.deployment is not None and not node.is_uncertain
+    if not world.record("assign-vlan", reply, is_known and not node.earlier_users):
         return
+    if is_known and node.users == node.earlier_users:
+        raise Violation(Rule.ISOLATED, "an earlier lessee's system got the next one's VLANs", reply.text)
     node.vlans, node.served, node.needs_vlan = vlans, None, False
     if node.deployment:
         machine.tenant_vlans |= vlans

@@ -62,6 +62,13 @@ class Node:
     needs_vlan: bool = False
     # Whether the switch has failed for so long that the conductor may have given up a move.
     may_be_stranded: bool = False
+    # The lessees whose system the deployment may be. A rebuild may keep it the last one's.
+    users: frozenset[str] = frozenset()
+
+    @property
+    def earlier_users(self) -> frozenset[str]:
+        """The possible users of its deployment whose lease has ended."""
+        return self.users - {"", self.lessee} if self.deployment else frozenset()
 
     @property
     def project(self) -> str:

@@ -143,7 +143,8 @@ def expect(world: World, name: str, node: Node, request: Request) -> Order:
     order = Order(name, node, is_valid, cuts_power, verb.erases, follows_origin=request.image == "url")
     order.is_void = (node.is_held and bool(verb.sources)) or (node.is_protected and name in ("rebuild", "undeploy"))
     if name in ("deploy", "rebuild", "adopt"):
-        order.is_void |= name != "adopt" and node.served not in (None, node.project)
+        # An earlier lessee's system may be rebuilt on its own VLANs.
+        order.is_void |= name != "adopt" and node.served not in (None, node.project) and not node.earlier_users
         order.must_succeed &= not node.needs_vlan
     if name in WRITING_VERBS:
         last = node.deployment or Deployment()

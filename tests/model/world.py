@@ -126,6 +126,8 @@ class World:
             self.end_switch_stall(node, is_late=True)
         self.orders.append(order)
         node.is_revertible = False
+        if order.verb in ("deploy", "rebuild", "adopt"):
+            node.users = (node.users if node.deployment else frozenset()) | {node.lessee}
         if order.verb in ("deploy", "rebuild") and order.writes:
             # Until it succeeds, a later rebuild may inherit from this request or from the last.
             order.replaces = node.deployment
