@@ -184,7 +184,8 @@ impl From<Error> for Failure {
             .hint(
                 "is the cluster up, and are --api or BESSEMER_API its addresses? \
                  `bessemer dev` starts one on this machine",
-            ),
+            )
+            .hint("a member also stays silent without a quorum, which `bessemer doctor` reports"),
             Error::Refused(refusal) => {
                 let exit = match refusal.code {
                     Code::Internal if refusal.message.contains("recursion limit") => Exit::Refused,
