@@ -241,6 +241,11 @@ class World:
                 lacks_image = order.follows_origin and (self.origin.is_missing or self.origin.has_stalled_request)
                 is_intact = machine.running == Running.SYSTEM and not node.is_uncertain
                 node.is_revertible = lacks_image and is_intact and status.state == "deploy failed"
+            if order.verb in ("deploy", "rebuild") and not order.is_superseded:
+                # The next attempt may write the same bytes.
+                for disk in machine.disks.values():
+                    if disk.serial in order.written:
+                        disk.write_user_data()
             node.is_uncertain, node.is_described = True, False
 
     def _check_success(self, order: Order, machine: Machine) -> None:
