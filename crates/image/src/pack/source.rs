@@ -34,7 +34,7 @@ pub trait RawSource: Sync {
     /// length.
     fn read(&self, offset_bytes: u64, into: &mut [u8]) -> Result<RawBytes, Self::Error>;
 
-    /// How many of the `length` bytes at `offset_bytes` are known to be zero, without reading or
+    /// Counts the `length` bytes at `offset_bytes` that are known to be zero, without reading or
     /// waiting. [`super::write_pack`] does not read the chunks that lie within them.
     fn zero_bytes(&self, _offset_bytes: u64, _length: u64) -> u64 {
         0

@@ -21,7 +21,7 @@ use crate::agent::sessions::Session;
 
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long an agent keeps its parent while no tracker watches the chain.
+/// The time that an agent keeps its parent while no tracker watches the chain.
 const TRACKER_OUTAGE_MAX: Duration = Duration::from_secs(5);
 
 /// The tracker forgets a member by itself, only later.

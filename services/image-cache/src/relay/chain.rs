@@ -22,7 +22,7 @@ pub(super) const DROPS_MAX: usize = 3;
 /// Longer than a conductor needs to take a node over.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// How long a member stays after it has received everything. Its child gets the last frames
+/// The time that a member stays after it has received everything. Its child gets the last frames
 /// meanwhile, or else another source before this one is powered off.
 const COMPLETE_TIMEOUT: Duration = Duration::from_millis(1200);
 
@@ -61,7 +61,7 @@ struct Member {
     /// The last report in which it still needed data.
     incomplete_at: Instant,
     demotions: u32,
-    /// How often it has probed. Followers take turns, because a slow one proves nothing.
+    /// Its number of probes. Followers take turns, because a slow one proves nothing.
     probes: u32,
     /// Whether its last child was demoted for being slow.
     is_suspect: bool,

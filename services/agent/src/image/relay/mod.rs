@@ -33,7 +33,7 @@ use super::server::HttpClient;
 use super::slots::Slots;
 use crate::task::{Meter, TaskError};
 
-/// How long the first fetch waits for the conductor's instructions.
+/// The time that the first fetch waits for the conductor's instructions.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The number by which a parent appears among the servers of a [`Fetch`].

@@ -26,7 +26,7 @@ const PORT: u16 = 6392;
 /// There is one child, but a former one may not have noticed its replacement yet.
 const CONNECTIONS_MAX: u32 = 8;
 
-/// How long a finished write waits for its child.
+/// The time that a finished write waits for its child.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
