@@ -1,4 +1,4 @@
-"""Enrols a machine and deploys an image on it, with openstacksdk. Nothing in it tells Bessemer from Ironic.
+"""Enrolls a machine and deploys an image to it, with openstacksdk. It uses only Ironic's API.
 
     export OS_AUTH_TYPE=none OS_ENDPOINT=http://127.0.0.1:6380
     python3 deploy_with_openstacksdk.py NAME MAC_ADDRESS IMAGE_URL SHA256
