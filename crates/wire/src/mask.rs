@@ -16,7 +16,7 @@ pub fn is_secret(key: &str) -> bool {
 }
 
 /// Whether a key holds the address of a BMC. Earlier versions stored one with a login in it.
-fn is_address(key: &str) -> bool {
+pub(crate) fn is_address(key: &str) -> bool {
     ["ipmi_address", "redfish_address"].contains(&key)
 }
 

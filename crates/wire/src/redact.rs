@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::Failure;
-use crate::mask::MASK;
+use crate::mask::{MASK, is_address};
 
 /// [`MASK`] in base64, the encoding of user data.
 const MASK_BASE64: &str = "KioqKioq";
@@ -25,6 +25,16 @@ fn without_any_login(value: &str) -> String {
     match rest.split('?').next().and_then(|place| place.rfind('@')).filter(|_| has_colon) {
         Some(at) => format!("{scheme}://{MASK}{}", &rest[at..]),
         None => value.to_owned(),
+    }
+}
+
+/// A BMC's address without its login and query. [`text`] misses one that has no scheme.
+#[must_use]
+pub fn address(address: &str) -> String {
+    let address = without_login(&without_any_login(address));
+    match address.split_once('?') {
+        Some((place, _)) => format!("{place}?{MASK}"),
+        None => address,
     }
 }
 
@@ -47,6 +57,7 @@ pub fn object(object: &mut JsonMap) {
             ("meta_data" | "vendor_data", Value::Object(data)) => {
                 data.values_mut().for_each(|it| *it = MASK.into())
             }
+            (key, Value::String(given)) if is_address(key) => *given = address(given),
             (_, member) => value(member),
         }
     }
@@ -121,6 +132,21 @@ mod tests {
             assert_eq!(text(expected), expected);
         }
         assert_eq!(without_login("root:pw@10.0.0.1"), "******@10.0.0.1");
+    }
+
+    #[test]
+    fn bmc_addresses_are_redacted_with_or_without_a_scheme() {
+        for (given, expected) in [
+            ("bmc/redfish?sig=secret", "bmc/redfish?******"),
+            ("https://bmc?sig=a secret", "https://bmc?******"),
+            ("root:a?secret@bmc", "******@bmc"),
+            ("https://root:12/secret@bmc", "https://******@bmc"),
+            ("[fd00::1]:8443", "[fd00::1]:8443"),
+        ] {
+            let mut spec = json!({"driver_info": {"redfish_address": given}});
+            value(&mut spec);
+            assert_eq!(spec["driver_info"]["redfish_address"], expected);
+        }
     }
 
     #[test]

@@ -264,6 +264,8 @@ class Fixtures:
             "checksum": self.signed(BY_SITE, "prepared image's checksum file", "/sums/prepared"),
         }
         self.client.must(ADMIN, "PrepareImage", image=image, name="prepared")
+        info = {"redfish_address": self.signed(BY_SITE, "BMC address", SYSTEMS)}
+        self.client.must(ADMIN, "CreateNode", name="signed-bmc", spec={"driver": "redfish", "driver_info": info})
         spec = {
             "description": f"see {self.url(BY_SITE, 'chassis description')}",
             "extra": self.extra(BY_SITE, "chassis"),

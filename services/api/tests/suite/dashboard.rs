@@ -159,6 +159,33 @@ async fn what_people_wrote_is_shown_as_text() {
 }
 
 #[tokio::test]
+async fn the_search_neither_shows_nor_matches_the_secrets_of_a_bmc_address() {
+    let dir = tempfile::tempdir().unwrap();
+    let running = Running::start(dir.path()).await;
+    running.register_with(&["redfish"]).await;
+    for (name, address) in [
+        ("query", "https://bmc1.example/redfish?sig=hunter2"),
+        ("no-scheme", "bmc2.example/redfish?sig=hunter2"),
+    ] {
+        let mut request = new_node(name);
+        let spec = request.spec.as_mut().unwrap();
+        spec.driver = "redfish".to_owned();
+        let fields = [("redfish_address".to_owned(), address.into())].into();
+        spec.driver_info = Some(prost_types::Struct { fields });
+        running.client.create_node(request).await.unwrap();
+    }
+    let fleet = running.page("/fleet.json").await.1;
+    assert!(!fleet.contains("hunter2"), "{fleet}");
+    assert!(fleet.contains("bmc1.example") && fleet.contains("bmc2.example"), "{fleet}");
+    for (wanted, count) in [(".example", 2), ("hunter", 0)] {
+        let page = running.page(&format!("/?q={wanted}")).await.1;
+        let listed = ["query", "no-scheme"].map(|it| format!(">{it}</a>"));
+        assert_eq!(listed.iter().filter(|it| page.contains(*it)).count(), count, "{page}");
+    }
+    running.stop().await;
+}
+
+#[tokio::test]
 async fn a_form_does_what_it_says_once_and_only_when_it_is_ours() {
     let dir = tempfile::tempdir().unwrap();
     let running = Running::with_conductor(dir.path()).await;

@@ -58,13 +58,14 @@ pub(super) fn without_separators(text: &str) -> String {
     text.to_lowercase().replace([':', '-'], "")
 }
 
-/// What a search finds besides name and id.
+/// What a search finds besides name and id. The page's own redaction cannot recognize a URL
+/// without its separators, and a match would reveal a secret, so the address is redacted here.
 pub(super) fn search_terms(state: &State, node: &Node) -> String {
     let [_, image, addresses, ..] = details(node);
     let prefix = node.spec.hardware_type().and_then(HardwareType::key_prefix);
     let bmc = prefix.and_then(|it| node.spec.driver_info.get(&format!("{it}_address"))?.as_str());
     let mut terms = vec![image, addresses];
-    terms.extend(bmc.map(redact::without_login));
+    terms.extend(bmc.map(redact::address));
     terms.extend(state.ports().of(node.id).map(|port| port.spec.address.to_string()));
     without_separators(terms.join(" ").trim())
 }
