@@ -43,6 +43,12 @@ pub enum Behaviour {
     InsertsByTask,
     /// Collections have three members on a page.
     Pages,
+}
+
+/// Further behaviours of some BMCs. New ones go here, because [`Behaviour`] is exhaustive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Quirk {
     /// Changes of firmware, BIOS, boot mode, Secure Boot and volumes are accepted and lost.
     IgnoresChanges,
     /// Changes of the boot device are accepted and lost.
@@ -70,7 +76,7 @@ pub(super) fn of(root: &Value, system: &Value, manager: &Value) -> BTreeSet<Beha
             &[B::StagesUpdates, B::NeedsSettingsJob, B::NeedsImgSuffix, B::NotReadyAfterOff]
         }
         "HPE" => &[B::InvalidStateAfterOff],
-        "Lenovo" => &[B::OnlyExternalDrives, B::StopsAtDiskOverride, B::NeedsVolumeName],
+        "Lenovo" => &[B::OnlyExternalDrives, B::StopsAtDiskOverride],
         "Supermicro" => &[B::CdIsOnUsb, B::ForgetsEnabled, B::ListsOneAction],
         _ => &[],
     };
@@ -78,4 +84,9 @@ pub(super) fn of(root: &Value, system: &Value, manager: &Value) -> BTreeSet<Beha
     let is_other_idrac =
         manufacturer == "Dell Inc." && !version.starts_with("6.") && !version.starts_with("7.");
     all.iter().copied().chain(is_other_idrac.then_some(B::CdIsPhysical)).collect()
+}
+
+/// The quirks of the BMC with this system.
+pub(super) fn quirks_of(system: &Value) -> BTreeSet<Quirk> {
+    (system["Manufacturer"] == "Lenovo").then_some(Quirk::NeedsVolumeName).into_iter().collect()
 }

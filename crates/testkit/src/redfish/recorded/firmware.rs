@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::tree::key;
-use super::{Behaviour, Handled, Job, Recorded, Reply, merge, not_allowed, target};
+use super::{Behaviour, Handled, Job, Quirk, Recorded, Reply, merge, not_allowed, target};
 
 const JOB: &str = "/redfish/v1/JobService/Jobs/1";
 
@@ -35,7 +35,7 @@ impl Recorded {
         }
         self.has_settings_job = self.has(Behaviour::NeedsSettingsJob)
             && body["@Redfish.SettingsApplyTime"]["ApplyTime"] == "OnReset";
-        if self.has(Behaviour::IgnoresChanges) {
+        if self.has_quirk(Quirk::IgnoresChanges) {
             return Ok(Reply::done());
         }
         merge(
@@ -48,7 +48,7 @@ impl Recorded {
     pub(super) fn apply_bios_settings(&mut self) {
         if std::mem::take(&mut self.has_settings_job) || !self.has(Behaviour::NeedsSettingsJob) {
             let changed = self.tree.get(&self.bios_settings())["Changed"].clone();
-            if changed.is_object() && !self.has(Behaviour::IgnoresChanges) {
+            if changed.is_object() && !self.has_quirk(Quirk::IgnoresChanges) {
                 merge(&mut self.tree.edit(&target(&self.system()["Bios"]))["Attributes"], &changed);
             }
         }
@@ -77,11 +77,11 @@ impl Recorded {
     }
 
     fn flash(&mut self, image: &str, targets: Value) -> Reply {
-        if self.has(Behaviour::FlashesWithoutTask) {
+        if self.has_quirk(Quirk::FlashesWithoutTask) {
             self.set_flash_state("Running", "Writing");
             return Reply::done();
         }
-        if !self.has(Behaviour::FlashesInJob) {
+        if !self.has_quirk(Quirk::FlashesInJob) {
             return self.start(
                 Job::Install(image.to_owned(), targets),
                 self.has(Behaviour::StagesUpdates),

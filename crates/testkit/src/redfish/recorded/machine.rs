@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::tree::{check_values, key};
-use super::{Behaviour, Boot, Handled, Recorded, Reply, merge, not_allowed, target};
+use super::{Behaviour, Boot, Handled, Quirk, Recorded, Reply, merge, not_allowed, target};
 
 const OVERRIDE: [&str; 3] =
     ["BootSourceOverrideTarget", "BootSourceOverrideEnabled", "BootSourceOverrideMode"];
@@ -35,11 +35,11 @@ impl Recorded {
         {
             return Err("Target, Enabled and Mode are all required.".to_owned());
         }
-        if self.has(Behaviour::IgnoresBootDevice) {
+        if self.has_quirk(Quirk::IgnoresBootDevice) {
             return Ok(Reply::done());
         }
         let mut boot = boot.as_object().cloned().unwrap_or_default();
-        boot.retain(|name, _| name != OVERRIDE[2] || !self.has(Behaviour::IgnoresChanges));
+        boot.retain(|name, _| name != OVERRIDE[2] || !self.has_quirk(Quirk::IgnoresChanges));
         if self.has(Behaviour::ForgetsEnabled) {
             self.tree.edit(path)["Boot"][OVERRIDE[1]] = "Disabled".into();
         }
@@ -48,7 +48,7 @@ impl Recorded {
     }
 
     pub(super) fn patch_first_boot(&mut self, attributes: &Value) -> Reply {
-        if self.has(Behaviour::LacksAttributes) {
+        if self.has_quirk(Quirk::LacksAttributes) {
             return not_allowed();
         }
         self.first_boot_cd = (attributes["ServerBoot.1.FirstBootDevice"] == "VCD-DVD")

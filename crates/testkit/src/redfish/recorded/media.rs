@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::tree::key;
-use super::{Behaviour, Handled, Recorded, Reply, merge, not_allowed, target};
+use super::{Behaviour, Handled, Quirk, Recorded, Reply, merge, not_allowed, target};
 use crate::redfish::drive;
 
 const INSERT: &str = "#VirtualMedia.InsertMedia";
@@ -54,7 +54,7 @@ impl Recorded {
         {
             return Ok(not_allowed());
         }
-        if self.has(Behaviour::PatchesImageOnly) && body.get("Inserted").is_some() {
+        if self.has_quirk(Quirk::PatchesImageOnly) && body.get("Inserted").is_some() {
             return Err("The property Inserted is unknown.".to_owned());
         }
         if body["Image"].is_null() {

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::fault::refusal;
 use super::service::{Boot, Reply, merge};
-pub use behaviour::Behaviour;
+pub use behaviour::{Behaviour, Quirk};
 use tree::key;
 pub use tree::{Tree, target};
 
@@ -32,6 +32,8 @@ pub struct Recorded {
     pub tree: Tree,
     /// What it does beyond them.
     pub behaviours: BTreeSet<Behaviour>,
+    /// Its further behaviours.
+    pub quirks: BTreeSet<Quirk>,
     /// The path of the system that boots.
     pub system: String,
     /// What the machine has booted, in order: `cd URL`, `network`, `disk` or `stuck`.
@@ -73,10 +75,12 @@ impl Recorded {
             tree.get(&system),
             tree.follow(&tree.get(&system)["Links"]["ManagedBy"][0]),
         );
+        let quirks = behaviour::quirks_of(tree.get(&system));
         let (boots, installed, switches, staged) = Default::default();
         Self {
             tree,
             behaviours,
+            quirks,
             system,
             boots,
             installed,
@@ -102,6 +106,10 @@ impl Recorded {
 
     fn has(&self, behaviour: Behaviour) -> bool {
         self.behaviours.contains(&behaviour)
+    }
+
+    fn has_quirk(&self, quirk: Quirk) -> bool {
+        self.quirks.contains(&quirk)
     }
 
     pub(super) fn answer(&mut self, method: &str, path: &str, body: &Value) -> Reply {
@@ -172,7 +180,7 @@ impl Recorded {
             return self.patch_drive(path, body);
         }
         tree::check_values(self.tree.get(path), body)?;
-        if !self.has(Behaviour::IgnoresChanges) {
+        if !self.has_quirk(Quirk::IgnoresChanges) {
             merge(self.tree.edit(path), body);
         }
         Ok(Reply::done())
@@ -238,7 +246,7 @@ impl Recorded {
 
     fn run(&mut self, job: Job) {
         match job {
-            _ if self.has(Behaviour::IgnoresChanges) => {}
+            _ if self.has_quirk(Quirk::IgnoresChanges) => {}
             Job::Install(image, targets) => {
                 self.installed.push((image, targets));
                 self.raise_bios_version();

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::tree::{check_values, key};
-use super::{Behaviour, Handled, Job, Recorded, Reply, target};
+use super::{Handled, Job, Quirk, Recorded, Reply, target};
 
 impl Recorded {
     /// The RAID volumes of all controllers.
@@ -30,7 +30,7 @@ impl Recorded {
             return Err("The controller is not available while the system is off.".to_owned());
         }
         self.check_changeable(collection)?;
-        if self.has(Behaviour::NeedsVolumeName) && !body["Name"].is_string() {
+        if self.has_quirk(Quirk::NeedsVolumeName) && !body["Name"].is_string() {
             return Err("The property Name is required.".to_owned());
         }
         let capabilities = &self.tree.get(collection)["@Redfish.CollectionCapabilities"]["Capabilities"]

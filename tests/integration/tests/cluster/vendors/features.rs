@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
-use bessemer_testkit::redfish::{Behaviour, Recorded, Tree};
+use bessemer_testkit::redfish::{Behaviour, Quirk, Recorded, Tree};
 use bessemer_testkit::wait_for;
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -15,6 +15,13 @@ use super::{Lab, example};
 pub(super) async fn lab_with(behaviours: &[Behaviour]) -> Lab {
     let mut bmc = Recorded::new(example());
     bmc.behaviours.extend(behaviours);
+    Lab::start(vec![bmc]).await
+}
+
+pub(super) async fn lab_with_quirk(behaviours: &[Behaviour], quirk: Quirk) -> Lab {
+    let mut bmc = Recorded::new(example());
+    bmc.behaviours.extend(behaviours);
+    bmc.quirks.insert(quirk);
     Lab::start(vec![bmc]).await
 }
 

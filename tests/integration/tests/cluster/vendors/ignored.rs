@@ -1,6 +1,6 @@
 //! The suite's second pass: the BMC accepts each change and does not apply it.
 
-use bessemer_testkit::redfish::{Behaviour, target};
+use bessemer_testkit::redfish::{Quirk, target};
 use serde_json::{Value, json};
 
 use super::operations::Machine;
@@ -11,7 +11,7 @@ impl Machine<'_> {
         let offers = |operation: &str| probe["operations"][operation]["offered"] == true;
         self.node("set", "--driver-info bmc_apply_timeout=1").await;
         self.bmc(|bmc| {
-            bmc.behaviours.insert(Behaviour::IgnoresChanges);
+            bmc.quirks.insert(Quirk::IgnoresChanges);
             if !bmc.system()["SecureBoot"].is_null() {
                 bmc.tree.edit(&target(&bmc.system()["SecureBoot"]))["SecureBootEnable"] =
                     false.into();
@@ -66,9 +66,9 @@ impl Machine<'_> {
         // That profile sets the boot device by an import, and its step says "not verified".
         if probe["profile"] != "dell-oem" {
             self.node("set", "--property capabilities=cpu_vt:true").await;
-            self.bmc(|bmc| bmc.behaviours.insert(Behaviour::IgnoresBootDevice));
+            self.bmc(|bmc| bmc.quirks.insert(Quirk::IgnoresBootDevice));
             self.is_not_applied("deploy", &self.live_iso()).await;
-            self.bmc(|bmc| bmc.behaviours.remove(&Behaviour::IgnoresBootDevice));
+            self.bmc(|bmc| bmc.quirks.remove(&Quirk::IgnoresBootDevice));
         }
     }
 

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use bessemer_proto::v1::PowerState;
-use bessemer_testkit::redfish::{Behaviour, Recorded};
+use bessemer_testkit::redfish::{Behaviour, Quirk, Recorded};
 use bessemer_testkit::wait_for;
 use serde_json::{Value, json};
 
-use super::features::{lab_with, machine};
+use super::features::{lab_with, lab_with_quirk, machine};
 use super::operations::Machine;
 
 const STORAGE: &str = "/redfish/v1/Systems/1/Storage/RAID.1";
@@ -33,8 +33,8 @@ fn update(machine: &Machine<'_>, mut image: Value) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_power_stays_on_during_a_flash_and_its_failure_fails_the_step() {
-    for behaviour in [Behaviour::FlashesInJob, Behaviour::FlashesWithoutTask] {
-        let lab = lab_with(&[behaviour]).await;
+    for quirk in [Quirk::FlashesInJob, Quirk::FlashesWithoutTask] {
+        let lab = lab_with_quirk(&[], quirk).await;
         let machine = machine(&lab);
         machine.enroll("").await;
         machine.node("power on", "--wait").await;
@@ -48,10 +48,10 @@ async fn the_power_stays_on_during_a_flash_and_its_failure_fails_the_step() {
             wait_for("the flash", Duration::from_secs(120), started).await.unwrap();
             // Long enough for several polls.
             tokio::time::sleep(Duration::from_secs(3)).await;
-            assert_eq!(resets(), before, "{behaviour:?}");
+            assert_eq!(resets(), before, "{quirk:?}");
             machine.bmc(|bmc| bmc.finish_flash(succeeds));
             lab.site.cluster.until_state("n", state).await.unwrap();
-            assert_eq!(resets() > before, succeeds, "{behaviour:?}");
+            assert_eq!(resets() > before, succeeds, "{quirk:?}");
         }
     }
 }
@@ -120,8 +120,8 @@ fn as_unbranded_idrac(bmc: &mut Recorded) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn staged_volumes_are_made_one_at_a_time_of_good_drives_despite_pending_jobs() {
-    for (behaviour, boots) in [(Behaviour::NeedsVolumeName, 3), (Behaviour::LacksAttributes, 5)] {
-        let lab = lab_with(&[Behaviour::CdIsPhysical, behaviour]).await;
+    for (quirk, boots) in [(Quirk::NeedsVolumeName, 3), (Quirk::LacksAttributes, 5)] {
+        let lab = lab_with_quirk(&[Behaviour::CdIsPhysical], quirk).await;
         let machine = machine(&lab);
         machine.bmc(as_unbranded_idrac);
         let mirror = json!({"size_gb": "MAX", "raid_level": "1", "controller": "hardware"});
@@ -147,7 +147,7 @@ async fn staged_volumes_are_made_one_at_a_time_of_good_drives_despite_pending_jo
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_old_ilo_has_a_virtual_cd_and_disks() {
-    let lab = lab_with(&[Behaviour::PatchesImageOnly]).await;
+    let lab = lab_with_quirk(&[], Quirk::PatchesImageOnly).await;
     let machine = machine(&lab);
     machine.bmc(|bmc| {
         bmc.tree.remove("/redfish/v1/Systems/1/VirtualMedia/2");
@@ -200,7 +200,7 @@ async fn a_cisco_is_inspected_and_updated_in_its_own_forms() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_flash_that_outlives_its_step_delays_a_power_off() {
-    let lab = lab_with(&[Behaviour::IgnoresChanges]).await;
+    let lab = lab_with_quirk(&[], Quirk::IgnoresChanges).await;
     let machine = machine(&lab);
     machine.enroll("--driver-info bmc_apply_timeout=1").await;
     lab.site
@@ -229,7 +229,7 @@ async fn a_deferred_end_of_secure_boot_fails_the_next_deployment_that_needs_it()
     machine.enroll("--property capabilities=secure_boot:true").await;
     machine.node("provide", "--wait").await;
     machine.node("deploy", &machine.live_iso()).await;
-    machine.bmc(|bmc| bmc.behaviours.insert(Behaviour::IgnoresChanges));
+    machine.bmc(|bmc| bmc.quirks.insert(Quirk::IgnoresChanges));
     machine.node("undeploy", "--wait").await;
     lab.site
         .fails(&format!("node deploy n {}", machine.live_iso()), &["will disable Secure Boot"])

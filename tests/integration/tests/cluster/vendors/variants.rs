@@ -1,6 +1,6 @@
 //! BMCs of which no recording is published, derived from a relative's.
 
-use bessemer_testkit::redfish::{Behaviour, Recorded, Tree, target};
+use bessemer_testkit::redfish::{Behaviour, Quirk, Recorded, Tree, target};
 use serde_json::Value;
 
 /// The BMC of a recording, and its variants.
@@ -32,7 +32,7 @@ fn with_version(tree: &Tree, version: &str) -> Tree {
 /// Only the manager has drives, and BIOS settings take no apply time.
 fn idrac8(tree: &Tree) -> Recorded {
     let mut bmc = Recorded::new(with_version(tree, "2.86.86.86"));
-    bmc.behaviours.insert(Behaviour::LacksAttributes);
+    bmc.quirks.insert(Quirk::LacksAttributes);
     bmc.tree.edit(&bmc.system)["VirtualMedia"] = Value::Null;
     bmc.tree.edit(&target(&bmc.system()["Bios"]))["@Redfish.Settings"]["SupportedApplyTimes"] =
         Value::Null;
