@@ -52,7 +52,10 @@ pub(crate) fn wrong(key: &'static str, value: &Value, reason: &'static str) -> H
         _ if key.contains("password") || key.ends_with("_key") => MASK.to_owned(),
         // An address with a password in it.
         Value::String(text) if text.contains('@') => MASK.to_owned(),
-        Value::String(text) => text.clone(),
+        Value::String(text) => match text.split_once('?').filter(|_| key.ends_with("_address")) {
+            Some((place, _)) => format!("{place}?{MASK}"),
+            None => text.clone(),
+        },
         other => other.to_string(),
     };
     HardwareError::DriverInfo { key, value, reason }

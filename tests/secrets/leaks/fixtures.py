@@ -264,8 +264,13 @@ class Fixtures:
             "checksum": self.signed(BY_SITE, "prepared image's checksum file", "/sums/prepared"),
         }
         self.client.must(ADMIN, "PrepareImage", image=image, name="prepared")
-        info = {"redfish_address": self.signed(BY_SITE, "BMC address", SYSTEMS)}
-        self.client.must(ADMIN, "CreateNode", name="signed-bmc", spec={"driver": "redfish", "driver_info": info})
+        for name, path in ("signed-bmc", SYSTEMS), ("signed-bmc-without-scheme", "/other"):
+            address = self.signed(BY_SITE, f"address of {name}", path)
+            info = {"redfish_address": address if path == SYSTEMS else address.partition("://")[2]}
+            self.client.must(ADMIN, "CreateNode", name=name, spec={"driver": "redfish", "driver_info": info})
+        # The address is not valid, so the node's error quotes it.
+        self.client.must(ADMIN, "ManageNode", node=name)
+        self.site.wait_for(name, "the error", lambda it: it.get("last_error"))
         spec = {
             "description": f"see {self.url(BY_SITE, 'chassis description')}",
             "extra": self.extra(BY_SITE, "chassis"),

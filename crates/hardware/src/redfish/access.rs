@@ -122,6 +122,10 @@ mod tests {
         for (info, expected) in [
             (json!({}), "driver_info.redfish_address is missing"),
             (
+                json!({"redfish_address": "bmc/other?sig=hunter2"}),
+                "driver_info.redfish_address `bmc/other?******` is not an address such as https://10.0.0.1",
+            ),
+            (
                 json!({"redfish_address": "https://root:hunter2@bmc"}),
                 "driver_info.redfish_address `******` holds a login; it belongs in redfish_username and redfish_password",
             ),

@@ -2,7 +2,7 @@
 
 use bessemer_proto::v1;
 use bessemer_wire::deployment::raw_digest;
-use bessemer_wire::quantity;
+use bessemer_wire::{json, quantity, redact};
 use maud::{Markup, html};
 
 use super::Known;
@@ -130,7 +130,7 @@ pub(super) fn facts(known: &Known) -> Markup {
                     ("Changed", ago(metadata.updated_at.as_ref())),
                     ("Version", html! { (known.node.version) }),
                 ]))
-                (structure("Driver info", spec.driver_info.as_ref()))
+                (structure("Driver info", spec.driver_info.as_ref().map(redacted).as_ref()))
                 (structure("Properties", spec.properties.as_ref()))
                 (structure("Extra", spec.extra.as_ref()))
             }
@@ -149,6 +149,13 @@ fn structure(title: &str, structure: Option<&prost_types::Struct>) -> Markup {
             dl.facts { @for (key, value) in fields { div { dt { (key) } dd { code { (value_text(value)) } } } } }
         }
     }
+}
+
+/// The page's own redaction does not recognize a BMC address without a scheme.
+fn redacted(driver_info: &prost_types::Struct) -> prost_types::Struct {
+    let mut info = json::from_proto("driver_info", Some(driver_info)).unwrap_or_default();
+    redact::object(&mut info);
+    json::to_proto(&info)
 }
 
 /// A value as it would be written in JSON, but a text without its quotes.
