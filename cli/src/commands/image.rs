@@ -291,11 +291,22 @@ fn show(screen: &mut Screen, source: &str, phase: &str, transfer: Transfer) {
     screen.draw(&[live], &[plain]);
 }
 
+/// The last part of a source's path, without the query, which may contain slashes.
+pub(crate) fn file_name(source: &str) -> &str {
+    source.split('?').next().and_then(|path| path.rsplit('/').next()).unwrap_or_default()
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
     use super::*;
+
+    #[test]
+    fn a_file_name_has_no_part_of_the_query() {
+        assert_eq!(file_name("https://s3/os/debian.qcow2?sig=ab/cd"), "debian.qcow2");
+        assert_eq!(file_name("oci://registry/os@sha256:ab"), "os@sha256:ab");
+    }
 
     #[test]
     fn a_list_tells_what_is_sent_of_an_image() {

@@ -88,7 +88,7 @@ fn what(rollout: &Rollout) -> String {
     let RolloutSpec { verb, deployment, .. } = spec(rollout);
     let deployment = deployment.unwrap_or_default();
     let source = deployment.image.map(|image| image.source).unwrap_or(deployment.boot_iso);
-    let file = source.rsplit('/').next().unwrap_or_default();
+    let file = crate::commands::image::file_name(&source);
     let what = if file.is_empty() { &deployment.deploy_interface } else { file };
     format!("{verb} {what}")
 }
