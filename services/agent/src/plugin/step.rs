@@ -1,6 +1,6 @@
 //! Doing a plug-in's step: once, unless the plug-in says that twice does no harm.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -77,7 +77,7 @@ async fn once(
     plugin: &Path,
     step: &OfferedStep,
     task: &PluginTask,
-    input: Vec<u8>,
+    input: Input,
     record: &RecordFile,
     meter: &Meter,
     stop: &CancellationToken,
@@ -88,6 +88,7 @@ async fn once(
     write(record, &Record::Begun { process: None })?;
     let mut command = Command::new(plugin);
     command.args(["run", &step.name]);
+    command.env("BESSEMER_ROOT_DEVICE", input.root_device.unwrap_or_default());
     // By this, what it starts is known to be this machine's.
     if let Some(state_dir) = record.path().parent().and_then(Path::parent) {
         command.env("BESSEMER_AGENT_STATE_DIR", state_dir);
@@ -98,7 +99,8 @@ async fn once(
 
     let limit = task.limit.and_then(|limit| limit.try_into().ok()).unwrap_or(LIMIT_DEFAULT);
     let mut result = Map::new();
-    let ended = process.finish(input, limit, stop, |line| hear(line, meter, &mut result)).await;
+    let ended =
+        process.finish(input.line, limit, stop, |line| hear(line, meter, &mut result)).await;
     let (status, last_words) = ended.map_err(|cut| match cut {
         Cut::Stopped => TaskError::Cancelled,
         Cut::TimedOut => failed(format!("was killed after {} s", limit.as_secs())),
@@ -139,8 +141,16 @@ fn hear(line: &[u8], meter: &Meter, result: &mut Map<String, Value>) {
     }
 }
 
+/// What a plug-in is given.
+struct Input {
+    /// Its standard input.
+    line: Vec<u8>,
+    /// Also in `line`, where a script without a JSON parser could confuse it with a nested key.
+    root_device: Option<PathBuf>,
+}
+
 /// What the conductor says, and what only the machine knows.
-fn input(machine: &Machine, task: &PluginTask, begun: bool) -> Result<Vec<u8>, TaskError> {
+fn input(machine: &Machine, task: &PluginTask, begun: bool) -> Result<Input, TaskError> {
     let parsed = serde_json::from_str(&task.input);
     let mut input: Map<String, Value> =
         parsed.map_err(|error| TaskError::invalid("input", "", error.to_string()))?;
@@ -157,14 +167,14 @@ fn input(machine: &Machine, task: &PluginTask, begun: bool) -> Result<Vec<u8>, T
         })
     });
     input.insert("disks".to_owned(), described.collect());
-    // Where there is none, or several may be meant, the plug-in has to choose, or to fail.
-    let root = machine.root_device(&task.root_device).ok();
-    input.insert("root_device".to_owned(), json!(root.map(|found| found.path)));
+    // Without a unique root device, the plug-in must choose one or fail.
+    let root_device = machine.root_device(&task.root_device).ok().map(|found| found.path);
+    input.insert("root_device".to_owned(), json!(root_device));
     input.insert("was_interrupted".to_owned(), begun.into());
     let mut line = serde_json::to_vec(&input)
         .map_err(|error| TaskError::Internal { message: error.to_string() })?;
     line.push(b'\n');
-    Ok(line)
+    Ok(Input { line, root_device })
 }
 
 fn report(result: Map<String, Value>) -> PluginReport {

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use bessemer_proto::v1::prepare_image_response::Update;
 use bessemer_proto::v1::{
-    CleanNodeRequest, DeploymentSpec, Node, PrepareImageRequest, RequestedStep, StepState,
+    CleanNodeRequest, DeploymentSpec, Node, NodeSpec, PrepareImageRequest, RequestedStep,
+    StepState, UpdateNodeRequest,
 };
 use bessemer_testkit::{Cluster, Options, prost_struct, verb, wait_for};
 use futures::StreamExt;
@@ -136,6 +137,16 @@ async fn the_documented_plugin_deploys_a_machine_by_itself() {
     let cluster = start().await;
     install(&cluster, "write_raw", &documented_plugin());
     let node = cluster.available_node(NAME, LARGE_DISK_BYTES).await.unwrap();
+    // These keys must not be mistaken for the plug-in's own.
+    let other_disk = cluster.disk(&node).with_extension("other");
+    let notes = [("root_device", other_disk.to_str().unwrap()), ("url", "none"), ("sha256", "0")];
+    let update = UpdateNodeRequest {
+        node: NAME.into(),
+        spec: Some(NodeSpec { extra: Some(prost_struct(notes)), ..NodeSpec::default() }),
+        update_mask: Some(prost_types::FieldMask { paths: vec!["spec.extra".into()] }),
+        ..UpdateNodeRequest::default()
+    };
+    cluster.client.update_node(update).await.unwrap();
     let request =
         PrepareImageRequest { image: deployment(&cluster).image, ..PrepareImageRequest::default() };
     let mut updates = cluster.client.prepare_image(request);
@@ -146,14 +157,20 @@ async fn the_documented_plugin_deploys_a_machine_by_itself() {
         }
     }
     let url = format!("{}/raw", prepared.unwrap().urls[0]);
-    let step = RequestedStep {
-        step: "write_raw".to_owned(),
-        args: Some(prost_struct([("url", url.as_str()), ("sha256", RAW_DIGEST.as_str())])),
-        priority: Some(80),
-        ..RequestedStep::default()
+    let deployment = |url: &str| {
+        by_steps(vec![RequestedStep {
+            step: "write_raw".to_owned(),
+            args: Some(prost_struct([("url", url), ("sha256", &RAW_DIGEST.to_uppercase())])),
+            priority: Some(80),
+            ..RequestedStep::default()
+        }])
     };
-    cluster.deploy(NAME, by_steps(vec![step])).await.unwrap();
+    cluster.deploy(NAME, deployment(&format!("{url}-missing"))).await.unwrap();
+    let failed = cluster.until_state(NAME, "deploy failed").await.unwrap().status.unwrap();
+    assert!(failed.last_error.contains("cannot download"), "{}", failed.last_error);
+    cluster.deploy(NAME, deployment(&url)).await.unwrap();
     cluster.until_state(NAME, "active").await.unwrap();
+    assert!(!other_disk.exists());
     let written = std::process::Command::new("cmp")
         .args(["-n", &crate::images::IMAGE_BYTES.to_string()])
         .args([&crate::images::IMAGE.raw, &cluster.disk(&node)])
