@@ -2,8 +2,9 @@
 
 use std::rc::Rc;
 
+use bessemer_domain::command::ProvisionVerb;
 use bessemer_domain::ids::RolloutId;
-use bessemer_domain::node::{DeploymentSpec, Verb};
+use bessemer_domain::node::{DeploymentSpec, ProvisionState, Verb};
 use bessemer_domain::rollout::{
     HealthCheck, HealthCheckKind, Limits, Rollout, RolloutSpec, RolloutVerb, Stage, Standing,
 };
@@ -35,7 +36,7 @@ impl World {
         let spec = RolloutSpec {
             name: None,
             verb: if self.exec.chance(40) { Verb::Deploy } else { Verb::Rebuild },
-            // Nobody would end a hold of a machine whose user has what they want.
+            // A rebuild then keeps the steps that the machine's user chose.
             deployment: DeploymentSpec { deploy_steps: Vec::new(), ..*self.any_deployment() },
             limits: Limits {
                 canary: 1 + number(2),
@@ -61,6 +62,9 @@ impl World {
             if let Some(body) = self.call_back(&state, found) {
                 self.ask(body).await.ok();
             }
+            if let Some(body) = end_hold(&state, found) {
+                self.ask(body).await.ok();
+            }
             let verb = match found.standing {
                 Standing::Completed | Standing::Aborted if found.in_flight.is_empty() => return,
                 Standing::Completed | Standing::Aborted => continue,
@@ -83,4 +87,11 @@ impl World {
         let failure = self.exec.chance(10).then(|| "smells odd".to_owned());
         Some(CommandBody::CallBack { rollout: rollout.id, node, failure })
     }
+}
+
+/// Ends a hold among the steps that a rebuild has kept. The machine's user may have finished.
+fn end_hold(state: &State, rollout: &Rollout) -> Option<CommandBody> {
+    let mut nodes = rollout.in_flight.iter().filter_map(|node| state.node(*node));
+    let node = nodes.find(|node| node.provision.state == ProvisionState::DeployHold)?.id;
+    Some(CommandBody::Provision { node, expected_version: None, verb: ProvisionVerb::Unhold })
 }
