@@ -109,6 +109,10 @@ def revert(world: World, step: Step) -> None:
 def backup(world: World, _step: Step) -> None:
     world.record("backup", world.services.command("cluster", "backup", "backup"), True)
     world.backup = deepcopy(world.records)
+    for node in world.records.nodes.values():
+        saved, state = world.backup.nodes[node.name], world.services.status(node.name).state
+        saved.has_held_work = bool(world.orders_of(node)) or (node.is_held and node.has_held_work)
+        saved.is_unverified = state == "available" or (node.is_held and node.is_unverified)
 
 
 def restore(world: World, _step: Step) -> None:

@@ -49,6 +49,9 @@ class Node:
     occupant: int = 0
     is_protected: bool = False
     is_held: bool = False
+    # While it is held: whether the backup has an unfinished order, or has the node as `available`.
+    has_held_work: bool = False
+    is_unverified: bool = False
     # Whether `instance_info` describes the deployment.
     is_described: bool = False
     # After a failure or a restore, the cluster may not know what the machine runs.
@@ -113,6 +116,19 @@ def choose_root(machine: Machine, node: Node, hint: dict[str, str]) -> frozenset
         and hint.items() <= {"serial": disk.serial, "name": str(machine.slot(index))}.items()
     ]
     return frozenset(serial for _, serial in sorted(matches)[:1])
+
+
+def is_stopped_by_hold(verb: str, node: Node, machine: Machine) -> bool:
+    """Whether the hold after a restore forbids a new provisioning order."""
+    if not node.is_held:
+        return False
+    if node.has_held_work:
+        return True
+    if not node.is_unverified or verb in ("manage", "adopt"):
+        return False
+    disks = [disk for disk in machine.disks.values() if disk.serial != node.protected_disk]
+    is_unused = machine.running == Running.OFF and not any(disk.is_bootable() for disk in disks)
+    return not (is_unused and verb in ("deploy", "rebuild", "stage"))
 
 
 def check_changes(machine: Machine, nodes: Iterable[Node], orders: list[Order], rule: Rule) -> None:

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from .oracle import Deployment, Node, Order, choose_root, serials
+from .oracle import Deployment, Node, Order, choose_root, is_stopped_by_hold, serials
 from .services import Reply
 from .steps import Step
 from .switch import STALLS
@@ -141,7 +141,8 @@ def expect(world: World, name: str, node: Node, request: Request) -> Order:
     is_valid &= state in verb.sources if verb.sources else name != "abort"
     cuts_power = verb.cuts_power or (name == "abort" and state in ("service failed", "deploy failed"))
     order = Order(name, node, is_valid, cuts_power, verb.erases, follows_origin=request.image == "url")
-    order.is_void = (node.is_held and bool(verb.sources)) or (node.is_protected and name in ("rebuild", "undeploy"))
+    order.is_void = bool(verb.sources) and is_stopped_by_hold(name, node, machine)
+    order.is_void |= node.is_protected and name in ("rebuild", "undeploy")
     if name in ("deploy", "rebuild", "adopt"):
         # An earlier lessee's system may be rebuilt on its own VLANs.
         order.is_void |= name != "adopt" and node.served not in (None, node.project) and not node.earlier_users
