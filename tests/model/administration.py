@@ -43,7 +43,7 @@ def lease(world: World, step: Step) -> None:
     if node.vlans and node.project != before:
         node.needs_vlan = True
         for order in world.orders_of(node):
-            order.must_succeed &= order.verb not in ("deploy", "rebuild")
+            order.must_succeed &= order.verb not in ("deploy", "rebuild", "rescue", "unrescue")
         if not step["vlan"]:
             networks.assign_vlan(world, step)
 

@@ -146,6 +146,8 @@ def expect(world: World, name: str, node: Node, request: Request) -> Order:
     if name in ("deploy", "rebuild", "adopt"):
         # An earlier lessee's system may be rebuilt on its own VLANs.
         order.is_void |= name != "adopt" and node.served not in (None, node.project) and not node.earlier_users
+    if name in ("deploy", "rebuild", "adopt", "rescue", "unrescue"):
+        # These end on the tenant's VLANs, which are refused if they last served another project.
         order.must_succeed &= not node.needs_vlan
     if name in WRITING_VERBS:
         last = node.deployment or Deployment()
