@@ -141,7 +141,7 @@ fn hear(line: &[u8], meter: &Meter, result: &mut Map<String, Value>) {
     }
 }
 
-/// What a plug-in is given.
+/// The input of a plug-in.
 struct Input {
     /// Its standard input.
     line: Vec<u8>,

@@ -58,7 +58,7 @@ pub(super) fn without_separators(text: &str) -> String {
     text.to_lowercase().replace([':', '-'], "")
 }
 
-/// What a search finds besides name and id. The page's own redaction cannot recognize a URL
+/// The search terms besides name and id. The page's own redaction cannot recognize a URL
 /// without its separators, and a match would reveal a secret, so the address is redacted here.
 pub(super) fn search_terms(state: &State, node: &Node) -> String {
     let [_, image, addresses, ..] = details(node);
