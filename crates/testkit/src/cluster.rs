@@ -230,7 +230,7 @@ impl Cluster {
             Err(format!("leader {}, {online} conductors online", status.leader_id))
         })
         .await
-        .with_context(|| self.last_words())
+        .map_err(|error| self.with_logs(&error))
     }
 
     /// What every part said last.
@@ -239,6 +239,13 @@ impl Cluster {
         let processes = self.members.iter().chain(&self.conductors);
         let processes = processes.chain(self.caches.iter().map(|cache| &cache.process));
         processes.map(Process::last_words).collect::<Vec<_>>().join("\n")
+    }
+
+    /// The error, followed by the end of each log. The cause comes first, because reports of long
+    /// output are cut.
+    #[must_use]
+    pub fn with_logs(&self, error: &anyhow::Error) -> anyhow::Error {
+        anyhow::anyhow!("{error:#}\n{}", self.last_words())
     }
 
     /// Where a process serves metrics and health: `api-1` and on, `conductor-0` and on, `image-cache-0` and on.
@@ -399,7 +406,7 @@ impl Cluster {
             Err(format!("{} ({})", status.provision_state, status.last_error))
         })
         .await
-        .with_context(|| self.last_words())
+        .map_err(|error| self.with_logs(&error))
     }
 
     /// The file that is the disk of a node's machine.

@@ -9,7 +9,6 @@ mod registers;
 
 use std::time::Duration;
 
-use anyhow::Context;
 use bessemer_testkit::{
     Cluster, Network, Options, PartitionedImage, digest_of_file, enter_own_network,
 };
@@ -67,7 +66,7 @@ async fn chaos(arguments: &Arguments) -> anyhow::Result<()> {
     let options = Options { conductors: CONDUCTORS, caches: 2, network, ..Options::default() };
     let mut cluster = Cluster::start(&options).await?;
     let outcome = run(arguments, seed, &mut cluster).await;
-    outcome.with_context(|| cluster.last_words())
+    outcome.map_err(|error| cluster.with_logs(&error))
 }
 
 async fn run(arguments: &Arguments, seed: u64, cluster: &mut Cluster) -> anyhow::Result<()> {

@@ -77,7 +77,10 @@ async fn run(arguments: &Arguments) -> anyhow::Result<()> {
     for scenario in arguments.wanted() {
         let began = Instant::now();
         let outcome = scenario.run(&mut site, arguments).await;
-        outcome.with_context(|| format!("scenario {scenario:?}\n{}", site.last_words()))?;
+        if let Err(error) = outcome {
+            let summary = format!("scenario {scenario:?}: {}", error.root_cause());
+            return Err(error.context(format!("{summary}\n{}", site.last_words())));
+        }
         let took = began.elapsed();
         println!("{scenario:?}: passed, {:.1} s", took.as_secs_f64());
         if took > SCENARIO_LIMIT {
