@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use anyhow::Context;
+use bessemer_proto::v1::ListNodesRequest;
 use bessemer_testkit::{Cluster, Cut, Process};
 use clap::ValueEnum;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -22,6 +24,9 @@ const SLOW_BYTES_PER_SECOND: u64 = 16 << 10;
 /// How far a host's clock is set off, either way. Deadlines of steps are judged by the clock of whoever drives them, and the
 /// shortest is a minute.
 const CLOCK_OFF_SECONDS_MAX: i64 = 20;
+
+/// How long a restarted member may take to catch up and answer a read.
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Which faults.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -217,9 +222,13 @@ impl Faults {
 
     async fn rolling_restart(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
         let conductors = cluster.conductors.len();
-        for place in 0..cluster.members.len() {
+        for (place, id) in (0..cluster.members.len()).zip(1..) {
             cluster.members[place].stop()?;
             cluster.members[place].restart()?;
+            // The other two keep the cluster ready, so only this member can tell that it is back.
+            let member = cluster.client_of(&[id])?.with_deadline(REJOIN_TIMEOUT);
+            let read = member.list_nodes(ListNodesRequest::default()).await;
+            read.with_context(|| format!("member {id} did not rejoin"))?;
             cluster.ready(conductors).await?;
             *self.told.entry(Fault::Restart).or_default() += 1;
         }
