@@ -12,6 +12,7 @@ use bessemer_proto::v1::{
 use bessemer_testkit::{deployment_of, digest_of_file, empty_disk, prost_struct, verb};
 use futures::{StreamExt, TryStreamExt, stream};
 use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 /// How often the nodes are looked at.
@@ -114,13 +115,14 @@ impl Fleet {
         .await
     }
 
-    /// Checks each machine that is deployed and deploys it again, until the time is over; then waits for the last ones.
+    /// Checks each deployed machine and deploys it again until `stop`, then waits for the last ones.
     pub(crate) async fn keep_deploying(
         &mut self,
-        until: Instant,
+        stop: &CancellationToken,
         settle: Duration,
     ) -> anyhow::Result<()> {
         let mut done = BTreeSet::new();
+        let mut stopped_at = None;
         loop {
             let nodes = self.nodes().await?;
             for node in &nodes {
@@ -134,23 +136,24 @@ impl Fleet {
                 }
                 self.check_disk(node).await?;
                 self.deployments += 1;
-                if Instant::now() < until {
-                    // Of an image that is there already, nothing would be written.
-                    empty_disk(&self.machine(node).join("disk.img"))?;
-                    let request = DeployNodeRequest {
-                        command_id: Uuid::new_v4().to_string(),
-                        node: name_of(node),
-                        ..DeployNodeRequest::default()
-                    };
-                    self.client.rebuild_node(request).await?;
-                } else {
+                if stop.is_cancelled() {
                     done.insert(name_of(node));
+                    continue;
                 }
+                // The agent skips what the disk already holds.
+                empty_disk(&self.machine(node).join("disk.img"))?;
+                let request = DeployNodeRequest {
+                    command_id: Uuid::new_v4().to_string(),
+                    node: name_of(node),
+                    ..DeployNodeRequest::default()
+                };
+                self.client.rebuild_node(request).await?;
             }
             if done.len() == nodes.len() {
                 return Ok(());
             }
-            if Instant::now() > until + settle {
+            if stop.is_cancelled() && stopped_at.get_or_insert_with(Instant::now).elapsed() > settle
+            {
                 let late = nodes.iter().find(|node| !done.contains(&name_of(node)));
                 bail!("{} of {} are done; {late:?} is not", done.len(), nodes.len());
             }

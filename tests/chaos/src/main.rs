@@ -13,7 +13,8 @@ use bessemer_testkit::{
     Cluster, Network, Options, PartitionedImage, digest_of_file, enter_own_network,
 };
 use clap::Parser;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
 
 use crate::faults::{Faults, Kind};
 use crate::fleet::Fleet;
@@ -25,7 +26,7 @@ struct Arguments {
     /// Machines, each with an agent of its own.
     #[arg(long, default_value_t = 200)]
     nodes: usize,
-    /// How long faults go on; deployments that are under way then are still awaited.
+    /// How long new faults start. The last fault and the last deployments are then awaited.
     #[arg(long, default_value_t = 600)]
     seconds: u64,
     /// Time from one fault to the next.
@@ -88,12 +89,19 @@ async fn run(arguments: &Arguments, seed: u64, cluster: &mut Cluster) -> anyhow:
     let api_urls = cluster.api_urls().to_vec();
     let mut faults = Faults::new(arguments.faults, seed);
     let began = Instant::now();
-    let until = began + Duration::from_secs(arguments.seconds);
     fleet.deploy_all().await?;
-    let deploying = fleet.keep_deploying(until, SETTLE_LIMIT);
-    let breaking = faults.go_on(cluster, until, Duration::from_secs(arguments.every_seconds));
-    let registering = registers.use_until(&api_urls, until, seed);
-    let ((), (), ()) = futures::try_join!(deploying, breaking, registering)?;
+    let until = Instant::now() + Duration::from_secs(arguments.seconds);
+    // The last fault may outlast `until`, and the load must cover all of it.
+    let faults_ended = CancellationToken::new();
+    let deploying = fleet.keep_deploying(&faults_ended, SETTLE_LIMIT);
+    let registering = registers.use_until(&api_urls, &faults_ended, seed);
+    let breaking = async {
+        faults.go_on(cluster, until, Duration::from_secs(arguments.every_seconds)).await?;
+        sleep_until(until).await;
+        faults_ended.cancel();
+        Ok(())
+    };
+    let ((), (), ()) = futures::try_join!(deploying, registering, breaking)?;
     println!(
         "{} deployments succeeded in {} s, during {}",
         fleet.deployments,

@@ -19,6 +19,7 @@ use bessemer_testkit::Cluster;
 use futures::future::try_join_all;
 use prost_types::FieldMask;
 use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 /// Few, so that clients meet.
@@ -78,11 +79,11 @@ impl Registers {
         Ok(Self { nodes: try_join_all(nodes).await?, operations: Vec::new() })
     }
 
-    /// Has clients of every member read and write until the time is over.
+    /// Has clients of every member read and write until `stop`.
     pub(crate) async fn use_until(
         &mut self,
         api_urls: &[String],
-        until: Instant,
+        stop: &CancellationToken,
         seed: u64,
     ) -> anyhow::Result<()> {
         let ids: Vec<_> = self.nodes.iter().map(id_of).collect();
@@ -97,9 +98,10 @@ impl Registers {
         for ((client, by_application), seed) in clients.into_iter().zip(seed..) {
             let (ids, random) = (ids.clone(), fastrand::Rng::with_seed(seed));
             let client = client.with_actor("register");
+            let stop = stop.clone();
             // A task of its own, which goes on while whoever breaks the cluster waits for a process.
             living.push(tokio::spawn(async move {
-                live(&client, by_application, &ids, until, random).await
+                live(&client, by_application, &ids, &stop, random).await
             }));
         }
         for client in living {
@@ -147,11 +149,11 @@ async fn live(
     client: &Client,
     by_application: bool,
     ids: &[String],
-    until: Instant,
+    stop: &CancellationToken,
     mut random: fastrand::Rng,
 ) -> anyhow::Result<Vec<Operation>> {
     let mut operations = Vec::new();
-    while Instant::now() < until {
+    while !stop.is_cancelled() {
         let register = random.usize(..ids.len());
         let began = Instant::now();
         let seen = if random.bool() {
