@@ -3,13 +3,14 @@
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use bessemer_client::Error;
 use bessemer_proto::v1::{
     DeployNodeRequest, DeploymentSpec, GetStatusRequest, ImageSpec, ListImagesRequest, NodeSpec,
     SetNodeMaintenanceRequest, UpdateNodeRequest,
 };
-use bessemer_testkit::{Cluster, Options, deployment_of, digest_of_file, verb};
+use bessemer_testkit::{Cluster, Options, deployment_of, digest_of_file, verb, wait_for};
 use uuid::Uuid;
 
 use crate::images::{IMAGE_BYTES, LARGE_DISK_BYTES, placed};
@@ -132,13 +133,18 @@ async fn bad_images_fail_before_the_machine_is_touched() {
     let node = cluster.available_node(NAME, SMALL_DISK_BYTES).await.unwrap();
     let disk = cluster.disk(&node);
     let untouched = digest_of_file(&disk).unwrap();
-    let console_before = fs::read_to_string(disk.with_file_name("console.log")).ok();
-    for case in bad_images(&cluster) {
+    let console = || fs::read_to_string(disk.with_file_name("console.log")).ok();
+    let mut console_before = console();
+    for (index, case) in bad_images(&cluster).into_iter().enumerate() {
         cluster.deploy(NAME, case.deployment.clone()).await.unwrap();
         let failed = cluster.until_state(NAME, "deploy failed").await.unwrap();
         let error = failed.status.unwrap().last_error;
         for part in &case.wanted {
             assert!(error.contains(part.as_str()), "{}: `{error}` lacks `{part}`", case.name);
+        }
+        // Only the first starts from `available`, where a slow preparation boots the agent.
+        if index == 0 && wait_for_end_of_early_boot(&cluster).await {
+            console_before = console();
         }
         assert_eq!(digest_of_file(&disk).unwrap(), untouched, "{}", case.name);
         let power = fs::read_to_string(disk.with_file_name("power")).unwrap();
@@ -147,7 +153,21 @@ async fn bad_images_fail_before_the_machine_is_touched() {
     let images = cluster.client.list_images(ListImagesRequest {}).await.unwrap().images;
     let names: Vec<_> = images.iter().map(|image| image.name.as_str()).collect();
     assert!(names.iter().all(|name| *name == "disk.qcow2"), "kept {names:?}");
-    assert_eq!(fs::read_to_string(disk.with_file_name("console.log")).ok(), console_before);
+    assert_eq!(console(), console_before);
+}
+
+/// Waits for the power-off that follows an early boot. Returns whether there was an early boot.
+async fn wait_for_end_of_early_boot(cluster: &Cluster) -> bool {
+    wait_for("power-off after the early boot", Duration::from_secs(120), async || {
+        let events = cluster.events(NAME).await.unwrap();
+        match events.iter().rposition(|it| it.r#type == "node.early_boot_advanced") {
+            None => Ok(false),
+            Some(at) if events[at..].iter().any(|it| it.r#type == "node.power_changed") => Ok(true),
+            Some(_) => Err("the machine may still be on".to_owned()),
+        }
+    })
+    .await
+    .unwrap()
 }
 
 struct BadImage {
