@@ -93,7 +93,8 @@ impl Client {
         Some(self)
     }
 
-    /// The same connections; calls are repeated for `deadline` before they fail. 30 seconds unless set.
+    /// The same connections; calls are retried for `deadline`, which is 30 seconds unless set.
+    /// Each member is tried once even if that takes longer.
     #[must_use]
     pub const fn with_deadline(mut self, deadline: Duration) -> Self {
         self.deadline = deadline;

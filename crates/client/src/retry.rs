@@ -87,7 +87,9 @@ impl Attempts {
             error = status.message(),
             "asking again"
         );
-        if waited + pause >= client.deadline {
+        // A member without a leader can use up the deadline while the others have a quorum.
+        let may_give_up = told.is_some() || self.failures >= members.len();
+        if may_give_up && waited + pause >= client.deadline {
             if told.is_some() {
                 return Err(status.into());
             }

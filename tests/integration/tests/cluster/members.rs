@@ -121,3 +121,24 @@ async fn a_change_that_cannot_be_is_refused_with_exit_code_2() {
     let answer: serde_json::Value = serde_json::from_str(&said(&output)).unwrap();
     assert_eq!(answer["members"][2]["leader"], true, "{answer}");
 }
+
+/// A member without a leader waits for one, which takes the command's whole deadline.
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_get_past_a_member_that_hangs_or_has_not_joined() {
+    let options = Options { conductors: 1, nats: false, ..Options::default() };
+    let mut cluster = Cluster::start(&options).await.unwrap();
+    let new = cluster.start_new_member().unwrap();
+    let leader = cluster.leader().await.unwrap();
+    let follower = (leader + 1) % 3;
+    cluster.members[follower].pause().unwrap();
+    for first in [follower as u64 + 1, new] {
+        let order = [first, leader as u64 + 1];
+        let name = format!("past-{first}");
+        said(
+            &cluster
+                .bessemer(&order, &["node", "create", "--name", &name, "--driver", "fake"])
+                .unwrap(),
+        );
+        assert!(said(&cluster.bessemer(&order, &["node", "list"]).unwrap()).contains(&name));
+    }
+}
