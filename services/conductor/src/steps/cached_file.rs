@@ -6,6 +6,7 @@ use reqwest::Response;
 use super::context::Context;
 use super::job::{Job, Trouble};
 use crate::http::boot_media;
+use crate::images;
 
 /// The size and content of a file. The cache verifies `checksum`, unless that is empty.
 pub(super) async fn open(
@@ -15,7 +16,7 @@ pub(super) async fn open(
     checksum: &str,
 ) -> Result<(u64, Response), Trouble> {
     let file = boot_media::prepare(&*context.images, job.trace, url, checksum).await?;
-    let client = boot_media::client(&context.settings.transport)
+    let client = images::http::client(&context.settings.transport)
         .map_err(|error| Trouble::Passing(chain(&error)))?;
     let mut last = "no image cache serves it".to_owned();
     for cached in context.images.urls_for(job.plan, &file) {

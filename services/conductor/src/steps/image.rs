@@ -54,6 +54,7 @@ pub(super) async fn prepare(context: &Context, job: &Job) -> Result<StepResult, 
     let note = |progress| note_progress(context, job, progress);
     let prepare = job.persist(async || context.images.prepare(job.trace, &request, &note).await);
     let image = standby::boot_during(context, job, prepare).await?;
+    job.persist(async || context.images.check_urls(deployment.id, &image).await).await?;
     let node = node_of(context, job)?;
     let found = resolved_image_from_proto(image.resolved.unwrap_or_default());
     // Another cache may have computed the digest already.

@@ -19,7 +19,10 @@ pub(super) async fn prepare(context: &Context, job: &Job) -> Result<(), Failure>
 
     for part in Part::served(&deployment.spec, node.spec.boot_interface()) {
         let boot = Boot::of_instance(&node, &deployment, part);
-        job.persist(async || context.boot_media.open(&boot).await).await?;
+        let medium = job.persist(async || context.boot_media.open(&boot).await).await?;
+        for file in medium.files() {
+            job.persist(async || context.images.check_urls(deployment.id, file).await).await?;
+        }
     }
     Ok(())
 }

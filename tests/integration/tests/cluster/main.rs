@@ -50,6 +50,7 @@ mod safety;
 mod secrets;
 mod server_rules;
 mod shares;
+mod signed_urls;
 mod site;
 mod stale_reads;
 mod standby;

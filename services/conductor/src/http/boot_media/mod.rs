@@ -18,7 +18,7 @@ use bessemer_image::format::VERBATIM;
 use bessemer_proto::v1::{Image, ImageSpec, PrepareImageRequest};
 use bessemer_runtime::trace::Trace;
 use iso::Layout;
-pub(crate) use serve::{client, router};
+pub(crate) use serve::router;
 
 use crate::http::boot_part::Part;
 use crate::http::network_boot::DeployRamdisk;
@@ -68,6 +68,12 @@ pub(crate) struct Medium {
     size_bytes: u64,
     layout: Option<Arc<Layout>>,
     files: Vec<(u64, Image)>,
+}
+
+impl Medium {
+    pub(crate) fn files(&self) -> impl Iterator<Item = &Image> {
+        self.files.iter().map(|(_, file)| file)
+    }
 }
 
 /// A medium, and when it was last read.

@@ -3,7 +3,6 @@
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Router;
 use axum::body::{Body, Bytes};
@@ -26,27 +25,15 @@ use crate::cluster::Directory;
 use crate::cluster::Found;
 use crate::http::boot_part::Part;
 use crate::http::ranges;
+use crate::images::http::client;
 
 /// Bytes that are read from a cache in one request.
 const PIECE_BYTES: u64 = 2 << 20;
-
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Server {
     directory: Directory,
     media: Arc<BootMedia>,
     client: Client,
-}
-
-/// A client for reading from image caches.
-pub(crate) fn client(transport: &Transport) -> reqwest::Result<Client> {
-    let client =
-        bessemer_runtime::http_client().connect_timeout(CONNECT_TIMEOUT).read_timeout(READ_TIMEOUT);
-    match transport.http_client() {
-        Some(tls) => client.tls_backend_preconfigured(tls).build(),
-        None => client.build(),
-    }
 }
 
 pub(crate) fn router(directory: Directory, media: Arc<BootMedia>, transport: &Transport) -> Router {

@@ -170,6 +170,10 @@ impl Images for Link {
     fn urls_for(&self, _: CommandId, _: &v1::Image) -> Vec<String> {
         vec!["http://cache/image".to_owned()]
     }
+
+    async fn check_urls(&self, _: CommandId, _: &v1::Image) -> Result<(), PrepareError> {
+        Ok(())
+    }
 }
 
 #[tonic::async_trait]

@@ -1,6 +1,8 @@
 //! The image caches, as the conductor asks them.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+pub(crate) mod http;
+
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use bessemer_access::{ClusterChannel as Channel, OwnCluster};
@@ -18,6 +20,7 @@ use bessemer_proto::v1::{
     Image, PinContainerRequest, PinnedContainer, PrepareImageRequest, PrepareProgress, RelayPeer,
     UpdateRelayMemberRequest,
 };
+use bessemer_runtime::chain;
 use bessemer_runtime::tls::{InvalidUrl, Transport};
 use bessemer_runtime::trace::{self, Trace};
 use tonic::{Code, Request, Status};
@@ -80,6 +83,9 @@ pub(crate) trait Images: Send + Sync {
 
     /// Where an image can be read for a deployment: signed, if caches want that.
     fn urls_for(&self, deployment: CommandId, image: &Image) -> Vec<String>;
+
+    /// Fails if the caches refuse [`Self::urls_for`], as they do when the signing keys differ.
+    async fn check_urls(&self, deployment: CommandId, image: &Image) -> Result<(), PrepareError>;
 }
 
 /// The caches of this site. Each image has one that is asked first, by all conductors, so that one of them prepares it.
@@ -90,6 +96,7 @@ pub(crate) struct ImageCaches {
     caches: Mutex<Vec<Cache>>,
     /// Signs URLs, if they are signed.
     key: Option<PermitKey>,
+    http: OnceLock<reqwest::Result<reqwest::Client>>,
 }
 
 #[derive(Debug, Clone)]
@@ -143,6 +150,7 @@ impl ImageCaches {
             caches: Mutex::default(),
             cluster: OwnCluster::default(),
             key,
+            http: OnceLock::new(),
         };
         caches.set_urls(urls)?;
         Ok(caches)
@@ -334,6 +342,16 @@ impl Images for ImageCaches {
         };
         let sign = |url: &String| permit.sign_url(url, key).unwrap_or_else(|| url.clone());
         image.urls.iter().map(sign).collect()
+    }
+
+    async fn check_urls(&self, deployment: CommandId, image: &Image) -> Result<(), PrepareError> {
+        let client = self.http.get_or_init(|| http::client(&self.transport)).as_ref();
+        let client = client.map_err(|error| PrepareError::Transient { message: chain(error) })?;
+        let urls = self.urls_for(deployment, image);
+        http::find_refusal(client, &urls).await.map_or(Ok(()), |message| {
+            let reason = Reason::SourceUnavailable.as_str().to_owned();
+            Err(PrepareError::Refused { reason, message })
+        })
     }
 }
 

@@ -1,0 +1,40 @@
+//! A conductor and an image cache whose signing keys differ.
+
+use std::fs;
+
+use bessemer_testkit::{Cluster, Options};
+
+use crate::images::{LARGE_DISK_BYTES, assert_holds_image, deployment};
+use crate::members::said;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rebuild_with_a_wrong_url_key_leaves_the_system_running() {
+    let key = tempfile::NamedTempFile::new().unwrap();
+    fs::write(key.path(), "the first key, which has at least 32 bytes").unwrap();
+    let options = Options {
+        members: 1,
+        conductors: 1,
+        nats: false,
+        cache_config: format!("url_key_files = [{:?}]\n", key.path()),
+        conductor_config: format!("[signed_urls]\nkey_file = {:?}\n", key.path()),
+        ..Options::default()
+    };
+    let mut cluster = Cluster::start(&options).await.unwrap();
+    let node = cluster.available_node("n", LARGE_DISK_BYTES).await.unwrap();
+    cluster.deploy("n", deployment(&cluster)).await.unwrap();
+    cluster.until_state("n", "active").await.unwrap();
+    let orders = cluster.disk(&node).with_file_name("orders.log");
+    let orders_before = fs::read_to_string(&orders).unwrap();
+
+    fs::write(key.path(), "the second key, which has at least 32 bytes").unwrap();
+    cluster.caches[0].process.restart().unwrap();
+    said(&cluster.bessemer(&[1], &["node", "rebuild", "n"]).unwrap());
+    let error = cluster.until_state("n", "deploy failed").await.unwrap().status.unwrap().last_error;
+    assert!(error.contains("URL_NOT_SIGNED") && error.contains("url_key_files"), "{error}");
+    assert_eq!(fs::read_to_string(orders.with_file_name("power")).unwrap(), "on");
+    assert_eq!(fs::read_to_string(&orders).unwrap(), orders_before);
+
+    said(&cluster.bessemer(&[1], &["node", "abort", "n"]).unwrap());
+    cluster.until_state("n", "active").await.unwrap();
+    assert_holds_image(&cluster, &node);
+}
