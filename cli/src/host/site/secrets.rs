@@ -17,6 +17,9 @@ pub(super) const FILE: &str = "join.json";
 
 const VERSION: u32 = 1;
 
+/// The files that are never valid when they are empty.
+const KEY_FILES: [&str; 4] = ["ca.pem", "ca-key.pem", "secret-keys", "url-key"];
+
 #[derive(Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Secrets {
@@ -39,6 +42,23 @@ pub(super) fn no_randomness() -> Failure {
 pub(super) fn key_lines(text: &str) -> impl Iterator<Item = (&str, &str)> {
     let lines = text.lines().map(str::trim).filter(|line| !line.starts_with('#'));
     lines.filter_map(|line| Some((line.split_whitespace().next()?, line)))
+}
+
+fn is_empty_key(name: &str, text: &str) -> bool {
+    KEY_FILES.contains(&name) && text.trim().is_empty()
+}
+
+/// Fails if a key file is empty, which stops the services at their next start.
+pub(super) fn check_key_files(place: &Place) -> Result<(), Failure> {
+    for name in KEY_FILES {
+        if place.read(name)?.is_some_and(|text| is_empty_key(name, &text)) {
+            return Err(Failure::failed(format!(
+                "{} is empty; copy it from another host, or repeat `bessemer init` to restore it from {FILE}",
+                place.file(name).display()
+            )));
+        }
+    }
+    Ok(())
 }
 
 impl Secrets {
@@ -97,10 +117,13 @@ impl Secrets {
         ]
     }
 
-    /// Takes the content of the files that exist, because keys are rotated there.
+    /// Takes the content of the files that exist, because keys are rotated there. An emptied key
+    /// file does not replace its copy.
     pub(super) fn take_files(&mut self, directory: &Path) -> Result<(), Failure> {
         for (name, content, _) in self.files() {
-            if let Some(text) = place::read(&directory.join(name))? {
+            if let Some(text) = place::read(&directory.join(name))?
+                && !is_empty_key(name, &text)
+            {
                 *content = text;
             }
         }

@@ -158,6 +158,7 @@ impl Manager {
         }
         let record = self.record.lock().await;
         self.report("files", block_in_place(|| self.write_files(&view)));
+        self.report("keys", secrets::check_key_files(&self.place));
         let keys = self.place.read("secret-keys").ok().flatten().unwrap_or_default();
         self.status.send_modify(|status| {
             status.rotations =

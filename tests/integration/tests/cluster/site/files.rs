@@ -115,3 +115,17 @@ async fn init_keeps_the_settings_of_a_file_with_a_latin_1_comment() {
     site.init(1, "").await.unwrap();
     assert!(String::from_utf8_lossy(&fs::read(&path).unwrap()).contains("deploys = 7"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_emptied_key_file_is_reported_and_its_copy_is_kept() {
+    let site = Site::of(1).await;
+    let copy = site.read(1, "join.json");
+    for name in ["url-key", "secret-keys", "ca-key.pem"] {
+        let key = site.read(1, name);
+        fs::write(site.path(&format!("h1/etc/{name}")), "").unwrap();
+        site.until(1, "doctor", &format!("{name} is empty")).await;
+        assert_eq!(site.read(1, "join.json"), copy, "{name}");
+        site.init(1, "").await.unwrap();
+        assert_eq!(site.read(1, name), key, "{name}");
+    }
+}
