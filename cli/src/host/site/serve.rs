@@ -14,7 +14,8 @@ use crate::output::print;
 pub(crate) struct Serve {
     #[command(flatten)]
     place: Place,
-    /// Run only the host manager, because the other services have processes of their own
+    /// Run only the host manager, because the other services have processes of their own. A new
+    /// host joins its cluster only without this option
     #[arg(long)]
     manager_only: bool,
 }

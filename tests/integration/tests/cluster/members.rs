@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bessemer_client::Client;
-use bessemer_proto::v1::{CreateNodeRequest, NodeSpec};
+use bessemer_proto::v1::{CreateNodeRequest, GetStatusRequest, NodeSpec};
 use bessemer_testkit::{Cluster, Options};
 use tokio::task::JoinHandle;
 use uuid::Uuid;
@@ -141,4 +141,16 @@ async fn commands_get_past_a_member_that_hangs_or_has_not_joined() {
         );
         assert!(said(&cluster.bessemer(&order, &["node", "list"]).unwrap()).contains(&name));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn doctor_does_not_advise_recovery_on_a_member_that_has_not_joined() {
+    let options = Options { members: 1, conductors: 0, nats: false, ..Options::default() };
+    let mut cluster = Cluster::start(&options).await.unwrap();
+    let new = cluster.start_new_member().unwrap();
+    cluster.client_of(&[new]).unwrap().get_status(GetStatusRequest {}).await.unwrap();
+    let output = cluster.bessemer(&[new], &["doctor"]).unwrap();
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert!(!output.status.success(), "{report}");
+    assert!(report.contains("member 2 has not joined") && !report.contains("recover"), "{report}");
 }

@@ -142,6 +142,18 @@ fn certificate(
     }
 }
 
+/// All that a member can report before it has joined: its empty state says nothing of the cluster.
+pub(super) fn not_joined(member_id: u64) -> Finding {
+    Finding {
+        severity: Severity::Problem,
+        about: "members",
+        message: format!("member {member_id} has not joined a cluster, and cannot examine one"),
+        advice: "ask another member with --api; `bessemer serve` joins a site's host, \
+                 and `bessemer cluster add` any other member"
+            .to_owned(),
+    }
+}
+
 fn members(seen: &Seen) -> Vec<Finding> {
     let mut subject = Subject("members", Vec::new());
     for SeenMember { member, said } in &seen.members {

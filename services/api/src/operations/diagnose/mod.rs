@@ -29,6 +29,11 @@ impl Api {
         let state = self.ledger.state();
         let caches = self.image_caches();
         let members = self.list_members(requester, v1::ListMembersRequest {}).await?.members;
+        if members.is_empty() {
+            let mut diagnosis = v1::Diagnosis::default();
+            diagnosis.findings.push(to_proto(examine::not_joined(self.config.member_id)));
+            return Ok(diagnosis);
+        }
         let members = join_all(members.into_iter().map(|it| self.see_member(requester, it)));
         let (members, versions, images, mut hosts, inventory) = tokio::join!(
             members,

@@ -223,7 +223,10 @@ impl SeenSite<'_> {
             } else if self.cluster.members.iter().all(|it| it.member.id != *id) {
                 subject.warn(
                     format!("host {id} has no member"),
-                    format!("empty its member's data and repeat `bessemer init` there; {retire}"),
+                    format!(
+                        "empty its member's data and repeat `bessemer init` there, then without \
+                         systemd `bessemer serve`; {retire}"
+                    ),
                 );
             } else if status.is_none() {
                 subject.warn(
