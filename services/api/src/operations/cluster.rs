@@ -1,6 +1,6 @@
 //! The cluster itself.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use bessemer_domain::ids::ConductorId;
 use bessemer_domain::site::HostState;
@@ -10,11 +10,15 @@ use bessemer_proto::{message, v1};
 use bessemer_runtime::disk::Space;
 use bessemer_wire::{Failure, conductor};
 use futures::StreamExt;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use crate::operations::api::{Answers, Api};
 use crate::operations::caller::{Caller, Requester};
 use crate::operations::ledger_error;
+
+/// How long a new leader gets to learn the state of its followers. Until then it reports them as
+/// down or behind.
+const NEW_LEADER_DELAY: Duration = Duration::from_millis(500);
 
 impl Api {
     /// As this member sees it, so that it answers when there is no leader too.
@@ -183,7 +187,14 @@ impl Api {
         request: v1::TransferLeaderRequest,
     ) -> Result<v1::ChangeMembersResponse, Failure> {
         let change = Change::TransferLeader { id: member_id(request.id)? };
-        self.change_members(change).await
+        let mut response = self.change_members(change).await?;
+        let deadline = Instant::now() + NEW_LEADER_DELAY;
+        let is_current = |it: &v1::Member| it.up == Some(true) && it.lag == Some(0);
+        while !response.members.iter().all(is_current) && Instant::now() < deadline {
+            sleep(NEW_LEADER_DELAY / 20).await;
+            response.members = self.members().await;
+        }
+        Ok(response)
     }
 }
 
