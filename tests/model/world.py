@@ -166,7 +166,8 @@ class World:
         return replace(status, is_busy=is_moving, is_moving=is_moving)
 
     def wait_for_moves(self, node: Node) -> None:
-        if node.vlans:
+        # Work from a backup stays pending until the hold is released.
+        if node.vlans and not (node.is_held and node.has_held_work):
             self.services.wait_until(lambda: not self.status(node).is_busy, f"node {node.name} to rest")
 
     def check_port(self, node: Node) -> None:
