@@ -238,6 +238,7 @@ impl Cluster {
     pub fn last_words(&self) -> String {
         let processes = self.members.iter().chain(&self.conductors);
         let processes = processes.chain(self.caches.iter().map(|cache| &cache.process));
+        let processes = processes.chain(self.nats.iter().map(|nats| &nats.process));
         processes.map(Process::last_words).collect::<Vec<_>>().join("\n")
     }
 
