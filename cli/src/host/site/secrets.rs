@@ -53,7 +53,7 @@ pub(super) fn check_key_files(place: &Place) -> Result<(), Failure> {
     for name in KEY_FILES {
         if place.read(name)?.is_some_and(|text| is_empty_key(name, &text)) {
             return Err(Failure::failed(format!(
-                "{} is empty; copy it from another host, or repeat `bessemer init` to restore it from {FILE}",
+                "{} is empty; restore it from another host, or from its copy in {FILE}",
                 place.file(name).display()
             )));
         }
