@@ -74,18 +74,19 @@ async fn probe(client: &Client, url: &str) -> Response {
 #[cfg(test)]
 mod tests {
     use axum::Router;
-    use axum::routing::get;
+    use axum::http::Uri;
 
     use super::*;
 
     #[tokio::test]
     async fn only_a_cache_refuses_and_only_if_none_accepts() {
         let problem = r#"{"reason": "URL_EXPIRED", "message": "too old"}"#;
-        let router = Router::new()
-            .route("/accepts/raw", get(async || StatusCode::RANGE_NOT_SATISFIABLE))
-            .route("/refuses/raw", get(async move || (StatusCode::FORBIDDEN, problem)))
-            .route("/proxy/raw", get(async || (StatusCode::FORBIDDEN, "denied")))
-            .route("/silent/raw", get(std::future::pending::<()>));
+        let router = Router::new().fallback(async move |uri: Uri| match uri.path() {
+            "/accepts/raw" => (StatusCode::RANGE_NOT_SATISFIABLE, ""),
+            "/refuses/raw" => (StatusCode::FORBIDDEN, problem),
+            "/proxy/raw" => (StatusCode::FORBIDDEN, "denied"),
+            _ => std::future::pending().await,
+        });
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let base = format!("http://{}", listener.local_addr().unwrap());
         tokio::spawn(axum::serve(listener, router).into_future());
