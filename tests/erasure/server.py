@@ -10,7 +10,7 @@ from typing import Any
 from testbed import web
 from testbed.checks import check
 from testbed.cluster import Cluster
-from testbed.vm.bmc import Bmc
+from testbed.redfish import Bmc, CallbackSystem
 from testbed.vm.lab import Lab
 from testbed.vm.qemu import BOOT_SECONDS, Machine, tap
 from testbed.vm.tpm import Tpm
@@ -66,8 +66,7 @@ class Server:
         self.machine = Machine(lab, "bios", tap(lab, "lan", MAC, f"{HOST}/24"))
         self.first_disk = self._create_medium(self.machine.disk, serial="")
         lab.dhcp("dhcp-range=10.77.0.100,10.77.0.100")
-        bmc = Bmc(self._power_on, self.machine.power_off, "Legacy")
-        lab.callback(bmc.close)
+        bmc = Bmc(lab, CallbackSystem(self._power_on, self.machine.power_off, "Legacy"))
 
         self.cluster = cluster = lab.enter_context(Cluster(directory=lab.dir / "cluster", host=HOST, tls=True))
         cluster.cli_seconds += BOOT_SECONDS

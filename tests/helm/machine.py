@@ -14,7 +14,7 @@ from network import GATEWAY, ON_MACHINE
 from release import Release
 from testbed.checks import check
 from testbed.processes import Process, Processes, kill, run
-from testbed.vm.bmc import SYSTEM, Bmc
+from testbed.redfish import SYSTEM, Bmc, CallbackSystem
 
 MAC = "52:54:00:00:00:01"
 NODE = "nodes/metal3~host"
@@ -41,7 +41,7 @@ class Machine:
         self._disk = release.processes.dir / "disk"
         self._agent: Process | None = None
         self._is_booting = threading.Event()
-        bmc = Bmc(self._power_on, self._power_off, "UEFI")
+        bmc = Bmc(release.processes, CallbackSystem(self._power_on, self._power_off, "UEFI"))
         release.kubelet.extra_targets[GATEWAY, BMC_PORT] = ("127.0.0.1", int(bmc.url.rpartition(":")[2]))
 
     def enroll(self) -> None:

@@ -9,10 +9,10 @@ import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
-from import_site import LISTINGS, MACHINES, USER, Api, Ironic, Item, fill
-from recording_bmc import SYSTEM, Bmc, Request
+from import_site import LISTINGS, MACHINES, USER, Api, Ironic, Item, ReadOnlyBmc, fill
 from testbed.checks import run_checks
 from testbed.cluster import Cluster
+from testbed.redfish import SYSTEM, Request
 
 ACTOR = "importer"
 FAILED_NODE = "fake-failed"
@@ -55,7 +55,7 @@ class Report:
 class Site:
     """Ironic, the cluster that takes over from it, and the BMCs that both know."""
 
-    def __init__(self, ironic: Ironic, cluster: Cluster, bmcs: dict[str, Bmc]) -> None:
+    def __init__(self, ironic: Ironic, cluster: Cluster, bmcs: dict[str, ReadOnlyBmc]) -> None:
         self.ironic = ironic
         self.cluster = cluster
         self.bmcs = bmcs
@@ -233,7 +233,7 @@ CHECKS = [
 
 def main() -> None:
     with Cluster() as cluster:
-        bmcs = {name: cluster.enter_context(Bmc(power_state).running()) for name, power_state in MACHINES.items()}
+        bmcs = {name: ReadOnlyBmc(cluster, power_state) for name, power_state in MACHINES.items()}
         ironic = Ironic(cluster)
         fill(ironic.api, bmcs)
         for bmc in bmcs.values():

@@ -10,9 +10,9 @@ from typing import Any
 
 import bcrypt
 import requests
-from recording_bmc import SYSTEM, USERNAME, Bmc
 from testbed.checks import wait_until
 from testbed.processes import Processes, run
+from testbed.redfish import SYSTEM, Bmc, Json, System
 from testbed.web import is_listening, reserve_port
 
 Item = dict[str, Any]
@@ -79,6 +79,7 @@ LISTINGS = {
     "runbooks": "runbooks?detail=true",
 }
 
+BMC_USER = "operator"
 # The Redfish nodes, and the power states of their machines.
 MACHINES = {
     "redfish-enroll": "Off",
@@ -154,7 +155,32 @@ class Ironic:
         processes.wait_until(lambda: is_listening(port) and self.api.call("GET", "drivers")["drivers"], "Ironic")
 
 
-def fill(api: Api, bmcs: dict[str, Bmc]) -> None:
+class Server(System):
+    """Has the properties that Ironic's Redfish client reads."""
+
+    def properties(self) -> Json:
+        reset_types = ["On", "ForceOff", "GracefulShutdown", "ForceRestart"]
+        return {
+            "Manufacturer": "Example",
+            "Model": "Server",
+            "BiosVersion": "1.0",
+            "Status": {"State": "Enabled", "Health": "OK"},
+            "Boot": {"BootSourceOverrideTarget@Redfish.AllowableValues": ["None", "Pxe", "Cd", "Hdd"]},
+            "Actions": {"#ComputerSystem.Reset": {"ResetType@Redfish.AllowableValues": reset_types}},
+        }
+
+
+class ReadOnlyBmc(Bmc[Server]):
+    """A BMC with a password of its own, and with a tenant's ISO that a client might eject."""
+
+    def __init__(self, owner: Processes, power_state: str) -> None:
+        server = Server("UEFI", is_on=power_state == "On")
+        server.media["CD"] = "http://127.0.0.1:1/tenant.iso"
+        self.password = secrets.token_hex(8)
+        super().__init__(owner, server, login=(BMC_USER, self.password), has_managers=True, is_read_only=True)
+
+
+def fill(api: Api, bmcs: dict[str, ReadOnlyBmc]) -> None:
     """Creates the site. Each node is named after its hardware type and its state."""
     chassis = api.call("POST", "chassis", {"description": "Rack 1", "extra": {"row": "A"}})
     api.call("POST", "chassis", {})
@@ -166,7 +192,7 @@ def fill(api: Api, bmcs: dict[str, Bmc]) -> None:
     move_nodes(api)
 
 
-def create_nodes(api: Api, bmcs: dict[str, Bmc], chassis: str) -> None:
+def create_nodes(api: Api, bmcs: dict[str, ReadOnlyBmc], chassis: str) -> None:
     instance = {"image_source": "http://127.0.0.1:1/os.qcow2", "image_checksum": "ab" * 32, "display_name": "web-1"}
     particular: dict[str, Item] = {
         "fake-enroll": {"description": "Not cabled yet"},
@@ -191,11 +217,11 @@ def create_nodes(api: Api, bmcs: dict[str, Bmc], chassis: str) -> None:
         api.call("POST", "nodes", node | particular.get(name, {}))
 
 
-def driver_info(bmc: Bmc) -> Item:
+def driver_info(bmc: ReadOnlyBmc) -> Item:
     return {
         "redfish_address": bmc.url,
         "redfish_system_id": SYSTEM,
-        "redfish_username": USERNAME,
+        "redfish_username": BMC_USER,
         "redfish_password": bmc.password,
         "deploy_iso": "http://127.0.0.1:1/deploy.iso",
     }

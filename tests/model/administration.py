@@ -73,7 +73,7 @@ def swap_addresses(world: World, _step: Step) -> None:
 def accept_machine(world: World, step: Step) -> None:
     node = world.node(step)
     if reach(world, node, ()):
-        machine = world.addresses[node.address].machine
+        machine = world.addresses[node.address].system
         if machine.name != node.name and any(each.port for each in world.machines.values()):
             # The node's link would name another machine's switch port, and the model has no LLDP.
             return

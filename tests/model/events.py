@@ -16,7 +16,7 @@ from .world import World
 
 def swap_bmcs(world: World, _step: Step) -> None:
     first, second = world.addresses.values()
-    first.machine, second.machine = second.machine, first.machine
+    first.systems, second.systems = second.systems, first.systems
     for order in world.orders:
         order.must_succeed = False
     for node in world.records.nodes.values():

@@ -3,7 +3,6 @@
 import re
 import shutil
 import signal
-import threading
 import uuid
 from dataclasses import dataclass
 from enum import Enum
@@ -13,6 +12,7 @@ from pathlib import Path
 from testbed import web
 from testbed.cluster import Cluster
 from testbed.processes import Process, kill
+from testbed.redfish import Json, System
 
 from .disks import GIB, Disk
 from .ports import IDLE_VLAN, SERVICE_VLANS, Port
@@ -46,15 +46,15 @@ class Exposure:
     port: Port
 
 
-class Machine:
+class Machine(System):
     def __init__(self, cluster: Cluster, name: str) -> None:
+        super().__init__("Legacy")
         self.name, self._cluster = name, cluster
         self._dir = cluster.dir / f"machine-{name}"
         self._dir.mkdir()
         self._numbers = count(1)
         self._agent: Process | None = None
         self._token = b""
-        self.lock = threading.RLock()
         self.running = Running.OFF
         # Whether somebody relies on what runs, and each such thing that the BMC has cut off.
         self.is_in_use = False
@@ -72,8 +72,6 @@ class Machine:
         self.has_lost_agent = False
         # Whether a restore has happened since its last power request and the last call for its port.
         self.is_port_forgotten = False
-        self.cd: str | None = None
-        self.boot = {"Target": "None", "Enabled": "Disabled", "Mode": "Legacy"}
         self.install_board()
         # By role, in the order of their slots.
         self.disks: dict[str, Disk] = {}
@@ -100,6 +98,17 @@ class Machine:
             self.has_lost_agent = self.is_port_forgotten = False
             self._observe()
 
+    def properties(self) -> Json:
+        return {"UUID": self.board.uuid, "SerialNumber": self.board.serial}
+
+    def is_on(self) -> bool:
+        return self.running != Running.OFF
+
+    def cut_power(self) -> None:
+        if self.is_in_use:
+            self.power_cuts.append(self.running)
+        self.power_off()
+
     def power_off(self) -> None:
         if self._agent:
             kill(self._agent)
@@ -110,7 +119,7 @@ class Machine:
         if self.running != Running.OFF:
             return
         boots_cd = self.boot["Target"] == "Cd" and self.boot["Enabled"] != "Disabled"
-        iso = web.request("GET", self.cd).body if boots_cd and self.cd else b""
+        iso = web.request("GET", cd).body if boots_cd and (cd := self.media["CD"]) else b""
         if self.boot["Enabled"] == "Once":
             self.boot |= {"Target": "None", "Enabled": "Disabled"}
         if token := re.search(rb"token (\S+)", iso):

@@ -1,4 +1,4 @@
-"""An HTTP server on loopback, for the BMCs and the image origin."""
+"""An HTTP server on loopback, for the switch and the image origin."""
 
 import threading
 from collections.abc import Callable

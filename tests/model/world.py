@@ -8,12 +8,12 @@ from dataclasses import dataclass, field, replace
 from itertools import count
 
 from testbed.checks import TIMEOUT
+from testbed.redfish import Bmc
 
 from . import oracle
 from .machine import Machine, Running
 from .oracle import Deployment, Node, Order, Rule, Violation
 from .origin import Origin
-from .redfish import BmcAddress
 from .services import Reply, Services, Status
 from .steps import Step
 from .switch import Switch
@@ -73,7 +73,7 @@ class World:
         self.services, self.actions, self.tally = services, actions, tally
         self.origin = Origin(services)
         self.machines = {name: Machine(services, name) for name in NAMES}
-        self.addresses = {name: BmcAddress(services, self.machines[name]) for name in NAMES}
+        self.addresses = {name: Bmc(services, self.machines[name]) for name in NAMES}
         self.switch = Switch(services, self.machines)
         self.records = Records()
         self.backup: Records | None = None
@@ -93,10 +93,10 @@ class World:
     def machine(self, node: Node) -> Machine:
         """Returns the machine with the node's board, or else the one at its BMC address."""
         owned = (machine for machine in self.machines.values() if machine.board == node.board)
-        return next(owned, self.addresses[node.address].machine)
+        return next(owned, self.addresses[node.address].system)
 
     def is_reachable(self, node: Node) -> bool:
-        return self.addresses[node.address].machine.board == node.board
+        return self.addresses[node.address].system.board == node.board
 
     def orders_of(self, node: Node) -> list[Order]:
         return [order for order in self.orders if order.node is node]

@@ -9,11 +9,11 @@ from typing import Any
 
 from model.disks import image
 from model.machine import Running
-from model.redfish import BmcAddress
 from model.server import serve
 from testbed.checks import Failure, check
 from testbed.cluster import Cluster
 from testbed.processes import kill
+from testbed.redfish import Bmc
 from testbed.web import Response
 
 from .backend import Backend
@@ -62,7 +62,7 @@ class Lab(Cluster):
         machine = WiredMachine(self, self.switch, name, wired_to)
         self.machines.append(machine)
         self.watch.add(machine)
-        bmc = {"address": BmcAddress(self, machine).url, "username": "admin", "password": "password"}
+        bmc = {"address": Bmc(self, machine).url, "username": "admin", "password": "password"}
         fields = [f"--driver-info=redfish_{key}={value}" for key, value in bmc.items()]
         fields += ["--inspect-interface=agent", "--property=disk_wait_seconds=1", f"--port={machine.board.mac}"]
         self.cli("node", "create", f"--name={name}", "--driver=redfish", *fields)

@@ -16,7 +16,7 @@ from testbed import web
 from testbed.checks import Failure, check
 from testbed.cluster import BIN, REPOSITORY, TARGET, Cluster
 from testbed.processes import output, run
-from testbed.vm.bmc import Bmc, Json
+from testbed.redfish import Bmc, CallbackSystem
 from testbed.vm.lab import Lab
 from testbed.vm.qemu import Machine, cd, tap
 
@@ -58,14 +58,13 @@ def build(directory: Path, cache: Path) -> None:
         run("qemu-img", "convert", "-f", "raw", "-O", "qcow2", images / "os-bios.raw", images / "os-bios.qcow2")
 
 
-class SensingBmc(Bmc):
+class SensingSystem(CallbackSystem):
     """Boots the machine by BIOS, and reports it as off once it has shut itself down."""
 
     def __init__(self, lab: Lab, machine: Machine) -> None:
         self._machine, self._iso = machine, lab.dir / "cd.iso"
         self.shutdowns, self._is_running = 0, False
         super().__init__(self._boot_machine, machine.power_off, "Legacy")
-        lab.callback(self.close)
 
     def _boot_machine(self, target: str, url: str) -> None:
         if target == "Cd":
@@ -73,11 +72,11 @@ class SensingBmc(Bmc):
         self._machine.power_on(*(cd(self._iso) if target == "Cd" else []))
         self._is_running = True
 
-    def _resources(self) -> dict[str, Json]:
+    def is_on(self) -> bool:
         if self._is_running and POWER_DOWN in self._machine.console():
             self._is_on = self._is_running = False
             self.shutdowns += 1
-        return super()._resources()
+        return super().is_on()
 
 
 class Site:
@@ -96,7 +95,7 @@ class Site:
         for disk in self.disk, self.protected:
             run("sfdisk", disk, stdin="label: gpt\nstart=2048\n")
         self.protected_digest = digest(self.protected)
-        self.bmc = SensingBmc(lab, self.machine)
+        self.bmc = Bmc(lab, SensingSystem(lab, self.machine))
         lab.dhcp(f"dhcp-range={GUEST},{GUEST}")
 
         self.cluster = cluster = lab.enter_context(Cluster(directory=lab.dir / "cluster", host=HOST, tls=True))
@@ -168,7 +167,7 @@ def partition(site: Site) -> None:
     site.deploy("partition.raw", "--image-type=partition", "--swap-mb=16")
     for task in "make swap", "install grub to disk":
         site.expect_task(task)
-    check(site.bmc.shutdowns == 1, "the machine did not power itself off")
+    check(site.bmc.system.shutdowns == 1, "the machine did not power itself off")
     site.expect_boot("/dev/vda2")
 
 

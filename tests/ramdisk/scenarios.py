@@ -16,7 +16,7 @@ from testbed import web
 from testbed.checks import Failure, check
 from testbed.cluster import BIN, Cluster
 from testbed.processes import run
-from testbed.vm.bmc import Bmc
+from testbed.redfish import Bmc, CallbackSystem
 from testbed.vm.lab import Lab
 from testbed.vm.qemu import BOOT_SECONDS, Machine, card, cd, tap, usb_stick
 from testbed.vm.switch import Switch
@@ -88,15 +88,13 @@ def enroll(cluster: Cluster, bmc_url: str, *options: str) -> None:
     verb(cluster, "manage")
 
 
-def attach_bmc(lab: Lab, machine: Machine, mode: str = "UEFI") -> Bmc:
+def attach_bmc(lab: Lab, machine: Machine, mode: str = "UEFI") -> Bmc[CallbackSystem]:
     """A BMC that boots the machine from the inserted ISO or from its disk."""
 
     def power_on(target: str, url: str) -> None:
         machine.power_on(*(cd(download(url, lab.dir / "cd.iso")) if target == "Cd" else []))
 
-    bmc = Bmc(power_on, machine.power_off, mode)
-    lab.callback(bmc.close)
-    return bmc
+    return Bmc(lab, CallbackSystem(power_on, machine.power_off, mode))
 
 
 def builder(builds: Builds, home: Path) -> None:
@@ -197,8 +195,7 @@ def http_boot(builds: Builds, home: Path) -> None:
             no_pxe = [f"-fw_cfg name=opt/org.tianocore/IPv{it}PXESupport,string=n" for it in (4, 6)]
             machine.power_on(*" ".join(no_pxe).split(), "-set", "device.lan-card.bootindex=0")
 
-        bmc = Bmc(power_on, machine.power_off, "UEFI")
-        lab.callback(bmc.close)
+        bmc = Bmc(lab, CallbackSystem(power_on, machine.power_off, "UEFI"))
         cluster = start_cluster(lab, HOST, ramdisk)
         enroll(cluster, bmc.url)
         # Only Ironic's API accepts this value.
@@ -289,8 +286,7 @@ def kernel_arguments(builds: Builds, home: Path) -> None:
             files = ["-kernel", f"{ramdisk}/vmlinuz", "-initrd", f"{ramdisk}/initramfs.zst"]
             machine.power_on(*files, "-append", arguments)
 
-        bmc = Bmc(power_on, machine.power_off, "Legacy")
-        lab.callback(bmc.close)
+        bmc = Bmc(lab, CallbackSystem(power_on, machine.power_off, "Legacy"))
         lab.dhcp("dhcp-range=10.77.0.100,10.77.0.100")
         cluster = start_cluster(lab, HOST, ramdisk)
         enroll(cluster, bmc.url, "--boot-interface=ipxe")

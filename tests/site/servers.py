@@ -11,10 +11,10 @@ from urllib.parse import urlsplit
 import network
 from model import disks
 from model.machine import Machine, Running
-from model.redfish import BmcAddress
 from testbed import web
 from testbed.checks import wait_until
 from testbed.processes import run
+from testbed.redfish import Bmc
 
 DISK_BYTES = 64 * disks.MIB
 # The file in the ISO from which the ramdisk takes its settings.
@@ -41,7 +41,7 @@ class Server(Machine):
         options = ["-x509", "-nodes", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-subj", "/CN=bmc"]
         run("openssl", "req", *options, "-keyout", key, "-out", certificate)
         listener = f"OPENSSL-LISTEN:443,bind={address},fork,nodelay,verify=0,cert={certificate},key={key}"
-        service = urlsplit(BmcAddress(self._cluster, self).url).netloc
+        service = urlsplit(Bmc(self._cluster, self).url).netloc
         self._cluster.serve(f"bmc-{self.name}", ["socat", listener, f"TCP:{service},nodelay"])
         wait_until(lambda: web.is_listening(443, address), f"the BMC at {address}")
 
@@ -57,7 +57,7 @@ class Server(Machine):
         if self.running != Running.OFF:
             return
         boots_cd = self.boot["Target"] == "Cd" and self.boot["Enabled"] != "Disabled"
-        self._settings = _read_settings(self.cd) if boots_cd and self.cd else {}
+        self._settings = _read_settings(cd) if boots_cd and (cd := self.media["CD"]) else {}
         if self.boot["Enabled"] == "Once":
             self.boot |= {"Target": "None", "Enabled": "Disabled"}
         if self._settings:

@@ -8,11 +8,11 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 
 from testbed.checks import check
+from testbed.redfish import SYSTEMS
 
 from . import policy
 from .origin import checksum
 from .policy import LESSEES, OPERATORS, OWNERS, STAFF, Kind, Role
-from .redfish import SYSTEMS
 from .site import Json, Site
 
 ADMIN, OWNER, LESSEE, EARLIER, STRANGER = Role.ADMIN, Role.OWNER, Role.LESSEE, Role.EARLIER, Role.STRANGER
@@ -250,7 +250,7 @@ class Fixtures:
 
     def redfish(self) -> None:
         destination = self.site.url("destination of a BMC's subscription", "/events", policy.OWNER_REDACTED, ())
-        self.site.origin.redfish.subscription = {"Destination": destination}
+        self.site.origin.subscription["Destination"] = destination
         self.enroll_redfish("redfish", lessee=LESSEE)
 
     def spares(self) -> None:

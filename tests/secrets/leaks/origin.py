@@ -2,14 +2,15 @@
 
 import base64
 import hashlib
-import json
 import threading
+from collections import defaultdict
 from contextlib import ExitStack, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
+from testbed.redfish import ROOT, Json, Reply, Service, System, collection, link
 from testbed.web import LOOPBACK
 
-from .redfish import Redfish
+EVENTS = f"{ROOT}/EventService"
 
 
 def disk(name: str) -> bytes:
@@ -23,15 +24,31 @@ def checksum(name: str) -> str:
     return hashlib.sha256(disk(name)).hexdigest()
 
 
+def system_with_two_drives() -> System:
+    system = System()
+    system.media["USBStick"] = None
+    return system
+
+
 class Origin:
     """`/files/NAME` is a disk image and `/sums/NAME` its checksum file.
 
-    `/drop/...` closes the connection, a path in `redirects` redirects, and all else is 404.
+    `/drop/...` closes the connection, a path in `redirects` redirects, and all else goes to the
+    Redfish service, which has a system of every name. Conductors serve boot media only to real
+    BMCs, so simulated machines cannot test that.
     """
 
     def __init__(self, owner: ExitStack) -> None:
         self.redirects: dict[str, str] = {}
-        self.redfish = Redfish()
+        #: The properties of the BMC's one event subscription.
+        self.subscription: Json = {}
+        self.redfish = Service(defaultdict(system_with_two_drives))
+        self.redfish.extra = {
+            ROOT: {"EventService": link(EVENTS)},
+            EVENTS: {"Subscriptions": link(f"{EVENTS}/Subscriptions")},
+            f"{EVENTS}/Subscriptions": collection(f"{EVENTS}/Subscriptions/1"),
+            f"{EVENTS}/Subscriptions/1": self.subscription,
+        }
         #: The `USER:PASSWORD` of every request.
         self.logins: set[str] = set()
         origin = self
@@ -49,18 +66,8 @@ class Origin:
                 path = self.path.partition("?")[0].rstrip("/")
                 if path.startswith("/drop/"):
                     return
-                if self.command not in ("GET", "HEAD"):
-                    self.send_response(204 if origin.redfish.change(path, json.loads(sent or "{}")) else 404)
-                    self.end_headers()
-                    return
-                body, location = origin.content(path), origin.redirects.get(path)
-                self.send_response(302 if location else 200 if body else 404)
-                if location:
-                    self.send_header("Location", location)
-                self.send_header("Content-Length", str(len(body)))
-                self.end_headers()
-                if self.command != "HEAD":
-                    self.wfile.write(body)
+                file = origin.file(path) if self.command in ("GET", "HEAD") else None
+                (file or origin.redfish.respond(self.command, path, self.headers, sent)).send(self)
 
             do_HEAD = do_POST = do_PATCH = do_DELETE = do_GET
 
@@ -76,11 +83,12 @@ class Origin:
         login = f"user:{password}@" if password else ""
         return f"http://{login}{self.address}{path}" + (f"?expires=1&sig={query}" if query else "")
 
-    def content(self, path: str) -> bytes:
+    def file(self, path: str) -> Reply | None:
         name = path.rpartition("/")[2]
+        if location := self.redirects.get(path):
+            return Reply(302, headers={"Location": location})
         if path.startswith("/files/"):
-            return disk(name)
+            return Reply(200, disk(name))
         if path.startswith("/sums/"):
-            return f"{checksum(name)}  {name}\n".encode()
-        resource = self.redfish.get(path)
-        return json.dumps(resource).encode() if resource else b""
+            return Reply(200, f"{checksum(name)}  {name}\n".encode())
+        return None
