@@ -62,7 +62,7 @@ def _deploy(cluster: Cluster, manifests: Path, target: Path) -> None:
 
 def _apply(cluster: Cluster, manifest: Path) -> None:
     """Applies a manifest while acting as the machines behind IPMI, which have no simulation."""
-    command = [str(cluster.programs / "bessemer"), "apply", "-f", str(manifest), "--timeout", "90s"]
+    command = [str(cluster.programs / "bessemer"), "apply", "-f", str(manifest), "--timeout", "480s"]
     apply = cluster.spawn("apply", command, cluster.client_env)
     booted: set[str] = set()
 

@@ -12,7 +12,7 @@ from harness import outputs, raft_log
 from harness.cluster import ORIGIN, Cluster, url
 from harness.releases import write_json
 
-from .common import pack_log, stop_conductor
+from .common import IMAGE_SHA256, IMAGE_URL, pack_log, stop_conductor
 from .stored_data import AVAILABLE, Fleet
 
 RAMDISK = "--deploy-interface ramdisk"
@@ -20,6 +20,9 @@ BOOT_ISO = f"{RAMDISK} --boot-iso {url(ORIGIN, '/live.iso')}"
 KERNEL = f"{RAMDISK} --kernel {url(ORIGIN, '/vmlinuz')} --ramdisk {url(ORIGIN, '/initrd')}"
 ACTIVE = (*AVAILABLE, f"deploy {BOOT_ISO}")
 RAID = {"raid_config": {"logical_disks": [{"size_gb": 100, "raid_level": "1"}]}}
+FIRMWARE = {"settings": [{"component": "BIOS", "url": url(ORIGIN, "/2.0"), "version": "2.0"}]}
+ANACONDA = f"--deploy-interface anaconda --image {url(ORIGIN, '/os/')}"
+PARTITION = f"--image {IMAGE_URL} --checksum {IMAGE_SHA256} --image-type partition"
 
 
 def _steps(step: str, **fields: object) -> str:
@@ -52,6 +55,12 @@ RELAXED = {
     "kernel-on-media": (AVAILABLE, f"node deploy NODE {KERNEL}"),
     "manual-management": ((), "node create --name manual --driver manual-management"),
     "become-manual": ((), "node set NODE --driver manual-management"),
+    "firmware-version": _service("firmware.update", args=FIRMWARE),
+    "clear-tpm": (("manage",), "node clean NODE --clean-step clear_tpm"),
+    "ansible-partition": (AVAILABLE, f"node deploy NODE --deploy-interface ansible {PARTITION}"),
+    "local-kickstart": (AVAILABLE, f"node deploy NODE {ANACONDA} --ks-template file:///srv/images/site.ks"),
+    "local-boot-iso": (AVAILABLE, f"node deploy NODE {RAMDISK} --boot-iso file:///srv/images/live.iso"),
+    "network-interface": ((), "node set NODE --network-interface flat"),
 }
 
 # By the trait that its rule adds: a general category, a script, case folding and a word class.

@@ -232,3 +232,47 @@ spec:
 ports: ['52:54:00:00:01:11']
 deployment:
   deploy_interface: fake
+---
+apiVersion: bessemer/v1
+kind: Node
+metadata: {name: keys-as-text}
+spec:
+  driver: fake
+  driver_info: {disk_bytes: 33554432}
+  automated_clean: false
+ports: ['52:54:00:00:01:12']
+deployment:
+  image: {source: 'http://127.0.0.1:27905/tiny.raw', checksum: '$IMAGE_SHA256'}
+  config_drive:
+    meta_data:
+      public_keys: |
+        ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEB anna
+---
+apiVersion: bessemer/v1
+kind: Node
+metadata: {name: ansible-partition}
+spec:
+  driver: fake
+  driver_info: {disk_bytes: 33554432}
+  automated_clean: false
+ports: ['52:54:00:00:01:13']
+deployment:
+  deploy_interface: ansible
+  image: {source: 'http://127.0.0.1:27905/tiny.raw', checksum: '$IMAGE_SHA256', image_type: partition}
+  partitions: {root_gb: 1}
+  deploy_steps: [{step: run_playbook, priority: 0}]
+---
+apiVersion: bessemer/v1
+kind: Node
+metadata: {name: anaconda-unverified}
+spec:
+  driver: ipmi
+  driver_info: {ipmi_address: 127.0.0.1, ipmi_port: 27972, ipmi_username: anaconda-unverified, ipmi_password: sample}
+  automated_clean: false
+ports: ['52:54:00:00:01:14']
+deployment:
+  deploy_interface: anaconda
+  image: {source: 'http://127.0.0.1:27905/live.tar'}
+  kernel: http://127.0.0.1:27905/vmlinuz
+  ramdisk: http://127.0.0.1:27905/initrd
+  anaconda: {stage2: 'http://127.0.0.1:27905/install.img'}
