@@ -2,7 +2,8 @@
 """Freezes the stored formats and public interfaces of a release in tests/compat/frozen/RELEASE.
 
 Refuses to overwrite any file. A part added to a finished release gets its own checksum file.
-Needs cargo, tar, zstd, protoc and libfaketime. See docs/compatibility.md.
+Needs cargo, tar, zstd, protoc, qemu-img, nats-server and libfaketime. See
+docs/compatibility.md.
 """
 
 import argparse
@@ -20,7 +21,7 @@ from harness import checksums
 from harness.cluster import Cluster
 from harness.releases import FROZEN, INPUTS, REPOSITORY, write_json
 from interfaces import cli, config, proto, routes, rust, sdk, variables
-from samples import access, deployments, replay, signed_url, site, stored_data
+from samples import access, deployments, level_6, replay, signed_url, site, stored_data, three_hosts
 
 
 @dataclass(frozen=True)
@@ -96,7 +97,9 @@ PARTS: dict[str, tuple[Callable[[Job], None], tuple[str, ...]]] = {
     "deployments": (lambda job: deployments.generate(job.cluster, job.output), ("deployments",)),
     "ambiguous-yaml": (lambda job: deployments.generate_ambiguous(job.cluster, job.output), ("ambiguous-yaml",)),
     "replay": (lambda job: replay.generate(job.cluster, job.output), ("replay",)),
+    "level-6": (lambda job: level_6.generate(job.cluster, job.output), ("level-6",)),
     "site": (lambda job: site.generate(job.cluster, job.output), ("site",)),
+    "three-hosts": (lambda job: three_hosts.generate(job.cluster, job.output), ("three-hosts",)),
     "access": (lambda job: access.generate(job.cluster, job.output), ("access.tar.zst",)),
     "signed-url": (lambda job: signed_url.generate(job.cluster, job.output), ("signed-url.tar.zst",)),
     "config": (freeze_config, ("config",)),

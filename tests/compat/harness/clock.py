@@ -21,3 +21,9 @@ def shifted(offset: str) -> dict[str, str]:
 def soon_after(file: Path) -> dict[str, str]:
     """Sets the clock to an hour after a frozen file was written, so that it never expires."""
     return shifted(f"{file.stat().st_mtime + 3600 - time.time():+.0f}")
+
+
+def remove_files_of(pid: int) -> None:
+    """Removes the shared memory that libfaketime leaves behind if its process is killed."""
+    for name in (f"faketime_shm_{pid}", f"sem.faketime_sem_{pid}"):
+        Path("/dev/shm", name).unlink(missing_ok=True)

@@ -2,6 +2,8 @@
 
 import shutil
 import subprocess
+import time
+from collections.abc import Sequence
 from pathlib import Path
 
 from . import web
@@ -10,13 +12,17 @@ from .releases import BIN
 
 # isort: split
 import testbed.cluster
+from testbed.checks import Failure
 from testbed.toml import toml_document as toml_document
 
 # The frozen data contains the addresses of the member, the image server and the image origin.
 API, REST, CACHE, IMAGES, CONDUCTOR, ORIGIN, BOOT = range(27900, 27907)
-API_METRICS, CONDUCTOR_METRICS, CACHE_METRICS, RECORDER = range(27907, 27911)
+API_METRICS, CONDUCTOR_METRICS, CACHE_METRICS, RECORDER, DEVICES = range(27907, 27912)
 PORTS = {"api": API, "api/http": REST, "conductor": CONDUCTOR, "image-cache": CACHE, "image-cache/http": IMAGES}
 METRICS = {"api": API_METRICS, "conductor": CONDUCTOR_METRICS, "image-cache": CACHE_METRICS}
+
+# The exit status of `bessemer` if no member responds.
+NO_ANSWER = 4
 
 
 def address(port: int) -> str:
@@ -38,6 +44,17 @@ class Cluster(testbed.cluster.Cluster):
         (self.dir / "ramdisk").mkdir()
         for name in ("vmlinuz", "initramfs.zst", "cmdline"):
             self.write(f"ramdisk/{name}", "placeholder\n")
+
+    def cli(self, *words: object, status: int = 0, members: Sequence[str] = (), programs: Path | None = None) -> str:
+        """Repeats the command while no member responds, as during a replay on a loaded machine."""
+        deadline = time.monotonic() + self.cli_seconds
+        while True:
+            try:
+                return super().cli(*words, status=status, members=members, programs=programs)
+            except Failure as failure:
+                if f"` exited with {NO_ANSWER}:" not in str(failure) or time.monotonic() > deadline:
+                    raise
+            self.check_servers()
 
     def unpack(self, archive: Path) -> None:
         subprocess.run(["tar", "--zstd", "--no-same-owner", "-xf", archive, "-C", self.dir], check=True)

@@ -54,3 +54,25 @@ def compare(cluster: Cluster, expected: Path) -> list[str]:
 def chain_tip(cluster: Cluster) -> str:
     """Verifies the event chain and returns its tip as HASH@REVISION."""
     return cluster.cli("event", "verify").split()[-1]
+
+
+def collect_level_6(cluster: Cluster) -> dict[str, Any]:
+    """Like `collect`, with the outputs that feature level 6 added.
+
+    Node histories are left out for their size. The chain tip covers their events.
+    """
+    outputs = {f"{kind}-list": cluster.json(kind, "list") for kind in ("node", "port", "allocation", "rollout")}
+    outputs["rest-nodes"] = web.request(REST, "GET", REST_LISTINGS["rest-nodes"]).json()
+    outputs["settings"] = settings(cluster)
+    outputs["holds"] = cluster.json("cluster", "holds")
+    outputs["conductors"] = [conductor["id"] for conductor in cluster.json("conductor", "list")]
+    outputs["erase-report"] = cluster.json("node", "erase-report", "erased")
+    outputs["firmware"] = web.request(REST, "GET", "/v1/nodes/flashed/firmware").json()
+    outputs["vifs"] = cluster.json("node", "vif", "list", "vifs")
+    return outputs
+
+
+def settings(cluster: Cluster) -> dict[str, Any]:
+    """Maps each site setting to its value and source, so that a later version may add settings."""
+    entries = cluster.json("cluster", "settings")["values"]
+    return {entry["key"]: {"value": entry.get("value", ""), "source": entry["source"]} for entry in entries}

@@ -2,6 +2,7 @@
 
 import json
 import re
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -9,12 +10,14 @@ from typing import Any
 COMMAND = re.compile(rb'(\0\0..)(?=\{"id":")', re.DOTALL)
 
 
-def commands_by_actor(data_dir: Path) -> dict[str, Any]:
-    """Returns the body of each actor's last uncompressed command."""
-    bodies = {}
+def commands(data_dir: Path) -> Iterator[Any]:
+    """Yields the uncompressed commands, in the order of the log."""
     for segment in sorted(data_dir.glob("log/log-*")):
         content = segment.read_bytes()
         for match in COMMAND.finditer(content):
-            command = json.loads(content[match.end() : match.end() + int.from_bytes(match[1])])
-            bodies[command["actor"]] = command["body"]
-    return bodies
+            yield json.loads(content[match.end() : match.end() + int.from_bytes(match[1])])
+
+
+def commands_by_actor(data_dir: Path) -> dict[str, Any]:
+    """Returns the body of each actor's last uncompressed command."""
+    return {command["actor"]: command["body"] for command in commands(data_dir)}

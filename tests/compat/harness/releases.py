@@ -14,7 +14,7 @@ INPUTS = COMPAT / "inputs"
 BIN = Path(os.environ.get("BESSEMER_BIN") or REPOSITORY / "target/debug").resolve()
 
 # Listed explicitly, so that deleting a directory fails the tests instead of skipping them.
-RELEASES = ("0695960", "a985217")
+RELEASES = ("0695960", "a985217", "93a28b3b")
 
 
 def since(release: str) -> tuple[str, ...]:

@@ -7,3 +7,9 @@ mod mock_server;
 mod release_a985217 {
     include!("../../../../tests/compat/frozen/a985217/api.rs");
 }
+
+/// The same for release 0.2.0.
+#[allow(unused, deprecated, clippy::all, reason = "generated and frozen")]
+mod release_93a28b3b {
+    include!("../../../../tests/compat/frozen/93a28b3b/api.rs");
+}

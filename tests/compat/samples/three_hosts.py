@@ -1,0 +1,77 @@
+"""Generates three-hosts/: a site that has grown to three hosts, with tokens and rotated keys.
+
+The first host has a snapshot, and the others have all commands in their logs.
+"""
+
+import shutil
+from pathlib import Path
+
+from harness import outputs
+from harness.cluster import Cluster
+from harness.namespace import run_isolated
+from harness.releases import write_json
+from harness.three_hosts import ADDRESSES, HOSTS, ThreeHosts
+
+from .common import IMAGE
+
+# The options of each token, by its holder. The token is frozen as HOLDER.token.
+TOKENS = {
+    "ada": "--role admin",
+    "rita": "--role reader --valid-for 90d",
+    "tenant": "--role operator --project team-a",
+    "revoked": "--role admin",
+}
+SETTINGS = ("backup.keep=1", "cleaning.minimum_level=clear", "image_copies=3")
+
+
+def generate(cluster: Cluster, output: Path) -> None:
+    site = ThreeHosts(cluster)
+
+    def populate() -> None:
+        with site:
+            _grow(site)
+            _add_data(cluster)
+            with site.client("one"):
+                cluster.cli("cluster", "snapshot")
+            # NATS would ignore the shifted clock of the tests, and refuse the certificates one day.
+            cluster.cli("cluster", "settings", "nats.url=off")
+            cluster.write("unused.join", cluster.cli("host", "join-token", "--valid-for", "7d"))
+            expected = {"outputs": site.outputs("one"), "tip": outputs.chain_tip(cluster)}
+            write_json(output / "three-hosts/expected.json", expected)
+
+    run_isolated(populate)
+    for host in HOSTS:
+        shutil.rmtree(cluster.dir / host / "var/nats")
+    tokens = [f"{holder}.token" for holder in TOKENS]
+    cluster.pack(output / "three-hosts/data.tar.zst", *HOSTS, "contexts.toml", "used.join", "unused.join", *tokens)
+
+
+def _grow(site: ThreeHosts) -> None:
+    """Joins two hosts by join file, rotates the keys, and replaces one host by token."""
+    cluster = site.cluster
+    site.init("one")
+    site.start("one")
+    for host in ("two", "four"):
+        site.init(host, "--join", "one/etc/join.json")
+        site.start(host)
+    info = ("--driver-info=ipmi_address=127.0.0.1", "--driver-info=ipmi_password=sample")
+    cluster.cli("node", "create", "--name", "sealed", "--driver", "ipmi", *info)
+    cluster.cli("secrets", "rotate", "--new-key")
+    cluster.cli("host", "rotate-authority")
+    cluster.write("used.join", cluster.cli("host", "join-token", "--valid-for", "7d"))
+    site.init("three", "--join", "used.join")
+    site.start("three")
+    (retired,) = (host["id"] for host in cluster.json("host", "list") if host["address"] == ADDRESSES["four"])
+    cluster.cli("host", "retire", retired)
+    site.stop("four")
+
+
+def _add_data(cluster: Cluster) -> None:
+    cluster.cli("node", "create", "--name", "owned", "--driver", "manual-management", "--owner", "team-a")
+    cluster.cli("cluster", "settings", *SETTINGS)
+    for holder, options in TOKENS.items():
+        cluster.write(f"{holder}.token", cluster.json("token", "issue", holder, *options.split())["token"])
+    cluster.cli("token", "revoke", "revoked")
+    (cluster.dir / "golden.raw").write_bytes(IMAGE)
+    cluster.cli("image", "prepare", cluster.dir / "golden.raw", "--name", "golden")
+    cluster.cli("image", "pin", "golden")
