@@ -6,14 +6,14 @@ from os import PathLike
 import grpc
 from typing_extensions import Self, Unpack
 
-from ._core import events, upload, wait
+from ._core import events, members, resume, upload, wait
 from ._core.blocking import BlockingTransport, run
 from ._core.caller import Caller
 from ._core.informer import ChangeHandler, Informer
-from ._core.members import Members
 from .cache import NodeCache
 from .errors import NodeFailed
 from .goals import Goal
+from .members import Members as _Members
 from .options import CallOptions, Metadata
 from .streams import Stream
 from .v1.event_pb2 import Event
@@ -37,6 +37,11 @@ from .v1.stubs import (
 )
 
 __all__ = ["Client", "NodeFailed"]
+
+# Names that the first releases had in this module.
+Members = _Members
+LOOK_INTERVAL_SECONDS = wait.POLL_SECONDS
+is_uuid = resume.is_uuid
 
 
 class Client(Services):
@@ -78,8 +83,8 @@ class Client(Services):
         metadata: Metadata | None = None,
         actor: str | None = None,
     ):
-        members = Members(urls, BlockingTransport(credentials), limit_seconds)
-        self._caller = Caller(members).with_token(token).with_options(timeout=timeout, metadata=metadata, actor=actor)
+        cluster = members.Members(urls, BlockingTransport(credentials), limit_seconds)
+        self._caller = Caller(cluster).with_token(token).with_options(timeout=timeout, metadata=metadata, actor=actor)
         super().__init__(self._caller)
 
     def watch(

@@ -17,6 +17,9 @@ class Refused(Exception):
         self.reason = reason
         self.metadata = metadata
 
+    def __reduce__(self) -> tuple[object, ...]:
+        return type(self), (self.code, str(self), self.reason, self.metadata), vars(self)
+
 
 class Unreachable(Exception):
     """No member completed the call. A change may still have taken effect."""

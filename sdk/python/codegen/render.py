@@ -19,7 +19,7 @@ from bessemer._core.source import Flattened
 from bessemer._core.streaming import open_stream
 from bessemer._core.transport import Method
 from bessemer.options import CallOptions
-from bessemer.streams import {prefix}DuplexStream, {prefix}Stream
+from bessemer.streams import {prefix}DuplexStream, {prefix}Stream, RpcStream
 {stubs}
 
 class {prefix}Services:
@@ -86,11 +86,14 @@ def _stub(service: Service, prefix: str) -> str:
 
 def _method(rpc: Rpc, prefix: str) -> str:
     define, complete = ("async def", "await {}") if prefix else ("def", "run({})")
-    opened = complete.format(f"open_stream(self._caller, self._{rpc.name}, request, options)")
+    opening = f"open_stream(self._caller, self._{rpc.name}, request, options)"
+    opened = complete.format(opening)
     if rpc.streams_requests:
         returns, result = f"{prefix}DuplexStream[{rpc.request}, {rpc.response}]", f"{prefix}DuplexStream({opened})"
+    elif rpc.streams_responses and prefix:
+        returns, result = f"AsyncStream[{rpc.response}]", f"AsyncStream({opened})"
     elif rpc.streams_responses:
-        returns, result = f"{prefix}Stream[{rpc.response}]", f"{prefix}Stream({opened})"
+        returns, result = f"RpcStream[{rpc.response}]", f"RpcStream({opening})"
     else:
         returns = rpc.response
         result = complete.format(f"self._caller.with_options(**options).call(self._{rpc.name}, request)")

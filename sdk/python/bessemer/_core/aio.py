@@ -72,6 +72,9 @@ class _Call:
         response = reading.result()
         return response if isinstance(response, bytes) else None
 
+    def initial_metadata(self) -> Headers:
+        raise NotImplementedError("only the blocking client's streams are gRPC calls")
+
     def send(self, request: bytes | None) -> None:
         self._requests.put_nowait(request)
 

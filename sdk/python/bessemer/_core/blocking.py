@@ -85,6 +85,9 @@ class _Call:
             if watchdog:
                 watchdog.cancel()
 
+    def initial_metadata(self) -> Headers:
+        return self._call.initial_metadata() or ()
+
     def send(self, request: bytes | None) -> None:
         self._requests.put(request)
 

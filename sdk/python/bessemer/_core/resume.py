@@ -36,11 +36,11 @@ def advance(request: Message, response: Message) -> None:
 async def pin_node(caller: Caller, request: Message) -> None:
     """Replaces a node's name with its UUID: at a reconnection, another node may have the name."""
     selector = request.filter if isinstance(request, WatchRequest) else request
-    if isinstance(selector, EventFilter | WatchNodesRequest) and selector.node and not _is_uuid(selector.node):
+    if isinstance(selector, EventFilter | WatchNodesRequest) and selector.node and not is_uuid(selector.node):
         selector.node = (await caller.call(_GET_NODE, GetNodeRequest(node=selector.node))).metadata.id
 
 
-def _is_uuid(text: str) -> bool:
+def is_uuid(text: str) -> bool:
     try:
         uuid.UUID(text)
     except ValueError:

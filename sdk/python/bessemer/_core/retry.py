@@ -47,7 +47,7 @@ class Attempts:
         """Returns when the next attempt is due, or raises the call's error."""
         self._members.check_open()
         if not failure.is_transient:
-            raise failure.refusal()
+            raise failure.refusal() from failure.cause
         _log.debug("%s failed at %s: %s", self._name, endpoint.url, failure.message)
         self._members.leave(endpoint)
         self._failures += 1
@@ -55,9 +55,9 @@ class Attempts:
         now = time.monotonic()
         pause = max(self._backoff(), failure.retry_seconds or 0)
         if failure.retry_seconds is not None and now + pause >= min(self._retry_until, self._deadline):
-            raise failure.refusal()
+            raise failure.refusal() from failure.cause
         if self._retry_until <= now < self._deadline:
-            raise Unreachable(self._summary())
+            raise Unreachable(self._summary()) from failure.cause
         await self._members.transport.sleep(max(0, min(pause, self._deadline - now)))
 
     def _backoff(self) -> float:

@@ -24,6 +24,8 @@ class Failure:
     message: str
     info: ErrorInfo = field(default_factory=ErrorInfo)
     retry_seconds: float | None = None
+    # Becomes the `__cause__` of the call's error.
+    cause: RpcError | None = None
 
     @property
     def is_transient(self) -> bool:
@@ -44,7 +46,8 @@ def decode(error: RpcError) -> Failure:
                 detail.Unpack(info)
                 detail.Unpack(retry)
     delay = retry.retry_delay.ToTimedelta().total_seconds() if retry.HasField("retry_delay") else None
-    return Failure(error.code(), error.details() or error.code().name, info, delay)
+    # The traceback would form a reference cycle, and so keep a dropped stream open.
+    return Failure(error.code(), error.details() or error.code().name, info, delay, error.with_traceback(None))
 
 
 def may_be_unknown_rpc(refusal: Refused) -> bool:

@@ -12,7 +12,7 @@ from .caller import Caller, prepare
 from .headers import with_trace_context
 from .retry import PAUSE_MIN_SECONDS
 from .status import Failure
-from .transport import Call, Interrupted, Method, Request, Response
+from .transport import Call, Headers, Interrupted, Method, Request, Response
 
 # A member that is cut off from its quorum still answers keepalives. Opening a watch needs a
 # quorum, so a watch that has been silent for this long is reopened.
@@ -26,7 +26,7 @@ class ResumingStream(Generic[Request, Response]):
     def __init__(self, caller: Caller, method: Method[Request, Response], request: Request) -> None:
         # Counts the calls so far, so that a reader can detect a reconnection.
         self.connections = 0
-        self._caller = caller
+        self.caller = caller
         self._method = method
         self._request = request
         self._headers = with_trace_context(caller.headers)
@@ -61,6 +61,10 @@ class ResumingStream(Generic[Request, Response]):
             raise
         return response
 
+    def initial_metadata(self) -> Headers:
+        """Returns the response headers of the current call of an open stream."""
+        return self._call.initial_metadata() if self._call else ()
+
     def send(self, request: Request | None) -> None:
         if (call := self._call) is None:
             raise ValueError("the stream has ended")
@@ -72,7 +76,7 @@ class ResumingStream(Generic[Request, Response]):
 
     async def _step(self) -> Response | None:
         """Reads one response, or else handles one failure or the end of the stream."""
-        self._caller.members.check_open()
+        self.caller.members.check_open()
         timeout = self._read_timeout()
         call = self._call or self._connect()
         try:
@@ -98,15 +102,16 @@ class ResumingStream(Generic[Request, Response]):
 
     async def _recover(self, failure: Failure) -> None:
         if self._is_established:
-            self._caller.members.check_open()
+            self.caller.members.check_open()
             self._check_deadline()
             if failure.is_transient and not resume.can_reopen(self._request):
-                self._caller.members.leave(self._endpoint)
-                raise Unreachable(f"{self._method.path} was interrupted and cannot resume: {failure.message}")
+                self.caller.members.leave(self._endpoint)
+                message = f"{self._method.path} was interrupted and cannot resume: {failure.message}"
+                raise Unreachable(message) from failure.cause
             self._is_established = False
-            self._attempts = self._caller.attempts(self._method.path)
+            self._attempts = self.caller.attempts(self._method.path)
             # Avoids a busy loop if every member fails right after its first response.
-            await self._caller.members.transport.sleep(PAUSE_MIN_SECONDS)
+            await self.caller.members.transport.sleep(PAUSE_MIN_SECONDS)
             if failure in (_SILENT, _ENDED):
                 # Both are normal for a watch, so the same member is tried first.
                 return
@@ -116,15 +121,15 @@ class ResumingStream(Generic[Request, Response]):
         if not self._is_established:
             return self._attempts.timeout(is_slow=not self._is_watch)
         self._check_deadline()
-        seconds = min(self._caller.remaining_seconds(), SILENCE_SECONDS if self._is_watch else math.inf)
+        seconds = min(self.caller.remaining_seconds(), SILENCE_SECONDS if self._is_watch else math.inf)
         return None if seconds == math.inf else seconds
 
     def _check_deadline(self) -> None:
-        if not self._caller.remaining_seconds():
+        if not self.caller.remaining_seconds():
             raise TimedOut(f"the timeout of {self._method.path} expired")
 
     def _connect(self) -> Call:
-        members, method = self._caller.members, self._method
+        members, method = self.caller.members, self._method
         self._endpoint = members.current()
         self.connections += 1
         payload, headers = self._request.SerializeToString(), self._headers + self._attempts.headers()

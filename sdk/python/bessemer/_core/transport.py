@@ -60,6 +60,9 @@ class Call(Protocol):
     async def read(self, timeout: float | None) -> bytes | None:
         """Returns a response, or `None` at the end. Raises `grpc.RpcError` or `Interrupted`."""
 
+    def initial_metadata(self) -> Headers:
+        """Returns the response headers, once a response has been read."""
+
     def send(self, request: bytes | None) -> None:
         """Queues a request of a duplex call. `None` ends the requests."""
 
