@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Freezes the stored formats and public interfaces of a release in tests/compat/frozen/RELEASE.
+"""Freezes the stored formats, interfaces and behaviour of a release in frozen/RELEASE.
 
 Refuses to overwrite any file. A part added to a finished release gets its own checksum file.
-Needs cargo, tar, zstd, protoc, qemu-img, nats-server and libfaketime. See
+Needs cargo, tar, zstd, protoc, libfaketime and the tools that behaviour/run lists. See
 docs/compatibility.md.
 """
 
@@ -17,6 +17,7 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from pathlib import Path
 
+from behaviour import generate as behaviour
 from harness import checksums
 from harness.cluster import Cluster
 from harness.releases import FROZEN, INPUTS, REPOSITORY, write_json
@@ -78,6 +79,10 @@ def freeze_rust(job: Job) -> None:
     (job.output / "api.rs").write_text(rust.describe(job.source))
 
 
+def freeze_behaviour(job: Job) -> None:
+    behaviour.generate(job.cluster.programs, job.source, job.release, job.output)
+
+
 def by_frozen_name(directory: Path, release: str) -> dict[str, Path]:
     """Returns the files of `directory` by the repository paths that they have once frozen."""
     prefix = (FROZEN / release).relative_to(REPOSITORY)
@@ -109,6 +114,7 @@ PARTS: dict[str, tuple[Callable[[Job], None], tuple[str, ...]]] = {
     "proto": (freeze_proto, ("proto.json",)),
     "sdk": (freeze_sdk, ("sdk.json",)),
     "rust": (freeze_rust, ("api.rs",)),
+    "behaviour": (freeze_behaviour, ("behaviour",)),
     "checksums": (freeze_checksums, (checksums.NAME,)),
 }
 

@@ -1,38 +1,268 @@
-"""The results of release 0695960 that were wrong, and their correct values. The changelog announces each."""
+"""The released results that were wrong, each with its right value and the reason.
 
-import json
+An entry is the only way to change what a test expects of a release. The changelog announces each.
+"""
+
+import copy
+from collections.abc import Callable
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-# Ironic's defaults for `fake-hardware`, by the value that the release reported.
-FAKE_INTERFACES = {
-    "console_interface": "no-console",
-    "inspect_interface": "agent",
-    "raid_interface": "agent",
-    "rescue_interface": "agent",
-    "vendor_interface": "no-vendor",
-}
+from .releases import FROZEN, read_json
+
+# A key of an object, or a predicate that selects items of a list.
+Step = str | Callable[[Any], bool]
+
+
+@dataclass(frozen=True)
+class Correction:
+    releases: tuple[str, ...]
+    # A JSON file in the release's directory, `PART: CASE` of its behaviour, or `MODULE: CASE` of a
+    # test module with a function `released`.
+    case: str
+    # The path to the value within the case's result. It ends with a key.
+    field: tuple[Step, ...]
+    frozen: object
+    right: object
+    reason: str
+
+    def apply(self, result: Any) -> None:
+        """Replaces the selected values. Fails if there is none, or one is not the frozen value."""
+        *steps, key = self.field
+        parents = [result]
+        for step in steps:
+            if isinstance(step, str):
+                parents = [parent[step] for parent in parents]
+            else:
+                parents = [item for parent in parents for item in parent if step(item)]
+        found = [parent[key] for parent in parents]
+        if not found or any(value != self.frozen for value in found):
+            raise ValueError(f"the correction of `{self.case}` expects {self.frozen!r}, and found {found}")
+        for parent in parents:
+            parent[key] = self.right
+
+
+def corrected(release: str, case: str, frozen: Any) -> Any:
+    """Returns a copy of a case's frozen result, with its corrections."""
+    result = copy.deepcopy(frozen)
+    for correction in CORRECTIONS:
+        if release in correction.releases and correction.case == case:
+            correction.apply(result)
+    return result
 
 
 def read_corrected(file: Path) -> Any:
-    """Reads a frozen output, with the corrections applied."""
-    text = file.read_text(encoding="utf-8")
-    if "0695960" not in file.parts:
-        return json.loads(text)
-    output = json.loads(text.replace("a conductor of group `` ", "a conductor of the default group "))
-    if file.name == "rest-nodes.json":
-        nodes = read_corrected(file.with_name("node-list.json"))
-        deployed = {node["metadata"]["id"] for node in nodes if node["status"].get("deployment")}
-        for node in output["nodes"]:
-            correct_rest_node(node, node["uuid"] in deployed)
-    return output
+    """Reads a frozen output, with its corrections."""
+    release, _, case = str(file.relative_to(FROZEN)).partition("/")
+    return corrected(release, case, read_json(file))
 
 
-def correct_rest_node(node: dict[str, Any], is_deployed: bool) -> None:
-    if node["provision_updated_at"] == node["created_at"]:
-        node["provision_updated_at"] = None
-    if node["driver"] != "fake-hardware":
-        return
-    node.update({field: "fake" for field, wrong in FAKE_INTERFACES.items() if node[field] == wrong})
-    if node["deploy_interface"] == "direct" and not is_deployed and "image_source" not in node["instance_info"]:
-        node["deploy_interface"] = "fake"
+def _named(*names: str | None) -> Step:
+    return lambda node: node["name"] in names
+
+
+FIRST = ("0695960",)
+BEFORE_0_2 = ("0695960", "a985217")
+
+FAKE_INTERFACES = "Ironic's default interfaces of a `fake-hardware` node are `fake`."
+METAL3_REINSTALL = (
+    "`apply` overwrote a running Metal3 host after any change of its deployment. As in Metal3, only a new image URL "
+    "does that, unless `--reinstall` is given."
+)
+
+STORED_OUTPUTS = [
+    Correction(
+        FIRST,
+        "expected/node-list.json",
+        (
+            lambda node: node["metadata"].get("name") in ("clean-hold-1", "deploy-hold-1"),
+            "status",
+            "waiting_on",
+            "what",
+        ),
+        frozen="a conductor of group `` with hardware type `fake` to be online and not draining",
+        right="a conductor of the default group with hardware type `fake` to be online and not draining",
+        reason="The message showed the default group as an empty name.",
+    ),
+    *(
+        Correction(
+            FIRST,
+            "expected/rest-nodes.json",
+            ("nodes", _named(name), "provision_updated_at"),
+            frozen=created_at,
+            right=None,
+            reason="In Ironic, the field is null until the provision state first changes.",
+        )
+        for name, created_at in (
+            ("enroll-1", "2026-12-26T07:07:07.741622+00:00"),
+            (None, "2026-12-26T07:11:26.352283+00:00"),
+        )
+    ),
+    *(
+        Correction(
+            FIRST,
+            file,
+            ("nodes", lambda node: node["driver"] == "fake-hardware", f"{kind}_interface"),
+            frozen=interface,
+            right="fake",
+            reason=FAKE_INTERFACES,
+        )
+        for file in ("expected/rest-nodes.json", "deployments/expected/rest-nodes.json")
+        for kind, interface in (
+            ("console", "no-console"),
+            ("inspect", "agent"),
+            ("raid", "agent"),
+            ("rescue", "agent"),
+            ("vendor", "no-vendor"),
+        )
+    ),
+    Correction(
+        FIRST,
+        "expected/rest-nodes.json",
+        (
+            "nodes",
+            _named(
+                *("inspected-1", "available-1", "available-2", "allocated-1", "clean-hold-1", "clean-failed-1"),
+                *("maintenance-1", "retired-1", "stopped-2", None),
+            ),
+            "deploy_interface",
+        ),
+        frozen="direct",
+        right="fake",
+        reason=f"{FAKE_INTERFACES} Only one with a deployment or an image uses `direct`.",
+    ),
+]
+
+STORED_MANIFESTS = [
+    Correction(
+        BEFORE_0_2,
+        "test_deployments: changed root device hints of a Metal3 host",
+        ("metal3-host",),
+        frozen="rebuild",
+        right="update",
+        reason=METAL3_REINSTALL,
+    ),
+    Correction(
+        BEFORE_0_2,
+        "test_ambiguous_yaml: changed Metal3 Secrets",
+        ("rebuilds",),
+        frozen=True,
+        right=False,
+        reason=METAL3_REINSTALL,
+    ),
+]
+
+IMAGE_A = "--image http://127.0.0.1:8000/a.raw --checksum <sha256 of a.raw>"
+IMAGE_B = "--image http://127.0.0.1:8000/b.raw --checksum <sha256 of b.raw>"
+KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIEJlc3NlbWVyIGNvbXBhdGliaWxpdHkgdGVzdCBrZXku anna"
+FIRST_USER_DATA = "#cloud-config\nhostname: first\n"
+
+REBUILD_KEEPS = (
+    "A rebuild with an image dropped all that its request did not repeat. It could lock users out, or write to a "
+    "data disk. It now keeps those parts, unless `--reset` names them."
+)
+DRY_RUN = "`--dry-run` reported success for a request that would be refused."
+
+BEHAVIOUR = [
+    Correction(
+        BEFORE_0_2,
+        f"rebuilds: node rebuild new {IMAGE_B} --wait",
+        ("nodes", "new", "config_drive"),
+        frozen=None,
+        right={"hostname": "new", "public_keys": [KEY], "networks": [], "user_data": FIRST_USER_DATA},
+        reason=REBUILD_KEEPS,
+    ),
+    Correction(
+        BEFORE_0_2,
+        f"rebuilds: node rebuild data {IMAGE_B} --user-data second.yaml --wait",
+        ("nodes", "data", "config_drive", "public_keys"),
+        frozen=[],
+        right=[KEY],
+        reason=REBUILD_KEEPS,
+    ),
+    *(
+        Correction(
+            BEFORE_0_2,
+            f"rebuilds: node rebuild steps {IMAGE_B} --wait",
+            ("nodes", "steps", "deployment", key),
+            frozen=[],
+            right=kept,
+            reason=REBUILD_KEEPS,
+        )
+        for key, kept in (("deploy_steps", ["burn_in"]), ("root_device", [["size", ">= 0"]]))
+    ),
+    *(
+        Correction(
+            BEFORE_0_2,
+            f"rebuilds: node rebuild {node} --wait (the {node} has {change})",
+            ("nodes", node, "disk"),
+            frozen="b.raw",
+            right="a.raw",
+            reason="A rebuild without an image installed content that nobody had requested. It now installs the "
+            "same bytes, unless `--reset content` is given.",
+        )
+        for node, change in (("tag", "moved"), ("file", "changed"))
+    ),
+    Correction(
+        BEFORE_0_2,
+        "manifests: apply -f metal3.yaml (new user data)",
+        ("nodes", "host", "config_drive", "user_data"),
+        frozen="#cloud-config\nhostname: second\n",
+        right=FIRST_USER_DATA,
+        reason=METAL3_REINSTALL,
+    ),
+    Correction(
+        BEFORE_0_2,
+        "access_with_tls: node list --token-file anna (not in the token file)",
+        ("exit",),
+        frozen=2,
+        right=0,
+        reason="Since 0.2.0, `token issue` records the token in the cluster, unless `--offline` is given. Programs "
+        "of that release rely on it.",
+    ),
+    *(
+        Correction(BEFORE_0_2, f"life_cycle: node undeploy n --dry-run ({note})", ("exit",), 0, 2, DRY_RUN)
+        for note in ("would be refused", "would be refused, as JSON")
+    ),
+    *(
+        Correction(
+            (release,),
+            f"manual: {block}",
+            ("failures",),
+            frozen=[],
+            right=["exit 2: bessemer node undeploy rack1-n[01-40] --dry-run"],
+            reason=f"{DRY_RUN} Only one of the 40 nodes is deployed.",
+        )
+        for release, block in (("0695960", "docs/operator-guide.md:590"), ("a985217", "docs/cli.md:98"))
+    ),
+    Correction(
+        ("93a28b3b",),
+        f"provide_and_stage: node deploy broken1 {IMAGE_A} --provide (the cleaning fails)",
+        ("exit",),
+        frozen=0,
+        right=1,
+        reason="Without `--wait`, the command reported success although the cleaning then failed.",
+    ),
+    *(
+        Correction(
+            ("a985217",),
+            f"provide_and_stage: node deploy {node} {IMAGE_A} {options} (the cleaning fails)",
+            ("nodes", node, "state"),
+            frozen="clean failed",
+            right="manageable",
+            reason="If `--provide` fails before it has erased anything, the node returns to the state that it had.",
+        )
+        for node, options in (("broken1", "--provide"), ("broken2", "--provide --wait"))
+    ),
+    Correction(
+        BEFORE_0_2,
+        "programs: subscription to bessemer.>",
+        ("subjects",),
+        frozen=["bessemer.events.>"],
+        right=["bessemer.events.>", "bessemer.summaries.>"],
+        reason="Since 0.2.0, conductors also publish summaries. Only `bessemer.events.>` was documented before.",
+    ),
+]
+
+CORRECTIONS = STORED_OUTPUTS + STORED_MANIFESTS + BEHAVIOUR

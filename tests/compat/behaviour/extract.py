@@ -1,0 +1,63 @@
+"""Extracts the examples from the documentation of a release."""
+
+import re
+import shutil
+from pathlib import Path
+
+from harness.releases import write_json
+
+# This test runs the manual's commands. It lists the pages in the order that they depend on.
+GUIDE_TEST = "tests/integration/tests/dev/guide.rs"
+
+# A comment, or the indented lines that follow an empty line.
+COMMENT_OR_BLOCK = re.compile(r"^<!--(.*?)-->|(?<=\n\n)(    [^\n]*\n(?:\n*    [^\n]*\n)*)", re.MULTILINE | re.DOTALL)
+TOML = re.compile(r"\[|\S+ = ")
+
+
+def extract(source: Path, output: Path) -> None:
+    readme = (source / "README.md").read_text(encoding="utf-8")
+    start = readme.index("\n## A short tour")
+    # Empty lines replace the text before the tour, which keeps the line numbers.
+    tour = "\n" * readme.count("\n", 0, start) + readme[start : readme.index("\n## ", start + 1)]
+    write_json(output / "tour.json", shell_blocks("README.md", tour))
+
+    manual: dict[str, dict[str, str]] = {}
+    for page in manual_pages(source):
+        manual |= shell_blocks(page, (source / page).read_text(encoding="utf-8"))
+    write_json(output / "manual.json", manual)
+
+    write_json(output / "sdk-readme.json", python_blocks((source / "sdk/python/README.md").read_text(encoding="utf-8")))
+    for directory in ("sdk/python/examples", "docs/examples"):
+        for program in (source / directory).glob("*.py"):
+            shutil.copyfile(program, output / program.name)
+
+
+def manual_pages(source: Path) -> list[str]:
+    # 0695960 has no constant for its two pages.
+    pages = re.search(r"(?:GUIDE_PAGES: &\[&str\] = &|for name in )\[(.*?)\]", (source / GUIDE_TEST).read_text(), re.S)
+    if not pages:
+        raise RuntimeError(f"{GUIDE_TEST} has no list GUIDE_PAGES")
+    return [f"docs/{name}" for name in re.findall(r'([\w-]+\.md)"', pages[1])]
+
+
+def shell_blocks(page: str, text: str) -> dict[str, dict[str, str]]:
+    """Maps PAGE:LINE to a block's `script`, and its comments `first` and `not run`."""
+    blocks, comments = {}, {}
+    for match in COMMENT_OR_BLOCK.finditer(text):
+        if match[1] is not None:
+            kind, _, content = match[1].strip().partition(":")
+            if kind in ("first", "not run"):
+                comments[kind] = content.strip()
+        elif not TOML.match(script := re.sub(r"(?m)^    ", "", match[2])):
+            line = text.count("\n", 0, match.start()) + 1
+            blocks[f"{page}:{line}"] = comments | {"script": script}
+            comments = {}
+    return blocks
+
+
+def python_blocks(text: str) -> dict[str, str]:
+    blocks = {}
+    for match in re.finditer(r"^```python\n(.*?)^```", text, re.MULTILINE | re.DOTALL):
+        line = text.count("\n", 0, match.start()) + 1
+        blocks[f"sdk/python/README.md:{line}"] = match[1]
+    return blocks

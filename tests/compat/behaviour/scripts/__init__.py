@@ -1,0 +1,1 @@
+"""The scripts that the next release freezes. Editing them does not affect an earlier release."""
