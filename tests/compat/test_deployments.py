@@ -1,14 +1,22 @@
 """The current build replays frozen deployment commands, and `bessemer apply` recognises frozen deployments."""
 
+import itertools
 import shutil
 
 from harness import outputs
 from harness.cluster import Cluster
+from harness.corrections import corrected
 from harness.releases import ReleaseCase, per_release, read_json
 
 load_tests = per_release(globals())
 
 MANIFESTS = ("native.yaml", "metal3.yaml")
+CHANGED_HINTS = "test_deployments: changed root device hints of a Metal3 host"
+
+
+def released(release):
+    """Returns the results of the release's own `apply`, by case."""
+    return {CHANGED_HINTS: {"metal3-host": "rebuild" if release in ("0695960", "a985217") else "update"}}
 
 
 class Deployments(ReleaseCase):
@@ -23,9 +31,19 @@ class Deployments(ReleaseCase):
         self.assert_compatible(outputs.compare(self.cluster, self.sample / "expected"))
         self.cluster.cli("event", "verify", "--against", read_json(self.sample / "expected/facts.json")["tip"])
 
-    def plan(self, manifest):
-        items = self.cluster.json("apply", "--dry-run", "--reinstall", "-f", manifest)
+    def plan(self, manifest, *options):
+        items = self.cluster.json("apply", "--dry-run", *options, "-f", manifest)
         return {item["name"]: item["steps"] for item in items}
+
+    def changes(self, manifest, old, new, *options):
+        """Maps each node that changes after `old` is replaced to `rebuild` or `update`."""
+        text = (self.sample / manifest).read_text(encoding="utf-8").replace(old, new)
+        plan = self.plan(self.cluster.write(manifest, text), *options)
+        return {
+            name: "rebuild" if any("deploy" in step or "rebuild" in step for step in steps) else "update"
+            for name, steps in plan.items()
+            if steps
+        }
 
     def test_replay_log_against_stored_events(self):
         self.assert_replayed()
@@ -37,21 +55,22 @@ class Deployments(ReleaseCase):
 
     def test_apply_plans_no_change(self):
         self.cluster.start("api")
-        for manifest in MANIFESTS:
-            plan = self.plan(self.sample / manifest)
+        # Only `--reinstall` compares the frozen digests of Metal3 hosts.
+        for manifest, options in itertools.product(MANIFESTS, ([], ["--reinstall"])):
+            plan = self.plan(self.sample / manifest, *options)
             self.assertTrue(plan)
-            self.assertEqual({name: steps for name, steps in plan.items() if steps}, {}, manifest)
+            self.assertEqual({name: steps for name, steps in plan.items() if steps}, {}, (manifest, options))
 
     def test_apply_plans_rebuild_for_planted_change(self):
         self.cluster.start("api")
-        for manifest, old, new, node in (
-            ("native.yaml", "hostname: bootc", "hostname: other", "bootc"),
-            ("metal3.yaml", "minSizeGigabytes: 1", "minSizeGigabytes: 2", "metal3-host"),
-        ):
-            text = (self.sample / manifest).read_text(encoding="utf-8").replace(old, new)
-            plan = self.plan(self.cluster.write(manifest, text))
-            self.assertEqual([name for name, steps in plan.items() if steps], [node])
-            self.assertTrue(any("deploy" in step or "rebuild" in step for step in plan[node]), plan[node])
+        native = ("native.yaml", "hostname: bootc", "hostname: other")
+        self.assertEqual(self.changes(*native), {"bootc": "rebuild"})
+        self.assertEqual(self.changes(*native, "--reinstall"), {"bootc": "rebuild"})
+
+        metal3 = ("metal3.yaml", "minSizeGigabytes: 1", "minSizeGigabytes: 2")
+        expected = corrected(self.frozen.name, CHANGED_HINTS, released(self.frozen.name)[CHANGED_HINTS])
+        self.assertEqual(self.changes(*metal3), expected)
+        self.assertEqual(self.changes(*metal3, "--reinstall"), {"metal3-host": "rebuild"})
 
 
 class Coverage(ReleaseCase):
