@@ -4,6 +4,8 @@ mod backoff;
 pub mod config;
 pub mod disk;
 pub mod monitor;
+#[cfg(feature = "http-client")]
+pub mod proxy;
 pub mod server;
 mod shutdown;
 pub mod telemetry;
@@ -33,7 +35,8 @@ pub fn install_tls_provider() {
 /// The builder of every HTTP client.
 ///
 /// Proxy environment variables are ignored: most peers are BMCs and machines that a proxy cannot
-/// reach, and requests carry their credentials. A caller with a proxy setting adds that proxy.
+/// reach, and requests carry their credentials. A caller with a proxy setting applies a
+/// [`proxy::Proxy`].
 #[cfg(feature = "http-client")]
 pub fn http_client() -> reqwest::ClientBuilder {
     install_tls_provider();

@@ -18,6 +18,12 @@ pub struct HostConfig {
         value_name = "SECONDS"
     )]
     pub lldp_wait_seconds: u64,
+    /// HTTP proxy for images and files that the agent downloads from outside the cluster.
+    #[arg(long, env = "BESSEMER_AGENT_PROXY", value_name = "URL", hide_env_values = true)]
+    pub proxy: Option<String>,
+    /// Hosts, domains (with subdomains), addresses and networks that bypass --proxy.
+    #[arg(long, env = "BESSEMER_AGENT_NO_PROXY", value_delimiter = ',', value_name = "HOST")]
+    pub no_proxy: Vec<String>,
 }
 
 /// The agent that runs on a machine and writes its disk.

@@ -33,6 +33,7 @@ mod wait_for_disks;
 
 use std::sync::Arc;
 
+use bessemer_runtime::proxy::Proxy;
 use bessemer_runtime::tls::{InvalidTls, InvalidUrl};
 use tokio_util::sync::CancellationToken;
 
@@ -83,7 +84,8 @@ pub async fn run_on_host(
         machine::Machine::new(&config)
             .with_transport(transport)
             .with_plugins(plugins)
-            .with_neighbours(neighbours),
+            .with_neighbours(neighbours)
+            .with_proxy(Proxy::new(host.proxy.as_deref(), &host.no_proxy)),
     );
     stop.run_until_cancelled(session::serve(machine, identity, &config.api_urls)).await;
     Ok(())

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use bessemer_domain::node::{BootMode, DiskHints};
 use bessemer_proto::v1::{Disk, DiskPolicy, Inventory, NetworkInterface};
+use bessemer_runtime::proxy::{InvalidProxy, Proxy};
 use bessemer_runtime::tls::Transport;
 use bessemer_wire::inventory::disk_from_proto;
 
@@ -53,6 +54,7 @@ pub(crate) struct Machine {
     disk_policy: DiskPolicy,
     transport: Transport,
     neighbours: Neighbours,
+    proxy: Result<Proxy, InvalidProxy>,
 }
 
 impl Machine {
@@ -68,7 +70,18 @@ impl Machine {
             disk_policy: DiskPolicy::default(),
             transport: Transport::plain(),
             neighbours: Neighbours::listen(std::time::Duration::ZERO),
+            proxy: Ok(Proxy::default()),
         }
+    }
+
+    pub(crate) fn with_proxy(self, proxy: Result<Proxy, InvalidProxy>) -> Self {
+        Self { proxy, ..self }
+    }
+
+    /// The proxy for downloads from outside the cluster. An invalid setting fails the task that
+    /// needs it, because that error is shown on the node, and one at the agent's start is not.
+    pub(crate) fn proxy(&self) -> Result<&Proxy, TaskError> {
+        self.proxy.as_ref().map_err(|error| TaskError::Proxy(error.clone()))
     }
 
     pub(crate) fn with_neighbours(self, neighbours: Neighbours) -> Self {

@@ -14,6 +14,7 @@ use bessemer_domain::lease::Leases;
 use bessemer_ledger::{Ledger, OpenError, RaftServiceServer};
 use bessemer_proto::v1::ConductorCondition;
 use bessemer_runtime::monitor;
+use bessemer_runtime::proxy::Proxy;
 use bessemer_runtime::server::{self, Protocol};
 use bessemer_runtime::tls::{InvalidTls, InvalidUrl, Listener, Transport};
 use bessemer_secrets::{InvalidKeyRing, KeyRing};
@@ -149,7 +150,7 @@ struct Parts {
 }
 
 impl Parts {
-    fn new(config: &Config, address: SocketAddr) -> Result<Self, StartError> {
+    fn new(config: &Config, options: &Options, address: SocketAddr) -> Result<Self, StartError> {
         if !config.members.iter().any(|member| member.id == config.member_id) {
             let reason = format!("{} is not among `members`", config.member_id);
             return Err(StartError::Config { field: "member_id", reason });
@@ -176,8 +177,10 @@ impl Parts {
             ("rest_listen", config.rest_listen),
             ("metrics_listen", config.metrics_listen),
         ])?;
+        let proxy = Proxy::new(options.proxy.as_deref(), &options.no_proxy)
+            .map_err(|error| StartError::Config { field: "proxy", reason: error.to_string() })?;
         let rest = config.rest_listen.map(|address| {
-            let settings = rest::Settings::try_new(config, address, transport.is_secure())?;
+            let settings = rest::Settings::try_new(config, address, transport.is_secure(), proxy)?;
             Ok::<_, StartError>((address, settings))
         });
         Ok(Self {
@@ -196,7 +199,7 @@ impl Parts {
 /// # Errors
 /// As [`start`].
 pub fn check(config: &Config) -> Result<(), StartError> {
-    Parts::new(config, config.listen).map(drop)
+    Parts::new(config, &Options::default(), config.listen).map(drop)
 }
 
 /// As [`check`], with the newer keys.
@@ -204,7 +207,8 @@ pub fn check(config: &Config) -> Result<(), StartError> {
 /// # Errors
 /// As [`start`].
 pub fn check_with(config: &Config, options: &Options) -> Result<(), StartError> {
-    file_settings(config, options).and_then(|_| check(config))
+    file_settings(config, options)?;
+    Parts::new(config, options, config.listen).map(drop)
 }
 
 fn file_settings(
@@ -263,7 +267,8 @@ async fn assemble(
     let address = listener
         .local_addr()
         .map_err(|source| StartError::Listen { address: config.listen, source })?;
-    let Parts { transport, guard, keys, image_caches, rest } = Parts::new(&config, address)?;
+    let Parts { transport, guard, keys, image_caches, rest } =
+        Parts::new(&config, &options, address)?;
     let dashboard = match config.dashboard_listen {
         Some(address) => Some(bind(address).await?),
         None => None,

@@ -65,15 +65,16 @@ pub(crate) async fn write(
     let began = Instant::now();
     let root = machine.root_device(&task.root_device)?;
     let target = Arc::new(target_of(&task, OpenDisk::open(&root.path)?)?.staging(task.stage));
-    let client = HttpClient::new(machine.transport(), meter)?;
     let report = match task.source {
         Some(Source::Pack(pack)) => {
+            let client = HttpClient::new(machine.transport(), meter)?;
             write_pack(&target, &pack, resume, locations, &client, meter, stop).await?
         }
         Some(Source::Raw(_)) if task.stage => {
             return Err(TaskError::invalid("stage", "true", "needs an image from the cache"));
         }
         Some(Source::Raw(source)) => {
+            let client = HttpClient::with_proxy(machine.transport(), machine.proxy()?, meter)?;
             let report = raw::write(&target, &source, client, meter, stop).await?;
             // No image cache has examined it.
             let (target, image_bytes) = (Arc::clone(&target), report.image_bytes);

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bessemer_image::permit::masked;
 use bessemer_runtime::chain;
+use bessemer_runtime::proxy::Proxy;
 use bessemer_runtime::tls::{Transport, client_with, is_certificate_error, public_verifier};
 use bytes::{Buf, Bytes};
 use reqwest::header::{ACCEPT_ENCODING, CONTENT_RANGE, HeaderValue, IF_RANGE, RANGE, RETRY_AFTER};
@@ -81,7 +82,16 @@ pub(super) struct HttpClient {
 impl HttpClient {
     /// What servers send is counted by `meter`.
     pub(super) fn new(transport: &Transport, meter: &Arc<Meter>) -> Result<Self, TaskError> {
-        let http = http_client(transport).build();
+        Self::with_proxy(transport, &Proxy::default(), meter)
+    }
+
+    /// A client for a server outside the cluster.
+    pub(super) fn with_proxy(
+        transport: &Transport,
+        proxy: &Proxy,
+        meter: &Arc<Meter>,
+    ) -> Result<Self, TaskError> {
+        let http = proxy.apply(http_client(transport)).build();
         let http = http.map_err(|error| TaskError::Internal { message: chain(&error) })?;
         Ok(Self { http, meter: Arc::clone(meter) })
     }

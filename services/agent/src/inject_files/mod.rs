@@ -90,7 +90,10 @@ fn client(machine: &Machine, verify_ca: bool) -> Result<Client, TaskError> {
     } else {
         bessemer_runtime::http_client().tls_danger_accept_invalid_certs(true)
     };
-    http.read_timeout(IDLE_LIMIT)
+    machine
+        .proxy()?
+        .apply(http)
+        .read_timeout(IDLE_LIMIT)
         .build()
         .map_err(|error| TaskError::Internal { message: chain(&error) })
 }

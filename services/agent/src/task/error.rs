@@ -6,6 +6,7 @@ use bessemer_domain::Reason;
 use bessemer_image::digest::Digest;
 use bessemer_image::format::FormatRefused;
 use bessemer_image::pack::ChunkRefused;
+use bessemer_runtime::proxy::InvalidProxy;
 
 use crate::disk::DiskError;
 use crate::filesystem::FileSystemError;
@@ -17,6 +18,8 @@ pub(crate) enum TaskError {
     Cancelled,
     #[error("task has {field}{}, which {reason}", if value.is_empty() { String::new() } else { format!(" `{value}`") })]
     Invalid { field: &'static str, value: String, reason: String },
+    #[error("the agent's setting --proxy (kernel argument bessemer.proxy) {0}")]
+    Proxy(InvalidProxy),
     #[error("no disk matches root device hints {hints}; found: {found}")]
     NoRootDevice { hints: String, found: String },
     #[error("several disks match: {candidates}; name one with a root_device hint such as serial")]
@@ -133,7 +136,7 @@ impl TaskError {
             Self::ProtectedDiskMissing { .. } => Reason::ProtectedDiskMissing,
             Self::SharedFileSystem { .. } => Reason::SharedFileSystem,
             Self::NoEncryption { .. } => Reason::Tpm2LuksUnavailable,
-            Self::Invalid { .. } => Reason::InvalidTask,
+            Self::Invalid { .. } | Self::Proxy(_) => Reason::InvalidTask,
             Self::NoRootDevice { .. } => Reason::NoRootDevice,
             Self::AmbiguousRootDevice { .. } => Reason::AmbiguousRootDevice,
             Self::ImageLargerThanDisk { .. } => Reason::ImageLargerThanDisk,

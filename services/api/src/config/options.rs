@@ -26,6 +26,10 @@ pub struct Options {
     /// The id from `bessemer cluster status`. With it, the member never founds a cluster, and
     /// refuses the data of any other.
     pub cluster_id: Option<Uuid>,
+    /// The URL of an HTTP proxy for config drives that REST requests give as URLs.
+    pub proxy: Option<String>,
+    /// Hosts, domains (with subdomains), addresses and networks that bypass `proxy`.
+    pub no_proxy: Vec<String>,
     /// Raft's timing. Both keys are also site settings.
     pub raft: RaftConfig,
     /// The site settings that the file states, even with their default value.
@@ -51,7 +55,8 @@ impl Options {
     /// # Errors
     /// As [`Settings::config`].
     pub fn read(file: &Settings) -> Result<(Config, Self), ConfigError> {
-        let (config, options): (Config, Self) = file.split(&["cluster_id", "raft"])?;
+        let (config, options): (Config, Self) =
+            file.split(&["cluster_id", "proxy", "no_proxy", "raft"])?;
         let stated =
             settings::ALL.iter().map(|it| it.key).filter(|key| file.contains(key)).collect();
         Ok((config, Self { stated, ..options }))

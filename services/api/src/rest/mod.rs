@@ -43,6 +43,7 @@ use std::sync::Arc;
 use self::version::Microversion;
 use axum::http::{Method, Uri};
 use axum::{Extension, Router, middleware};
+use bessemer_runtime::proxy::Proxy;
 use bessemer_runtime::server::{self, Protocol};
 use bessemer_runtime::tls::Listener;
 use reqwest::Url;
@@ -63,6 +64,7 @@ pub(crate) struct Rest {
     auth: Auth,
     public_endpoint: Option<String>,
     config_drive_urls: Vec<Url>,
+    proxy: Proxy,
     is_secure: bool,
 }
 
@@ -75,6 +77,7 @@ pub(crate) struct Settings {
     auth: Auth,
     public_endpoint: Option<String>,
     config_drive_urls: Vec<Url>,
+    proxy: Proxy,
     is_secure: bool,
 }
 
@@ -85,13 +88,14 @@ impl Settings {
         config: &Config,
         listen: SocketAddr,
         is_secure: bool,
+        proxy: Proxy,
     ) -> Result<Self, StartError> {
         let auth = Auth::try_new(config, listen, is_secure)?;
         let public_endpoint = config.rest_public_endpoint.as_ref();
         let public_endpoint = public_endpoint.map(|url| url.trim_end_matches('/').to_owned());
         let config_drive_urls = config.rest_configdrive_urls.iter().map(|it| directory(it));
         let config_drive_urls = config_drive_urls.collect::<Result<_, _>>()?;
-        Ok(Self { auth, public_endpoint, config_drive_urls, is_secure })
+        Ok(Self { auth, public_endpoint, config_drive_urls, proxy, is_secure })
     }
 }
 
@@ -126,9 +130,9 @@ pub(crate) async fn serve(
     listener: Listener,
 ) -> std::io::Result<()> {
     let (stop, shared) = (api.stopping.clone(), Arc::clone(&api));
-    let Settings { auth, public_endpoint, config_drive_urls, is_secure } = settings;
+    let Settings { auth, public_endpoint, config_drive_urls, proxy, is_secure } = settings;
     let router =
-        router(Arc::new(Rest { api, auth, public_endpoint, config_drive_urls, is_secure }));
+        router(Arc::new(Rest { api, auth, public_endpoint, config_drive_urls, proxy, is_secure }));
     let service = router.map_request(move |request| path::normalize(&shared, request));
     server::serve(listener, Protocol::HTTP, service, stop).await;
     Ok(())

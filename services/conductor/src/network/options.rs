@@ -16,6 +16,10 @@ pub struct Options {
     /// The id from `bessemer cluster status`. Processes of any other cluster are refused. If unset,
     /// the conductor keeps to the first cluster that it meets.
     pub cluster_id: Option<Uuid>,
+    /// The URL of an HTTP proxy for the health URLs of rollouts and for kickstart templates.
+    pub proxy: Option<String>,
+    /// Hosts, domains (with subdomains), addresses and networks that bypass `proxy`.
+    pub no_proxy: Vec<String>,
     /// The login at the switch service. Its URL is the site setting `ironic_networking.url`.
     pub ironic_networking: SwitchServiceConfig,
     /// The login at Neutron. Its URL is the site setting `neutron.url`.
@@ -76,7 +80,7 @@ impl Options {
     /// # Errors
     /// As [`Settings::config`].
     pub fn read(file: &Settings) -> Result<(Config, Self), ConfigError> {
-        file.split(&["cluster_id", "ironic_networking", "neutron"])
+        file.split(&["cluster_id", "proxy", "no_proxy", "ironic_networking", "neutron"])
     }
 
     /// Checks that each login is complete, and that its files can be used.

@@ -19,6 +19,7 @@ use bessemer_domain::share::Follower;
 use bessemer_hardware::fake::AgentRunner;
 use bessemer_image::permit::PermitKey;
 use bessemer_runtime::config::Binding;
+use bessemer_runtime::proxy::Proxy;
 use bessemer_runtime::tls::Transport;
 use bessemer_secrets::KeyRing;
 use futures::FutureExt;
@@ -92,6 +93,7 @@ struct Parts {
     keys: Option<KeyRing>,
     ramdisk: Option<DeployRamdisk>,
     networks: Arc<network::Services>,
+    proxy: Proxy,
 }
 
 impl Parts {
@@ -124,6 +126,8 @@ impl Parts {
             keys: config.secret_keys_file.as_deref().map(KeyRing::open).transpose()?,
             ramdisk,
             networks: Arc::new(network::Services::new(options)),
+            proxy: Proxy::new(options.proxy.as_deref(), &options.no_proxy)
+                .map_err(|error| StartError::Setting(format!("proxy {error}")))?,
             transport,
         })
     }
@@ -227,7 +231,7 @@ fn assemble(
     runner: AgentRunner,
     handle: &mut Handle,
 ) {
-    let Parts { id, transport, members, images, keys, ramdisk, networks } = parts;
+    let Parts { id, transport, members, images, keys, ramdisk, networks, proxy } = parts;
     let metrics = Metrics::new(&id);
     let progress = ProgressBoard::default();
 
@@ -301,6 +305,7 @@ fn assemble(
         ramdisks,
         keys: keys.clone(),
         transport: transport.clone(),
+        proxy: proxy.clone(),
     };
     let steps = steps::Context {
         cluster: cluster.clone(),
@@ -323,7 +328,7 @@ fn assemble(
         work::Work::new(workers, sessions.clone(), metrics.clone(), config.concurrency.into());
     handle.spawn(work.run(changes));
     handle.spawn(crate::http::boot_report::announce(cluster.clone(), listeners.http_url()));
-    handle.spawn(health_checks::run(cluster.clone(), config.health_checks));
+    handle.spawn(health_checks::run(cluster.clone(), config.health_checks, proxy));
 
     let publisher = publish::Publisher {
         conductor: id,

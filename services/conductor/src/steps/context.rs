@@ -8,6 +8,7 @@ use bessemer_domain::facts::Observation;
 use bessemer_domain::node::{Deployment, Node, Plan, PlanKind};
 use bessemer_domain::readiness::Ramdisks;
 use bessemer_runtime::chain;
+use bessemer_runtime::proxy::Proxy;
 use bessemer_runtime::tls::Transport;
 use bessemer_secrets::KeyRing;
 
@@ -51,6 +52,7 @@ pub(crate) struct Settings {
     pub(crate) ramdisks: Ramdisks,
     pub(crate) keys: Option<KeyRing>,
     pub(crate) transport: Transport,
+    pub(crate) proxy: Proxy,
 }
 
 /// The node as it is now. Its root device hints select only the root disk, once that is chosen.

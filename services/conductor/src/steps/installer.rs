@@ -117,7 +117,8 @@ async fn fetch(context: &Context, job: &Job, url: &str) -> Result<String, Troubl
         Trouble::Final(Failure::new(Reason::KickstartNotFound, format!("{url}: {message}")))
     };
     let passing = |error: reqwest::Error| Trouble::Passing(chain(&error));
-    let client = bessemer_runtime::http_client().timeout(FETCH_LIMIT).build().map_err(passing)?;
+    let client = context.settings.proxy.apply(bessemer_runtime::http_client());
+    let client = client.timeout(FETCH_LIMIT).build().map_err(passing)?;
     let mut response = if url.starts_with("file://") {
         cached_file::open(context, job, url, "").await?.1
     } else {

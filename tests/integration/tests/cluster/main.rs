@@ -38,6 +38,7 @@ mod partition;
 mod plugins;
 mod power_sync;
 mod prefetch;
+mod proxy;
 mod python_agent;
 mod ramdisk;
 mod redfish_site;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bessemer_proto::v1;
 use bessemer_runtime::chain;
+use bessemer_runtime::proxy::Proxy;
 use reqwest::redirect::Policy;
 use reqwest::{StatusCode, Url};
 use serde_json::Value;
@@ -16,9 +17,13 @@ use crate::rest::fault::Fault;
 const FETCH_LIMIT: Duration = Duration::from_secs(60);
 
 /// The config drive that a request brings. One that it names is fetched, if it is below one of `allowed`.
-pub(super) async fn take(given: Value, allowed: &[Url]) -> Result<Option<v1::ConfigDrive>, Fault> {
+pub(super) async fn take(
+    given: Value,
+    allowed: &[Url],
+    proxy: &Proxy,
+) -> Result<Option<v1::ConfigDrive>, Fault> {
     let volume_bytes = match given {
-        Value::String(url) if url.contains("://") => fetch(checked(&url, allowed)?).await?,
+        Value::String(url) if url.contains("://") => fetch(checked(&url, allowed)?, proxy).await?,
         Value::String(text) if !text.trim().is_empty() => text.into_bytes(),
         other => return Ok(read(&other)?),
     };
@@ -41,11 +46,12 @@ fn checked(url: &str, allowed: &[Url]) -> Result<Url, Fault> {
     ))
 }
 
-async fn fetch(url: Url) -> Result<Vec<u8>, Fault> {
+async fn fetch(url: Url, proxy: &Proxy) -> Result<Vec<u8>, Fault> {
     let failed = |error: reqwest::Error| {
         wrong(&format!("cannot be fetched: {}", chain(&error.without_url())))
     };
-    let http = bessemer_runtime::http_client()
+    let http = proxy
+        .apply(bessemer_runtime::http_client())
         .timeout(FETCH_LIMIT)
         .redirect(Policy::none())
         .build()

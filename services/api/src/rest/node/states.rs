@@ -143,7 +143,7 @@ pub(in crate::rest) async fn provision(
     // The agent is booted only for steps that need it in any case.
     flag("disable_ramdisk", &only("disable_ramdisk", &["clean", "service"])?)?;
     Fields(request).only(&[])?;
-    let config_drive = config_drive::take(drive, &rest.config_drive_urls).await?;
+    let config_drive = config_drive::take(drive, &rest.config_drive_urls, &rest.proxy).await?;
     let brought = Brought { config_drive, deploy_steps };
     let ask = Ask {
         api: &rest.api,

@@ -11,6 +11,7 @@ use bessemer_domain::Timestamp;
 use bessemer_domain::command::CommandBody;
 use bessemer_domain::ids::{NodeId, RolloutId};
 use bessemer_domain::rollout::{DueCheck, HealthCheckKind, due_checks};
+use bessemer_runtime::proxy::Proxy;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::time::{MissedTickBehavior, interval};
@@ -24,8 +25,9 @@ use program::Programs;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Sees, for ever, to whichever of this conductor's machines is not known to be well yet. None waits for the others' answers.
-pub(crate) async fn run(cluster: Cluster, config: Option<HealthChecksConfig>) {
-    let (pages, programs) = (Pages::new(), Programs::new(config));
+pub(crate) async fn run(cluster: Cluster, config: Option<HealthChecksConfig>, proxy: Proxy) {
+    let pages = Pages::new(&proxy);
+    let programs = Programs::new(config);
     let mut looks = interval(LOOK_EVERY);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut questions, mut asked) = (FuturesUnordered::new(), HashSet::new());

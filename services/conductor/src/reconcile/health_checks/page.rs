@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bessemer_runtime::chain;
+use bessemer_runtime::proxy::Proxy;
 use reqwest::Client;
 use reqwest::redirect::Policy;
 use tokio::sync::Semaphore;
@@ -21,11 +22,11 @@ pub(super) struct Pages {
 }
 
 impl Pages {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(proxy: &Proxy) -> Self {
         // Who is sent to another page has not been told that the machine is well. A connection is opened for each question: that
         // it can be is a part of the answer.
         let client = bessemer_runtime::http_client().timeout(ANSWER_LIMIT).redirect(Policy::none());
-        let client = client.pool_max_idle_per_host(0).build();
+        let client = proxy.apply(client).pool_max_idle_per_host(0).build();
         Self { client: client.map_err(|error| chain(&error)), places: Semaphore::new(AT_ONCE) }
     }
 

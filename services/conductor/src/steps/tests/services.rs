@@ -50,6 +50,7 @@ pub(super) fn context(link: Link, cluster: Cluster, sessions: Sessions) -> Conte
         },
         keys: None,
         transport: Transport::plain(),
+        proxy: Default::default(),
     };
     Context {
         gate: Gate::new(cluster.clone(), Arc::new(link.clone())),
