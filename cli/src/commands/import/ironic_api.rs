@@ -3,9 +3,12 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use bessemer_runtime::chain;
-use reqwest::{Client, StatusCode};
+use bessemer_runtime::proxy::Proxy;
+use bessemer_runtime::{chain, http_client, tls};
+use reqwest::redirect::Policy;
+use reqwest::{Client, ClientBuilder, StatusCode};
 use serde_json::Value;
+use tokio::time::timeout;
 
 use crate::failure::Failure;
 use crate::files::input;
@@ -14,6 +17,9 @@ use crate::files::input;
 const VERSION_MAX: u32 = 115;
 
 const PAGE_SIZE: usize = 500;
+
+/// How long the proxy of the environment may take for the first response.
+const PROXY_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Source {
@@ -32,11 +38,13 @@ pub(super) struct Source {
     /// The CAs of Ironic's certificate, in place of the system's
     #[arg(long, value_name = "FILE")]
     ironic_ca_file: Option<PathBuf>,
-    /// HTTP proxy for requests to Ironic. Proxy environment variables are ignored
+    /// HTTP proxy for requests to Ironic. Default: that of `HTTPS_PROXY` or `HTTP_PROXY`, and a
+    /// direct connection if that fails
     #[arg(long, value_name = "URL")]
     ironic_proxy: Option<url::Url>,
 }
 
+#[derive(Clone)]
 pub(super) struct Ironic {
     http: Client,
     base: String,
@@ -46,53 +54,69 @@ pub(super) struct Ironic {
 }
 
 impl Source {
-    /// Agrees on a microversion.
+    /// Connects through the proxy of the environment if that works, and otherwise directly. The
+    /// variables often name a proxy for the internet, which cannot reach Ironic.
     pub(super) async fn connect(&self) -> Result<Ironic, Failure> {
         let unreadable = |path: &PathBuf, error: &dyn std::fmt::Display| {
             Failure::refused(format!("cannot read {}: {error}", path.display()))
         };
+        // Each file is read once, because it may be a pipe.
         let text = |path: &PathBuf| input::value(path).map_err(|error| unreadable(path, &error));
-        let mut http = bessemer_runtime::http_client()
-            .timeout(Duration::from_secs(120))
-            .redirect(reqwest::redirect::Policy::none());
+        let trusting = |path: &PathBuf| {
+            tls::trusting(text(path)?.as_bytes()).map_err(|error| unreadable(path, &error))
+        };
+        let tls = self.ironic_ca_file.as_ref().map(trusting).transpose()?;
+        let build = |mut http: ClientBuilder| {
+            if let Some(tls) = &tls {
+                http = http.tls_backend_preconfigured(tls.clone());
+            }
+            let http = http.timeout(Duration::from_secs(120)).redirect(Policy::none());
+            http.build().map_err(|error| Failure::failed(chain(&error)))
+        };
+        let mut configured = http_client();
         if let Some(url) = &self.ironic_proxy {
             let invalid = |_| Failure::refused("--ironic-proxy is not the URL of an HTTP proxy");
-            http = http.proxy(reqwest::Proxy::all(url.as_str()).map_err(invalid)?);
-        }
-        if let Some(path) = &self.ironic_ca_file {
-            http = http.tls_backend_preconfigured(
-                bessemer_runtime::tls::trusting(text(path)?.as_bytes())
-                    .map_err(|error| unreadable(path, &error))?,
-            );
+            configured = configured.proxy(reqwest::Proxy::all(url.as_str()).map_err(invalid)?);
         }
         let base = self.url.as_str().trim_end_matches('/');
-        let mut ironic = Ironic {
-            http: http.build().map_err(|error| Failure::failed(chain(&error)))?,
+        let password = self.password_file.as_deref().map(input::password).transpose()?;
+        let token = self.ironic_token_file.as_ref().map(text).transpose()?;
+        let ironic = Ironic {
+            http: build(configured)?,
             base: base.strip_suffix("/v1").unwrap_or(base).to_owned(),
-            login: self
-                .username
-                .clone()
-                .zip(self.password_file.as_deref().map(input::password).transpose()?),
-            token: self
-                .ironic_token_file
-                .as_ref()
-                .map(text)
-                .transpose()?
-                .map(|token| token.trim().to_owned()),
+            login: self.username.clone().zip(password),
+            token: token.map(|token| token.trim().to_owned()),
             version: 1,
         };
-        let root = ironic.get("/").await?;
-        let newest = root["default_version"]["version"]
-            .as_str()
-            .and_then(|version| version.strip_prefix("1.")?.parse::<u32>().ok());
-        ironic.version = newest
-            .ok_or_else(|| Failure::refused("--url is not the root of an Ironic API"))?
-            .min(VERSION_MAX);
-        Ok(ironic)
+        let from_environment =
+            Proxy::from_environment(&self.url).filter(|_| self.ironic_proxy.is_none());
+        if let Some(proxy) = from_environment {
+            let proxied = Ironic { http: build(proxy.apply(http_client()))?, ..ironic.clone() };
+            let problem = match timeout(PROXY_TIMEOUT, proxied.negotiate()).await {
+                Ok(Ok(proxied)) => return Ok(proxied),
+                Ok(Err(failure)) => failure.message().to_owned(),
+                Err(_) => format!("no response within {PROXY_TIMEOUT:?}"),
+            };
+            eprintln!(
+                "warning: through the proxy of HTTPS_PROXY, HTTP_PROXY or ALL_PROXY: {problem}; \
+                 trying a direct connection, which NO_PROXY selects"
+            );
+        }
+        ironic.negotiate().await
     }
 }
 
 impl Ironic {
+    /// Agrees on a microversion.
+    async fn negotiate(self) -> Result<Self, Failure> {
+        let root = self.get("/").await?;
+        let newest = root["default_version"]["version"]
+            .as_str()
+            .and_then(|version| version.strip_prefix("1.")?.parse::<u32>().ok())
+            .ok_or_else(|| Failure::refused("--url is not the root of an Ironic API"))?;
+        Ok(Self { version: newest.min(VERSION_MAX), ..self })
+    }
+
     /// Every item of a collection; none if this Ironic is older than microversion `since`.
     pub(super) async fn list(
         &self,

@@ -1,9 +1,10 @@
 //! Requests to servers outside the cluster, which only an HTTP proxy can reach.
 
+use std::io::Write;
 use std::sync::{Arc, Mutex};
 
 use axum::Router;
-use axum::http::Uri;
+use axum::http::{HeaderMap, Uri};
 use bessemer_testkit::{Cluster, Options, with_partition_table};
 use serde_json::json;
 use sha2::{Digest, Sha256};
@@ -26,8 +27,9 @@ impl Server {
         let url = format!("http://{}", listener.local_addr().unwrap());
         let requests = Arc::<Mutex<Vec<String>>>::default();
         let recorded = Arc::clone(&requests);
-        let router = Router::new().fallback(async move |uri: Uri| {
-            recorded.lock().unwrap().push(uri.to_string());
+        let router = Router::new().fallback(async move |uri: Uri, headers: HeaderMap| {
+            let login = headers.get("authorization").map(|it| format!(" {}", it.to_str().unwrap()));
+            recorded.lock().unwrap().push(format!("{uri}{}", login.unwrap_or_default()));
             respond(uri.path())
         });
         tokio::spawn(async { axum::serve(listener, router).await.unwrap() });
@@ -89,4 +91,40 @@ async fn services_use_their_proxy_setting_only_for_outside_servers() {
         .await
         .unwrap();
     assert_eq!(proxy.take_requests(), [format!("{ORIGIN}/drive")]);
+}
+
+/// An Ironic of the first microversion, without resources.
+fn empty_ironic(_path: &str) -> Vec<u8> {
+    let response = json!({
+        "default_version": {"version": "1.1"}, "nodes": [], "ports": [], "chassis": [],
+    });
+    response.to_string().into_bytes()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn import_obeys_proxy_variables_and_falls_back_to_a_direct_connection() {
+    let proxy = Server::start(empty_ironic).await;
+    let ironic = Server::start(empty_ironic).await;
+    let options = Options { members: 1, conductors: 1, nats: false, ..Options::default() };
+    let cluster = Cluster::start(&options).await.unwrap();
+    let import = |proxy: &str, exceptions: &str| {
+        let arguments = ["import", "ironic", "--url", &ironic.url, "--dry-run"];
+        let mut command = cluster.command(&[1], &arguments).unwrap();
+        let (password, mut pipe) = std::io::pipe().unwrap();
+        pipe.write_all(b"word").unwrap();
+        drop(pipe);
+        command.args(["--username", "me", "--password-file", "-"]).stdin(password);
+        let output = command.env("HTTP_PROXY", proxy).env("NO_PROXY", exceptions).output().unwrap();
+        assert!(output.status.success(), "{}", said(&output));
+        said(&output)
+    };
+
+    import(&proxy.url, "");
+    assert!(!proxy.take_requests().is_empty() && ironic.take_requests().is_empty());
+
+    import(&proxy.url, "127.0.0.1");
+    assert!(proxy.take_requests().is_empty() && !ironic.take_requests().is_empty());
+
+    assert!(import(ORIGIN, "").contains("trying a direct connection"));
+    assert_eq!(ironic.take_requests()[0], "/ Basic bWU6d29yZA==");
 }
