@@ -16,6 +16,8 @@ pub enum Goal {
     Managed,
     /// Back in `available` after staging, without an error.
     Staged,
+    /// Past the cleaning of a `ProvideAndDeployNode` request, whatever becomes of its deployment.
+    Cleaned,
 }
 
 /// A power change that fails leaves one of these, one that succeeds clears them.
@@ -77,6 +79,13 @@ impl Goal {
                 Some(it) if !it.last_error.is_empty() => Verdict::Failed(it.last_error.clone()),
                 Some(_) | None => Verdict::Reached,
             },
+            Self::Cleaned => match status.provision_state.as_str() {
+                "cleaning" | "clean wait" => Verdict::Pending,
+                state @ ("clean failed" | "manageable" | "available") => {
+                    failed(status, format!("it went to `{state}`, and is not deployed"))
+                }
+                _ => Verdict::Reached,
+            },
             Self::State(_) | Self::Rest | Self::Power(_) | Self::Staged => Verdict::Reached,
         }
     }
@@ -130,6 +139,17 @@ mod tests {
     fn the_state_asked_for_is_the_goal() {
         assert_eq!(Goal::State("active").verdict(&node("active", "", "")), Verdict::Reached);
         assert_eq!(Goal::Rest.verdict(&node("deploy failed", "", "stopped")), Verdict::Reached);
+    }
+
+    #[test]
+    fn cleaned_depends_on_the_cleaning_and_not_on_the_deployment() {
+        let verdict = |state, target, error| Goal::Cleaned.verdict(&node(state, target, error));
+        assert_eq!(verdict("clean wait", "active", ""), Verdict::Pending);
+        assert_eq!(verdict("deploying", "active", ""), Verdict::Reached);
+        assert_eq!(verdict("deploy failed", "", "no space"), Verdict::Reached);
+        for state in ["clean failed", "manageable", "available"] {
+            assert_eq!(message(verdict(state, "", "cause")), "cause");
+        }
     }
 
     #[test]

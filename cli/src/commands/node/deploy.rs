@@ -25,9 +25,13 @@ pub(crate) struct Deploy {
     /// URL, file, UUID of a Glance image, or name or id of a prepared image. A file that the image cache cannot read is uploaded
     #[arg(long, value_name = "URL|PATH|NAME|ID", help_heading = "Image")]
     image: Option<String>,
-    /// Clean a `manageable` node first, which erases its disks once the deployment is checked
-    #[arg(long)]
+    /// Clean a `manageable` node first, which erases its disks once the deployment is checked. Waits
+    /// for the cleaning, also without --wait
+    #[arg(long, group = "waits")]
     provide: bool,
+    /// With --provide, return once the request is recorded
+    #[arg(long, requires = "provide", conflicts_with_all = ["wait", "wait_for_boot", "timeout"], help_heading = "Waiting")]
+    no_wait: bool,
     #[command(flatten)]
     details: DeploymentArguments,
     #[command(flatten)]
@@ -172,9 +176,9 @@ impl Deploy {
         let spec =
             Some(self.details.uploaded(session, self.image.as_deref(), &mut self.order).await?);
         let action = if self.provide { Action::ProvideAndDeploy } else { Action::Deploy };
-        self.order
-            .run(session, |asked| action(request(asked, spec.clone())), |_| Goal::State("active"))
-            .await
+        let waits_for_cleaning = self.provide && !self.no_wait && !self.order.verb.wait.wait;
+        let goal = |_: &_| if waits_for_cleaning { Goal::Cleaned } else { Goal::State("active") };
+        self.order.run(session, |asked| action(request(asked, spec.clone())), goal).await
     }
 }
 

@@ -12,7 +12,7 @@ use tokio::sync::Semaphore;
 use super::columns::NODES;
 use super::selection::{Meant, REQUESTS_MAX, Selection};
 use super::steps;
-use super::wait::{POLL_INTERVAL, follow, settle};
+use super::wait::{POLL_INTERVAL, follow, is_awaited, settle};
 use crate::arguments::{Mutation, Version, Wait};
 use crate::failure::{Exit, Failure};
 use crate::output::quantity;
@@ -72,7 +72,7 @@ impl Verb {
             Some(Meant::Many(nodes)) => {
                 let interval = poll_interval(nodes.len());
                 let rested = async |(node, goal): (Node, Goal), show: Show<'_>| {
-                    if !self.wait.wait {
+                    if !is_awaited(&node, &goal, &self.wait) {
                         return Ok(node);
                     }
                     follow(session, node, &goal, self.wait.timeout, interval, show).await

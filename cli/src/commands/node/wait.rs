@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant, SystemTime};
 
-use bessemer_client::{Goal, WaitError, WaitOptions};
+use bessemer_client::{Goal, Verdict, WaitError, WaitOptions};
 use bessemer_proto::v1::Node;
 
 use super::steps;
@@ -23,19 +23,12 @@ pub(super) async fn settle(
     wait: &Wait,
 ) -> Result<(), Failure> {
     // Those of any other request may be outdated by its end.
-    let is_deployment = *goal == Goal::State("active");
+    let is_deployment = is_deployment(goal);
     if is_deployment {
         warn(&node, &[]);
     }
-    if !wait.wait {
-        let sentence = match node.status.as_ref().map(|status| &status.target_provision_state) {
-            Some(target) if !target.is_empty() => {
-                format!("is `{}`, on its way to `{target}`", super::state(&node))
-            }
-            _ if *goal == Goal::Managed => "is waiting for its BMC to apply the change".to_owned(),
-            _ => format!("is `{}`", super::state(&node)),
-        };
-        return super::answer(session.format, &node, &sentence);
+    if !is_awaited(&node, goal, wait) {
+        return super::answer(session.format, &node, &progress(&node, goal));
     }
     let shown = node
         .status
@@ -54,6 +47,7 @@ pub(super) async fn settle(
     let sentence = match goal {
         Goal::Managed => format!("has the requested setting after {took}"),
         Goal::Staged => format!("has the image staged after {took}"),
+        Goal::Cleaned => progress(&node, goal),
         _ => {
             format!("is `{}` after {took}", super::state(&node))
         }
@@ -67,6 +61,26 @@ pub(super) async fn settle(
         .filter(|it| !it.is_empty() && *goal == Goal::State("active"))
         .map(|it| format!(", at {it}"));
     super::answer(session.format, &node, &(sentence + &at.unwrap_or_default()))
+}
+
+fn is_deployment(goal: &Goal) -> bool {
+    matches!(goal, Goal::State("active") | Goal::Cleaned)
+}
+
+/// Whether the command waits. It does so for the cleaning of `--provide` even without `--wait`.
+pub(super) fn is_awaited(node: &Node, goal: &Goal, wait: &Wait) -> bool {
+    wait.wait || (*goal == Goal::Cleaned && goal.verdict(node) != Verdict::Reached)
+}
+
+/// Describes a node whose work continues after the command.
+fn progress(node: &Node, goal: &Goal) -> String {
+    match node.status.as_ref().map(|status| &status.target_provision_state) {
+        Some(target) if !target.is_empty() => {
+            format!("is `{}`, on its way to `{target}`", super::state(node))
+        }
+        _ if *goal == Goal::Managed => "is waiting for its BMC to apply the change".to_owned(),
+        _ => format!("is `{}`", super::state(node)),
+    }
 }
 
 /// Reads a node every `interval` until it has come to the goal, or cannot any more; shows it each time.

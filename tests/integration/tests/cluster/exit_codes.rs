@@ -41,3 +41,29 @@ async fn a_timeout_suggests_abort_only_for_work_that_can_be_aborted() {
     assert_eq!(power.status.code(), Some(3), "{}", said(&power));
     assert!(!said(&power).contains("abort"), "{}", said(&power));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deploy_with_provide_exits_with_the_result_of_the_cleaning() {
+    let options = Options { members: 1, conductors: 1, nats: false, ..Options::default() };
+    let cluster = Cluster::start(&options).await.unwrap();
+    let run = |line: &str, code: i32| {
+        let output = cluster.bessemer(&[1], &line.split(' ').collect::<Vec<_>>()).unwrap();
+        assert_eq!(output.status.code(), Some(code), "{line}: {}", said(&output));
+        said(&output)
+    };
+    for name in ["good-1", "good-2", "bad-1", "bad-2", "bad-3"] {
+        cluster.enrol(name, 64 << 20).await.unwrap();
+    }
+    run("node manage good-[1-2] bad-[1-3] --wait", 0);
+    run("node set bad-[1-3] --property expected_disks=2 --property disk_wait_seconds=1", 0);
+    let deploy = "node deploy --deploy-interface noop --provide";
+
+    run(&format!("{deploy} good-1 --timeout 5m"), 0);
+    let state = cluster.node("good-1").await.unwrap().status.unwrap().provision_state;
+    assert!(["deploying", "active"].contains(&state.as_str()), "{state}");
+
+    assert!(run(&format!("{deploy} bad-1"), 1).contains("1 of 2 expected disks"));
+    assert!(run(&format!("{deploy} good-2 bad-2"), 1).contains("1 of 2 nodes"));
+
+    assert!(run(&format!("{deploy} bad-3 --no-wait"), 0).contains("is `cleaning`"));
+}
