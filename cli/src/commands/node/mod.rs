@@ -20,6 +20,7 @@ pub(crate) mod preview;
 mod provision;
 pub(crate) mod query;
 mod range;
+mod raw_digest;
 mod rescue;
 pub(crate) mod selection;
 mod spec;

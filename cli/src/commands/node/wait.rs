@@ -5,7 +5,7 @@ use std::time::{Duration, Instant, SystemTime};
 use bessemer_client::{Goal, Verdict, WaitError, WaitOptions};
 use bessemer_proto::v1::Node;
 
-use super::steps;
+use super::{raw_digest, steps};
 use crate::arguments::Wait;
 use crate::failure::{Exit, Failure};
 use crate::output::{escaped, quantity};
@@ -95,14 +95,20 @@ pub(crate) async fn follow(
     let mut options = WaitOptions::default();
     options.interval = interval;
     options.timeout = timeout;
-    Box::pin(session.client.wait_for(node, goal, options, show)).await.map_err(
-        |error| match error {
-            WaitError::Failed { node, message } => failed(&node, goal, &message),
-            WaitError::TimedOut(node) => timed_out(&node, goal, timeout.unwrap_or_default()),
-            WaitError::Call(error) => Failure::from(error).after_change(),
-            error => Failure::failed(error.to_string()),
-        },
-    )
+    let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
+    let node =
+        Box::pin(session.client.wait_for(node, goal, options, show)).await.map_err(|error| {
+            match error {
+                WaitError::Failed { node, message } => failed(&node, goal, &message),
+                WaitError::TimedOut(node) => timed_out(&node, goal, timeout.unwrap_or_default()),
+                WaitError::Call(error) => Failure::from(error).after_change(),
+                error => Failure::failed(error.to_string()),
+            }
+        })?;
+    if *goal == Goal::State("active") {
+        return Ok(Box::pin(raw_digest::complete(&session.client, node, deadline)).await);
+    }
+    Ok(node)
 }
 
 fn failed(node: &Node, goal: &Goal, message: &str) -> Failure {

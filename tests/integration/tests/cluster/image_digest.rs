@@ -50,3 +50,18 @@ async fn digest_is_recorded_after_the_image_step_and_binds_a_rebuild() {
     assert!(output.status.success(), "{output:?}");
     assert_eq!(recorded().await, digest);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wait_returns_the_deferred_digest() {
+    let options = Options { members: 1, conductors: 1, nats: false, ..Options::default() };
+    let cluster = Cluster::start(&options).await.unwrap();
+    let (_, digest) = large_deployment(&cluster);
+    cluster.available_node("m", LARGE_DISK_BYTES).await.unwrap();
+    let image = format!("file://{}", placed(&cluster).display());
+
+    let arguments = ["node", "deploy", "m", "--image", &image, "--wait", "-o", "json"];
+    let output = cluster.bessemer(&[1], &arguments).unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let node: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!(node["status"]["deployment"]["image"]["raw_hash_value"], digest);
+}
