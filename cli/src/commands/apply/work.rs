@@ -21,7 +21,7 @@ use super::Planned;
 use super::difference::{self, Step};
 use crate::commands::node::fan_out::{Outcomes, Show, poll_interval, together};
 
-use crate::commands::node::wait::follow;
+use crate::commands::node::wait::{follow, request_warnings, with_warning_hints, with_warnings};
 use crate::commands::older_members;
 use crate::failure::Failure;
 use crate::files::manifests::metal3::RESOURCE_CLASS;
@@ -228,10 +228,12 @@ impl Applied<'_> {
         show: Show<'_>,
         last: &mut Option<Step>,
     ) -> Result<Node, Failure> {
+        let mut warnings = Vec::new();
         loop {
             let (node, steps) = self.look(machine).await?;
             let Some(step) = steps.into_iter().next() else {
                 return node
+                    .map(|node| with_warnings(node, warnings))
                     .ok_or_else(|| Failure::failed(format!("node {} is gone", machine.name)));
             };
             if matches!(step, Step::Rebuild(_)) && !may_rebuild {
@@ -252,7 +254,12 @@ impl Applied<'_> {
                 ));
             }
             let (node, goal) = Box::pin(self.take(machine, node, &step)).await?;
-            follow(self.session, node, &goal, self.timeout, poll_interval(count), show).await?;
+            if matches!(step, Step::Rebuild(_)) {
+                warnings = request_warnings(&node, &goal);
+            }
+            follow(self.session, node, &goal, self.timeout, poll_interval(count), show)
+                .await
+                .map_err(|failure| with_warning_hints(failure, &warnings))?;
             *last = Some(step);
         }
     }

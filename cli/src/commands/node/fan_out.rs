@@ -12,7 +12,9 @@ use tokio::sync::Semaphore;
 use super::columns::NODES;
 use super::selection::{Meant, REQUESTS_MAX, Selection};
 use super::steps;
-use super::wait::{POLL_INTERVAL, follow, is_awaited, settle};
+use super::wait::{
+    POLL_INTERVAL, follow, is_awaited, request_warnings, settle, with_warning_hints, with_warnings,
+};
 use crate::arguments::{Mutation, Version, Wait};
 use crate::failure::{Exit, Failure};
 use crate::output::quantity;
@@ -75,7 +77,11 @@ impl Verb {
                     if !is_awaited(&node, &goal, &self.wait) {
                         return Ok(node);
                     }
-                    follow(session, node, &goal, self.wait.timeout, interval, show).await
+                    let warnings = request_warnings(&node, &goal);
+                    let node = follow(session, node, &goal, self.wait.timeout, interval, show)
+                        .await
+                        .map_err(|failure| with_warning_hints(failure, &warnings))?;
+                    Ok(with_warnings(node, warnings))
                 };
                 self.change.many(session, &nodes, ask, rested).await
             }

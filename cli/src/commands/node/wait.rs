@@ -23,19 +23,13 @@ pub(super) async fn settle(
     wait: &Wait,
 ) -> Result<(), Failure> {
     // Those of any other request may be outdated by its end.
-    let is_deployment = is_deployment(goal);
-    if is_deployment {
+    if is_deployment(goal) {
         warn(&node, &[]);
     }
     if !is_awaited(&node, goal, wait) {
         return super::answer(session.format, &node, &progress(&node, goal));
     }
-    let shown = node
-        .status
-        .as_ref()
-        .filter(|_| is_deployment)
-        .map(|it| it.warnings.clone())
-        .unwrap_or_default();
+    let shown = request_warnings(&node, goal);
     let began = Instant::now();
     let mut screen = Screen::stderr();
     let show = |node: &Node| {
@@ -43,6 +37,7 @@ pub(super) async fn settle(
     };
     let node = follow(session, node, goal, wait.timeout, POLL_INTERVAL, show).await?;
     warn(&node, &shown);
+    let node = with_warnings(node, shown);
     let took = quantity::duration(began.elapsed());
     let sentence = match goal {
         Goal::Managed => format!("has the requested setting after {took}"),
@@ -174,6 +169,25 @@ fn next_commands(node: &Node) -> String {
 
 fn history_hint(node: &Node) -> String {
     format!("`bessemer node history {}` shows what happened", super::label(node))
+}
+
+/// The warnings in the response to a deployment. Those about a rebuild are in no later reading.
+pub(crate) fn request_warnings(response: &Node, goal: &Goal) -> Vec<String> {
+    let status = response.status.as_ref().filter(|_| is_deployment(goal));
+    status.map(|status| status.warnings.clone()).unwrap_or_default()
+}
+
+/// Adds the warnings of a request to its failure, because the work may continue.
+pub(crate) fn with_warning_hints(failure: Failure, warnings: &[String]) -> Failure {
+    warnings.iter().fold(failure, |failure, warning| failure.hint(escaped(warning)))
+}
+
+/// Adds warnings that the node lacks, so that they are printed with it.
+pub(crate) fn with_warnings(mut node: Node, mut warnings: Vec<String>) -> Node {
+    let own = &mut node.status.get_or_insert_default().warnings;
+    warnings.retain(|warning| !own.contains(warning));
+    own.extend(warnings);
+    node
 }
 
 /// Prints the node's warnings, except those that were shown before.

@@ -152,6 +152,8 @@ impl Apply {
         let is_dry_run = self.asked.selection.is_dry_run();
         if is_dry_run || session.format.is_prose() {
             view::show_plan(session.format, &plan)?;
+        } else {
+            view::warn(&plan);
         }
         if is_dry_run {
             return self.asked.preview(session, request, &plan).await;

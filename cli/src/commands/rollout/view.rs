@@ -111,13 +111,17 @@ pub(super) fn show(format: Format, rollout: &Rollout) -> Result<(), Failure> {
     if format.is_prose() { print_nodes(&nodes) } else { Ok(()) }
 }
 
+pub(super) fn warn(plan: &Rollout) {
+    for warning in &status(plan).warnings {
+        eprintln!("warning: {}", crate::output::escaped(warning));
+    }
+}
+
 /// What would be done, how fast, and what it could cost.
 pub(super) fn show_plan(format: Format, plan: &Rollout) -> Result<(), Failure> {
+    warn(plan);
     match format {
         Format::Table | Format::Wide => {
-            for warning in &status(plan).warnings {
-                eprintln!("warning: {}", crate::output::escaped(warning));
-            }
             print(&fields(&plan_fields(plan)))?;
             print_nodes(&status(plan).nodes)
         }

@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use bessemer_domain::facts::content::Content;
 use bessemer_domain::facts::terms::Terms;
 use bessemer_domain::ids::{NodeId, NodeName, RolloutId};
-use bessemer_domain::node::{DeployInterface, ImageChecksum, Verb};
+use bessemer_domain::node::{DeployInterface, ImageChecksum, Node, Verb};
 use bessemer_domain::rollout::HealthCheckKind;
 use bessemer_domain::rollout::{NODES_MAX, Rollout, RolloutSpec, RolloutVerb};
 use bessemer_domain::{CommandBody, Invalid, State, Subject};
 use bessemer_proto::v1;
 use bessemer_wire::{Failure, rollout};
 
-use super::deployment::config_drive;
 use super::deployment::rebuild::reset_terms;
+use super::deployment::{config_drive, kept};
 use crate::operations::api::{Api, Freshness, now};
 use crate::operations::caller::{Caller, Requester};
 use crate::operations::project;
@@ -100,6 +100,34 @@ impl Api {
     }
 }
 
+/// The parts that the nodes of a rollout keep from their deployments, with a count for each.
+fn kept_by_rebuilds(
+    state: &State,
+    spec: &RolloutSpec,
+    nodes: &[NodeId],
+    terms: &Terms,
+) -> Vec<String> {
+    const WARNINGS_MAX: usize = 10;
+    let mut groups = BTreeMap::<String, Vec<&Node>>::new();
+    let rebuilt = nodes.iter().filter(|_| spec.verb == Verb::Rebuild);
+    for node in rebuilt.filter_map(|id| state.node(*id)) {
+        // A node whose config drive cannot be merged fails in its turn.
+        let Ok(merged) = terms.inherit(node, spec.deployment.clone()) else { continue };
+        for warning in kept::warnings(Some(&spec.deployment), &merged) {
+            groups.entry(warning).or_default().push(node);
+        }
+    }
+    let describe = |(warning, nodes): (&String, &Vec<&Node>)| match nodes.len() {
+        1 => format!("{}: {warning}", nodes[0].label()),
+        count => format!("{} and {} more: {warning}", nodes[0].label(), count - 1),
+    };
+    let mut warnings: Vec<_> = groups.iter().take(WARNINGS_MAX).map(describe).collect();
+    if groups.len() > WARNINGS_MAX {
+        warnings.push("more nodes keep other parts; --dry-run shows them for each node".to_owned());
+    }
+    warnings
+}
+
 /// A request as the core takes it.
 struct Asked {
     spec: RolloutSpec,
@@ -119,6 +147,7 @@ impl Api {
         let Asked { spec, nodes, image_bytes, terms } =
             self.asked(requester, &state, request).await?;
         let plan = state.plan_rollout(&spec, &nodes, image_bytes)?;
+        let kept = kept_by_rebuilds(&state, &spec, &plan.nodes, &terms);
         let id = RolloutId::new(new_id(&request.id)?);
         let planned = Rollout::new(id, spec, plan, caller.actor, now());
         let mut message = rollout::whole_to_proto(&state, &planned);
@@ -127,7 +156,7 @@ impl Api {
             metadata.id.clear();
             status.state.clear();
             status.waiting_on = None;
-            status.warnings.extend(terms.first_boot_warning);
+            status.warnings.extend(terms.first_boot_warning.into_iter().chain(kept));
         }
         Ok(message)
     }

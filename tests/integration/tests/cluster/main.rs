@@ -41,6 +41,7 @@ mod prefetch;
 mod proxy;
 mod python_agent;
 mod ramdisk;
+mod rebuild_warnings;
 mod redfish_site;
 mod refusal;
 mod registry;

@@ -2,6 +2,7 @@
 
 pub(crate) mod config_drive;
 mod detect;
+pub(crate) mod kept;
 pub(crate) mod preflight;
 pub(crate) mod rebuild;
 pub(crate) mod resolve;

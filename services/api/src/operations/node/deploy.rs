@@ -13,7 +13,7 @@ use super::known;
 use super::order::Target;
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::{Caller, Requester};
-use crate::operations::deployment::{config_drive, rebuild};
+use crate::operations::deployment::{config_drive, kept, rebuild};
 use crate::operations::project;
 use crate::operations::resource::expected;
 
@@ -88,13 +88,15 @@ impl Api {
             .map_err(with_request_fields)
     }
 
-    /// Resolves and checks a request. Adds to `terms` what it is bound to.
+    /// Resolves and checks a request. Adds to `terms` what it is bound to, and to `warnings` what
+    /// a rebuild keeps.
     pub(super) async fn deployment(
         &self,
         target: Target<'_>,
         intent: Intent,
         request: v1::DeployNodeRequest,
         terms: &mut Terms,
+        warnings: &mut Vec<String>,
     ) -> Result<CommandBody, Failure> {
         let Target { requester, state, node, needs_digest } = target;
         project::check_own_deployment(requester.who.project(), state, node)?;
@@ -107,6 +109,7 @@ impl Api {
             given = rebuild::complete(given, old, terms, requester.expects_ironic);
         }
         let mut spec = None;
+        let mut requested = None;
         let mut image = None;
         if let Some(given) = given {
             let deployed = (intent != Intent::Stage).then_some(node);
@@ -120,6 +123,7 @@ impl Api {
                 self.deployment_for(state, node, &resolved.spec)?
             };
             spec = Some(if old.is_some() {
+                requested = Some(checked.clone());
                 rebuild::inherit(node, &resolved.spec, checked, terms)?
             } else {
                 checked
@@ -135,6 +139,9 @@ impl Api {
         let body = command(state, intent, node, expected(request.version), spec.clone())?;
         if let Some(spec) = spec.or_else(|| Some(old?.asked())) {
             self.check_deployment_enabled(&spec)?;
+            if old.is_some() {
+                warnings.extend(kept::warnings(requested.as_ref(), &spec));
+            }
             terms.first_boot_warning = config_drive::warning(&spec).await;
             if needs_digest
                 && terms.content == Content::default()

@@ -69,25 +69,28 @@ impl Api {
     ) -> Result<v1::Node, Failure> {
         let state = self.state(Freshness::Latest).await?;
         let mut reference = header(&action).node;
+        let mut warnings = Vec::new();
         // An error counts only if the request is not a retry of one that has an outcome.
         let body = match Target::find(requester, &state, &reference) {
             Ok(target) => {
                 reference = target.node.id.to_string();
-                Box::pin(self.command_for(target, action, terms)).await
+                Box::pin(self.command_for(target, action, terms, &mut warnings)).await
             }
             Err(failure) => Err(failure),
         };
-        self.committed_node(
-            requester,
-            self.mutate(caller, &reference, Freshness::Any, |_, _| body).await?,
-        )
+        let id = self.mutate(caller, &reference, Freshness::Any, |_, _| body).await?;
+        let mut node = self.committed_node(requester, id)?;
+        node.status.get_or_insert_default().warnings.extend(warnings);
+        Ok(node)
     }
 
+    /// Adds to `warnings` what the caller should know about the order. They are not stored.
     pub(super) async fn command_for(
         &self,
         mut target: Target<'_>,
         action: Action,
         mut terms: Terms,
+        warnings: &mut Vec<String>,
     ) -> Result<CommandBody, Failure> {
         let node = target.node.id;
         if let Some(all) = &terms.expected {
@@ -97,13 +100,17 @@ impl Api {
         let expected_version = expected(header(&action).version);
         let verb = |verb| CommandBody::Provision { node, expected_version, verb };
         let body = match action {
-            Action::Deploy(it) => self.deployment(target, Intent::Deploy, it, &mut terms).await?,
-            Action::ProvideAndDeploy(it) => {
-                self.deployment(target, Intent::ProvideAndDeploy, it, &mut terms).await?
+            Action::Deploy(it) => {
+                self.deployment(target, Intent::Deploy, it, &mut terms, warnings).await?
             }
-            Action::Rebuild(it) => self.deployment(target, Intent::Rebuild, it, &mut terms).await?,
+            Action::ProvideAndDeploy(it) => {
+                self.deployment(target, Intent::ProvideAndDeploy, it, &mut terms, warnings).await?
+            }
+            Action::Rebuild(it) => {
+                self.deployment(target, Intent::Rebuild, it, &mut terms, warnings).await?
+            }
             Action::Stage(it) => {
-                self.deployment(target, Intent::Stage, staged(it), &mut terms).await?
+                self.deployment(target, Intent::Stage, staged(it), &mut terms, warnings).await?
             }
             Action::Undeploy(_) => verb(ProvisionVerb::Undeploy),
             Action::Provide(_) => verb(ProvisionVerb::Provide),

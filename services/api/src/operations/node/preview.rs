@@ -30,7 +30,8 @@ impl Api {
             ..Target::find(requester, &state, &header(&action).node)?
         };
         let node = target.node;
-        let body = Box::pin(self.command_for(target, action, terms)).await?;
+        let mut warnings = Vec::new();
+        let body = Box::pin(self.command_for(target, action, terms, &mut warnings)).await?;
         project::check_change(requester.who.project(), &state, node.id, &body)?;
         let warning = if let CommandBody::WithTerms { terms, .. } = &body {
             terms.first_boot_warning.clone()
@@ -45,7 +46,7 @@ impl Api {
                 checked => checked.map_err(|problem| refusal(node, &problem))?,
             }
         }
-        preview.notes.extend(warning);
+        preview.notes.extend(warning.into_iter().chain(warnings));
         preview.notes.extend(self.confirm_machine(target).await?);
         Ok(bessemer_wire::preview::to_proto(
             preview,
