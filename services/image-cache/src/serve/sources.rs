@@ -12,8 +12,8 @@ use crate::cache::Shared;
 use crate::error::PrepareError;
 use crate::fetch::open_source;
 use crate::prepare::hash_file;
-use crate::registry::{PullSecret, is_bootable_container};
-use crate::request::{Checksum, Source};
+use crate::registry::{self, PullSecret, is_bootable_container};
+use crate::request::{self, Checksum, Source};
 use crate::resolve;
 
 /// The gRPC service.
@@ -40,7 +40,7 @@ impl Sources {
     ) -> Result<v1::DescribeSourceResponse, PrepareError> {
         let shared = &*self.0;
         let project = Some(asked.project.as_str()).filter(|project| !project.is_empty());
-        let request = resolve::request(
+        let mut request = resolve::request(
             shared,
             asked.image.unwrap_or_default().into(),
             String::new(),
@@ -74,14 +74,49 @@ impl Sources {
             }
             None => String::new(),
         };
+        request.pull_secret = PullSecret(asked.pull_secret);
+        request.architecture = Some(asked.architecture.clone()).filter(|name| !name.is_empty());
         let is_container = match &request.source {
             Source::Oci(reference) if asked.detect_container => {
-                let origins = PullSecret(asked.pull_secret).log_in(&shared.origins)?;
+                let origins = request.origins(&shared.origins)?;
                 is_bootable_container(&origins, reference, &asked.architecture).await?
             }
             _ => false,
         };
-        Ok(v1::DescribeSourceResponse { image: Some(image.into()), temporary_url, is_container })
+        let has_changed = match &request.source {
+            Source::Oci(reference) if !asked.deployed_container.is_empty() => {
+                let digest = registry::pin(&request.origins(&shared.origins)?, reference).await?;
+                Some(!asked.deployed_container.ends_with(&format!("@sha256:{digest}")))
+            }
+            _ if asked.deployed_image_id.is_empty() => None,
+            _ => self.differs_from(request, &asked.deployed_image_id).await?,
+        };
+        let image = Some(image.into());
+        Ok(v1::DescribeSourceResponse { image, temporary_url, is_container, has_changed })
+    }
+
+    /// Whether the request would now lead to another image than the prepared one with this id.
+    async fn differs_from(
+        &self,
+        mut request: request::Request,
+        id: &str,
+    ) -> Result<Option<bool>, PrepareError> {
+        let mut entries = self.0.catalogue.entries();
+        entries.retain(|(_, entry, _)| entry.id == id);
+        if entries.is_empty() {
+            return Ok(None);
+        }
+        let origins = request.origins(&self.0.origins)?;
+        let (key, digest) = match resolve::key(&self.0, &mut request, &origins).await {
+            Err(PrepareError::ChecksumMismatch { .. }) => return Ok(Some(true)),
+            resolved => resolved?,
+        };
+        // A new manifest can name the same file.
+        let digest = digest.map(|digest| digest.to_string());
+        let is_same = entries.iter().any(|(own_key, entry, _)| {
+            *own_key == key || (digest.is_some() && entry.source_digest == digest)
+        });
+        Ok(Some(!is_same))
     }
 
     async fn hash(&self, path: PathBuf, source_url: String) -> Result<Digest, PrepareError> {

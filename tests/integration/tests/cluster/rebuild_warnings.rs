@@ -62,3 +62,18 @@ async fn rebuild_names_kept_keys_and_user_data() {
     assert_eq!(timed_out.status.code(), Some(3), "{timed_out:?}");
     assert!(String::from_utf8_lossy(&timed_out.stderr).contains(FINGERPRINT), "{timed_out:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rebuild_reports_a_modified_file_and_one_that_cannot_be_checked() {
+    let cluster = start(&["a"]).await;
+    let file = cluster.home().join("disk.raw");
+    warnings(&cluster, &format!("node deploy a --image file://{} --wait", file.display()));
+    let rebuild = || warnings(&cluster, "node rebuild a --wait");
+    assert_eq!(rebuild(), "");
+
+    write_image(&cluster, 2);
+    assert!(rebuild().starts_with("warning: a: the image's file was modified"));
+
+    fs::remove_file(file).unwrap();
+    assert!(rebuild().contains("could not be checked"));
+}

@@ -11,6 +11,8 @@ use reqwest::header::{CONTENT_TYPE, LOCATION};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
+use crate::rebuild_warnings::warnings;
+
 /// `me:word`, as `htpasswd -B` writes it.
 const LOGINS: &str = "me:$2b$05$abcdefghijklmnopqrstuuQDoL5Sa/TtfS/XN4AY/jgq.HBbO1BTu\n";
 
@@ -146,4 +148,32 @@ async fn each_node_gets_the_disk_for_its_architecture_by_its_own_pull_secret() {
     set("stranger", "--property", "cpu_arch=x86_64".to_owned());
     let error = failure(&cluster, "stranger", deployment).await;
     assert!(error.contains("401") && error.contains("image_pull_secret"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rebuild_reports_a_moved_tag_until_the_content_is_reset() {
+    let home = tempfile::tempdir().unwrap();
+    let registry = Registry::start(home.path()).await;
+    let cluster = Cluster::start(&registry.cluster_options()).await.unwrap();
+    let push = async |byte: u8| {
+        let disk = with_partition_table(vec![byte; 1 << 20]);
+        let config = registry.put_blob(b"{}").await;
+        let manifest = json!({"config": config, "layers": [registry.put_blob(&disk).await]});
+        registry.put_document("stable", "manifest", manifest).await;
+        sha256(&disk)
+    };
+    let node = cluster.available_node("m", 64 << 20).await.unwrap();
+    let on_disk = || digest_of_prefix(&cluster.disk(&node), 1 << 20).unwrap();
+    let run = |line: &str| warnings(&cluster, line);
+    run(&format!("node set m --driver-info image_pull_secret={PULL_SECRET}"));
+    let old = push(1).await;
+    run(&format!("node deploy m --image oci://{}/os:stable --wait", registry.host));
+    assert_eq!(run("node rebuild m --wait"), "");
+
+    let new = push(2).await;
+    assert!(run("node rebuild m --wait").starts_with("warning: m: the image's tag has moved"));
+    assert_eq!(on_disk(), old);
+
+    assert_eq!(run("node rebuild m --reset content --wait"), "");
+    assert_eq!(on_disk(), new);
 }

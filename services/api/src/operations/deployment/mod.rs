@@ -1,5 +1,6 @@
 //! The way from a requested deployment to a command, for every verb and every front end.
 
+mod changed_source;
 pub(crate) mod config_drive;
 mod detect;
 pub(crate) mod kept;

@@ -135,6 +135,10 @@ impl Api {
             old.is_some_and(|old| spec.as_ref().is_none_or(|it| it.image == old.spec.image));
         if may_repeat && has_same_source && image.is_none() && terms.keeps(Part::Content) {
             terms.content = state.content_of(node);
+            // Ironic's response has no body for a warning.
+            if let Some(old) = old.filter(|_| !requester.expects_ironic) {
+                warnings.extend(Box::pin(self.changed_source_warning(node, old)).await);
+            }
         }
         let body = command(state, intent, node, expected(request.version), spec.clone())?;
         if let Some(spec) = spec.or_else(|| Some(old?.asked())) {

@@ -1,0 +1,55 @@
+//! Warns when a rebuild repeats content that its source no longer has, such as that of a moved tag.
+
+use std::time::Duration;
+
+use bessemer_domain::node::{Deployment, ImageChecksum, Node};
+use bessemer_proto::v1;
+use bessemer_secrets::registry_login;
+use bessemer_wire::deployment::image_spec_to_proto;
+
+use crate::operations::api::Api;
+
+/// A rebuild needs no source, so one that hangs must not use up a client's attempt of 5 s.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+impl Api {
+    /// `None` if the source of `previous` is unchanged, or cannot change.
+    pub(crate) async fn changed_source_warning(
+        &self,
+        node: &Node,
+        previous: &Deployment,
+    ) -> Option<String> {
+        let image = previous.spec.image.as_ref()?;
+        let has_tag = image.source.starts_with("oci://") && !image.source.contains("@sha256:");
+        let change = match image.checksum {
+            _ if has_tag => "the image's tag has moved",
+            Some(ImageChecksum::File { .. }) => "the image's checksum file lists another digest",
+            None if image.source.starts_with("file://") => "the image's file was modified",
+            _ => return None,
+        };
+        if previous.image.is_none() && previous.container.is_none() {
+            return None;
+        }
+        let architecture = node.spec.properties.get("cpu_arch").and_then(|it| it.as_str());
+        let request = v1::DescribeSourceRequest {
+            image: Some(image_spec_to_proto(image)),
+            pull_secret: registry_login(self.keys.as_ref(), node, &image.source)
+                .unwrap_or_default(),
+            architecture: architecture.unwrap_or_default().to_owned(),
+            deployed_image_id: previous.image.iter().map(|it| it.id.as_str()).collect(),
+            deployed_container: previous.container.iter().map(|it| it.reference.as_str()).collect(),
+            ..Default::default()
+        };
+        let caches = self.image_caches();
+        let described = tokio::time::timeout(TIMEOUT, caches.describe(&request)).await;
+        let finding = match described.ok().and_then(|it| it.ok()?.has_changed) {
+            Some(false) => return None,
+            Some(true) => format!("{change}; the rebuild installs the previous content"),
+            None => format!(
+                "it could not be checked whether {change}; the rebuild installs the previous \
+                 content, or fails if neither a cache nor the source has that"
+            ),
+        };
+        Some(format!("{finding}; --reset content reads the source again"))
+    }
+}
