@@ -335,6 +335,36 @@ pub(super) fn is_pending(machine: &Machine, running: &Deployment) -> bool {
         && machine.deployment.as_ref().map(source) == running.spec.as_ref().map(source)
 }
 
+/// Names the parts in which a manifest's deployment differs from the running one.
+pub(super) fn changed_parts(
+    wanted: &DeploymentSpec,
+    running: &DeploymentSpec,
+) -> Vec<&'static str> {
+    let wanted = json(wanted);
+    let running = json(running);
+    // A rebuild keeps the config drive and the hints that a manifest lacks altogether.
+    let differs = |field: &str, path: &str| {
+        let running = running[field].pointer(path).unwrap_or(&Value::Null);
+        let value = wanted.get(field).map(|it| it.pointer(path).unwrap_or(&Value::Null));
+        value.is_some_and(|wanted| !is_so(wanted, running, OtherKeys::Removed))
+    };
+    // The server stores every checksum in the form of `os_hash_value`.
+    let checksum = |spec: &Value| {
+        let values = ["checksum", "os_hash_value"].map(|field| spec["image"][field].as_str());
+        values.into_iter().flatten().collect::<String>().to_lowercase()
+    };
+    let parts = [
+        ("user data", differs("config_drive", "/user_data")),
+        ("network data", differs("config_drive", "/network_data")),
+        ("meta data", differs("config_drive", "/meta_data")),
+        ("root device hints", differs("root_device", "")),
+        ("image format", differs("image", "/disk_format")),
+        ("image checksum", checksum(&wanted) != checksum(&running)),
+    ];
+    let changed: Vec<_> = parts.into_iter().filter(|it| it.1).map(|(name, _)| name).collect();
+    if changed.is_empty() { vec!["deployment options"] } else { changed }
+}
+
 #[cfg(test)]
 mod tests {
     use bessemer_proto::v1::{Deployment, NodeStatus};
@@ -344,6 +374,16 @@ mod tests {
     use crate::arguments::to_proto;
     use crate::files::manifests::deployment_id;
     use crate::output::from_json;
+
+    #[test]
+    fn changed_parts_names_removed_meta_data_and_ignores_a_kept_drive() {
+        let spec = |value| from_json::<DeploymentSpec>(value).unwrap();
+        let drive = |meta_data| serde_json::json!({"config_drive": {"meta_data": meta_data}});
+        let running = spec(drive(serde_json::json!({"a": "1", "b": "2"})));
+        let fewer = spec(drive(serde_json::json!({"a": "1"})));
+        assert_eq!(changed_parts(&fewer, &running), ["meta data"]);
+        assert_eq!(changed_parts(&DeploymentSpec::default(), &running), ["deployment options"]);
+    }
 
     fn machine() -> Machine {
         Machine {

@@ -57,6 +57,9 @@ struct Planned {
     /// The reason that nothing is done, though the node may differ from its manifest.
     #[serde(skip_serializing_if = "Option::is_none")]
     left_alone: Option<&'static str>,
+    /// The parts of the deployment that differ from the manifest, and that need `--reinstall`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pending: Vec<&'static str>,
 }
 
 impl Planned {
@@ -75,6 +78,7 @@ impl Planned {
                 Usage::InUse => steps.is_empty().then_some("in use"),
                 Usage::LeftAlone(reason) => Some(reason),
             },
+            pending: Vec::new(),
         }
     }
 }
@@ -93,12 +97,12 @@ impl Apply {
         let mut plan = Vec::new();
         let mut orders = Vec::new();
         for machine in &wanted.machines {
-            let steps = applied.steps(machine).await?;
+            let (steps, planned) = applied.plan(&machine.name, machine).await?;
             if self.dry_run {
                 applied.validate(machine, &steps).await?;
                 orders.extend(work::first_order(machine, &steps));
             }
-            plan.push(Planned::new(&machine.name, machine, &steps));
+            plan.push(planned);
         }
         for claim in &wanted.claims {
             plan.push(applied.plan_of(claim, &wanted.machines).await?);
@@ -142,12 +146,16 @@ fn show(format: Format, plan: &[Planned], is_dry_run: bool) -> Result<(), Failur
         }
     }
     let mut table = Table::new(["NAME", "WHAT"]);
-    for Planned { name, steps, left_alone, .. } in plan {
+    for Planned { name, steps, left_alone, pending, .. } in plan {
         if let Some(reason) = left_alone {
             table.row(vec![
                 name.clone(),
                 format!("is left alone: its manifest says that it is {reason}"),
             ]);
+        } else if !pending.is_empty() {
+            let what =
+                format!("has pending changes, which need --reinstall: {}", pending.join(", "));
+            table.row(vec![name.clone(), what]);
         } else if steps.is_empty() {
             table.row(vec![name.clone(), "is as it is to be".to_owned()]);
         }

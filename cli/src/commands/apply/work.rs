@@ -51,29 +51,38 @@ fn found<T>(answer: Result<T, Error>) -> Result<Option<T>, Failure> {
 }
 
 impl Applied<'_> {
-    /// What is left to be done for a machine.
-    pub(super) async fn steps(&self, machine: &Machine) -> Result<Vec<Step>, Failure> {
+    /// The steps that are left for a machine, and their plan under `name`.
+    pub(super) async fn plan(
+        &self,
+        name: &str,
+        machine: &Machine,
+    ) -> Result<(Vec<Step>, Planned), Failure> {
         let (node, steps) = self.look(machine).await?;
+        let mut planned = Planned::new(name, machine, &steps);
         let Node { metadata, status, .. } = node.unwrap_or_default();
+        let host = metadata.unwrap_or_default().name;
         let running =
             status.filter(|it| it.provision_state == "active").and_then(|it| it.deployment);
-        if running.as_ref().is_some_and(|running| difference::is_pending(machine, running)) {
+        if let Some(running) = running.as_ref().filter(|it| difference::is_pending(machine, it))
+            && let Some((wanted, running)) = machine.request(&host).zip(running.spec.as_ref())
+        {
+            planned.pending = difference::changed_parts(&wanted, running);
             eprintln!(
-                "note: {} has pending changes to its deployment. As in Metal3, only a new image \
-                 URL reinstalls a host; --reinstall overwrites it now",
-                escaped(&machine.name)
+                "note: {} has pending changes to its deployment: {}. As in Metal3, only a new \
+                 image URL reinstalls a host; --reinstall overwrites it now",
+                escaped(&host),
+                planned.pending.join(", ")
             );
         }
         if running.is_some_and(|running| machine.describes_only_as_legacy(&running.id)) {
             let note = format!(
-                "note: {} is not rebuilt: it matches this manifest as the first release read it (unquoted \
+                "note: {host} is not rebuilt: it matches this manifest as the first release read it (unquoted \
                  numbers, merge keys or Secrets of one name). To deploy it as it is read now, \
-                 undeploy the node and apply again",
-                metadata.unwrap_or_default().name
+                 undeploy the node and apply again"
             );
             eprintln!("{}", escaped(&note));
         }
-        Ok(steps)
+        Ok((steps, planned))
     }
 
     /// Warns if the cluster would refuse the deployment among `steps`.
@@ -160,7 +169,7 @@ impl Applied<'_> {
     ) -> Result<Planned, Failure> {
         if let Some(node) = self.allocated(claim).await? {
             let machine = self.host_of(claim, node, machines).await?;
-            return Ok(Planned::new(&claim.name, &machine, &self.steps(&machine).await?));
+            return Ok(self.plan(&claim.name, &machine).await?.1);
         }
         let labels = claim.labels.iter().map(|(name, value)| format!(" with {name}={value}"));
         let host = format!("take a host{}", labels.collect::<String>());
@@ -171,6 +180,7 @@ impl Applied<'_> {
             is_rebuild: false,
             destroys_data: true,
             left_alone: None,
+            pending: Vec::new(),
         })
     }
 

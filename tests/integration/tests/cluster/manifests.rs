@@ -123,6 +123,18 @@ async fn metal3s_manifests_deploy_hosts_and_applied_again_they_change_nothing() 
     assert_eq!(said(&again).matches("is as it is to be").count(), 5, "{}", said(&again));
     assert_eq!(revision().await, before);
 
+    fs::write(&file, manifests.replace("'#cloud-config'", "'#!/bin/sh'")).unwrap();
+    let changed = String::from_utf8(apply(cluster, &file, &[]).await.stdout).unwrap();
+    assert!(
+        changed.contains("has pending changes, which need --reinstall: user data\n"),
+        "{changed}"
+    );
+    assert_eq!(changed.matches("is as it is to be").count(), 4, "{changed}");
+    let plan = apply(cluster, &file, &["--dry-run", "-o", "json"]).await;
+    let plan: serde_json::Value = serde_json::from_slice(&plan.stdout).unwrap();
+    assert_eq!(plan[0]["pending"], serde_json::json!(["user data"]));
+    assert_eq!(revision().await, before);
+
     // A paused host is not rebuilt for its Metal3Machine either.
     let paused = manifests
         .replace(
