@@ -12,10 +12,17 @@ use crate::failure::Failure;
 use crate::output::{Column, Format, View, print, quantity};
 use crate::session::Session;
 
+/// A token's id is the start of its hash.
+const ID_DIGITS: usize = 12;
+
 const TOKENS: View<v1::AccessToken> = View {
     columns: &[
         Column { title: "NAME", wide: false, cell: |it, _| it.name.clone() },
-        Column { title: "ID", wide: false, cell: |it, _| it.sha256.chars().take(12).collect() },
+        Column {
+            title: "ID",
+            wide: false,
+            cell: |it, _| it.sha256.chars().take(ID_DIGITS).collect(),
+        },
         Column { title: "ROLE", wide: false, cell: |it, _| it.role.clone() },
         Column { title: "PROJECT", wide: false, cell: |it, _| it.project.clone() },
         Column { title: "STATE", wide: false, cell: |it, _| it.state.clone() },
@@ -96,6 +103,15 @@ impl Issue {
             Failure::refused(format!("a {role} is known by its certificate, not by a token"))
                 .hint("`bessemer pki issue` makes certificates")
         })?;
+        let live_note = format!(
+            "note: the token is live: all members accept it now, {}. `bessemer token revoke {}` \
+             ends it, and --offline only prints a line for token_file",
+            valid_for.map_or_else(
+                || "with no expiry".to_owned(),
+                |it| format!("for {}", quantity::duration(it))
+            ),
+            &token_hash(&new.token)[..ID_DIGITS],
+        );
         let token = message!(v1::AccessToken {
             sha256: token_hash(&new.token),
             name,
@@ -114,13 +130,16 @@ impl Issue {
                 );
                 false
             });
+        if is_recorded {
+            eprintln!("{live_note}");
+        }
         if format.is_data() {
             return format
                 .data(&json!({ "token": new.token, "line": new.line, "recorded": is_recorded }));
         }
         print(&format!("{}\n", new.token))?;
         let note = if is_recorded {
-            "All members accept it now. No token_file needs its line"
+            "No token_file needs its line"
         } else {
             "It is valid only after you add this line to the token_file of every member"
         };

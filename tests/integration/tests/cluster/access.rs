@@ -395,3 +395,19 @@ async fn people_of_a_project_see_its_nodes_alone() {
         assert_eq!(error.reason(), Some("PERMISSION_DENIED"), "{node} {field}: {error}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn token_issue_says_in_every_format_that_the_token_is_live() {
+    let cluster = Cluster::start(&alone()).await.unwrap();
+    let stderr = |line: &str| {
+        let output = cluster.bessemer(&[1], &line.split(' ').collect::<Vec<_>>()).unwrap();
+        assert!(output.status.success(), "{line}: {output:?}");
+        String::from_utf8(output.stderr).unwrap()
+    };
+    for format in ["table", "json", "name"] {
+        let note = stderr(&format!("token issue {format} --role reader -o {format}"));
+        assert!(note.contains("the token is live") && note.contains("no expiry"), "{note}");
+        stderr(note.split('`').nth(1).unwrap().trim_start_matches("bessemer "));
+    }
+    assert!(!stderr("token issue ada --role reader --offline").contains("live"));
+}
