@@ -1,12 +1,14 @@
 //! The members' addresses: chosen once and kept in the data directory, because the ledger knows members by them.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
+use std::ops::RangeInclusive;
 use std::path::Path;
 
 use bessemer_wire::format_version::Versioned;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
+use uuid::Uuid;
 
 use crate::failure::Failure;
 
@@ -14,8 +16,10 @@ use crate::failure::Failure;
 const FILE: &str = "members.json";
 
 /// Where the first member listens if nothing else is said: the port of Ironic's API.
-const LISTEN_DEFAULT: SocketAddr =
-    SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 6385);
+const LISTEN_DEFAULT: SocketAddr = SocketAddr::new(IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 6385);
+
+/// The ports that IANA assigns to no service.
+const DYNAMIC_PORTS: RangeInclusive<u16> = 49152..=65535;
 
 /// Binds the members' addresses: those of the last time, or new ones that are kept from now on.
 pub(super) async fn bind(
@@ -64,11 +68,37 @@ fn agree(
 }
 
 async fn choose(listen: SocketAddr, members: usize) -> Result<Vec<TcpListener>, Failure> {
-    let mut listeners = vec![bind_one(listen).await?];
+    let mut listeners = Vec::new();
+    if listen.port() != 0 {
+        listeners.push(bind_one(listen).await?);
+    }
     while listeners.len() < members {
-        listeners.push(bind_one(SocketAddr::new(listen.ip(), 0)).await?);
+        listeners.push(bind_stable_port(listen.ip()).await?);
     }
     Ok(listeners)
+}
+
+/// Binds a free port that the kernel does not assign by itself. An ephemeral port could go to any
+/// outgoing connection while the cluster is stopped, and the cluster could then not start again.
+async fn bind_stable_port(ip: IpAddr) -> Result<TcpListener, Failure> {
+    let ephemeral = ephemeral_ports();
+    let mut ports: Vec<_> = DYNAMIC_PORTS.filter(|port| !ephemeral.contains(port)).collect();
+    // A fixed order would give a new cluster the ports of one that is stopped.
+    let first = (Uuid::new_v4().as_u128() as usize).checked_rem(ports.len()).unwrap_or_default();
+    ports.rotate_left(first);
+    for port in ports {
+        if let Ok(listener) = TcpListener::bind((ip, port)).await {
+            return Ok(listener);
+        }
+    }
+    bind_one(SocketAddr::new(ip, 0)).await
+}
+
+fn ephemeral_ports() -> RangeInclusive<u16> {
+    let text = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range");
+    let text = text.unwrap_or_default();
+    let mut bounds = text.split_whitespace().filter_map(|bound| bound.parse().ok());
+    bounds.next().unwrap_or(32768)..=bounds.next().unwrap_or(60999)
 }
 
 async fn bind_one(address: SocketAddr) -> Result<TcpListener, Failure> {
@@ -110,7 +140,7 @@ mod tests {
     use super::*;
 
     const ANY: Option<SocketAddr> =
-        Some(SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 0));
+        Some(SocketAddr::new(IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 0));
 
     fn addresses(listeners: &[TcpListener]) -> Vec<SocketAddr> {
         listeners.iter().map(|listener| listener.local_addr().unwrap()).collect()
@@ -123,6 +153,14 @@ mod tests {
         assert_eq!(first.len(), 3);
         let again = addresses(&bind(home.path(), None, None).await.unwrap());
         assert_eq!(again, first);
+    }
+
+    #[tokio::test]
+    async fn chosen_ports_are_not_ephemeral() {
+        let home = tempfile::tempdir().unwrap();
+        for address in addresses(&bind(home.path(), ANY, Some(5)).await.unwrap()) {
+            assert!(!ephemeral_ports().contains(&address.port()), "{address}");
+        }
     }
 
     #[tokio::test]
