@@ -84,7 +84,14 @@ fn main() -> Result<()> {
     fs::write(out.join("descriptors.bin"), prost::Message::encode_to_vec(&descriptors))?;
     fs::write(
         out.join("rpcs.rs"),
-        [permissions(&pool)?, slow_methods(&pool), mutations(&pool)?, member_api(&pool)?].concat(),
+        [
+            permissions(&pool)?,
+            slow_methods(&pool),
+            mutations(&pool)?,
+            member_paths(&pool)?,
+            member_api(&pool)?,
+        ]
+        .concat(),
     )?;
     let mut config = tonic_prost_build::Config::new();
     // With its full name, a message's descriptor can be found.
@@ -206,6 +213,23 @@ fn comment(method: &MethodDescriptor) -> String {
         || format!("Calls `{}`.", method.name()),
         |text| text.split_whitespace().collect::<Vec<_>>().join(" "),
     )
+}
+
+fn member_paths(pool: &DescriptorPool) -> Result<String> {
+    let mut constants = String::new();
+    for method in methods(pool) {
+        let service = method.parent_service();
+        if option(pool, &service.options(), "member_api").is_some() {
+            let path = format!("/{}/{}", service.full_name(), method.name());
+            writeln!(constants, "pub const {}: &str = {path:?};", method.name().to_snake_case())?;
+        }
+    }
+    Ok(format!(
+        "/// The HTTP path of each method in `member_api!`, under the name that the macro gives it.
+        #[doc(hidden)]
+        #[allow(non_upper_case_globals)]
+        pub mod member_paths {{ {constants} }}"
+    ))
 }
 
 fn member_api(pool: &DescriptorPool) -> Result<String> {

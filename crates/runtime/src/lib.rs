@@ -1,6 +1,7 @@
 //! What every Bessemer binary shares: configuration, telemetry, TLS provider, monitoring, shutdown. Nothing about machines.
 
 mod backoff;
+pub mod codec;
 pub mod config;
 pub mod disk;
 pub mod monitor;

@@ -1,55 +1,39 @@
 //! The gRPC front end. Every method calls the operation of the same name; the list comes from the `.proto` files.
 
+mod dispatch;
+
 use std::future::ready;
 use std::sync::Arc;
 
-use bessemer_access::Who;
 use bessemer_ledger::RaftServiceServer;
 use bessemer_proto::v1::agent_lookup_service_server::SERVICE_NAME as LOOKUP_SERVICE;
-use bessemer_proto::{FILE_DESCRIPTOR_SET, REPEAT_METADATA, v1};
-use bessemer_runtime::trace::{self, Trace};
-use futures::stream::BoxStream;
+use bessemer_proto::{FILE_DESCRIPTOR_SET, member_paths, v1};
 use futures::{Stream, StreamExt};
-use prost::Name;
+use prost::bytes::Bytes;
+use prost::{Message, Name};
+use tonic::Status;
 use tonic::service::Routes;
-use tonic::{Request, Response, Status, Streaming};
 
+use self::dispatch::{Handler, MESSAGE_BYTES_MAX, Method, Responses};
 use crate::operations::api::Api;
 use crate::operations::caller::Requester;
 use crate::operations::redaction::Clearance;
 
-/// Largest message received or sent; clients have the same limit.
-const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
-
 /// Largest lookup request, which needs no authentication.
 const LOOKUP_BYTES_MAX: usize = 64 * 1024;
 
-struct Grpc(Arc<Api>);
-
-/// Splits a request that has passed the guard.
-fn split<T>(request: Request<T>) -> (Requester, T) {
-    let (metadata, mut extensions, message) = request.into_parts();
-    let retry_delay = metadata
-        .get(REPEAT_METADATA)
-        .map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
-    let span = metadata.get(trace::HEADER).and_then(|it| Trace::from_header(it.to_str().ok()?));
-    (
-        Requester {
-            retry_delay,
-            span,
-            ..Requester::new(extensions.remove().unwrap_or(Who::Nobody))
-        },
-        message,
-    )
+/// gRPC prescribes `INTERNAL` for a message that cannot be parsed.
+fn incoming<M: Message + Default>(message: Bytes) -> Result<M, Status> {
+    M::decode(message).map_err(|error| Status::internal(error.to_string()))
 }
 
 /// Every response and error leaves through here.
 fn outgoing<M: Name + Default>(
     clearance: Clearance,
     result: Result<M, impl Into<Status>>,
-) -> Result<M, Status> {
+) -> Result<Bytes, Status> {
     let message = result.map_err(|error| outgoing_error(clearance, error.into()))?;
-    Ok(clearance.message(message)?)
+    Ok(clearance.message(message)?.encode_to_vec().into())
 }
 
 /// A redacted error loses its details, because they repeat the message.
@@ -58,63 +42,53 @@ fn outgoing_error(clearance: Clearance, status: Status) -> Status {
     clearance.error(status.message()).map_or(status, |message| Status::new(code, message))
 }
 
-type Responses<M> = BoxStream<'static, Result<M, Status>>;
-
 fn outgoing_stream<M: Name + Default + 'static, E: Into<Status>>(
     requester: &Requester,
     result: Result<impl Stream<Item = Result<M, E>> + Send + 'static, impl Into<Status>>,
-) -> Result<Response<Responses<M>>, Status> {
+) -> Result<Responses, Status> {
     let clearance = Clearance::of(&requester.who);
     let responses = result.map_err(|error| outgoing_error(clearance, error.into()))?;
-    Ok(Response::new(responses.map(move |it| outgoing(clearance, it)).boxed()))
+    Ok(responses.map(move |it| outgoing(clearance, it)).boxed())
 }
 
-macro_rules! serve {
+macro_rules! methods {
     ($($service:ident($module:ident::$server:ident, $client_module:ident::$client:ident) {
         unary { $(#[$doc:meta] $kind:ident $unary:ident($request:ident) -> $response:ident;)* }
         streaming { $($streaming:ident($streaming_request:ident) -> $item:ident as $stream:ident;)* }
         duplex { $($duplex:ident($duplex_request:ident) -> $duplex_item:ident as $duplex_stream:ident;)* }
     })+) => {
-        $(#[tonic::async_trait]
-        impl v1::$module::$service for Grpc {
-            $(async fn $unary(&self, request: Request<v1::$request>) -> Result<Response<v1::$response>, Status> {
-                let (requester, request) = split(request);
-                outgoing(Clearance::of(&requester.who), self.0.$unary(&requester, request).await).map(Response::new)
-            })*
-
-            $(type $stream = BoxStream<'static, Result<v1::$item, Status>>;
-
-            async fn $streaming(&self, request: Request<v1::$streaming_request>) -> Result<Response<Self::$stream>, Status> {
-                let (requester, request) = split(request);
-                outgoing_stream(&requester, self.0.$streaming(&requester, request).await)
-            })*
-
-            $(type $duplex_stream = BoxStream<'static, Result<v1::$duplex_item, Status>>;
-
-            async fn $duplex(
-                &self,
-                request: Request<Streaming<v1::$duplex_request>>,
-            ) -> Result<Response<Self::$duplex_stream>, Status> {
-                let (requester, requests) = split(request);
-                let requests = requests.filter_map(|request| ready(request.ok()));
-                outgoing_stream(&requester, self.0.$duplex(&requester, requests).await)
-            })*
-        })+
-
-        fn add_services(routes: Routes, grpc: &Arc<Grpc>) -> Routes {
-            routes$(.add_service(
-                v1::$module::$server::from_arc(Arc::clone(grpc))
-                    .max_decoding_message_size(request_bytes_max(v1::$module::SERVICE_NAME))
-                    .max_encoding_message_size(MESSAGE_BYTES_MAX),
-            ))+
+        fn methods() -> Vec<Method> {
+            vec![$(
+                $(method(v1::$module::SERVICE_NAME, member_paths::$unary, Handler::Unary(
+                    |api, requester, request| Box::pin(async move {
+                        let result = api.$unary(&requester, incoming::<v1::$request>(request)?).await;
+                        outgoing::<v1::$response>(Clearance::of(&requester.who), result)
+                    }),
+                )),)*
+                $(method(v1::$module::SERVICE_NAME, member_paths::$streaming, Handler::ServerStreaming(
+                    |api, requester, request| Box::pin(async move {
+                        let request = incoming::<v1::$streaming_request>(request)?;
+                        outgoing_stream::<v1::$item, _>(&requester, api.$streaming(&requester, request).await)
+                    }),
+                )),)*
+                $(method(v1::$module::SERVICE_NAME, member_paths::$duplex, Handler::Duplex(
+                    |api, requester, requests| Box::pin(async move {
+                        let requests = requests
+                            .scan((), |(), it| ready(it.and_then(incoming::<v1::$duplex_request>).ok()));
+                        outgoing_stream::<v1::$duplex_item, _>(&requester, api.$duplex(&requester, requests).await)
+                    }),
+                )),)*
+            )+]
         }
     };
 }
 
-bessemer_proto::member_api!(serve);
+bessemer_proto::member_api!(methods);
 
-fn request_bytes_max(service: &str) -> usize {
-    if service == LOOKUP_SERVICE { LOOKUP_BYTES_MAX } else { MESSAGE_BYTES_MAX }
+fn method(service: &str, path: &'static str, handler: Handler) -> Method {
+    let request_bytes_max =
+        if service == LOOKUP_SERVICE { LOOKUP_BYTES_MAX } else { MESSAGE_BYTES_MAX };
+    Method { path, request_bytes_max, handler }
 }
 
 pub(crate) fn routes(api: Arc<Api>, raft: RaftServiceServer) -> Routes {
@@ -124,5 +98,5 @@ pub(crate) fn routes(api: Arc<Api>, raft: RaftServiceServer) -> Routes {
         .register_encoded_file_descriptor_set(tonic_types::pb::FILE_DESCRIPTOR_SET)
         .build_v1()
         .expect("the descriptors were encoded by our own build");
-    add_services(Routes::new(raft).add_service(reflection), &Arc::new(Grpc(api)))
+    dispatch::add_methods(Routes::new(raft).add_service(reflection), &api, &methods())
 }
