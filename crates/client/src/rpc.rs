@@ -1,6 +1,12 @@
 //! One method for each unary call of the API, generated from the `.proto` files.
 
-use bessemer_proto::{Mutation, v1};
+use bessemer_proto::{Mutation, member_paths, v1};
+use bessemer_runtime::codec::BytesCodec;
+use futures::future::BoxFuture;
+use prost::Message;
+use prost::bytes::Bytes;
+use tonic::Status;
+use tonic::codegen::http::uri::PathAndQuery;
 use uuid::Uuid;
 
 use crate::{Client, Error};
@@ -14,7 +20,7 @@ fn check_size(bytes: usize) -> Result<(), Error> {
         return Ok(());
     }
     let message = format!("the request has {bytes} bytes, and the limit is {MESSAGE_BYTES_MAX}");
-    Err(tonic::Status::invalid_argument(message).into())
+    Err(Status::invalid_argument(message).into())
 }
 
 /// A service's generated client on a channel, with our limits.
@@ -35,22 +41,44 @@ fn with_command_id<M: Mutation>(mut request: M) -> M {
     request
 }
 
+impl Client {
+    /// Makes a unary call with an encoded message. It is not generic and returns a boxed future,
+    /// so that tonic's client is compiled once, and not for each RPC in each calling crate.
+    fn call_encoded(
+        &self,
+        operation: &'static str,
+        path: &'static str,
+        request: Vec<u8>,
+    ) -> BoxFuture<'_, Result<Bytes, Error>> {
+        Box::pin(async move {
+            check_size(request.len())?;
+            self.call(operation, Bytes::from(request), |channel, request| async move {
+                let mut grpc = service!(tonic::client::Grpc on channel);
+                let not_ready = |error| Status::unknown(format!("Service was not ready: {error}"));
+                grpc.ready().await.map_err(not_ready)?;
+                grpc.unary(request, PathAndQuery::from_static(path), BytesCodec::default()).await
+            })
+            .await
+        })
+    }
+}
+
+fn decode<M: Message + Default>(response: Bytes) -> Result<M, Error> {
+    M::decode(response).map_err(|error| Status::internal(error.to_string()).into())
+}
+
 macro_rules! method {
     (custom $($rest:tt)*) => {};
     (read $($rest:tt)*) => { method!(@ (std::convert::identity) $($rest)*); };
     (mutation $($rest:tt)*) => { method!(@ (with_command_id) $($rest)*); };
-    (@ ($prepare:path) #[$doc:meta] $module:ident $client:ident $name:ident $request:ident $response:ident) => {
+    (@ ($prepare:path) #[$doc:meta] $name:ident $request:ident $response:ident) => {
         #[$doc]
         ///
         /// # Errors
         /// [`Error`] when it was refused, or no member answered in time.
         pub async fn $name(&self, request: v1::$request) -> Result<v1::$response, Error> {
-            let request = $prepare(request);
-            check_size(prost::Message::encoded_len(&request))?;
-            self.call(stringify!($name), request, |channel, request| async move {
-                service!(v1::$module::$client on channel).$name(request).await
-            })
-            .await
+            let request = $prepare(request).encode_to_vec();
+            decode(self.call_encoded(stringify!($name), member_paths::$name, request).await?)
         }
     };
 }
@@ -62,7 +90,7 @@ macro_rules! methods {
         duplex $duplex:tt
     })+) => {
         impl Client {
-            $($(method!($kind #[$doc] $module $client $name $request $response);)*)+
+            $($(method!($kind #[$doc] $name $request $response);)*)+
         }
     };
 }
