@@ -54,6 +54,15 @@ impl Command {
     pub fn new(id: CommandId, actor: impl Into<String>, at: Timestamp, body: CommandBody) -> Self {
         Self { id, fingerprint: 0, actor: actor.into(), at, first_sent_at: None, body }
     }
+
+    /// Reads a command's JSON. Unlike a call of serde, this is not compiled again in each crate.
+    ///
+    /// # Errors
+    /// If the bytes are not a command that this version knows.
+    pub fn decode(json: &[u8]) -> Result<Self, serde_json::Error> {
+        // One check of all bytes for UTF-8 is faster than one for each string.
+        serde_json::from_str(str::from_utf8(json).map_err(serde::de::Error::custom)?)
+    }
 }
 
 /// What is asked. Names are stored: never rename or reuse one.

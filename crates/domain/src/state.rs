@@ -97,6 +97,14 @@ pub struct State {
 }
 
 impl State {
+    /// Reads a state's JSON. Unlike a call of serde, this is not compiled again in each crate.
+    ///
+    /// # Errors
+    /// If the bytes are not a state that this version knows.
+    pub fn decode(json: &[u8]) -> Result<Self, serde_json::Error> {
+        serde_json::from_slice(json)
+    }
+
     /// Does nothing.
     #[deprecated(note = "has no effect; remove the call")]
     pub fn prefetch<'a>(&self, _commands: impl Iterator<Item = &'a crate::Command>) {}

@@ -83,9 +83,8 @@ impl Encoded {
     }
 }
 
-/// Looks once whether all of it is UTF-8, which is quicker than text by text.
 fn decode(json: &[u8]) -> Result<Arc<Command>, serde_json::Error> {
-    serde_json::from_str(str::from_utf8(json).map_err(serde::de::Error::custom)?).map(Arc::new)
+    Command::decode(json).map(Arc::new)
 }
 
 /// Commands as they stand in the log: a format byte, then each command's length (u32, big endian) and JSON. In

@@ -205,8 +205,7 @@ impl<R: BufRead> Lines<R> {
         let line = self.next(usize::MAX, || "the state".to_owned())?;
         self.digest(&line);
         let refuse = |reason: String| Damage::State { line: self.line, reason };
-        let state: State =
-            serde_json::from_slice(&line).map_err(|error| refuse(error.to_string()))?;
+        let state = State::decode(&line).map_err(|error| refuse(error.to_string()))?;
         if state.tip() != tip {
             return Err(refuse("it is the state at another event".to_owned()));
         }

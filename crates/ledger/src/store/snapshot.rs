@@ -118,8 +118,7 @@ impl Store {
         if hex::encode(Sha256::digest(&bytes)) != snapshot.record.sha256 {
             return Err(refuse("its digest is not the recorded one".to_owned()));
         }
-        let state: State =
-            serde_json::from_slice(&bytes).map_err(|error| refuse(error.to_string()))?;
+        let state = State::decode(&bytes).map_err(|error| refuse(error.to_string()))?;
         if state.tip() != snapshot.record.tip {
             return Err(refuse("it ends at another event than recorded".to_owned()));
         }

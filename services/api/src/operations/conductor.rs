@@ -269,7 +269,7 @@ fn decode(commands: &[Vec<u8>]) -> Result<Vec<Command>, Invalid> {
         .iter()
         .enumerate()
         .map(|(place, command)| {
-            serde_json::from_slice(command).map_err(|error| {
+            Command::decode(command).map_err(|error| {
                 let field = format!("commands[{place}]");
                 let value = String::from_utf8_lossy(command);
                 Invalid::new(&field, &value, format!("is not a command: {error}"))

@@ -154,7 +154,7 @@ async fn follow_whole(
 
 /// Decodes on a blocking thread: a large state would hold up heartbeats.
 async fn decode(state: Vec<u8>) -> Result<State, Status> {
-    let decoded = tokio::task::spawn_blocking(move || serde_json::from_slice(&state)).await;
+    let decoded = tokio::task::spawn_blocking(move || State::decode(&state)).await;
     decoded.map_err(data_loss)?.map_err(data_loss)
 }
 
