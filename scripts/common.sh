@@ -44,6 +44,23 @@ apt_install() {
     ) 9>/tmp/bessemer-apt.lock
 }
 
+# cargo_tool NAME VERSION: prints the path of this program from crates.io, and installs it into
+# target/tools on first use. conda-forge's binary is preferred, because a build takes minutes.
+cargo_tool() {
+    local prefix=$PWD/target/tools/$1-$2
+    if [[ ! -e $prefix/.installed ]]; then
+        echo "installing $1 $2" >&2
+        rm -rf "$prefix"
+        {
+            command -v micromamba >/dev/null &&
+                micromamba create --yes --quiet --prefix "$prefix" --override-channels --channel conda-forge "$1==$2" ||
+                CARGO_PROFILE_DEV_DEBUG=false cargo install --quiet --locked --debug --root "$prefix" "$1@$2"
+        } >&2 || return
+        touch "$prefix/.installed"
+    fi
+    echo "$prefix/bin/$1"
+}
+
 # last_release: prints the commit or tag of the newest release that tests/compat has frozen.
 last_release() {
     sed -n 's/^RELEASES = .*"\([^"]*\)",\?)$/\1/p' tests/compat/harness/releases.py
