@@ -51,7 +51,9 @@ impl NatsServer {
             arguments.extend(["--tls", "--tlsverify"].map(ToOwned::to_owned));
         }
         let program = Path::new("nats-server");
-        let process = Process::start_on(host, "nats", program, &arguments, directory)?;
+        // A Go program reads the clock without the C library, so libfaketime could only harm it.
+        let process =
+            Process::start_on(host.without_clock(), "nats", program, &arguments, directory)?;
         Ok(Self { process, port, pki: pki.cloned(), store })
     }
 
@@ -84,7 +86,10 @@ impl NatsServer {
     /// When the store cannot be removed or the server not be started.
     pub fn lose_everything(&mut self) -> anyhow::Result<()> {
         self.process.kill();
-        std::fs::remove_dir_all(&self.store)?;
+        // A server that has just started may not have created it yet.
+        if self.store.exists() {
+            std::fs::remove_dir_all(&self.store)?;
+        }
         self.process.restart()
     }
 }

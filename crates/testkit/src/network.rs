@@ -30,9 +30,14 @@ const CLOCK_LIBRARY: &str = "/usr/$LIB/faketime/libfaketimeMT.so.1";
 const CLOCK_CACHE_SECONDS: &str = "1";
 
 /// Makes the bridge, and the sets of hosts that are cut off. A frame from a mute port, or to a deaf one, is lost.
+///
+/// libfaketime names files in `/dev/shm` after the process id, and a killed process leaves them
+/// there. A later process with that id exits at once if it finds one of the two, so each network
+/// has a directory of its own.
 const SETUP: &str = "
     mkdir -p /run/netns
     mount -t tmpfs tmpfs /run/netns
+    mount -t tmpfs tmpfs /dev/shm
     ip link set lo up
     ip link add hub type bridge
     ip address add 10.231.0.1/24 dev hub
@@ -130,6 +135,11 @@ impl Host {
         let host = Self { clock: Some(clock), ..self };
         host.set_clock_ahead(0)?;
         Ok(host)
+    }
+
+    /// The same host with the computer's clock.
+    pub(crate) fn without_clock(self) -> Self {
+        Self { clock: None, ..self }
     }
 
     /// Its address.

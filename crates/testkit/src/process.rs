@@ -233,6 +233,17 @@ impl Process {
         Ok(status)
     }
 
+    /// Checks that it has not ended by itself.
+    ///
+    /// # Errors
+    /// Its exit status and whole log, if it has.
+    pub fn check_running(&mut self) -> anyhow::Result<()> {
+        match self.child.as_mut().map(Child::try_wait).transpose()?.flatten() {
+            Some(status) => anyhow::bail!("{} ended with {status}:\n{}", self.name, self.log()),
+            None => Ok(()),
+        }
+    }
+
     /// All that it wrote.
     #[must_use]
     pub fn log(&self) -> String {

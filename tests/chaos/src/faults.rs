@@ -128,6 +128,8 @@ impl Faults {
         let mut next = Instant::now();
         while self.kind != Kind::None && next < until {
             sleep_until(next).await;
+            // The next fault could restart it, and hide the failure.
+            check_nats(cluster)?;
             match self.kind {
                 Kind::Random => self.one_of(&RANDOM, cluster).await?,
                 Kind::Network => {
@@ -240,6 +242,11 @@ impl Faults {
         }
         Ok(())
     }
+}
+
+/// Fails with the server's exit status and log if it has ended by itself.
+pub(crate) fn check_nats(cluster: &mut Cluster) -> anyhow::Result<()> {
+    cluster.nats.as_mut().map_or(Ok(()), |nats| nats.process.check_running())
 }
 
 async fn cut(processes: &[&Process], cut: Cut, away: Duration) -> anyhow::Result<()> {

@@ -10,7 +10,7 @@ mod registers;
 use std::time::Duration;
 
 use bessemer_testkit::{
-    Cluster, Network, Options, PartitionedImage, digest_of_file, enter_own_network, wait_for,
+    Cluster, Network, Options, PartitionedImage, digest_of_file, enter_own_network,
 };
 use clap::Parser;
 use tokio::time::{Instant, sleep_until};
@@ -45,9 +45,6 @@ struct Arguments {
 
 /// How long the last deployments may take once the faults have ended.
 const SETTLE_LIMIT: Duration = Duration::from_secs(600);
-
-/// How long NATS may take to accept connections after the last fault.
-const NATS_START_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Conductors: one may be down, and one more paused.
 const CONDUCTORS: usize = 3;
@@ -111,18 +108,6 @@ async fn run(arguments: &Arguments, seed: u64, cluster: &mut Cluster) -> anyhow:
         began.elapsed().as_secs(),
         faults.told()
     );
-    revive_nats(cluster).await?;
+    faults::check_nats(cluster)?;
     checks::all(cluster, &fleet, &registers).await
-}
-
-/// NATS is not under test. If it has failed by itself, that is one more fault from which the
-/// conductors must complete the stream.
-async fn revive_nats(cluster: &mut Cluster) -> anyhow::Result<()> {
-    let Some(nats) = &mut cluster.nats else { return Ok(()) };
-    let connect = async || nats.connect().await.map(drop).map_err(|error| error.to_string());
-    if let Err(error) = wait_for("NATS", NATS_START_TIMEOUT, connect).await {
-        println!("restarting NATS: {error}\n{}", nats.process.log());
-        nats.process.restart()?;
-    }
-    Ok(())
 }
