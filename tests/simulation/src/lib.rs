@@ -21,8 +21,6 @@ mod operator;
 mod raft;
 mod sabotage;
 mod sync;
-#[cfg(test)]
-mod tests;
 mod trace;
 mod user;
 mod world;
@@ -34,7 +32,7 @@ use std::time::Duration;
 
 use faults::LIVENESS_LIMIT;
 use invariants::Violation;
-use sabotage::Sabotage;
+pub use sabotage::Sabotage;
 use world::{CONDUCTORS, MEMBERS, NODES, World};
 
 /// What came of one seed.
@@ -84,7 +82,9 @@ pub fn run(seed: u64) -> Report {
     run_with(seed, None)
 }
 
-fn run_with(seed: u64, sabotage: Option<Sabotage>) -> Report {
+/// [`run`], with a deliberate defect.
+#[must_use]
+pub fn run_with(seed: u64, sabotage: Option<Sabotage>) -> Report {
     let world = World::new(seed, sabotage);
     let ran = catch_unwind(AssertUnwindSafe(|| live(&world)));
     let violation = match ran {

@@ -2,7 +2,8 @@
 
 /// What is broken.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Sabotage {
+#[non_exhaustive]
+pub enum Sabotage {
     /// An agent that is asked again for a task it has ended begins it again.
     AgentForgetsAnswers,
     /// Agents write the partition table first.

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use crate::sabotage::Sabotage;
-use crate::{Report, run, run_with};
+use bessemer_simulation::{Report, Sabotage, run, run_with};
 
 /// Seeds of every build; `./scripts/simulate` runs more.
 const SEEDS: u64 = 50;
