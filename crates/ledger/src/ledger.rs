@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use bessemer_domain::{Command, FeatureLevel, Outcome, Revision, State, Subject, Timestamp, Tip};
 use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::storage::RaftLogStorage;
@@ -123,9 +125,20 @@ impl Ledger {
         config.check()?;
         let thread = |source: std::io::Error| OpenError::Raft { reason: source.to_string() };
         let home = Arc::new(Home::start().map_err(thread)?);
-        home.spawn(Self::open_at(config, Arc::clone(&home), options))
+        home.spawn(Self::open_boxed(config, Arc::clone(&home), options))
             .await
             .map_err(|lost| thread(lost.into()))?
+    }
+
+    /// An `async fn` is compiled in the crate that awaits it. This function keeps all of Raft in
+    /// this crate, and so at this crate's optimization level.
+    #[inline(never)]
+    fn open_boxed(
+        config: Config,
+        home: Arc<Home>,
+        options: Options,
+    ) -> BoxFuture<'static, Result<(Self, RaftServiceServer), OpenError>> {
+        Self::open_at(config, home, options).boxed()
     }
 
     #[expect(clippy::too_many_lines, reason = "the one place that sees every part")]
@@ -249,7 +262,9 @@ impl Ledger {
             return Err(ProposeError::NotYetSupported { needed, level });
         }
         let commands = commands.into_iter().map(Encoded::new).collect();
-        match self.proposer.propose(commands, false).await {
+        // Boxed as `dyn`, here and in `catch_up`: the compiler would otherwise prove for every
+        // request handler that the futures of the gRPC client inside are `Send`.
+        match self.proposer.propose(commands, false).boxed().await {
             Ok(committed) => Ok(Proposed {
                 outcomes: committed.applied.outcomes,
                 revision: committed.applied.revision,
@@ -290,7 +305,7 @@ impl Ledger {
     /// # Errors
     /// When no leader confirms the read in time, or this member has stopped.
     pub async fn catch_up(&self) -> Result<(), ReadError> {
-        self.reader.confirm().await
+        self.reader.confirm().boxed().await
     }
 
     /// Whether this member's state is known to hold everything that was acknowledged anywhere until `bound` ago. Asks nobody;

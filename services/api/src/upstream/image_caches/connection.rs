@@ -7,6 +7,7 @@ use std::time::Duration;
 use bessemer_access::{ClusterChannel as Channel, OwnCluster};
 use bessemer_domain::site::Site;
 use bessemer_runtime::tls::{InvalidUrl, Transport};
+use futures::FutureExt;
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Response, Status};
 use tonic_health::pb::HealthCheckRequest;
@@ -124,15 +125,15 @@ impl ImageCaches {
         call: impl FnOnce(Channel) -> F,
     ) -> Result<T, Status>
     where
-        F: Future<Output = Result<Response<T>, Status>>,
+        F: Future<Output = Result<Response<T>, Status>> + Send,
     {
         let has_others = self.all.iter().any(|it| it.url != cache.url && !it.is_silent());
         tokio::select! {
             biased;
-            () = Box::pin(cache.until_silent()), if has_others => {
+            () = cache.until_silent().boxed(), if has_others => {
                 Err(Status::unavailable(format!("no response within {PROBE_TIMEOUT:?}")))
             }
-            response = Box::pin(call(cache.channel.clone())) => response.map(Response::into_inner),
+            response = call(cache.channel.clone()).boxed() => response.map(Response::into_inner),
         }
     }
 }

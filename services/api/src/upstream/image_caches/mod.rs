@@ -88,7 +88,7 @@ impl ImageCaches {
         call: impl Fn(Channel, Q) -> F,
     ) -> Responses<T>
     where
-        F: Future<Output = Result<Response<T>, Status>>,
+        F: Future<Output = Result<Response<T>, Status>> + Send,
     {
         let mut calls = Vec::new();
         for cache in &self.all {
