@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-/// Pause between looks: short beside anything that is waited for, long beside the cost of a look.
-const PAUSE: Duration = Duration::from_millis(25);
+/// The pause between two polls grows, because polling an unoptimized member takes processor time
+/// from the other tests.
+const PAUSE_MIN: Duration = Duration::from_millis(25);
+const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// Looks again and again until `look` finds what it looks for.
 ///
@@ -17,6 +19,7 @@ pub async fn wait_for<T>(
     mut look: impl AsyncFnMut() -> Result<T, String>,
 ) -> anyhow::Result<T> {
     let deadline = Instant::now() + limit;
+    let mut pause = PAUSE_MIN;
     loop {
         let last = match look().await {
             Ok(found) => return Ok(found),
@@ -25,6 +28,7 @@ pub async fn wait_for<T>(
         if Instant::now() >= deadline {
             anyhow::bail!("no {what} within {limit:?}; last seen: {last}");
         }
-        sleep(PAUSE).await;
+        sleep(pause).await;
+        pause = (pause * 5 / 4).min(PAUSE_MAX);
     }
 }
