@@ -44,6 +44,16 @@ apt_install() {
     ) 9>/tmp/bessemer-apt.lock
 }
 
+# build_with_tools --default|--all CARGO_ARGUMENT...: builds, and installs the test tools meanwhile.
+build_with_tools() {
+    local installing
+    local status=0
+    ./scripts/install-test-tools "$1" &
+    installing=$!
+    cargo build --locked "${@:2}" || status=$?
+    wait "$installing" && return "$status"
+}
+
 # cargo_tool NAME VERSION: prints the path of this program from crates.io, and installs it into
 # target/tools on first use. conda-forge's binary is preferred, because a build takes minutes.
 cargo_tool() {
@@ -64,4 +74,10 @@ cargo_tool() {
 # last_release: prints the commit or tag of the newest release that tests/compat has frozen.
 last_release() {
     sed -n 's/^RELEASES = .*"\([^"]*\)",\?)$/\1/p' tests/compat/harness/releases.py
+}
+
+# skip REASON: reports a part of the running suite that cannot run. The suite then counts as skipped.
+skip() {
+    echo "NOT RUN: $1" >&2
+    echo "$1" >>"${BESSEMER_SKIPS:-/dev/null}"
 }

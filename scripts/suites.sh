@@ -6,8 +6,8 @@ declare -A suite_group suite_needs suite_summary suite_command
 
 # suite NAME GROUP NEEDS SUMMARY COMMAND
 #   GROUP  default: scripts/test runs it; ci: CI also runs it; slow: CI runs two of these;
-#          release: only on request
-#   NEEDS  the build that it needs: nothing, programs or tests
+#          release, daily: only on request
+#   NEEDS  `programs` if scripts/test must build them and install the test tools, or else `nothing`
 # shellcheck disable=SC2034 # scripts/test reads the table.
 suite() {
     suites+=("$1")
@@ -17,12 +17,18 @@ suite() {
     suite_command[$1]=$5
 }
 
-suite rust default tests "unit and integration tests, and 50 seeds of the simulation" scripts/rust-tests
+suite quick daily nothing "the part of \`rust\` that needs no cluster and no other program" "scripts/rust-tests quick"
+
+suite rust default nothing "unit tests, and integration tests on real processes" "scripts/rust-tests default"
 suite compat default programs "data and interfaces of the releases" "python3 -m unittest discover -s tests/compat"
+suite scripts default nothing "the test scripts themselves" "python3 -m unittest discover -s tests/scripts"
 suite reference default programs "the reference pages are current" "scripts/generate-reference --check"
 
+suite rust-long ci nothing "the other Rust tests: outside peers, long faults, the simulation" "scripts/rust-tests long"
+suite vendors ci nothing "every BMC operation on recordings of real BMCs" "scripts/rust-tests vendors"
+suite behaviour ci programs "the examples, exit codes and deployments of the releases" tests/compat/behaviour/run
 suite rustfmt ci nothing "formatting" "cargo fmt --all --check"
-suite lint ci nothing "ruff, mypy, shellcheck and cargo-deny" scripts/lint
+suite lint ci nothing "ruff, mypy, shellcheck, cargo-deny and cargo-machete" scripts/lint
 suite clippy ci nothing "Rust lints" "cargo clippy --workspace --all-targets --test vm --locked --quiet -- -D warnings"
 suite freeze ci programs "a trial freeze of the working tree" "tests/compat/freeze.py \"\$BESSEMER_BIN\" --trial"
 suite tempest ci programs "Ironic's own API tests" tests/ironic/run-tempest

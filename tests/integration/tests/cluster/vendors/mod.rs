@@ -98,7 +98,7 @@ async fn an_invented_bmc_passes_every_operation() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs recordings: set BESSEMER_BMC_TREES, and scripts/test runs it"]
+#[ignore = "needs recordings: set BESSEMER_BMC_TREES, and run the suite vendors"]
 async fn recorded_bmcs_pass_whatever_they_offer() {
     let folder = std::env::var("BESSEMER_BMC_TREES")
         .expect("BESSEMER_BMC_TREES names a folder of recordings");
