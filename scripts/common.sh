@@ -3,32 +3,6 @@
 
 export PATH="$PATH:/usr/sbin:/sbin"
 
-failed_phases=()
-
-# report TEXT: prints a result, and appends it to the file $BESSEMER_RESULTS if that is set.
-report() {
-    echo "== $1" | tee -a "${BESSEMER_RESULTS:-/dev/null}"
-}
-
-# phase NAME COMMAND...: runs the command and prints its duration. A failure is recorded, and reported by `finish`.
-phase() {
-    local name=$1 start=$SECONDS result=ok
-    shift
-    "$@" || {
-        result=FAILED
-        failed_phases+=("$name")
-    }
-    report "$name: $result, $((SECONDS - start)) s"
-}
-
-# finish: exits with an error if a phase has failed.
-finish() {
-    if ((${#failed_phases[@]})); then
-        printf 'failed: %s\n' "${failed_phases[@]}" >&2
-        exit 1
-    fi
-}
-
 # apt_install PACKAGE...: updates the package lists and installs. Scripts that run side by side take turns.
 apt_install() {
     local sudo=()

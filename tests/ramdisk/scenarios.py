@@ -13,7 +13,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from testbed import web
-from testbed.checks import Failure, check
+from testbed.checks import Failure, check, skip
 from testbed.cluster import BIN, Cluster
 from testbed.processes import run
 from testbed.redfish import Bmc, CallbackSystem
@@ -368,7 +368,7 @@ def main() -> int:
     if unknown := set(names) - set(SCENARIOS):
         parser.error(f"unknown scenarios: {', '.join(unknown)}")
     if not arguments.scenarios and "arm64" not in names:
-        print("arm64: NOT RUN, because --arm64-agent is not given")
+        skip("the scenario arm64, which needs --arm64-agent")
 
     failed = False
     with tempfile.TemporaryDirectory(prefix="bessemer-ramdisk-") as temporary:
