@@ -13,7 +13,6 @@ mod site;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use anyhow::Context;
 use bessemer_testkit::{binary, enter_own_network};
 use clap::Parser;
 
