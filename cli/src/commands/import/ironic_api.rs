@@ -18,7 +18,7 @@ const VERSION_MAX: u32 = 115;
 
 const PAGE_SIZE: usize = 500;
 
-/// How long the proxy of the environment may take for the first response.
+/// The timeout for the first response through the proxy of the environment.
 const PROXY_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Debug, clap::Args)]
