@@ -4,9 +4,13 @@
 //! `lease`, `workload`, `outbox` and `task`. Around it, modelled by their contracts: the replicated log, the network,
 //! JetStream, the image cache, BMCs, disks. Faults break all of it for a while; named invariants judge what happens,
 //! one file for each; then the faults stop, and everything that was asked for must come to pass.
+//!
+//! [`search`] omits the processes and the network. It sends every kind of command to the core
+//! alone, and so reaches far more states in the same time.
 
 mod agent;
 mod clock;
+pub mod compare;
 mod conductor;
 mod disk;
 mod executor;
@@ -20,8 +24,10 @@ mod network;
 mod operator;
 mod raft;
 mod sabotage;
+pub mod search;
 mod sync;
 mod trace;
+pub mod transcript;
 mod user;
 mod world;
 

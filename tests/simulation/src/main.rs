@@ -1,59 +1,133 @@
-//! Runs seeds of the simulation and prints how to replay one that fails.
+//! Runs seeds of the simulation, and prints how to replay one that fails.
 
+use std::fmt::Display;
+use std::fs::File;
+use std::io::Write;
 use std::num::NonZero;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
+use bessemer_simulation::compare::{self, Release};
 use bessemer_simulation::run;
-use clap::Parser;
+use bessemer_simulation::search::{Coverage, Sequence};
+use clap::{Parser, Subcommand};
 
 /// Runs the core in a model of the cluster, in virtual time, once for each seed.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// How many seeds.
-    #[arg(long, default_value_t = 1000)]
+    /// The number of seeds.
+    #[arg(long, global = true, default_value_t = 1000)]
     seeds: u64,
-    /// The first one.
-    #[arg(long, default_value_t = 0)]
+    /// The first seed.
+    #[arg(long, global = true, default_value_t = 0)]
     first: u64,
-    /// Only this one.
-    #[arg(long, conflicts_with_all = ["seeds", "first"])]
+    /// Run only this seed.
+    #[arg(long, global = true, conflicts_with_all = ["seeds", "first"])]
     seed: Option<u64>,
+    #[command(subcommand)]
+    mode: Option<Mode>,
+}
+
+#[derive(Debug, Subcommand)]
+enum Mode {
+    /// Send every kind of command to the core alone, and check the machines.
+    Search,
+    /// Give the sequences of the search to this core and to a release's, and compare the bytes.
+    Compare {
+        /// The program that `scripts/compare-core` builds.
+        program: PathBuf,
+        /// Write each sequence, with the digests of the release's results, to a new file here.
+        #[arg(long, value_name = "DIRECTORY")]
+        record: Option<PathBuf>,
+    },
 }
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let (first, count) =
         arguments.seed.map_or((arguments.first, arguments.seeds), |seed| (seed, 1));
-    let (next, failed, began) = (AtomicU64::new(first), AtomicBool::new(false), Instant::now());
-    let threads = std::thread::available_parallelism().map_or(1, NonZero::get);
+    let start = Instant::now();
+    let commands = AtomicU64::new(0);
+    let passed = match &arguments.mode {
+        None => for_each_seed(first, count, |seed| {
+            let report = run(seed);
+            if report.failure.is_some() {
+                return Err(report);
+            }
+            if count == 1 {
+                println!("{report}");
+            }
+            Ok(())
+        }),
+        Some(Mode::Search) => {
+            let total = Mutex::new(Coverage::default());
+            let passed = for_each_seed(first, count, |seed| {
+                let mut coverage = Coverage::default();
+                let checked = Sequence::new(seed).check(&mut coverage);
+                commands.fetch_add(coverage.commands(), Ordering::Relaxed);
+                total.lock().expect("nothing panics while it holds the lock").add(&coverage);
+                checked
+            });
+            println!("{}", total.into_inner().expect("nothing panics while it holds the lock"));
+            passed
+        }
+        Some(Mode::Compare { program, record }) => for_each_seed(first, count, |seed| {
+            let compared = compare_seed(program, record.as_deref(), seed);
+            let inputs = compared.map_err(|error| format!("seed {seed}: {error}"))?;
+            commands.fetch_add(inputs as u64, Ordering::Relaxed);
+            Ok::<_, String>(())
+        }),
+    };
+    if !passed {
+        return ExitCode::FAILURE;
+    }
+    let seconds = start.elapsed().as_secs_f64();
+    let rate = match commands.into_inner() {
+        0 => format!("{:.1} seeds/s", count as f64 / seconds),
+        commands => format!("{commands} commands, {:.0} commands/s", commands as f64 / seconds),
+    };
+    println!("{count} seeds from {first} on: no invariant broken; {seconds:.1} s, {rate}");
+    ExitCode::SUCCESS
+}
+
+/// Runs seeds on all processors until one fails, and prints the failure. Returns whether all pass.
+fn for_each_seed<E: Display>(
+    first: u64,
+    count: u64,
+    check: impl Fn(u64) -> Result<(), E> + Sync,
+) -> bool {
+    let next = AtomicU64::new(first);
+    let has_failed = AtomicBool::new(false);
     std::thread::scope(|scope| {
-        for _ in 0..threads {
+        for _ in 0..std::thread::available_parallelism().map_or(1, NonZero::get) {
             scope.spawn(|| {
-                while !failed.load(Ordering::Relaxed) {
+                while !has_failed.load(Ordering::Relaxed) {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
                     if seed - first >= count {
                         return;
                     }
-                    let report = run(seed);
-                    if report.failure.is_some() {
-                        failed.store(true, Ordering::Relaxed);
-                        eprintln!("{report}");
-                    } else if count == 1 {
-                        println!("{report}");
+                    if let Err(failure) = check(seed) {
+                        has_failed.store(true, Ordering::Relaxed);
+                        eprintln!("{failure}");
                     }
                 }
             });
         }
     });
-    if failed.load(Ordering::Relaxed) {
-        return ExitCode::FAILURE;
+    !has_failed.into_inner()
+}
+
+/// Returns the number of inputs.
+fn compare_seed(program: &Path, record: Option<&Path>, seed: u64) -> Result<usize, compare::Error> {
+    let inputs = compare::inputs(seed);
+    let digests = Release::start(program)?.compare(&inputs)?;
+    if let Some(directory) = record {
+        let lines = digests.iter().zip(&inputs).map(|(digest, it)| format!("{digest} {it}\n"));
+        let mut file = File::create_new(directory.join(format!("{seed}.txt")))?;
+        file.write_all(lines.collect::<String>().as_bytes())?;
     }
-    let seconds = began.elapsed().as_secs_f64();
-    let rate = count as f64 / seconds;
-    println!(
-        "{count} seeds from {first} on: no invariant broken; {seconds:.1} s, {rate:.1} seeds/s"
-    );
-    ExitCode::SUCCESS
+    Ok(inputs.len())
 }

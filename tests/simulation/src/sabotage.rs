@@ -22,4 +22,16 @@ pub enum Sabotage {
     MemberLosesEvent,
     /// A member whose log has lost acknowledged entries starts and votes.
     MemberVotesWithShortLog,
+    /// In the search: an agent writes and erases protected disks.
+    AgentIgnoresProtection,
+    /// In the search: an agent chooses a rebuild's disk by the request's hints alone.
+    AgentIgnoresRootDisk,
+    /// In the search: every agent erases a disk, also that of an inspection or a rescue.
+    EveryAgentErases,
+    /// In the search: an agent reports a write that has not happened.
+    WriteIsLost,
+    /// In the search: an agent reports a disk as erased, and leaves its data.
+    CleaningSkipsDisk,
+    /// In the search: the switch ignores some calls.
+    SwitchDropsCalls,
 }

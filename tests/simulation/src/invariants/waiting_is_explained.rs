@@ -38,6 +38,7 @@ fn explained(state: &State, node: &Node) -> Verdict {
         return broken("does not say what it waits for");
     };
     let is_driven = node.maintenance.is_none()
+        && !state.has_held_work(node.id)
         && state.claimant(node).is_some_and(|claimant| state.owner(node) == Some(claimant));
     let is_begun = matches!(planned.status, StepStatus::Running { .. });
     if is_driven && is_begun && waiting.until.is_none() {

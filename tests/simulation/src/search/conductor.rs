@@ -1,0 +1,179 @@
+//! A model of the conductors: each call does one piece of the work that the state asks for.
+
+use std::sync::Arc;
+
+use bessemer_domain::effects::{Effect, effect};
+use bessemer_domain::facts::Observation;
+use bessemer_domain::ids::{ConductorId, Incarnation, NodeId, PlanId};
+use bessemer_domain::network::{Binding, OUTSIDE_PLAN, check_start};
+use bessemer_domain::node::{Node, PowerState, PowerTarget, Step, StepReport, StepStatus};
+use bessemer_domain::{CommandBody, Reason, Timestamp};
+
+use super::fleet::{MACHINES, PORTS, Running, machine_of, switch_port};
+use super::run::Run;
+use crate::Sabotage;
+
+/// A step in progress under a claim.
+pub(super) struct Job {
+    pub(super) node: Arc<Node>,
+    pub(super) epoch: u64,
+    pub(super) plan: PlanId,
+    pub(super) index: usize,
+    pub(super) step: Step,
+}
+
+/// A step that did not succeed.
+pub(super) struct StepFailure(pub(super) Reason, pub(super) String);
+
+impl Run {
+    /// The conductor that has work for the slot's node, and that work.
+    pub(super) fn next_effect(&self) -> Option<(ConductorId, Incarnation, Effect)> {
+        let node = self.state.node(self.node_id())?;
+        self.state.conductors().filter(|it| it.online).find_map(|conductor| {
+            let incarnation = conductor.registration.incarnation;
+            let effect = effect(&self.state, node, &conductor.id, incarnation)?;
+            Some((conductor.id.clone(), incarnation, effect))
+        })
+    }
+
+    /// Does one piece of work for the slot's node, which fails with a chance of `failures` percent.
+    pub(super) fn work(&mut self, failures: u32) {
+        let Some((conductor, incarnation, effect)) = self.next_effect() else { return };
+        let Some(known) = self.node() else { return };
+        let node = known.id;
+        let failure = self.chance(failures).then(|| "the BMC does not respond".to_owned());
+        match effect {
+            Effect::Claim => self.report(CommandBody::ClaimNode { node, conductor, incarnation }),
+            Effect::Release { epoch } => self.report(CommandBody::ReleaseNode { node, epoch }),
+            Effect::RunStep { epoch, plan, index: OUTSIDE_PLAN, .. } => {
+                if failure.is_none() {
+                    self.move_ports(node);
+                }
+                self.observe(node, epoch, Observation::NetworkMoved { id: plan, failure })
+            }
+            Effect::RunStep { epoch, plan, index, step } => {
+                self.run_step(&Job { node: known, epoch, plan, index, step }, failure)
+            }
+            Effect::SetPower { epoch, target, requested_at, .. } => {
+                self.set_power(&known, epoch, target, requested_at, failure)
+            }
+            Effect::SetManagement { epoch, request } => {
+                let request = Box::new(request);
+                self.report(CommandBody::ReportManagement { node, epoch, request, failure })
+            }
+            Effect::Idle { .. } => false,
+        };
+    }
+
+    /// Works on the slot's node until it is at rest, without a failure.
+    pub(super) fn finish(&mut self) {
+        for _ in 0..40 {
+            let revision = self.state.tip().revision;
+            self.work(0);
+            if self.state.tip().revision == revision {
+                return;
+            }
+        }
+    }
+
+    pub(super) fn observe(&mut self, node: NodeId, epoch: u64, observation: Observation) -> bool {
+        self.report(CommandBody::Observe { node, epoch, observation: Box::new(observation) })
+    }
+
+    fn run_step(&mut self, job: &Job, failure: Option<String>) -> bool {
+        let is_pending =
+            job.node.current_step().is_some_and(|(.., it)| it.status == StepStatus::Pending);
+        let report = if is_pending {
+            StepReport::Started
+        } else if let Some(message) = failure {
+            StepReport::Failed { reason: Reason::Hardware.as_str().to_owned(), message }
+        } else {
+            match self.perform_step(job) {
+                Ok(Some(result)) => StepReport::Completed(Box::new(result)),
+                Ok(None) => return false,
+                Err(StepFailure(reason, message)) => {
+                    StepReport::Failed { reason: reason.as_str().to_owned(), message }
+                }
+            }
+        };
+        let Job { epoch, plan, index, .. } = *job;
+        self.report(CommandBody::ReportStep { node: job.node.id, epoch, plan, index, report })
+    }
+
+    /// The node's machine, unless its BMC reports another one than the node has on record.
+    pub(super) fn verified_machine(&mut self, node: &Node) -> Result<usize, StepFailure> {
+        let missing = || StepFailure(Reason::Hardware, "the node has no BMC".to_owned());
+        let machine = machine_of(node).ok_or_else(missing)?;
+        let seen = self.machines[machine].identity();
+        if node.machine.identity == seen {
+            return Ok(machine);
+        }
+        let is_new = node.machine.identity == Default::default();
+        self.observe(node.id, node.epoch(), Observation::BmcIdentity(seen));
+        if is_new {
+            return Ok(machine);
+        }
+        Err(StepFailure(Reason::MachineChanged, "the BMC reports another machine".to_owned()))
+    }
+
+    /// Starts the tenant's system, if the core allows that on the present network.
+    pub(super) fn start_system(&mut self, node: &Node, machine: usize) -> Result<(), StepFailure> {
+        check_start(&self.state, node)
+            .map_err(|message| StepFailure(Reason::NetworkFailed, message.to_string()))?;
+        self.machines[machine].boot_system();
+        Ok(())
+    }
+
+    fn set_power(
+        &mut self,
+        node: &Node,
+        epoch: u64,
+        target: PowerTarget,
+        requested_at: Timestamp,
+        failure: Option<String>,
+    ) -> bool {
+        if target == PowerTarget::Nmi {
+            self.report(CommandBody::BeginPower { node: node.id, epoch, requested_at });
+        }
+        let result = match failure {
+            Some(message) => Err(message),
+            None => self.switch(node, target).map_err(|StepFailure(_, message)| message),
+        };
+        let requested_at = Some(requested_at);
+        self.report(CommandBody::ReportPower { node: node.id, epoch, requested_at, result })
+    }
+
+    fn switch(&mut self, node: &Node, target: PowerTarget) -> Result<PowerState, StepFailure> {
+        let machine = self.verified_machine(node)?;
+        match target {
+            PowerTarget::Off | PowerTarget::SoftOff => {
+                self.machines[machine].running = Running::Off;
+            }
+            PowerTarget::On if self.machines[machine].running != Running::Off => {}
+            PowerTarget::On | PowerTarget::Reboot | PowerTarget::SoftReboot => {
+                self.start_system(node, machine)?;
+            }
+            PowerTarget::Nmi => {}
+        }
+        Ok(self.machines[machine].power())
+    }
+
+    /// Makes the calls of the node's pending move. Returns whether the machine may keep running.
+    pub(super) fn move_ports(&mut self, node: NodeId) -> bool {
+        let Some(due) = self.state.facts(node).network.due_move().cloned() else { return true };
+        let resets = due.resets.iter().map(|reset| (&reset.binding, due.idle_vlan));
+        let settings = due.target.bindings.iter().map(|binding| (binding, None));
+        for (binding, vlan) in resets.chain(settings) {
+            let Binding::Vlans { link, setting } = binding else { continue };
+            if self.is_sabotaged(Sabotage::SwitchDropsCalls) && self.chance(30) {
+                continue;
+            }
+            let mut ports = (0..MACHINES).flat_map(|it| (0..PORTS).map(move |port| (it, port)));
+            if let Some((machine, port)) = ports.find(|it| switch_port(it.0, it.1) == link.port_id)
+            {
+                self.machines[machine].vlans[port] = vlan.unwrap_or(setting.native_vlan);
+            }
+        }
+        due.is_live
+    }
+}

@@ -1,0 +1,156 @@
+//! The physical machines: their disks, power and switch ports. Nothing here uses a rule of the
+//! core.
+
+use std::collections::BTreeMap;
+
+use bessemer_domain::ids::CommandId;
+use bessemer_domain::node::{Disk, Inventory, NetworkInterface, Node, PowerState, SystemIdentity};
+use fastrand::Rng;
+use serde_json::Value;
+
+/// The number of node slots. The last machine is a spare, which no node starts with.
+pub(super) const SLOTS: usize = 3;
+pub(super) const MACHINES: usize = SLOTS + 1;
+pub(super) const DISKS: usize = 3;
+pub(super) const PORTS: usize = 2;
+
+/// What a disk holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Content {
+    Empty,
+    /// The system that this deployment wrote.
+    System(CommandId),
+    /// An image without its partition table.
+    Staged,
+    /// Files that a running system has stored.
+    Data,
+}
+
+/// What a machine runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Running {
+    Off,
+    Agent,
+    /// A tenant's system, or the firmware if there is none.
+    System,
+}
+
+#[derive(Debug)]
+pub(super) struct Machine {
+    pub(super) index: usize,
+    pub(super) disks: [Content; DISKS],
+    /// The position of each disk in the kernel's order, which changes with every boot.
+    order: [usize; DISKS],
+    pub(super) running: Running,
+    /// The untagged VLAN of each switch port.
+    pub(super) vlans: [u16; PORTS],
+}
+
+/// The machine that a node's BMC address leads to.
+pub(super) fn machine_of(node: &Node) -> Option<usize> {
+    let address = node.spec.driver_info.get("redfish_address").and_then(Value::as_str)?;
+    address.strip_prefix("https://bmc-")?.parse().ok()
+}
+
+pub(super) fn bmc_address(machine: usize) -> String {
+    format!("https://bmc-{machine}")
+}
+
+pub(super) fn disk_serial(machine: usize, disk: usize) -> String {
+    format!("SN-{machine}-{disk}")
+}
+
+pub(super) fn mac_address(machine: usize, port: usize) -> String {
+    format!("52:54:00:00:{machine:02x}:{port:02x}")
+}
+
+pub(super) fn switch_port(machine: usize, port: usize) -> String {
+    format!("Ethernet{machine}/{port}")
+}
+
+impl Machine {
+    /// A used machine, with data on every disk.
+    pub(super) fn new(index: usize) -> Self {
+        Self {
+            index,
+            disks: [Content::Data; DISKS],
+            order: std::array::from_fn(|disk| disk),
+            running: Running::Off,
+            vlans: [1; PORTS],
+        }
+    }
+
+    pub(super) fn identity(&self) -> SystemIdentity {
+        let index = self.index;
+        SystemIdentity::new(&format!("5e1f0000-1111-4222-8333-{index:012}"), [format!("M{index}")])
+    }
+
+    pub(super) fn power(&self) -> PowerState {
+        if self.running == Running::Off { PowerState::Off } else { PowerState::On }
+    }
+
+    pub(super) fn boot_agent(&mut self, rng: &mut Rng) {
+        rng.shuffle(&mut self.order);
+        self.running = Running::Agent;
+    }
+
+    /// Boots from the disks. A system stores data on every empty one.
+    pub(super) fn boot_system(&mut self) {
+        self.running = Running::System;
+        if self.disks.iter().any(|disk| matches!(disk, Content::System(_))) {
+            let empty = self.disks.iter_mut().filter(|disk| **disk == Content::Empty);
+            empty.for_each(|disk| *disk = Content::Data);
+        }
+    }
+
+    /// A disk as the kernel of this boot describes it. The last disk is larger than the others.
+    pub(super) fn describe(&self, disk: usize) -> Disk {
+        Disk {
+            name: format!("/dev/sd{}", ["a", "b", "c"][self.order[disk]]),
+            size_bytes: if disk + 1 == DISKS { 400 << 30 } else { 100 << 30 },
+            logical_sector_bytes: 512,
+            model: "Model".to_owned(),
+            serial: disk_serial(self.index, disk),
+            by_path: format!("pci-0000:00:1f.2-ata-{disk}"),
+            ..Disk::default()
+        }
+    }
+
+    /// The disks in the kernel's order.
+    pub(super) fn kernel_order(&self) -> Vec<usize> {
+        let mut disks: Vec<_> = (0..DISKS).collect();
+        disks.sort_by_key(|disk| self.order[*disk]);
+        disks
+    }
+
+    pub(super) fn inventory(&self) -> Inventory {
+        let interface = |port| NetworkInterface {
+            name: format!("eth{port}"),
+            mac_address: mac_address(self.index, port),
+            addresses: Vec::new(),
+            has_carrier: true,
+        };
+        Inventory {
+            cpu_architecture: "x86_64".to_owned(),
+            disks: self.kernel_order().into_iter().map(|disk| self.describe(disk)).collect(),
+            interfaces: (0..PORTS).map(interface).collect(),
+            ..Inventory::default()
+        }
+    }
+
+    /// Whether a disk has every value of the hints.
+    pub(super) fn matches(&self, disk: usize, hints: &BTreeMap<String, String>) -> bool {
+        hints.iter().all(|(name, value)| self.has(disk, name, value))
+    }
+
+    pub(super) fn has(&self, disk: usize, hint: &str, value: &str) -> bool {
+        let disk = self.describe(disk);
+        match hint {
+            "serial" => value == disk.serial,
+            "name" => value == disk.name,
+            "by_path" => value == disk.by_path,
+            "size" => value == (disk.size_bytes >> 30).to_string(),
+            _ => false,
+        }
+    }
+}

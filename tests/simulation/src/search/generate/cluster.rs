@@ -1,0 +1,200 @@
+//! Commands for the cluster, its site and its conductors.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use bessemer_domain::cleaning::CleaningPolicy;
+use bessemer_domain::conductor::{PublishTarget, Registration};
+use bessemer_domain::ids::{ClusterId, ConductorId, Incarnation};
+use bessemer_domain::site::{Credential, Grant, HostState, Phase, Service, SiteCommand};
+use bessemer_domain::{CommandBody, FeatureLevel};
+
+use crate::search::run::Run;
+
+const CONDUCTORS: [&str; 2] = ["c1", "c2"];
+const NETWORKS: [(&str, &str); 6] = [
+    ("ironic_networking.url", "http://switches"),
+    ("ironic_networking.idle_network", "access/native_vlan=9"),
+    ("ironic_networking.provisioning_network", "access/native_vlan=10"),
+    ("ironic_networking.cleaning_network", "access/native_vlan=11"),
+    ("neutron.url", "http://neutron"),
+    ("neutron.provisioning_network", "provisioning"),
+];
+const SETTINGS: [(&str, &str); 10] = [
+    ("automated_clean", "false"),
+    ("deploy.erase_devices_priority", "10"),
+    ("deploy.erase_devices_metadata_priority", "0"),
+    ("cleaning.minimum_level", "clear"),
+    ("cleaning.runbook", "CUSTOM_A"),
+    ("cleaning.runbook_by_resource_class", "small:CUSTOM_B"),
+    ("cleaning.runbook_validate_traits", "false"),
+    ("ironic_networking.shared_vlans", "100"),
+    ("ironic_networking.inspection_network", "access/native_vlan=12"),
+    ("ironic_networking.rescuing_network", "access/native_vlan=101"),
+];
+
+pub(super) fn set_up(run: &mut Run) {
+    CONDUCTORS.into_iter().for_each(|name| register(run, name));
+    let values = NETWORKS.map(|(key, value)| (key.to_owned(), Some(value.to_owned()))).into();
+    run.request(CommandBody::ChangeSite { changes: vec![SiteCommand::Set { values }] });
+}
+
+pub(super) fn initialise(run: &mut Run) {
+    let cluster_id = ClusterId::new(run.uuid());
+    run.report(CommandBody::InitialiseCluster { cluster_id, feature_level: FeatureLevel(1) });
+}
+
+pub(super) fn raise_feature_level(run: &mut Run) {
+    let to = FeatureLevel(run.sequence.highest_level.0 - run.rng.u32(..2));
+    run.report(CommandBody::RaiseFeatureLevel { to });
+}
+
+pub(super) fn configure_cleaning(run: &mut Run) {
+    let policy = CleaningPolicy {
+        erase_devices_priority: run.pick(&[None, Some(0), Some(100)]),
+        erase_devices_metadata_priority: run.pick(&[None, None, Some(0), Some(50)]),
+    };
+    run.report(CommandBody::ConfigureCleaning { policy });
+}
+
+pub(super) fn set_automated_clean(run: &mut Run) {
+    let enabled = run.chance(70);
+    run.report(CommandBody::SetAutomatedClean { enabled });
+}
+
+pub(super) fn change_site(run: &mut Run) {
+    let changes = (0..run.rng.u32(1..3)).map(|_| site_command(run)).collect();
+    run.request(CommandBody::ChangeSite { changes });
+}
+
+fn site_command(run: &mut Run) -> SiteCommand {
+    let (key, value) = run.pick(&SETTINGS);
+    let id = run.rng.u64(1..4);
+    let address = IpAddr::from([10, 0, 0, run.rng.u8(1..4)]);
+    let members = BTreeSet::from([1, 2]);
+    let sha256 = format!("{id:064}");
+    let image = format!("{:064}", run.rng.u8(..2));
+    let name = run.pick(&["debian", "fedora"]).to_owned();
+    let at = run.now;
+    let mut grant = Grant::default();
+    grant.name.clone_from(&name);
+    match run.rng.u32(..28) {
+        0 => {
+            let values = [(key.to_owned(), value.to_owned())].into();
+            SiteCommand::ReportSettings { member: id, values, members }
+        }
+        1 => SiteCommand::IssueToken { sha256, grant },
+        2 => SiteCommand::RevokeToken { token: name },
+        3 => SiteCommand::ReportTokens { member: id, tokens: [(sha256, grant)].into(), members },
+        4 => SiteCommand::IssueJoinToken { sha256, expires_at: at + Duration::from_secs(9000) },
+        5 => {
+            let token_sha256 = run.chance(50).then_some(sha256);
+            SiteCommand::AddHost { address, token_sha256, members }
+        }
+        6 => {
+            let services = [Service::Nats, Service::NetworkBoot].into();
+            SiteCommand::ReportHost { id, address, services, is_upgraded: false }
+        }
+        7 => SiteCommand::RetireHost {
+            id,
+            state: run.pick(&[HostState::Retiring, HostState::Retired]),
+        },
+        8 => SiteCommand::KeepOnlyHost { id, address, lost: Vec::new() },
+        9 => {
+            let phase = run.pick(&[Phase::Staged, Phase::Active, Phase::Complete]);
+            SiteCommand::Rotate { credential: Credential::Authority, id: name, phase }
+        }
+        10 => SiteCommand::NameImage { name, image, at },
+        11 => SiteCommand::ForgetImageName { name, at },
+        12 => SiteCommand::PinImage { image, pinned: run.chance(50) },
+        13 => SiteCommand::ReportPin { image, pinned: run.chance(50) },
+        14 => SiteCommand::EvictImage { image, missed: [name].into() },
+        15 => SiteCommand::FinishEviction { image, cache: name },
+        _ => {
+            let value = run.chance(35).then(|| value.to_owned());
+            SiteCommand::Set { values: BTreeMap::from([(key.to_owned(), value)]) }
+        }
+    }
+}
+
+pub(super) fn record_image_digest(run: &mut Run) {
+    let image = run.prepared_image();
+    run.report(CommandBody::RecordImageDigest {
+        digest: image.id.clone(),
+        image: image.id,
+        algorithm: image.raw_hash_algo,
+    });
+}
+
+pub(super) fn release_holds(run: &mut Run) {
+    let all = run.state.nodes().map(|node| node.id).collect();
+    let nodes = if run.chance(50) { all } else { vec![run.node_id()] };
+    let resume = run.chance(50);
+    let keep_available = run.chance(50);
+    run.request(CommandBody::ReleaseHolds { nodes, resume, keep_available });
+}
+
+fn conductor_id(name: &str) -> ConductorId {
+    ConductorId::try_new(name).expect("it is a valid name")
+}
+
+/// A conductor, and its incarnation if it is registered.
+pub(super) fn any_conductor(run: &mut Run) -> (ConductorId, Incarnation) {
+    let id = conductor_id(run.pick(&CONDUCTORS));
+    let known = run.state.conductor(&id).map(|it| it.registration.incarnation);
+    (id, known.unwrap_or_else(|| Incarnation::new(run.uuid())))
+}
+
+fn register(run: &mut Run, name: &str) {
+    let registration = Box::new(Registration {
+        incarnation: Incarnation::new(run.uuid()),
+        conductor_group: String::new(),
+        hardware_types: ["redfish".to_owned()].into(),
+        address: name.to_owned(),
+    });
+    run.report(CommandBody::RegisterConductor { conductor: conductor_id(name), registration });
+}
+
+pub(super) fn register_conductor(run: &mut Run) {
+    let name = run.pick(&CONDUCTORS);
+    register(run, name);
+}
+
+pub(super) fn unregister_conductor(run: &mut Run) {
+    let (conductor, incarnation) = any_conductor(run);
+    run.report(CommandBody::UnregisterConductor { conductor, incarnation });
+}
+
+pub(super) fn expire_conductor(run: &mut Run) {
+    let (conductor, incarnation) = any_conductor(run);
+    run.report(CommandBody::ExpireConductor { conductor, incarnation });
+}
+
+pub(super) fn drain_conductor(run: &mut Run) {
+    let (conductor, _) = any_conductor(run);
+    let force = run.chance(10);
+    run.request(CommandBody::DrainConductor { conductor, force });
+}
+
+pub(super) fn resume_conductor(run: &mut Run) {
+    let (conductor, _) = any_conductor(run);
+    run.request(CommandBody::ResumeConductor { conductor });
+}
+
+pub(super) fn forget_conductor(run: &mut Run) {
+    let (conductor, _) = any_conductor(run);
+    run.request(CommandBody::ForgetConductor { conductor });
+}
+
+pub(super) fn announce_publishing(run: &mut Run) {
+    let (conductor, _) = any_conductor(run);
+    let target = run.pick(&[None, Some(PublishTarget::File), Some(PublishTarget::Site)]);
+    run.report(CommandBody::AnnouncePublishing { conductor, target });
+}
+
+pub(super) fn announce_http_url(run: &mut Run) {
+    let (conductor, _) = any_conductor(run);
+    let url = run.chance(80).then(|| format!("http://{conductor}"));
+    run.report(CommandBody::AnnounceHttpUrl { conductor, url });
+}

@@ -1,0 +1,153 @@
+//! The generators of commands.
+//!
+//! A generator of a report tells the truth about its machine, or sends something that the core must
+//! reject. Otherwise the oracle would find the lie and not a fault of the core.
+
+mod cluster;
+mod deployments;
+mod nodes;
+mod orders;
+mod reports;
+mod resources;
+
+use bessemer_domain::CommandBody;
+use fastrand::Rng;
+
+pub(super) use self::reports::{report_boot, report_installer};
+use super::fleet::SLOTS;
+use super::run::Run;
+
+/// Sends one command or a few, for the run's current slot.
+type Generator = fn(&mut Run);
+
+/// One element of a sequence.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Action {
+    pub(super) generator: Generator,
+    pub(super) seed: u64,
+}
+
+macro_rules! generators {
+    ($($variant:ident: $weight:literal => $generator:path;)+) => {
+        /// Each kind of command, its relative frequency, and its generator.
+        pub(super) const KINDS: &[(&str, u32, Generator)] =
+            &[$((stringify!($variant), $weight, $generator)),+];
+
+        /// The match is exhaustive, so a new command does not compile without a generator.
+        pub(super) const fn kind(body: &CommandBody) -> &'static str {
+            match body {
+                $(CommandBody::$variant { .. } => stringify!($variant),)+
+            }
+        }
+    };
+}
+
+generators! {
+    InitialiseCluster: 1 => cluster::initialise;
+    RaiseFeatureLevel: 2 => cluster::raise_feature_level;
+    ConfigureCleaning: 2 => cluster::configure_cleaning;
+    SetAutomatedClean: 2 => cluster::set_automated_clean;
+    ChangeSite: 12 => cluster::change_site;
+    RecordImageDigest: 8 => cluster::record_image_digest;
+    ReleaseHolds: 15 => cluster::release_holds;
+
+    RegisterConductor: 10 => cluster::register_conductor;
+    UnregisterConductor: 2 => cluster::unregister_conductor;
+    ExpireConductor: 2 => cluster::expire_conductor;
+    DrainConductor: 2 => cluster::drain_conductor;
+    ResumeConductor: 6 => cluster::resume_conductor;
+    ForgetConductor: 3 => cluster::forget_conductor;
+    AnnouncePublishing: 1 => cluster::announce_publishing;
+    AnnounceHttpUrl: 1 => cluster::announce_http_url;
+
+    CreateNode: 15 => nodes::create;
+    UpdateNode: 70 => nodes::update;
+    DeleteNode: 4 => nodes::delete;
+    MakeAvailable: 5 => nodes::make_available;
+    SetMaintenance: 25 => nodes::set_maintenance;
+    AcceptMachine: 5 => nodes::accept_machine;
+    AttachVif: 12 => nodes::attach_vif;
+    DetachVif: 3 => nodes::detach_vif;
+
+    Provision: 240 => orders::provision;
+    ProvideAndDeploy: 15 => orders::provide_and_deploy;
+    StageImage: 10 => orders::stage;
+    WithTerms: 70 => orders::with_terms;
+    SetPower: 20 => orders::set_power;
+    SetManagement: 10 => orders::set_management;
+    CreateRollout: 20 => orders::create_rollout;
+    SteerRollout: 10 => orders::steer_rollout;
+    CallBack: 25 => orders::call_back;
+
+    ClaimNode: 5 => reports::claim;
+    ReleaseNode: 3 => reports::release;
+    ReportStep: 5 => reports::repeat_step;
+    RecordCheckpoint: 8 => reports::record_checkpoint;
+    ExtendPlan: 15 => reports::extend_plan;
+    BeginPower: 1 => reports::late_power_begin;
+    ReportPower: 1 => reports::late_power_report;
+    ReportManagement: 1 => reports::late_management_report;
+    SyncPower: 12 => reports::sync_power;
+    SyncHealth: 2 => reports::sync_health;
+    ReportHealth: 25 => reports::report_health;
+    RecordMachine: 20 => reports::record_machine;
+    Observe: 25 => reports::observe;
+    RecordLookupConflict: 2 => reports::record_lookup_conflict;
+    BindAgent: 4 => reports::bind_agent;
+    ResetAgent: 2 => reports::reset_agent;
+    ExpireIdleAgent: 8 => reports::expire_idle_agent;
+    ReportBoot: 15 => reports::report_boot;
+    ReportInstaller: 15 => reports::report_installer;
+
+    CreatePort: 4 => resources::create_port;
+    UpdatePort: 20 => resources::update_port;
+    DeletePort: 5 => resources::delete_port;
+    Portgroup: 5 => resources::portgroup;
+    VolumeTarget: 5 => resources::volume_target;
+    VolumeConnector: 5 => resources::volume_connector;
+    Chassis: 5 => resources::chassis;
+    CreateAllocation: 8 => resources::create_allocation;
+    UpdateAllocation: 2 => resources::update_allocation;
+    DeleteAllocation: 6 => resources::delete_allocation;
+    CreateTemplate: 5 => resources::create_template;
+    UpdateTemplate: 5 => resources::update_template;
+    DeleteTemplate: 5 => resources::delete_template;
+    CreateInspectionRule: 5 => resources::create_inspection_rule;
+    UpdateInspectionRule: 5 => resources::update_inspection_rule;
+    DeleteInspectionRule: 5 => resources::delete_inspection_rule;
+}
+
+/// The actions that are not one kind of command. Every sequence has the first two.
+const OTHERS: &[(u32, Generator)] = &[
+    (600, |run| (0..run.rng.u32(1..5)).for_each(|_| run.work(5))),
+    (200, Run::finish),
+    (60, orders::abort_step),
+    (60, orders::fail_step),
+    (8, Run::retry),
+    (8, Run::restart),
+    (2, Run::restore),
+];
+
+/// The actions of a sequence. Each sequence omits some kinds and favours others, which reaches more
+/// states than one mix does (swarm testing).
+pub(super) fn actions(seed: u64, count: usize) -> Vec<Action> {
+    let mut rng = Rng::with_seed(seed);
+    let mut generators: Vec<Generator> = Vec::new();
+    let kinds = KINDS.iter().map(|(_, weight, generator)| (*weight, *generator));
+    for (weight, generator) in kinds.chain(OTHERS.iter().copied()) {
+        let factor = if weight >= 200 { 1 } else { [0, 1, 1, 1, 3][rng.usize(..5)] };
+        generators.extend(std::iter::repeat_n(generator, weight as usize * factor));
+    }
+    let action =
+        |_| Action { generator: generators[rng.usize(..generators.len())], seed: rng.u64(..) };
+    (0..count).map(action).collect()
+}
+
+/// Registers the conductors, configures the networks, and enrolls the nodes.
+pub(super) fn set_up(run: &mut Run) {
+    cluster::set_up(run);
+    for slot in 0..SLOTS {
+        run.slot = slot;
+        nodes::create(run);
+    }
+}

@@ -1,0 +1,181 @@
+//! Commands that enroll, edit and delete nodes.
+
+use bessemer_domain::ids::PortId;
+use bessemer_domain::network::Vif;
+use bessemer_domain::node::{
+    BootInterface, BootOnce, DeployInterface, FieldChange, JsonMap, NodeSpec, RaidConfig,
+};
+use bessemer_domain::{CommandBody, FeatureLevel, Subject};
+use serde_json::{Value, json};
+
+use super::resources::{name, wire_ports};
+use crate::search::fleet::{
+    DISKS, MACHINES, PORTS, bmc_address, disk_serial, mac_address, machine_of,
+};
+use crate::search::run::{PROJECTS, Run};
+
+pub(super) fn object(value: Value) -> JsonMap {
+    let Value::Object(object) = value else { unreachable!("{value} is not an object") };
+    object
+}
+
+pub(super) fn project(run: &mut Run) -> String {
+    if run.chance(25) { String::new() } else { run.pick(&PROJECTS).to_owned() }
+}
+
+fn network_interface(run: &mut Run) -> Option<String> {
+    let names = [
+        None,
+        None,
+        Some("ironic-networking"),
+        Some("ironic-networking"),
+        Some("neutron"),
+        Some("flat"),
+    ];
+    let name = run.pick(&names).map(str::to_owned);
+    // Below level 6, one in ten is sent and rejected.
+    name.filter(|_| run.state.feature_level() >= FeatureLevel::MOVES_PORTS || run.chance(10))
+}
+
+fn ports(run: &mut Run, machine: usize) -> Vec<(PortId, bessemer_domain::port::MacAddress)> {
+    let port = |port| {
+        (PortId::new(run.uuid()), mac_address(machine, port).parse().expect("it is a MAC address"))
+    };
+    (0..PORTS).map(port).collect()
+}
+
+pub(super) fn create(run: &mut Run) {
+    let mut spec = NodeSpec {
+        driver: "redfish".to_owned(),
+        driver_info: object(json!({ "redfish_address": bmc_address(run.slot) })),
+        resource_class: "small".to_owned(),
+        owner: project(run),
+        lessee: project(run),
+        boot_interface: run.chance(40).then_some(BootInterface::Ipxe),
+        ..NodeSpec::default()
+    };
+    spec.driver_info.extend(run.chance(40).then(|| ("fast_track".to_owned(), true.into())));
+    spec.interfaces.extend(network_interface(run).map(|name| ("network".to_owned(), name)));
+    let ports = ports(run, run.slot);
+    let name = Some(name(&format!("n{}", run.slot)));
+    let node = run.node_id();
+    if run.request(CommandBody::CreateNode { node, name, spec: Box::new(spec), ports }) {
+        wire_ports(run);
+    }
+}
+
+/// A hint for one of the slot's disks.
+pub(super) fn disk_hint(run: &mut Run) -> (String, String) {
+    let serial = disk_serial(run.slot, run.rng.usize(..DISKS));
+    let hints =
+        [("serial", serial.as_str()), ("serial", &serial), ("name", "/dev/sdb"), ("size", "100")];
+    let (name, value) = run.pick(&hints);
+    (name.to_owned(), value.to_owned())
+}
+
+fn field_change(run: &mut Run) -> FieldChange {
+    let is_set = run.chance(40);
+    let (hint, value) = disk_hint(run);
+    let property = |key: &str, value: Value| {
+        FieldChange::PropertiesKey(key.to_owned(), is_set.then_some(value))
+    };
+    let driver_info = |key: &str, value: Value| {
+        FieldChange::DriverInfoKey(key.to_owned(), is_set.then_some(value))
+    };
+    let interface = |kind: &str, name: &str| {
+        FieldChange::Interface(kind.to_owned(), is_set.then(|| name.to_owned()))
+    };
+    match run.rng.u32(..32) {
+        0..3 => FieldChange::Owner(project(run)),
+        3..8 => FieldChange::Lessee(project(run)),
+        8 | 9 => property("root_device", json!({ hint: value })),
+        10 | 11 => property("skip_block_devices", json!([{ hint: value }])),
+        12 => property("erase_minimum_level", "purge".into()),
+        13 => driver_info("fast_track", true.into()),
+        14 | 15 => driver_info("redfish_password", run.uuid().to_string().into()),
+        16 => {
+            let machine = if run.chance(40) { run.rng.usize(..MACHINES) } else { run.slot };
+            FieldChange::DriverInfoKey(
+                "redfish_address".to_owned(),
+                Some(bmc_address(machine).into()),
+            )
+        }
+        17 => FieldChange::Interface("network".to_owned(), network_interface(run)),
+        18 => interface("inspect", "redfish"),
+        19 => interface("raid", "redfish"),
+        20 | 21 => {
+            let controller = run.pick(&["software", "RAID.1"]);
+            let disk = json!({ "size_gb": "MAX", "raid_level": "1", "controller": controller });
+            let config = RaidConfig::read(object(json!({ "logical_disks": [disk] })));
+            FieldChange::TargetRaidConfig(config.expect("it is a valid configuration"))
+        }
+        22 => FieldChange::AutomatedClean(run.pick(&[None, Some(true), Some(false)])),
+        23 => FieldChange::EraseDevices(is_set),
+        24 => FieldChange::Protected(run.chance(20)),
+        25 => FieldChange::Retired(run.chance(15)),
+        26 => FieldChange::DeployInterface(run.chance(20).then_some(DeployInterface::Noop)),
+        27 => FieldChange::BootDevice(is_set.then_some(BootOnce::Network)),
+        28 => FieldChange::BootDevicePersistent(is_set),
+        29 => FieldChange::Trait(
+            run.pick(&["CUSTOM_A", "CUSTOM_B"]).parse().expect("it is a trait"),
+            true,
+        ),
+        30 => FieldChange::InstanceName(name("instance").to_string()),
+        _ => FieldChange::InstanceInfoKey("display_name".to_owned(), Some("instance".into())),
+    }
+}
+
+pub(super) fn update(run: &mut Run) {
+    let node = run.node_id();
+    let expected_version = run.expected_version(&Subject::Node(node));
+    let changes = (0..run.rng.u32(1..3)).map(|_| field_change(run)).collect();
+    run.order(CommandBody::UpdateNode { node, expected_version, changes });
+}
+
+pub(super) fn delete(run: &mut Run) {
+    let node = run.node_id();
+    let expected_version = run.expected_version(&Subject::Node(node));
+    if run.order(CommandBody::DeleteNode { node, expected_version }) {
+        create(run);
+    }
+}
+
+pub(super) fn make_available(run: &mut Run) {
+    if run.chance(30) {
+        delete(run);
+    }
+    run.request(CommandBody::MakeAvailable { node: run.node_id() });
+}
+
+pub(super) fn set_maintenance(run: &mut Run) {
+    let reason = run.chance(12).then(|| "repair".to_owned());
+    run.order(CommandBody::SetMaintenance { node: run.node_id(), expected_version: None, reason });
+}
+
+pub(super) fn accept_machine(run: &mut Run) {
+    let Some(machine) = run.node().as_deref().and_then(machine_of) else { return };
+    let body = CommandBody::AcceptMachine {
+        node: run.node_id(),
+        expected_version: None,
+        identity: run.machines[machine].identity(),
+        ports: if run.chance(30) { ports(run, machine) } else { Vec::new() },
+        force: run.chance(20),
+    };
+    run.order(body);
+}
+
+fn vif_id(run: &mut Run) -> String {
+    format!("vif-{}", run.rng.u32(..6))
+}
+
+pub(super) fn attach_vif(run: &mut Run) {
+    let mut vif = Vif::default();
+    vif.id = vif_id(run);
+    run.order(CommandBody::AttachVif { node: run.node_id(), vif, physical_networks: Vec::new() });
+}
+
+pub(super) fn detach_vif(run: &mut Run) {
+    let attached = run.state.facts(run.node_id()).network.vifs.first().map(|vif| vif.id.clone());
+    let id = attached.unwrap_or_else(|| vif_id(run));
+    run.order(CommandBody::DetachVif { node: run.node_id(), id });
+}

@@ -1,0 +1,244 @@
+//! Orders for machines, and rollouts.
+
+use bessemer_domain::command::ProvisionVerb;
+use bessemer_domain::facts::content::Content;
+use bessemer_domain::facts::terms::{Part, Terms};
+use bessemer_domain::ids::RolloutId;
+use bessemer_domain::node::{
+    BootMode, BootOnce, DeployInterface, HashAlgorithm, ImageChecksum, IndicatorState,
+    ManagementChange, PowerTarget, ProvisionState, Step, Verb,
+};
+use bessemer_domain::rollout::{HealthCheck, HealthCheckKind, Limits, RolloutSpec, RolloutVerb};
+use bessemer_domain::{CommandBody, Subject};
+
+use super::deployments::{deployment, steps};
+use super::resources::allocation;
+use crate::search::fleet::SLOTS;
+use crate::search::run::{Role, Run};
+
+const PARTS: [Part; 7] = [
+    Part::RootDisk,
+    Part::ConfigDrive,
+    Part::DeploySteps,
+    Part::Partitions,
+    Part::BootWait,
+    Part::Options,
+    Part::Content,
+];
+
+impl Run {
+    /// Sends a command for the slot's node. Returns whether it was accepted.
+    pub(super) fn order(&mut self, body: CommandBody) -> bool {
+        self.request(body)
+    }
+}
+
+/// Mostly a verb that the node's state allows, and preferably one that leads to a deployment.
+fn verb(run: &mut Run) -> Verb {
+    let state = run.node().map_or(ProvisionState::Enroll, |node| node.provision.state);
+    let allowed = state.verbs();
+    let onward = [Verb::Rebuild, Verb::Deploy, Verb::Provide];
+    let onward = onward.into_iter().find(|verb| allowed.contains(verb));
+    match onward {
+        _ if allowed.is_empty() || run.chance(10) => run.pick(Verb::ALL),
+        Some(verb) if run.chance(35) => verb,
+        _ if run.chance(10) => Verb::Abort,
+        _ => run.pick(&allowed),
+    }
+}
+
+fn provision_command(run: &mut Run) -> CommandBody {
+    let verb = match verb(run) {
+        Verb::Manage => ProvisionVerb::Manage,
+        Verb::Inspect => ProvisionVerb::Inspect,
+        Verb::Adopt => ProvisionVerb::Adopt(deployment(run)),
+        Verb::Clean => ProvisionVerb::Clean(match run.rng.u32(..4) {
+            0 => vec![Step::EraseDevices, Step::EraseDevicesMetadata],
+            1 => vec![Step::DeleteRaid, Step::CreateRaid],
+            _ => steps(run).into_iter().map(Step::asked_for).collect(),
+        }),
+        Verb::Provide => ProvisionVerb::Provide,
+        Verb::Deploy => ProvisionVerb::Deploy(deployment(run)),
+        Verb::Rebuild => ProvisionVerb::Rebuild(run.chance(70).then(|| deployment(run))),
+        Verb::Undeploy => ProvisionVerb::Undeploy,
+        Verb::Abort => ProvisionVerb::Abort,
+        Verb::Rescue => ProvisionVerb::Rescue { password_hash: "$6$salt$hash".to_owned() },
+        Verb::Unrescue => ProvisionVerb::Unrescue,
+        Verb::Service => ProvisionVerb::Service(steps(run)),
+        Verb::Unhold => ProvisionVerb::Unhold,
+    };
+    let node = run.node_id();
+    let expected_version = run.expected_version(&Subject::Node(node));
+    CommandBody::Provision { node, expected_version, verb }
+}
+
+pub(super) fn provision(run: &mut Run) {
+    let body = provision_command(run);
+    run.order(body);
+}
+
+/// Gives an order, and runs it up to a random step.
+fn advance(run: &mut Run) {
+    provision(run);
+    (0..run.rng.u32(..16)).for_each(|_| run.work(0));
+}
+
+pub(super) fn abort_step(run: &mut Run) {
+    advance(run);
+    let verb = ProvisionVerb::Abort;
+    run.order(CommandBody::Provision { node: run.node_id(), expected_version: None, verb });
+}
+
+pub(super) fn fail_step(run: &mut Run) {
+    advance(run);
+    (0..2).for_each(|_| run.work(100));
+}
+
+pub(super) fn provide_and_deploy(run: &mut Run) {
+    let spec = deployment(run);
+    run.order(CommandBody::ProvideAndDeploy { node: run.node_id(), expected_version: None, spec });
+}
+
+fn stage_command(run: &mut Run) -> CommandBody {
+    let mut spec = deployment(run);
+    spec.deploy_interface = DeployInterface::Direct;
+    CommandBody::StageImage { node: run.node_id(), expected_version: None, spec }
+}
+
+pub(super) fn stage(run: &mut Run) {
+    let body = stage_command(run);
+    run.order(body);
+}
+
+fn power_command(run: &mut Run) -> CommandBody {
+    use PowerTarget::{Nmi, Off, On, Reboot, SoftOff, SoftReboot};
+    CommandBody::SetPower {
+        node: run.node_id(),
+        expected_version: None,
+        target: run.pick(&[On, On, Off, Reboot, SoftOff, SoftReboot, Nmi]),
+        limit_seconds: run.chance(10).then_some(30),
+        boot_device: run.chance(10).then_some(BootOnce::Disk),
+    }
+}
+
+pub(super) fn set_power(run: &mut Run) {
+    let body = power_command(run);
+    run.order(body);
+}
+
+pub(super) fn management_change(run: &mut Run) -> ManagementChange {
+    match run.rng.u32(..4) {
+        0 => ManagementChange::Indicator(IndicatorState::On),
+        1 => ManagementChange::VirtualMedia(run.chance(70).then(|| "http://images/cd".to_owned())),
+        2 => ManagementChange::BootMode(run.pick(&[BootMode::Uefi, BootMode::Bios])),
+        _ => ManagementChange::SecureBoot(run.chance(50)),
+    }
+}
+
+pub(super) fn set_management(run: &mut Run) {
+    let change = management_change(run);
+    run.order(CommandBody::SetManagement { node: run.node_id(), expected_version: None, change });
+}
+
+fn rollout_command(run: &mut Run) -> CommandBody {
+    let kinds = [HealthCheckKind::CallBack {}, HealthCheckKind::Url("http://{name}/".to_owned())];
+    let is_deployed = run.node().is_some_and(|node| node.deployment.is_some());
+    let spec = RolloutSpec {
+        name: None,
+        verb: if is_deployed { Verb::Rebuild } else { Verb::Deploy },
+        deployment: *deployment(run),
+        limits: Limits { canary: 1, max_in_flight: 2, max_failed_percent: run.pick(&[0, 100]) },
+        health_check: run
+            .chance(60)
+            .then(|| HealthCheck { kind: run.pick(&kinds), limit_seconds: 600 }),
+    };
+    CommandBody::CreateRollout {
+        rollout: RolloutId::new(run.uuid()),
+        spec: Box::new(spec),
+        nodes: run.state.nodes().map(|node| node.id).collect(),
+        image_bytes: run.pick(&[None, Some(2 << 30)]),
+    }
+}
+
+pub(super) fn create_rollout(run: &mut Run) {
+    let body = rollout_command(run);
+    run.request(body);
+}
+
+/// A rollout that waits for the health of a node, which becomes the slot's. Otherwise any rollout.
+pub(super) fn checking_rollout(run: &mut Run) -> RolloutId {
+    for slot in 0..SLOTS {
+        run.slot = slot;
+        let id = run.node_id();
+        if run.state.rollouts().any(|rollout| rollout.in_flight.contains(&id)) {
+            run.finish();
+            let rollout = run.state.rollouts().find(|rollout| rollout.in_flight.contains(&id));
+            if let Some(rollout) = rollout {
+                return rollout.id;
+            }
+        }
+    }
+    any_rollout(run)
+}
+
+/// Preferably a rollout that has not ended.
+fn any_rollout(run: &mut Run) -> RolloutId {
+    let takes_ended = run.chance(10);
+    let rollouts = run.state.rollouts().filter(|it| takes_ended || !it.standing.is_final());
+    run.pick_id(rollouts.map(|rollout| rollout.id).collect())
+}
+
+pub(super) fn steer_rollout(run: &mut Run) {
+    let rollout = any_rollout(run);
+    let verb = run.pick(&[RolloutVerb::Pause, RolloutVerb::Resume, RolloutVerb::Abort]);
+    run.request(CommandBody::SteerRollout { rollout, verb });
+}
+
+pub(super) fn call_back(run: &mut Run) {
+    let rollout = checking_rollout(run);
+    let failure = run.chance(30).then(|| "unhealthy".to_owned());
+    run.order(CommandBody::CallBack { rollout, node: run.node_id(), failure });
+}
+
+fn terms(run: &mut Run) -> Terms {
+    let mut terms = Terms::default();
+    terms.reset = PARTS.into_iter().filter(|_| run.chance(15)).collect();
+    if run.chance(30) {
+        terms.content = Content::of_image(Some(run.prepared_image()));
+    }
+    if run.chance(20) {
+        let value = "cd".repeat(32);
+        terms.content.checksum =
+            Some(ImageChecksum::Digest { algorithm: HashAlgorithm::Sha256, value });
+    }
+    if run.chance(30) {
+        terms.replaces = run.node().and_then(|node| Some(node.deployment.as_ref()?.id));
+    }
+    terms.first_boot_warning = run.chance(15).then(|| "no user gets the keys".to_owned());
+    terms.own_nodes_only = run.chance(30);
+    terms
+}
+
+/// An order with terms. Half of them are previewed first, and the node may change in between.
+pub(super) fn with_terms(run: &mut Run) {
+    let order = match run.rng.u32(..12) {
+        0 => rollout_command(run),
+        1 => allocation(run),
+        2 => stage_command(run),
+        3 => power_command(run),
+        _ => provision_command(run),
+    };
+    let mut terms = terms(run);
+    let bound = |terms: &Terms| CommandBody::WithTerms {
+        order: Box::new(order.clone()),
+        terms: Box::new(terms.clone()),
+    };
+    if run.chance(50) {
+        let trial = run.command(Role::Operator, bound(&terms));
+        terms.expected = run.state.preview(&trial).ok().map(|preview| preview.facts);
+        if run.chance(30) {
+            super::nodes::update(run);
+        }
+    }
+    run.order(bound(&terms));
+}

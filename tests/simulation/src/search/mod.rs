@@ -1,0 +1,134 @@
+//! A search for command sequences that break an invariant, without processes or a network.
+//!
+//! A sequence is a list of [`Action`]s. Each action is a generator and a seed, and becomes commands
+//! only when it runs, against the state at that time. Any subsequence is therefore a valid
+//! sequence, which is what shrinking needs.
+
+mod conductor;
+mod coverage;
+mod fleet;
+mod generate;
+mod oracle;
+mod run;
+mod shrink;
+mod steps;
+
+use std::fmt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use bessemer_domain::FeatureLevel;
+
+pub use self::coverage::Coverage;
+use self::generate::Action;
+use self::run::Run;
+use crate::Sabotage;
+use crate::invariants::Violation;
+
+/// The parameters of one sequence.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct Sequence {
+    /// Determines all actions.
+    pub seed: u64,
+    /// The number of actions. Each sends one command or a few.
+    pub actions: usize,
+    /// The cluster's first feature level.
+    pub level: FeatureLevel,
+    /// The highest level to which the sequence may raise it.
+    pub highest_level: FeatureLevel,
+    /// A deliberate defect in the model.
+    pub sabotage: Option<Sabotage>,
+}
+
+/// A broken invariant, with the shortest sequence that was found to break it.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Counterexample {
+    /// The seed of the original sequence.
+    pub seed: u64,
+    /// The name of the invariant.
+    pub invariant: &'static str,
+    /// The observation that contradicts it.
+    pub message: String,
+    /// The number of actions that are left.
+    pub actions: usize,
+    /// Their commands and events.
+    pub trace: Vec<String>,
+}
+
+impl Sequence {
+    /// A sequence that starts at feature level 6. Lower levels lack the rules that the invariants
+    /// test.
+    #[must_use]
+    pub const fn new(seed: u64) -> Self {
+        Self {
+            seed,
+            actions: 2000,
+            level: FeatureLevel::BINDS_ORDERS,
+            highest_level: FeatureLevel::SUPPORTED,
+            sabotage: None,
+        }
+    }
+
+    /// Runs the sequence, and adds what it reaches to `coverage`.
+    ///
+    /// # Errors
+    /// The first broken invariant, after shrinking.
+    pub fn check(&self, coverage: &mut Coverage) -> Result<(), Counterexample> {
+        let actions = generate::actions(self.seed, self.actions);
+        let mut run = Run::new(self);
+        let broken = first_violation(&mut run, &actions);
+        coverage.add(&run.coverage);
+        let Some((last, violation)) = broken else { return Ok(()) };
+
+        let breaks_it = |actions: &[Action]| {
+            first_violation(&mut Run::new(self), actions)
+                .is_some_and(|(_, other)| other.invariant == violation.invariant)
+        };
+        let shortest = shrink::minimize(actions[..=last].to_vec(), breaks_it);
+        let mut run = Run::new(self);
+        run.trace = Some(Vec::new());
+        let violation = first_violation(&mut run, &shortest).map_or(violation, |(_, it)| it);
+        Err(Counterexample {
+            seed: self.seed,
+            invariant: violation.invariant,
+            message: violation.what,
+            actions: shortest.len(),
+            trace: run.trace.unwrap_or_default(),
+        })
+    }
+
+    /// The inputs of the core in this sequence, as lines for a [`crate::transcript::Transcript`].
+    /// Invariants are not checked.
+    #[must_use]
+    pub fn inputs(&self) -> Vec<String> {
+        let mut run = Run::new(self);
+        run.inputs = Some(Vec::new());
+        run.set_up();
+        generate::actions(self.seed, self.actions).iter().for_each(|action| run.perform(action));
+        run.inputs.unwrap_or_default()
+    }
+}
+
+/// The first broken invariant, and the index of the action that broke it.
+fn first_violation(run: &mut Run, actions: &[Action]) -> Option<(usize, Violation)> {
+    run.set_up();
+    for (index, action) in actions.iter().enumerate() {
+        if catch_unwind(AssertUnwindSafe(|| run.perform(action))).is_err() {
+            return Some((index, Violation::new("no_panic", "the core or the model panicked")));
+        }
+        if let Some(violation) = run.oracle.violation.take() {
+            return Some((index, violation));
+        }
+    }
+    run.check_replay().err().map(|violation| (actions.len().saturating_sub(1), violation))
+}
+
+impl fmt::Display for Counterexample {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { seed, invariant, message, actions, trace } = self;
+        trace.iter().try_for_each(|line| writeln!(f, "{line}"))?;
+        writeln!(f, "seed {seed} broke `{invariant}` in {actions} actions: {message}")?;
+        write!(f, "replay: ./scripts/simulate search --first {seed} --seeds 1")
+    }
+}

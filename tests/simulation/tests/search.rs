@@ -1,0 +1,53 @@
+//! The seeds of the search that every build runs, and the proof that its invariants can fail.
+
+use bessemer_simulation::Sabotage;
+use bessemer_simulation::search::{Coverage, Sequence};
+
+/// `./scripts/simulate search` runs more.
+const SEEDS: u64 = 20;
+
+#[test]
+fn search_reaches_every_command_and_breaks_no_invariant() {
+    let mut coverage = Coverage::default();
+    for seed in 0..SEEDS {
+        if let Err(counterexample) = Sequence::new(seed).check(&mut coverage) {
+            panic!("{counterexample}");
+        }
+    }
+    // The ends of rare steps need more seeds.
+    let mut required = coverage.unreached().into_iter().filter(|it| !it.0.starts_with("steps"));
+    assert!(required.all(|(_, names)| names.is_empty()), "{coverage}");
+}
+
+#[test]
+fn search_repeats_a_seed_exactly() {
+    let inputs = |seed| {
+        let mut sequence = Sequence::new(seed);
+        sequence.actions = 100;
+        sequence.inputs()
+    };
+    assert_eq!(inputs(1), inputs(1));
+    assert_ne!(inputs(1), inputs(2));
+}
+
+#[test]
+fn search_finds_each_planted_defect_and_shrinks_its_sequence() {
+    for (sabotage, invariant) in [
+        (Sabotage::AgentIgnoresProtection, "protected_disks_stay"),
+        (Sabotage::AgentIgnoresRootDisk, "rebuild_keeps_its_disk"),
+        (Sabotage::EveryAgentErases, "writes_are_ordered"),
+        (Sabotage::WriteIsLost, "deployed_as_asked"),
+        (Sabotage::CleaningSkipsDisk, "cleaned_disks_are_empty"),
+        (Sabotage::SwitchDropsCalls, "ports_are_on_their_vlans"),
+    ] {
+        let found = (0..200).find_map(|seed| {
+            let mut sequence = Sequence::new(seed);
+            sequence.actions = 250;
+            sequence.sabotage = Some(sabotage);
+            sequence.check(&mut Coverage::default()).err()
+        });
+        let found = found.unwrap_or_else(|| panic!("{sabotage:?} was not found"));
+        assert!(found.invariant == invariant, "{sabotage:?}: {found}");
+        assert!(found.actions <= 20, "{sabotage:?}: {found}");
+    }
+}
