@@ -65,6 +65,8 @@ suite nova-vifs release programs "Nova's Ironic driver with a Neutron port, on O
 suite ansible release programs "the Ansible collection openstack.cloud" tests/ironic/run-ansible
 suite import release programs "import of a site from a real Ironic" tests/ironic/run-import
 suite simulation release nothing "1,000 seeds of the simulation" scripts/simulate
+suite search release nothing "1,000 random command sequences against a model of the machines" "scripts/simulate search"
+suite same-core release nothing "the core against that of 93a28b3b, byte for byte" scripts/compare-core
 suite model-long release programs "orders in a changing world: 30 minutes of new seeds" "tests/model/run --minutes 30"
 suite chaos release programs "ten minutes of faults on real processes" scripts/chaos
 suite fuzz release nothing "the parsers of untrusted bytes, a minute each" scripts/fuzz
