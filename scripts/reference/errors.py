@@ -11,7 +11,7 @@ A failed gRPC call carries one of these reasons in `google.rpc.ErrorInfo`. Reaso
 STEPS = """\
 A failed step has one of these reasons, in its event and in the node's `failure_reason`. Requests for images fail with
 those of the image cache, too."""
-REASONS = "crates/domain/src/reason.rs"
+REASONS = "crates/domain/src/model/reason.rs"
 CODES = "crates/wire/src/failure/code.rs"
 IMAGE_SOURCES = (
     "crates/image/src/disk/error.rs",

@@ -18,7 +18,7 @@ FORMATS = [
     ("`member` file", "a data directory's identity", "crates/ledger/src/standing.rs", ["FORMAT"]),
     ("`log-end` file", "the acknowledged end of the log", "crates/ledger/src/log/end_mark.rs", ["V1"]),
     ("`checkpoint` file", "what rebuilds a lost event index", "crates/ledger/src/store/checkpoint.rs", ["V1"]),
-    ("Feature level", "the commands and events in use", "crates/domain/src/feature.rs", ["SUPPORTED"]),
+    ("Feature level", "the commands and events in use", "crates/domain/src/model/feature.rs", ["SUPPORTED"]),
     ("Backup", "the event history and the state", "crates/ledger/src/backup/mod.rs", ["FORMAT", "VERSION"]),
     ("Pack manifest", "the chunks of a prepared image", "crates/image/src/pack/manifest.rs", ["MAGIC", "VERSION"]),
     ("Image cache entry", "an image's source and digests", "services/image-cache/src/catalogue.rs", ["ENTRY_VERSION"]),

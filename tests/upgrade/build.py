@@ -62,7 +62,7 @@ def build_working_tree() -> Path:
 
 def working_tree_feature_level() -> int:
     """Returns the highest feature level that the working tree supports."""
-    path = REPOSITORY / "crates/domain/src/feature.rs"
+    path = REPOSITORY / "crates/domain/src/model/feature.rs"
     match = re.search(r"const SUPPORTED: Self = Self\((\d+)\)", path.read_text())
     if not match:
         raise Failure(f"cannot find FeatureLevel::SUPPORTED in {path}; pass --feature-level")

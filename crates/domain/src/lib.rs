@@ -1,68 +1,28 @@
-//! The pure core of Bessemer.
+//! The pure core of Bessemer. It has no I/O, clock or randomness: time and ids come with commands.
 //!
-//! Owns what a node, a port, a conductor and a plan of steps are, and the three functions that move them:
-//! [`decide`] turns a command into events or a [`Rejection`], `evolve` folds an event into the [`State`], and
-//! [`effects`] says what must be happening in the world for a given state. All three are synchronous, total and
-//! deterministic: time, identities and randomness come in with the command. Nothing here does I/O, reads a clock or
-//! knows how it is stored or sent. Beside them, as pure, the rules by which processes act on the state: [`lease`],
-//! [`workload`], [`power_sync`], [`outbox`], [`task`] and [`rendezvous`]. The simulation runs all of it.
-
+//! | layer | content |
+//! |---|---|
+//! | [`model`] | values: ids, specs, deployments, disks, networks and reasons |
+//! | [`machine`] | [`State`], commands and events. [`State::apply`] decides a command, and folds its events |
+//! | [`queries`] | readiness, previews, lookups, and the effects that a state asks for |
+//! | [`process`] | the logic of single processes: leases, workloads, the outbox and agents' tasks |
+//!
+//! Each layer imports only those above it in this table. The other modules are the paths of
+//! versions 0.1.0 and 0.2.0, and are kept for programs that were written against them.
 #![deny(clippy::wildcard_enum_match_arm, clippy::float_arithmetic)]
 
-pub mod allocation;
-pub mod chain;
-pub mod chassis;
-pub mod cleaning;
-pub mod command;
-pub mod conductor;
-pub mod decide;
-pub mod effects;
-pub mod erasure;
-pub mod event;
-mod evolve;
-pub mod facts;
-mod feature;
-pub mod ids;
-mod indexes;
-pub mod inspection;
-mod invalid;
-pub mod json_limits;
-pub mod lease;
-pub mod lookup;
-pub mod network;
-pub mod node;
-pub mod outbox;
-pub mod outcome;
-pub mod port;
-pub mod portgroup;
-pub mod power_sync;
-pub mod progress;
-pub mod readiness;
-mod reason;
-mod rejection;
-pub mod rendezvous;
-pub mod resource;
-pub mod ring;
-pub mod rollout;
-pub mod secret;
-pub mod share;
-pub mod site;
-mod state;
-mod stored;
-pub mod task;
-pub mod template;
-mod timestamp;
-pub mod turn;
-pub mod volume;
-pub mod workload;
+pub mod machine;
+pub mod model;
+pub mod process;
+pub mod queries;
+// The unit tests are built without it, which proves that no layer calls one of its methods.
+#[cfg(not(test))]
+mod released;
 
-pub use chain::{BrokenChain, ChainVerifier};
-pub use command::{Command, CommandBody};
-pub use event::{Event, EventHash, EventRecord, Revision, SealedEvent, Subject};
-pub use feature::FeatureLevel;
-pub use invalid::Invalid;
-pub use outcome::{Accepted, Outcome};
-pub use reason::Reason;
-pub use rejection::Rejection;
-pub use state::{Restored, State, Tip};
-pub use timestamp::Timestamp;
+pub use self::machine::{
+    Accepted, BrokenChain, ChainVerifier, Command, CommandBody, Event, EventRecord, Outcome,
+    Restored, SealedEvent, State, Subject, Tip,
+};
+pub use self::model::{EventHash, FeatureLevel, Invalid, Reason, Rejection, Revision, Timestamp};
+#[cfg(not(test))]
+pub use self::released::*;

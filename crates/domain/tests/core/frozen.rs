@@ -99,7 +99,7 @@ fn counts_by_provision_state_are_true_all_life_long_and_after_a_snapshot() {
 /// A kind that is not frozen would be free to change.
 #[test]
 fn every_kind_of_event_is_frozen() {
-    let source = include_str!("../../src/event.rs");
+    let source = include_str!("../../src/machine/event/mod.rs");
     let kinds = source
         .lines()
         .filter_map(|line| line.trim().strip_prefix("#[serde(rename = \"")?.strip_suffix("\")]"));

@@ -11,7 +11,7 @@ use crate::generated::assert_stored;
 const INTRODUCTION: &str = "\
 # Node keys
 
-<!-- Generated from crates/domain/src/node/keys.tsv by `BLESS=1 cargo test -p bessemer-domain node_keys`. -->
+<!-- Generated from crates/domain/src/model/node/keys.tsv by `BLESS=1 cargo test -p bessemer-domain node_keys`. -->
 
 The keys of `driver_info`, `instance_info` and `properties` that have a meaning in Bessemer or in Ironic.
 

@@ -1,0 +1,151 @@
+//! Applies a command: decides it, seals its events, and adds the events that follow from them.
+
+use crate::machine::{Accepted, Command, Event, Outcome, SealedEvent, State, Subject, decide};
+use crate::model::ids::{CommandId, NodeId, RestorationId, RolloutId};
+use crate::model::rollout::{RolloutPlan, RolloutSpec};
+use crate::model::{FeatureLevel, Rejection, Timestamp};
+
+impl State {
+    /// Decides a command once, and folds what it decided. A repeat answers with the first outcome and has no events.
+    ///
+    /// Deterministic: the same state and command give the same outcome and the same bytes on every member.
+    pub fn apply(&mut self, command: &Command) -> (Outcome, Vec<SealedEvent>) {
+        if let Some(first) = self.first_outcome(command.id, command.fingerprint) {
+            return (first, Vec::new());
+        }
+        // Clocks of different senders differ; history's time never goes back.
+        self.now = self.now.max(command.at);
+        let decided = self.refuse_late_repeat(command).and_then(|()| decide::decide(self, command));
+        let (outcome, events) = match decided {
+            Ok(events) => {
+                let misplaced = self.nodes_to_place(&events);
+                let mut sealed: Vec<_> = events
+                    .into_iter()
+                    .map(|(subject, event)| self.seal(&command.actor, command.id, subject, event))
+                    .collect();
+                self.follow_rollouts(command.id, &mut sealed);
+                self.place_nodes(command, misplaced, &mut sealed);
+                (Ok(self.accepted(&sealed)), sealed)
+            }
+            Err(rejection) => (Err(rejection), Vec::new()),
+        };
+        let forgotten_upto = self.outcomes.remember(command, self.now, &outcome);
+        if self.feature_level >= FeatureLevel::REFUSES_LATE_REPEATS {
+            self.outcomes_forgotten_upto = self.outcomes_forgotten_upto.max(forgotten_upto);
+        }
+        (outcome, events)
+    }
+
+    /// That a command has no outcome proves that it never happened only if none was forgotten since it was first sent.
+    fn refuse_late_repeat(&self, command: &Command) -> Result<(), Rejection> {
+        match command.first_sent_at.zip(self.outcomes_forgotten_upto) {
+            Some((sent, forgotten)) if sent <= forgotten => {
+                Err(Rejection::OutcomeForgotten { command_id: command.id })
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Decides a command, and changes nothing.
+    ///
+    /// # Errors
+    /// Why it would be rejected now.
+    pub fn check(&self, command: &Command) -> Result<(), Rejection> {
+        decide::decide(self, command).map(drop)
+    }
+
+    /// Notes that the cluster goes on from this state, as a backup had it. No command leads here: it is done to the state
+    /// of a cluster that does not run.
+    pub fn mark_restored(
+        &mut self,
+        restoration: RestorationId,
+        at: Timestamp,
+        actor: &str,
+    ) -> SealedEvent {
+        self.now = self.now.max(at);
+        let event = Event::ClusterRestored { restoration, from_revision: self.tip.revision };
+        self.seal(actor, CommandId::new(restoration.as_uuid()), Subject::Cluster, event)
+    }
+
+    fn accepted(&self, events: &[SealedEvent]) -> Accepted {
+        let subject = events.first().map(|event| &event.record.subject);
+        // A subject's version is the sequence of its newest event.
+        let newest = events.iter().rfind(|event| Some(&event.record.subject) == subject);
+        Accepted {
+            revision: self.tip.revision,
+            version: newest.map_or(0, |event| event.record.sequence),
+            subject: subject.cloned(),
+        }
+    }
+
+    /// Who would take part in a rollout that began now, and who would not and why. `image_bytes` is the size of the image when
+    /// written, if that is known.
+    ///
+    /// # Errors
+    /// What is wrong with the request, or the node that there is not.
+    pub fn plan_rollout(
+        &self,
+        spec: &RolloutSpec,
+        nodes: &[NodeId],
+        image_bytes: Option<u64>,
+    ) -> Result<RolloutPlan, Rejection> {
+        decide::rollout::plan(self, spec, nodes, image_bytes)
+    }
+
+    /// Records that this state comes from a backup, and holds all nodes. Raises the feature level
+    /// first, so that no version that would ignore the holds can run the cluster.
+    pub fn restore(
+        &mut self,
+        restoration: RestorationId,
+        at: Timestamp,
+        actor: &str,
+    ) -> Vec<SealedEvent> {
+        self.now = self.now.max(at);
+        let to = FeatureLevel::BINDS_ORDERS;
+        let raised = (self.feature_level < to).then_some(Event::FeatureLevelRaised { to });
+        let restored = Event::ClusterRestored { restoration, from_revision: self.tip.revision };
+        let command = CommandId::new(restoration.as_uuid());
+        let events = raised.into_iter().chain([restored]);
+        events.map(|event| self.seal(actor, command, Subject::Cluster, event)).collect()
+    }
+
+    /// Lets rollouts go on after what has happened to them or to their machines, until nothing follows any more.
+    pub(crate) fn follow_rollouts(&mut self, command: CommandId, events: &mut Vec<SealedEvent>) {
+        if self.rollouts.is_empty() {
+            return;
+        }
+        let mut seen = 0;
+        while let Some(event) = events.get(seen) {
+            seen += 1;
+            let (node, mut concerned) = self.concerned(&event.record.subject);
+            if matches!(event.record.event, Event::HoldReleased { .. }) {
+                concerned = self.rollouts.keys().copied().collect();
+            }
+            for id in concerned {
+                while let Some(rollout) = self.rollouts.get(&id) {
+                    let mut next = decide::rollout::follow(self, rollout, node);
+                    decide::network::complete_plans(self, &mut next);
+                    if next.is_empty() {
+                        break;
+                    }
+                    let actor = rollout.created_by.clone();
+                    for (subject, event) in next {
+                        events.push(self.seal(&actor, command, subject, event));
+                    }
+                }
+            }
+        }
+    }
+
+    /// The rollouts that an event concerns, and the machine that it is about, if it is about one.
+    fn concerned(&self, subject: &Subject) -> (Option<NodeId>, Vec<RolloutId>) {
+        if let Subject::Rollout(id) = subject {
+            return (None, vec![*id]);
+        }
+        let Subject::Node(node) = subject else { return (None, Vec::new()) };
+        let first = (*node, RolloutId::new(uuid::Uuid::nil()));
+        let last = (*node, RolloutId::new(uuid::Uuid::max()));
+        let rolling = self.indexes.rolling.range(first..=last);
+        (Some(*node), rolling.map(|(_, rollout)| *rollout).collect())
+    }
+}

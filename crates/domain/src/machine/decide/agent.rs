@@ -1,0 +1,54 @@
+//! Which agent may speak for a node.
+
+use super::Decision;
+use crate::machine::rules::identity::TOKEN_REVOKED;
+use crate::machine::{Event, State, Subject};
+use crate::model::node::Node;
+use crate::model::{Invalid, Rejection, Timestamp};
+
+/// The first agent after a boot gets the node's token. A later one must show the token it replaces: whoever else is on
+/// the provisioning network gets nothing.
+pub(super) fn bind(
+    state: &State,
+    node: &Node,
+    token_digest: &str,
+    held_digest: Option<&str>,
+) -> Decision {
+    let revoked = &state.facts(node.id).revoked_tokens;
+    if revoked.iter().any(|it| it == token_digest || Some(it.as_str()) == held_digest) {
+        return Err(Invalid::new("token", "", TOKEN_REVOKED).into());
+    }
+    if !node.expects_agent() {
+        return Err(Rejection::AgentNotExpected {
+            node: node.label(),
+            state: node.provision.state,
+        });
+    }
+    match &node.agent {
+        Some(agent) if held_digest != Some(agent.token_digest.as_str()) => {
+            Err(Rejection::AgentAlreadyBound { node: node.label() })
+        }
+        Some(_) | None => Ok(vec![(
+            Subject::Node(node.id),
+            Event::AgentBound { token_digest: token_digest.to_owned() },
+        )]),
+    }
+}
+
+pub(super) fn reset(node: &Node) -> Vec<(Subject, Event)> {
+    match node.agent {
+        Some(_) => vec![(Subject::Node(node.id), Event::AgentReset {})],
+        None => Vec::new(),
+    }
+}
+
+/// Powers the machine off, unless a plan or a power request came first.
+pub(super) fn expire_idle(state: &State, node: &Node, until: Timestamp) -> Vec<(Subject, Event)> {
+    let is_due = node.machine.idle.as_ref().is_some_and(|idle| idle.until == until)
+        && node.current_step().is_none()
+        && node.power.request.is_none();
+    is_due
+        .then(|| (Subject::Node(node.id), super::provision::power_off(state)))
+        .into_iter()
+        .collect()
+}

@@ -1,0 +1,207 @@
+//! Which machine an allocation gets. The log orders requests, so none is given twice and nobody has to try again.
+
+use super::{Decision, known};
+use crate::machine::{Event, State, Subject};
+use crate::model::allocation::{Allocation, AllocationOutcome, AllocationSpec};
+use crate::model::ids::{AllocationId, NodeId, NodeName};
+use crate::model::node::{JsonMap, Node, ProvisionState};
+use crate::model::{HAS_ALLOCATION, Invalid, Rejection};
+
+/// Gives it a node that fits: the one of its name, else the one that has been offered longest. With `backfill` it gets that
+/// node, whatever runs on it.
+pub(super) fn create(
+    state: &State,
+    id: AllocationId,
+    spec: &AllocationSpec,
+    backfill: Option<NodeId>,
+    own_nodes_only: bool,
+) -> Decision {
+    check_free(state, id, spec)?;
+    spec.check(backfill.is_some())?;
+    let created = |outcome: AllocationOutcome| {
+        let spec = Box::new(spec.clone());
+        (Subject::Allocation(id), Event::AllocationCreated { spec, outcome })
+    };
+    let chosen = match backfill {
+        Some(node) => Some(check_backfill(known(state, node)?, spec)?),
+        None => choose(state, spec, own_nodes_only)?,
+    };
+    Ok(match chosen {
+        Some(node) => vec![
+            created(AllocationOutcome::Active(node.id)),
+            (Subject::Node(node.id), Event::NodeAllocated { allocation: id }),
+        ],
+        None if own_nodes_only => {
+            // A count of the site's nodes would tell of other projects.
+            let reason = format!(
+                "no node fits: the project has no node of resource class `{}` with these traits \
+                 that is `available`, not in maintenance, not allocated and not leased to another",
+                spec.resource_class
+            );
+            vec![created(AllocationOutcome::Error(reason))]
+        }
+        None => vec![created(AllocationOutcome::Error(why_none(state, spec)))],
+    })
+}
+
+/// Changes what has no say in which node it has.
+pub(super) fn update(
+    state: &State,
+    id: AllocationId,
+    expected_version: Option<u64>,
+    name: Option<&NodeName>,
+    extra: &JsonMap,
+) -> Decision {
+    let before = existing(state, id)?;
+    if let Some(expected) = expected_version.filter(|expected| *expected != before.version) {
+        let node = format!("allocation {id}");
+        return Err(Rejection::VersionConflict { node, expected, current: before.version });
+    }
+    check_name(state, id, name)?;
+    let spec = AllocationSpec { name: name.cloned(), extra: extra.clone(), ..before.spec.clone() };
+    if spec == before.spec {
+        return Ok(Vec::new());
+    }
+    Ok(vec![(Subject::Allocation(id), Event::AllocationUpdated { spec: Box::new(spec) })])
+}
+
+fn existing(state: &State, id: AllocationId) -> Result<&Allocation, Rejection> {
+    state.allocation(id).ok_or_else(|| Rejection::NotFound {
+        kind: "allocation".to_owned(),
+        reference: id.to_string(),
+    })
+}
+
+/// Gives the node back. One that holds a deployment is given back by `undeploy`.
+pub(super) fn delete(state: &State, id: AllocationId) -> Decision {
+    let node = existing(state, id)?.outcome.node().and_then(|node| state.node(node));
+    let Some(node) = node.filter(|node| node.allocation == Some(id)) else {
+        return Ok(vec![(Subject::Allocation(id), Event::AllocationDeleted {})]);
+    };
+    if !is_idle(node.provision.state) && node.maintenance.is_none() {
+        return Err(Rejection::IllegalTransition {
+            node: node.label(),
+            state: node.provision.state,
+            verb: "delete of its allocation".to_owned(),
+            allowed: node.provision.state.verbs(),
+        });
+    }
+    Ok(released(node))
+}
+
+/// What ends a node's allocation, if it has one.
+pub(super) fn released(node: &Node) -> Vec<(Subject, Event)> {
+    let Some(id) = node.allocation else { return Vec::new() };
+    vec![
+        (Subject::Allocation(id), Event::AllocationDeleted {}),
+        (Subject::Node(node.id), Event::NodeReturned {}),
+    ]
+}
+
+/// Whether nothing of its user's is on a node in that state.
+const fn is_idle(state: ProvisionState) -> bool {
+    matches!(
+        state,
+        ProvisionState::Enroll
+            | ProvisionState::Manageable
+            | ProvisionState::Available
+            | ProvisionState::InspectFailed
+            | ProvisionState::AdoptFailed
+            | ProvisionState::CleanFailed
+    )
+}
+
+fn check_free(state: &State, id: AllocationId, spec: &AllocationSpec) -> Result<(), Rejection> {
+    // One that is gone does not count: who chooses machines by ids of its own, as Metal3 does, has one for all deployments of one.
+    if state.allocation(id).is_some() {
+        return Err(taken("id", id.to_string(), "an allocation".to_owned()));
+    }
+    check_name(state, id, spec.name.as_ref())
+}
+
+fn check_name(state: &State, id: AllocationId, name: Option<&NodeName>) -> Result<(), Rejection> {
+    match name.and_then(|name| Some((name, state.allocation_by_name(name)?.id))) {
+        Some((name, holder)) if holder != id => {
+            Err(taken("name", name.to_string(), format!("allocation {holder}")))
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
+fn taken(field: &str, value: String, holder: String) -> Rejection {
+    Rejection::AlreadyExists { field: field.to_owned(), value, holder }
+}
+
+fn check_backfill<'a>(node: &'a Node, spec: &AllocationSpec) -> Result<&'a Node, Rejection> {
+    let refuse = |reason: String| Err(Invalid::new("node", &node.label(), reason).into());
+    if let Some(held) = node.allocation {
+        return refuse(format!("{HAS_ALLOCATION} {held} already"));
+    }
+    if node.provision.state == ProvisionState::Deleting {
+        return refuse("is being undeployed, which would end the allocation".to_owned());
+    }
+    let class = &node.spec.resource_class;
+    if !spec.resource_class.is_empty() && spec.resource_class != *class {
+        return refuse(format!("has resource class `{class}`, not `{}`", spec.resource_class));
+    }
+    if !spec.traits.is_subset(&node.spec.traits) {
+        return refuse("does not have all the traits".to_owned());
+    }
+    Ok(node)
+}
+
+fn choose<'a>(
+    state: &'a State,
+    spec: &'a AllocationSpec,
+    own_nodes_only: bool,
+) -> Result<Option<&'a Node>, Rejection> {
+    let fits = |node: &&Node| {
+        fits(state, node, spec) && (!own_nodes_only || node.spec.tenant() == spec.owner)
+    };
+    let named = spec.name.as_ref().and_then(|name| state.node_by_name(name));
+    if spec.candidate_nodes.is_empty() {
+        let others = state.offered(&spec.resource_class);
+        return Ok(named.into_iter().chain(others).find(fits));
+    }
+    let mut candidates = Vec::new();
+    for id in &spec.candidate_nodes {
+        candidates.push(known(state, *id)?);
+    }
+    candidates.sort_by_key(|node| Some(node.id) != named.map(|named| named.id));
+    Ok(candidates.into_iter().find(fits))
+}
+
+fn fits(state: &State, node: &Node, spec: &AllocationSpec) -> bool {
+    node.is_offered()
+        && !state.is_held(node.id)
+        && node.spec.resource_class == spec.resource_class
+        && spec.traits.is_subset(&node.spec.traits)
+        && is_free_for(node, &spec.owner)
+}
+
+/// Whether the node is nobody's, or theirs: whom it is lent to has it, and not its owner.
+fn is_free_for(node: &Node, owner: &str) -> bool {
+    let spec = &node.spec;
+    let holder = if spec.lessee.is_empty() { &spec.owner } else { &spec.lessee };
+    holder.is_empty() || holder == owner
+}
+
+/// What is missing, so that somebody can see to it.
+fn why_none(state: &State, spec: &AllocationSpec) -> String {
+    if state.offered(&spec.resource_class).any(|node| state.is_held(node.id)) {
+        return "no node fits; some are held since a restore, see `bessemer cluster holds`"
+            .to_owned();
+    }
+    let offered = state.offered(&spec.resource_class).count();
+    let among = match spec.candidate_nodes.len() {
+        0 => String::new(),
+        count => format!(" and is among the {count} candidates"),
+    };
+    let traits: Vec<_> = spec.traits.iter().map(ToString::to_string).collect();
+    let traits = if traits.is_empty() { "none".to_owned() } else { traits.join(", ") };
+    format!(
+        "no node fits: {offered} of resource class `{}` are `available`, not in maintenance and not allocated; none of them has the \
+         traits asked for ({traits}), is nobody's or `{}`'s{among}",
+        spec.resource_class, spec.owner
+    )
+}

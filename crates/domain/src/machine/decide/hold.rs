@@ -1,0 +1,96 @@
+//! Commands that a restore hold refuses, and the release of a hold.
+
+use std::collections::BTreeSet;
+
+use super::{Decision, known, stage};
+use crate::machine::rules::hold::WARNING;
+use crate::machine::{CommandBody as Body, Event, ProvisionVerb, State, Subject};
+use crate::model::ids::NodeId;
+use crate::model::node::{Node, ProvisionState, Trigger, Verb};
+use crate::model::{Invalid, Rejection};
+
+/// Refuses an order that would run among held work, or destroy data on the backup's word. The
+/// conductor lets a deployment of an unverified node proceed only if the machine is unused.
+#[expect(clippy::wildcard_enum_match_arm, reason = "other commands do not act on a machine")]
+pub(super) fn check(state: &State, body: &Body) -> Result<(), Rejection> {
+    use ProvisionVerb::{Abort, Adopt, Deploy, Manage, Rebuild};
+    let (id, needs_verification) = match body {
+        Body::Provision {
+            node, verb: Manage | Adopt(_) | Deploy(_) | Rebuild(_) | Abort, ..
+        }
+        | Body::StageImage { node, .. }
+        | Body::SetPower { node, .. }
+        | Body::SetManagement { node, .. } => (*node, false),
+        Body::Provision { node, .. } | Body::ProvideAndDeploy { node, .. } => (*node, true),
+        _ => return Ok(()),
+    };
+    match &state.facts(id).hold {
+        // `apply` sends `ProvideAndDeploy` for every node that it finds `manageable`.
+        Some(hold)
+            if hold.has_work
+                || matches!(body, Body::ProvideAndDeploy { .. })
+                || (hold.is_unverified && needs_verification) =>
+        {
+            Err(Invalid::new("node", &known(state, id)?.label(), WARNING).into())
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
+pub(super) fn release(
+    state: &State,
+    nodes: &[NodeId],
+    resume: bool,
+    keep_available: bool,
+) -> Decision {
+    let mut all = Vec::new();
+    for id in nodes.iter().copied().collect::<BTreeSet<_>>() {
+        let node = known(state, id)?;
+        let Some(hold) = &state.facts(id).hold else { continue };
+        if hold.is_unverified && !hold.has_work {
+            // A new deployment is still checking the machine.
+            super::check_idle(node, "release")?;
+        }
+        let mut events = vec![Event::HoldReleased { resume }];
+        if hold.has_work && !resume {
+            events.extend(cancel_plan(node));
+        }
+        let from = events.iter().rev().find_map(new_state).unwrap_or(node.provision.state);
+        let is_withdrawn = hold.is_unverified
+            && !(resume || keep_available)
+            && [ProvisionState::Available, ProvisionState::DeployFailed].contains(&from);
+        if is_withdrawn {
+            events.extend(
+                (from == ProvisionState::DeployFailed).then_some(Event::DeploymentCleared {}),
+            );
+            events.push(moved(from, Verb::Manage, ProvisionState::Manageable));
+        }
+        all.extend(events.into_iter().map(|event| (Subject::Node(id), event)));
+    }
+    Ok(all)
+}
+
+/// As `abort`, but the machine is not powered off.
+fn cancel_plan(node: &Node) -> Vec<Event> {
+    let Some((plan, ..)) = node.current_step() else { return Vec::new() };
+    let message =
+        format!("{} was cancelled after a restore; the machine was left as it is", plan.kind);
+    let mut events = vec![Event::PlanAborted { message }];
+    let from = node.provision.state;
+    if node.is_staging() {
+        events.extend(stage::reverted(node));
+    } else {
+        events
+            .extend(from.after(Trigger::Verb(Verb::Abort)).map(|to| moved(from, Verb::Abort, to)));
+    }
+    events.extend(node.pending_deployment().map(|_| Event::DeploymentCleared {}));
+    events
+}
+
+const fn new_state(event: &Event) -> Option<ProvisionState> {
+    if let Event::ProvisionStateChanged { to, .. } = event { Some(*to) } else { None }
+}
+
+const fn moved(from: ProvisionState, verb: Verb, to: ProvisionState) -> Event {
+    Event::ProvisionStateChanged { from, to, trigger: Trigger::Verb(verb), target: None }
+}

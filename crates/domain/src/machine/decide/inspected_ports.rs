@@ -1,0 +1,35 @@
+//! The ports and switch links that an inspection has found.
+
+use std::collections::BTreeSet;
+
+use crate::machine::{Event, State, Subject};
+use crate::model::FeatureLevel;
+use crate::model::network::heard_link;
+use crate::model::node::{Inspected, Node};
+use crate::model::port::PortSpec;
+
+/// Creates ports for the unused addresses, and fills empty links. A link is never overwritten.
+pub(super) fn record(state: &State, node: &Node, inspected: &Inspected) -> Vec<(Subject, Event)> {
+    let linked = |spec: &PortSpec| {
+        let is_open = state.feature_level >= FeatureLevel::MOVES_PORTS
+            && spec.local_link_connection.is_empty();
+        let local_link_connection =
+            heard_link(&inspected.inventory, spec.address).filter(|_| is_open)?;
+        Some(Box::new(PortSpec { local_link_connection, ..spec.clone() }))
+    };
+    let mut events = Vec::new();
+    let mut seen = BTreeSet::new();
+    for (id, address) in &inspected.ports {
+        let spec = PortSpec::new(node.id, *address);
+        if seen.insert(*address) && state.ports.check_new(*id, &spec).is_ok() {
+            let spec = linked(&spec).unwrap_or_else(|| Box::new(spec));
+            events.push((Subject::Port(*id), Event::PortCreated { spec }));
+        }
+    }
+    for port in state.ports.of(node.id) {
+        events.extend(
+            linked(&port.spec).map(|spec| (Subject::Port(port.id), Event::PortUpdated { spec })),
+        );
+    }
+    events
+}

@@ -1,0 +1,52 @@
+//! The indicator and virtual media.
+
+use super::Decision;
+use crate::machine::{Event, State, Subject};
+use crate::model::node::{
+    BootInterface, DeployInterface, MANAGEMENT_LIMIT, ManagementChange, ManagementRequest, Node,
+    check_boot_url,
+};
+use crate::model::{Invalid, Rejection};
+
+pub(super) fn request(state: &State, node: &Node, change: &ManagementChange) -> Decision {
+    super::check_idle(node, change)?;
+    if let ManagementChange::VirtualMedia(url) = change {
+        url.iter().try_for_each(|url| check_boot_url("image_url", url))?;
+        check_drive(node)?;
+    }
+    let (change, until) = (change.clone(), state.now() + MANAGEMENT_LIMIT);
+    Ok(vec![(Subject::Node(node.id), Event::ManagementRequested { change, until })])
+}
+
+/// Whether the machine has a virtual drive that it does not run from.
+fn check_drive(node: &Node) -> Result<(), Rejection> {
+    let refuse = |reason: String| Err(Invalid::new("node", &node.label(), reason).into());
+    let driver = &node.spec.driver;
+    if !BootInterface::supported_by(driver).iter().any(|it| it.is_virtual_media()) {
+        return refuse(format!("has hardware type `{driver}`, which has no virtual media"));
+    }
+    let deployed = node.deployment.as_ref().map(|it| it.spec.deploy_interface);
+    if deployed == Some(DeployInterface::Ramdisk) && node.spec.boot_interface().is_virtual_media() {
+        return refuse(
+            "runs from its virtual CD drive; `rebuild` puts another ISO in it".to_owned(),
+        );
+    }
+    Ok(())
+}
+
+/// What became of a request that another one has replaced leaves no trace: the other one is still to be carried out.
+pub(super) fn report(
+    node: &Node,
+    request: &ManagementRequest,
+    failure: Option<&str>,
+) -> Vec<(Subject, Event)> {
+    if !node.management.requests.contains(request) {
+        return Vec::new();
+    }
+    let change = request.change.clone();
+    let event = match failure {
+        None => Event::ManagementChanged { change },
+        Some(message) => Event::ManagementFailed { change, message: message.to_owned() },
+    };
+    vec![(Subject::Node(node.id), event)]
+}

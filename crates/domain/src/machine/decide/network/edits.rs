@@ -1,0 +1,163 @@
+//! The rules for changing a node or port while the node's ports are managed.
+
+use crate::machine::rules::network::check_tenant_port;
+use crate::machine::rules::tenancy::Inherited;
+use crate::machine::{Event, State, Subject};
+use crate::model::network::{Backend, Link, SWITCHPORT, Switchport};
+use crate::model::node::{Node, NodeSpec, PlanKind, ProvisionState};
+use crate::model::port::PortSpec;
+use crate::model::{Invalid, Rejection};
+
+/// Refuses the changes among `events` that a running plan or a tenant's system could not follow.
+pub(in crate::machine::decide) fn check_edits(
+    state: &State,
+    events: &[(Subject, Event)],
+) -> Result<(), Rejection> {
+    for (subject, event) in events {
+        if let (Subject::Node(id), Event::NodeUpdated { spec, .. }) = (subject, event)
+            && let Some(node) = state.node(*id)
+            && node.spec.network_backend() != spec.network_backend()
+        {
+            check_no_plan(node, "a change of network_interface")?;
+            check_unused(node, "spec.network_interface", spec.interface("network"))?;
+        }
+        let before = if let Subject::Port(id) = subject { state.ports.get(*id) } else { None };
+        let after = if let Event::PortCreated { spec } | Event::PortUpdated { spec } = event {
+            Some(&**spec)
+        } else {
+            None
+        };
+        check_port(state, before.map(|port| &port.spec), after)?;
+        if matches!(event, Event::PortDeleted {} | Event::PortgroupDeleted {}) {
+            check_no_vif(state, subject)?;
+        }
+    }
+    Ok(())
+}
+
+fn check_port(
+    state: &State,
+    before: Option<&PortSpec>,
+    after: Option<&PortSpec>,
+) -> Result<(), Rejection> {
+    let Some(node) = before.or(after).and_then(|port| state.node(port.node)) else { return Ok(()) };
+    let Some(backend) = node.spec.network_backend() else { return Ok(()) };
+    let wiring = |port: &PortSpec| {
+        let link = port.local_link_connection.clone();
+        let setting = port.extra.get(SWITCHPORT).cloned();
+        (port.address, port.pxe_enabled, port.portgroup, link, setting)
+    };
+    if before.map(wiring) == after.map(wiring) {
+        return Ok(());
+    }
+    let moves_ports = node.current_step().is_some_and(|(plan, ..)| {
+        plan.kind != PlanKind::Inspect && plan.networks().next().is_some()
+    });
+    if moves_ports {
+        check_no_plan(node, "a change of its ports")?;
+    }
+    if let Some(port) = after.filter(|_| backend == Backend::SwitchService) {
+        let setting = Switchport::of(port).map_err(|invalid| invalid.under("spec"))?;
+        let is_new = before.and_then(|it| Switchport::of(it).ok()?) != setting;
+        // After a restore, the next move checks the setting.
+        let applies_at_once =
+            (is_running(node) || state.can_revert(node)) && !state.facts(node.id).network.is_stale;
+        if let Some(setting) = setting.filter(|_| is_new && applies_at_once) {
+            check_live_vlan(state, node, port, &setting)?;
+        }
+    }
+    if before.and_then(Link::of).is_some_and(|link| Some(link) != after.and_then(Link::of)) {
+        let field = if after.is_some() { "spec.local_link_connection" } else { "port" };
+        check_unused(node, field, "")?;
+    }
+    Ok(())
+}
+
+fn check_live_vlan(
+    state: &State,
+    node: &Node,
+    port: &PortSpec,
+    setting: &Switchport,
+) -> Result<(), Invalid> {
+    let refused = |reason: &str| {
+        Invalid::new("spec.extra.switchport", &setting.to_string(), format!("is refused: {reason}"))
+    };
+    check_tenant_port(state, node, &port.address.to_string(), setting)
+        .map_err(|problem| refused(&problem.message))?;
+    if state.inherited(node) == Some(Inherited::FromLessee) && !node.spec.lessee.is_empty() {
+        return Err(refused("it would move an earlier lessee's system; undeploy that first"));
+    }
+    Ok(())
+}
+
+pub(super) fn check_no_plan(node: &Node, change: &str) -> Result<(), Rejection> {
+    crate::machine::decide::check_idle(node, change)
+}
+
+fn is_running(node: &Node) -> bool {
+    [ProvisionState::Active, ProvisionState::Rescue].contains(&node.provision.state)
+}
+
+fn check_unused(node: &Node, field: &str, value: &str) -> Result<(), Invalid> {
+    let state = node.provision.state;
+    if node.maintenance.is_some() || !is_running(node) {
+        return Ok(());
+    }
+    let reason =
+        format!("cannot change while node {} is `{state}`; set maintenance first", node.label());
+    Err(Invalid::new(field, value, reason))
+}
+
+fn check_no_vif(state: &State, subject: &Subject) -> Result<(), Invalid> {
+    let vifs = state.node_of_part(subject).map(|id| &state.facts(id).network.vifs);
+    let attached = vifs.into_iter().flatten().find(|vif| {
+        let holder = vif.port.map(Subject::Port).or_else(|| vif.portgroup.map(Subject::Portgroup));
+        holder.as_ref() == Some(subject)
+    });
+    attached.map_or(Ok(()), |vif| {
+        Err(Invalid::new("port", "", format!("has VIF {}; detach that first", vif.id)))
+    })
+}
+
+/// Refuses to forget a node whose ports would stay on a service network.
+pub(in crate::machine::decide) fn check_delete(
+    state: &State,
+    node: &Node,
+) -> Result<(), Rejection> {
+    let attachment = &state.facts(node.id).network;
+    let is_placed = attachment.pending.is_none()
+        && attachment.applied.as_ref().is_none_or(|it| !it.network.is_service());
+    if is_placed || node.maintenance.is_some() {
+        return Ok(());
+    }
+    let reason = "has ports that are not on the idle network yet; power it off, or set maintenance";
+    Err(Invalid::new("node", &node.label(), reason).into())
+}
+
+/// The events that end VIFs and records with the deployment, tenant or back end that they were for.
+pub(in crate::machine::decide) fn detach_vifs(
+    state: &State,
+    events: &[(Subject, Event)],
+) -> Vec<(Subject, Event)> {
+    let mut added = Vec::new();
+    for (subject, event) in events {
+        let Subject::Node(id) = subject else { continue };
+        let attachment = &state.facts(*id).network;
+        let Some(node) = state.node(*id).filter(|_| !attachment.is_empty()) else { continue };
+        let is_undeployed = matches!(event, Event::DeploymentCleared {})
+            && node.plan.as_ref().is_some_and(|plan| plan.kind == PlanKind::Undeploy);
+        let new: &NodeSpec =
+            if let Event::NodeUpdated { spec, .. } = event { spec } else { &node.spec };
+        if new.network_backend() != node.spec.network_backend() {
+            added.push((subject.clone(), Event::NetworkForgotten {}));
+        }
+        let has_changed_hands = node.deployment.is_none() && new.tenant() != node.spec.tenant();
+        let ended = attachment.vifs.iter().filter(|vif| {
+            is_undeployed
+                || !new.network_backend().is_some_and(Backend::has_vifs)
+                || (has_changed_hands && vif.is_left_over(new))
+        });
+        added.extend(ended.map(|vif| (subject.clone(), Event::VifDetached { id: vif.id.clone() })));
+    }
+    added
+}

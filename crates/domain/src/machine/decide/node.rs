@@ -1,0 +1,229 @@
+//! Enrolling, changing and forgetting machines, and maintenance.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::{Decision, rules};
+use crate::machine::{Event, State, Subject};
+use crate::model::ids::{NodeId, NodeName, PortId};
+use crate::model::node::{FieldChange, Node, NodeSpec, ProvisionState, StepStatus, Trigger};
+use crate::model::port::{MacAddress, PortSpec};
+use crate::model::{FeatureLevel, HAS_ALLOCATION, Invalid, Rejection, Timestamp};
+
+pub(super) fn create(
+    state: &State,
+    id: NodeId,
+    name: Option<&NodeName>,
+    spec: &NodeSpec,
+    ports: &[(PortId, MacAddress)],
+) -> Decision {
+    if let Some(node) = state.node(id) {
+        return Err(taken("id", &id.to_string(), &format!("node {}", node.label())));
+    }
+    if state.deleted_nodes.contains_key(&id) {
+        return Err(taken("id", &id.to_string(), "a node that was deleted; ids are not reused"));
+    }
+    check_name(state, id, name)?;
+    check_spec(state, spec)?;
+    rules::check_new(state, id, spec)?;
+
+    let mut events = vec![(
+        Subject::Node(id),
+        Event::NodeCreated { name: name.cloned(), spec: Arc::new(spec.clone()) },
+    )];
+    let mut addresses = BTreeSet::new();
+    for (port, address) in ports {
+        if !addresses.insert(*address) {
+            return Err(
+                Invalid::new("port_addresses", &address.to_string(), "is there twice").into()
+            );
+        }
+        let spec = PortSpec::new(id, *address);
+        state.ports.check_new(*port, &spec)?;
+        events.push((Subject::Port(*port), Event::PortCreated { spec: Box::new(spec) }));
+    }
+    Ok(events)
+}
+
+pub(super) fn make_available(node: &Node) -> Decision {
+    let from = node.provision.state;
+    if from != ProvisionState::Enroll {
+        let verb = "make available".to_owned();
+        return Err(Rejection::IllegalTransition {
+            node: node.label(),
+            state: from,
+            verb,
+            allowed: from.verbs(),
+        });
+    }
+    let change = Event::ProvisionStateChanged {
+        from,
+        to: ProvisionState::Available,
+        trigger: Trigger::Done,
+        target: None,
+    };
+    Ok(vec![(Subject::Node(node.id), change)])
+}
+
+pub(super) fn update(state: &State, node: &Node, changes: &[FieldChange]) -> Decision {
+    let mut name = node.name.clone();
+    let mut spec = NodeSpec::clone(&node.spec);
+    let ends_lease =
+        state.feature_level >= FeatureLevel::BINDS_ORDERS && ends_unused_lease(node, changes);
+    if ends_lease {
+        spec.instance_info.clear();
+        spec.instance_name.clear();
+    }
+    for change in changes {
+        change.apply(&mut name, &mut spec);
+    }
+    if name == node.name && spec == *node.spec {
+        return Ok(Vec::new());
+    }
+    check_name(state, node.id, name.as_ref())?;
+    check_spec(state, &spec)?;
+    rules::check(state, node, &spec)?;
+    if state.feature_level >= FeatureLevel::LIMITS_RESULTS {
+        spec.check_limits(&node.spec)?;
+    }
+    // As in Ironic: Metal3 names the deploy ramdisk anew while an inspection waits for it.
+    let is_open = node.provision.state == ProvisionState::InspectWait;
+    let moves = spec.driver != node.spec.driver
+        || spec.conductor_group != node.spec.conductor_group
+        || (spec.driver_info != node.spec.driver_info && !is_open);
+    if moves && node.provision.state.is_transient() {
+        return Err(Rejection::Busy {
+            node: node.label(),
+            work: node.provision.state.to_string(),
+            verb: "update of driver, driver_info or conductor_group".to_owned(),
+        });
+    }
+    let mut events =
+        vec![(Subject::Node(node.id), Event::NodeUpdated { name, spec: Arc::new(spec) })];
+    let allocation = node.allocation.and_then(|id| state.allocation(id));
+    if ends_lease && allocation.is_some_and(|it| it.spec.owner == node.spec.lessee) {
+        events.extend(super::allocation::released(node));
+    }
+    Ok(events)
+}
+
+/// The next lessee would get the `instance_info` and allocation that this one has left. On a
+/// deployed node, the undeployment ends them.
+fn ends_unused_lease(node: &Node, changes: &[FieldChange]) -> bool {
+    let lessee = &node.spec.lessee;
+    let is_changed =
+        changes.iter().any(|it| matches!(it, FieldChange::Lessee(new) if new != lessee));
+    is_changed && !lessee.is_empty() && node.deployment.is_none()
+}
+
+/// Ironic's rule: a node that rests without a deployment can go; any resting one in maintenance.
+pub(super) fn delete(state: &State, node: &Node) -> Decision {
+    refuse_protected(node, "delete")?;
+    if let Some(child) = state.children_of(node.id).next() {
+        let reason = format!("is the parent_node of {}; change that first", child.label());
+        return Err(Invalid::new("node", &node.label(), reason).into());
+    }
+    if !node.provision.state.allows_delete(node.maintenance.is_some()) {
+        return Err(Rejection::IllegalTransition {
+            node: node.label(),
+            state: node.provision.state,
+            verb: "delete".to_owned(),
+            allowed: node.provision.state.verbs(),
+        });
+    }
+    if let Some(allocation) = node.allocation.filter(|_| node.maintenance.is_none()) {
+        let reason =
+            format!("{HAS_ALLOCATION} {allocation}; delete that, or set maintenance, first");
+        return Err(Invalid::new("node", &node.label(), reason).into());
+    }
+    super::network::check_delete(state, node)?;
+    // First, so that the outcome speaks of the node.
+    let mut events = vec![(Subject::Node(node.id), Event::NodeDeleted {})];
+    let ports = state.ports.of(node.id).map(|it| Subject::Port(it.id));
+    events.extend(ports.map(|port| (port, Event::PortDeleted {})));
+    let groups = state.portgroups.of(node.id).map(|it| Subject::Portgroup(it.id));
+    events.extend(groups.map(|group| (group, Event::PortgroupDeleted {})));
+    let connectors = state.volume_connectors.of(node.id).map(|it| Subject::VolumeConnector(it.id));
+    events.extend(connectors.map(|connector| (connector, Event::VolumeConnectorDeleted {})));
+    let targets = state.volume_targets.of(node.id).map(|it| Subject::VolumeTarget(it.id));
+    events.extend(targets.map(|target| (target, Event::VolumeTargetDeleted {})));
+    events.extend(node.allocation.map(|id| (Subject::Allocation(id), Event::AllocationDeleted {})));
+    Ok(events)
+}
+
+pub(super) fn maintenance(
+    state: &State,
+    node: &Node,
+    reason: Option<&str>,
+) -> Vec<(Subject, Event)> {
+    let held = node.maintenance.as_ref().map(|maintenance| maintenance.reason.as_str());
+    let event = match reason {
+        _ if held == reason => return Vec::new(),
+        Some(reason) => Event::MaintenanceSet { reason: reason.to_owned(), fault: None },
+        None => Event::MaintenanceCleared { until: moved_deadline(state, node) },
+    };
+    vec![(Subject::Node(node.id), event)]
+}
+
+/// The deadline of the step in progress, later by as long as the maintenance lasted.
+fn moved_deadline(state: &State, node: &Node) -> Option<Timestamp> {
+    let (_, _, planned) = node.current_step()?;
+    let StepStatus::Running { started_at, until, .. } = planned.status else { return None };
+    let idle_since = node.maintenance.as_ref()?.since.max(started_at);
+    Some(until + state.now().since(idle_since))
+}
+
+/// What a node that must stay as it is cannot be asked.
+pub(super) fn refuse_protected(node: &Node, verb: &str) -> Result<(), Rejection> {
+    match &node.spec.protected {
+        Some(reason) => Err(Rejection::Protected {
+            node: node.label(),
+            reason: reason.clone(),
+            verb: verb.to_owned(),
+        }),
+        None => Ok(()),
+    }
+}
+
+fn check_name(state: &State, id: NodeId, name: Option<&NodeName>) -> Result<(), Rejection> {
+    let holder = name.and_then(|name| state.node_by_name(name)).filter(|holder| holder.id != id);
+    match (name, holder) {
+        (Some(name), Some(holder)) => {
+            Err(taken("name", name.as_str(), &format!("node {}", holder.id)))
+        }
+        (_, _) => Ok(()),
+    }
+}
+
+/// The hardware type must be one that some conductor of the group has, or nothing could ever drive the node, and must
+/// have the boot interface.
+fn check_spec(state: &State, spec: &NodeSpec) -> Result<(), Rejection> {
+    let known = || {
+        state
+            .conductors()
+            .filter(|conductor| conductor.registration.conductor_group == spec.conductor_group)
+            .map(|conductor| &conductor.registration.hardware_types)
+    };
+    if known().any(|types| types.contains(&spec.driver)) {
+        spec.check_interfaces()?;
+        spec.check_network_interface()?;
+        return Ok(spec
+            .boot_interface()
+            .check_supported_by(&spec.driver)
+            .map_err(|it| it.under("spec"))?);
+    }
+    let known: BTreeSet<_> = known().flatten().cloned().collect();
+    Err(Rejection::NoConductor {
+        group: spec.conductor_group.clone(),
+        driver: spec.driver.clone(),
+        known: known.into_iter().collect(),
+    })
+}
+
+fn taken(field: &str, value: &str, holder: &str) -> Rejection {
+    Rejection::AlreadyExists {
+        field: field.to_owned(),
+        value: value.to_owned(),
+        holder: holder.to_owned(),
+    }
+}

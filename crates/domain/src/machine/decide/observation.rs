@@ -1,0 +1,94 @@
+//! Records what is new in an observation.
+
+use crate::machine::rules::identity::describe_change;
+use crate::machine::{Event, State, Subject};
+use crate::model::Topic;
+use crate::model::node::{Node, completed, differs};
+use crate::model::observation::Observation;
+
+pub(super) fn record(
+    state: &State,
+    node: &Node,
+    observation: &Observation,
+) -> Vec<(Subject, Event)> {
+    let facts = state.facts(node.id);
+    let warn = |topic, message: Option<String>| {
+        let is_new = facts.warnings.get(&topic) != message.as_ref();
+        is_new.then_some(Event::WarningChanged { topic, message })
+    };
+    let mut events = Vec::new();
+    match observation {
+        Observation::BmcIdentity(seen) if differs(&node.machine.identity, seen) => {
+            let message = describe_change(state, node, "BMC", &node.machine.identity, seen);
+            events.extend(warn(Topic::Machine, Some(message)));
+        }
+        Observation::BmcIdentity(seen) => {
+            let identity = completed(&node.machine.identity, seen.clone());
+            if identity != node.machine.identity {
+                events.push(Event::IdentityRecorded { identity });
+            }
+            events.extend(warn(Topic::Machine, None));
+        }
+        Observation::IdleAgentLost => {
+            let reason = "its agent does not answer, so it may run another system".to_owned();
+            events.extend(node.idle_timeout().map(|_| Event::IdleTimeoutCancelled { reason }));
+        }
+        Observation::RootDisk(disk) => {
+            if facts.root_disk.is_none() && node.deployment.is_some() {
+                events.push(Event::RootDiskChosen { disk: Box::new(disk.clone()), is_kept: false });
+            }
+        }
+        Observation::OtherConfigDrives(disks) => {
+            let names = disks.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+            let message = format!(
+                "an old config drive is on disk {names}, and the system may take its name and \
+                 keys from there; remove that partition, or clean the node"
+            );
+            events.extend(warn(Topic::ConfigDrive, (!disks.is_empty()).then_some(message)));
+        }
+        Observation::SourceChecksum(checksum) => {
+            if facts.source_checksum.is_none() {
+                events.push(Event::SourceResolved { checksum: checksum.clone() });
+            }
+        }
+        Observation::StepNote { plan, index, note } => {
+            let is_current =
+                node.current_step().is_some_and(|it| it.0.id == *plan && it.1 == *index);
+            if is_current && !facts.step_notes.contains(&(*index, note.clone())) {
+                events.push(Event::StepNoted { index: *index, note: note.clone() });
+            }
+        }
+        Observation::Erased(plan, erasure) => {
+            events.extend(state.record_erasure(node, *plan, erasure))
+        }
+        Observation::MissingDrivers(devices) => {
+            let message = format!("the deploy ramdisk has no driver for: {}", devices.join(", "));
+            events.extend(warn(Topic::Drivers, (!devices.is_empty()).then_some(message)));
+        }
+        Observation::SecureBootDeferred => {
+            let message = "the BMC will disable Secure Boot at the machine's next start";
+            events.extend(warn(Topic::SecureBoot, Some(message.to_owned())));
+        }
+        Observation::NetworkMoved { id, failure } => {
+            events.extend(super::network::reported(state, node, *id, failure.as_deref()));
+        }
+        Observation::UrlSecret { deployment, secret } => {
+            let held = node.deployment.as_ref().map(|it| it.id);
+            if deployment.is_none_or(|id| held == Some(id) && !facts.url_secrets.has(id)) {
+                events.push(Event::UrlSecretChosen {
+                    deployment: *deployment,
+                    secret: secret.clone(),
+                });
+            }
+        }
+        Observation::Vacant => {
+            events.extend(state.is_unverified(node.id).then_some(Event::VacancyConfirmed {}));
+        }
+        Observation::AgentIdentity(identity) => {
+            if facts.agent_identity.is_none() {
+                events.push(Event::AgentIdentified { identity: identity.clone() });
+            }
+        }
+    }
+    events.into_iter().map(|event| (Subject::Node(node.id), event)).collect()
+}

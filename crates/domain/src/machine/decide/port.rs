@@ -1,0 +1,68 @@
+//! Adding, changing and removing network interfaces.
+
+use super::{Decision, known};
+use crate::machine::{Event, State, Subject};
+use crate::model::ids::{NodeId, PortId, PortgroupId};
+use crate::model::port::{Port, PortChange, PortSpec};
+use crate::model::{FeatureLevel, Invalid, Rejection, json_limits};
+
+pub(super) fn create(state: &State, id: PortId, spec: &PortSpec) -> Decision {
+    known(state, spec.node)?;
+    state.ports.check_new(id, spec)?;
+    check_group(state, id, spec)?;
+    Ok(vec![(Subject::Port(id), Event::PortCreated { spec: Box::new(spec.clone()) })])
+}
+
+pub(super) fn update(
+    state: &State,
+    id: PortId,
+    expected: Option<u64>,
+    changes: &[PortChange],
+) -> Decision {
+    let before = &state.ports.existing(id)?.spec;
+    let mut spec = before.clone();
+    changes.iter().for_each(|change| change.apply(&mut spec));
+    if !state.ports.check_change(id, expected, &spec)? {
+        return Ok(Vec::new());
+    }
+    check_group(state, id, &spec)?;
+    if state.feature_level >= FeatureLevel::LIMITS_RESULTS {
+        json_limits::check_change("spec.extra", &before.extra, &spec.extra)?;
+    }
+    Ok(vec![(Subject::Port(id), Event::PortUpdated { spec: Box::new(spec) })])
+}
+
+pub(super) fn delete(state: &State, id: PortId) -> Decision {
+    state.ports.existing(id)?;
+    Ok(vec![(Subject::Port(id), Event::PortDeleted {})])
+}
+
+/// The ports that form a group.
+pub(super) fn members(
+    state: &State,
+    node: NodeId,
+    group: PortgroupId,
+) -> impl Iterator<Item = &Port> {
+    state.ports.of(node).filter(move |port| port.spec.portgroup == Some(group))
+}
+
+/// The ports of a group are one link: of one machine, into one network.
+fn check_group(state: &State, id: PortId, spec: &PortSpec) -> Result<(), Rejection> {
+    let Some(group) = spec.portgroup else { return Ok(()) };
+    let found = state.portgroups.get(group).filter(|found| found.spec.node == spec.node);
+    let Some(found) = found else {
+        let reason = "is not a port group of the port's node";
+        return Err(Invalid::new("spec.portgroup_id", &group.to_string(), reason).into());
+    };
+    let other = members(state, spec.node, group).find(|port| port.id != id);
+    let network = match other {
+        Some(port) => &port.spec.physical_network,
+        None if found.spec.physical_network.is_empty() => return Ok(()),
+        None => &found.spec.physical_network,
+    };
+    if *network == spec.physical_network {
+        return Ok(());
+    }
+    let reason = format!("is not that of port group {group}, which is `{network}`");
+    Err(Invalid::new("spec.physical_network", &spec.physical_network, reason).into())
+}

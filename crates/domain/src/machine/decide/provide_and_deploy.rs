@@ -1,0 +1,58 @@
+//! Cleaning that leads into a deployment.
+//!
+//! The node holds the deployment while it is cleaned, and the cleaning plan starts with the steps
+//! that check the deployment's sources. The node passes `available` within one command, so no
+//! allocation can take it.
+
+use super::Decision;
+use super::provision::{self, deployment_started};
+use crate::machine::{Command, Event, ProvisionVerb, State, Subject};
+use crate::model::ids::PlanId;
+use crate::model::node::{
+    DeploymentSpec, Node, Plan, PlannedStep, ProvisionState, Step, StepStatus, Verb,
+};
+use crate::model::order::Terms;
+
+fn checks_source(planned: &PlannedStep) -> bool {
+    matches!(planned.step, Step::PrepareImage | Step::PinContainer | Step::PrepareKickstart)
+}
+
+pub(super) fn request(
+    state: &State,
+    command: &Command,
+    node: &Node,
+    spec: &DeploymentSpec,
+) -> Decision {
+    let provided =
+        provision::decide(state, command, node, &ProvisionVerb::Provide, &Terms::default())?;
+    let mut events = vec![provision::checked_request(state, command.id, node, Verb::Deploy, spec)?];
+    events.extend(provided.into_iter().map(|(_, event)| event));
+    let deploy = Plan::deploy(command.id, &spec.detected());
+    if let [.., Event::ProvisionStateChanged { target, .. }, Event::PlanStarted { plan }] =
+        events.as_mut_slice()
+    {
+        *target = Some(ProvisionState::Active);
+        plan.steps.splice(0..0, deploy.steps.into_iter().filter(checks_source));
+    } else {
+        events.extend(deployment_started(node, ProvisionState::Available, Verb::Deploy, deploy));
+    }
+    Ok(events.into_iter().map(|event| (Subject::Node(node.id), event)).collect())
+}
+
+/// The events that follow the end of cleaning.
+pub(super) fn cleaned(node: &Node, id: PlanId) -> Vec<Event> {
+    let Some(deployment) = node.pending_deployment() else { return Vec::new() };
+    if node.spec.retired.is_some() {
+        let message = "the node was retired while it was cleaned, and is not deployed".to_owned();
+        return vec![Event::PlanAborted { message }, Event::DeploymentCleared {}];
+    }
+    let mut plan = Plan::deploy(id, &deployment.spec);
+    plan.steps.retain(|planned| !checks_source(planned));
+    deployment_started(node, ProvisionState::Available, Verb::Deploy, plan)
+}
+
+/// Whether a cleaning plan has started to erase.
+pub(super) fn has_erased(plan: &Plan) -> bool {
+    let mut started = plan.steps.iter().filter(|planned| planned.status != StepStatus::Pending);
+    started.any(|it| !checks_source(it) && !it.step.boots_agent() && it.step.network().is_none())
+}

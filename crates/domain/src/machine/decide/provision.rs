@@ -1,0 +1,504 @@
+//! The provision verbs.
+
+use uuid::{Builder, Uuid, Version};
+
+use super::Decision;
+use super::node::refuse_protected;
+use crate::machine::rules::cleaning::{interface_of, is_cleaned};
+use crate::machine::{Command, Event, ProvisionVerb, State, Subject};
+use crate::model::ids::{CommandId, PlanId};
+use crate::model::node::{
+    DeployInterface, Deployment, DeploymentSpec, Node, NodeSpec, POWER_CHANGE_LIMIT, Plan,
+    PlanKind, PlannedStep, PowerTarget, ProvisionState, Step, Trigger, Verb, check_clean_steps,
+    check_service_steps,
+};
+use crate::model::order::Terms;
+use crate::model::{FeatureLevel, Invalid, Rejection};
+
+pub(super) fn decide(
+    state: &State,
+    command: &Command,
+    node: &Node,
+    verb: &ProvisionVerb,
+    terms: &Terms,
+) -> Decision {
+    let name = verb_of(verb);
+    if name == Verb::Abort && state.can_revert(node) {
+        return revert(state, command, node);
+    }
+    if let ProvisionVerb::Adopt(spec) = verb
+        && state.can_adopt_again(node)
+    {
+        refuse_protected(node, name.as_str())?;
+        let mut events = vec![Event::DeploymentCleared {}];
+        events.extend(adopt(state, command, node, spec)?);
+        return Ok(events.into_iter().map(|event| (Subject::Node(node.id), event)).collect());
+    }
+    let to = after(node, name)?;
+    check_interfaces(node, verb)?;
+    let events = match verb {
+        ProvisionVerb::Manage if to == ProvisionState::Verifying => {
+            vec![change(node, name, to), started(Plan::verify(command.id))]
+        }
+        ProvisionVerb::Manage if node.provision.state == ProvisionState::AdoptFailed => {
+            vec![Event::DeploymentCleared {}, change(node, name, to)]
+        }
+        ProvisionVerb::Manage => vec![change(node, name, to)],
+        ProvisionVerb::Inspect => {
+            let is_out_of_band = node.spec.interface("inspect").ends_with("redfish");
+            let plan = if is_out_of_band { Plan::inspect_out_of_band } else { Plan::inspect };
+            vec![change(node, name, to), started(plan(command.id))]
+        }
+        ProvisionVerb::Adopt(spec) => adopt(state, command, node, spec)?,
+        ProvisionVerb::Clean(steps) => {
+            refuse_in_maintenance(node, name)?;
+            clean(command, node, to, steps)?
+        }
+        ProvisionVerb::Provide => provide(state, command, node, to)?,
+        ProvisionVerb::Deploy(spec) => deploy(state, command.id, node, name, command.id, spec)?,
+        ProvisionVerb::Rebuild(spec) => rebuild(state, command, node, spec.as_deref(), terms)?,
+        ProvisionVerb::Undeploy => {
+            refuse_protected(node, name.as_str())?;
+            replaced(node, name, to, Plan::undeploy(command.id, is_left_running(state, node)))
+        }
+        ProvisionVerb::Rescue { password_hash } => {
+            refuse_in_maintenance(node, name)?;
+            let password_hash = password_hash.clone();
+            let mut events = vec![Event::RescueRequested { password_hash }];
+            events.extend(replaced(node, name, to, Plan::rescue(command.id)));
+            events
+        }
+        ProvisionVerb::Unrescue => {
+            refuse_in_maintenance(node, name)?;
+            replaced(node, name, to, Plan::unrescue(command.id, interface_of(node)))
+        }
+        ProvisionVerb::Service(steps) => {
+            refuse_in_maintenance(node, name)?;
+            check_service_steps("service_steps", steps)?;
+            let (interface, runs_instance) = (interface_of(node), runs_instance(node));
+            replaced(node, name, to, Plan::service(command.id, steps, interface, runs_instance))
+        }
+        ProvisionVerb::Unhold => super::step::unheld(state, command, node)?,
+        ProvisionVerb::Abort => abort(state, command, node, to)?,
+    };
+    Ok(events.into_iter().map(|event| (Subject::Node(node.id), event)).collect())
+}
+
+fn adopt(
+    state: &State,
+    command: &Command,
+    node: &Node,
+    spec: &DeploymentSpec,
+) -> Result<Vec<Event>, Rejection> {
+    refuse_in_maintenance(node, Verb::Adopt)?;
+    Ok(vec![
+        requested(state, command.id, node, spec)?,
+        change(node, Verb::Adopt, ProvisionState::Adopting),
+        started(Plan::adopt(command.id)),
+    ])
+}
+
+/// Refuses work that needs an interface that the node has switched off.
+fn check_interfaces(node: &Node, verb: &ProvisionVerb) -> Result<(), Invalid> {
+    let check = |kind: &str| node.spec.check_enabled(kind);
+    match verb {
+        ProvisionVerb::Inspect => check("inspect"),
+        ProvisionVerb::Rescue { .. } => check("rescue"),
+        ProvisionVerb::Clean(steps) => steps.iter().try_for_each(|step| check(step.interface())),
+        ProvisionVerb::Service(steps) => {
+            steps.iter().try_for_each(|step| check(step.by_interface().0))
+        }
+        ProvisionVerb::Manage
+        | ProvisionVerb::Adopt(_)
+        | ProvisionVerb::Provide
+        | ProvisionVerb::Deploy(_)
+        | ProvisionVerb::Rebuild(_)
+        | ProvisionVerb::Undeploy
+        | ProvisionVerb::Abort
+        | ProvisionVerb::Unrescue
+        | ProvisionVerb::Unhold => Ok(()),
+    }
+}
+
+/// The state that the verb leads to from where the node is.
+fn after(node: &Node, verb: Verb) -> Result<ProvisionState, Rejection> {
+    let state = node.provision.state;
+    state.after(Trigger::Verb(verb)).ok_or_else(|| Rejection::IllegalTransition {
+        node: node.label(),
+        state,
+        verb: verb.to_string(),
+        allowed: state.verbs(),
+    })
+}
+
+/// What would keep a node from getting a deployment that is right in itself, if a rollout came to it now.
+pub(super) fn check_turn(
+    state: &State,
+    node: &Node,
+    verb: Verb,
+    spec: &DeploymentSpec,
+) -> Result<(), Rejection> {
+    after(node, verb)?;
+    if verb == Verb::Rebuild {
+        refuse_protected(node, verb.as_str())?;
+    }
+    refuse_in_maintenance(node, verb)?;
+    let fits = spec
+        .check_writes(state.feature_level)
+        .and_then(|()| node.check_fit(state.feature_level, spec));
+    Ok(fits.map_err(|invalid| invalid.under("deployment"))?)
+}
+
+/// Gives a node its deployment now that a rollout has come to it, under an id that the rollout knows.
+pub(super) fn deploy_in_turn(
+    state: &State,
+    id: PlanId,
+    node: &Node,
+    verb: Verb,
+    spec: &DeploymentSpec,
+    terms: &Terms,
+) -> Result<Vec<Event>, Rejection> {
+    check_turn(state, node, verb, spec)?;
+    let spec =
+        &if verb == Verb::Rebuild { inherited(state, node, spec, terms)? } else { spec.clone() };
+    deploy(state, id, node, verb, id, spec)
+}
+
+/// A plan in the place of the one in progress, if there is one.
+fn replaced(node: &Node, verb: Verb, to: ProvisionState, plan: Plan) -> Vec<Event> {
+    let mut events = aborted(node, verb);
+    events.extend([change(node, verb, to), started(plan)]);
+    events
+}
+
+fn rebuild(
+    state: &State,
+    command: &Command,
+    node: &Node,
+    spec: Option<&DeploymentSpec>,
+    terms: &Terms,
+) -> Result<Vec<Event>, Rejection> {
+    refuse_protected(node, Verb::Rebuild.as_str())?;
+    let (id, spec) = match (spec, &node.deployment) {
+        (Some(spec), _) => (command.id, inherited(state, node, spec, terms)?),
+        (None, Some(held)) => (repeated(held.id, command.id), held.asked()),
+        (None, None) => {
+            let reason = format!("is required: node {} holds none to repeat", node.label());
+            return Err(Invalid::new("deployment", "", reason).into());
+        }
+    };
+    deploy(state, command.id, node, Verb::Rebuild, id, &spec)
+}
+
+/// The id of a deployment that is the one `held` again. Ids of version 8 are those of `bessemer apply`: the first half is a digest
+/// of what the manifest asks for, by which it is known to be what runs. So that half stays.
+fn repeated(held: PlanId, command: CommandId) -> PlanId {
+    if held.as_uuid().get_version() != Some(Version::Custom) {
+        return command;
+    }
+    let (digest, _) = held.as_uuid().as_u64_pair();
+    let (_, drawn) = command.as_uuid().as_u64_pair();
+    let bytes = Uuid::from_u64_pair(digest, drawn).into_bytes();
+    PlanId::new(Builder::from_custom_bytes(bytes).into_uuid())
+}
+
+/// Ends the work in progress. Where that is over and its machine is not back in its own system, it is booted into that.
+fn abort(
+    state: &State,
+    command: &Command,
+    node: &Node,
+    to: ProvisionState,
+) -> Result<Vec<Event>, Rejection> {
+    let verb = Verb::Abort;
+    if to.is_transient() {
+        refuse_in_maintenance(node, verb)?;
+        let plan = Plan::abort_service(command.id, interface_of(node));
+        return Ok(replaced(node, verb, to, plan));
+    }
+    // Firmware is seen to its end. In maintenance nobody does that, and a node whose conductors are gone needs a way out.
+    if node.maintenance.is_none()
+        && let Some((.., planned)) = node.current_step()
+        && planned.writes_firmware()
+    {
+        return Err(Rejection::Busy {
+            node: node.label(),
+            work: format!("{} writes its firmware", planned.step),
+            verb: verb.to_string(),
+        });
+    }
+    let mut events = aborted(node, verb);
+    if node.current_step().is_some_and(|(plan, ..)| plan.kind == PlanKind::Stage) {
+        events.extend(super::stage::reverted(node));
+    } else {
+        events.push(change(node, verb, to));
+    }
+    events.extend(node.pending_deployment().map(|_| Event::DeploymentCleared {}));
+    // What runs on the machine must not go on without its plan.
+    if node.current_step().is_some_and(|(plan, ..)| node.is_held_by(plan)) {
+        events.push(power_off(state));
+    }
+    Ok(events)
+}
+
+const fn verb_of(verb: &ProvisionVerb) -> Verb {
+    match verb {
+        ProvisionVerb::Manage => Verb::Manage,
+        ProvisionVerb::Inspect => Verb::Inspect,
+        ProvisionVerb::Adopt(_) => Verb::Adopt,
+        ProvisionVerb::Clean(_) => Verb::Clean,
+        ProvisionVerb::Provide => Verb::Provide,
+        ProvisionVerb::Deploy(_) => Verb::Deploy,
+        ProvisionVerb::Rebuild(_) => Verb::Rebuild,
+        ProvisionVerb::Undeploy => Verb::Undeploy,
+        ProvisionVerb::Abort => Verb::Abort,
+        ProvisionVerb::Rescue { .. } => Verb::Rescue,
+        ProvisionVerb::Unrescue => Verb::Unrescue,
+        ProvisionVerb::Service(_) => Verb::Service,
+        ProvisionVerb::Unhold => Verb::Unhold,
+    }
+}
+
+fn provide(
+    state: &State,
+    command: &Command,
+    node: &Node,
+    to: ProvisionState,
+) -> Result<Vec<Event>, Rejection> {
+    if let Some(reason) = &node.spec.retired {
+        return Err(Rejection::Retired {
+            node: node.label(),
+            reason: reason.clone(),
+            verb: Verb::Provide.to_string(),
+        });
+    }
+    let into = change(node, Verb::Provide, to);
+    if !is_cleaned(state, node) {
+        return Ok(vec![
+            into,
+            Event::ProvisionStateChanged {
+                from: to,
+                to: ProvisionState::Available,
+                trigger: Trigger::Done,
+                target: None,
+            },
+        ]);
+    }
+    Ok(vec![into, started(state.cleaning_plan(command.id, node))])
+}
+
+/// Whether the machine runs what was deployed, as far as that is known: nothing else was booted there since. A service of nothing
+/// but what was asked for was done while that ran.
+fn runs_instance(node: &Node) -> bool {
+    let has_booted_nothing = |plan: &Plan| {
+        let is_asked = |it: &PlannedStep| it.step.asked().is_some();
+        !plan.touches_machine()
+            || (plan.kind == PlanKind::Service && plan.steps.iter().all(is_asked))
+    };
+    node.provision.state == ProvisionState::Active
+        || node.plan.as_ref().is_none_or(has_booted_nothing)
+}
+
+/// Whether the machine is left running when its deployment is taken off: what `noop` left to others is left to them, unless
+/// cleaning comes next.
+fn is_left_running(state: &State, node: &Node) -> bool {
+    interface_of(node) == DeployInterface::Noop && runs_instance(node) && !is_cleaned(state, node)
+}
+
+/// Cleaning of the operator's choice: it leads back to where it began.
+fn clean(
+    command: &Command,
+    node: &Node,
+    to: ProvisionState,
+    steps: &[Step],
+) -> Result<Vec<Event>, Rejection> {
+    if steps.is_empty() {
+        return Err(Invalid::new("clean_steps", "", "is required: at least one step").into());
+    }
+    if steps.contains(&Step::CreateRaid) && node.spec.target_raid_config.is_none() {
+        let reason = "makes the arrays of target_raid_config, which is not set; set it first";
+        return Err(Invalid::new("clean_steps", Step::CreateRaid.name(), reason).into());
+    }
+
+    let steps = &steps.iter().map(|step| step.on(node)).collect::<Vec<_>>();
+    if steps.contains(&Step::CreateRaid)
+        && !steps.contains(&Step::DeleteRaid)
+        && let Some(array) = node.raid.first()
+    {
+        let reason = format!(
+            "would make arrays of disks that form {} already; add delete_configuration",
+            array.device
+        );
+        return Err(Invalid::new("clean_steps", Step::CreateRaid.name(), reason).into());
+    }
+    let plan = Plan::clean_manually(command.id, steps);
+    let plugin_steps: Vec<_> = steps.iter().filter_map(|it| it.asked().cloned()).collect();
+    check_clean_steps("plugin_steps", &plugin_steps)?;
+    let change = Event::ProvisionStateChanged {
+        from: node.provision.state,
+        to,
+        trigger: Trigger::Verb(Verb::Clean),
+        target: Some(ProvisionState::Manageable),
+    };
+    Ok(vec![change, started(plan)])
+}
+
+fn deploy(
+    state: &State,
+    plan: PlanId,
+    node: &Node,
+    verb: Verb,
+    id: PlanId,
+    spec: &DeploymentSpec,
+) -> Result<Vec<Event>, Rejection> {
+    let mut events = vec![checked_request(state, id, node, verb, spec)?];
+    let plan = Plan::deploy(plan, &spec.detected());
+    events.extend(deployment_started(node, node.provision.state, verb, plan));
+    Ok(events)
+}
+
+pub(super) fn checked_request(
+    state: &State,
+    id: PlanId,
+    node: &Node,
+    verb: Verb,
+    spec: &DeploymentSpec,
+) -> Result<Event, Rejection> {
+    refuse_in_maintenance(node, verb)?;
+    spec.check_writes(state.feature_level).map_err(|invalid| invalid.under("deployment"))?;
+    requested(state, id, node, spec)
+}
+
+pub(super) fn deployment_started(
+    node: &Node,
+    from: ProvisionState,
+    verb: Verb,
+    plan: Plan,
+) -> Vec<Event> {
+    let to = ProvisionState::Deploying;
+    let mut events = vec![
+        Event::ProvisionStateChanged {
+            from,
+            to,
+            trigger: Trigger::Verb(verb),
+            target: to.target(),
+        },
+        started(plan),
+    ];
+    if node.spec.boot_device_persistent {
+        let spec = NodeSpec {
+            boot_device: None,
+            boot_device_persistent: false,
+            ..NodeSpec::clone(&node.spec)
+        };
+        events.push(Event::NodeUpdated { name: node.name.clone(), spec: spec.into() });
+    }
+    events
+}
+
+fn refuse_in_maintenance(node: &Node, verb: Verb) -> Result<(), Rejection> {
+    match &node.maintenance {
+        Some(maintenance) => Err(Rejection::InMaintenance {
+            node: node.label(),
+            reason: maintenance.reason.clone(),
+            verb: verb.to_string(),
+        }),
+        None => Ok(()),
+    }
+}
+
+/// The node holds this deployment from now on.
+fn requested(
+    state: &State,
+    id: PlanId,
+    node: &Node,
+    spec: &DeploymentSpec,
+) -> Result<Event, Rejection> {
+    Ok(Event::DeploymentRequested { deployment: deployment_for(state, id, node, spec)? })
+}
+
+/// The request as it applies to the node, checked against its disks.
+pub(super) fn deployment_for(
+    state: &State,
+    id: PlanId,
+    node: &Node,
+    spec: &DeploymentSpec,
+) -> Result<Box<Deployment>, Rejection> {
+    let hints_at_none = spec.root_device.is_empty();
+    let spec = spec.on(&node.spec)?;
+    node.check_deployment_at(state.feature_level, &spec)
+        .map_err(|invalid| invalid.under("deployment"))?;
+    let deployment = Deployment {
+        id,
+        hinted_by_node: hints_at_none && !spec.root_device.is_empty(),
+        spec,
+        requested_at: state.now(),
+        image: None,
+        write: None,
+        container: None,
+        install: None,
+        ks_template: None,
+        installer: None,
+        addresses: None,
+    };
+    Ok(Box::new(deployment))
+}
+
+/// Ends the plan in progress, if there is one.
+fn aborted(node: &Node, verb: Verb) -> Vec<Event> {
+    node.current_step()
+        .map(|(plan, _, step)| Event::PlanAborted {
+            message: format!("{} was ended by `{verb}` at step {}", plan.kind, step.step),
+        })
+        .into_iter()
+        .collect()
+}
+
+fn change(node: &Node, verb: Verb, to: ProvisionState) -> Event {
+    Event::ProvisionStateChanged {
+        from: node.provision.state,
+        to,
+        trigger: Trigger::Verb(verb),
+        target: to.target(),
+    }
+}
+
+fn started(plan: Plan) -> Event {
+    Event::PlanStarted { plan: Box::new(plan) }
+}
+
+/// Ends whatever runs on the machine.
+pub(super) fn power_off(state: &State) -> Event {
+    let until = state.now() + POWER_CHANGE_LIMIT;
+    Event::PowerRequested { target: PowerTarget::Off, until, boot_device: None }
+}
+
+fn inherited(
+    state: &State,
+    node: &Node,
+    spec: &DeploymentSpec,
+    terms: &Terms,
+) -> Result<DeploymentSpec, Invalid> {
+    if state.feature_level < FeatureLevel::BINDS_ORDERS {
+        return Ok(spec.clone());
+    }
+    terms.inherit(node, spec.clone())
+}
+
+/// Returns to the previous deployment. One that was stopped is booted, as after a service.
+fn revert(state: &State, command: &Command, node: &Node) -> Decision {
+    use ProvisionState::{Active, Servicing};
+    let moved = |from, trigger, to: ProvisionState| Event::ProvisionStateChanged {
+        from,
+        to,
+        trigger,
+        target: to.target(),
+    };
+    let mut events =
+        vec![Event::DeploymentReverted {}, moved(node.provision.state, Trigger::Revert, Active)];
+    if let Some(stopped) = state.facts(node.id).stopped_deployment() {
+        refuse_in_maintenance(node, Verb::Abort)?;
+        events.push(moved(Active, Trigger::Verb(Verb::Service), Servicing));
+        events.push(started(Plan::abort_service(command.id, stopped.spec.deploy_interface)));
+    }
+    Ok(events.into_iter().map(|event| (Subject::Node(node.id), event)).collect())
+}

@@ -1,0 +1,281 @@
+//! Rollouts: who takes part, what people ask of them, and what follows for them from everything else.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Decision, conductor, known, occupant, provision};
+use crate::machine::rules::rollout::Next;
+use crate::machine::{Event, State, Subject};
+use crate::model::ids::{ConductorId, Incarnation, NodeId, RolloutId};
+use crate::model::node::{Node, Verb};
+use crate::model::rollout::{
+    HealthCheckKind, NODES_MAX, NotDeployed, Rollout, RolloutPlan, RolloutSpec, RolloutVerb, Stage,
+    Standing,
+};
+use crate::model::{FeatureLevel, Invalid, Rejection};
+
+/// Rollouts that are kept after their end. History keeps all.
+const ENDED_MAX: usize = 20;
+
+pub(super) fn create(
+    state: &State,
+    id: RolloutId,
+    spec: &RolloutSpec,
+    nodes: &[NodeId],
+    image_bytes: Option<u64>,
+) -> Decision {
+    let taken = |field: &str, value: String, holder: String| {
+        Err(Rejection::AlreadyExists { field: field.to_owned(), value, holder })
+    };
+    if state.rollout(id).is_some() || state.forgotten_rollouts.contains_key(&id) {
+        return taken("id", id.to_string(), "a rollout; ids are not reused".to_owned());
+    }
+    let mut under_way = state.rollouts().filter(|other| !other.standing.is_final());
+    let same_name = |other: &&Rollout| spec.name.is_some() && other.spec.name == spec.name;
+    if let Some(other) = under_way.find(same_name) {
+        return taken("name", other.label(), format!("rollout {}, which has not ended", other.id));
+    }
+    let plan = plan(state, spec, nodes, image_bytes)?;
+    if plan.nodes.is_empty() {
+        let first = plan.skipped.first().map_or("none was named", |skipped| &skipped.reason);
+        let reason = format!("include no eligible node: {first}");
+        return Err(Invalid::new("nodes", &nodes.len().to_string(), reason).into());
+    }
+    let (spec, plan) = (Box::new(spec.clone()), Box::new(plan));
+    let mut events = vec![(Subject::Rollout(id), Event::RolloutCreated { spec, plan })];
+    events.extend(forgotten(state));
+    Ok(events)
+}
+
+/// The oldest of those that have ended, when they are too many.
+fn forgotten(state: &State) -> impl Iterator<Item = (Subject, Event)> {
+    let is_over = |it: &&Rollout| it.standing.is_final() && it.in_flight.is_empty();
+    let mut ended: Vec<_> =
+        state.rollouts().filter(is_over).map(|it| (it.updated_at, it.id)).collect();
+    ended.sort_unstable();
+    let too_many = (ended.len() + 1).saturating_sub(ENDED_MAX);
+    let oldest = ended.into_iter().take(too_many);
+    oldest.map(|(_, id)| (Subject::Rollout(id), Event::RolloutForgotten {}))
+}
+
+/// Who would take part in a rollout that began now, and who would not. `image_bytes` is the size of the image when written, if
+/// that is known.
+pub(crate) fn plan(
+    state: &State,
+    spec: &RolloutSpec,
+    nodes: &[NodeId],
+    image_bytes: Option<u64>,
+) -> Result<RolloutPlan, Rejection> {
+    spec.check().map_err(|invalid| invalid.under("spec"))?;
+    if nodes.len() > NODES_MAX {
+        let reason = format!("are more than {NODES_MAX}");
+        return Err(Invalid::new("nodes", &nodes.len().to_string(), reason).into());
+    }
+    let under_way = state.rollouts().filter(|other| !other.standing.is_final());
+    let elsewhere: BTreeMap<_, _> = under_way
+        .flat_map(|other| {
+            let to_come = &other.plan.nodes[other.begun..];
+            to_come.iter().chain(&other.in_flight).map(move |node| (*node, other))
+        })
+        .collect();
+    let judge = |node: &Node| -> Result<(), String> {
+        if let Some(other) = elsewhere.get(&node.id) {
+            return Err(format!("is part of rollout {}, which has not ended", other.label()));
+        }
+        if state.is_held(node.id) {
+            return Err("is held since a restore".to_owned());
+        }
+        if spec.verb == Verb::Deploy && state.can_revert(node) {
+            return Err("still has its previous system, which only a rebuild replaces".to_owned());
+        }
+        let inventory = node.inventory.as_deref();
+        match inventory.and_then(|inventory| inventory.too_small_for(image_bytes?)) {
+            Some(reason) => Err(reason),
+            None => provision::check_turn(state, node, spec.verb, &spec.deployment)
+                .map_err(|rejection| stored_text(&rejection)),
+        }
+    };
+    let mut seen = BTreeSet::new();
+    let mut plan = RolloutPlan { nodes: Vec::new(), skipped: Vec::new() };
+    for id in nodes.iter().filter(|id| seen.insert(**id)) {
+        match judge(known(state, *id)?) {
+            Ok(()) => plan.nodes.push(*id),
+            Err(reason) => plan.skipped.push(NotDeployed { node: *id, reason }),
+        }
+    }
+    Ok(plan)
+}
+
+pub(super) fn steer(state: &State, id: RolloutId, verb: RolloutVerb) -> Decision {
+    let rollout = known_rollout(state, id)?;
+    let standing = match verb {
+        RolloutVerb::Pause => Standing::Paused,
+        RolloutVerb::Resume => Standing::Running,
+        RolloutVerb::Abort => Standing::Aborted,
+    };
+    if rollout.standing == standing {
+        return Ok(Vec::new());
+    }
+    // One that has stopped begins nothing: a pause would only hide why.
+    let is_held = verb == RolloutVerb::Pause && matches!(rollout.standing, Standing::Stopped(_));
+    if rollout.standing.is_final() || is_held {
+        return Err(Rejection::RolloutNotRunning {
+            rollout: rollout.label(),
+            state: rollout.standing.as_str().to_owned(),
+            verb: verb.as_str().to_owned(),
+        });
+    }
+    Ok(vec![(Subject::Rollout(id), Event::RolloutStateChanged { standing })])
+}
+
+/// What the conductor found out about a machine: it is well, or its time is over.
+pub(super) fn report_health(
+    state: &State,
+    id: RolloutId,
+    node: NodeId,
+    (conductor, incarnation): (&ConductorId, Incarnation),
+    failure: &Option<String>,
+) -> Decision {
+    let (rollout, known) = (known_rollout(state, id)?, known(state, node)?);
+    conductor::check_owner(state, known, conductor, incarnation)?;
+    if rollout.check_of(state, node).is_none() {
+        let reason = format!("is not being checked for rollout {}", rollout.label());
+        return Err(Invalid::new("node", &known.label(), reason).into());
+    }
+    let failure = failure.clone();
+    Ok(vec![(Subject::Rollout(id), Event::RolloutNodeEnded { node, failure })])
+}
+
+/// What somebody says of a machine, unasked. Said again, it changes nothing: a machine that speaks for itself may be cut off
+/// before it hears the answer.
+pub(super) fn call_back(
+    state: &State,
+    id: RolloutId,
+    node: NodeId,
+    failure: &Option<String>,
+) -> Decision {
+    let (rollout, known) = (known_rollout(state, id)?, known(state, node)?);
+    let kind = rollout.spec.health_check.as_ref().map(|check| &check.kind);
+    if kind != Some(&HealthCheckKind::CallBack {}) {
+        let reason = "has no health check by call-back";
+        return Err(Invalid::new("rollout", &rollout.label(), reason).into());
+    }
+    let Some((_, stage, _)) = rollout.stages(state).find(|(its, ..)| *its == node) else {
+        let reason = format!("is not in rollout {}", rollout.label());
+        return Err(Invalid::new("node", &known.label(), reason).into());
+    };
+    match (stage, failure) {
+        (Stage::Checking, _) => {
+            let failure = failure.clone();
+            Ok(vec![(Subject::Rollout(id), Event::RolloutNodeEnded { node, failure })])
+        }
+        (Stage::Succeeded, None) | (Stage::Failed, Some(_)) => Ok(Vec::new()),
+        (_, _) => Err(Rejection::NotChecking {
+            node: known.label(),
+            rollout: rollout.label(),
+            stage: stage.as_str().to_owned(),
+        }),
+    }
+}
+
+/// What follows for a rollout now that something has happened to it, or to `node`, which is in flight for it. Nothing, when all is as it
+/// has to be.
+pub(crate) fn follow(
+    state: &State,
+    rollout: &Rollout,
+    node: Option<NodeId>,
+) -> Vec<(Subject, Event)> {
+    let of = |event| (Subject::Rollout(rollout.id), event);
+    if let Some(node) = node.filter(|node| rollout.in_flight.contains(node))
+        && let Some(end) = rollout.end_of(state, node)
+    {
+        return vec![of(Event::RolloutNodeEnded { node, failure: end.err() })];
+    }
+    let moved = |standing| vec![of(Event::RolloutStateChanged { standing })];
+    match rollout.next(state) {
+        Next::Begin(node) => begin(state, rollout, node),
+        Next::Stop(reason) => moved(Standing::Stopped(reason)),
+        Next::Complete => moved(Standing::Completed),
+        Next::Wait => Vec::new(),
+    }
+}
+
+/// A machine's turn: it is asked for its deployment, by the rules that hold for everybody who asks for one.
+fn begin(state: &State, rollout: &Rollout, id: NodeId) -> Vec<(Subject, Event)> {
+    if state.feature_level >= FeatureLevel::BINDS_ORDERS
+        && let Some(node) = state.node(id)
+        && let Some(change) = reason_to_skip(rollout, node)
+    {
+        return vec![(Subject::Rollout(rollout.id), occupant::skipped(node, change))];
+    }
+    let RolloutSpec { verb, deployment, .. } = &*rollout.spec;
+    let mut events = vec![(Subject::Rollout(rollout.id), Event::RolloutNodeBegun { node: id })];
+    let asked = known(state, id).and_then(|node| {
+        let terms = state.rollout_terms.get(&rollout.id).cloned().unwrap_or_default();
+        let events = provision::deploy_in_turn(
+            state,
+            rollout.deployment_of(id),
+            node,
+            *verb,
+            deployment,
+            &terms,
+        )?;
+        let events = events.into_iter().map(|event| (Subject::Node(id), event)).collect();
+        if state.feature_level < FeatureLevel::BINDS_ORDERS {
+            return Ok(events);
+        }
+        super::terms::apply(state, &terms, events)
+    });
+    match asked {
+        Ok(asked) => events.extend(asked),
+        Err(rejection) => {
+            let failure = Some(stored_text(&rejection));
+            let ended = Event::RolloutNodeEnded { node: id, failure };
+            events.push((Subject::Rollout(rollout.id), ended));
+        }
+    }
+    events
+}
+
+/// The change that takes a node out of the rollout when its turn comes.
+fn reason_to_skip(rollout: &Rollout, node: &Node) -> Option<&'static str> {
+    // Below feature level 6, a change of hands did not take the node out of the rollout.
+    let is_taken = !node.is_staging()
+        && node.deployment.as_ref().is_some_and(|it| it.requested_at > rollout.created_at);
+    if is_taken {
+        Some("it was given another deployment")
+    } else if node.spec.protected.is_some() {
+        Some("it was protected")
+    } else {
+        // A fault is a failure, and may be the rollout's own doing.
+        let is_set_aside = node.maintenance.as_ref().is_some_and(|it| it.fault.is_none());
+        is_set_aside.then_some("it was put into maintenance")
+    }
+}
+
+/// The text of a rejection inside an event. It is a stored format, so it keeps the empty value that [`Invalid`]'s message omits.
+fn stored_text(rejection: &Rejection) -> String {
+    if let Rejection::Invalid(Invalid { field, value, reason }) = rejection {
+        format!("{field} `{value}` {reason}")
+    } else {
+        rejection.to_string()
+    }
+}
+
+fn known_rollout(state: &State, id: RolloutId) -> Result<&Rollout, Rejection> {
+    state.rollout(id).ok_or_else(|| Rejection::NotFound {
+        kind: "rollout".to_owned(),
+        reference: id.to_string(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_text_keeps_an_empty_value_that_messages_omit() {
+        let rejection = Rejection::from(Invalid::new("deploy_steps", "", "is required"));
+        assert_eq!(stored_text(&rejection), "deploy_steps `` is required");
+        assert_eq!(rejection.to_string(), "deploy_steps is required");
+    }
+}

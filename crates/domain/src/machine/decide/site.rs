@@ -1,0 +1,46 @@
+//! Changes of the site.
+
+use super::Decision;
+use crate::machine::rules::network::check_site_vlan;
+use crate::machine::{Event, State, Subject};
+use crate::model::Timestamp;
+use crate::model::site::settings::{AUTOMATED_CLEAN, ERASE_PRIORITY, METADATA_PRIORITY};
+use crate::model::site::{Site, SiteCommand};
+
+pub(super) fn decide(state: &State, commands: &[SiteCommand], now: Timestamp) -> Decision {
+    let mut site = Site::clone(&state.site);
+    let mut commanded = Vec::new();
+    for command in commands {
+        site.execute(command.clone(), now)?;
+        if let SiteCommand::Set { values } = command {
+            commanded.extend(values.keys().map(String::as_str));
+        }
+    }
+    commanded.iter().try_for_each(|key| check_site_vlan(state, &site, key))?;
+    let changes = state.site.changes_to(&site).into_iter();
+    let events = changes.map(|change| Event::SiteChanged { change: Box::new(change) });
+    let events = events.chain(policy_events(state, &site, &commanded));
+    Ok(events.map(|event| (Subject::Cluster, event)).collect())
+}
+
+/// The events for the settings that `decide` reads. `commanded` may have been reset.
+fn policy_events(state: &State, site: &Site, commanded: &[&str]) -> Vec<Event> {
+    let is_changed =
+        |key| commanded.contains(&key) || site.settings.get(key) != state.site.settings.get(key);
+    let mut policy = state.cleaning;
+    for (key, priority) in [
+        (ERASE_PRIORITY, &mut policy.erase_devices_priority),
+        (METADATA_PRIORITY, &mut policy.erase_devices_metadata_priority),
+    ] {
+        if is_changed(key) {
+            *priority = site.settings.get(key).and_then(|it| it.value.parse().ok());
+        }
+    }
+    let mut events =
+        Vec::from_iter((policy != state.cleaning).then_some(Event::CleaningConfigured { policy }));
+    let enabled = site.value(AUTOMATED_CLEAN) != "false";
+    if is_changed(AUTOMATED_CLEAN) && enabled != state.automated_clean() {
+        events.push(Event::AutomatedCleanSet { enabled });
+    }
+    events
+}

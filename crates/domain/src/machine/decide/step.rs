@@ -1,0 +1,422 @@
+//! How plans advance: what conductors report of steps.
+
+use std::sync::Arc;
+
+use super::allocation::released;
+use super::provision::power_off;
+use super::{Decision, provide_and_deploy};
+use crate::machine::rules::cleaning::is_cleaned;
+use crate::machine::rules::identity::check_bmc_for;
+use crate::machine::rules::network;
+use crate::machine::{Command, Event, State, Subject};
+use crate::model::disks::selected;
+use crate::model::ids::PlanId;
+use crate::model::node::{
+    Disk, FieldChange, Firmware, Inventory, JsonMap, Node, NodeSpec, Plan, PlanKind, PlannedStep,
+    PowerState, ProvisionState, RequestedStep, Step, StepReport, StepResult, StepStatus, Trigger,
+    Verb, Volumes, check_agent_steps, check_template_steps,
+};
+use crate::model::progress::Checkpoint;
+use crate::model::{FeatureLevel, Problem, Reason, Rejection};
+
+pub(super) fn report(
+    state: &State,
+    command: &Command,
+    node: &Node,
+    plan_id: PlanId,
+    index: usize,
+    report: &StepReport,
+) -> Decision {
+    let current = node.current_step().filter(|(plan, at, _)| plan.id == plan_id && *at == index);
+    let Some((plan, _, step)) = current else {
+        return Err(Rejection::StepNotInProgress { plan: plan_id, index });
+    };
+    let place = Place { node, plan, index, step, site: state };
+    let events = match report {
+        StepReport::Started => place.started(state, command),
+        StepReport::Completed(result) => match place.refusal(state, result) {
+            Some((reason, message)) => place.failed(state, reason, &message),
+            None => place
+                .other_disks(result)
+                .or_else(|| place.other_cables(result))
+                .unwrap_or_else(|| place.completed(command, result)),
+        },
+        StepReport::Failed { reason, message } => place.failed(state, reason, message),
+    };
+    let is_given_back = node.pending_deployment().is_none()
+        && events.iter().any(|event| matches!(event, Event::DeploymentCleared {}));
+    let mut all: Vec<_> = events.into_iter().map(|it| (Subject::Node(node.id), it)).collect();
+    if is_given_back {
+        all.extend(released(node));
+    }
+    if let StepReport::Completed(result) = report
+        && let StepResult::Inspected(inspected) = &**result
+    {
+        all.extend(super::inspected_ports::record(state, node, inspected));
+    }
+    Ok(all)
+}
+
+pub(super) fn record_checkpoint(
+    node: &Node,
+    plan: PlanId,
+    index: usize,
+    checkpoint: &Checkpoint,
+) -> Decision {
+    if !node.current_step().is_some_and(|(current, at, _)| current.id == plan && at == index) {
+        return Err(Rejection::StepNotInProgress { plan, index });
+    }
+    Ok(vec![(Subject::Node(node.id), Event::CheckpointReached { checkpoint: checkpoint.clone() })])
+}
+
+/// Adds the steps that the agent offers to a deployment that has just booted it. A repeat adds nothing.
+pub(super) fn extend_plan(
+    state: &State,
+    node: &Node,
+    plan_id: PlanId,
+    steps: &[RequestedStep],
+) -> Decision {
+    if let Some((plan, _, planned)) = node.current_step()
+        && (plan.id, plan.kind, &planned.step) == (plan_id, PlanKind::Clean, &Step::PrepareCleaning)
+        && state.feature_level >= FeatureLevel::OBSERVES_RESULTS
+    {
+        return extend_cleaning(node, plan, steps);
+    }
+    let current = node.current_step().filter(|(plan, _, planned)| {
+        plan.id == plan_id && planned.step == Step::Deploy && planned.status != StepStatus::Pending
+    });
+    let Some((plan, ..)) = current else {
+        return Err(Rejection::StepNotInProgress { plan: plan_id, index: 0 });
+    };
+    check_agent_steps(steps)?;
+    if steps.is_empty() || plan.plugin_steps().next().is_some() {
+        return Ok(Vec::new());
+    }
+    Ok(vec![(Subject::Node(node.id), Event::PlanExtended { steps: steps.to_vec() })])
+}
+
+/// Adds the clean steps of the node's playbooks that the plan lacks.
+fn extend_cleaning(node: &Node, plan: &Plan, steps: &[RequestedStep]) -> Decision {
+    check_template_steps("clean_steps", steps, false)?;
+    let mut steps = steps.to_vec();
+    steps.retain(|step| plan.steps.iter().all(|planned| planned.step.name() != step.step));
+    Ok(Vec::from_iter(
+        (!steps.is_empty()).then_some((Subject::Node(node.id), Event::PlanExtended { steps })),
+    ))
+}
+
+/// A person ends a hold: the step is done, and the plan goes on.
+pub(super) fn unheld(
+    state: &State,
+    command: &Command,
+    node: &Node,
+) -> Result<Vec<Event>, Rejection> {
+    let held = node.current_step().filter(|(.., planned)| matches!(planned.step, Step::Hold(_)));
+    let Some((plan, index, step)) = held else {
+        let plan = node.plan.as_ref().map_or(command.id, |plan| plan.id);
+        return Err(Rejection::StepNotInProgress { plan, index: 0 });
+    };
+    Ok(Place { node, plan, index, step, site: state }.completed(command, &StepResult::Done))
+}
+
+/// The step that a report is about.
+struct Place<'a> {
+    node: &'a Node,
+    plan: &'a Plan,
+    index: usize,
+    step: &'a PlannedStep,
+    site: &'a State,
+}
+
+impl Place<'_> {
+    fn started(&self, state: &State, command: &Command) -> Vec<Event> {
+        // The other readiness checks are the conductor's, but it does not see every node.
+        if state.feature_level >= FeatureLevel::REFUSES_SHARED_BMCS
+            && self.index == 0
+            && self.step.status == StepStatus::Pending
+            && let Err(problem) = check_bmc_for(state, self.node, self.plan)
+                .and_then(|()| state.check_runbook(self.node, self.plan))
+                .and_then(|()| self.check_networks(state))
+        {
+            return self.failed(state, problem.reason, &problem.message);
+        }
+        let step = &self.step.step;
+        let moved = step
+            .network()
+            .map(|it| super::network::step_started(state, command.id, self.node, self.plan, it));
+        let moved = match moved.transpose() {
+            Ok(event) => event.flatten(),
+            Err(problem) => return self.failed(state, problem.reason, &problem.message),
+        };
+        let (attempt, until) = match self.step.status {
+            StepStatus::Running { attempt, until, .. } => (attempt + 1, until),
+            StepStatus::Pending | StepStatus::Done { .. } | StepStatus::Failed { .. } => {
+                let observes = state.feature_level >= FeatureLevel::OBSERVES_RESULTS;
+                let more = observes.then(|| step.time_for_boot_settings(&self.node.spec));
+                (1, state.now() + step.limit() + more.unwrap_or_default())
+            }
+        };
+        let mut events =
+            vec![Event::StepStarted { index: self.index, step: step.to_string(), attempt, until }];
+        events.extend(moved);
+        if step.waits_for_agent() {
+            events.extend(self.moved(Trigger::Wait));
+        }
+        if matches!(step, Step::Hold(_)) {
+            events.extend(self.moved(Trigger::Hold));
+        }
+        events
+    }
+
+    fn check_networks(&self, state: &State) -> Result<(), Problem> {
+        network::check_plan(state, self.node, self.plan)?;
+        let pending = self.node.pending_deployment();
+        pending.map_or(Ok(()), |it| network::check_deployment(state, self.node, &it.spec))
+    }
+
+    fn completed(&self, command: &Command, result: &StepResult) -> Vec<Event> {
+        let mut events = Vec::new();
+        if self.step.step.network().is_some() {
+            events.extend(super::network::step_completed(self.site, self.node));
+        }
+        if let Some(inventory) = inventory_of(result)
+            && self.node.inventory.as_deref() != Some(inventory)
+        {
+            events.push(Event::InventoryRecorded { inventory: Box::new(inventory.clone()) });
+        }
+        if let StepResult::Inspected(inspected) = result {
+            events.extend(changed(self.node, &inspected.changes));
+        }
+        if let StepResult::Volumes(Volumes { root_device: Some(hints), .. }) = result {
+            events.extend(changed(
+                self.node,
+                &[FieldChange::PropertiesKey(
+                    "root_device".to_owned(),
+                    (!hints.is_empty()).then(|| hints.clone().into()),
+                )],
+            ));
+        }
+        if let Some(firmware) = firmware_of(result) {
+            events.push(Event::FirmwareRecorded { firmware: Box::new(firmware.clone()) });
+        }
+        events.push(Event::StepCompleted {
+            index: self.index,
+            step: self.step.step.to_string(),
+            result: Box::new(recorded(result)),
+        });
+        let is_held = matches!(self.step.step, Step::Hold(_));
+        let trigger = if is_held { Trigger::Verb(Verb::Unhold) } else { Trigger::Resume };
+        let resumed = self.moved(trigger);
+        let state = match &resumed {
+            Some(Event::ProvisionStateChanged { to, .. }) => *to,
+            Some(_) | None => self.node.provision.state,
+        };
+        events.extend(resumed);
+        if self.index + 1 == self.plan.steps.len() {
+            events.extend(self.finished(command, state));
+        }
+        events
+    }
+
+    /// The plan is done: what comes after depends on why it was made.
+    fn finished(&self, command: &Command, state: ProvisionState) -> Vec<Event> {
+        match self.plan.kind {
+            PlanKind::Verify
+            | PlanKind::Deploy
+            | PlanKind::Inspect
+            | PlanKind::Adopt
+            | PlanKind::Rescue
+            | PlanKind::Unrescue
+            | PlanKind::Service
+            | PlanKind::AbortService => self.done(state),
+            PlanKind::Clean => {
+                let mut events = self.done(state);
+                events.extend(provide_and_deploy::cleaned(self.node, command.id));
+                events
+            }
+            PlanKind::Stage => {
+                let mut events = vec![super::stage::succeeded(self.node)];
+                events.extend(self.done(state));
+                events
+            }
+            PlanKind::ManualClean => moved(state, Trigger::Manage).into_iter().collect(),
+            PlanKind::Undeploy => {
+                let mut events = vec![Event::DeploymentCleared {}];
+                events.extend(instance_info_cleared(self.node));
+                events.extend(moved(state, Trigger::Clean));
+                if !is_cleaned(self.site, self.node) {
+                    events.extend(self.done(ProvisionState::Cleaning));
+                } else {
+                    let plan = self.site.cleaning_plan(command.id, self.node);
+                    events.push(Event::PlanStarted { plan: Box::new(plan) });
+                }
+                events
+            }
+        }
+    }
+
+    /// A node that is retired is not offered after its cleaning.
+    fn done(&self, state: ProvisionState) -> Vec<Event> {
+        let is_kept = state == ProvisionState::Cleaning && self.node.spec.retired.is_some();
+        let trigger = if is_kept { Trigger::Manage } else { Trigger::Done };
+        moved(state, trigger).into_iter().collect()
+    }
+
+    fn failed(&self, state: &State, reason: &str, message: &str) -> Vec<Event> {
+        let mut events = vec![Event::StepFailed {
+            index: self.index,
+            step: self.step.step.to_string(),
+            reason: reason.to_owned(),
+            message: message.to_owned(),
+        }];
+        if self.plan.kind == PlanKind::Stage {
+            events.extend(super::stage::reverted(self.node));
+        } else if self.node.pending_deployment().is_some()
+            && !provide_and_deploy::has_erased(self.plan)
+        {
+            events.extend(self.moved(Trigger::Resume));
+            events.extend(moved(ProvisionState::Cleaning, Trigger::Manage));
+        } else {
+            events.extend(self.moved(Trigger::Fail));
+        }
+        events.extend(self.node.pending_deployment().map(|_| Event::DeploymentCleared {}));
+        // A machine that was touched is not left running half a deployment.
+        if self.node.is_held_by(self.plan) {
+            events.push(power_off(state));
+        }
+        events
+    }
+
+    /// Why a result that a conductor calls a success is none.
+    fn refusal(&self, state: &State, result: &StepResult) -> Option<(&'static str, String)> {
+        if state
+            .rollout_of(self.node)
+            .is_some_and(|(_, mut terms)| !terms.content.learn(self.node, result))
+        {
+            let message = "the source has changed since another node of the rollout resolved it";
+            return Some((Reason::ImageChanged.as_str(), message.to_owned()));
+        }
+        let StepResult::Image(image) = result else { return None };
+        let too_small = self.node.inventory.as_deref()?.too_small_for(image.raw_size_bytes);
+        too_small.map(|reason| (Reason::ImageLargerThanDisk.as_str(), reason))
+    }
+
+    fn moved(&self, trigger: Trigger) -> Option<Event> {
+        let mut event = moved(self.node.provision.state, trigger)?;
+        // The state alone does not tell what a cleaning leads to.
+        if let Event::ProvisionStateChanged { target: Some(target), .. } = &mut event {
+            if self.plan.kind == PlanKind::ManualClean {
+                *target = ProvisionState::Manageable;
+            } else if self.node.pending_deployment().is_some() {
+                *target = ProvisionState::Active;
+            }
+        }
+        Some(event)
+    }
+
+    /// Fails a plan whose agent hears another switch port than the one that was moved.
+    fn other_cables(&self, result: &StepResult) -> Option<Vec<Event>> {
+        let StepResult::Agent(inventory) = result else { return None };
+        let problem = network::check_cables(self.site, self.node, inventory).err()?;
+        let mut events = vec![Event::InventoryRecorded { inventory: Box::new(inventory.clone()) }];
+        events.extend(self.failed(self.site, problem.reason, &problem.message));
+        Some(events)
+    }
+
+    /// Fails a previewed order if the agent finds other disks than the preview has shown.
+    fn other_disks(&self, result: &StepResult) -> Option<Vec<Event>> {
+        let StepResult::Agent(inventory) = result else { return None };
+        let shown = Some(self.node.disks())
+            .filter(|it| !it.is_empty() && self.site.facts(self.node.id).expects_disks)?;
+        let hints = self
+            .node
+            .deployment
+            .as_ref()
+            .filter(|_| self.site.root_disk(self.node).is_none())
+            .map(|it| &it.spec.root_device);
+        let is_selected =
+            |disk: &Disk| hints.map(|hints| selected(hints, std::slice::from_ref(disk)).len());
+        let disk = inventory
+            .disks
+            .iter()
+            .find(|disk| {
+                disk.find_in(shown).is_none_or(|old| is_selected(old) != is_selected(disk))
+            })
+            .or_else(|| inventory.disks.get(shown.len()))
+            .or_else(|| {
+                shown.iter().find(|disk| {
+                    !inventory.disks.is_empty() && disk.find_in(&inventory.disks).is_none()
+                })
+            })?;
+        let message = format!("disk {disk} is not as the preview showed; nothing was written");
+        let mut events = vec![Event::InventoryRecorded { inventory: Box::new(inventory.clone()) }];
+        events.extend(self.failed(self.site, Reason::DisksChanged.as_str(), &message));
+        Some(events)
+    }
+}
+
+fn inventory_of(result: &StepResult) -> Option<&Inventory> {
+    match result {
+        StepResult::Agent(inventory) => Some(inventory),
+        StepResult::Inspected(inspected) => Some(&inspected.inventory),
+        StepResult::Done
+        | StepResult::Power(_)
+        | StepResult::Image(_)
+        | StepResult::Written(_)
+        | StepResult::Erased(_)
+        | StepResult::ErasedDevices(_)
+        | StepResult::Raid(_)
+        | StepResult::Volumes(_)
+        | StepResult::Plugin(_)
+        | StepResult::Pinned(_)
+        | StepResult::Installed(_)
+        | StepResult::Kickstart(_)
+        | StepResult::AgentKept { .. }
+        | StepResult::Firmware { .. } => None,
+    }
+}
+
+fn firmware_of(result: &StepResult) -> Option<&Firmware> {
+    if let StepResult::Inspected(inspected) = result {
+        return inspected.firmware.as_ref();
+    }
+    if let StepResult::Firmware { firmware, .. } = result { Some(firmware) } else { None }
+}
+
+/// The node's own fields as an inspection leaves them, if it changes any.
+fn changed(node: &Node, changes: &[FieldChange]) -> Option<Event> {
+    let (mut name, mut spec) = (node.name.clone(), NodeSpec::clone(&node.spec));
+    changes.iter().for_each(|change| change.apply(&mut name, &mut spec));
+    (spec != *node.spec).then(|| Event::NodeUpdated { name, spec: Arc::new(spec) })
+}
+
+/// What was put on the machine is nothing that the next user should get.
+fn instance_info_cleared(node: &Node) -> Option<Event> {
+    if node.spec.instance_info.is_empty() && node.spec.instance_name.is_empty() {
+        return None;
+    }
+    let spec = NodeSpec {
+        instance_info: JsonMap::new(),
+        instance_name: String::new(),
+        ..NodeSpec::clone(&node.spec)
+    };
+    Some(Event::NodeUpdated { name: node.name.clone(), spec: Arc::new(spec) })
+}
+
+/// What a machine is made of has events of its own; it is not stored twice.
+fn recorded(result: &StepResult) -> StepResult {
+    if let StepResult::Firmware { power, .. } = result {
+        return StepResult::Power(*power);
+    }
+    // An agent that has called back runs on a machine that is on.
+    match inventory_of(result) {
+        Some(inventory) if inventory.is_from_bmc() => StepResult::Done,
+        Some(_) => StepResult::Power(PowerState::On),
+        None => result.clone(),
+    }
+}
+
+fn moved(from: ProvisionState, trigger: Trigger) -> Option<Event> {
+    let to = from.after(trigger)?;
+    Some(Event::ProvisionStateChanged { from, to, trigger, target: to.target() })
+}

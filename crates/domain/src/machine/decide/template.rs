@@ -1,0 +1,36 @@
+//! Deploy templates and runbooks. What runs already has its steps, whatever becomes of the list that they were from.
+
+use super::Decision;
+use crate::machine::{Event, State, Subject};
+use crate::model::Invalid;
+use crate::model::ids::TemplateId;
+use crate::model::template::TemplateSpec;
+
+pub(super) fn create(state: &State, id: TemplateId, spec: &TemplateSpec) -> Decision {
+    spec.check()?;
+    state.templates.check_new(id, spec)?;
+    Ok(vec![(Subject::Template(id), Event::TemplateCreated { spec: Box::new(spec.clone()) })])
+}
+
+pub(super) fn update(
+    state: &State,
+    id: TemplateId,
+    expected: Option<u64>,
+    spec: &TemplateSpec,
+) -> Decision {
+    let kind = state.templates.existing(id)?.spec.kind;
+    if kind != spec.kind {
+        let reason = format!("cannot be changed: it is a {kind}");
+        return Err(Invalid::new("spec.kind", spec.kind.as_str(), reason).into());
+    }
+    spec.check()?;
+    if !state.templates.check_change(id, expected, spec)? {
+        return Ok(Vec::new());
+    }
+    Ok(vec![(Subject::Template(id), Event::TemplateUpdated { spec: Box::new(spec.clone()) })])
+}
+
+pub(super) fn delete(state: &State, id: TemplateId) -> Decision {
+    state.templates.existing(id)?;
+    Ok(vec![(Subject::Template(id), Event::TemplateDeleted {})])
+}

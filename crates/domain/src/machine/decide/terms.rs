@@ -1,0 +1,99 @@
+//! Binds the deployments that a command requests to their disks and content.
+
+use super::{Decision, known};
+use crate::machine::{Event, State, Subject};
+use crate::model::node::{Deployment, Disk, DiskHints, Node};
+use crate::model::order::{Part, Terms};
+use crate::model::{Invalid, Topic};
+
+pub(super) fn apply(state: &State, terms: &Terms, mut events: Vec<(Subject, Event)>) -> Decision {
+    let mut added = Vec::new();
+    // Such an adoption describes another system than the one that the node has on record.
+    let starts_anew = events.iter().any(|(_, event)| matches!(event, Event::DeploymentCleared {}));
+    for (subject, event) in &mut events {
+        added.extend(resolved_for_rollout(state, subject, event));
+        if matches!(event, Event::RolloutCreated { .. }) && *terms != Terms::default() {
+            added.push((
+                subject.clone(),
+                Event::RolloutTermsRecorded { terms: Box::new(terms.clone()) },
+            ));
+        }
+        if let Subject::Node(id) = *subject
+            && let Event::DeploymentRequested { deployment }
+            | Event::StagingRequested { deployment } = event
+        {
+            let node = known(state, id)?;
+            if terms.replaces.is_some()
+                && terms.replaces != node.deployment.as_ref().map(|it| it.id)
+            {
+                let reason = "got another deployment while this request was checked; review it";
+                return Err(Invalid::new("node", &node.label(), reason).into());
+            }
+            added.extend(terms.content.pin(node, deployment).map(|event| (subject.clone(), event)));
+            if let message @ Some(_) = terms.first_boot_warning.clone() {
+                added.push((
+                    subject.clone(),
+                    Event::WarningChanged { topic: Topic::FirstBoot, message },
+                ));
+            }
+            if starts_anew {
+                continue;
+            }
+            if let message @ Some(_) = state.handover_warning(node, deployment) {
+                let event = Event::WarningChanged { topic: Topic::Handover, message };
+                added.push((subject.clone(), event));
+            }
+            if let Some(disk) = kept_disk(state, node, deployment, terms)? {
+                added.push((
+                    subject.clone(),
+                    Event::RootDiskChosen { disk: Box::new(disk), is_kept: true },
+                ));
+            }
+        }
+    }
+    events.extend(added);
+    Ok(events)
+}
+
+/// The root disk of the node's deployment, unless the new one asks for another.
+fn kept_disk(
+    state: &State,
+    node: &Node,
+    new: &Deployment,
+    terms: &Terms,
+) -> Result<Option<Disk>, Invalid> {
+    let kept = state.facts(node.id).system_disk(node).filter(|_| terms.keeps(Part::RootDisk));
+    let Some((disk, old)) = kept else { return Ok(None) };
+    let hints = &new.spec.root_device;
+    if hints.is_empty() || *hints == old.spec.root_device {
+        return Ok(Some(disk));
+    }
+    let hints = DiskHints::parse("root_device", hints)?;
+    if !new.hinted_by_node {
+        return Ok((hints.selects(&disk) && !hints.name_one_disk()).then_some(disk));
+    }
+    if hints.selects(&disk) {
+        return Ok(Some(disk));
+    }
+    let reason = format!(
+        "has changed, and does not match the disk that holds the system, {disk}; give root device \
+         hints with the request, or move the system with --reset root-disk"
+    );
+    Err(Invalid::new("properties.root_device", "", reason))
+}
+
+/// The content that the first node of a rollout resolves applies to all of its nodes.
+fn resolved_for_rollout(
+    state: &State,
+    subject: &Subject,
+    event: &Event,
+) -> Option<(Subject, Event)> {
+    let (Subject::Node(id), Event::StepCompleted { result, .. }) = (subject, event) else {
+        return None;
+    };
+    let node = state.node(*id)?;
+    let (rollout, known) = state.rollout_of(node)?;
+    let mut terms = Box::new(known.clone());
+    terms.content.learn(node, result);
+    (*terms != known).then_some((Subject::Rollout(rollout), Event::RolloutTermsRecorded { terms }))
+}

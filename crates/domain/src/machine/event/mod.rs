@@ -1,0 +1,706 @@
+//! Facts: what is stored, watched and published.
+
+mod name;
+mod record;
+#[cfg(test)]
+mod schema;
+mod subject;
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::allocation::{AllocationOutcome, AllocationSpec};
+use crate::model::chassis::ChassisSpec;
+use crate::model::cleaning::CleaningPolicy;
+use crate::model::conductor::{PublishTarget, Registration};
+use crate::model::ids::{
+    AllocationId, ClusterId, CommandId, ConductorId, Incarnation, NodeId, NodeName, RestorationId,
+};
+use crate::model::inspection::InspectionRuleSpec;
+use crate::model::network::{Move, Placement, Vif};
+use crate::model::node::{
+    BootChangeCause, BootMode, BootOnce, Deployment, Disk, EarlyBoot, Fault, Firmware,
+    ImageChecksum, InstallerStatus, Inventory, MachineHealth, MachineModel, ManagementChange,
+    NodeSpec, Plan, PowerCause, PowerState, PowerTarget, ProvisionState, RequestedStep,
+    StagedImage, StepResult, SystemIdentity, Trigger,
+};
+use crate::model::order::Terms;
+use crate::model::port::PortSpec;
+use crate::model::portgroup::PortgroupSpec;
+use crate::model::progress::Checkpoint;
+use crate::model::rollout::{RolloutPlan, RolloutSpec, Standing};
+use crate::model::site::SiteChange;
+use crate::model::template::TemplateSpec;
+use crate::model::volume::{VolumeConnectorSpec, VolumeTargetSpec};
+use crate::model::{FeatureLevel, Revision, Timestamp, Topic};
+
+pub use self::record::{EventRecord, SealedEvent};
+pub use self::subject::Subject;
+
+/// What happened. Names are stored for ever: never rename or reuse one.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(tag = "type", content = "data")]
+pub enum Event {
+    /// The first event of a cluster.
+    #[serde(rename = "cluster.initialised")]
+    ClusterInitialised {
+        /// Its identity.
+        cluster_id: ClusterId,
+        /// What all of its first members supported.
+        #[serde(default, skip_serializing_if = "FeatureLevel::is_first")]
+        feature_level: FeatureLevel,
+    },
+    /// All members support a higher feature level, which is now in effect.
+    #[serde(rename = "cluster.feature_level_raised")]
+    FeatureLevelRaised {
+        /// What the cluster uses from now on.
+        to: FeatureLevel,
+    },
+    /// The site's erase priorities changed.
+    #[serde(rename = "cluster.cleaning_configured")]
+    CleaningConfigured {
+        /// Applies to cleanings that start from now on.
+        policy: CleaningPolicy,
+    },
+    /// The agent's own steps were added to the plan in progress.
+    #[serde(rename = "node.plan_extended")]
+    PlanExtended {
+        /// Each goes among the pending steps by its priority.
+        steps: Vec<RequestedStep>,
+    },
+    /// The cluster was restored from a backup; events after the backup are lost.
+    #[serde(rename = "cluster.restored")]
+    ClusterRestored {
+        /// Identity of the restoration.
+        restoration: RestorationId,
+        /// The newest event of the backup.
+        from_revision: Revision,
+    },
+    /// A machine was enrolled.
+    #[serde(rename = "node.created")]
+    NodeCreated {
+        /// Its name, if it has one.
+        name: Option<NodeName>,
+        /// As the caller gave it.
+        spec: Arc<NodeSpec>,
+    },
+    /// A node's name or spec changed.
+    #[serde(rename = "node.updated")]
+    NodeUpdated {
+        /// The name from now on.
+        name: Option<NodeName>,
+        /// The spec from now on.
+        spec: Arc<NodeSpec>,
+    },
+    /// A node was deleted.
+    #[serde(rename = "node.deleted")]
+    NodeDeleted {},
+    /// A conductor claimed the node; older epochs are refused from now on.
+    #[serde(rename = "node.claimed")]
+    NodeClaimed {
+        /// Who.
+        conductor: ConductorId,
+        /// Which life of it.
+        incarnation: Incarnation,
+        /// The fencing token.
+        epoch: u64,
+    },
+    /// A conductor released its claim, so another may claim the node.
+    #[serde(rename = "node.released")]
+    NodeReleased {
+        /// The fencing token: what was sent under the claim's own is refused from now on.
+        epoch: u64,
+    },
+    /// The node's provision state changed.
+    #[serde(rename = "node.provision_state_changed")]
+    ProvisionStateChanged {
+        /// The state it left.
+        from: ProvisionState,
+        /// The state it entered.
+        to: ProvisionState,
+        /// The row of the table.
+        trigger: Trigger,
+        /// Where it is heading, if anywhere.
+        target: Option<ProvisionState>,
+    },
+    /// Maintenance mode was turned on, by a caller or because of a fault.
+    #[serde(rename = "node.maintenance_set")]
+    MaintenanceSet {
+        /// Why.
+        reason: String,
+        /// What has to be over for it to end by itself; none while only a person ends it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        fault: Option<Fault>,
+    },
+    /// Maintenance mode was turned off.
+    #[serde(rename = "node.maintenance_cleared")]
+    MaintenanceCleared {
+        /// When the step in progress is given up now; nobody worked on it meanwhile. None when there is none.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        until: Option<Timestamp>,
+    },
+    /// A power change was requested.
+    #[serde(rename = "node.power_requested")]
+    PowerRequested {
+        /// To what.
+        target: PowerTarget,
+        /// When it is given up.
+        until: Timestamp,
+        /// What the machine boots then; what it would anyway, when unset.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        boot_device: Option<BootOnce>,
+    },
+    /// A conductor is about to execute a power request that must not be repeated.
+    #[serde(rename = "node.power_begun")]
+    PowerBegun {},
+    /// The power state changed; `cause` gives the origin of the change.
+    #[serde(rename = "node.power_changed")]
+    PowerChanged {
+        /// Which.
+        state: PowerState,
+        /// Why it is another one than before.
+        #[serde(default, skip_serializing_if = "PowerCause::is_request")]
+        cause: PowerCause,
+    },
+    /// A power change failed.
+    #[serde(rename = "node.power_failed")]
+    PowerFailed {
+        /// What the hardware said.
+        message: String,
+    },
+    /// A change of the indicator LED, virtual media or a boot setting was requested.
+    #[serde(rename = "node.management_requested")]
+    ManagementRequested {
+        /// To what.
+        change: ManagementChange,
+        /// When it is given up.
+        until: Timestamp,
+    },
+    /// The BMC applied the requested management change.
+    #[serde(rename = "node.management_changed")]
+    ManagementChanged {
+        /// What.
+        change: ManagementChange,
+    },
+    /// The requested management change failed.
+    #[serde(rename = "node.management_failed")]
+    ManagementFailed {
+        /// What.
+        change: ManagementChange,
+        /// What the hardware said.
+        message: String,
+    },
+    /// The BMC reported a new system UUID or serial numbers.
+    #[serde(rename = "node.identity_recorded")]
+    IdentityRecorded {
+        /// System UUID and serial numbers.
+        identity: SystemIdentity,
+    },
+    /// The BMC reported a new vendor, product or architecture.
+    #[serde(rename = "node.model_recorded")]
+    ModelRecorded {
+        /// Vendor, product and architecture.
+        model: MachineModel,
+    },
+    /// The agent is being booted while the image is prepared.
+    #[serde(rename = "node.early_boot_advanced")]
+    EarlyBootAdvanced {
+        /// `started` or `powered_on`.
+        phase: EarlyBoot,
+    },
+    /// An image is to be written ahead of a deployment.
+    #[serde(rename = "node.staging_requested")]
+    StagingRequested {
+        /// The image and its disk, in the form of a deployment.
+        deployment: Box<Deployment>,
+    },
+    /// Staging has ended.
+    #[serde(rename = "node.staging_ended")]
+    StagingEnded {
+        /// The image that is on the disk; null if staging failed or was aborted.
+        image: Option<Box<StagedImage>>,
+    },
+    /// The deployed system reported in.
+    #[serde(rename = "node.instance_booted")]
+    InstanceBooted {
+        /// Its IP addresses.
+        addresses: Vec<IpAddr>,
+    },
+    /// The BMC reported a new overall health: `OK`, `Warning` or `Critical`.
+    #[serde(rename = "node.health_changed")]
+    HealthChanged {
+        /// The new one.
+        health: MachineHealth,
+    },
+    /// A conductor put a token into the virtual media from which the machine boots its agent.
+    #[serde(rename = "node.boot_token_issued")]
+    BootTokenIssued {
+        /// SHA-256 of the token, in hexadecimal.
+        token_digest: String,
+    },
+    /// An agent's lookup was refused, because its evidence matched the node only in part.
+    #[serde(rename = "node.lookup_conflict_recorded")]
+    LookupConflictRecorded {
+        /// The conflict and its remedy.
+        message: String,
+    },
+    /// The machine's boot mode was changed for a deployment, or found to differ from the recorded one.
+    #[serde(rename = "node.boot_mode_changed")]
+    BootModeChanged {
+        /// The mode from now on.
+        mode: BootMode,
+        /// The cause of the change.
+        cause: BootChangeCause,
+    },
+    /// Secure Boot was changed for a deployment, or found to differ from the recorded state.
+    #[serde(rename = "node.secure_boot_changed")]
+    SecureBootChanged {
+        /// Whether it is enabled from now on.
+        enabled: bool,
+        /// The cause of the change.
+        cause: BootChangeCause,
+    },
+    /// A deployment was accepted.
+    #[serde(rename = "node.deployment_requested")]
+    DeploymentRequested {
+        /// The request, as it stays.
+        deployment: Box<Deployment>,
+    },
+    /// A rescue was accepted.
+    #[serde(rename = "node.rescue_requested")]
+    RescueRequested {
+        /// Of user `rescue`, as crypt(3) has it.
+        password_hash: String,
+    },
+    /// The node's deployment was removed.
+    #[serde(rename = "node.deployment_cleared")]
+    DeploymentCleared {},
+    /// A plan of steps was recorded.
+    #[serde(rename = "node.plan_started")]
+    PlanStarted {
+        /// The plan.
+        plan: Box<Plan>,
+    },
+    /// A provision verb aborted the plan.
+    #[serde(rename = "node.plan_aborted")]
+    PlanAborted {
+        /// What was said about it.
+        message: String,
+    },
+    /// A conductor began a step, or took it over.
+    #[serde(rename = "node.step_started")]
+    StepStarted {
+        /// Place in the plan.
+        index: usize,
+        /// Full name, `interface.step`.
+        step: String,
+        /// 1 the first time.
+        attempt: u32,
+        /// When it is given up.
+        until: Timestamp,
+    },
+    /// A step succeeded.
+    #[serde(rename = "node.step_completed")]
+    StepCompleted {
+        /// Place in the plan.
+        index: usize,
+        /// Full name, `interface.step`.
+        step: String,
+        /// What it found out or did.
+        result: Box<StepResult>,
+    },
+    /// A step failed, which ends the plan.
+    #[serde(rename = "node.step_failed")]
+    StepFailed {
+        /// Place in the plan.
+        index: usize,
+        /// Full name, `interface.step`.
+        step: String,
+        /// Stable reason, such as `IMAGE_CHECKSUM_MISMATCH`.
+        reason: String,
+        /// For a person.
+        message: String,
+    },
+    /// An agent looked the node up and holds its token.
+    #[serde(rename = "node.agent_bound")]
+    AgentBound {
+        /// SHA-256 of the token, hexadecimal.
+        token_digest: String,
+    },
+    /// The machine is about to reboot; the previous agent is no longer trusted.
+    #[serde(rename = "node.agent_reset")]
+    AgentReset {},
+    /// The installer on the machine reported its status.
+    #[serde(rename = "node.installer_reported")]
+    InstallerReported {
+        /// How far.
+        status: InstallerStatus,
+        /// In its own words.
+        message: String,
+    },
+    /// The hardware inventory was recorded.
+    #[serde(rename = "node.inventory_recorded")]
+    InventoryRecorded {
+        /// As the agent reported it.
+        inventory: Box<Inventory>,
+    },
+    /// Firmware versions and BIOS settings were recorded.
+    #[serde(rename = "node.firmware_recorded")]
+    FirmwareRecorded {
+        /// As the BMC told it.
+        firmware: Box<Firmware>,
+    },
+    /// A port was created.
+    #[serde(rename = "port.created")]
+    PortCreated {
+        /// As the caller gave it.
+        spec: Box<PortSpec>,
+    },
+    /// A port was updated.
+    #[serde(rename = "port.updated")]
+    PortUpdated {
+        /// The spec from now on.
+        spec: Box<PortSpec>,
+    },
+    /// A port was deleted.
+    #[serde(rename = "port.deleted")]
+    PortDeleted {},
+    /// A port group was created.
+    #[serde(rename = "portgroup.created")]
+    PortgroupCreated {
+        /// As the caller gave it.
+        spec: Box<PortgroupSpec>,
+    },
+    /// A port group was updated.
+    #[serde(rename = "portgroup.updated")]
+    PortgroupUpdated {
+        /// The spec from now on.
+        spec: Box<PortgroupSpec>,
+    },
+    /// A port group was deleted.
+    #[serde(rename = "portgroup.deleted")]
+    PortgroupDeleted {},
+    /// A volume target was created.
+    #[serde(rename = "volume_target.created")]
+    VolumeTargetCreated {
+        /// As the caller gave it.
+        spec: Box<VolumeTargetSpec>,
+    },
+    /// A volume target was updated.
+    #[serde(rename = "volume_target.updated")]
+    VolumeTargetUpdated {
+        /// The spec from now on.
+        spec: Box<VolumeTargetSpec>,
+    },
+    /// A volume target was deleted.
+    #[serde(rename = "volume_target.deleted")]
+    VolumeTargetDeleted {},
+    /// A volume connector was created.
+    #[serde(rename = "volume_connector.created")]
+    VolumeConnectorCreated {
+        /// As the caller gave it.
+        spec: Box<VolumeConnectorSpec>,
+    },
+    /// A volume connector was updated.
+    #[serde(rename = "volume_connector.updated")]
+    VolumeConnectorUpdated {
+        /// The spec from now on.
+        spec: Box<VolumeConnectorSpec>,
+    },
+    /// A volume connector was deleted.
+    #[serde(rename = "volume_connector.deleted")]
+    VolumeConnectorDeleted {},
+    /// A chassis was created.
+    #[serde(rename = "chassis.created")]
+    ChassisCreated {
+        /// As the caller gave it.
+        spec: Box<ChassisSpec>,
+    },
+    /// A chassis was updated.
+    #[serde(rename = "chassis.updated")]
+    ChassisUpdated {
+        /// The spec from now on.
+        spec: Box<ChassisSpec>,
+    },
+    /// A chassis was deleted.
+    #[serde(rename = "chassis.deleted")]
+    ChassisDeleted {},
+    /// An allocation was created; `outcome` holds its node or its error.
+    #[serde(rename = "allocation.created")]
+    AllocationCreated {
+        /// As the caller gave it.
+        spec: Box<AllocationSpec>,
+        /// What came of it.
+        outcome: AllocationOutcome,
+    },
+    /// An allocation's name or `extra` changed.
+    #[serde(rename = "allocation.updated")]
+    AllocationUpdated {
+        /// The spec from now on.
+        spec: Box<AllocationSpec>,
+    },
+    /// An allocation was deleted.
+    #[serde(rename = "allocation.deleted")]
+    AllocationDeleted {},
+    /// A deploy template or a runbook was created.
+    #[serde(rename = "template.created")]
+    TemplateCreated {
+        /// As the caller gave it.
+        spec: Box<TemplateSpec>,
+    },
+    /// A deploy template or a runbook changed.
+    #[serde(rename = "template.updated")]
+    TemplateUpdated {
+        /// The spec from now on.
+        spec: Box<TemplateSpec>,
+    },
+    /// A deploy template or a runbook was deleted.
+    #[serde(rename = "template.deleted")]
+    TemplateDeleted {},
+    /// An inspection rule was created.
+    #[serde(rename = "inspection_rule.created")]
+    InspectionRuleCreated {
+        /// As the caller gave it.
+        spec: Box<InspectionRuleSpec>,
+    },
+    /// An inspection rule changed.
+    #[serde(rename = "inspection_rule.updated")]
+    InspectionRuleUpdated {
+        /// The spec from now on.
+        spec: Box<InspectionRuleSpec>,
+    },
+    /// An inspection rule was deleted.
+    #[serde(rename = "inspection_rule.deleted")]
+    InspectionRuleDeleted {},
+    /// A rollout was created and its nodes were selected.
+    #[serde(rename = "rollout.created")]
+    RolloutCreated {
+        /// As the caller gave it.
+        spec: Box<RolloutSpec>,
+        /// Who takes part.
+        plan: Box<RolloutPlan>,
+    },
+    /// A rollout started to deploy a node.
+    #[serde(rename = "rollout.node_begun")]
+    RolloutNodeBegun {
+        /// Which.
+        node: NodeId,
+    },
+    /// A rollout's deployment of a node succeeded or failed.
+    #[serde(rename = "rollout.node_ended")]
+    RolloutNodeEnded {
+        /// Which.
+        node: NodeId,
+        /// Why it is not done, if it is not.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        failure: Option<String>,
+    },
+    /// A rollout was resumed, paused, stopped, aborted or completed.
+    #[serde(rename = "rollout.state_changed")]
+    RolloutStateChanged {
+        /// How it stands from now on.
+        #[serde(flatten)]
+        standing: Standing,
+    },
+    /// An old, ended rollout was removed from the state; its events remain.
+    #[serde(rename = "rollout.forgotten")]
+    RolloutForgotten {},
+    /// The node was assigned to an allocation.
+    #[serde(rename = "node.allocated")]
+    NodeAllocated {
+        /// Whose.
+        allocation: AllocationId,
+    },
+    /// The node was released from its allocation.
+    #[serde(rename = "node.returned")]
+    NodeReturned {},
+    /// A conductor started.
+    #[serde(rename = "conductor.registered")]
+    ConductorRegistered {
+        /// What it said of itself.
+        registration: Box<Registration>,
+    },
+    /// A conductor's lease expired.
+    #[serde(rename = "conductor.lost")]
+    ConductorLost {},
+    /// A conductor shut down cleanly.
+    #[serde(rename = "conductor.unregistered")]
+    ConductorUnregistered {},
+    /// A conductor started to drain: it hands over its nodes and gets no new ones.
+    #[serde(rename = "conductor.drain_started")]
+    ConductorDrainStarted {},
+    /// A drained conductor was resumed.
+    #[serde(rename = "conductor.drain_ended")]
+    ConductorDrainEnded {},
+    /// A part of the running step is done, and is not repeated after a takeover.
+    #[serde(rename = "node.checkpoint_reached")]
+    CheckpointReached {
+        /// The part.
+        checkpoint: Checkpoint,
+    },
+    /// A step has recorded what it read back, or why it could not verify its result.
+    #[serde(rename = "node.step_noted")]
+    StepNoted {
+        /// The step's position in the plan.
+        index: usize,
+        /// The finding. It starts with `not verified` if the result is unknown.
+        note: String,
+    },
+    /// An erase step has reported the result for each medium.
+    #[serde(rename = "node.erasure_recorded")]
+    ErasureRecorded {
+        /// The report.
+        report: Arc<crate::model::erasure::EraseReport>,
+    },
+    /// A warning about the node was raised or cleared.
+    #[serde(rename = "node.warning_changed")]
+    WarningChanged {
+        /// The subject of the warning.
+        topic: Topic,
+        /// The warning, or null if it is cleared.
+        message: Option<String>,
+    },
+    /// The agent reported the identity in the machine's firmware.
+    #[serde(rename = "node.agent_identified")]
+    AgentIdentified {
+        /// The identity.
+        identity: SystemIdentity,
+    },
+    /// An operator accepted another machine or board for the node.
+    #[serde(rename = "node.machine_accepted")]
+    MachineAccepted {
+        /// The identity that its BMC reports.
+        identity: SystemIdentity,
+    },
+    /// The idle timeout will not power the machine off.
+    #[serde(rename = "node.idle_timeout_cancelled")]
+    IdleTimeoutCancelled {
+        /// The reason for the cancellation.
+        reason: String,
+    },
+    /// A machine that a backup has as unused was found off, with empty disks.
+    #[serde(rename = "node.vacancy_confirmed")]
+    VacancyConfirmed {},
+    /// An operator released the node after a restore.
+    #[serde(rename = "node.hold_released")]
+    HoldReleased {
+        /// Whether its pending work continues. Otherwise that is cancelled.
+        resume: bool,
+    },
+    /// A node changed hands before its turn, and is not deployed.
+    #[serde(rename = "rollout.node_skipped")]
+    RolloutNodeSkipped {
+        /// The node.
+        node: NodeId,
+        /// What changed.
+        reason: String,
+    },
+    /// The deployment writes to this disk and to no other.
+    #[serde(rename = "node.root_disk_chosen")]
+    RootDiskChosen {
+        /// The disk.
+        disk: Box<Disk>,
+        /// Whether it is that of the previous deployment.
+        is_kept: bool,
+    },
+    /// The terms of all of the rollout's deployments were recorded.
+    #[serde(rename = "rollout.terms_recorded")]
+    RolloutTermsRecorded {
+        /// The terms.
+        terms: Box<Terms>,
+    },
+    /// The deployment's checksum file was read, for an image that the agent downloads itself.
+    #[serde(rename = "node.source_resolved")]
+    SourceResolved {
+        /// The digest that it lists.
+        checksum: ImageChecksum,
+    },
+    /// An image cache has computed the raw digest of the deployment's image.
+    #[serde(rename = "node.image_digest_recorded")]
+    ImageDigestRecorded {
+        /// The digest, in hexadecimal.
+        digest: String,
+    },
+    /// The site's default for `automated_clean` changed.
+    #[serde(rename = "cluster.automated_clean_set")]
+    AutomatedCleanSet {
+        /// Whether nodes without a setting of their own are cleaned.
+        enabled: bool,
+    },
+    /// The node has its previous deployment again: the failed operation had destroyed nothing.
+    #[serde(rename = "node.deployment_reverted")]
+    DeploymentReverted {},
+    /// A conductor accepts boot reports at another URL.
+    #[serde(rename = "cluster.http_url_changed")]
+    HttpUrlChanged {
+        /// The conductor.
+        conductor: ConductorId,
+        /// The base URL of its `[http]`, if it has one.
+        url: Option<String>,
+    },
+    /// A setting, host, token, rotation, image name or pin of the site changed.
+    #[serde(rename = "cluster.site_changed")]
+    SiteChanged {
+        /// The changed entry.
+        change: Box<SiteChange>,
+    },
+    /// The conductor was removed from the list. It may register again.
+    #[serde(rename = "conductor.forgotten")]
+    ConductorForgotten {},
+    /// The conductor started or stopped publishing events.
+    #[serde(rename = "conductor.publishing_changed")]
+    PublishingChanged {
+        /// The servers that it publishes to, if any.
+        target: Option<PublishTarget>,
+    },
+    /// The order came with a preview's facts, and they still held.
+    #[serde(rename = "node.preview_confirmed")]
+    PreviewConfirmed {
+        /// The facts.
+        facts: String,
+    },
+    /// A conductor has drawn the secret for a machine's URLs.
+    #[serde(rename = "node.url_secret_chosen")]
+    UrlSecretChosen {
+        /// The deployment. Without one, the URLs are those of the node's own deploy ramdisk.
+        deployment: Option<CommandId>,
+        /// The secret.
+        secret: String,
+    },
+    /// The node's switch ports are about to be changed.
+    #[serde(rename = "node.network_move_started")]
+    NetworkMoveStarted {
+        /// The settings to undo and to apply.
+        change: Box<Move>,
+    },
+    /// The node's switch ports are on a network.
+    #[serde(rename = "node.network_move_finished")]
+    NetworkMoveFinished {
+        /// The network and the applied settings.
+        placement: Box<Placement>,
+    },
+    /// The ports of a node without a plan could not be moved to where they belong.
+    #[serde(rename = "node.network_move_failed")]
+    NetworkMoveFailed {
+        /// The cause.
+        message: String,
+    },
+    /// The network interface changed, so the settings of the switch ports are no longer known.
+    #[serde(rename = "node.network_forgotten")]
+    NetworkForgotten {},
+    /// A tenant's Neutron port was attached.
+    #[serde(rename = "node.vif_attached")]
+    VifAttached {
+        /// The Neutron port, and the node's port or port group.
+        vif: Vif,
+    },
+    /// A tenant's Neutron port was detached.
+    #[serde(rename = "node.vif_detached")]
+    VifDetached {
+        /// The UUID of the Neutron port.
+        id: String,
+    },
+}

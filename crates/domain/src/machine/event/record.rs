@@ -1,0 +1,151 @@
+//! An event's record: its place in history, its bytes, and the hash chain that makes that history tamper-evident.
+
+use std::io::{self, Write};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::machine::{Event, Subject};
+use crate::model::erasure::ChainedReport;
+use crate::model::ids::CommandId;
+use crate::model::{EventHash, Revision, Timestamp};
+
+/// A fact with everything that says where it came from.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct EventRecord {
+    /// Its place in the cluster's history.
+    pub revision: Revision,
+    /// What it is about.
+    pub subject: Subject,
+    /// Its place in the subject's history: gapless, from 1. The subject's version from then on.
+    pub sequence: u64,
+    /// When the command that caused it was taken.
+    pub at: Timestamp,
+    /// Who sent that command. What a rollout does then is done in the name of who asked for the rollout.
+    pub actor: String,
+    /// That command.
+    pub command_id: CommandId,
+    /// What happened.
+    pub event: Event,
+}
+
+/// Most records are shorter.
+const RECORD_BYTES_USUAL: usize = 512;
+
+impl EventRecord {
+    /// The bytes that are stored, hashed and published: one JSON object.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(RECORD_BYTES_USUAL);
+        self.write(&mut bytes).expect("records hold only strings, numbers and string-keyed maps");
+        bytes
+    }
+
+    /// What `Serialize` writes, without looking through names and ids for what has to be escaped: they are half of a record.
+    fn write(&self, out: &mut Vec<u8>) -> io::Result<()> {
+        let Self { revision, subject, sequence, at, actor, command_id, event } = self;
+        out.write_all(br#"{"revision":"#)?;
+        serde_json::to_writer(&mut *out, revision)?;
+        out.write_all(br#","subject":"#)?;
+        if let Some(id) = subject.uuid() {
+            out.push(b'"');
+            out.write_all(subject.kind().as_bytes())?;
+            out.push(b'/');
+            put_uuid(out, id);
+            out.push(b'"');
+        } else {
+            serde_json::to_writer(&mut *out, subject)?;
+        }
+        out.write_all(br#","sequence":"#)?;
+        serde_json::to_writer(&mut *out, sequence)?;
+        out.write_all(br#","at":"#)?;
+        serde_json::to_writer(&mut *out, at)?;
+        out.write_all(br#","actor":"#)?;
+        serde_json::to_writer(&mut *out, actor)?;
+        out.write_all(br#","command_id":""#)?;
+        put_uuid(out, command_id.as_uuid());
+        out.write_all(br#"","event":"#)?;
+        serde_json::to_writer(&mut *out, event)?;
+        out.write_all(b"}")
+    }
+
+    /// The subject of stored bytes, without decoding the rest.
+    ///
+    /// # Errors
+    /// As [`Self::decode`].
+    pub fn subject_of(bytes: &[u8]) -> Result<Subject, serde_json::Error> {
+        // `{"revision":1,"subject":"node/…"`, as `write` has it.
+        let text = bytes.split(|byte| *byte == b'"').nth(5).filter(|text| !text.contains(&b'\\'));
+        match text.and_then(|text| std::str::from_utf8(text).ok()?.parse().ok()) {
+            Some(subject) => Ok(subject),
+            None => Self::decode(bytes).map(|record| record.subject),
+        }
+    }
+
+    /// Reads stored bytes.
+    ///
+    /// # Errors
+    /// When they are not a record this version knows: a newer version wrote them, or the disk is damaged.
+    pub fn decode(bytes: &[u8]) -> Result<Self, serde_json::Error> {
+        serde_json::from_slice(bytes)
+    }
+}
+
+fn put_uuid(out: &mut Vec<u8>, id: Uuid) {
+    out.extend_from_slice(id.hyphenated().encode_lower(&mut Uuid::encode_buffer()).as_bytes());
+}
+
+/// A record, its bytes and its place in the hash chain.
+#[derive(Debug, Clone, PartialEq)]
+pub struct SealedEvent {
+    /// The fact.
+    pub record: EventRecord,
+    /// Its encoding; what `hash` covers.
+    pub bytes: Vec<u8>,
+    /// Chained over the event before.
+    pub hash: EventHash,
+}
+
+impl ChainedReport {
+    /// The report in an event, if it has one.
+    #[must_use]
+    pub fn of(record: &EventRecord, hash: EventHash) -> Option<Self> {
+        let Event::ErasureRecorded { report } = &record.event else { return None };
+        Some(Self {
+            report: Arc::clone(report),
+            at: record.at,
+            revision: record.revision,
+            hash,
+            is_outdated: false,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn a_record_is_encoded_as_serde_would(
+            subject in "cluster|conductor/[a-z.]{1,9}|(node|port|rollout)/[0-9a-f]{32}",
+            actor in "(?s).*",
+            (revision, sequence, micros, id) in any::<(u64, u64, u64, u128)>(),
+        ) {
+            let record = EventRecord {
+                revision: Revision(revision),
+                subject: subject.parse().unwrap(),
+                sequence,
+                at: Timestamp::from_micros(micros),
+                event: Event::PowerFailed { message: actor.clone() },
+                actor,
+                command_id: CommandId::new(Uuid::from_u128(id)),
+            };
+            prop_assert_eq!(record.encode(), serde_json::to_vec(&record).unwrap());
+        }
+    }
+}

@@ -1,0 +1,322 @@
+//! Folding events into the state. Holds no rules: what an event says, is so.
+
+mod node;
+mod rollout;
+
+use std::sync::Arc;
+
+use crate::machine::{Event, EventRecord, Facts, Restored, SealedEvent, State, Subject, Tip};
+use crate::model::allocation::Allocation;
+use crate::model::conductor::{Conductor, Registration};
+use crate::model::ids::{AllocationId, CommandId, ConductorId, NodeId, NodeName};
+use crate::model::node::{
+    EarlyBoot, Machine, Management, Node, NodeSpec, Power, Provision, ProvisionState,
+};
+use crate::model::{FeatureLevel, Timestamp};
+
+/// What a resource is after an event; none when it is no more.
+macro_rules! described {
+    ($record:ident, $created:ident, $updated:ident) => {
+        if let Event::$created { spec } | Event::$updated { spec } = &$record.event {
+            Some(&**spec)
+        } else {
+            None
+        }
+    };
+}
+
+impl State {
+    /// Folds a stored event: how replicas follow, and how history is replayed.
+    ///
+    /// # Panics
+    /// When the event does not follow the newest one, which is a defect of whoever delivered it.
+    pub fn evolve(&mut self, sealed: &SealedEvent) {
+        assert_eq!(
+            sealed.record.revision,
+            self.tip.revision.next(),
+            "events must be folded in order"
+        );
+        self.now = self.now.max(sealed.record.at);
+        self.fold(&sealed.record);
+        self.fold_erasure(&sealed.record, sealed.hash);
+        self.tip = Tip { revision: sealed.record.revision, hash: sealed.hash };
+    }
+
+    pub(crate) fn seal(
+        &mut self,
+        actor: &str,
+        command_id: CommandId,
+        subject: Subject,
+        event: Event,
+    ) -> SealedEvent {
+        let record = EventRecord {
+            revision: self.tip.revision.next(),
+            sequence: self.version_of(&subject) + 1,
+            subject,
+            at: self.now,
+            actor: actor.to_owned(),
+            command_id,
+            event,
+        };
+        let bytes = record.encode();
+        let hash = self.tip.hash.chain(&bytes);
+        let sealed = SealedEvent { record, bytes, hash };
+        self.evolve(&sealed);
+        sealed
+    }
+
+    /// What some subjects were like after these records, which hold each one's from its first, in order. Knows nothing of
+    /// any other subject and has no tip: it is there to be looked at.
+    pub fn of_subjects<'a>(records: impl IntoIterator<Item = &'a EventRecord>) -> Self {
+        let mut state = Self::default();
+        for record in records {
+            state.now = state.now.max(record.at);
+            state.fold(record);
+        }
+        state
+    }
+
+    pub(crate) fn fold(&mut self, record: &EventRecord) {
+        match &record.subject {
+            Subject::Cluster => self.fold_cluster(record),
+            Subject::Node(id) => self.fold_node(*id, record),
+            Subject::Conductor(id) => self.fold_conductor(id, record),
+            Subject::Allocation(id) => self.fold_allocation(*id, record),
+            Subject::Port(id) => {
+                self.ports.fold(*id, described!(record, PortCreated, PortUpdated), record);
+            }
+            Subject::Portgroup(id) => {
+                let spec = described!(record, PortgroupCreated, PortgroupUpdated);
+                self.portgroups.fold(*id, spec, record);
+            }
+            Subject::VolumeTarget(id) => {
+                let spec = described!(record, VolumeTargetCreated, VolumeTargetUpdated);
+                self.volume_targets.fold(*id, spec, record);
+            }
+            Subject::VolumeConnector(id) => {
+                let spec = described!(record, VolumeConnectorCreated, VolumeConnectorUpdated);
+                self.volume_connectors.fold(*id, spec, record);
+            }
+            Subject::Chassis(id) => {
+                let spec = described!(record, ChassisCreated, ChassisUpdated);
+                self.chassis.fold(*id, spec, record);
+            }
+            Subject::Template(id) => {
+                self.templates.fold(
+                    *id,
+                    described!(record, TemplateCreated, TemplateUpdated),
+                    record,
+                );
+            }
+            Subject::InspectionRule(id) => {
+                let spec = described!(record, InspectionRuleCreated, InspectionRuleUpdated);
+                self.inspection_rules.fold(*id, spec, record);
+            }
+            Subject::Rollout(id) => self.fold_rollout(*id, record),
+        }
+    }
+
+    fn fold_cluster(&mut self, record: &EventRecord) {
+        if let Event::ClusterInitialised { cluster_id, feature_level } = &record.event {
+            self.cluster_id = Some(*cluster_id);
+            self.feature_level = *feature_level;
+        }
+        if let Event::FeatureLevelRaised { to } = &record.event {
+            self.feature_level = *to;
+        }
+        if let Event::CleaningConfigured { policy } = &record.event {
+            self.cleaning = *policy;
+        }
+        if let Event::ClusterRestored { restoration, from_revision } = &record.event {
+            self.restored = Some(Restored { id: *restoration, from_revision: *from_revision });
+            if self.feature_level >= FeatureLevel::BINDS_ORDERS {
+                self.hold_all();
+                // The hosts may have newer credentials, and a join token may have been used since.
+                let site = Arc::make_mut(&mut self.site);
+                site.rotations.clear();
+                site.join_tokens.clear();
+            }
+        }
+        if let Event::SiteChanged { change } = &record.event {
+            Arc::make_mut(&mut self.site).fold(change);
+        }
+        if let Event::AutomatedCleanSet { enabled } = record.event {
+            self.automated_clean = Some(enabled);
+        }
+        if let Event::HttpUrlChanged { conductor, url } = &record.event {
+            self.http_urls.remove(conductor);
+            self.http_urls.extend(url.clone().map(|url| (conductor.clone(), url)));
+        }
+        self.cluster_version = record.sequence;
+    }
+
+    fn fold_node(&mut self, id: NodeId, record: &EventRecord) {
+        self.fold_step_progress(id, &record.event);
+        let saves_boots = self.feature_level >= FeatureLevel::SAVES_BOOTS;
+        let Self { nodes, indexes, .. } = self;
+        if let Event::NodeCreated { name, spec } = &record.event {
+            indexes.rename(id, None, name.as_ref());
+            indexes.adopt(id, None, spec.parent_node);
+            indexes.update_bmc(id, None, Some(spec));
+            indexes.identify(id, None, spec.system_uuid());
+            indexes.recount(None, Some(ProvisionState::Enroll));
+            nodes.insert(id, Arc::new(created(id, name.clone(), Arc::clone(spec), record.at)));
+        }
+        if matches!(record.event, Event::NodeDeleted {}) {
+            if let Some(node) = nodes.remove(&id) {
+                indexes.rename(id, node.name.as_ref(), None);
+                indexes.adopt(id, node.spec.parent_node, None);
+                indexes.update_bmc(id, Some(&node.spec), None);
+                indexes.identify(id, node.system_uuid(), None);
+                indexes.recount(Some(node.provision.state), None);
+            }
+            indexes.offer(id, None);
+            self.deleted_nodes.insert(id, record.sequence);
+            self.facts.remove(&id);
+            return;
+        }
+        let node = nodes.get_mut(&id).expect("a node's first event creates it");
+        let node = Arc::make_mut(node);
+        if let Event::NodeUpdated { name, spec } = &record.event {
+            indexes.rename(id, node.name.as_ref(), name.as_ref());
+            indexes.adopt(id, node.spec.parent_node, spec.parent_node);
+            indexes.update_bmc(id, Some(&node.spec), Some(spec));
+        }
+        if let Event::ProvisionStateChanged { from, to, .. } = &record.event {
+            indexes.recount(Some(node.provision.state), Some(*to));
+            if saves_boots && *from == ProvisionState::Available && to.is_transient() {
+                node.machine.early_boot = Some(EarlyBoot::Allowed);
+            }
+        }
+        let may_change_uuid = matches!(
+            record.event,
+            Event::NodeUpdated { .. }
+                | Event::IdentityRecorded { .. }
+                | Event::MachineAccepted { .. }
+        );
+        let old_uuid = may_change_uuid.then(|| node.system_uuid());
+        if self.feature_level >= FeatureLevel::BINDS_ORDERS {
+            let mut facts = self.facts.remove(&id).map(Arc::unwrap_or_clone).unwrap_or_default();
+            facts.fold(node, &record.event, record.at);
+            facts.fold_use_of_disks(record);
+            facts.fold_firmware(&record.event);
+            if facts != Facts::default() {
+                self.facts.insert(id, Arc::new(facts));
+            }
+        } else {
+            node.fold(&record.event, record.at);
+        }
+        if let Some(old_uuid) = old_uuid {
+            indexes.identify(id, old_uuid, node.system_uuid());
+        }
+        if matches!(record.event, Event::FirmwareRecorded { .. }) {
+            node.firmware = Some(record.revision);
+        }
+        node.version = record.sequence;
+        node.updated_at = record.at;
+        indexes.offer(id, node.place_in_line());
+    }
+
+    fn fold_allocation(&mut self, id: AllocationId, record: &EventRecord) {
+        if let Event::AllocationCreated { spec, outcome } = &record.event {
+            if let Some(name) = &spec.name {
+                self.indexes.allocation_by_name.insert(name.clone(), id);
+            }
+            let made = Allocation {
+                id,
+                version: record.sequence,
+                spec: (**spec).clone(),
+                outcome: outcome.clone(),
+                created_at: record.at,
+                updated_at: record.at,
+            };
+            self.deleted_allocations.remove(&id);
+            self.allocations.insert(id, made);
+        }
+        if let Event::AllocationUpdated { spec } = &record.event
+            && let Some(allocation) = self.allocations.get_mut(&id)
+        {
+            let by_name = &mut self.indexes.allocation_by_name;
+            if let Some(before) = &allocation.spec.name {
+                by_name.remove(before);
+            }
+            by_name.extend(spec.name.clone().map(|name| (name, id)));
+            allocation.spec = (**spec).clone();
+            allocation.version = record.sequence;
+            allocation.updated_at = record.at;
+        }
+        if matches!(record.event, Event::AllocationDeleted {}) {
+            let gone = self.allocations.remove(&id);
+            if let Some(name) = gone.and_then(|gone| gone.spec.name) {
+                self.indexes.allocation_by_name.remove(&name);
+            }
+            self.deleted_allocations.insert(id, record.sequence);
+        }
+    }
+
+    fn fold_conductor(&mut self, id: &ConductorId, record: &EventRecord) {
+        if let Event::ConductorRegistered { registration } = &record.event {
+            let draining = self.conductor(id).is_some_and(|known| known.draining);
+            let conductor = Conductor { draining, ..registered(id, registration, record) };
+            self.conductors.insert(id.clone(), conductor);
+            self.forgotten_conductors.remove(id);
+        } else if matches!(record.event, Event::ConductorForgotten {}) {
+            self.conductors.remove(id);
+            self.publishers.remove(id);
+            self.forgotten_conductors.insert(id.clone(), record.sequence);
+        } else if let Some(conductor) = self.conductors.get_mut(id) {
+            if matches!(
+                record.event,
+                Event::ConductorDrainStarted {} | Event::ConductorDrainEnded {}
+            ) {
+                conductor.draining = record.event == Event::ConductorDrainStarted {};
+            } else if let Event::PublishingChanged { target } = record.event {
+                self.publishers.remove(id);
+                self.publishers.extend(target.map(|target| (id.clone(), target)));
+            } else {
+                conductor.online = false;
+                conductor.since = record.at;
+            }
+            conductor.version = record.sequence;
+        }
+        self.rebuild_rings();
+    }
+}
+
+fn registered(id: &ConductorId, registration: &Registration, record: &EventRecord) -> Conductor {
+    Conductor {
+        id: id.clone(),
+        version: record.sequence,
+        registration: registration.clone(),
+        online: true,
+        since: record.at,
+        draining: false,
+    }
+}
+
+fn created(id: NodeId, name: Option<NodeName>, spec: Arc<NodeSpec>, at: Timestamp) -> Node {
+    Node {
+        id,
+        name,
+        version: 0,
+        created_at: at,
+        updated_at: at,
+        spec,
+        provision: Provision { state: ProvisionState::Enroll, since: at, target: None },
+        power: Power::default(),
+        maintenance: None,
+        last_error: None,
+        claim: None,
+        deployment: None,
+        plan: None,
+        agent: None,
+        inventory: None,
+        firmware: None,
+        allocation: None,
+        fault: None,
+        raid: Vec::new(),
+        rescue_password_hash: None,
+        management: Management::default(),
+        machine: Machine::default(),
+    }
+}

@@ -1,0 +1,64 @@
+//! Folding the events of rollouts. Holds no rules.
+
+use std::sync::Arc;
+
+use crate::machine::{Event, EventRecord, State};
+use crate::model::Timestamp;
+use crate::model::ids::RolloutId;
+use crate::model::rollout::{NotDeployed, Rollout, Standing};
+
+impl State {
+    pub(crate) fn fold_rollout(&mut self, id: RolloutId, record: &EventRecord) {
+        if matches!(record.event, Event::RolloutForgotten {}) {
+            self.rollouts.remove(&id);
+            self.rollout_terms.remove(&id);
+            self.forgotten_rollouts.insert(id, record.sequence);
+            return;
+        }
+        if let Event::RolloutTermsRecorded { terms } = &record.event {
+            self.rollout_terms.insert(id, (**terms).clone());
+        }
+        if let Event::RolloutCreated { spec, plan } = &record.event {
+            let (spec, plan) = ((**spec).clone(), (**plan).clone());
+            let rollout = Rollout::new(id, spec, plan, record.actor.clone(), record.at);
+            self.rollouts.insert(id, rollout);
+        }
+        if let Event::RolloutNodeBegun { node } = record.event {
+            self.indexes.rolling.insert((node, id));
+        }
+        if let Event::RolloutNodeEnded { node, .. } = record.event {
+            self.indexes.rolling.remove(&(node, id));
+        }
+        if let Some(rollout) = self.rollouts.get_mut(&id) {
+            rollout.fold(&record.event, record.at);
+            rollout.version = record.sequence;
+            rollout.updated_at = record.at;
+        }
+    }
+}
+
+impl Rollout {
+    fn fold(&mut self, event: &Event, at: Timestamp) {
+        if let Event::RolloutNodeBegun { node } = event {
+            self.begun += 1;
+            self.in_flight.insert(*node);
+        }
+        if let Event::RolloutNodeEnded { node, failure } = event {
+            self.in_flight.remove(node);
+            let failure = failure.clone().map(|reason| NotDeployed { node: *node, reason });
+            self.failures.extend(failure);
+        }
+        if let Event::RolloutNodeSkipped { node, reason } = event {
+            let plan = Arc::make_mut(&mut self.plan);
+            plan.nodes.retain(|other| other != node);
+            plan.skipped.push(NotDeployed { node: *node, reason: reason.clone() });
+        }
+        if let Event::RolloutStateChanged { standing } = event {
+            if *standing == Standing::Running {
+                self.pardoned = self.failures.len();
+            }
+            self.standing = standing.clone();
+            self.since = at;
+        }
+    }
+}

@@ -1,0 +1,24 @@
+//! The state machine: the state, commands, events, `decide` and `evolve`. Imports only the model.
+
+mod apply;
+mod chain;
+mod command;
+mod command_level;
+pub(crate) mod decide;
+mod event;
+mod evolve;
+pub(crate) mod facts;
+mod indexes;
+pub mod outcome;
+mod resources;
+pub mod ring;
+pub mod rules;
+mod state;
+
+pub use self::chain::{BrokenChain, ChainVerifier};
+pub use self::command::{Command, CommandBody, ProvisionVerb};
+pub use self::event::{Event, EventRecord, SealedEvent, Subject};
+pub use self::facts::Facts;
+pub use self::outcome::{Accepted, Outcome};
+pub use self::resources::Resources;
+pub use self::state::{Change, Gap, Restored, State, Tip};

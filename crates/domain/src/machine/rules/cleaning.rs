@@ -1,0 +1,173 @@
+//! Decides whether a node is cleaned automatically, and with which steps.
+
+use crate::machine::State;
+use crate::model::erasure::ErasePolicy;
+use crate::model::ids::PlanId;
+use crate::model::node::text_of;
+use crate::model::node::{
+    DeployInterface, Node, NodeSpec, Plan, PlanKind, PlannedStep, Step, StepStatus, Trait,
+    check_template_steps,
+};
+use crate::model::site::settings::{OFF, RUNBOOK, RUNBOOK_BY_CLASS, RUNBOOK_TRAITS};
+use crate::model::template::TemplateKind;
+use crate::model::{FeatureLevel, Invalid, Problem, Reason};
+
+const NODE_RUNBOOK: &str = "driver_info.cleaning_runbook";
+
+impl State {
+    /// Whether nodes that do not set `automated_clean` are cleaned.
+    #[must_use]
+    pub fn automated_clean(&self) -> bool {
+        self.automated_clean.unwrap_or(true)
+    }
+
+    /// A minimum level needs a full erasure. An invalid one fails the plan at its start.
+    fn erases_all_data(&self, node: &Node) -> bool {
+        node.spec.erase_devices
+            || (self.feature_level >= FeatureLevel::OBSERVES_RESULTS
+                && !self.erase_policy(node).is_ok_and(|it| it.minimum_level.is_none()))
+    }
+
+    /// The reason why automated cleaning would not follow the node's erase level or runbook.
+    #[must_use]
+    pub fn cleaning_problem(&self, node: &Node) -> Option<String> {
+        if !is_cleaned(self, node) {
+            let is_required = self.erases_all_data(node) || self.cleaning.overwrites(false);
+            return is_required
+                .then(|| "automated cleaning is off, so no data is erased".to_owned());
+        }
+        self.erase_policy(node)
+            .and_then(|_| self.runbook_steps(node))
+            .err()
+            .map(|it| it.to_string())
+    }
+
+    pub(crate) fn has_cleaning_steps(&self, node: &Node) -> bool {
+        !self.cleaning.steps(self.erases_all_data(node)).is_empty()
+            || !self.runbook_steps(node).is_ok_and(|it| it.is_empty())
+    }
+
+    /// The plan of automated cleaning: the erase steps that the runbook lacks, then the runbook.
+    pub(crate) fn cleaning_plan(&self, id: PlanId, node: &Node) -> Plan {
+        let mut plan = Plan::clean_by(id, self.cleaning, self.erases_all_data(node));
+        let steps = self.runbook_steps(node).unwrap_or_default();
+        plan.steps.retain(|planned| !steps.contains(&planned.step));
+        let end = plan.steps.len() - 1;
+        plan.steps.splice(
+            end..end,
+            steps.into_iter().map(|step| PlannedStep {
+                step,
+                priority: None,
+                status: StepStatus::Pending,
+            }),
+        );
+        plan
+    }
+
+    /// Fails an automated cleaning that would leave out its runbook.
+    pub(crate) fn check_runbook(&self, node: &Node, plan: &Plan) -> Result<(), Problem> {
+        if plan.kind != PlanKind::Clean {
+            return Ok(());
+        }
+        let is_planned = |step: &Step| plan.steps.iter().any(|planned| planned.step == *step);
+        let message = match self.runbook_steps(node) {
+            Ok(steps) if steps.iter().all(is_planned) => return Ok(()),
+            Ok(_) => "the cleaning runbook has changed since this cleaning was planned".to_owned(),
+            Err(invalid) => invalid.to_string(),
+        };
+        Err(Problem { reason: Reason::CleaningRunbook.as_str(), message })
+    }
+
+    /// Refuses the settings that the plans of a cluster below level 6 do not follow.
+    pub(crate) fn check_cleaning_level(&self, node: &Node, plan: &Plan) -> Result<(), Problem> {
+        let needs_level = self.runbook_setting(&node.spec).is_some()
+            || (self.erase_policy(node).is_ok_and(|it| it.minimum_level.is_some())
+                && !self.cleaning.overwrites(node.spec.erase_devices));
+        if plan.kind != PlanKind::Clean
+            || !needs_level
+            || self.feature_level >= FeatureLevel::OBSERVES_RESULTS
+        {
+            return Ok(());
+        }
+        let message =
+            "cleaning_runbook and erase_minimum_level need all members and conductors upgraded";
+        Err(Problem { reason: Reason::FeatureLevelTooLow.as_str(), message: message.to_owned() })
+    }
+
+    /// The field by which an update would lower a node's erase level or replace its runbook.
+    #[must_use]
+    pub fn weakened_cleaning_rule(&self, old: &NodeSpec, new: &NodeSpec) -> Option<&'static str> {
+        let level = |spec| ErasePolicy::of(spec).ok().and_then(|it| it.minimum_level);
+        if level(new) < level(old) {
+            return Some("erase_minimum_level");
+        }
+        let runbook = |spec| self.runbook_setting(spec).map(|(_, name)| name);
+        (runbook(old).is_some() && runbook(old) != runbook(new)).then_some("resource_class")
+    }
+
+    /// The most specific setting that names a runbook, and its value.
+    fn runbook_setting(&self, spec: &NodeSpec) -> Option<(&'static str, String)> {
+        let of_node = spec.driver_info.get("cleaning_runbook").and_then(text_of);
+        let mut pairs =
+            self.site.value(RUNBOOK_BY_CLASS).split(',').filter_map(|it| it.rsplit_once(':'));
+        let of_class = pairs.find(|it| it.0 == spec.resource_class).map(|it| it.1.to_owned());
+        [(NODE_RUNBOOK, of_node), (RUNBOOK_BY_CLASS, of_class), (RUNBOOK, self.site.get(RUNBOOK))]
+            .into_iter()
+            .find_map(|(key, name)| Some((key, name?)))
+            // Only an admin can exempt nodes: a node's owner can set its key.
+            .filter(|(key, name)| *key != RUNBOOK_BY_CLASS || name != OFF)
+    }
+
+    fn runbook_steps(&self, node: &Node) -> Result<Vec<Step>, Invalid> {
+        let setting = self
+            .runbook_setting(&node.spec)
+            .filter(|_| self.feature_level >= FeatureLevel::OBSERVES_RESULTS);
+        let Some((key, name)) = setting else { return Ok(Vec::new()) };
+        let found = match name.parse() {
+            Ok(id) => self.templates().get(id),
+            Err(_) => Trait::runbook_name(&name)
+                .ok()
+                .and_then(|it| self.templates().find(&(TemplateKind::Runbook, it))),
+        };
+        let runbook = found.map(|it| &it.spec).filter(|it| {
+            // A node's owner can set its key, and must not reach the runbooks of other projects.
+            it.kind == TemplateKind::Runbook
+                && (key != NODE_RUNBOOK || it.owner.is_empty() || it.is_usable_by(&node.spec.owner))
+        });
+        let runbook =
+            runbook.ok_or_else(|| Invalid::new(key, &name, "is not an existing runbook"))?;
+        if self.site.get(RUNBOOK_TRAITS) == Some(true) && !runbook.suits(&node.spec.traits) {
+            let wanted = runbook.traits.first().unwrap_or(&runbook.name);
+            let reason = format!(
+                "needs the trait {wanted}; add it to the node, or set {RUNBOOK_TRAITS}=false"
+            );
+            return Err(Invalid::new(key, &name, reason));
+        }
+        check_template_steps("runbook.steps", &runbook.steps, true)?;
+        let mut steps = runbook.steps.clone();
+        steps.sort_by_key(|step| std::cmp::Reverse(step.priority));
+        let steps = steps.into_iter().map(|asked| {
+            let step = Step::clean_step(&asked.step).unwrap_or_else(|_| Step::asked_for(asked));
+            node.spec.check_enabled(step.interface())?;
+            Ok(step.on(node))
+        });
+        steps.collect()
+    }
+}
+
+/// Whether a node is cleaned on its way to `available`. A node whose disks are left to others is left to them; a tenant who
+/// deploys with `noop` on another one hides nothing from cleaning.
+pub(crate) fn is_cleaned(state: &State, node: &Node) -> bool {
+    let is_left_to_others = [interface_of(node), node.spec.deploy_interface()]
+        .iter()
+        .all(|interface| *interface == DeployInterface::Noop);
+    node.spec.automated_clean.unwrap_or_else(|| state.automated_clean())
+        && !is_left_to_others
+        && state.has_cleaning_steps(node)
+}
+
+/// How what the node holds got onto it.
+pub(crate) fn interface_of(node: &Node) -> DeployInterface {
+    let held = node.deployment.as_ref().map(|deployment| deployment.spec.deploy_interface);
+    held.unwrap_or_else(|| node.spec.deploy_interface())
+}

@@ -1,0 +1,101 @@
+//! The content of deployments and rollouts.
+
+use std::collections::BTreeSet;
+
+use uuid::Uuid;
+
+use crate::machine::{Event, State, Subject};
+use crate::model::ids::RolloutId;
+use crate::model::node::{DeployInterface, Deployment, ImageDownloadSource, Node, ResolvedImage};
+use crate::model::order::{Content, Terms};
+
+impl State {
+    /// The warning that each node of the rollout gets.
+    #[must_use]
+    pub fn rollout_warning(&self, id: RolloutId) -> Option<&str> {
+        self.rollout_terms.get(&id)?.first_boot_warning.as_deref()
+    }
+
+    /// The content of the node's deployment.
+    #[must_use]
+    pub fn content_of(&self, node: &Node) -> Content {
+        let Some(deployment) = &node.deployment else { return Content::default() };
+        Content {
+            container: deployment.container.clone(),
+            checksum: self.facts(node.id).source_checksum.clone(),
+            ..Content::of_image(deployment.image.clone())
+        }
+    }
+
+    /// The id and digest algorithm of each image that a deployment or rollout has without its
+    /// digest.
+    #[must_use]
+    pub fn images_without_digest(&self) -> BTreeSet<(String, String)> {
+        let deployed = self.nodes().filter_map(|node| node.deployment.as_ref()?.image.as_ref());
+        let pinned = self.rollout_terms.values().flat_map(|terms| terms.content.images.values());
+        let lacking = deployed.chain(pinned).filter(|image| image.lacks_digest());
+        let keys: BTreeSet<_> = lacking.map(|image| (&image.id, &image.raw_hash_algo)).collect();
+        keys.into_iter().map(|(id, algorithm)| (id.clone(), algorithm.clone())).collect()
+    }
+
+    /// The events that add a digest wherever it is missing. A recorded digest never changes.
+    pub(crate) fn record_image_digest(
+        &self,
+        id: &str,
+        algorithm: &str,
+        digest: &str,
+    ) -> Vec<(Subject, Event)> {
+        let waits =
+            |it: &ResolvedImage| it.lacks_digest() && it.id == id && it.raw_hash_algo == algorithm;
+        let mut events = Vec::new();
+        for node in self.nodes() {
+            if node.deployment.as_ref().and_then(|it| it.image.as_ref()).is_some_and(waits) {
+                let event = Event::ImageDigestRecorded { digest: digest.to_owned() };
+                events.push((Subject::Node(node.id), event));
+            }
+        }
+        for (rollout, known) in &self.rollout_terms {
+            let mut terms = Box::new(known.clone());
+            for image in terms.content.images.values_mut().filter(|it| waits(it)) {
+                digest.clone_into(&mut image.raw_hash_value);
+            }
+            if *terms != *known {
+                events.push((Subject::Rollout(*rollout), Event::RolloutTermsRecorded { terms }));
+            }
+        }
+        events
+    }
+
+    /// The rollout that is deploying the node, and its terms.
+    pub(crate) fn rollout_of(&self, node: &Node) -> Option<(RolloutId, Terms)> {
+        let first = (node.id, RolloutId::new(Uuid::nil()));
+        let (_, id) = self.indexes.rolling.range(first..).next().filter(|it| it.0 == node.id)?;
+        Some((*id, self.rollout_terms.get(id).cloned().unwrap_or_default()))
+    }
+}
+
+impl Content {
+    /// Makes a new deployment one of this content.
+    pub(crate) fn pin(&self, node: &Node, deployment: &mut Deployment) -> Option<Event> {
+        let spec = &mut deployment.spec;
+        if let (Some(image), Some(checksum)) = (&mut spec.image, &self.checksum) {
+            if spec.deploy_interface == DeployInterface::Direct
+                && spec.image_download_source == ImageDownloadSource::Http
+            {
+                // The agent verifies only after the write, so the checksum file is read again
+                // before.
+                return Some(Event::SourceResolved { checksum: checksum.clone() });
+            }
+            image.checksum = Some(checksum.clone());
+        }
+        if spec.deploy_interface == DeployInterface::Bootc {
+            deployment.container.clone_from(&self.container);
+        } else if [DeployInterface::Direct, DeployInterface::Ansible]
+            .contains(&spec.deploy_interface)
+            && spec.image_download_source == ImageDownloadSource::Local
+        {
+            deployment.image = self.image_for(node, spec).cloned();
+        }
+        None
+    }
+}

@@ -1,0 +1,12 @@
+//! Rules that are functions of the state. `decide` and the queries share them.
+
+pub(crate) mod cleaning;
+mod content;
+mod disks;
+mod erasure;
+pub mod hold;
+pub mod identity;
+pub mod network;
+pub mod power;
+pub mod rollout;
+pub mod tenancy;

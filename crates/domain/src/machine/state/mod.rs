@@ -1,0 +1,461 @@
+//! The replicated state, and the one way to change it.
+
+mod part;
+mod stored;
+
+pub use self::part::{Change, Gap};
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use self::stored::Stored;
+use crate::machine::facts::progress::StepProgress;
+use crate::machine::indexes::Indexes;
+use crate::machine::outcome::Outcomes;
+use crate::machine::ring::Rings;
+use crate::machine::{Facts, Outcome, Resources, Subject};
+use crate::model::allocation::Allocation;
+use crate::model::chassis::ChassisSpec;
+use crate::model::cleaning::CleaningPolicy;
+use crate::model::conductor::{Conductor, PublishTarget};
+use crate::model::ids::{
+    AllocationId, ClusterId, CommandId, ConductorId, NodeId, NodeName, RestorationId, RolloutId,
+};
+use crate::model::inspection::InspectionRuleSpec;
+use crate::model::node::{BmcTarget, Node, NodeSpec, ProvisionState};
+use crate::model::order::Terms;
+use crate::model::port::PortSpec;
+use crate::model::portgroup::PortgroupSpec;
+use crate::model::rollout::Rollout;
+use crate::model::site::Site;
+use crate::model::template::TemplateSpec;
+use crate::model::volume::{VolumeConnectorSpec, VolumeTargetSpec};
+use crate::model::{EventHash, FeatureLevel, Revision, Timestamp};
+
+/// The newest event's place and hash.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Tip {
+    /// Its revision; 0 before the first.
+    pub revision: Revision,
+    /// Its hash.
+    pub hash: EventHash,
+}
+
+/// The newest restoration of the cluster from a backup.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Restored {
+    /// Its identity.
+    pub id: RestorationId,
+    /// The newest event of the backup; what came after it is lost.
+    pub from_revision: Revision,
+}
+
+/// Everything the cluster knows. Cloning is cheap: maps are persistent and shared.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(from = "Stored", into = "Stored")]
+pub struct State {
+    pub(crate) cluster_id: Option<ClusterId>,
+    pub(crate) cluster_version: u64,
+    pub(crate) feature_level: FeatureLevel,
+    pub(crate) cleaning: CleaningPolicy,
+    pub(crate) restored: Option<Restored>,
+    pub(crate) tip: Tip,
+    pub(crate) now: Timestamp,
+    pub(crate) nodes: OrdMap<NodeId, Arc<Node>>,
+    /// Nodes that are no more, and their last sequence: an id is not used twice, or its history would be two.
+    pub(crate) deleted_nodes: OrdMap<NodeId, u64>,
+    pub(crate) step_progress: OrdMap<NodeId, StepProgress>,
+    /// The base URLs at which conductors accept boot reports.
+    pub(crate) http_urls: OrdMap<ConductorId, String>,
+    /// The site's default for nodes that do not set `automated_clean`.
+    pub(crate) automated_clean: Option<bool>,
+    /// The terms of the rollouts that have any.
+    pub(crate) rollout_terms: OrdMap<RolloutId, Terms>,
+    /// The facts of the nodes that have any.
+    pub(crate) facts: OrdMap<NodeId, Arc<Facts>>,
+    pub(crate) ports: Resources<PortSpec>,
+    pub(crate) portgroups: Resources<PortgroupSpec>,
+    pub(crate) volume_targets: Resources<VolumeTargetSpec>,
+    pub(crate) volume_connectors: Resources<VolumeConnectorSpec>,
+    pub(crate) chassis: Resources<ChassisSpec>,
+    pub(crate) conductors: OrdMap<ConductorId, Conductor>,
+    /// The last sequence of each forgotten conductor, from which its history would continue.
+    pub(crate) forgotten_conductors: OrdMap<ConductorId, u64>,
+    pub(crate) publishers: OrdMap<ConductorId, PublishTarget>,
+    pub(crate) site: Arc<Site>,
+    pub(crate) allocations: OrdMap<AllocationId, Allocation>,
+    pub(crate) deleted_allocations: OrdMap<AllocationId, u64>,
+    pub(crate) templates: Resources<TemplateSpec>,
+    pub(crate) inspection_rules: Resources<InspectionRuleSpec>,
+    pub(crate) rollouts: OrdMap<RolloutId, Rollout>,
+    pub(crate) forgotten_rollouts: OrdMap<RolloutId, u64>,
+    pub(crate) outcomes: Outcomes,
+    /// The time of the newest outcome that was forgotten.
+    pub(crate) outcomes_forgotten_upto: Option<Timestamp>,
+    pub(crate) indexes: Indexes,
+}
+
+impl State {
+    /// Reads a state's JSON. Unlike a call of serde, this is not compiled again in each crate.
+    ///
+    /// # Errors
+    /// If the bytes are not a state that this version knows.
+    pub fn decode(json: &[u8]) -> Result<Self, serde_json::Error> {
+        serde_json::from_slice(json)
+    }
+
+    /// Does nothing.
+    #[deprecated(note = "has no effect; remove the call")]
+    pub fn prefetch<'a>(&self, _commands: impl Iterator<Item = &'a crate::machine::Command>) {}
+
+    /// How many events a subject has had, also one that is no more; 0 for one that never was.
+    #[must_use]
+    pub fn version_of(&self, subject: &Subject) -> u64 {
+        match subject {
+            Subject::Cluster => self.cluster_version,
+            Subject::Node(id) => self
+                .nodes
+                .get(id)
+                .map(|node| node.version)
+                .or_else(|| self.deleted_nodes.get(id).copied())
+                .unwrap_or_default(),
+            Subject::Port(id) => self.ports.version_of(*id),
+            Subject::Portgroup(id) => self.portgroups.version_of(*id),
+            Subject::VolumeTarget(id) => self.volume_targets.version_of(*id),
+            Subject::VolumeConnector(id) => self.volume_connectors.version_of(*id),
+            Subject::Chassis(id) => self.chassis.version_of(*id),
+            Subject::Template(id) => self.templates.version_of(*id),
+            Subject::InspectionRule(id) => self.inspection_rules.version_of(*id),
+            Subject::Rollout(id) => self
+                .rollouts
+                .get(id)
+                .map(|rollout| rollout.version)
+                .or_else(|| self.forgotten_rollouts.get(id).copied())
+                .unwrap_or_default(),
+            Subject::Allocation(id) => self
+                .allocations
+                .get(id)
+                .map(|allocation| allocation.version)
+                .or_else(|| self.deleted_allocations.get(id).copied())
+                .unwrap_or_default(),
+            Subject::Conductor(id) => self
+                .conductors
+                .get(id)
+                .map(|conductor| conductor.version)
+                .or_else(|| self.forgotten_conductors.get(id).copied())
+                .unwrap_or_default(),
+        }
+    }
+
+    pub(crate) fn rebuild_rings(&mut self) {
+        self.indexes.rings = Arc::new(Rings::with_publishers(self.conductors.values(), |id| {
+            self.publishers.contains_key(id)
+        }));
+    }
+
+    /// The cluster's identity, once it has one.
+    #[must_use]
+    pub const fn cluster_id(&self) -> Option<ClusterId> {
+        self.cluster_id
+    }
+
+    /// What its members have all said to support.
+    #[must_use]
+    pub const fn feature_level(&self) -> FeatureLevel {
+        self.feature_level
+    }
+
+    /// The site's erase priorities.
+    #[must_use]
+    pub const fn cleaning_policy(&self) -> CleaningPolicy {
+        self.cleaning
+    }
+
+    /// Its newest restoration from a backup, if there was one.
+    #[must_use]
+    pub const fn restored(&self) -> Option<Restored> {
+        self.restored
+    }
+
+    /// The newest event.
+    #[must_use]
+    pub const fn tip(&self) -> Tip {
+        self.tip
+    }
+
+    /// The newest time that any command carried.
+    #[must_use]
+    pub const fn now(&self) -> Timestamp {
+        self.now
+    }
+
+    /// The outcome of a command that was applied before, as a repeat of it would get it.
+    #[must_use]
+    pub fn first_outcome(&self, command_id: CommandId, fingerprint: u64) -> Option<Outcome> {
+        self.outcomes.first(command_id, fingerprint)
+    }
+
+    /// A node by id.
+    #[must_use]
+    pub fn node(&self, id: NodeId) -> Option<&Node> {
+        self.nodes.get(&id).map(Arc::as_ref)
+    }
+
+    /// A node by name.
+    #[must_use]
+    pub fn node_by_name(&self, name: &NodeName) -> Option<&Node> {
+        self.indexes.node_by_name.get(name).and_then(|id| self.node(*id))
+    }
+
+    /// All nodes, by id.
+    pub fn nodes(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.values().map(Arc::as_ref)
+    }
+
+    /// The same, for who keeps some of them longer than the state.
+    pub fn shared_nodes(&self) -> impl Iterator<Item = &Arc<Node>> {
+        self.nodes.values()
+    }
+
+    /// Nodes with an id after `after`, by id.
+    pub fn nodes_after(&self, after: Option<NodeId>) -> impl Iterator<Item = &Node> {
+        use std::ops::Bound::{Excluded, Unbounded};
+        let start = after.map_or(Unbounded, Excluded);
+        self.nodes.range((start, Unbounded)).map(|(_, node)| node.as_ref())
+    }
+
+    /// The nodes that are parts of a node, by id.
+    pub fn children_of(&self, parent: NodeId) -> impl Iterator<Item = &Node> {
+        let first = (parent, NodeId::new(Uuid::nil()));
+        let last = (parent, NodeId::new(Uuid::max()));
+        self.indexes.nodes_by_parent.range(first..=last).filter_map(|(_, child)| self.node(*child))
+    }
+
+    /// The nodes whose properties have a system UUID, by id. Case does not matter.
+    pub fn nodes_by_system_uuid(&self, uuid: &str) -> impl Iterator<Item = &Node> {
+        let uuid = uuid.to_ascii_lowercase();
+        let first = (uuid.clone(), NodeId::new(Uuid::nil()));
+        let last = (uuid, NodeId::new(Uuid::max()));
+        let found = self.indexes.nodes_by_system_uuid.range(first..=last);
+        found.filter_map(|(_, id)| self.node(*id))
+    }
+
+    /// How many nodes there are.
+    #[must_use]
+    pub fn node_count(&self) -> usize {
+        self.nodes.len()
+    }
+
+    /// The provision states that nodes are in, and how many in each. Looks at no node.
+    pub fn provision_states(&self) -> impl Iterator<Item = (ProvisionState, u64)> {
+        self.indexes.count_by_provision_state.iter().map(|(state, count)| (*state, *count))
+    }
+
+    /// The nodes of a resource class that allocations may have, who has been offered longest first.
+    pub fn offered<'a>(&'a self, resource_class: &'a str) -> impl Iterator<Item = &'a Node> {
+        let first = (resource_class.to_owned(), Timestamp::default(), NodeId::new(Uuid::nil()));
+        let places = self.indexes.offered.range(first..);
+        places
+            .take_while(move |(class, ..)| class == resource_class)
+            .filter_map(|(.., id)| self.node(*id))
+    }
+
+    /// A rollout by id.
+    #[must_use]
+    pub fn rollout(&self, id: RolloutId) -> Option<&Rollout> {
+        self.rollouts.get(&id)
+    }
+
+    /// All rollouts, by id. They are few.
+    pub fn rollouts(&self) -> impl DoubleEndedIterator<Item = &Rollout> {
+        self.rollouts.values()
+    }
+
+    /// An allocation by id.
+    #[must_use]
+    pub fn allocation(&self, id: AllocationId) -> Option<&Allocation> {
+        self.allocations.get(&id)
+    }
+
+    /// An allocation by name.
+    #[must_use]
+    pub fn allocation_by_name(&self, name: &NodeName) -> Option<&Allocation> {
+        self.indexes.allocation_by_name.get(name).and_then(|id| self.allocation(*id))
+    }
+
+    /// Allocations with an id after `after`, by id.
+    pub fn allocations_after(
+        &self,
+        after: Option<AllocationId>,
+    ) -> impl Iterator<Item = &Allocation> {
+        use std::ops::Bound::{Excluded, Unbounded};
+        let start = after.map_or(Unbounded, Excluded);
+        self.allocations.range((start, Unbounded)).map(|(_, allocation)| allocation)
+    }
+
+    /// Network interfaces.
+    #[must_use]
+    pub const fn ports(&self) -> &Resources<PortSpec> {
+        &self.ports
+    }
+
+    /// Port groups.
+    #[must_use]
+    pub const fn portgroups(&self) -> &Resources<PortgroupSpec> {
+        &self.portgroups
+    }
+
+    /// Volumes of nodes.
+    #[must_use]
+    pub const fn volume_targets(&self) -> &Resources<VolumeTargetSpec> {
+        &self.volume_targets
+    }
+
+    /// Volume connectors of nodes.
+    #[must_use]
+    pub const fn volume_connectors(&self) -> &Resources<VolumeConnectorSpec> {
+        &self.volume_connectors
+    }
+
+    /// Chassis.
+    #[must_use]
+    pub const fn chassis(&self) -> &Resources<ChassisSpec> {
+        &self.chassis
+    }
+
+    /// Deploy templates and runbooks.
+    #[must_use]
+    pub const fn templates(&self) -> &Resources<TemplateSpec> {
+        &self.templates
+    }
+
+    /// Inspection rules. They are few.
+    #[must_use]
+    pub const fn inspection_rules(&self) -> &Resources<InspectionRuleSpec> {
+        &self.inspection_rules
+    }
+
+    /// All conductors that ever registered, by id.
+    pub fn conductors(&self) -> impl Iterator<Item = &Conductor> {
+        self.conductors.values()
+    }
+
+    /// A conductor by id.
+    #[must_use]
+    pub fn conductor(&self, id: &ConductorId) -> Option<&Conductor> {
+        self.conductors.get(id)
+    }
+
+    /// The conductor that the ring gives a node to; none when no online one can drive it.
+    #[must_use]
+    pub fn owner(&self, node: &Node) -> Option<&ConductorId> {
+        self.indexes.rings.owner(&node.spec.conductor_group, &node.spec.driver, node.id)
+    }
+
+    /// The conductor that holds a node's claim, and may be at the machine: online, in the life that claimed it.
+    #[must_use]
+    pub fn claimant(&self, node: &Node) -> Option<&ConductorId> {
+        let claim = node.claim.as_ref()?;
+        let conductor = self.conductor(&claim.conductor).filter(|conductor| conductor.online)?;
+        claim.is_held_by(&conductor.id, conductor.registration.incarnation).then_some(&conductor.id)
+    }
+
+    /// Everything that has had an event, also what is no more.
+    pub fn subjects(&self) -> impl Iterator<Item = Subject> {
+        let nodes = self.nodes.keys().chain(self.deleted_nodes.keys());
+        let allocations = self.allocations.keys().chain(self.deleted_allocations.keys());
+        let rollouts = self.rollouts.keys().chain(self.forgotten_rollouts.keys());
+        std::iter::once(Subject::Cluster)
+            .chain(nodes.copied().map(Subject::Node))
+            .chain(self.ports.ids().map(Subject::Port))
+            .chain(self.portgroups.ids().map(Subject::Portgroup))
+            .chain(allocations.copied().map(Subject::Allocation))
+            .chain(self.volume_targets.ids().map(Subject::VolumeTarget))
+            .chain(self.volume_connectors.ids().map(Subject::VolumeConnector))
+            .chain(self.chassis.ids().map(Subject::Chassis))
+            .chain(self.templates.ids().map(Subject::Template))
+            .chain(self.inspection_rules.ids().map(Subject::InspectionRule))
+            .chain(rollouts.copied().map(Subject::Rollout))
+            .chain(self.conductors.keys().cloned().map(Subject::Conductor))
+            .chain(self.forgotten_conductors.keys().cloned().map(Subject::Conductor))
+    }
+
+    /// The conductor that publishes a subject's events; none when no conductor is online.
+    #[must_use]
+    pub fn publisher(&self, subject: &Subject) -> Option<&ConductorId> {
+        self.indexes.rings.publisher(subject)
+    }
+}
+
+impl State {
+    /// The servers that a conductor has announced to publish to.
+    #[must_use]
+    pub fn publish_target(&self, conductor: &ConductorId) -> Option<PublishTarget> {
+        self.publishers.get(conductor).copied()
+    }
+
+    /// The conductors that have announced to publish, online or not.
+    pub fn publishers(&self) -> impl Iterator<Item = (&Conductor, PublishTarget)> {
+        self.conductors().filter_map(|it| Some((it, self.publish_target(&it.id)?)))
+    }
+
+    /// The base URL of a conductor's `[http]`, if it has announced one.
+    #[must_use]
+    pub fn http_url(&self, conductor: &ConductorId) -> Option<&str> {
+        self.http_urls.get(conductor).map(String::as_str)
+    }
+}
+
+impl State {
+    /// The site. The pointer changes whenever its content does, while a clone is held.
+    #[must_use]
+    pub const fn site(&self) -> &Arc<Site> {
+        &self.site
+    }
+}
+
+impl State {
+    /// The nodes that reach the same system of the same BMC as `spec`. Incomplete in a share.
+    #[must_use]
+    pub fn nodes_on_bmc_of(&self, spec: &NodeSpec) -> Vec<&Node> {
+        let Some(target) = BmcTarget::of(spec) else { return Vec::new() };
+        let from = |first: &BmcTarget| {
+            self.indexes.nodes_by_bmc.range((first.clone(), NodeId::new(Uuid::nil()))..)
+        };
+        // A node that names no system can mean any of them.
+        let unnamed = BmcTarget { system: None, ..target.clone() };
+        let found: Vec<_> = if target == unnamed {
+            from(&target).take_while(|(it, _)| it.controller == target.controller).collect()
+        } else {
+            [&unnamed, &target]
+                .into_iter()
+                .flat_map(|key| from(key).take_while(move |(it, _)| it == key))
+                .collect()
+        };
+        found.into_iter().filter_map(|(_, id)| self.node(*id)).collect()
+    }
+
+    pub(crate) fn rebuild_indexes(&mut self) {
+        let (nodes, indexes) = (&self.nodes, &mut self.indexes);
+        let named = nodes.values().filter_map(|node| Some((node.name.clone()?, node.id)));
+        indexes.node_by_name = named.collect();
+        nodes.values().for_each(|node| indexes.recount(None, Some(node.provision.state)));
+        let parts = nodes.values().filter_map(|node| Some((node.spec.parent_node?, node.id)));
+        indexes.nodes_by_parent = parts.collect();
+        let known = nodes.values().filter_map(|node| Some((node.system_uuid()?, node.id)));
+        indexes.nodes_by_system_uuid = known.collect();
+        nodes.values().for_each(|node| indexes.update_bmc(node.id, None, Some(&node.spec)));
+        let allocations = self.allocations.values();
+        let named = allocations.filter_map(|it| Some((it.spec.name.clone()?, it.id)));
+        indexes.allocation_by_name = named.collect();
+        let places = nodes.values().filter_map(|node| Some((node.id, node.place_in_line()?)));
+        indexes.places = places.collect();
+        indexes.offered = indexes.places.values().cloned().collect();
+        let rolling = self.rollouts.values();
+        let rolling = rolling.flat_map(|it| it.in_flight.iter().map(|node| (*node, it.id)));
+        indexes.rolling = rolling.collect();
+        self.rebuild_rings();
+    }
+}

@@ -1,0 +1,137 @@
+//! A state with only some subjects, and the changes that keep it current.
+
+use crate::machine::resources::copy_entry;
+use crate::machine::{EventRecord, State, Subject, Tip};
+use crate::model::EventHash;
+
+/// A [`Delta`] with its content.
+#[derive(Debug)]
+pub struct Change<'a, E> {
+    /// Subjects that have left the share.
+    pub forgotten: &'a [Subject],
+    /// Events in order of revision.
+    pub events: E,
+    /// Subjects that have entered the share, as they are at `tip`.
+    pub gained: Option<&'a State>,
+    /// The newest event of the whole state.
+    pub tip: Tip,
+}
+
+/// An event that does not follow the last one of its subject. The share must be fetched again.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("event {sequence} of {subject} does not follow version {version}")]
+pub struct Gap {
+    subject: Subject,
+    sequence: u64,
+    version: u64,
+}
+
+impl State {
+    /// A state with only these subjects.
+    #[must_use]
+    pub fn part(&self, subjects: impl IntoIterator<Item = Subject>) -> Self {
+        let mut part = Self { tip: self.tip, now: self.now, ..Self::default() };
+        part.copy_all(self, subjects);
+        part
+    }
+
+    /// Applies a change to a share. `observe` sees the state after each event.
+    ///
+    /// # Errors
+    /// [`Gap`]. The share is then incomplete, and its tip has not moved.
+    pub fn advance<'a>(
+        &mut self,
+        change: Change<'a, impl Iterator<Item = &'a EventRecord>>,
+        mut observe: impl FnMut(&Self, &EventRecord),
+    ) -> Result<(), Gap> {
+        if !change.forgotten.is_empty() {
+            self.copy_all(&Self::default(), change.forgotten.iter().cloned());
+        }
+        for record in change.events {
+            let version = self.version_of(&record.subject);
+            if record.sequence != version + 1 {
+                return Err(Gap {
+                    subject: record.subject.clone(),
+                    sequence: record.sequence,
+                    version,
+                });
+            }
+            self.now = self.now.max(record.at);
+            self.fold(record);
+            self.fold_erasure(record, EventHash::default());
+            observe(self, record);
+        }
+        if let Some(gained) = change.gained {
+            self.copy_all(
+                gained,
+                gained.subjects().filter(|subject| gained.version_of(subject) > 0),
+            );
+        }
+        self.tip = change.tip;
+        Ok(())
+    }
+
+    /// Makes each subject as it is in `source`, where it may be absent.
+    fn copy_all(&mut self, source: &Self, subjects: impl IntoIterator<Item = Subject>) {
+        let mut has_conductors = false;
+        for subject in subjects {
+            has_conductors |= matches!(subject, Subject::Conductor(_));
+            self.copy(source, subject);
+        }
+        if has_conductors {
+            self.rebuild_rings();
+        }
+    }
+
+    /// Of the derived indexes, only the rings and those of ports are kept: conductors read no others.
+    fn copy(&mut self, source: &Self, subject: Subject) {
+        match subject {
+            Subject::Cluster => {
+                self.cluster_id = source.cluster_id;
+                self.cluster_version = source.cluster_version;
+                self.feature_level = source.feature_level;
+                self.cleaning = source.cleaning;
+                self.http_urls = source.http_urls.clone();
+                self.automated_clean = source.automated_clean;
+                self.restored = source.restored;
+                self.site = source.site.clone();
+            }
+            Subject::Node(id) => {
+                copy_entry(&mut self.nodes, &source.nodes, id);
+                copy_entry(&mut self.facts, &source.facts, id);
+                if let Some(facts) = self.facts.get_mut(&id) {
+                    *facts = facts.without_hashes();
+                }
+                copy_entry(&mut self.step_progress, &source.step_progress, id);
+                copy_entry(&mut self.deleted_nodes, &source.deleted_nodes, id);
+            }
+            Subject::Allocation(id) => {
+                copy_entry(&mut self.allocations, &source.allocations, id);
+                copy_entry(&mut self.deleted_allocations, &source.deleted_allocations, id);
+            }
+            Subject::Rollout(id) => {
+                copy_entry(&mut self.rollouts, &source.rollouts, id);
+                copy_entry(&mut self.rollout_terms, &source.rollout_terms, id);
+                copy_entry(&mut self.forgotten_rollouts, &source.forgotten_rollouts, id);
+            }
+            Subject::Conductor(id) => {
+                copy_entry(
+                    &mut self.forgotten_conductors,
+                    &source.forgotten_conductors,
+                    id.clone(),
+                );
+                copy_entry(&mut self.publishers, &source.publishers, id.clone());
+                copy_entry(&mut self.conductors, &source.conductors, id);
+            }
+            Subject::Port(id) => self.ports.copy(&source.ports, id),
+            Subject::Portgroup(id) => self.portgroups.copy(&source.portgroups, id),
+            Subject::VolumeTarget(id) => self.volume_targets.copy(&source.volume_targets, id),
+            Subject::VolumeConnector(id) => {
+                self.volume_connectors.copy(&source.volume_connectors, id)
+            }
+            Subject::Chassis(id) => self.chassis.copy(&source.chassis, id),
+            Subject::Template(id) => self.templates.copy(&source.templates, id),
+            Subject::InspectionRule(id) => self.inspection_rules.copy(&source.inspection_rules, id),
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! The stored form of the state, as snapshots have it: all but what can be derived. Names are stored: never rename or reuse one.
+
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
+
+use crate::machine::facts::progress::StepProgress;
+use crate::machine::indexes::Indexes;
+use crate::machine::outcome::Outcomes;
+use crate::machine::{Facts, Resources, Restored, State, Tip};
+use crate::model::allocation::Allocation;
+use crate::model::chassis::Chassis;
+use crate::model::cleaning::CleaningPolicy;
+use crate::model::conductor::{Conductor, PublishTarget};
+use crate::model::ids::{
+    AllocationId, ChassisId, ClusterId, ConductorId, InspectionRuleId, NodeId, PortId, PortgroupId,
+    RolloutId, TemplateId, VolumeConnectorId, VolumeTargetId,
+};
+use crate::model::inspection::InspectionRule;
+use crate::model::node::Node;
+use crate::model::order::Terms;
+use crate::model::port::Port;
+use crate::model::portgroup::Portgroup;
+use crate::model::rollout::Rollout;
+use crate::model::site::Site;
+use crate::model::template::Template;
+use crate::model::volume::{VolumeConnector, VolumeTarget};
+use crate::model::{FeatureLevel, Timestamp};
+
+/// The stored form. What is newer than the first version is left out while there is none of it.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Stored {
+    cluster_id: Option<ClusterId>,
+    cluster_version: u64,
+    #[serde(default, skip_serializing_if = "FeatureLevel::is_first")]
+    feature_level: FeatureLevel,
+    #[serde(default, skip_serializing_if = "CleaningPolicy::is_default")]
+    cleaning: CleaningPolicy,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    restored: Option<Restored>,
+    tip: Tip,
+    now: Timestamp,
+    nodes: OrdMap<NodeId, Arc<Node>>,
+    deleted_nodes: OrdMap<NodeId, u64>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    step_progress: OrdMap<NodeId, StepProgress>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    http_urls: OrdMap<ConductorId, String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    automated_clean: Option<bool>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    rollout_terms: OrdMap<RolloutId, Terms>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    facts: OrdMap<NodeId, Arc<Facts>>,
+    ports: OrdMap<PortId, Port>,
+    deleted_ports: OrdMap<PortId, u64>,
+    conductors: OrdMap<ConductorId, Conductor>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    forgotten_conductors: OrdMap<ConductorId, u64>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    publishers: OrdMap<ConductorId, PublishTarget>,
+    #[serde(default, skip_serializing_if = "Site::is_empty")]
+    site: Arc<Site>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    allocations: OrdMap<AllocationId, Allocation>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    deleted_allocations: OrdMap<AllocationId, u64>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    templates: OrdMap<TemplateId, Template>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    deleted_templates: OrdMap<TemplateId, u64>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    inspection_rules: OrdMap<InspectionRuleId, InspectionRule>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    deleted_inspection_rules: OrdMap<InspectionRuleId, u64>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    portgroups: OrdMap<PortgroupId, Portgroup>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    deleted_portgroups: OrdMap<PortgroupId, u64>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    volume_targets: OrdMap<VolumeTargetId, VolumeTarget>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    deleted_volume_targets: OrdMap<VolumeTargetId, u64>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    volume_connectors: OrdMap<VolumeConnectorId, VolumeConnector>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    deleted_volume_connectors: OrdMap<VolumeConnectorId, u64>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    chassis: OrdMap<ChassisId, Chassis>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    deleted_chassis: OrdMap<ChassisId, u64>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    rollouts: OrdMap<RolloutId, Rollout>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    forgotten_rollouts: OrdMap<RolloutId, u64>,
+    outcomes: Outcomes,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    outcomes_forgotten_upto: Option<Timestamp>,
+}
+
+impl From<State> for Stored {
+    fn from(state: State) -> Self {
+        Self {
+            cluster_id: state.cluster_id,
+            cluster_version: state.cluster_version,
+            feature_level: state.feature_level,
+            cleaning: state.cleaning,
+            restored: state.restored,
+            tip: state.tip,
+            now: state.now,
+            nodes: state.nodes,
+            deleted_nodes: state.deleted_nodes,
+            step_progress: state.step_progress,
+            http_urls: state.http_urls,
+            automated_clean: state.automated_clean,
+            rollout_terms: state.rollout_terms,
+            facts: state.facts,
+            ports: state.ports.known,
+            deleted_ports: state.ports.deleted,
+            conductors: state.conductors,
+            forgotten_conductors: state.forgotten_conductors,
+            publishers: state.publishers,
+            site: state.site,
+            allocations: state.allocations,
+            deleted_allocations: state.deleted_allocations,
+            templates: state.templates.known,
+            deleted_templates: state.templates.deleted,
+            inspection_rules: state.inspection_rules.known,
+            deleted_inspection_rules: state.inspection_rules.deleted,
+            portgroups: state.portgroups.known,
+            deleted_portgroups: state.portgroups.deleted,
+            volume_targets: state.volume_targets.known,
+            deleted_volume_targets: state.volume_targets.deleted,
+            volume_connectors: state.volume_connectors.known,
+            deleted_volume_connectors: state.volume_connectors.deleted,
+            chassis: state.chassis.known,
+            deleted_chassis: state.chassis.deleted,
+            rollouts: state.rollouts,
+            forgotten_rollouts: state.forgotten_rollouts,
+            outcomes: state.outcomes,
+            outcomes_forgotten_upto: state.outcomes_forgotten_upto,
+        }
+    }
+}
+
+impl From<Stored> for State {
+    fn from(stored: Stored) -> Self {
+        let mut state = Self {
+            cluster_id: stored.cluster_id,
+            cluster_version: stored.cluster_version,
+            feature_level: stored.feature_level,
+            cleaning: stored.cleaning,
+            restored: stored.restored,
+            tip: stored.tip,
+            now: stored.now,
+            nodes: stored.nodes,
+            deleted_nodes: stored.deleted_nodes,
+            step_progress: stored.step_progress,
+            http_urls: stored.http_urls,
+            automated_clean: stored.automated_clean,
+            rollout_terms: stored.rollout_terms,
+            facts: stored.facts,
+            ports: Resources::new(stored.ports, stored.deleted_ports),
+            portgroups: Resources::new(stored.portgroups, stored.deleted_portgroups),
+            volume_targets: Resources::new(stored.volume_targets, stored.deleted_volume_targets),
+            volume_connectors: Resources::new(
+                stored.volume_connectors,
+                stored.deleted_volume_connectors,
+            ),
+            chassis: Resources::new(stored.chassis, stored.deleted_chassis),
+            conductors: stored.conductors,
+            forgotten_conductors: stored.forgotten_conductors,
+            publishers: stored.publishers,
+            site: stored.site,
+            allocations: stored.allocations,
+            deleted_allocations: stored.deleted_allocations,
+            templates: Resources::new(stored.templates, stored.deleted_templates),
+            inspection_rules: Resources::new(
+                stored.inspection_rules,
+                stored.deleted_inspection_rules,
+            ),
+            rollouts: stored.rollouts,
+            forgotten_rollouts: stored.forgotten_rollouts,
+            outcomes: stored.outcomes,
+            outcomes_forgotten_upto: stored.outcomes_forgotten_upto,
+            indexes: Indexes::default(),
+        };
+        state.rebuild_indexes();
+        state
+    }
+}

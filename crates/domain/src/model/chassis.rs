@@ -1,0 +1,40 @@
+//! Chassis: what several machines are in.
+
+use std::convert::Infallible;
+use std::iter::empty;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::ids::ChassisId;
+use crate::model::node::JsonMap;
+use crate::model::resource::{Resource, Spec};
+
+/// What the caller says of a chassis.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct ChassisSpec {
+    /// In the caller's words.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub description: String,
+    /// Free for the caller.
+    #[serde(default, skip_serializing_if = "JsonMap::is_empty")]
+    pub extra: JsonMap,
+}
+
+impl Spec for ChassisSpec {
+    type Id = ChassisId;
+    /// It has no name.
+    type Key = Infallible;
+    const KIND: &'static str = "chassis";
+
+    fn keys(&self) -> impl Iterator<Item = Infallible> {
+        empty()
+    }
+
+    fn told(key: &Infallible) -> (&'static str, String) {
+        match *key {}
+    }
+}
+
+/// A chassis.
+pub type Chassis = Resource<ChassisSpec>;

@@ -1,0 +1,85 @@
+//! What a cluster may use while its members run different versions.
+//!
+//! A command that an older member does not know would stop it, and one that it decides differently would part its state from
+//! the others'. So the state holds a level that every member has said to support; what needs a higher one is refused until
+//! the last member is upgraded.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// A set of commands, and of rules for them. Each one contains those below it.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
+)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(transparent)]
+pub struct FeatureLevel(pub u32);
+
+impl FeatureLevel {
+    /// The highest level that this version supports. Levels 1 to 5 are released and closed: a new
+    /// command, field, rule or log encoding needs a higher one, even if it only accepts more.
+    pub const SUPPORTED: Self = Self(6);
+
+    /// The first release decided every command that it knew at any level, and so must a replay.
+    pub(crate) const FIRST_RELEASE: Self = Self(4);
+
+    /// From here on a repeat is refused when its first outcome may be forgotten.
+    pub(crate) const REFUSES_LATE_REPEATS: Self = Self(2);
+
+    /// From here on large entries of the log are compressed.
+    pub const COMPRESSES_ENTRIES: Self = Self(3);
+
+    /// From here on indicators and virtual media can be set, and allocations changed.
+    pub(crate) const MANAGES: Self = Self(4);
+
+    /// From here on a machine's identity and boot settings are recorded, and operators can change the latter.
+    pub const RECORDS_MACHINES: Self = Self(5);
+
+    /// From here on size and nesting limits apply to the result of a change.
+    pub(crate) const LIMITS_RESULTS: Self = Self(5);
+
+    /// From here on deployments can use Glance, config drive files, the agent's own steps, and every `ramdisk` source with
+    /// iPXE and virtual media.
+    pub const EXTENDS_DEPLOYMENTS: Self = Self(5);
+
+    /// From here on the state holds the site's settings, hosts, tokens and image names.
+    pub const HOLDS_SITE: Self = Self(6);
+
+    /// From here on the site's erase priorities are part of the state.
+    pub const CONFIGURES_CLEANING: Self = Self(5);
+
+    /// From here on nodes, templates and inspection rules can have all the fields that Ironic's have.
+    pub const MATCHES_IRONIC: Self = Self(5);
+
+    /// From here on agents can be kept between plans or booted early, and images can be staged.
+    pub const SAVES_BOOTS: Self = Self(5);
+
+    /// From here on the state has the checkpoints of running steps, and the reasons of failed ones.
+    pub(crate) const RECORDS_PROGRESS: Self = Self(6);
+
+    /// From here on one command can clean a node and deploy it.
+    pub(crate) const CHAINS_DEPLOYMENTS: Self = Self(6);
+
+    /// From here on a plan fails at its start if another node has the same BMC.
+    pub(crate) const REFUSES_SHARED_BMCS: Self = Self(6);
+    /// From here on orders are bound to their machine, occupant, disks and content.
+    pub const BINDS_ORDERS: Self = Self(6);
+
+    /// From here on the results of steps and erasures are recorded, and cleaning runs runbooks.
+    pub const OBSERVES_RESULTS: Self = Self(6);
+
+    /// From here on switch ports are moved, and inspections record them.
+    pub const MOVES_PORTS: Self = Self(6);
+
+    /// Whether it is that of clusters from before there were levels.
+    pub(crate) const fn is_first(&self) -> bool {
+        self.0 == 0
+    }
+}
+
+impl fmt::Display for FeatureLevel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}

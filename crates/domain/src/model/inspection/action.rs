@@ -1,0 +1,143 @@
+//! Actions of inspection rules.
+
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::path::{filled, text};
+use super::{OBJECTS, TEXTS};
+use crate::model::Invalid;
+use crate::model::node::{FieldChange, Trait};
+
+/// What a rule does.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Action {
+    /// What.
+    pub op: ActionOperation,
+    /// To which field of the node: `properties.KEY`, `extra.KEY`, `resource_class`, `description` or `shard`.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub field: String,
+    /// The value, the trait or the message. `{inventory.…}` and `{node.…}` stand for what is there.
+    #[serde(default, skip_serializing_if = "Value::is_null")]
+    pub value: Value,
+}
+
+/// What can be done.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "kebab-case")]
+pub enum ActionOperation {
+    /// Give a field a value.
+    Set,
+    /// Take a field's value away.
+    Unset,
+    /// Add a trait.
+    AddTrait,
+    /// Remove a trait.
+    RemoveTrait,
+    /// Refuse the machine: the inspection fails with the message.
+    Fail,
+}
+
+impl ActionOperation {
+    const ALL: [(&'static str, Self); 5] = [
+        ("set", Self::Set),
+        ("unset", Self::Unset),
+        ("add-trait", Self::AddTrait),
+        ("remove-trait", Self::RemoveTrait),
+        ("fail", Self::Fail),
+    ];
+
+    /// Its name.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        Self::ALL.iter().find(|(_, it)| *it == self).map_or("", |(name, _)| name)
+    }
+}
+
+impl FromStr for ActionOperation {
+    type Err = Invalid;
+
+    fn from_str(text: &str) -> Result<Self, Invalid> {
+        let known = Self::ALL.iter().find(|(name, _)| *name == text);
+        known.map(|(_, operation)| *operation).ok_or_else(|| {
+            let names = Self::ALL.map(|(name, _)| name).join(", ");
+            Invalid::new("op", text, format!("is not one of: {names}"))
+        })
+    }
+}
+
+impl Action {
+    /// Everything but what only an inspection shows.
+    pub(super) fn check(&self) -> Result<(), Invalid> {
+        let has_field = matches!(self.op, ActionOperation::Set | ActionOperation::Unset);
+        if !has_field && !self.field.is_empty() {
+            let reason = format!("is not used by op `{}`", self.op.as_str());
+            return Err(Invalid::new("field", &self.field, reason));
+        }
+        let has_value = self.op != ActionOperation::Unset;
+        if has_value == self.value.is_null() {
+            let reason = if has_value { "is required" } else { "is given, and unset needs none" };
+            return Err(Invalid::new("value", &self.value.to_string(), reason));
+        }
+        // What a template comes to is seen when it is filled.
+        let is_template = self.value.as_str().is_some_and(|text| text.contains('{'));
+        match (self.op, is_template) {
+            (ActionOperation::Fail, _) => Ok(()),
+            (ActionOperation::AddTrait | ActionOperation::RemoveTrait, true) => Ok(()),
+            (_, true) => self.change("".into()).map(|_| ()),
+            (_, false) => self.change(self.value.clone()).map(|_| ()),
+        }
+    }
+
+    /// What it changes.
+    ///
+    /// # Errors
+    /// For a person: why the machine is refused, or what cannot be done.
+    pub(super) fn perform(&self, document: &Value) -> Result<FieldChange, String> {
+        let value = filled(document, &self.value)?;
+        if self.op == ActionOperation::Fail {
+            return Err(text(&value));
+        }
+        self.change(value).map_err(|invalid| invalid.to_string())
+    }
+
+    fn change(&self, value: Value) -> Result<FieldChange, Invalid> {
+        match self.op {
+            ActionOperation::Set => self.field_change(Some(value)),
+            ActionOperation::Unset => self.field_change(None),
+            ActionOperation::AddTrait | ActionOperation::RemoveTrait => {
+                let text = value.as_str().unwrap_or_default();
+                let one: Trait = text
+                    .parse()
+                    .map_err(|invalid| Invalid { field: "value".to_owned(), ..invalid })?;
+                Ok(FieldChange::Trait(one, self.op == ActionOperation::AddTrait))
+            }
+            ActionOperation::Fail => Err(Invalid::new("op", self.op.as_str(), "changes nothing")),
+        }
+    }
+
+    fn field_change(&self, value: Option<Value>) -> Result<FieldChange, Invalid> {
+        if let Some((object, key)) = self.field.split_once('.')
+            && let Some((_, change)) = OBJECTS.iter().find(|(name, _)| *name == object)
+            && !key.is_empty()
+        {
+            return Ok(change(key.to_owned(), value));
+        }
+        let Some((_, change)) = TEXTS.iter().find(|(name, _)| *name == self.field) else {
+            let reason =
+                "is not one of: properties.KEY, extra.KEY, resource_class, description, shard";
+            return Err(Invalid::new("field", &self.field, reason));
+        };
+        match value {
+            None => Ok(change(String::new())),
+            Some(Value::String(text)) => Ok(change(text)),
+            Some(other) => {
+                let reason = format!("is no text, which `{}` is", self.field);
+                Err(Invalid::new("value", &other.to_string(), reason))
+            }
+        }
+    }
+}

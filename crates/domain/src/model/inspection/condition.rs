@@ -1,0 +1,319 @@
+//! Conditions of inspection rules, by Ironic's operators.
+
+use std::cmp::Ordering;
+use std::net::IpAddr;
+use std::str::FromStr;
+
+use regex::{Regex, RegexBuilder};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::path::{is_path, lookup, text};
+use crate::model::Invalid;
+
+/// Largest compiled pattern, in bytes.
+const PATTERN_BYTES_MAX: usize = 1 << 20;
+
+/// What must be so.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Condition {
+    /// Path of what is looked at: `inventory.…` or `node.…`.
+    pub field: String,
+    /// How it is compared.
+    pub op: Operator,
+    /// Whether it must not be so.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub negated: bool,
+    /// With what.
+    #[serde(default, skip_serializing_if = "Value::is_null")]
+    pub value: Value,
+    /// How many must be so where the path leads to several.
+    #[serde(default)]
+    pub multiple: Multiple,
+}
+
+/// How many of several values must be so.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum Multiple {
+    /// One at least.
+    #[default]
+    Any,
+    /// Each.
+    All,
+}
+
+/// How a value is compared.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "kebab-case")]
+pub enum Operator {
+    /// The same.
+    Eq,
+    /// Another one.
+    Ne,
+    /// Below.
+    Lt,
+    /// Below, or the same.
+    Le,
+    /// Above.
+    Gt,
+    /// Above, or the same.
+    Ge,
+    /// One of a list.
+    OneOf,
+    /// The pattern is somewhere in the text.
+    Contains,
+    /// The pattern is the whole text.
+    Matches,
+    /// An address of the network.
+    InNet,
+    /// Nothing is there.
+    IsNone,
+    /// Nothing is there, or nothing is in it.
+    IsEmpty,
+    /// True.
+    IsTrue,
+    /// False.
+    IsFalse,
+}
+
+impl Operator {
+    const ALL: [(&'static str, Self); 14] = [
+        ("eq", Self::Eq),
+        ("ne", Self::Ne),
+        ("lt", Self::Lt),
+        ("le", Self::Le),
+        ("gt", Self::Gt),
+        ("ge", Self::Ge),
+        ("one-of", Self::OneOf),
+        ("contains", Self::Contains),
+        ("matches", Self::Matches),
+        ("in-net", Self::InNet),
+        ("is-none", Self::IsNone),
+        ("is-empty", Self::IsEmpty),
+        ("is-true", Self::IsTrue),
+        ("is-false", Self::IsFalse),
+    ];
+
+    /// Its name.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        Self::ALL.iter().find(|(_, it)| *it == self).map_or("", |(name, _)| name)
+    }
+
+    const fn takes_value(self) -> bool {
+        !matches!(self, Self::IsNone | Self::IsEmpty | Self::IsTrue | Self::IsFalse)
+    }
+}
+
+impl FromStr for Operator {
+    type Err = Invalid;
+
+    fn from_str(text: &str) -> Result<Self, Invalid> {
+        let known = Self::ALL.iter().find(|(name, _)| *name == text);
+        known.map(|(_, operator)| *operator).ok_or_else(|| {
+            let names = Self::ALL.map(|(name, _)| name).join(", ");
+            Invalid::new(
+                "op",
+                text,
+                format!("is not one of: {names}; a leading `!` negates an operator"),
+            )
+        })
+    }
+}
+
+impl Condition {
+    pub(super) fn check(&self) -> Result<(), Invalid> {
+        if !is_path(&self.field) {
+            let reason = "is not a path such as inventory.memory_bytes or node.properties.rack";
+            return Err(Invalid::new("field", &self.field, reason));
+        }
+        let refuse = |reason: String| Err(Invalid::new("value", &self.value.to_string(), reason));
+        match (self.op, &self.value) {
+            (op, Value::Null) if op.takes_value() => {
+                refuse(format!("is required with op `{}`", op.as_str()))
+            }
+            (op, value) if !op.takes_value() && !value.is_null() => {
+                refuse(format!("is not used by op `{}`", op.as_str()))
+            }
+            (Operator::OneOf, value) if !value.is_array() => refuse("is not a list".to_owned()),
+            (Operator::Contains | Operator::Matches, value) => match pattern(self.op, value) {
+                Ok(_) => Ok(()),
+                Err(reason) => refuse(reason),
+            },
+            (Operator::InNet, value) if network(value).is_none() => {
+                refuse("is not a network such as 10.0.7.0/24".to_owned())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether it is so.
+    pub(super) fn holds(&self, document: &Value) -> bool {
+        let found = lookup(document, &self.field);
+        let is_there = found.iter().any(|value| !value.is_null());
+        let is_so = match (self.op, self.multiple) {
+            (Operator::IsNone, _) => !is_there,
+            (Operator::IsEmpty, _) => found.iter().all(|value| is_empty(value)),
+            (_, Multiple::Any) => found.iter().any(|value| self.is_so(value)),
+            (_, Multiple::All) => is_there && found.iter().all(|value| self.is_so(value)),
+        };
+        is_so != self.negated
+    }
+
+    fn is_so(&self, found: &Value) -> bool {
+        let order = || order(found, &self.value);
+        match self.op {
+            Operator::Eq => is_same(found, &self.value),
+            Operator::Ne => !is_same(found, &self.value),
+            Operator::Lt => order() == Some(Ordering::Less),
+            Operator::Le => order().is_some_and(Ordering::is_le),
+            Operator::Gt => order() == Some(Ordering::Greater),
+            Operator::Ge => order().is_some_and(Ordering::is_ge),
+            Operator::OneOf => {
+                self.value.as_array().is_some_and(|all| all.iter().any(|one| is_same(found, one)))
+            }
+            Operator::Contains | Operator::Matches => {
+                let pattern = pattern(self.op, &self.value);
+                pattern.is_ok_and(|pattern| pattern.is_match(&text(found)))
+            }
+            Operator::InNet => is_in(found, &self.value),
+            Operator::IsTrue => *found == Value::Bool(true),
+            Operator::IsFalse => *found == Value::Bool(false),
+            Operator::IsNone | Operator::IsEmpty => false,
+        }
+    }
+}
+
+fn is_empty(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::String(text) => text.is_empty(),
+        Value::Array(items) => items.is_empty(),
+        Value::Object(object) => object.is_empty(),
+        Value::Bool(_) | Value::Number(_) => false,
+    }
+}
+
+/// 8 and 8.0 are the same.
+fn is_same(one: &Value, other: &Value) -> bool {
+    one == other || (one.is_number() && order(one, other) == Some(Ordering::Equal))
+}
+
+/// Numbers by size, texts by their letters; others have no order.
+fn order(one: &Value, other: &Value) -> Option<Ordering> {
+    match (one, other) {
+        (Value::Number(one), Value::Number(other)) => one.as_f64()?.partial_cmp(&other.as_f64()?),
+        (Value::String(one), Value::String(other)) => Some(one.cmp(other)),
+        _ => None,
+    }
+}
+
+pub(super) fn pattern(op: Operator, value: &Value) -> Result<Regex, String> {
+    let given = value.as_str().ok_or("is not a string")?;
+    let whole = if op == Operator::Matches { format!("^(?:{given})$") } else { given.to_owned() };
+    let pattern = RegexBuilder::new(&whole).size_limit(PATTERN_BYTES_MAX).build();
+    pattern.map_err(|error| format!("is not a valid regular expression: {error}"))
+}
+
+/// An address and how many of its bits count.
+fn network(value: &Value) -> Option<(IpAddr, u32)> {
+    let (address, bits) = value.as_str()?.split_once('/')?;
+    let (address, bits) = (address.parse::<IpAddr>().ok()?, bits.parse().ok()?);
+    (bits <= width(address)).then_some((address, bits))
+}
+
+const fn width(address: IpAddr) -> u32 {
+    if address.is_ipv4() { 32 } else { 128 }
+}
+
+pub(super) fn is_in(found: &Value, value: &Value) -> bool {
+    // Interfaces have their addresses with the length of the network's prefix.
+    let found = found.as_str().map(|text| text.split('/').next().unwrap_or_default());
+    let (Some(address), Some((network, bits))) =
+        (found.and_then(|text| text.parse::<IpAddr>().ok()), network(value))
+    else {
+        return false;
+    };
+    let number = |address: IpAddr| match address {
+        IpAddr::V4(address) => u128::from(address.to_bits()),
+        IpAddr::V6(address) => address.to_bits(),
+    };
+    let apart = number(address) ^ number(network);
+    address.is_ipv4() == network.is_ipv4()
+        && apart.checked_shr(width(network) - bits).unwrap_or_default() == 0
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn condition(field: &str, op: &str, value: Value) -> Condition {
+        let (negated, op) = op.strip_prefix('!').map_or((false, op), |op| (true, op));
+        let (field, op) = (field.to_owned(), op.parse().unwrap());
+        Condition { field, op, negated, value, multiple: Multiple::Any }
+    }
+
+    #[test]
+    fn operators_are_ironics() {
+        let document = json!({"inventory": {
+            "cpu_count": 8, "system_vendor": "Dell Inc.", "empty": "", "is_new": true,
+            "disks": [{"size_bytes": 100}, {"size_bytes": 900}], "address": "10.0.7.9/24",
+        }});
+        let holding = [
+            ("cpu_count", "eq", json!(8.0)),
+            ("cpu_count", "ne", json!(9)),
+            ("cpu_count", "ge", json!(8)),
+            ("cpu_count", "!gt", json!(8)),
+            ("cpu_count", "one-of", json!([4, 8])),
+            ("disks.size_bytes", "gt", json!(500)),
+            ("disks.size_bytes", "lt", json!(500)),
+            ("system_vendor", "contains", json!("(?i)dell")),
+            ("system_vendor", "!matches", json!("Dell")),
+            ("system_vendor", "matches", json!("Dell.*")),
+            ("address", "in-net", json!("10.0.0.0/16")),
+            ("address", "!in-net", json!("10.0.8.0/24")),
+            ("address", "in-net", json!("0.0.0.0/0")),
+            ("rack", "is-none", Value::Null),
+            ("cpu_count", "!is-none", Value::Null),
+            ("empty", "is-empty", Value::Null),
+            ("is_new", "is-true", Value::Null),
+            ("is_new", "!is-false", Value::Null),
+            // What is not there is neither this nor that.
+            ("rack", "!eq", json!(1)),
+        ];
+        for (field, op, value) in holding {
+            let condition = condition(&format!("inventory.{field}"), op, value);
+            condition.check().unwrap();
+            assert!(condition.holds(&document), "{condition:?}");
+            let opposite = Condition { negated: !condition.negated, ..condition };
+            assert!(!opposite.holds(&document), "{opposite:?}");
+        }
+        let all = Condition {
+            multiple: Multiple::All,
+            ..condition("inventory.disks.size_bytes", "gt", json!(500))
+        };
+        assert!(!all.holds(&document));
+    }
+
+    #[test]
+    fn what_could_never_hold_is_refused() {
+        for (field, op, value, wrong) in [
+            ("memory", "eq", json!(1), "field"),
+            ("inventory.", "eq", json!(1), "field"),
+            ("inventory.a", "eq", Value::Null, "value"),
+            ("inventory.a", "is-none", json!(1), "value"),
+            ("inventory.a", "one-of", json!(1), "value"),
+            ("inventory.a", "matches", json!("("), "value"),
+            ("inventory.a", "in-net", json!("10.0.0.0/33"), "value"),
+        ] {
+            assert_eq!(condition(field, op, value).check().unwrap_err().field, wrong);
+        }
+        assert!("like".parse::<Operator>().is_err());
+    }
+}

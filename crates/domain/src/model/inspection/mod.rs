@@ -1,0 +1,220 @@
+//! Inspection rules and hooks: what a node's own fields become by what an inspection found.
+//!
+//! The conductor that inspected the machine asks [`findings`] and puts the answer into its report: members need not agree on
+//! what rules mean.
+
+mod action;
+mod condition;
+mod hook;
+mod ironic;
+mod path;
+
+use std::cmp::Ordering;
+use std::iter::once;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::model::Invalid;
+use crate::model::ids::{InspectionRuleId, NodeName};
+use crate::model::node::{FieldChange, Inventory, Node, TRAITS_MAX};
+use crate::model::port::MacAddress;
+use crate::model::resource::{Resource, Spec};
+
+pub use action::{Action, ActionOperation};
+pub use condition::{Condition, Multiple, Operator};
+pub use hook::Hook;
+pub use ironic::{IronicRule, inventory_json};
+
+/// Highest priority that a rule may have, as in Ironic.
+pub const RULE_PRIORITY_MAX: u32 = 9999;
+
+/// Most conditions, and most actions, of a rule.
+const PARTS_MAX: usize = 64;
+
+/// What the caller says of an inspection rule.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct InspectionRuleSpec {
+    /// Unique among rules.
+    pub name: NodeName,
+    /// In the caller's words.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub description: String,
+    /// Higher comes first; at equal priorities by name.
+    #[serde(default)]
+    pub priority: u32,
+    /// All must hold. Without any, the rule is for every node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub conditions: Vec<Condition>,
+    /// What is done then, in order.
+    pub actions: Vec<Action>,
+    /// Takes the place of `conditions` and `actions`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ironic: Option<IronicRule>,
+}
+
+impl Spec for InspectionRuleSpec {
+    type Id = InspectionRuleId;
+    type Key = NodeName;
+    const KIND: &'static str = "inspection rule";
+
+    fn keys(&self) -> impl Iterator<Item = NodeName> {
+        once(self.name.clone())
+    }
+
+    fn told(name: &NodeName) -> (&'static str, String) {
+        ("name", name.to_string())
+    }
+
+    fn named(reference: &str) -> Option<NodeName> {
+        reference.parse().ok()
+    }
+}
+
+/// An inspection rule.
+pub type InspectionRule = Resource<InspectionRuleSpec>;
+
+impl InspectionRuleSpec {
+    /// Which of two is applied first.
+    #[must_use]
+    pub fn order(&self, other: &Self) -> Ordering {
+        other.priority.cmp(&self.priority).then_with(|| self.name.cmp(&other.name))
+    }
+
+    /// Checks what needs no node.
+    ///
+    /// # Errors
+    /// [`Invalid`] with the field's path from `spec`.
+    pub fn check(&self) -> Result<(), Invalid> {
+        if self.priority > RULE_PRIORITY_MAX {
+            let reason = format!("is above {RULE_PRIORITY_MAX}");
+            return Err(Invalid::new("spec.priority", &self.priority.to_string(), reason));
+        }
+        if let Some(rule) = &self.ironic {
+            if !self.conditions.is_empty() || !self.actions.is_empty() {
+                return Err(Invalid::new(
+                    "spec.ironic",
+                    "…",
+                    "is given together with conditions or actions; use one syntax",
+                ));
+            }
+            return rule.check();
+        }
+        if self.actions.is_empty() {
+            return Err(Invalid::new("spec.actions", "", "is required: at least one action"));
+        }
+        let counts = [("conditions", self.conditions.len()), ("actions", self.actions.len())];
+        if let Some((field, count)) = counts.into_iter().find(|(_, count)| *count > PARTS_MAX) {
+            let reason = format!("are more than {PARTS_MAX}");
+            return Err(Invalid::new(&format!("spec.{field}"), &count.to_string(), reason));
+        }
+        for (place, condition) in self.conditions.iter().enumerate() {
+            condition.check().map_err(|it| it.under(&format!("spec.conditions[{place}]")))?;
+        }
+        for (place, action) in self.actions.iter().enumerate() {
+            action.check().map_err(|it| it.under(&format!("spec.actions[{place}]")))?;
+        }
+        Ok(())
+    }
+}
+
+/// What an inspection changes.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct Findings {
+    /// Of the node's own fields, in order.
+    pub changes: Vec<FieldChange>,
+    /// Interfaces that are no ports yet.
+    pub ports: Vec<MacAddress>,
+    /// The messages of `log` actions.
+    pub messages: Vec<String>,
+}
+
+/// What hooks and then rules make of what was found. Each rule sees what those before it have changed.
+///
+/// # Errors
+/// The name of the rule that refuses the machine, or that asks for what is not there, and why.
+pub fn findings<'a>(
+    hooks: &[Hook],
+    rules: impl IntoIterator<Item = &'a InspectionRuleSpec>,
+    node: &Node,
+    inventory: &Inventory,
+) -> Result<Findings, String> {
+    let before = Arc::clone(&node.spec);
+    let mut node = node.clone();
+    let mut findings = Findings::default();
+    let change = |node: &mut Node, findings: &mut Findings, change: FieldChange| {
+        change.apply(&mut node.name, Arc::make_mut(&mut node.spec));
+        findings.changes.push(change);
+    };
+    let mut plugin_data = crate::model::node::JsonMap::new();
+    for hook in hooks {
+        hook.changes(inventory).into_iter().for_each(|it| change(&mut node, &mut findings, it));
+    }
+    let mut rules: Vec<_> = rules.into_iter().collect();
+    rules.sort_by(|one, other| one.order(other));
+    for rule in rules {
+        if let Some(ironic) = &rule.ironic {
+            ironic
+                .apply(&mut node, inventory, &mut plugin_data, &mut findings)
+                .map_err(|reason| format!("inspection rule {}: {reason}", rule.name))?;
+            continue;
+        }
+        let mut document = document(&node, inventory);
+        if !rule.conditions.iter().all(|condition| condition.holds(&document)) {
+            continue;
+        }
+        for action in &rule.actions {
+            let changed = action
+                .perform(&document)
+                .map_err(|reason| format!("inspection rule {}: {reason}", rule.name))?;
+            change(&mut node, &mut findings, changed);
+            // At once: each action can double a value.
+            let checked = node.spec.check_limits(&before);
+            checked.map_err(|invalid| format!("inspection rule {}: {invalid}", rule.name))?;
+            document = self::document(&node, inventory);
+        }
+    }
+    if node.spec.traits.len() > TRAITS_MAX {
+        return Err(format!("inspection rules give the node more than {TRAITS_MAX} traits"));
+    }
+    findings.ports = if hooks.contains(&Hook::Ports) { hook::ports(inventory) } else { Vec::new() };
+    Ok(findings)
+}
+
+/// What paths lead into: `inventory` and `node`.
+fn document(node: &Node, inventory: &Inventory) -> serde_json::Value {
+    let spec = &node.spec;
+    json!({
+        "inventory": inventory,
+        "node": {
+            "uuid": node.id,
+            "name": node.name,
+            "driver": spec.driver,
+            "resource_class": spec.resource_class,
+            "conductor_group": spec.conductor_group,
+            "description": spec.description,
+            "owner": spec.owner,
+            "shard": spec.shard,
+            "properties": spec.properties,
+            "extra": spec.extra,
+            "traits": spec.traits,
+        },
+    })
+}
+
+/// Fields that are objects, of which a rule changes one key at a time.
+type KeyChange = fn(String, Option<serde_json::Value>) -> FieldChange;
+
+const OBJECTS: [(&str, KeyChange); 2] =
+    [("properties", FieldChange::PropertiesKey), ("extra", FieldChange::ExtraKey)];
+
+/// Fields that are a text.
+type TextChange = fn(String) -> FieldChange;
+
+const TEXTS: [(&str, TextChange); 3] = [
+    ("resource_class", FieldChange::ResourceClass),
+    ("description", FieldChange::Description),
+    ("shard", FieldChange::Shard),
+];

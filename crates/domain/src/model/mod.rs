@@ -1,0 +1,43 @@
+//! Values: ids, specs, deployments, disks, networks and reasons. Imports no other layer.
+
+pub mod allocation;
+pub mod chassis;
+pub mod cleaning;
+pub mod conductor;
+pub mod disks;
+pub mod erasure;
+mod feature;
+pub mod ids;
+pub mod inspection;
+mod invalid;
+pub mod json_limits;
+pub mod network;
+pub mod node;
+pub mod observation;
+pub mod order;
+pub mod port;
+pub mod portgroup;
+mod problem;
+pub mod progress;
+mod reason;
+pub(crate) mod rejection;
+pub mod resource;
+mod revision;
+pub mod rollout;
+pub mod secret;
+pub mod site;
+pub mod template;
+mod timestamp;
+pub mod url_secrets;
+pub mod volume;
+mod warning;
+
+pub use self::feature::FeatureLevel;
+pub(crate) use self::invalid::HAS_ALLOCATION;
+pub use self::invalid::Invalid;
+pub use self::problem::Problem;
+pub use self::reason::Reason;
+pub use self::rejection::Rejection;
+pub use self::revision::{EventHash, Revision};
+pub use self::timestamp::Timestamp;
+pub use self::warning::Topic;

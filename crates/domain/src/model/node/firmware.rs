@@ -1,0 +1,290 @@
+//! What a machine's firmware is and how it is set, as its BMC tells it, and the steps that change it.
+
+use std::fmt;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::firmware_expectation::split_expectations;
+use super::{ApplyRaid, JsonMap, RequestedStep};
+use crate::model::Invalid;
+
+/// Most settings, or components, of one step.
+const SETTINGS_MAX: usize = 500;
+
+/// Longest name of a setting or a component.
+const NAME_CHARACTERS_MAX: usize = 255;
+
+/// A machine's firmware.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Firmware {
+    /// Settings of the BIOS by name: texts, numbers and truth values.
+    #[serde(default, skip_serializing_if = "JsonMap::is_empty")]
+    pub bios: JsonMap,
+    /// Whether the machine boots only what is signed; none where its BMC does not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub secure_boot: Option<bool>,
+    /// Its parts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub components: Vec<FirmwareComponent>,
+    /// The type and limits of each BIOS setting, with Ironic's keys. Recorded from feature level 5.
+    #[serde(default, skip_serializing_if = "JsonMap::is_empty")]
+    pub bios_registry: JsonMap,
+}
+
+/// A part of a machine's firmware.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct FirmwareComponent {
+    /// As its BMC names it.
+    pub name: String,
+    /// In its vendor's words.
+    pub version: String,
+}
+
+/// An image for a part of a machine's firmware.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct FirmwareImage {
+    /// The part, as its BMC names it; `bios` and `bmc` leave it to the image what it is for.
+    pub component: String,
+    /// Where the BMC fetches it.
+    pub url: String,
+    /// How long the part needs afterwards before anything else is done, in seconds.
+    #[serde(default)]
+    pub wait: u32,
+}
+
+/// A step that the BMC does, with no agent on the machine: of Ironic's interfaces `bios`, `firmware` and `management`.
+#[derive(Debug, Clone, PartialEq)]
+pub enum FirmwareStep {
+    /// Has the BIOS take these settings.
+    ApplyBiosConfiguration(JsonMap),
+    /// Has the BIOS take the settings that it came with.
+    ResetBios,
+    /// Puts other firmware on the machine, in this order.
+    Update(Vec<FirmwareImage>),
+    /// Has the machine boot only what is signed, or anything.
+    SetSecureBoot(bool),
+    /// Creates RAID volumes.
+    ApplyRaid(ApplyRaid),
+    /// Restarts the BMC, then deletes the jobs in a Dell BMC's queue; or one of the two.
+    ResetBmc {
+        /// Whether the BMC is restarted.
+        restart: bool,
+        /// Whether the jobs are deleted.
+        clear_jobs: bool,
+    },
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Settings<T> {
+    settings: Vec<T>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct BiosSetting {
+    name: String,
+    value: Value,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Switch {
+    enabled: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Nothing {}
+
+impl FirmwareStep {
+    /// All of them, by interface and name.
+    pub const NAMES: [&'static str; 4] = [
+        "bios.apply_configuration",
+        "bios.factory_reset",
+        "firmware.update",
+        "management.set_secure_boot",
+    ];
+
+    /// Those that need feature level 5.
+    pub const LATER_NAMES: [&'static str; 4] = [
+        "management.clear_job_queue",
+        "management.known_good_state",
+        "management.reset_idrac",
+        "raid.apply_configuration",
+    ];
+
+    /// Whether a step of that name, its interface before it, is one of these.
+    #[must_use]
+    pub fn is_name(name: &str) -> bool {
+        Self::NAMES.contains(&name) || Self::LATER_NAMES.contains(&name)
+    }
+
+    /// What the step is asked for; none when it is another kind of step.
+    ///
+    /// # Errors
+    /// [`Invalid`] for `args`, with what is wrong in them.
+    pub fn read(step: &RequestedStep) -> Result<Option<Self>, Invalid> {
+        Ok(Some(match step.step.as_str() {
+            "bios.apply_configuration" => Self::ApplyBiosConfiguration(bios_settings(step)?),
+            "bios.factory_reset" => {
+                let Nothing {} = args(step)?;
+                Self::ResetBios
+            }
+            "firmware.update" => Self::Update(images(step)?),
+            "management.set_secure_boot" => Self::SetSecureBoot(args::<Switch>(step)?.enabled),
+            "raid.apply_configuration" => {
+                let apply: ApplyRaid = args(step)?;
+                apply.volumes().map_err(|reason| Invalid::new("args.raid_config", "…", reason))?;
+                Self::ApplyRaid(apply)
+            }
+            name @ ("management.clear_job_queue"
+            | "management.known_good_state"
+            | "management.reset_idrac") => {
+                let Nothing {} = args(step)?;
+                Self::ResetBmc {
+                    restart: name != "management.clear_job_queue",
+                    clear_jobs: name != "management.reset_idrac",
+                }
+            }
+            _ => return Ok(None),
+        }))
+    }
+}
+
+impl fmt::Display for FirmwareImage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} from {}", self.component, self.url)
+    }
+}
+
+fn args<T: DeserializeOwned>(step: &RequestedStep) -> Result<T, Invalid> {
+    serde_json::from_value(Value::Object(step.args.clone())).map_err(|error| {
+        Invalid::new("args", "", format!("are not those of step `{}`: {error}", step.step))
+    })
+}
+
+/// A list that is neither empty nor endless.
+fn settings<T: DeserializeOwned>(step: &RequestedStep) -> Result<Vec<T>, Invalid> {
+    let Settings { settings } = args::<Settings<T>>(step)?;
+    if (1..=SETTINGS_MAX).contains(&settings.len()) {
+        return Ok(settings);
+    }
+    let reason = format!("are none, or more than {SETTINGS_MAX}");
+    Err(Invalid::new("args.settings", &settings.len().to_string(), reason))
+}
+
+fn bios_settings(step: &RequestedStep) -> Result<JsonMap, Invalid> {
+    let mut by_name = JsonMap::new();
+    for (place, BiosSetting { name, value }) in settings(step)?.into_iter().enumerate() {
+        let refuse = |field: &str, value: &str, reason: &str| {
+            Err(Invalid::new(&format!("args.settings[{place}].{field}"), value, reason))
+        };
+        if name.is_empty() || name.len() > NAME_CHARACTERS_MAX {
+            return refuse("name", &name, "is not a valid BIOS setting name");
+        }
+        if name.to_ascii_lowercase().contains("password") {
+            return refuse("name", &name, "is a secret, and steps are kept in history for ever");
+        }
+        if !(value.is_string() || value.is_number() || value.is_boolean()) {
+            return refuse(
+                "value",
+                &value.to_string(),
+                "is neither text, number nor true or false",
+            );
+        }
+        if by_name.insert(name.clone(), value).is_some() {
+            return refuse("name", &name, "is there twice");
+        }
+    }
+    Ok(by_name)
+}
+
+fn images(step: &RequestedStep) -> Result<Vec<FirmwareImage>, Invalid> {
+    let images: Vec<FirmwareImage> = settings(&split_expectations(step)?.0)?;
+    for (place, image) in images.iter().enumerate() {
+        let refuse = |field: &str, value: &str, reason: &str| {
+            Err(Invalid::new(&format!("args.settings[{place}].{field}"), value, reason))
+        };
+        if image.component.is_empty() || image.component.len() > NAME_CHARACTERS_MAX {
+            return refuse("component", &image.component, "is not a valid component name");
+        }
+        let after_scheme = ["http://", "https://"].iter().find_map(|it| image.url.strip_prefix(it));
+        match after_scheme {
+            None => return refuse("url", &image.url, "does not begin with http:// or https://"),
+            Some(rest) if rest.split('/').next().is_some_and(|host| host.contains('@')) => {
+                return refuse(
+                    "url",
+                    "******",
+                    "contains a password, which would be kept in history",
+                );
+            }
+            Some(_) => {}
+        }
+    }
+    Ok(images)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn read(step: &str, args: Value) -> Result<Option<FirmwareStep>, Invalid> {
+        let args = args.as_object().unwrap().clone();
+        let step = RequestedStep { step: step.to_owned(), args, priority: 50, limit_seconds: None };
+        FirmwareStep::read(&step)
+    }
+
+    #[test]
+    fn what_ironic_documents_is_read() {
+        let settings = json!({"settings": [{"name": "ProcTurboMode", "value": "Disabled"}]});
+        let expected = json!({"ProcTurboMode": "Disabled"}).as_object().unwrap().clone();
+        assert_eq!(
+            read("bios.apply_configuration", settings).unwrap(),
+            Some(FirmwareStep::ApplyBiosConfiguration(expected))
+        );
+        let images = json!({"settings": [
+            {"component": "bmc", "url": "https://mirror/bmc.bin", "wait": 300},
+            {"component": "bios", "url": "http://mirror/bios.bin"},
+        ]});
+        let Some(FirmwareStep::Update(images)) = read("firmware.update", images).unwrap() else {
+            panic!("is an update");
+        };
+        assert_eq!((images[0].wait, images[1].wait), (300, 0));
+        assert_eq!(read("bios.factory_reset", json!({})).unwrap(), Some(FirmwareStep::ResetBios));
+        assert_eq!(read("flash", json!({})).unwrap(), None);
+        assert!(FirmwareStep::NAMES.iter().all(|name| FirmwareStep::is_name(name)));
+    }
+
+    #[test]
+    fn what_is_wrong_is_named() {
+        let bios = |setting: Value| ("bios.apply_configuration", json!({"settings": [setting]}));
+        let image = |url: &str| {
+            ("firmware.update", json!({"settings": [{"component": "bios", "url": url}]}))
+        };
+        let cases = [
+            (("bios.apply_configuration", json!({})), "args", "missing field `settings`"),
+            (("bios.apply_configuration", json!({"settings": []})), "args.settings", "are none"),
+            (("bios.factory_reset", json!({"a": 1})), "args", "unknown field `a`"),
+            (("management.set_secure_boot", json!({"enabled": "x"})), "args", "a boolean"),
+            (bios(json!({"name": "", "value": 1})), "args.settings[0].name", "is not a valid"),
+            (bios(json!({"name": "A", "value": []})), "args.settings[0].value", "is neither"),
+            (bios(json!({"name": "SysPassword", "value": "x"})), "args.settings[0].name", "secret"),
+            (image("ftp://a/b"), "args.settings[0].url", "does not begin with"),
+            (image("http://me:hunter2@a/b"), "args.settings[0].url", "contains a password"),
+        ];
+        for ((step, args), field, reason) in cases {
+            let refused = read(step, args).unwrap_err();
+            assert_eq!(refused.field, field);
+            assert!(refused.to_string().contains(reason), "{refused}");
+            assert!(!refused.to_string().contains("hunter2"));
+        }
+    }
+}

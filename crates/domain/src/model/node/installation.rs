@@ -1,0 +1,317 @@
+//! Deploy interface `anaconda`: an installer that the machine boots over the network, and what it is told.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::deployment::parse_checksum;
+use super::{
+    HashAlgorithm, ImageChecksum, ImageInput, Inventory, KernelAndRamdisk, KernelArguments,
+    check_boot_url,
+};
+use crate::model::{Invalid, Timestamp};
+
+/// Most bytes of a kickstart template: history keeps them.
+pub const KS_TEMPLATE_BYTES_MAX: usize = 64 * 1024;
+
+/// Most characters that are kept of what an installer says of itself.
+pub const INSTALLER_MESSAGE_CHARACTERS_MAX: usize = 2000;
+
+/// Where an install tree has the installer's kernel and ramdisk, as `.treeinfo` of Fedora and its kin says.
+const TREE_KERNEL: &str = "images/pxeboot/vmlinuz";
+const TREE_RAMDISK: &str = "images/pxeboot/initrd.img";
+
+/// Disks below this are none that a system is installed on, as for the agent.
+const LEAST_DISK_BYTES: u64 = 4 << 30;
+
+/// What is installed, and by which installer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Installation {
+    /// What is installed.
+    pub source: InstallSource,
+    /// What the machine boots to install it.
+    pub boot: KernelAndRamdisk,
+    /// URL of the installer's second stage; unset, it is the install tree's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stage2: Option<String>,
+    /// What the kickstart is made from; unset, the conductor's own template.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ks_template: Option<KsTemplate>,
+}
+
+/// What an installer installs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(tag = "type", rename_all = "snake_case")]
+pub enum InstallSource {
+    /// Packages.
+    Tree {
+        /// Of the directory with `.treeinfo`, with a `/` at its end.
+        url: String,
+    },
+    /// A root file system, as a disk image or a tar archive.
+    LiveImage {
+        /// Where it is.
+        url: String,
+        /// Its SHA-256, which the installer checks. From feature level 6, also an MD5, a SHA-512
+        /// or the URL of a checksum file, from which the conductor derives it; or empty.
+        sha256: String,
+    },
+}
+
+/// A kickstart with Jinja in it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum KsTemplate {
+    /// The template itself.
+    Text(String),
+    /// Where a conductor finds it when the deployment begins.
+    Url(String),
+}
+
+/// How far an installer says that it is. The names of the last three are Ironic's `agent_status`, and stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum InstallerStatus {
+    /// It has been given its kickstart, and with it the right to speak.
+    Fetched,
+    /// It begins.
+    Start,
+    /// The system is installed.
+    End,
+    /// It has given up.
+    Error,
+}
+
+impl InstallerStatus {
+    /// Its name.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Fetched => "fetched",
+            Self::Start => "start",
+            Self::End => "end",
+            Self::Error => "error",
+        }
+    }
+}
+
+/// What an installer said last.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct InstallerReport {
+    /// How far it is.
+    pub status: InstallerStatus,
+    /// In its own words.
+    pub message: String,
+    /// When it was heard.
+    pub at: Timestamp,
+}
+
+/// An installation as Ironic's `instance_info` keys give it, unchecked.
+#[derive(Debug, Clone, Default)]
+pub struct InstallationInput<'a> {
+    /// `image_source`, `image_checksum` and their like.
+    pub image: ImageInput<'a>,
+    /// `kernel`.
+    pub kernel: &'a str,
+    /// `ramdisk`.
+    pub ramdisk: &'a str,
+    /// Words for that kernel's command line.
+    pub arguments: KernelArguments,
+    /// `stage2`.
+    pub stage2: &'a str,
+    /// `ks_template`: a URL, or the template itself.
+    pub ks_template: &'a str,
+}
+
+impl Installation {
+    /// Checks all that can be known without reading anything. What ends in `/` is an install tree, as in Ironic, and has
+    /// kernel and ramdisk; a live image brings no installer, so that has to be named.
+    ///
+    /// # Errors
+    /// [`Invalid`] with the field's path from the deployment.
+    pub fn try_new(input: &InstallationInput<'_>) -> Result<Self, Invalid> {
+        let source = InstallSource::try_new(&input.image, !input.stage2.is_empty())
+            .map_err(|it| it.under("image"))?;
+        let own = |name: &str| match &source {
+            InstallSource::Tree { url } => format!("{url}{name}"),
+            InstallSource::LiveImage { .. } => String::new(),
+        };
+        let or_own =
+            |given: &str, name| if given.is_empty() { own(name) } else { given.to_owned() };
+        let boot = KernelAndRamdisk {
+            kernel: or_own(input.kernel, TREE_KERNEL),
+            ramdisk: or_own(input.ramdisk, TREE_RAMDISK),
+            arguments: input.arguments.clone(),
+        };
+        let stage2 = Some(input.stage2.to_owned()).filter(|it| !it.is_empty());
+        if let InstallSource::LiveImage { .. } = source {
+            let parts = [
+                ("kernel", boot.kernel.as_str()),
+                ("ramdisk", boot.ramdisk.as_str()),
+                ("anaconda.stage2", input.stage2),
+            ];
+            if let Some((field, _)) = parts.iter().find(|(_, given)| given.is_empty()) {
+                let reason = "is required with a live image, which brings no installer; an install tree is a URL that ends in `/`";
+                return Err(Invalid::new(field, "", reason));
+            }
+        }
+        boot.check_urls()?;
+        if let Some(stage2) = &stage2 {
+            check_boot_url("anaconda.stage2", stage2)?;
+        }
+        let ks_template = KsTemplate::read(input.ks_template)?;
+        Ok(Self { source, boot, stage2, ks_template })
+    }
+
+    /// What the installer's kernel is told beside the words of the request.
+    #[must_use]
+    pub fn installer_arguments(&self) -> String {
+        match (&self.stage2, &self.source) {
+            (None, InstallSource::Tree { url }) => format!("inst.repo={url}"),
+            (stage2, _) => format!("inst.stage2={}", stage2.as_deref().unwrap_or_default()),
+        }
+    }
+
+    /// Whether the conductors of the releases would misread it.
+    pub(super) fn needs_level_6(&self) -> bool {
+        (matches!(self.source, InstallSource::LiveImage { .. }) && self.source.sha256().is_none())
+            || matches!(&self.ks_template, Some(KsTemplate::Url(url)) if url.starts_with("file://"))
+    }
+
+    /// Refuses a node with several disks where nothing says which is meant: the conductor's template would take them all.
+    pub(crate) fn check_disks(
+        &self,
+        root_device: &BTreeMap<String, String>,
+        inventory: Option<&Inventory>,
+    ) -> Result<(), Invalid> {
+        if self.ks_template.is_some() || !root_device.is_empty() {
+            return Ok(());
+        }
+        let disks = inventory.into_iter().flat_map(|it| &it.disks);
+        let names: Vec<_> = disks
+            .filter(|disk| disk.size_bytes >= LEAST_DISK_BYTES)
+            .map(|disk| disk.name.as_str())
+            .collect();
+        if names.len() < 2 {
+            return Ok(());
+        }
+        let reason = format!(
+            "is required: the installer would take all disks of the node, {}; name one by `name`, `wwn` or `by_path`, or give \
+             a kickstart template of your own",
+            names.join(", ")
+        );
+        Err(Invalid::new("root_device", "", reason))
+    }
+}
+
+impl InstallSource {
+    /// The SHA-256 of a live image, if its checksum is one.
+    #[must_use]
+    pub fn sha256(&self) -> Option<&str> {
+        let Self::LiveImage { sha256, .. } = self else { return None };
+        (sha256.len() == HashAlgorithm::Sha256.hex_digits() && !sha256.contains(':'))
+            .then_some(sha256)
+    }
+
+    fn try_new(image: &ImageInput<'_>, has_stage2: bool) -> Result<Self, Invalid> {
+        let url = image.source.to_owned();
+        if url.is_empty() {
+            let reason =
+                "is required: the URL of an install tree, which ends in `/`, or of a live image";
+            return Err(Invalid::new("source", "", reason));
+        }
+        check_boot_url("source", &url)?;
+        let of_disks = [("disk_format", image.disk_format), ("image_type", image.image_type)];
+        if let Some((field, value)) = of_disks.into_iter().find(|(_, value)| !value.is_empty()) {
+            let reason = "is of an image of a disk, which an installer does not write";
+            return Err(Invalid::new(field, value, reason));
+        }
+        let checksum = parse_checksum(image)?;
+        if url.ends_with('/') {
+            return match checksum {
+                None => Ok(Self::Tree { url }),
+                Some(_) => {
+                    let reason = "is given with an install tree, whose packages are signed";
+                    Err(Invalid::new("checksum", "", reason))
+                }
+            };
+        }
+        Ok(match checksum {
+            Some(ImageChecksum::Digest { value, .. } | ImageChecksum::File { url: value }) => {
+                Self::LiveImage { url, sha256: value }
+            }
+            // A live image cannot do without a second stage.
+            None if !has_stage2 && !url.contains('?') && !names_image_file(&url) => {
+                Self::Tree { url: format!("{url}/") }
+            }
+            None => Self::LiveImage { url, sha256: String::new() },
+        })
+    }
+}
+
+impl KsTemplate {
+    /// One line that begins as a URL does is one; the empty text is none.
+    fn read(text: &str) -> Result<Option<Self>, Invalid> {
+        let field = "anaconda.ks_template";
+        if text.len() > KS_TEMPLATE_BYTES_MAX {
+            let reason =
+                format!("are more than the {KS_TEMPLATE_BYTES_MAX} that a template may have");
+            return Err(Invalid::new(field, &format!("{} bytes", text.len()), reason));
+        }
+        if text.trim().is_empty() {
+            return Ok(None);
+        }
+        let is_url = text.trim().lines().count() == 1 && text.contains("://");
+        if !is_url {
+            return Ok(Some(Self::Text(text.to_owned())));
+        }
+        super::request::check_instance_url(field, text.trim())?;
+        Ok(Some(Self::Url(text.trim().to_owned())))
+    }
+}
+
+/// The disk that the hints mean, as a kickstart names it; none when there are no hints.
+///
+/// # Errors
+/// [`Invalid`] when they say more than an installer understands: it knows a disk by a name alone.
+pub fn kickstart_disk(root_device: &BTreeMap<String, String>) -> Result<Option<String>, Invalid> {
+    let mut hints = root_device.iter();
+    let Some((hint, value)) = hints.next() else { return Ok(None) };
+    let refuse = |reason: &str| Err(Invalid::new(&format!("root_device.{hint}"), value, reason));
+    if hints.next().is_some() {
+        return refuse(
+            "is one of several hints; an installer takes one: `name`, `wwn` or `by_path`",
+        );
+    }
+    // Equal to a text, which a plain value means here too.
+    let value = value.strip_prefix("s== ").unwrap_or(value);
+    let is_plain = |it: char| it.is_ascii_alphanumeric() || "/._:-+".contains(it);
+    if value.is_empty() || !value.chars().all(is_plain) {
+        return refuse("is no plain value, and an installer knows no operators");
+    }
+    let disk = match hint.as_str() {
+        "name" | "by_path" => value.trim_start_matches("/dev/").to_owned(),
+        // As udev names them: NVMe namespaces by their EUI-64 or their UUID.
+        "wwn" if value.starts_with("eui.") || value.starts_with("uuid.") => {
+            format!("disk/by-id/nvme-{value}")
+        }
+        "wwn" => format!("disk/by-id/wwn-{value}"),
+        _ => return refuse("is no hint that an installer understands: `name`, `wwn` or `by_path`"),
+    };
+    Ok(Some(disk))
+}
+
+/// Whether a URL has the extension of a disk image or an archive, and so is not a directory.
+#[must_use]
+pub fn names_image_file(url: &str) -> bool {
+    let extension = url.split(['?', '#']).next().and_then(|path| path.rsplit('.').next());
+    extension.is_some_and(|it| {
+        ["img", "squashfs", "iso", "raw", "qcow2", "tar", "gz", "tgz", "xz", "txz", "bz2", "tbz"]
+            .contains(&it)
+    })
+}

@@ -1,0 +1,194 @@
+//! The keys of `driver_info`, `instance_info` and `properties` that have a meaning here or in Ironic.
+//!
+//! The table is `keys.tsv`. `docs/node-keys.md` is generated from it.
+
+use std::sync::LazyLock;
+
+use serde_json::Value;
+
+use super::{JsonMap, NodeSpec, capabilities, parse_bool, text_of};
+use crate::model::network::is_network_key;
+
+/// A shorter key is too likely to resemble an unrelated one.
+const NEAR_MISS_CHARACTERS_MIN: usize = 8;
+
+/// Edits that turn a misspelt key into a known one.
+const NEAR_MISS_EDITS_MAX: usize = 2;
+
+/// The level of support for a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Support {
+    /// It has its documented effect.
+    Honoured,
+    /// It has no effect, and `validate` reports it.
+    Unsupported,
+    /// It has no effect, and needs none.
+    Harmless,
+}
+
+/// A row of the table.
+#[derive(Debug, Clone, Copy)]
+pub struct Key {
+    /// `driver_info`, `instance_info`, `properties` or `capabilities`.
+    pub section: &'static str,
+    /// The key, or a prefix followed by `*`.
+    pub name: &'static str,
+    /// Its level of support.
+    pub support: Support,
+    /// The hardware type that reads it; empty for all.
+    pub hardware_type: &'static str,
+    /// Comma-separated values of an unsupported key that mean the same as leaving it out.
+    pub harmless_values: &'static str,
+    /// Its effect, or the alternative to it.
+    pub note: &'static str,
+}
+
+/// All keys.
+pub static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
+    let row = |line: &'static str| {
+        let columns: Vec<_> = line.split('\t').collect();
+        let [section, name, support, hardware_type, harmless_values, note] = columns[..] else {
+            panic!("a row of keys.tsv has six columns: {line}");
+        };
+        let support = match support {
+            "honoured" => Support::Honoured,
+            "unsupported" => Support::Unsupported,
+            "harmless" => Support::Harmless,
+            other => panic!("keys.tsv has the unknown support `{other}`"),
+        };
+        Key { section, name, support, hardware_type, harmless_values, note }
+    };
+    include_str!("keys.tsv").lines().skip(1).map(row).collect()
+});
+
+/// A key of a node that does not have the effect that its author expects.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KeyProblem {
+    /// The interface whose validation reports it.
+    pub interface: &'static str,
+    /// The key and the remedy. Never the value, which may be a secret.
+    pub message: String,
+}
+
+/// The node's unsupported keys, and those that are probably misspelt.
+#[must_use]
+pub fn key_problems(spec: &NodeSpec) -> Vec<KeyProblem> {
+    let mut problems = Vec::new();
+    let mut check = |section: &str, path: &str, map: &JsonMap| {
+        for (name, value) in map {
+            if section == "instance_info" && is_own_interface(spec, name, value) {
+                continue;
+            }
+            let has_no_effect = section == "driver_info"
+                && is_network_key(name)
+                && spec.network_backend().is_none()
+                && text_of(value).is_some();
+            let unused = has_no_effect.then(|| {
+                "is not supported: the network interface `noop` moves no ports".to_owned()
+            });
+            let Some(problem) = unused.or_else(|| problem(section, name, value)) else { continue };
+            let interface = match section {
+                "driver_info" if name.starts_with(&spec.driver) => "power",
+                "driver_info" => "boot",
+                _ => "deploy",
+            };
+            problems.push(KeyProblem { interface, message: format!("{path}.{name} {problem}") });
+        }
+    };
+    check("driver_info", "driver_info", &spec.driver_info);
+    for (section, map) in [("instance_info", &spec.instance_info), ("properties", &spec.properties)]
+    {
+        check(section, section, map);
+        let path = format!("{section}.capabilities");
+        check("capabilities", &path, &capabilities(map).unwrap_or_default());
+    }
+    problems
+}
+
+fn problem(section: &str, name: &str, value: &Value) -> Option<String> {
+    let keys = || KEYS.iter().filter(|key| key.section == section);
+    let by_prefix = || {
+        let has_prefix =
+            |key: &&Key| key.name.strip_suffix('*').is_some_and(|it| name.starts_with(it));
+        keys().filter(has_prefix).max_by_key(|key| key.name.len())
+    };
+    if let Some(key) = keys().find(|key| key.name == name).or_else(by_prefix) {
+        let is_reported = key.support == Support::Unsupported && !key.is_harmless(value);
+        return is_reported
+            .then(|| format!("is not supported: {}", key.note.trim_end_matches('.')));
+    }
+    let lower = name.trim().to_ascii_lowercase();
+    let meant = keys()
+        .filter(|key| {
+            key.support == Support::Honoured && key.name.len() >= NEAR_MISS_CHARACTERS_MIN
+        })
+        .filter(|key| key.name.len().abs_diff(lower.len()) <= NEAR_MISS_EDITS_MAX)
+        .map(|key| (strsim::osa_distance(key.name, &lower), key.name))
+        .min()
+        .filter(|(edits, _)| *edits <= NEAR_MISS_EDITS_MAX)?;
+    Some(format!("is not a known key; did you mean {}?", meant.1))
+}
+
+impl Key {
+    fn is_harmless(&self, value: &Value) -> bool {
+        let text = text_of(value).filter(|text| text != "[]" && text != "{}");
+        let Some(text) = text else { return true };
+        self.harmless_values.split(',').any(|harmless| {
+            harmless.eq_ignore_ascii_case(&text)
+                || harmless.parse::<f64>().is_ok_and(|number| text.parse() == Ok(number))
+                || parse_bool(harmless).is_some_and(|flag| parse_bool(&text) == Some(flag))
+        })
+    }
+}
+
+/// Whether the key only repeats the node's own choice of an interface.
+fn is_own_interface(spec: &NodeSpec, name: &str, value: &Value) -> bool {
+    match name.strip_suffix("_interface") {
+        Some("boot") => *value == spec.boot_interface_name(),
+        Some(kind) => *value == spec.interface(kind),
+        None => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn problems(driver_info: &Value, properties: &Value) -> Vec<String> {
+        let object = |value: &Value| value.as_object().cloned().unwrap();
+        let (driver_info, properties) = (object(driver_info), object(properties));
+        let spec = NodeSpec { driver_info, properties, ..NodeSpec::default() };
+        key_problems(&spec).into_iter().map(|problem| problem.message).collect()
+    }
+
+    #[test]
+    fn misspelt_keys_are_reported_with_the_known_one() {
+        let found = problems(&json!({"redfish_adress": "x"}), &json!({"skip_block_device": []}));
+        assert_eq!(
+            found,
+            [
+                "driver_info.redfish_adress is not a known key; did you mean redfish_address?",
+                "properties.skip_block_device is not a known key; did you mean skip_block_devices?",
+            ]
+        );
+    }
+
+    #[test]
+    fn unsupported_keys_are_reported_without_their_values() {
+        let found = problems(&json!({"agent_verify_ca": "c0ffee", "ilo_address": "x"}), &json!({}));
+        assert_eq!(found.len(), 2, "{found:?}");
+        assert!(found.iter().all(|it| it.contains("is not supported") && !it.contains("c0ffee")));
+    }
+
+    #[test]
+    fn defaults_and_free_form_keys_are_accepted() {
+        let driver_info = json!({
+            "ipmi_protocol_version": 2, "force_persistent_boot_device": "Default",
+            "external_http_url": null, "ipmi_force_boot_device": "no", "rack": 7,
+        });
+        let properties = json!({"capabilities": "disk_label:gpt,cpu_vt:true", "colour": "red"});
+        assert_eq!(problems(&driver_info, &properties), Vec::<String>::new());
+    }
+}

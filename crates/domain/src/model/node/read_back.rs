@@ -1,0 +1,50 @@
+//! The evidence on which each step succeeds. `docs/reference/steps.md` is generated from the
+//! table `read_back.tsv`.
+
+use std::time::Duration;
+
+use super::{BootRequest, NodeSpec, Step, text_of};
+use crate::model::Invalid;
+
+/// Enough for firmware that restarts twice to apply a setting.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(900);
+
+const APPLY_SECONDS_MAX: u64 = 7200;
+
+impl Step {
+    /// The check that follows the step's change. `None` for a site's own plug-in.
+    #[must_use]
+    pub fn reads_back(&self) -> Option<&'static str> {
+        let name = self.to_string();
+        let mut rows = include_str!("read_back.tsv").lines().filter_map(|it| it.split_once('\t'));
+        rows.find(|(steps, _)| steps.split(' ').any(|it| it == name)).map(|(_, check)| check)
+    }
+
+    /// The time beyond [`Self::limit`] in which firmware applies the node's boot settings.
+    pub(crate) fn time_for_boot_settings(&self, node: &NodeSpec) -> Duration {
+        let has_settings =
+            || BootRequest::of(node).is_ok_and(|it| it.secure_boot.is_some() || it.mode.is_some());
+        if matches!(self, Self::BootInstance | Self::BootRamdisk) && has_settings() {
+            node.apply_timeout().unwrap_or(APPLY_TIMEOUT)
+        } else {
+            Duration::ZERO
+        }
+    }
+}
+
+impl NodeSpec {
+    /// The time in which the BMC must show a change, from `driver_info.bmc_apply_timeout`.
+    ///
+    /// # Errors
+    /// [`Invalid`] if the value is not a number within the limit.
+    pub fn apply_timeout(&self) -> Result<Duration, Invalid> {
+        let Some(text) = self.driver_info.get("bmc_apply_timeout").and_then(text_of) else {
+            return Ok(APPLY_TIMEOUT);
+        };
+        let seconds = text.parse().ok().filter(|it| (1..=APPLY_SECONDS_MAX).contains(it));
+        let reason = format!("must be a number of seconds from 1 to {APPLY_SECONDS_MAX}");
+        seconds
+            .map(Duration::from_secs)
+            .ok_or_else(|| Invalid::new("driver_info.bmc_apply_timeout", &text, reason))
+    }
+}

@@ -1,0 +1,335 @@
+//! What must be so of a request as a whole: its deploy interface has what it needs, and nothing that it would not look at.
+
+use super::deployment::refuse_password;
+use super::{
+    BootInterface, BootcOptions, ConfigDrive, DeployInterface, DeploymentSpec, ImageChecksum,
+    ImageDownloadSource, ImageSpec, Inventory, KernelAndRamdisk, NodeSpec, kickstart_disk,
+};
+use crate::model::Invalid;
+
+const FILE_SCHEME: &str = "file://";
+
+impl DeploymentSpec {
+    /// Checks what concerns several fields at once.
+    ///
+    /// # Errors
+    /// [`Invalid`] when the deploy interface cannot do what is asked for, `http` is asked for an image that the agent
+    /// could not write as it arrives, or the config drive is too large.
+    pub fn check(&self) -> Result<(), Invalid> {
+        self.check_content()?;
+        self.check_boot_timeout()?;
+        self.check_steps(self.detected_interface())?;
+        self.config_drive.as_ref().map_or(Ok(()), ConfigDrive::check)
+    }
+
+    fn check_boot_timeout(&self) -> Result<(), Invalid> {
+        let Some(seconds) = self.boot_timeout_seconds else { return Ok(()) };
+        let refuse =
+            |reason| Err(Invalid::new("boot_timeout_seconds", &seconds.to_string(), reason));
+        let boots_nothing = [DeployInterface::Noop, DeployInterface::Fake]
+            .contains(&self.deploy_interface)
+            || self.request_for(&super::Step::BootInstance).is_some();
+        if boots_nothing {
+            return refuse("is given, but this deployment boots no system");
+        }
+        if (1..=24 * 3600).contains(&seconds) {
+            Ok(())
+        } else {
+            refuse("is not between 1 and 86400")
+        }
+    }
+
+    /// Whether the request uses something that members below feature level 5 do not know or accept.
+    pub(crate) fn is_extended(&self) -> bool {
+        let has_checksum_file = self
+            .image
+            .as_ref()
+            .is_some_and(|image| matches!(image.checksum, Some(ImageChecksum::File { .. })));
+        let is_direct = self.detected_interface() == DeployInterface::Direct;
+        self.image.as_ref().is_some_and(ImageSpec::is_in_glance)
+            || self.deploy_steps.iter().any(super::RequestedStep::is_extended)
+            || self.boot_iso.as_deref().is_some_and(is_on_share)
+            || (is_direct
+                && self.image_download_source == ImageDownloadSource::Http
+                && has_checksum_file)
+            || self.config_drive.as_ref().is_some_and(|drive| !drive.files.is_empty())
+            || self.bootc.as_ref().is_some_and(|options| options.filesystem.is_some())
+            || self.boots_local_file()
+            || self.boot_timeout_seconds.is_some()
+            || self.deploy_interface == DeployInterface::Fake
+            || (self.network_boot.is_some() && self.config_drive.is_some())
+    }
+
+    pub(crate) fn needs_level_6(&self) -> bool {
+        self.deploy_steps.iter().any(super::RequestedStep::has_expectation)
+            || self.installation.as_ref().is_some_and(super::Installation::needs_level_6)
+            || (self.deploy_interface == DeployInterface::Ansible && self.partitions.is_some())
+    }
+
+    /// Whether a `ramdisk` deployment boots a file:// URL, which a conductor has to serve.
+    #[must_use]
+    pub fn boots_local_file(&self) -> bool {
+        let files = self.network_boot.iter().flat_map(|boot| [&boot.kernel, &boot.ramdisk]);
+        files.chain(&self.boot_iso).any(|url| url.starts_with(FILE_SCHEME))
+    }
+
+    /// The same request with the deploy interface that it means.
+    #[must_use]
+    pub fn detected(&self) -> Self {
+        Self { deploy_interface: self.detected_interface(), ..self.clone() }
+    }
+
+    /// The same request as it is done on a node: [detected](Self::detected), and to the disk that the node's `properties` hint at
+    /// where the request hints at none.
+    pub(crate) fn on(&self, node: &NodeSpec) -> Result<Self, Invalid> {
+        let mut spec = self.detected();
+        let writes = !matches!(
+            spec.deploy_interface,
+            DeployInterface::Ramdisk | DeployInterface::Noop | DeployInterface::Fake
+        );
+        if spec.deploy_interface == DeployInterface::Fake && !node.is_fake() {
+            return Err(Invalid::new(
+                "deployment.deploy_interface",
+                "fake",
+                "is only for the hardware type `fake`",
+            ));
+        }
+        if writes && spec.root_device.is_empty() {
+            spec.root_device = node.root_device()?;
+        }
+        Ok(spec)
+    }
+
+    /// The deploy interface that the request means: `autodetect` takes `ramdisk` for an ISO or a kernel, `bootc` for what only a
+    /// container is told, `direct` for an image, and `custom-agent` where the operator's steps are all there is.
+    pub(super) fn detected_interface(&self) -> DeployInterface {
+        if self.deploy_interface != DeployInterface::Autodetect {
+            self.deploy_interface
+        } else if self.boot_iso.is_some() || self.network_boot.is_some() {
+            DeployInterface::Ramdisk
+        } else if self.bootc.is_some() {
+            DeployInterface::Bootc
+        } else if self.image.is_none() && !self.deploy_steps.is_empty() {
+            DeployInterface::CustomAgent
+        } else {
+            DeployInterface::Direct
+        }
+    }
+
+    /// Whether the deploy interface has what it needs, and nothing beside it that it would not look at.
+    fn check_content(&self) -> Result<(), Invalid> {
+        let takes_bootc = [DeployInterface::Bootc, DeployInterface::Autodetect];
+        if !takes_bootc.contains(&self.deploy_interface) {
+            self.refuse("bootc", self.bootc.as_ref().map(|_| ""))?;
+        }
+        match self.deploy_interface {
+            DeployInterface::Direct => {
+                self.refuse_ramdisk()?;
+                match (&self.image, self.image_download_source) {
+                    (None, _) => {
+                        Err(Invalid::new("image", "", "is required with deploy_interface `direct`"))
+                    }
+                    (Some(_), ImageDownloadSource::Local) => Ok(()),
+                    (Some(image), source) => image.check_download_source(source),
+                }
+            }
+            DeployInterface::Ansible => self.refuse_ramdisk(),
+            DeployInterface::CustomAgent => {
+                self.refuse_ramdisk()?;
+                self.refuse("partitions", self.partitions.as_ref().map(|_| ""))
+            }
+            DeployInterface::Bootc => {
+                self.refuse_ramdisk()?;
+                self.refuse("partitions", self.partitions.as_ref().map(|_| ""))?;
+                if self.image_download_source != ImageDownloadSource::default() {
+                    let given = self.image_download_source.as_str();
+                    self.refuse("image_download_source", Some(given))?;
+                }
+                self.bootc.iter().try_for_each(BootcOptions::check)?;
+                let missing =
+                    || Invalid::new("image", "", "is required with deploy_interface `bootc`");
+                self.image.as_ref().ok_or_else(missing)?.check_container()
+            }
+            DeployInterface::Anaconda => {
+                self.refuse_ramdisk()?;
+                self.refuse("partitions", self.partitions.as_ref().map(|_| ""))?;
+                let missing =
+                    || Invalid::new("image", "", "is required with deploy_interface `anaconda`");
+                self.installation.as_ref().ok_or_else(missing)?;
+                kickstart_disk(&self.root_device).map(|_| ())
+            }
+            DeployInterface::Noop => {
+                self.refuse_ramdisk()?;
+                self.refuse("partitions", self.partitions.as_ref().map(|_| ""))?;
+                self.refuse("config_drive", self.config_drive.as_ref().map(|_| ""))
+            }
+            DeployInterface::Fake => Ok(()),
+            DeployInterface::Autodetect => self.detected().check_content(),
+            DeployInterface::Ramdisk => {
+                self.refuse("image", self.image.as_ref().map(|image| image.source.as_str()))?;
+                self.refuse("partitions", self.partitions.as_ref().map(|_| ""))?;
+                self.refuse("root_device", self.root_device.keys().next().map(String::as_str))?;
+                self.check_ramdisk()
+            }
+        }
+    }
+
+    /// Whether there is one thing to run from, that the machine can read.
+    fn check_ramdisk(&self) -> Result<(), Invalid> {
+        match (&self.boot_iso, &self.network_boot) {
+            (None, None) => {
+                let reason =
+                    "is required with deploy_interface `ramdisk`, or kernel and ramdisk are";
+                Err(Invalid::new("boot_iso", "", reason))
+            }
+            (Some(iso), None) if is_on_share(iso) => refuse_password("boot_iso", iso),
+            (Some(iso), None) => check_instance_url("boot_iso", iso),
+            (None, Some(boot)) => {
+                check_instance_url("kernel", &boot.kernel)?;
+                check_instance_url("ramdisk", &boot.ramdisk)
+            }
+            (Some(_), Some(boot)) => {
+                let reason = "is given together with boot_iso: the machine can boot one of them";
+                Err(Invalid::new("kernel", &boot.kernel, reason))
+            }
+        }
+    }
+
+    /// Whether a machine with the boot interface can be made to run from what is asked for.
+    ///
+    /// # Errors
+    /// [`Invalid`] with the boot interface that would be needed.
+    pub fn check_bootable_by(&self, boot: BootInterface) -> Result<(), Invalid> {
+        const EITHER: &str = "`ipxe` or `redfish-virtual-media`";
+        let is_ramdisk = self.boot_iso.is_some() || self.network_boot.is_some();
+        match (&self.boot_iso, &self.network_boot, &self.installation) {
+            (Some(iso), ..) if is_on_share(iso) && !boot.is_virtual_media() => {
+                needs_interface("boot_iso", iso, "`redfish-virtual-media`", boot)
+            }
+            (Some(iso), ..) if !boot.boots_iso() => needs_interface("boot_iso", iso, EITHER, boot),
+            (_, Some(asked), _) if !boot.boots_kernel() => {
+                needs_interface("kernel", &asked.kernel, EITHER, boot)
+            }
+            (.., Some(installation)) if boot != BootInterface::Ipxe => {
+                needs_interface("kernel", &installation.boot.kernel, "`ipxe`", boot)
+            }
+            _ if is_ramdisk && self.config_drive.is_some() && !boot.is_virtual_media() => {
+                needs_interface("config_drive", "", "`redfish-virtual-media`", boot)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The stricter rule by which commands were decided below feature level 5.
+    pub(super) fn check_bootable_before_level_5(&self, boot: BootInterface) -> Result<(), Invalid> {
+        match (&self.boot_iso, &self.network_boot) {
+            (Some(iso), _) if !boot.is_virtual_media() => {
+                needs_interface("boot_iso", iso, "`redfish-virtual-media`", boot)
+            }
+            (_, Some(asked)) if boot != BootInterface::Ipxe => {
+                needs_interface("kernel", &asked.kernel, "`ipxe`", boot)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether it can be known which disks of the machine are meant.
+    ///
+    /// # Errors
+    /// [`Invalid`] when an installer would take several.
+    pub(crate) fn check_disks(&self, inventory: Option<&Inventory>) -> Result<(), Invalid> {
+        match &self.installation {
+            Some(installation) => installation.check_disks(&self.root_device, inventory),
+            None => Ok(()),
+        }
+    }
+
+    /// Refuses what only `ramdisk` looks at.
+    fn refuse_ramdisk(&self) -> Result<(), Invalid> {
+        self.refuse("boot_iso", self.boot_iso.as_deref())?;
+        self.refuse("kernel", self.network_boot.as_ref().map(|boot| boot.kernel.as_str()))
+    }
+
+    /// Refuses a field that was given and would not be looked at.
+    fn refuse(&self, field: &str, given: Option<&str>) -> Result<(), Invalid> {
+        let Some(value) = given else { return Ok(()) };
+        let reason = format!("is not used by deploy_interface `{}`", self.deploy_interface);
+        Err(Invalid::new(field, value, reason))
+    }
+}
+
+fn needs_interface(
+    field: &str,
+    value: &str,
+    needed: &str,
+    actual: BootInterface,
+) -> Result<(), Invalid> {
+    Err(Invalid::new(
+        field,
+        value,
+        format!("needs boot_interface {needed}, and the node's is `{actual}`"),
+    ))
+}
+
+/// A file that a `ramdisk` deployment boots may also be on the image cache's host.
+pub(super) fn check_instance_url(field: &'static str, url: &str) -> Result<(), Invalid> {
+    match url.strip_prefix(FILE_SCHEME) {
+        Some(path) if path.len() > 1 && path.starts_with('/') => Ok(()),
+        Some(_) => {
+            Err(Invalid::new(field, url, "names no absolute path, as file:///srv/live.iso does"))
+        }
+        None if url.starts_with("http") => check_boot_url(field, url),
+        None => Err(Invalid::new(
+            field,
+            url,
+            "is not a URL that begins with http://, https:// or file://",
+        )),
+    }
+}
+
+/// Whether the URL names a file on an NFS or SMB share, which only a BMC can mount.
+fn is_on_share(url: &str) -> bool {
+    ["nfs://", "smb://", "cifs://"]
+        .iter()
+        .any(|scheme| url.strip_prefix(scheme).is_some_and(|rest| rest.contains('/')))
+}
+
+/// The URL is the BMC's or the firmware's to read.
+pub(crate) fn check_boot_url(field: &'static str, url: &str) -> Result<(), Invalid> {
+    let rest = ["http://", "https://"].iter().find_map(|scheme| url.strip_prefix(scheme));
+    if rest.is_none_or(str::is_empty) {
+        let reason = "is not a URL that begins with http:// or https://, by which machines read it";
+        return Err(Invalid::new(field, url, reason));
+    }
+    // It becomes a word of a boot script: what that would take for more is percent-encoded in a URL anyway (RFC 3986).
+    if url.contains("${") || !url.chars().all(|it| it.is_ascii_graphic()) {
+        let reason = "holds a character that is percent-encoded in URLs, or `${`";
+        return Err(Invalid::new(field, url, reason));
+    }
+    refuse_password(field, url)
+}
+
+impl KernelAndRamdisk {
+    /// Whether both are URLs that a machine can read, and that can be words of a boot script.
+    ///
+    /// # Errors
+    /// [`Invalid`] naming `kernel` or `ramdisk`.
+    pub fn check_urls(&self) -> Result<(), Invalid> {
+        check_boot_url("kernel", &self.kernel)?;
+        check_boot_url("ramdisk", &self.ramdisk)
+    }
+}
+
+impl ImageSpec {
+    /// Whether the agent could read the image from its source.
+    fn check_download_source(&self, source: ImageDownloadSource) -> Result<(), Invalid> {
+        if source.effective_for(Some(self)) != source {
+            return Err(Invalid::new(
+                "image.source",
+                &self.source,
+                "cannot be read by the agent; use image_download_source `local`",
+            ));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,63 @@
+//! What conductors and lookups report of a machine.
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::erasure::Erasure;
+use crate::model::ids::{CommandId, PlanId};
+use crate::model::node::{Disk, ImageChecksum, SystemIdentity};
+
+/// What a conductor or a lookup has seen of a machine. The names are stored.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "type", content = "data", rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Observation {
+    /// The identity that the BMC reports.
+    BmcIdentity(SystemIdentity),
+    /// The identity that the bound agent reports.
+    AgentIdentity(SystemIdentity),
+    /// The idle agent does not answer at its timeout, so the machine may run something else.
+    IdleAgentLost,
+    /// A machine that a backup has as unused was off, and its disks are empty.
+    Vacant,
+    /// The disk that the agent has chosen for the deployment.
+    RootDisk(Disk),
+    /// The other disks that have a config drive.
+    OtherConfigDrives(Vec<Disk>),
+    /// The digest that the deployment's checksum file lists.
+    SourceChecksum(ImageChecksum),
+    /// The result of the running erase step of this plan.
+    Erased(PlanId, Erasure),
+    /// The storage and network devices for which the agent has no driver.
+    MissingDrivers(Vec<String>),
+    /// The BMC has accepted to disable Secure Boot, and still shows it as enabled.
+    SecureBootDeferred,
+    /// A step's finding about its result.
+    StepNote {
+        /// The step's plan.
+        plan: PlanId,
+        /// Its position in the plan.
+        index: usize,
+        /// The finding.
+        note: String,
+    },
+    /// A random secret for the URLs of a deployment or, without one, of the deploy ramdisk.
+    UrlSecret {
+        /// The deployment.
+        deployment: Option<CommandId>,
+        /// The secret.
+        secret: String,
+    },
+    /// A move of the ports outside of a plan has ended.
+    NetworkMoved {
+        /// The move.
+        id: CommandId,
+        /// The cause, if it failed.
+        failure: Option<String>,
+    },
+}
+
+/// The note of a step that has verified an update. The text is stored format.
+#[must_use]
+pub fn updated_note(component: &str, version: &str) -> String {
+    format!("updated to {component} {version}")
+}

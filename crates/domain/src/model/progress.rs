@@ -1,0 +1,22 @@
+//! What the ledger records of a node's plan besides the status of its steps.
+
+use serde::{Deserialize, Serialize};
+
+/// A part of a step that is done, and that a conductor must not repeat after a takeover.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct Checkpoint {
+    /// Its name within the step, such as `restart`.
+    pub name: String,
+    /// What the rest of the step needs, such as the paths of BMC tasks.
+    pub values: Vec<String>,
+}
+
+impl Checkpoint {
+    /// A checkpoint with this name and these values.
+    #[must_use]
+    pub fn new(name: &str, values: Vec<String>) -> Self {
+        Self { name: name.to_owned(), values }
+    }
+}

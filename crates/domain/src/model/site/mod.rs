@@ -1,0 +1,54 @@
+//! The data that must be the same on all hosts: settings, hosts, tokens, image names and pins.
+
+mod change;
+mod command;
+mod hosts;
+mod images;
+mod network_settings;
+pub mod settings;
+mod tokens;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+pub use self::change::SiteChange;
+pub use self::command::SiteCommand;
+
+pub use self::hosts::{
+    Credential, Host, HostState, JoinToken, Phase, Rotation, SLOTS, Service, ports,
+};
+pub use self::images::ImageName;
+pub use self::settings::{Setting, Source};
+pub use self::tokens::{Grant, Token};
+
+/// The site, as the ledger has it. It holds no key or password.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Site {
+    /// The settings that are not at their default, by key.
+    pub settings: BTreeMap<String, Setting>,
+    /// The hosts that `bessemer init` has set up, by member id. Retired ones stay.
+    pub hosts: BTreeMap<u64, Host>,
+    /// The hosts that run each service. A replacement takes the position of a retired host.
+    pub slots: BTreeMap<Service, Vec<u64>>,
+    /// Access tokens, by SHA-256.
+    pub tokens: BTreeMap<String, Token>,
+    /// Join tokens, by SHA-256.
+    pub join_tokens: BTreeMap<String, JoinToken>,
+    /// The latest rotation of each credential.
+    pub rotations: BTreeMap<Credential, Rotation>,
+    /// The image that each name refers to.
+    pub image_names: BTreeMap<String, ImageName>,
+    /// Pins by image id. `false` stays until every cache has dropped its pin.
+    pub image_pins: BTreeMap<String, bool>,
+    /// The URLs of the caches that missed an eviction, by image id.
+    pub pending_evictions: BTreeMap<String, BTreeSet<String>>,
+}
+
+impl Site {
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}

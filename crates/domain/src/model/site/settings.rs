@@ -1,0 +1,392 @@
+//! The site's settings: their keys, defaults and valid values. Values are stored as text.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+use super::Site;
+use super::network_settings::NetworkKind;
+use crate::model::Invalid;
+use crate::model::node::{DeployInterface, HardwareType, ImageDownloadSource, KernelArguments};
+
+/// A recorded setting.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct Setting {
+    /// Its value.
+    pub value: String,
+    /// Its origin.
+    pub source: Source,
+}
+
+/// The origin of a setting.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Source {
+    /// A command. The value overrides all configuration files.
+    Command,
+    /// This member's configuration file. The value applies wherever the key is absent.
+    File(u64),
+    /// A file that no longer has the key. Any other file may replace the value.
+    FormerFile,
+}
+
+/// The description of a setting.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Definition {
+    /// Its key, which is also its key in a member's file if it has one there.
+    pub key: &'static str,
+    /// The value while none is recorded.
+    pub default: &'static str,
+    /// One sentence for operators.
+    pub description: &'static str,
+    kind: Kind,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Kind {
+    Boolean,
+    Number(u32, u32),
+    DeployInterface,
+    DeployInterfaces,
+    DownloadSource,
+    Driver,
+    EraseLevel,
+    KernelArguments,
+    Network(NetworkKind),
+    Runbook,
+    Runbooks,
+    Url,
+    Urls,
+    NatsUrls,
+    Range,
+    Addresses,
+}
+
+/// The value that disables an optional feature.
+pub const OFF: &str = "off";
+
+macro_rules! settings {
+    ($(#[doc = $doc:literal] $name:ident: $key:literal = $default:expr, $kind:expr;)+) => {
+        $(#[doc = $doc] pub const $name: &str = $key;)+
+
+        /// All settings.
+        pub const ALL: &[Definition] = &[$(Definition {
+            key: $key,
+            default: $default,
+            description: $doc.trim_ascii(),
+            kind: $kind,
+        }),+];
+    };
+}
+
+settings! {
+    /// Whether nodes without a setting of their own are cleaned.
+    AUTOMATED_CLEAN: "automated_clean" = "true", Kind::Boolean;
+    /// The default for new nodes: whether cleaning erases all data.
+    ERASE_DEVICES: "erase_devices" = "false", Kind::Boolean;
+    /// Above 0, cleaning erases all data on all nodes, with this priority.
+    ERASE_PRIORITY: "deploy.erase_devices_priority" = "0", Kind::Number(0, u32::MAX);
+    /// The priority with which cleaning erases metadata; 0 disables that.
+    METADATA_PRIORITY: "deploy.erase_devices_metadata_priority" = "99", Kind::Number(0, u32::MAX);
+    /// With `clear` or `purge`, cleaning erases all data, and fails below that level.
+    MINIMUM_LEVEL: "cleaning.minimum_level" = OFF, Kind::EraseLevel;
+    /// The runbook that automated cleaning runs in addition to the erase steps.
+    RUNBOOK: "cleaning.runbook" = OFF, Kind::Runbook;
+    /// The runbooks for some resource classes, as CLASS:RUNBOOK,CLASS:RUNBOOK.
+    RUNBOOK_BY_CLASS: "cleaning.runbook_by_resource_class" = OFF, Kind::Runbooks;
+    /// Whether a node needs one of the runbook's traits to be cleaned with it.
+    RUNBOOK_TRAITS: "cleaning.runbook_validate_traits" = "true", Kind::Boolean;
+    /// The deploy interfaces that nodes may use.
+    DEPLOY_INTERFACES: "enabled_deploy_interfaces" = "all", Kind::DeployInterfaces;
+    /// The deploy interface of new nodes that name none.
+    DEFAULT_DEPLOY_INTERFACE: "default_deploy_interface" = OFF, Kind::DeployInterface;
+    /// The download source of deployments that set none.
+    DOWNLOAD_SOURCE: "agent.image_download_source" = "local", Kind::DownloadSource;
+    /// Kernel parameters for nodes that boot their own `deploy_ramdisk` by iPXE.
+    AGENT_PARAMETERS: "agent.kernel_append_params" = "", Kind::KernelArguments;
+    /// The hardware type of nodes that are created for unknown machines.
+    DISCOVERY_DRIVER: "discovery_driver" = OFF, Kind::Driver;
+    /// Published events are deleted after this many days.
+    EVENT_RETENTION: "event_retention_days" = OFF, Kind::Number(1, 36_500);
+    /// A conductor without a heartbeat for this long loses its nodes.
+    CONDUCTOR_LEASE: "conductor_lease_milliseconds" = "3000", Kind::Number(1000, 600_000);
+    /// The interval of the leader's heartbeats. Applies when a member restarts.
+    HEARTBEAT: "raft.heartbeat_milliseconds" = "100", Kind::Number(10, 500);
+    /// The least silence after which members elect a new leader. Applies when a member restarts.
+    ELECTION_TIMEOUT: "raft.election_timeout_milliseconds" = "1000", Kind::Number(200, 60_000);
+    /// The gRPC URLs of image caches other than those of the hosts.
+    IMAGE_CACHES: "image_caches" = "", Kind::Urls;
+    /// The number of caches that hold each image.
+    IMAGE_COPIES: "image_copies" = "2", Kind::Number(1, 100);
+    /// Whether machines that are given the same image in one project pass it on to each other.
+    IMAGE_RELAY: "image_relay" = "false", Kind::Boolean;
+    /// How long an image server may be silent before a cache retries.
+    SOURCE_TIMEOUT: "image_source_timeout_seconds" = "30", Kind::Number(1, 3600);
+    /// The NATS servers that receive events: URLs, `hosts` for the hosts' own servers, or `off`.
+    NATS_URL: "nats.url" = "hosts", Kind::NatsUrls;
+    /// The number of replicas with which the stream is created on external servers.
+    NATS_REPLICAS: "nats.replicas" = "1", Kind::Number(1, 5);
+    /// The OpenTelemetry collector that receives traces.
+    OTLP_ENDPOINT: "telemetry.otlp_endpoint" = OFF, Kind::Url;
+    /// The DHCP addresses as FIRST,LAST, or `proxy` beside another DHCP server.
+    BOOT_RANGE: "network_boot.range" = OFF, Kind::Range;
+    /// The router in DHCP leases.
+    BOOT_ROUTER: "network_boot.router" = OFF, Kind::Addresses;
+    /// The DNS servers in DHCP leases.
+    BOOT_DNS: "network_boot.dns" = OFF, Kind::Addresses;
+    /// The network interface of new nodes that name none.
+    DEFAULT_NETWORK_INTERFACE: "default_network_interface" = "noop", Kind::Network(NetworkKind::Interface);
+    /// The URL of the switch service.
+    SWITCH_URL: "ironic_networking.url" = OFF, Kind::Network(NetworkKind::Url);
+    /// The number of concurrent calls that each conductor makes for one switch.
+    CALLS_PER_SWITCH: "ironic_networking.calls_per_switch" = "2", Kind::Number(1, 64);
+    /// The VLANs that several projects may use.
+    SHARED_VLANS: "ironic_networking.shared_vlans" = OFF, Kind::Network(NetworkKind::Vlans);
+    /// The VLAN of unused ports, as access/native_vlan=N.
+    IDLE_VLAN: "ironic_networking.idle_network" = OFF, Kind::Network(NetworkKind::AccessPort);
+    /// The VLAN for deployments, and the default for the other service networks.
+    PROVISIONING_VLAN: "ironic_networking.provisioning_network" = OFF, Kind::Network(NetworkKind::Switchport);
+    /// The VLAN for cleaning and staging.
+    CLEANING_VLAN: "ironic_networking.cleaning_network" = OFF, Kind::Network(NetworkKind::Switchport);
+    /// The VLAN for inspections.
+    INSPECTION_VLAN: "ironic_networking.inspection_network" = OFF, Kind::Network(NetworkKind::Switchport);
+    /// The VLAN for the start of a rescue.
+    RESCUING_VLAN: "ironic_networking.rescuing_network" = OFF, Kind::Network(NetworkKind::Switchport);
+    /// The VLAN for services.
+    SERVICING_VLAN: "ironic_networking.servicing_network" = OFF, Kind::Network(NetworkKind::Switchport);
+    /// The URL of Neutron.
+    NEUTRON_URL: "neutron.url" = OFF, Kind::Network(NetworkKind::Url);
+    /// The TFTP server in the DHCP options of Neutron ports. If off, the conductor's host.
+    NEUTRON_TFTP: "neutron.tftp_server" = OFF, Kind::Network(NetworkKind::Name);
+    /// The Neutron network for deployments, and the default for the other service networks.
+    PROVISIONING_NETWORK: "neutron.provisioning_network" = OFF, Kind::Network(NetworkKind::Name);
+    /// The Neutron network for cleaning and staging.
+    CLEANING_NETWORK: "neutron.cleaning_network" = OFF, Kind::Network(NetworkKind::Name);
+    /// The Neutron network for inspections.
+    INSPECTION_NETWORK: "neutron.inspection_network" = OFF, Kind::Network(NetworkKind::Name);
+    /// The Neutron network for the start of a rescue.
+    RESCUING_NETWORK: "neutron.rescuing_network" = OFF, Kind::Network(NetworkKind::Name);
+    /// The Neutron network for services.
+    SERVICING_NETWORK: "neutron.servicing_network" = OFF, Kind::Network(NetworkKind::Name);
+    /// The interval of each host's backups; 0 disables them.
+    BACKUP_INTERVAL: "backup.interval_minutes" = "720", Kind::Number(0, 525_600);
+    /// The number of backups that each host keeps.
+    BACKUP_KEEP: "backup.keep" = "5", Kind::Number(1, 10_000);
+}
+
+/// The definition of a setting.
+///
+/// # Errors
+/// If there is no such key.
+pub fn definition(key: &str) -> Result<&'static Definition, Invalid> {
+    ALL.iter().find(|it| it.key == key).ok_or_else(|| {
+        Invalid::new("key", key, "is not a site setting; `bessemer cluster settings` lists them")
+    })
+}
+
+impl Definition {
+    /// The value as it is stored.
+    ///
+    /// # Errors
+    /// If it is not valid for this setting.
+    pub fn parse(&self, given: &str) -> Result<String, Invalid> {
+        let items: Vec<_> = given.split(',').map(str::trim).collect();
+        let value = items.join(",");
+        let are_urls = |schemes: &[&str]| items.iter().all(|item| is_url(item, schemes));
+        let (is_valid, expected) = match self.kind {
+            Kind::Network(kind) => (kind.accepts(&value), kind.expected().into()),
+            Kind::Boolean => (value.parse::<bool>().is_ok(), "true or false".into()),
+            Kind::Number(min, max) => (
+                value.parse().is_ok_and(|number| (min..=max).contains(&number)),
+                format!("a whole number from {min} to {max}"),
+            ),
+            Kind::DeployInterfaces => (
+                items.iter().all(|item| item.parse::<DeployInterface>().is_ok()),
+                format!(
+                    "`all` or a list of {}",
+                    DeployInterface::ALL
+                        .iter()
+                        .map(|it| it.as_str())
+                        .collect::<Vec<_>>()
+                        .join(", ")
+                ),
+            ),
+            Kind::DeployInterface => (
+                value.parse().is_ok_and(|it: DeployInterface| it != DeployInterface::Fake),
+                "a deploy interface, such as autodetect".into(),
+            ),
+            Kind::DownloadSource => {
+                (value.parse::<ImageDownloadSource>().is_ok(), "local, http or swift".into())
+            }
+            Kind::Driver => {
+                (HardwareType::named(&value).is_some(), "a hardware type, such as redfish".into())
+            }
+            Kind::EraseLevel => {
+                (value.parse::<crate::model::erasure::Level>().is_ok(), "clear or purge".into())
+            }
+            Kind::KernelArguments => (
+                value.parse::<KernelArguments>().is_ok(),
+                "kernel parameters, such as ipa-insecure=1".into(),
+            ),
+            Kind::Runbook => (is_runbook(&value), "the name or id of a runbook".into()),
+            Kind::Runbooks => (
+                {
+                    let pairs = items.iter().filter_map(|it| it.rsplit_once(':'));
+                    let by_class: std::collections::BTreeMap<_, _> = pairs.collect();
+                    by_class.len() == items.len()
+                        && by_class.keys().all(|class| !class.contains("://"))
+                        && by_class.into_values().all(is_runbook)
+                },
+                "a list of CLASS:RUNBOOK, with each class once".into(),
+            ),
+            Kind::Url => (
+                items.len() == 1 && are_urls(&["http", "https"]),
+                "a URL such as http://HOST:4317".into(),
+            ),
+            Kind::Urls => {
+                (are_urls(&["http", "https"]), "a list of URLs such as https://HOST:6390".into())
+            }
+            Kind::NatsUrls => (
+                value == OFF || are_urls(&["nats", "tls"]),
+                "`hosts`, `off` or a list of URLs such as nats://HOST:4222".into(),
+            ),
+            Kind::Range => (
+                value == "proxy" || address_range(&value).is_some(),
+                "`proxy` or a range such as 10.0.7.100,10.0.7.250".into(),
+            ),
+            Kind::Addresses => (
+                items.iter().all(|item| item.parse::<Ipv4Addr>().is_ok()),
+                "a list of IPv4 addresses".into(),
+            ),
+        };
+        if is_valid || value == self.default {
+            return Ok(value);
+        }
+        let or_off = if self.default == OFF { ", or `off`" } else { "" };
+        // A URL may hold a password.
+        let shown = given.rsplit('@').next().unwrap_or_default();
+        let login = if shown == given { "" } else { ", without a login" };
+        Err(Invalid::new(self.key, shown, format!("must be {expected}{login}{or_off}")))
+    }
+}
+
+pub(super) fn is_url(text: &str, schemes: &[&str]) -> bool {
+    text.split_once("://").is_some_and(|(scheme, rest)| {
+        let host = rest.trim_end_matches('/');
+        let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_.:[]".contains(it);
+        let port = host.rsplit(']').next().and_then(|it| it.split_once(':')).map(|(_, port)| port);
+        schemes.contains(&scheme)
+            && !host.is_empty()
+            && host.chars().all(is_plain)
+            && port.is_none_or(|port| port.parse::<u16>().is_ok())
+    })
+}
+
+/// The first and last address of a DHCP range.
+#[must_use]
+pub fn address_range(text: &str) -> Option<(Ipv4Addr, Ipv4Addr)> {
+    let (first, last) = text.split_once([',', '-'])?;
+    Some((first.parse().ok()?, last.parse().ok()?)).filter(|(first, last)| first <= last)
+}
+
+/// A list of URLs without their logins.
+#[must_use]
+pub fn without_login(urls: &str) -> String {
+    let strip = |url: &str| match (url.split_once("://"), url.rsplit_once('@')) {
+        (Some((scheme, _)), Some((_, host))) => format!("{scheme}://{host}"),
+        (None, Some((_, host))) => host.to_owned(),
+        (_, None) => url.to_owned(),
+    };
+    urls.split(',').map(str::trim).map(strip).collect::<Vec<_>>().join(",")
+}
+
+impl Site {
+    /// The recorded value of a setting, or its default.
+    #[must_use]
+    pub fn value(&self, key: &str) -> &str {
+        let default = || definition(key).map_or("", |it| it.default);
+        self.settings.get(key).map_or_else(default, |it| &it.value)
+    }
+
+    /// [`Self::value`], parsed. `None` if the setting is off.
+    #[must_use]
+    pub fn get<T: FromStr>(&self, key: &str) -> Option<T> {
+        Some(self.value(key)).filter(|value| *value != OFF)?.parse().ok()
+    }
+
+    /// The value of a setting, if a command has set it.
+    #[must_use]
+    pub fn commanded(&self, key: &str) -> Option<&str> {
+        self.settings.get(key).filter(|it| it.source == Source::Command).map(|it| it.value.as_str())
+    }
+
+    /// The value for a process whose own file has `written`.
+    #[must_use]
+    pub fn effective<'a>(&'a self, key: &str, written: Option<&'a str>) -> &'a str {
+        self.commanded(key).or(written).unwrap_or_else(|| self.value(key))
+    }
+
+    /// Sets settings as a command does, or with `None` resets them.
+    pub fn set(&mut self, values: BTreeMap<String, Option<String>>) {
+        for (key, value) in values {
+            self.settings.remove(&key);
+            self.settings
+                .extend(value.map(|value| (key, Setting { value, source: Source::Command })));
+        }
+    }
+
+    /// Checks that the network boot settings fit together.
+    ///
+    /// # Errors
+    /// If one would have no effect, or a host's address would be leased.
+    pub fn check_network_boot(&self) -> Result<(), Invalid> {
+        let text = self.value(BOOT_RANGE);
+        let Some((first, last)) = address_range(text) else {
+            let unused = [BOOT_ROUTER, BOOT_DNS].into_iter().find(|key| self.value(key) != OFF);
+            let reason = format!(
+                "needs addresses in {BOOT_RANGE}, which is `{text}`; set those, or set this to `off`"
+            );
+            return unused.map_or(Ok(()), |key| Err(Invalid::new(key, self.value(key), reason)));
+        };
+        match self.running_hosts().find(|(_, host)| first <= host.address && host.address <= last) {
+            Some((id, _)) => {
+                Err(Invalid::new(BOOT_RANGE, text, format!("includes the address of host {id}")))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// The first file to state a key keeps deciding it, so restarts and elections change nothing.
+    pub(super) fn adopt_settings(
+        &mut self,
+        member: u64,
+        values: BTreeMap<String, String>,
+        members: &BTreeSet<u64>,
+    ) {
+        for setting in self.settings.values_mut().filter(|it| it.source == Source::File(member)) {
+            setting.source = Source::FormerFile;
+        }
+        for (key, value) in values {
+            let is_open = self.settings.get(&key).is_none_or(|setting| match setting.source {
+                Source::Command => false,
+                Source::File(other) => !members.contains(&other),
+                Source::FormerFile => true,
+            });
+            if is_open {
+                self.settings.insert(key, Setting { value, source: Source::File(member) });
+            }
+        }
+    }
+}
+
+fn is_runbook(text: &str) -> bool {
+    text.parse::<uuid::Uuid>().is_ok()
+        || (!text.starts_with('-') && crate::model::node::Trait::runbook_name(text).is_ok())
+}

@@ -1,0 +1,162 @@
+//! Named lists of steps: Ironic's deploy templates, which deployments take by their traits, and runbooks, which cleanings and
+//! services run.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::iter::once;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::Invalid;
+use crate::model::ids::TemplateId;
+use crate::model::node::{JsonMap, RequestedStep, Trait, check_template_steps};
+use crate::model::resource::{Resource, Spec};
+
+/// What a list is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum TemplateKind {
+    /// Deployments with its trait do its steps, by their priorities.
+    DeployTemplate,
+    /// A cleaning or a service does its steps, in their order.
+    Runbook,
+}
+
+impl TemplateKind {
+    /// Its name.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::DeployTemplate => "deploy_template",
+            Self::Runbook => "runbook",
+        }
+    }
+}
+
+impl fmt::Display for TemplateKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+impl FromStr for TemplateKind {
+    type Err = Invalid;
+
+    fn from_str(text: &str) -> Result<Self, Invalid> {
+        [Self::DeployTemplate, Self::Runbook]
+            .into_iter()
+            .find(|it| it.as_str() == text)
+            .ok_or_else(|| Invalid::new("kind", text, "is neither deploy_template nor runbook"))
+    }
+}
+
+/// What the caller says of a list of steps.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct TemplateSpec {
+    /// What it is for.
+    pub kind: TemplateKind,
+    /// Unique among those of its kind.
+    #[serde(deserialize_with = "any_name")]
+    pub name: Trait,
+    /// In the caller's words.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub description: String,
+    /// The steps.
+    pub steps: Vec<RequestedStep>,
+    /// Of a runbook: a node must have one of them; its name, when there are none.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub traits: BTreeSet<Trait>,
+    /// The project that it belongs to.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub owner: String,
+    /// Free for the caller.
+    #[serde(default, skip_serializing_if = "JsonMap::is_empty")]
+    pub extra: JsonMap,
+    /// Whether every project may use the runbook; otherwise only its owner. Unset means yes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub public: Option<bool>,
+    /// The names and arguments of the steps are checked when they are used, as in Ironic.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub defer_checks: bool,
+    /// The `order` that a client of the Ironic API gave each step. Empty means 1, 2, 3 and so on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub orders: Vec<u32>,
+}
+
+fn any_name<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Trait, D::Error> {
+    Trait::runbook_name(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
+}
+
+impl Spec for TemplateSpec {
+    type Id = TemplateId;
+    type Key = (TemplateKind, Trait);
+    const KIND: &'static str = "template";
+
+    fn keys(&self) -> impl Iterator<Item = (TemplateKind, Trait)> {
+        once((self.kind, self.name.clone()))
+    }
+
+    fn told((_, name): &(TemplateKind, Trait)) -> (&'static str, String) {
+        ("name", name.to_string())
+    }
+}
+
+/// A list of steps.
+pub type Template = Resource<TemplateSpec>;
+
+impl TemplateSpec {
+    /// Checks what needs neither node nor agent.
+    ///
+    /// # Errors
+    /// [`Invalid`] with the field's path from `spec`.
+    pub fn check(&self) -> Result<(), Invalid> {
+        if self.steps.is_empty() {
+            return Err(Invalid::new("spec.steps", "", "is required: at least one step"));
+        }
+        if self.kind == TemplateKind::DeployTemplate && !self.traits.is_empty() {
+            let reason = "are given, but a deploy template is found by its name, which is a trait";
+            return Err(Invalid::new("spec.traits", &self.traits.len().to_string(), reason));
+        }
+        if self.defer_checks {
+            return Ok(());
+        }
+        check_template_steps("spec.steps", &self.steps, self.kind == TemplateKind::Runbook)
+    }
+
+    /// Whether it uses anything that came with feature level 5.
+    pub(crate) fn is_extended(&self) -> bool {
+        self.public.is_some()
+            || self.defer_checks
+            || self.steps.iter().any(RequestedStep::is_extended)
+            || !self.orders.is_empty()
+            || self.name.as_str().parse::<Trait>().is_err()
+    }
+
+    /// Whether users of a project may run it.
+    #[must_use]
+    pub fn is_usable_by(&self, project: &str) -> bool {
+        self.public != Some(false) || self.owner == project
+    }
+
+    /// Whether it is meant for something with these traits.
+    #[must_use]
+    pub fn suits(&self, traits: &BTreeSet<Trait>) -> bool {
+        if self.traits.is_empty() {
+            return traits.contains(&self.name);
+        }
+        self.traits.iter().any(|one| traits.contains(one))
+    }
+}
+
+/// Adds the steps of templates to those that a request names itself, which win over those of the same name.
+pub fn add_steps<'a>(
+    asked: &mut Vec<RequestedStep>,
+    templates: impl IntoIterator<Item = &'a TemplateSpec>,
+) {
+    let named: BTreeSet<_> = asked.iter().map(|step| step.step.clone()).collect();
+    let steps = templates.into_iter().flat_map(|template| &template.steps);
+    asked.extend(steps.filter(|step| !named.contains(&step.step)).cloned());
+}

@@ -1,0 +1,89 @@
+//! The secrets in the URLs from which a machine fetches its files, and at which it reports.
+//!
+//! A conductor draws each secret before a plan's first step. No node or event that the API shows
+//! with masked secrets contains one. Work that started below feature level 6 has none, and keeps
+//! the URLs that its machine already has.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+use uuid::Uuid;
+
+use crate::model::ids::CommandId;
+use crate::model::node::{DeployInterface, Deployment, Node, PlanKind, ProvisionState, StepStatus};
+
+/// The use of a deployment's URL. Each has its own token, so that one reveals no other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Purpose {
+    /// The kernel, ramdisk or ISO.
+    BootMedia,
+    /// The config drive.
+    ConfigDrive,
+    /// The report of the first boot.
+    BootReport,
+}
+
+/// The secrets of a node's URLs.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct UrlSecrets {
+    /// Of the node's deployment, and of one to which it can revert.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) deployments: BTreeMap<CommandId, String>,
+    /// Of the node's own deploy ramdisk, for the latest plan.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) agent: Option<String>,
+}
+
+/// Running machines have these tokens, so the derivation never changes.
+fn token(secret: &str, purpose: &str) -> String {
+    let digest = Sha256::digest(format!("{purpose}:{secret}"));
+    Uuid::from_slice(&digest[..16]).unwrap_or_default().to_string()
+}
+
+impl UrlSecrets {
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    pub(crate) fn has(&self, deployment: CommandId) -> bool {
+        self.deployments.contains_key(&deployment)
+    }
+
+    /// The secret part of one of a deployment's URLs.
+    #[must_use]
+    pub fn token(&self, deployment: CommandId, purpose: Purpose) -> String {
+        let purpose = match purpose {
+            Purpose::BootMedia => "boot media",
+            Purpose::ConfigDrive => "config drive",
+            Purpose::BootReport => "boot report",
+        };
+        let secret = self.deployments.get(&deployment);
+        secret.map_or_else(|| deployment.to_string(), |secret| token(secret, purpose))
+    }
+
+    /// The secret part of the URLs of the node's own deploy ramdisk.
+    #[must_use]
+    pub fn agent_token(&self) -> String {
+        self.agent.as_ref().map_or_else(|| "agent".to_owned(), |secret| token(secret, "agent"))
+    }
+}
+
+impl Node {
+    /// The deployment whose files the machine fetches from a conductor as it boots or runs.
+    #[must_use]
+    pub fn served_deployment(&self) -> Option<&Deployment> {
+        use ProvisionState::{AdoptFailed, Adopting, DeployFailed};
+        let is_waiting = self.current_step().is_some_and(|(plan, index, planned)| {
+            plan.kind == PlanKind::Deploy && index == 0 && planned.status == StepStatus::Pending
+        });
+        let is_in_use = !is_waiting
+            && self.pending_deployment().is_none()
+            && ![DeployFailed, Adopting, AdoptFailed].contains(&self.provision.state);
+        let deployment = self.deployment.as_deref().filter(|_| is_in_use)?;
+        (deployment.spec.deploy_interface == DeployInterface::Ramdisk).then_some(deployment)
+    }
+}

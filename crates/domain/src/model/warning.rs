@@ -1,0 +1,25 @@
+//! The subjects of a node's warnings.
+
+use serde::{Deserialize, Serialize};
+
+/// What a warning is about. A node has at most one warning for each. The names are stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Topic {
+    /// The BMC reports another machine.
+    Machine,
+    /// The idle timeout will not power the machine off.
+    IdleTimeout,
+    /// Another disk than the root disk has a config drive.
+    ConfigDrive,
+    /// The deploy ramdisk has no driver for a device.
+    Drivers,
+    /// The BMC will disable Secure Boot at the next start.
+    SecureBoot,
+    /// The deployment's user data or SSH keys will have no effect.
+    FirstBoot,
+    /// Another lessee's system was overwritten without a cleaning.
+    Handover,
+}

@@ -1,0 +1,278 @@
+//! What must be happening in the world for a state. Level-triggered: derived from the state alone, so a conductor that
+//! takes over computes what its predecessor was doing.
+
+use std::time::Duration;
+
+use crate::machine::State;
+use crate::machine::rules::hold::Hold;
+use crate::model::Timestamp;
+use crate::model::ids::{ConductorId, Incarnation, NodeId, PlanId};
+use crate::model::node::{
+    BootOnce, ManagementRequest, Node, PowerState, PowerTarget, Step, StepStatus,
+};
+
+/// Work on a node that its owner must have in progress.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Effect {
+    /// Take the node before anything else.
+    Claim,
+    /// Let go of the node: the ring has given it to another conductor, which waits for that.
+    Release {
+        /// Epoch of the claim.
+        epoch: u64,
+    },
+    /// Do a step of its plan, or move its ports [outside of a plan](OUTSIDE_PLAN).
+    RunStep {
+        /// Epoch of the claim.
+        epoch: u64,
+        /// The plan.
+        plan: PlanId,
+        /// Place of the step in it.
+        index: usize,
+        /// The step.
+        step: Step,
+    },
+    /// Change its power.
+    SetPower {
+        /// Epoch of the claim.
+        epoch: u64,
+        /// To what.
+        target: PowerTarget,
+        /// When it was asked for; tells two requests apart.
+        requested_at: Timestamp,
+        /// When it is given up.
+        until: Timestamp,
+        /// What the machine boots then; what it would anyway, when unset.
+        boot_device: Option<BootOnce>,
+    },
+    /// Set its indicator, or change what is in its virtual CD drive.
+    SetManagement {
+        /// Epoch of the claim.
+        epoch: u64,
+        /// What is asked.
+        request: ManagementRequest,
+    },
+    /// Hold the idle agent's session, and have the machine powered off at its limit.
+    Idle {
+        /// Epoch of the claim.
+        epoch: u64,
+        /// The limit.
+        until: Timestamp,
+    },
+}
+
+/// What `conductor` must be doing for `node` now; none when the node is at rest, or another's.
+#[must_use]
+pub fn effect(
+    state: &State,
+    node: &Node,
+    conductor: &ConductorId,
+    incarnation: Incarnation,
+) -> Option<Effect> {
+    let work = work(state, node)?;
+    let is_owner = state.owner(node) == Some(conductor);
+    let held = node.claim.as_ref().filter(|claim| claim.is_held_by(conductor, incarnation));
+    match held {
+        Some(_) if is_owner => Some(work),
+        // Nobody waits for a conductor that is not online.
+        Some(claim) => state.claimant(node).map(|_| Effect::Release { epoch: claim.epoch }),
+        None => (is_owner && state.claimant(node).is_none()).then_some(Effect::Claim),
+    }
+}
+
+/// What must be happening for a node, whoever does it. In maintenance that is only what an operator asks of its BMC.
+fn work(state: &State, node: &Node) -> Option<Effect> {
+    let hold = state.facts(node.id).hold.as_ref();
+    wanted(state, node)
+        .filter(|work| !is_held_up(node, work) && !hold.is_some_and(|it| it.blocks(work)))
+}
+
+fn is_held_up(node: &Node, work: &Effect) -> bool {
+    let precedes_power =
+        matches!(work, Effect::RunStep { index: OUTSIDE_PLAN, .. }) && node.power.request.is_some();
+    node.maintenance.is_some()
+        && !precedes_power
+        && !matches!(work, Effect::SetPower { .. } | Effect::SetManagement { .. })
+}
+
+/// What is to be done for a node. What was asked of its BMC is done in that order, and before the plan's next step.
+/// The ports are moved after a request to power off, and before any other.
+fn wanted(state: &State, node: &Node) -> Option<Effect> {
+    let epoch = node.epoch();
+    let power = node.power.request.as_ref();
+    if let Some(request) = node.management.requests.first()
+        && power.is_none_or(|power| request.since <= power.since)
+    {
+        return Some(Effect::SetManagement { epoch, request: request.clone() });
+    }
+    if let Some(due) = state.facts(node.id).network.due_move()
+        && node.current_step().is_none()
+        && power.is_none_or(|request| request.target.state() != PowerState::Off)
+    {
+        let step = Step::switch_to(due.target.network);
+        return Some(Effect::RunStep { epoch, plan: due.id, index: OUTSIDE_PLAN, step });
+    }
+    if let Some(request) = power {
+        return Some(Effect::SetPower {
+            epoch,
+            target: request.target,
+            requested_at: request.since,
+            until: request.until,
+            boot_device: request.boot_device,
+        });
+    }
+    let Some((plan, index, planned)) = node.current_step() else {
+        return node.machine.idle.as_ref().map(|idle| Effect::Idle { epoch, until: idle.until });
+    };
+    Some(Effect::RunStep { epoch, plan: plan.id, index, step: planned.step.clone() })
+}
+
+/// Whether the node has work, even if maintenance holds it up.
+pub(crate) fn has_work(state: &State, node: &Node) -> bool {
+    wanted(state, node).is_some()
+}
+
+/// The conductor that has to let go of the node, because another one is to go on with its work, or nobody.
+#[must_use]
+pub fn must_let_go<'a>(state: &'a State, node: &Node) -> Option<&'a ConductorId> {
+    work(state, node)?;
+    state.claimant(node).filter(|claimant| state.owner(node) != Some(claimant))
+}
+
+/// Why a node is not moving, in an operator's words.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WaitingOn {
+    /// What it waits for.
+    pub what: String,
+    /// Since when.
+    pub since: Timestamp,
+    /// When the wait is given up; none when nothing bounds it.
+    pub until: Option<Timestamp>,
+}
+
+/// What a node waits for; none when it is at rest.
+#[must_use]
+pub fn waiting_on(state: &State, node: &Node) -> Option<WaitingOn> {
+    let work = wanted(state, node).filter(|work| !matches!(work, Effect::Idle { .. }))?;
+    let since = node.provision.since;
+    if let Some(maintenance) = node.maintenance.as_ref().filter(|_| is_held_up(node, &work)) {
+        let what = format!("the end of maintenance ({})", maintenance.reason);
+        return Some(WaitingOn { what, since: maintenance.since, until: None });
+    }
+    let Some(owner) = state.owner(node) else {
+        let what = format!(
+            "a conductor of {} with hardware type `{}` to be online and not draining",
+            crate::model::rejection::describe_group(&node.spec.conductor_group),
+            node.spec.driver
+        );
+        return Some(WaitingOn { what, since, until: None });
+    };
+    if state.facts(node.id).hold.as_ref().is_some_and(|hold| hold.blocks(&work)) {
+        let what = "`bessemer cluster release`: it is held since a restore".to_owned();
+        return Some(WaitingOn { what, since, until: None });
+    }
+    let claimant = state.claimant(node);
+    if claimant != Some(owner) {
+        let what = claimant.map_or_else(
+            || format!("conductor {owner} to claim it"),
+            |holder| format!("conductor {holder} to hand it over to {owner}"),
+        );
+        return Some(WaitingOn { what, since, until: None });
+    }
+    Some(match work {
+        Effect::SetPower { target, requested_at, until, .. } => WaitingOn {
+            what: format!("the BMC to carry out power {target}"),
+            since: requested_at,
+            until: Some(until),
+        },
+        Effect::SetManagement { request, .. } => WaitingOn {
+            what: format!("the BMC to {}", request.change),
+            since: request.since,
+            until: Some(request.until),
+        },
+        Effect::RunStep { index: OUTSIDE_PLAN, step, .. } => {
+            WaitingOn { what: step.waits_for().to_owned(), since: node.updated_at, until: None }
+        }
+        Effect::RunStep { .. } | Effect::Claim | Effect::Release { .. } | Effect::Idle { .. } => {
+            waiting_on_step(node, owner)?
+        }
+    })
+}
+
+fn waiting_on_step(node: &Node, owner: &ConductorId) -> Option<WaitingOn> {
+    let (_, _, planned) = node.current_step()?;
+    Some(match planned.status {
+        StepStatus::Running { started_at, until, .. } => WaitingOn {
+            what: planned.step.waits_for().to_owned(),
+            since: started_at,
+            until: Some(until),
+        },
+        StepStatus::Pending | StepStatus::Done { .. } | StepStatus::Failed { .. } => WaitingOn {
+            what: format!("conductor {owner} to begin {}", planned.step),
+            since: node.updated_at,
+            until: None,
+        },
+    })
+}
+
+/// How a conductor that begins a step finds it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Begun {
+    /// It was begun before: work may be half done.
+    pub resume: bool,
+    /// How long it may still take.
+    pub left: Duration,
+}
+
+/// The step in progress as a conductor finds it that has just begun it; none when it has not begun.
+#[must_use]
+pub fn begun(node: &Node, now: Timestamp) -> Option<Begun> {
+    let (_, _, planned) = node.current_step()?;
+    match planned.status {
+        StepStatus::Running { attempt, until, .. } => {
+            Some(Begun { resume: attempt > 1, left: until.since(now) })
+        }
+        StepStatus::Pending | StepStatus::Done { .. } | StepStatus::Failed { .. } => None,
+    }
+}
+
+/// The nodes whose work or owner an event may have changed: its own, or all when the ring moved.
+#[must_use]
+pub fn touched(subject: &crate::machine::Subject) -> Touched {
+    match subject {
+        crate::machine::Subject::Node(id) => Touched::Node(*id),
+        crate::machine::Subject::Conductor(_) => Touched::Every,
+        crate::machine::Subject::Cluster
+        | crate::machine::Subject::Port(_)
+        | crate::machine::Subject::Portgroup(_)
+        | crate::machine::Subject::Chassis(_)
+        | crate::machine::Subject::VolumeConnector(_)
+        | crate::machine::Subject::VolumeTarget(_)
+        | crate::machine::Subject::Allocation(_)
+        | crate::machine::Subject::Template(_)
+        | crate::machine::Subject::InspectionRule(_)
+        | crate::machine::Subject::Rollout(_) => Touched::None,
+    }
+}
+
+/// Which nodes' effects must be looked at again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Touched {
+    /// No node's.
+    None,
+    /// One node's.
+    Node(NodeId),
+    /// Every node's.
+    Every,
+}
+
+/// The step index in an [`Effect::RunStep`] that stands for a
+/// move outside of a plan. Its `plan` is the id of the move.
+pub const OUTSIDE_PLAN: usize = usize::MAX;
+
+impl Hold {
+    pub(crate) fn blocks(&self, effect: &Effect) -> bool {
+        self.has_work
+            || matches!(effect, Effect::Idle { until, .. } if Some(*until) == self.idle_until)
+    }
+}

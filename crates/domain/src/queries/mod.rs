@@ -1,0 +1,9 @@
+//! Questions about a state that change nothing. Imports the model and the state machine.
+
+pub mod effects;
+pub mod lookup;
+pub mod network;
+pub mod preview;
+pub mod readiness;
+pub mod rollout;
+pub mod share;

@@ -1,0 +1,64 @@
+//! Checks of a node's ports that conductors and the API make.
+
+use crate::machine::State;
+use crate::machine::rules::network::{check_cables, checked_link, placement};
+use crate::model::Problem;
+use crate::model::network::{Network, neighbour_of};
+use crate::model::node::{Inventory, Node, Step};
+
+/// Checks that a machine which is started now cannot run a tenant's system on the wrong network.
+///
+/// # Errors
+/// The network on which the ports are, and the remedy.
+pub fn check_start(state: &State, node: &Node) -> Result<(), String> {
+    let attachment = &state.facts(node.id).network;
+    let Some(latest) = attachment.latest().filter(|_| node.spec.separates_tenants()) else {
+        return Ok(());
+    };
+    let network = latest.network;
+    let boots_agent = node.current_step().is_some_and(|(plan, _, planned)| {
+        plan.service_network().is_some()
+            && !matches!(planned.step, Step::BootInstance | Step::BootRamdisk)
+    });
+    let finding = match &attachment.applied {
+        None => format!("the move of its ports to the {network} network has not finished"),
+        Some(_) if attachment.is_stale && attachment.failure.is_some() => {
+            "the settings of its ports are unknown since a restore".to_owned()
+        }
+        Some(_) if network.is_service() && !boots_agent => {
+            format!("its ports are on the {network} network")
+        }
+        Some(_) => return Ok(()),
+    };
+    let remedy = attachment.failure.as_deref().unwrap_or("power it off first, which moves them");
+    Err(format!("the machine is not started, because {finding}: {remedy}"))
+}
+
+/// Whether a linked port has announced its switch port before, and has not yet in `inventory`.
+#[must_use]
+pub fn awaits_lldp(state: &State, node: &Node, inventory: &Inventory) -> bool {
+    let Some(earlier) = node.inventory.as_deref().filter(|_| node.spec.separates_tenants()) else {
+        return false;
+    };
+    state.ports().of(node.id).any(|port| {
+        checked_link(&port.spec).is_some()
+            && neighbour_of(earlier, port.spec.address).is_some()
+            && neighbour_of(inventory, port.spec.address).is_none()
+    })
+}
+
+/// Checks the node's network settings and links. A missing tenant's network is no fault: Nova
+/// validates a node before it attaches a VIF.
+///
+/// # Errors
+/// The first [`Problem`].
+pub fn check_node(state: &State, node: &Node) -> Result<(), Problem> {
+    let Some(backend) = node.spec.network_backend() else { return Ok(()) };
+    for network in [Network::Cleaning, Network::Tenant] {
+        placement(state, node, backend, network)?.check(state, node, backend)?;
+    }
+    Network::SERVICES
+        .into_iter()
+        .try_for_each(|it| placement(state, node, backend, it).map(drop))?;
+    node.inventory.as_deref().map_or(Ok(()), |seen| check_cables(state, node, seen))
+}

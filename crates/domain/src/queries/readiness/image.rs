@@ -1,0 +1,81 @@
+//! Checks that a prepared image fits a machine and can boot on it.
+
+use crate::model::node::{
+    BootMode, BootRequest, DeployInterface, DeploymentSpec, DiskHints, ImageBoot, Inventory, Node,
+};
+use crate::model::{Problem, Reason};
+
+/// Checks an image of `size_bytes` against an inventory of the machine.
+///
+/// # Errors
+/// The first [`Problem`].
+pub fn check(
+    node: &Node,
+    inventory: Option<&Inventory>,
+    spec: &DeploymentSpec,
+    size_bytes: u64,
+    boot: Option<ImageBoot>,
+) -> Result<(), Problem> {
+    if let Some(disk) = written_disk(node, spec, boot)? {
+        check_layout(&spec.on(&node.spec)?, &disk, inventory)?;
+        choose_mode(node, node.machine.boot_mode, Some(&disk))?;
+    }
+    match inventory.and_then(|inventory| inventory.too_small_for(size_bytes)) {
+        Some(message) => Err(Problem { reason: Reason::ImageLargerThanDisk.as_str(), message }),
+        None => Ok(()),
+    }
+}
+
+/// How the disk can boot once the image is written. `None` if that is unknown or not to be checked:
+/// only `direct` writes an image as it is.
+///
+/// # Errors
+/// If the node's boot settings are invalid.
+pub fn written_disk(
+    node: &Node,
+    spec: &DeploymentSpec,
+    image: Option<ImageBoot>,
+) -> Result<Option<ImageBoot>, Problem> {
+    if spec.detected().deploy_interface != DeployInterface::Direct
+        || BootRequest::of(&node.spec)?.skips_check
+    {
+        return Ok(None);
+    }
+    Ok(if spec.partitions.is_some() { Some(ImageBoot::of_partition_image()) } else { image })
+}
+
+/// Checks the partition table against the disks that the root device hints allow.
+///
+/// # Errors
+/// If there is no table, or its sector size fits none of the disks.
+pub fn check_layout(
+    spec: &DeploymentSpec,
+    disk: &ImageBoot,
+    inventory: Option<&Inventory>,
+) -> Result<(), Problem> {
+    let hints = DiskHints::parse("root_device", &spec.root_device).ok();
+    let disks = inventory.into_iter().flat_map(|inventory| &inventory.disks);
+    Ok(disk
+        .check_layout(disks.filter(|it| hints.as_ref().is_some_and(|hints| hints.matches(it))))?)
+}
+
+/// The boot mode for a deployment. `None` leaves the machine's mode as it is.
+///
+/// # Errors
+/// If the disk cannot boot in the mode that the node requires.
+pub fn choose_mode(
+    node: &Node,
+    current: Option<BootMode>,
+    disk: Option<&ImageBoot>,
+) -> Result<Option<BootMode>, Problem> {
+    let named = BootRequest::of(&node.spec)?.mode;
+    let Some(disk) = disk.filter(|_| !node.spec.is_fake()) else { return Ok(named) };
+    Ok(Some(disk.choose_mode(named, current, architecture(node, node.inventory.as_deref()))?))
+}
+
+/// `properties.cpu_arch`, else the inventory's architecture, else empty.
+#[must_use]
+pub fn architecture<'a>(node: &'a Node, inventory: Option<&'a Inventory>) -> &'a str {
+    let named = node.spec.properties.get("cpu_arch").and_then(serde_json::Value::as_str);
+    named.or_else(|| Some(inventory?.cpu_architecture.as_str())).unwrap_or_default()
+}

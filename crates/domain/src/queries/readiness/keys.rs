@@ -1,0 +1,57 @@
+//! Refuses a plan that an unsupported key would change in Ironic.
+
+use crate::model::node::{BootInterface, DeploymentSpec, Node, Plan, PlanKind, Step, key_problems};
+use crate::model::{Problem, Reason};
+
+pub(super) fn check(
+    node: &Node,
+    plan: &Plan,
+    deployment: Option<&DeploymentSpec>,
+) -> Result<(), Problem> {
+    if plan.steps.iter().any(|planned| planned.step == Step::BootRamdisk) {
+        node.spec.boots_ramdisk_once()?;
+    }
+    let mut messages = key_problems(&node.spec).into_iter().map(|problem| problem.message);
+    let is_relevant = |message: &String| {
+        let path = message.split_once(" is not supported: ").map(|(path, _)| path);
+        path.and_then(|it| it.rsplit('.').next())
+            .is_some_and(|key| changes(key, node, plan, deployment))
+    };
+    match messages.find(is_relevant) {
+        Some(message) => Err(Problem { reason: Reason::UnsupportedKey.as_str(), message }),
+        None => Ok(()),
+    }
+}
+
+/// A key that is not listed here changes every plan that boots the machine.
+fn changes(key: &str, node: &Node, plan: &Plan, deployment: Option<&DeploymentSpec>) -> bool {
+    let deploys = [PlanKind::Deploy, PlanKind::Stage].contains(&plan.kind);
+    let deployed = deployment.filter(|_| deploys);
+    let cleans = [PlanKind::Clean, PlanKind::ManualClean].contains(&plan.kind);
+    let boots = plan.uses_agent() || (deploys && plan.touches_machine());
+    let has_step = |interface: &str| plan.steps.iter().any(|it| it.step.interface() == interface);
+    let prefix = key.split('_').next().unwrap_or_default();
+    match (prefix, key) {
+        // For other hardware types, for steps that do not exist, or for how the BMC is reached.
+        ("drac" | "ilo" | "irmc" | "ibmc" | "xclarity" | "snmp" | "console" | "vendor", _)
+        | (
+            _,
+            "redfish_tls_minimum_version" | "redfish_tls_ciphers" | "ipmi_disable_boot_timeout",
+        ) => false,
+        ("agent", _) => key == "agent_verify_ca" && plan.uses_agent(),
+        ("rescue" | "rescuing", _) | (_, "redfish_rescue_iso") => plan.kind == PlanKind::Rescue,
+        ("inspect" | "inspection", _) => plan.kind == PlanKind::Inspect,
+        ("servicing", _) => plan.kind == PlanKind::Service && boots,
+
+        ("cleaning", _) => cleans && boots,
+        ("image", _) => deployed.is_some_and(|it| it.image.is_some()),
+        ("ramdisk", _) => deployed.is_some_and(|it| it.boot_iso.is_some()),
+        (_, "disk_label") => deployed.is_some_and(|it| it.partitions.is_some()),
+        ("provisioning" | "network" | "storage", _) => deploys && boots,
+        ("bios" | "firmware" | "raid", _) => has_step(prefix),
+        ("pxe", _) => boots && node.spec.boot_interface() == BootInterface::Ipxe,
+        ("config" | "vmedia", _) => boots && node.spec.boot_interface().is_virtual_media(),
+        ("ipmi", _) => boots && node.spec.driver == prefix,
+        _ => boots,
+    }
+}

@@ -1,0 +1,52 @@
+//! Which deployed machines are not known to be well yet, whose conductor sees to that and until when. Level-triggered: a conductor
+//! that takes a node over goes on, until the same time.
+
+use crate::machine::State;
+use crate::machine::rules::rollout::DueCheck;
+use crate::model::ids::{ConductorId, NodeId};
+use crate::model::rollout::{Rollout, Standing};
+use crate::queries::effects::{WaitingOn, waiting_on};
+
+/// The machines that this conductor is to see to now.
+pub fn due_checks<'a>(
+    state: &'a State,
+    conductor: &'a ConductorId,
+) -> impl Iterator<Item = DueCheck> {
+    let is_ours =
+        move |id: &NodeId| state.node(*id).is_some_and(|node| state.owner(node) == Some(conductor));
+    state.rollouts().filter(|rollout| rollout.spec.health_check.is_some()).flat_map(
+        move |rollout| {
+            let in_flight = rollout.in_flight.iter().copied().filter(is_ours);
+            in_flight.filter_map(|node| rollout.check_of(state, node))
+        },
+    )
+}
+
+impl Rollout {
+    /// What it waits for; none once it has ended.
+    #[must_use]
+    pub fn waiting_on(&self, state: &State) -> Option<WaitingOn> {
+        let Some(node) = self.in_flight.iter().find_map(|id| state.node(*id)) else {
+            let what = if self.standing == Standing::Running {
+                "the release of its nodes after a restore".to_owned()
+            } else {
+                format!("somebody to resume or abort it: it is {}", self.standing.as_str())
+            };
+            let waits = WaitingOn { what, since: self.since, until: None };
+            return (!self.standing.is_final()).then_some(waits);
+        };
+        let (what, since, until) = match self.check_of(state, node.id) {
+            Some(check) => (check.kind.awaited(), node.provision.since, Some(check.until)),
+            None => match waiting_on(state, node) {
+                Some(waits) => (waits.what, waits.since, waits.until),
+                None => ("its end".to_owned(), node.provision.since, None),
+            },
+        };
+        let others = match self.in_flight.len() - 1 {
+            0 => String::new(),
+            others => format!(", and {others} others"),
+        };
+        let what = format!("node {}, which waits for {what}{others}", node.label());
+        Some(WaitingOn { what, since, until })
+    }
+}

@@ -1,0 +1,271 @@
+//! The public paths of versions 0.1.0 and 0.2.0. Nothing in the workspace uses them.
+#![expect(missing_docs, reason = "these modules only re-export items, which have their own docs")]
+
+pub mod allocation {
+    pub use crate::model::allocation::{
+        Allocation, AllocationOutcome, AllocationSpec, CANDIDATE_NODES_MAX,
+    };
+}
+
+pub mod chain {
+    pub use crate::machine::{BrokenChain, ChainVerifier};
+}
+
+pub mod chassis {
+    pub use crate::model::chassis::{Chassis, ChassisSpec};
+}
+
+pub mod cleaning {
+    pub use crate::model::cleaning::{CLEAR_TPM, CleaningPolicy};
+}
+
+pub mod command {
+    pub use crate::machine::{Command, CommandBody, ProvisionVerb};
+}
+
+pub mod conductor {
+    pub use crate::model::conductor::{Conductor, PublishTarget, Registration};
+}
+
+pub mod decide {}
+
+pub mod effects {
+    pub use crate::queries::effects::{
+        Begun, Effect, Touched, WaitingOn, begun, effect, must_let_go, touched, waiting_on,
+    };
+}
+
+pub mod erasure {
+    pub use crate::model::erasure::{
+        ChainedReport, ErasePolicy, EraseReport, Erasure, Level, Medium, Outcome, describe_failures,
+    };
+}
+
+pub mod event {
+    pub use crate::machine::{Event, EventRecord, SealedEvent, Subject};
+    pub use crate::model::{EventHash, Revision};
+}
+
+pub mod facts {
+    pub use crate::machine::Facts;
+    pub use crate::model::Topic;
+    pub use crate::model::observation::{Observation, updated_note};
+
+    pub mod content {
+        pub use crate::model::order::Content;
+    }
+
+    pub mod disks {
+        pub use crate::model::disks::{Hints, root_candidates, selected};
+    }
+
+    pub mod handover {
+        pub use crate::machine::rules::tenancy::Inherited;
+    }
+
+    pub mod hold {
+        pub use crate::machine::rules::hold::{Hold, WARNING};
+    }
+
+    pub mod machine {
+        pub use crate::machine::rules::identity::{TOKEN_REVOKED, describe_change};
+        pub use crate::model::node::{completed, differs};
+    }
+
+    pub mod preview {
+        pub use crate::queries::preview::{Fate, Preview, are_facts_of};
+    }
+
+    pub mod terms {
+        pub use crate::model::order::{Part, Terms};
+    }
+
+    pub mod url_secrets {
+        pub use crate::model::url_secrets::{Purpose, UrlSecrets};
+    }
+}
+
+pub mod ids {
+    pub use crate::model::ids::{
+        AllocationId, ChassisId, ClusterId, CommandId, ConductorId, Incarnation, InspectionRuleId,
+        NodeId, NodeName, PlanId, PortId, PortgroupId, RestorationId, RolloutId, TemplateId,
+        VolumeConnectorId, VolumeTargetId,
+    };
+}
+
+pub mod inspection {
+    pub use crate::model::inspection::{
+        Action, ActionOperation, Condition, Findings, Hook, InspectionRule, InspectionRuleSpec,
+        IronicRule, Multiple, Operator, RULE_PRIORITY_MAX, findings, inventory_json,
+    };
+}
+
+pub mod json_limits {
+    pub use crate::model::json_limits::{DEPTH_MAX, STORED_BYTES_MAX, check_change};
+}
+
+pub mod lease {
+    pub use crate::process::lease::{LOOKS_PER_LEASE, Leases, OwnLease, Standing};
+}
+
+pub mod lookup {
+    pub use crate::model::port::identifies;
+    pub use crate::queries::lookup::{
+        Evidence, Lookup, by_address, by_boot_token, can_be_found, find,
+    };
+}
+
+pub mod network {
+    pub use crate::machine::rules::network::{check_deployment, check_plan};
+    pub use crate::model::network::{
+        Attachment, Backend, Binding, Link, Mode, Move, Network, Placement, Reset, SWITCHPORT,
+        Switchport, Usage, Vif, is_network_key,
+    };
+    pub use crate::queries::effects::OUTSIDE_PLAN;
+    pub use crate::queries::network::{awaits_lldp, check_node, check_start};
+}
+
+pub mod node {
+    pub use crate::model::node::{
+        AGENT_PRIORITIES, AUTHORIZED_KEYS_BYTES_MAX, AgentBinding, ApplyRaid, Architecture,
+        Argument, ArgumentType, BOOT_ALIASES, BootChangeCause, BootInterface, BootMode, BootOnce,
+        BootRequest, BootcOptions, CONFIG_DRIVE_BYTES_MAX, Claim, ConfigDrive, ConfigDriveFile,
+        DeployInterface, Deployment, DeploymentSpec, Disk, DiskFormat, DiskHints, DiskPolicy,
+        EarlyBoot, Ephemeral, EphemeralFormat, ErasedDevice, Fault, FieldChange, Firmware,
+        FirmwareComponent, FirmwareExpectation, FirmwareImage, FirmwareStep, HardwareType,
+        HashAlgorithm, INSTALL_LOG_BYTES_MAX, INSTALLER_MESSAGE_CHARACTERS_MAX, IdleAgent,
+        ImageBoot, ImageChecksum, ImageDownloadSource, ImageInput, ImageSpec, ImageType,
+        IndicatorState, Inspected, InstallReport, InstallSource, Installation, InstallationInput,
+        InstallerReport, InstallerStatus, InterfaceDetails, Inventory, InventoryDetails, JsonMap,
+        KEYS, KS_TEMPLATE_BYTES_MAX, KernelAndRamdisk, KernelArguments, Key, KeyProblem,
+        KsTemplate, LogicalDisk, Machine, MachineFact, MachineHealth, MachineModel, Maintenance,
+        Management, ManagementChange, ManagementRequest, Max, Neighbour, NetworkInterface, Node,
+        NodeSpec, NotOffered, NumaNode, OfferedStep, PartitionInput, PartitionLayout, PciDevice,
+        PinnedContainer, Plan, PlanKind, PlannedStep, Power, PowerCause, PowerRequest, PowerState,
+        PowerTarget, Provision, ProvisionState, REQUESTED_STEPS_MAX, RaidArray, RaidConfig,
+        RaidController, RaidLevel, RaidSize, RaidVolume, RequestedStep, ResolvedImage,
+        RootFilesystem, SKIP_BOOT_CHECK, STEP_ARGS_BYTES_MAX, STEP_LIMIT_SECONDS_MAX, StagedImage,
+        StaticNetwork, Step, StepReport, StepResult, StepStatus, Support, SystemIdentity,
+        TRAITS_MAX, TRANSITIONS, Trait, Transition, Trigger, Unbootable, UniversalStep, Verb,
+        VolumeRequest, Volumes, WriteReport, capabilities, check_clean_steps, check_offered,
+        check_service_steps, glance_image, implementations, key_problems, kickstart_disk,
+        names_image_file,
+    };
+}
+
+pub mod outbox {
+    pub use crate::process::outbox::{Acknowledgement, Backlog, Cursor, Next, Notice, next};
+}
+
+pub mod outcome {
+    pub use crate::machine::outcome::{OUTCOMES_MAX, RETENTION};
+    pub use crate::machine::{Accepted, Outcome};
+}
+
+pub mod port {
+    pub use crate::model::port::{LinkKey, MacAddress, Port, PortChange, PortSpec, check_link};
+}
+
+pub mod portgroup {
+    pub use crate::model::portgroup::{Portgroup, PortgroupSpec};
+}
+
+pub mod power_sync {
+    pub use crate::machine::rules::power::{is_news, is_watched};
+    pub use crate::process::power_sync::Rounds;
+}
+
+pub mod progress {
+    pub use crate::model::progress::Checkpoint;
+}
+
+pub mod readiness {
+    pub use crate::machine::rules::identity::check_bmc;
+    pub use crate::model::Problem;
+    pub use crate::queries::readiness::{
+        Ramdisks, boots_own_iso, check_agent, check_boot_files, check_deployment, check_disks,
+        check_order, check_plan, check_raid, check_request, is_pretended,
+    };
+
+    pub mod image {
+        pub use crate::queries::readiness::image::{
+            architecture, check, check_layout, choose_mode, written_disk,
+        };
+    }
+}
+
+pub mod rendezvous {
+    pub use crate::process::rendezvous::preference;
+}
+
+pub mod resource {
+    pub use crate::machine::Resources;
+    pub use crate::model::resource::{Edit, Resource, Spec};
+}
+
+pub mod ring {
+    pub use crate::machine::ring::Rings;
+}
+
+pub mod rollout {
+    pub use crate::machine::rules::rollout::DueCheck;
+    pub use crate::model::rollout::{
+        HealthCheck, HealthCheckKind, IN_FLIGHT_MAX, Limits, NODES_MAX, NotDeployed, Rollout,
+        RolloutPlan, RolloutSpec, RolloutVerb, Stage, Standing,
+    };
+    pub use crate::queries::rollout::due_checks;
+}
+
+pub mod secret {
+    pub use crate::model::secret::is_secret_key;
+}
+
+pub mod share {
+    pub use crate::machine::{Change, Gap};
+    pub use crate::queries::share::{Delta, Follower, deltas, moves_ring};
+}
+
+pub mod site {
+    pub use crate::model::site::{
+        Credential, Grant, Host, HostState, ImageName, JoinToken, Phase, Rotation, SLOTS, Service,
+        Setting, Site, SiteChange, SiteCommand, Source, Token, ports,
+    };
+
+    pub mod settings {
+        pub use crate::model::site::settings::{
+            AGENT_PARAMETERS, ALL, AUTOMATED_CLEAN, BACKUP_INTERVAL, BACKUP_KEEP, BOOT_DNS,
+            BOOT_RANGE, BOOT_ROUTER, CALLS_PER_SWITCH, CLEANING_NETWORK, CLEANING_VLAN,
+            CONDUCTOR_LEASE, DEFAULT_DEPLOY_INTERFACE, DEFAULT_NETWORK_INTERFACE,
+            DEPLOY_INTERFACES, DISCOVERY_DRIVER, DOWNLOAD_SOURCE, Definition, ELECTION_TIMEOUT,
+            ERASE_DEVICES, ERASE_PRIORITY, EVENT_RETENTION, HEARTBEAT, IDLE_VLAN, IMAGE_CACHES,
+            IMAGE_COPIES, IMAGE_RELAY, INSPECTION_NETWORK, INSPECTION_VLAN, METADATA_PRIORITY,
+            MINIMUM_LEVEL, NATS_REPLICAS, NATS_URL, NEUTRON_TFTP, NEUTRON_URL, OFF, OTLP_ENDPOINT,
+            PROVISIONING_NETWORK, PROVISIONING_VLAN, RESCUING_NETWORK, RESCUING_VLAN, RUNBOOK,
+            RUNBOOK_BY_CLASS, RUNBOOK_TRAITS, SERVICING_NETWORK, SERVICING_VLAN, SHARED_VLANS,
+            SOURCE_TIMEOUT, SWITCH_URL, address_range, definition, without_login,
+        };
+        pub use crate::model::site::{Setting, Source};
+    }
+}
+
+pub mod task {
+    pub use crate::process::task::{Act, Answer, Desk, Ending, Start, plan_of, task_id, trace_id};
+}
+
+pub mod template {
+    pub use crate::model::template::{Template, TemplateKind, TemplateSpec, add_steps};
+}
+
+pub mod turn {
+    pub use crate::process::turn::{AtOnce, Place};
+}
+
+pub mod volume {
+    pub use crate::model::volume::{
+        VolumeConnector, VolumeConnectorSpec, VolumeTarget, VolumeTargetSpec,
+    };
+}
+
+pub mod workload {
+    pub use crate::process::workload::{Difference, RunId, UnwantedTask, Workload};
+}
