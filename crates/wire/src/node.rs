@@ -113,7 +113,7 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
         }),
         claim: node.claim.as_ref().map(claim_to_proto),
         deployment: node.deployment.as_deref().map(deployment::to_proto),
-        plan: plan::to_proto(node, &state.facts(node.id).step_notes),
+        plan: plan::to_proto(node, state.step_notes(node.id)),
         inventory: node.inventory.as_deref().map(inventory::to_proto),
         progress: None,
         conductor: state.owner(node).map(ToString::to_string).unwrap_or_default(),
@@ -138,7 +138,7 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
         network: node
             .spec
             .network_backend()
-            .map(|_| crate::network::to_proto(&state.facts(node.id).network)),
+            .map(|_| crate::network::to_proto(state.attachment(node.id))),
         root_disk: state.root_disk(node).as_ref().map(inventory::disk_to_proto),
         warnings: warnings(state, node),
         has_unsealed_secrets: false,
@@ -161,10 +161,9 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
 fn warnings(state: &State, node: &Node) -> Vec<String> {
     let held = state.is_held(node.id).then(|| format!("the node {}", hold::WARNING));
     let revert = state.can_revert(node).then(|| "`abort` returns the node to `active`".to_owned());
-    let facts = state.facts(node.id);
-    let network =
-        facts.network.failure.as_ref().map(|it| format!("the ports were not moved: {it}"));
-    facts.warnings.values().cloned().chain(network).chain(held).chain(revert).collect()
+    let failure = state.attachment(node.id).failure.as_ref();
+    let network = failure.map(|it| format!("the ports were not moved: {it}"));
+    state.warnings(node.id).values().cloned().chain(network).chain(held).chain(revert).collect()
 }
 
 fn management_to_proto(management: &Management) -> v1::ManagementStatus {

@@ -7,7 +7,7 @@ use imbl::{OrdMap, OrdSet};
 use crate::machine::ring::Rings;
 use crate::model::Timestamp;
 use crate::model::ids::{AllocationId, NodeId, NodeName, RolloutId};
-use crate::model::node::{BmcTarget, NodeSpec, ProvisionState};
+use crate::model::node::{BmcTarget, Node, NodeSpec, ProvisionState};
 
 /// Derived from the rest; rebuilt when a state is read.
 #[derive(Debug, Clone, Default)]
@@ -31,6 +31,24 @@ pub(crate) struct Indexes {
 }
 
 impl Indexes {
+    pub(crate) fn add_node(&mut self, node: &Node) {
+        self.rename(node.id, None, node.name.as_ref());
+        self.adopt(node.id, None, node.spec.parent_node);
+        self.update_bmc(node.id, None, Some(&node.spec));
+        self.identify(node.id, None, node.system_uuid());
+        self.recount(None, Some(node.provision.state));
+        self.offer(node.id, node.place_in_line());
+    }
+
+    pub(crate) fn remove_node(&mut self, node: &Node) {
+        self.rename(node.id, node.name.as_ref(), None);
+        self.adopt(node.id, node.spec.parent_node, None);
+        self.update_bmc(node.id, Some(&node.spec), None);
+        self.identify(node.id, node.system_uuid(), None);
+        self.recount(Some(node.provision.state), None);
+        self.offer(node.id, None);
+    }
+
     /// Keeps the index of names true.
     pub(crate) fn rename(&mut self, id: NodeId, old: Option<&NodeName>, new: Option<&NodeName>) {
         if old == new {

@@ -7,9 +7,10 @@ mod command_level;
 pub(crate) mod decide;
 mod event;
 mod evolve;
-pub(crate) mod facts;
+
 mod indexes;
 pub mod outcome;
+mod record;
 mod resources;
 pub mod ring;
 pub mod rules;
@@ -18,7 +19,9 @@ mod state;
 pub use self::chain::{BrokenChain, ChainVerifier};
 pub use self::command::{Command, CommandBody, ProvisionVerb};
 pub use self::event::{Event, EventRecord, SealedEvent, Subject};
-pub use self::facts::Facts;
+
 pub use self::outcome::{Accepted, Outcome};
+
+pub use self::record::{Hold, StoredParts};
 pub use self::resources::Resources;
 pub use self::state::{Change, Gap, Restored, State, Tip};

@@ -32,10 +32,10 @@ pub enum Purpose {
 pub struct UrlSecrets {
     /// Of the node's deployment, and of one to which it can revert.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) deployments: BTreeMap<CommandId, String>,
+    deployments: BTreeMap<CommandId, String>,
     /// Of the node's own deploy ramdisk, for the latest plan.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) agent: Option<String>,
+    agent: Option<String>,
 }
 
 /// Running machines have these tokens, so the derivation never changes.
@@ -47,6 +47,23 @@ fn token(secret: &str, purpose: &str) -> String {
 impl UrlSecrets {
     pub(crate) fn is_empty(&self) -> bool {
         *self == Self::default()
+    }
+
+    /// Sets the secret of a deployment or, without one, of the deploy ramdisk. Of the other
+    /// deployments, only `previous` keeps its secret.
+    pub(crate) fn set(
+        &mut self,
+        deployment: Option<CommandId>,
+        secret: &str,
+        previous: Option<CommandId>,
+    ) {
+        match deployment {
+            Some(id) => {
+                self.deployments.retain(|id, _| Some(*id) == previous);
+                self.deployments.insert(id, secret.to_owned());
+            }
+            None => self.agent = Some(secret.to_owned()),
+        }
     }
 
     pub(crate) fn has(&self, deployment: CommandId) -> bool {

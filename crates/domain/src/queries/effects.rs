@@ -3,8 +3,7 @@
 
 use std::time::Duration;
 
-use crate::machine::State;
-use crate::machine::rules::hold::Hold;
+use crate::machine::{Hold, State};
 use crate::model::Timestamp;
 use crate::model::ids::{ConductorId, Incarnation, NodeId, PlanId};
 use crate::model::node::{
@@ -82,7 +81,7 @@ pub fn effect(
 
 /// What must be happening for a node, whoever does it. In maintenance that is only what an operator asks of its BMC.
 fn work(state: &State, node: &Node) -> Option<Effect> {
-    let hold = state.facts(node.id).hold.as_ref();
+    let hold = state.hold(node.id);
     wanted(state, node)
         .filter(|work| !is_held_up(node, work) && !hold.is_some_and(|it| it.blocks(work)))
 }
@@ -105,7 +104,7 @@ fn wanted(state: &State, node: &Node) -> Option<Effect> {
     {
         return Some(Effect::SetManagement { epoch, request: request.clone() });
     }
-    if let Some(due) = state.facts(node.id).network.due_move()
+    if let Some(due) = state.attachment(node.id).due_move()
         && node.current_step().is_none()
         && power.is_none_or(|request| request.target.state() != PowerState::Off)
     {
@@ -167,7 +166,7 @@ pub fn waiting_on(state: &State, node: &Node) -> Option<WaitingOn> {
         );
         return Some(WaitingOn { what, since, until: None });
     };
-    if state.facts(node.id).hold.as_ref().is_some_and(|hold| hold.blocks(&work)) {
+    if state.hold(node.id).is_some_and(|hold| hold.blocks(&work)) {
         let what = "`bessemer cluster release`: it is held since a restore".to_owned();
         return Some(WaitingOn { what, since, until: None });
     }

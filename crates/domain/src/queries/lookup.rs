@@ -58,7 +58,7 @@ pub fn find<'a>(state: &'a State, evidence: &Evidence) -> Lookup<'a> {
         (None, other) => return other,
     };
     let seen = &evidence.identity;
-    match &state.facts(node.id).agent_identity {
+    match &state.agent_identity(node.id) {
         // ironic-python-agent reports no identity.
         Some(recorded) if *seen != SystemIdentity::default() && differs(recorded, seen) => {
             let message = describe_change(state, node, "agent", recorded, seen);
@@ -76,7 +76,7 @@ pub fn by_boot_token<'a>(state: &'a State, evidence: &Evidence) -> Option<&'a No
 }
 
 fn is_confirmed(state: &State, node: &Node, evidence: &Evidence) -> bool {
-    let known = state.facts(node.id).agent_identity.clone().unwrap_or_else(|| node.identity());
+    let known = state.agent_identity(node.id).cloned().unwrap_or_else(|| node.identity());
     known != SystemIdentity::default() && !differs(&known, &evidence.identity)
 }
 

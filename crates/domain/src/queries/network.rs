@@ -11,7 +11,7 @@ use crate::model::node::{Inventory, Node, Step};
 /// # Errors
 /// The network on which the ports are, and the remedy.
 pub fn check_start(state: &State, node: &Node) -> Result<(), String> {
-    let attachment = &state.facts(node.id).network;
+    let attachment = state.attachment(node.id);
     let Some(latest) = attachment.latest().filter(|_| node.spec.separates_tenants()) else {
         return Ok(());
     };

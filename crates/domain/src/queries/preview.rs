@@ -128,15 +128,14 @@ impl State {
             node: node.clone(),
             disks: Vec::new(),
             source: deployment.and_then(Deployment::source).map(str::to_owned),
-            digest: deployment
-                .and_then(|it| digest_of(it, after.facts(*id).source_checksum.as_ref())),
-            boots: boots(node, &plans, after.facts(*id).is_idle_agent_outdated),
+            digest: deployment.and_then(|it| digest_of(it, after.source_checksum(*id))),
+            boots: boots(node, &plans, after.is_idle_agent_outdated(*id)),
             plans,
             notes: Vec::new(),
             would_fail: false,
             facts: String::new(),
         };
-        let handover = after.facts(*id).warnings.get(&Topic::Handover);
+        let handover = after.warnings(*id).get(&Topic::Handover);
         preview.notes.extend(handover.filter(|_| deploys).cloned());
         preview.judge_disks(&after, deployment)?;
         let mut disks: Vec<_> = preview
@@ -158,7 +157,7 @@ impl State {
             json!([
                 identity.uuid,
                 identity.serials,
-                self.facts(*id).warnings.contains_key(&Topic::Machine)
+                self.warnings(*id).contains_key(&Topic::Machine)
             ]),
             json!([
                 before.deployment.as_ref().map(|it| it.id),

@@ -1,6 +1,8 @@
 //! The public paths of versions 0.1.0 and 0.2.0. Nothing in the workspace uses them.
 #![expect(missing_docs, reason = "these modules only re-export items, which have their own docs")]
 
+mod methods;
+
 pub mod allocation {
     pub use crate::model::allocation::{
         Allocation, AllocationOutcome, AllocationSpec, CANDIDATE_NODES_MAX,
@@ -47,7 +49,7 @@ pub mod event {
 }
 
 pub mod facts {
-    pub use crate::machine::Facts;
+    pub use crate::machine::StoredParts as Facts;
     pub use crate::model::Topic;
     pub use crate::model::observation::{Observation, updated_note};
 
@@ -64,7 +66,8 @@ pub mod facts {
     }
 
     pub mod hold {
-        pub use crate::machine::rules::hold::{Hold, WARNING};
+        pub use crate::machine::Hold;
+        pub use crate::machine::rules::hold::WARNING;
     }
 
     pub mod machine {

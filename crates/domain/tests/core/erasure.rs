@@ -63,7 +63,7 @@ fn a_runbook_keeps_its_order_and_cannot_remove_an_erase_step() {
 fn a_restore_outdates_the_report() {
     let mut world = scenario();
     crate::occupants::restore(&mut world);
-    assert!(world.state.facts(node_id()).last_erasure.as_ref().unwrap().is_outdated);
+    assert!(world.state.last_erasure(node_id()).unwrap().is_outdated);
 }
 
 #[test]
@@ -76,16 +76,16 @@ fn the_full_report_is_recorded_once_and_kept_without_the_history() {
         .collect();
     let [event] = events[..] else { panic!("{} reports", events.len()) };
     let snapshot: State = serde_json::from_value(json!(world.state)).unwrap();
-    let last = snapshot.facts(node_id()).last_erasure.clone().unwrap();
+    let last = snapshot.last_erasure(node_id()).cloned().unwrap();
     assert_eq!(
         (last.revision, last.hash, last.is_outdated),
         (event.record.revision, event.hash, false)
     );
     assert_eq!(last.report.step, "deploy.erase_devices");
     assert!(!last.report.ordered_by.is_empty());
-    assert_eq!(snapshot.facts(node_id()).step_notes.len(), 1);
+    assert_eq!(snapshot.step_notes(node_id()).len(), 1);
     world.verb(ProvisionVerb::Deploy(Box::new(deployment()))).unwrap();
-    assert!(world.state.facts(node_id()).last_erasure.as_ref().unwrap().is_outdated);
+    assert!(world.state.last_erasure(node_id()).unwrap().is_outdated);
 }
 
 #[test]

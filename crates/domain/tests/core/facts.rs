@@ -131,7 +131,7 @@ fn another_nodes_machine_is_named_and_neither_recorded_nor_accepted() {
     world.subject = own;
 
     observe(&mut world, Observation::BmcIdentity(board(2)));
-    assert!(world.state.facts(own).warnings[&Topic::Machine].contains("That is node n1"));
+    assert!(world.state.warnings(own)[&Topic::Machine].contains("That is node n1"));
     assert!(accept(&mut world, board(2)).is_err());
     assert_eq!(world.node().identity(), board(1));
 

@@ -172,7 +172,7 @@ fn only_a_verified_update_counts_as_flashed() {
             observation,
         });
         world.settle();
-        let flashed = world.state.facts(node_id()).flashed.get(&component.name);
+        let flashed = world.state.flashed(node_id()).get(&component.name);
         assert_eq!(flashed.map(|it| &it.0), is_verified.then_some(&component.version));
     }
 }

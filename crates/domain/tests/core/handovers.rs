@@ -118,12 +118,12 @@ fn rebuild_is_the_new_lessees_if_it_keeps_nothing_of_the_config_drive() {
         world.expect(body.with_terms(terms, FeatureLevel::SUPPORTED));
         world.settle();
         assert_eq!(world.state.inherited(world.node()).is_none(), resets);
-        let warning = &world.state.facts(world.subject).warnings[&Topic::Handover];
+        let warning = &world.state.warnings(world.subject)[&Topic::Handover];
         assert_eq!(warning.contains("keeps its config drive"), !resets, "{warning}");
 
         world.verb(ProvisionVerb::Undeploy).unwrap();
         world.settle();
-        assert!(world.state.facts(world.subject).warnings.is_empty());
+        assert!(world.state.warnings(world.subject).is_empty());
     }
 }
 

@@ -198,7 +198,7 @@ fn successor_claims_a_node_with_an_idle_agent() {
 fn another_login_or_ramdisk_keeps_the_agent_for_the_idle_timeout_only() {
     for key in ["redfish_password", "deploy_iso"] {
         let mut world = provided();
-        let is_outdated = |world: &World| world.state.facts(world.subject).is_idle_agent_outdated;
+        let is_outdated = |world: &World| world.state.is_idle_agent_outdated(world.subject);
         assert!(!is_outdated(&world));
         world.update(FieldChange::DriverInfoKey(key.to_owned(), Some("new".into()))).unwrap();
         assert!(world.node().has_idle_agent() && is_outdated(&world), "{key}");

@@ -19,7 +19,7 @@ fn draw(world: &mut World, secret: &str) {
 
 fn token(world: &World, purpose: Purpose) -> String {
     let id = world.node().deployment.as_ref().unwrap().id;
-    world.state.facts(world.subject).url_secrets.token(id, purpose)
+    world.state.url_secrets(world.subject).token(id, purpose)
 }
 
 pub(crate) fn scenario() -> World {

@@ -225,7 +225,7 @@ impl World {
                 self.report(StepReport::Started);
                 // The ledger fails a step at its start if the plan's checks no longer hold.
                 if self.node().current_step().is_some() {
-                    let due = self.state.facts(self.subject).network.due_move();
+                    let due = self.state.attachment(self.subject).due_move();
                     let keeps_power = step.network().is_some() && due.is_none_or(|it| it.is_live);
                     let result = if keeps_power { StepResult::Done } else { result_of(step) };
                     self.report(StepReport::Completed(Box::new(result)));

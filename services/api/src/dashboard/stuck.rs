@@ -167,7 +167,7 @@ fn advice(state: &ClusterState, node: &Node) -> &'static str {
     if node.power.request.is_some() || !node.management.requests.is_empty() {
         return "Read the last error: is the BMC reachable, and its login right?";
     }
-    if state.facts(node.id).network.due_move().is_some() {
+    if state.attachment(node.id).due_move().is_some() {
         return "Read the log of the switch service or Neutron: does it reach the switch?";
     }
     match node.current_step() {

@@ -116,7 +116,7 @@ impl Api {
         identity: SystemIdentity,
     ) -> Result<(), Failure> {
         let is_new =
-            identity != SystemIdentity::default() && state.facts(node.id).agent_identity.is_none();
+            identity != SystemIdentity::default() && state.agent_identity(node.id).is_none();
         let observation = Box::new(Observation::AgentIdentity(identity));
         let body = CommandBody::Observe { node: node.id, epoch: node.epoch(), observation };
         if is_new && state.feature_level() >= body.feature_level() {

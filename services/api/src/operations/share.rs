@@ -90,7 +90,7 @@ impl Api {
             None => lookup::by_address(&state, &request.mac_addresses),
         };
         let node = node.filter(|node| !state.has_held_work(node.id));
-        let secrets = node.map(|node| serde_json::to_vec(&state.facts(node.id).url_secrets));
+        let secrets = node.map(|node| serde_json::to_vec(state.url_secrets(node.id)));
         let secrets = secrets.transpose().map_err(|error| unencoded(&error))?;
         let node = node.map(serde_json::to_vec).transpose().map_err(|error| unencoded(&error))?;
         Ok(v1::FindNodeResponse {

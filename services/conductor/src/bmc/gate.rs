@@ -86,7 +86,7 @@ impl Bmc<'_> {
 
     /// A firmware update continues on the BMC after its step has failed or timed out.
     async fn power_permit(&self) -> Result<Permit<'_>, BmcError> {
-        if self.cluster.replica.look(|state| state.facts(self.node).may_be_flashing) {
+        if self.cluster.replica.look(|state| state.may_be_flashing(self.node)) {
             match self.running_update().await {
                 Ok(Some(update)) => return Err(BmcError::Flashing(update)),
                 Err(error) if error.is_retryable() => return Err(error.into()),

@@ -97,8 +97,7 @@ pub(crate) async fn compare(
     let state = cluster.replica.state();
     let Some(node) = state.node(id) else { return Ok(()) };
     let recorded = &node.machine.identity;
-    let warning =
-        || cluster.replica.look(|state| state.facts(id).warnings.get(&Topic::Machine).cloned());
+    let warning = || cluster.replica.look(|state| state.warnings(id).get(&Topic::Machine).cloned());
     let is_other = differs(recorded, &seen);
     if is_other || warning().is_some() || completed(recorded, seen.clone()) != *recorded {
         // A conductor that has lost its claim sends no request anyway.

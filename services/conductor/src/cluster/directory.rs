@@ -106,7 +106,7 @@ impl Directory {
         let is_whole = self.is_whole.load(Ordering::Relaxed);
         let found = self.replica.look(|state| {
             let node = locally(state)?;
-            Some(Found { secrets: state.facts(node.id).url_secrets.clone(), node })
+            Some(Found { secrets: state.url_secrets(node.id).clone(), node })
         });
         if found.is_some() || is_whole {
             // A machine that boots from the network must not get the installer of a held plan.

@@ -13,7 +13,7 @@ pub(crate) struct Replica {
 
 impl Replica {
     pub(crate) fn url_secrets(&self, node: NodeId) -> UrlSecrets {
-        self.look(|state| state.facts(node).url_secrets.clone())
+        self.look(|state| state.url_secrets(node).clone())
     }
 
     pub(crate) const fn new(state: watch::Receiver<State>) -> Self {

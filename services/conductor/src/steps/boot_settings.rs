@@ -220,7 +220,7 @@ fn check_recordable(context: &Context, setting: &str) -> Result<(), Failure> {
 /// The BMC shows Secure Boot as enabled until the start that disables it.
 fn check_no_deferred_change(context: &Context, job: &Job) -> Result<(), Failure> {
     let replica = &context.cluster.replica;
-    if !replica.look(|state| state.facts(job.node).warnings.contains_key(&Topic::SecureBoot)) {
+    if !replica.look(|state| state.warnings(job.node).contains_key(&Topic::SecureBoot)) {
         return Ok(());
     }
     let message = "the BMC will disable Secure Boot at the next start, for an earlier \

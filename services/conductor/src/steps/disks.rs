@@ -89,7 +89,7 @@ async fn with_all_disks(
     };
     let expected = DiskPolicy::of(&node.spec).unwrap_or_default().disks_to_find(node);
     let (found, inventory) = find_disks(context, job, node, session, expected).await?;
-    let is_previewed = context.cluster.replica.look(|state| state.facts(node.id).expects_disks);
+    let is_previewed = context.cluster.replica.look(|state| state.expects_disks(node.id));
     Ok(if found.is_some_and(|found| found < expected) && !is_previewed {
         known.clone()
     } else {
@@ -150,7 +150,7 @@ async fn record_missing_drivers(
     let has_warning = context
         .cluster
         .replica
-        .look(|state| state.facts(job.node).warnings.contains_key(&Topic::Drivers));
+        .look(|state| state.warnings(job.node).contains_key(&Topic::Drivers));
     if has_warning || !devices.is_empty() {
         observe(context, job, Observation::MissingDrivers(devices)).await?;
     }
@@ -166,9 +166,7 @@ fn may_be_diskless(context: &Context, node: &Node, session: &Session) -> bool {
     // An earlier cleaning has accepted the machine without disks.
     let was_diskless = context.cluster.replica.look(|state| {
         state
-            .facts(node.id)
-            .last_erasure
-            .as_ref()
+            .last_erasure(node.id)
             .is_some_and(|it| it.report.erasure.media.iter().all(|it| it.size_bytes == 0))
     });
     let uses_memory = interface == Some(DeployInterface::Ramdisk) || was_diskless;

@@ -244,8 +244,7 @@ pub(super) async fn raw_source(
     spec: &DeploymentSpec,
 ) -> Result<RawSource, Failure> {
     let image = image_of(spec)?;
-    let recorded =
-        context.cluster.replica.look(|state| state.facts(job.node).source_checksum.clone());
+    let recorded = context.cluster.replica.look(|state| state.source_checksum(job.node).cloned());
 
     let temporary_url = spec.image_download_source == ImageDownloadSource::Swift;
     let mut given = image_spec_to_proto(image);

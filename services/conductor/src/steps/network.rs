@@ -69,8 +69,7 @@ pub(super) async fn check(context: &Context, job: &Job, node: &Node) -> Result<(
 /// conductor that is gone, or the loader of another boot mode.
 pub(super) async fn renew_boot_options(context: &Context, job: &Job) -> Result<(), Failure> {
     let node = node_of(context, job)?;
-    let applied =
-        context.cluster.replica.look(|state| state.facts(job.node).network.applied.clone());
+    let applied = context.cluster.replica.look(|state| state.attachment(job.node).applied.clone());
     let Some(applied) = applied else { return Ok(()) };
     let Some(call) = call(context, job, &node, applied.network) else { return Ok(()) };
     for binding in applied.bindings.iter().filter(|_| !call.dhcp_options.is_empty()) {
@@ -80,7 +79,7 @@ pub(super) async fn renew_boot_options(context: &Context, job: &Job) -> Result<(
 }
 
 fn due_move(context: &Context, job: &Job) -> Option<Move> {
-    context.cluster.replica.look(|state| state.facts(job.node).network.due_move().cloned())
+    context.cluster.replica.look(|state| state.attachment(job.node).due_move().cloned())
 }
 
 fn call<'a>(context: &'a Context, job: &Job, node: &'a Node, network: Network) -> Option<Call<'a>> {

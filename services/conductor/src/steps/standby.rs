@@ -93,7 +93,7 @@ pub(super) async fn reuse(context: &Context, job: &Job) -> Result<Option<Session
     }
     let patience = if node.has_idle_agent() {
         let is_outdated =
-            context.cluster.replica.look(|state| state.facts(job.node).is_idle_agent_outdated);
+            context.cluster.replica.look(|state| state.is_idle_agent_outdated(job.node));
         if is_outdated || !has_fast_track(context, &node)? {
             return Ok(None);
         }

@@ -160,7 +160,7 @@ impl Run {
 
     /// Makes the calls of the node's pending move. Returns whether the machine may keep running.
     pub(super) fn move_ports(&mut self, node: NodeId) -> bool {
-        let Some(due) = self.state.facts(node).network.due_move().cloned() else { return true };
+        let Some(due) = self.state.attachment(node).due_move().cloned() else { return true };
         let resets = due.resets.iter().map(|reset| (&reset.binding, due.idle_vlan));
         let settings = due.target.bindings.iter().map(|binding| (binding, None));
         for (binding, vlan) in resets.chain(settings) {

@@ -14,7 +14,7 @@ pub(super) fn bind(
     token_digest: &str,
     held_digest: Option<&str>,
 ) -> Decision {
-    let revoked = &state.facts(node.id).revoked_tokens;
+    let revoked = &state.parts(node.id).agent.revoked_tokens;
     if revoked.iter().any(|it| it == token_digest || Some(it.as_str()) == held_digest) {
         return Err(Invalid::new("token", "", TOKEN_REVOKED).into());
     }

@@ -24,7 +24,7 @@ pub(super) fn check(state: &State, body: &Body) -> Result<(), Rejection> {
         Body::Provision { node, .. } | Body::ProvideAndDeploy { node, .. } => (*node, true),
         _ => return Ok(()),
     };
-    match &state.facts(id).hold {
+    match state.hold(id) {
         // `apply` sends `ProvideAndDeploy` for every node that it finds `manageable`.
         Some(hold)
             if hold.has_work
@@ -46,7 +46,7 @@ pub(super) fn release(
     let mut all = Vec::new();
     for id in nodes.iter().copied().collect::<BTreeSet<_>>() {
         let node = known(state, id)?;
-        let Some(hold) = &state.facts(id).hold else { continue };
+        let Some(hold) = state.hold(id) else { continue };
         if hold.is_unverified && !hold.has_work {
             // A new deployment is still checking the machine.
             super::check_idle(node, "release")?;

@@ -11,9 +11,9 @@ pub(super) fn record(
     node: &Node,
     observation: &Observation,
 ) -> Vec<(Subject, Event)> {
-    let facts = state.facts(node.id);
+    let parts = state.parts(node.id);
     let warn = |topic, message: Option<String>| {
-        let is_new = facts.warnings.get(&topic) != message.as_ref();
+        let is_new = parts.warnings.get(&topic) != message.as_ref();
         is_new.then_some(Event::WarningChanged { topic, message })
     };
     let mut events = Vec::new();
@@ -34,7 +34,7 @@ pub(super) fn record(
             events.extend(node.idle_timeout().map(|_| Event::IdleTimeoutCancelled { reason }));
         }
         Observation::RootDisk(disk) => {
-            if facts.root_disk.is_none() && node.deployment.is_some() {
+            if parts.system.root_disk.is_none() && node.deployment.is_some() {
                 events.push(Event::RootDiskChosen { disk: Box::new(disk.clone()), is_kept: false });
             }
         }
@@ -47,14 +47,14 @@ pub(super) fn record(
             events.extend(warn(Topic::ConfigDrive, (!disks.is_empty()).then_some(message)));
         }
         Observation::SourceChecksum(checksum) => {
-            if facts.source_checksum.is_none() {
+            if parts.system.source_checksum.is_none() {
                 events.push(Event::SourceResolved { checksum: checksum.clone() });
             }
         }
         Observation::StepNote { plan, index, note } => {
             let is_current =
                 node.current_step().is_some_and(|it| it.0.id == *plan && it.1 == *index);
-            if is_current && !facts.step_notes.contains(&(*index, note.clone())) {
+            if is_current && !parts.work.step_notes.contains(&(*index, note.clone())) {
                 events.push(Event::StepNoted { index: *index, note: note.clone() });
             }
         }
@@ -74,7 +74,7 @@ pub(super) fn record(
         }
         Observation::UrlSecret { deployment, secret } => {
             let held = node.deployment.as_ref().map(|it| it.id);
-            if deployment.is_none_or(|id| held == Some(id) && !facts.url_secrets.has(id)) {
+            if deployment.is_none_or(|id| held == Some(id) && !parts.system.url_secrets.has(id)) {
                 events.push(Event::UrlSecretChosen {
                     deployment: *deployment,
                     secret: secret.clone(),
@@ -85,7 +85,7 @@ pub(super) fn record(
             events.extend(state.is_unverified(node.id).then_some(Event::VacancyConfirmed {}));
         }
         Observation::AgentIdentity(identity) => {
-            if facts.agent_identity.is_none() {
+            if parts.identity.of_agent.is_none() {
                 events.push(Event::AgentIdentified { identity: identity.clone() });
             }
         }

@@ -327,7 +327,7 @@ impl Place<'_> {
     fn other_disks(&self, result: &StepResult) -> Option<Vec<Event>> {
         let StepResult::Agent(inventory) = result else { return None };
         let shown = Some(self.node.disks())
-            .filter(|it| !it.is_empty() && self.site.facts(self.node.id).expects_disks)?;
+            .filter(|it| !it.is_empty() && self.site.expects_disks(self.node.id))?;
         let hints = self
             .node
             .deployment

@@ -62,7 +62,8 @@ fn kept_disk(
     new: &Deployment,
     terms: &Terms,
 ) -> Result<Option<Disk>, Invalid> {
-    let kept = state.facts(node.id).system_disk(node).filter(|_| terms.keeps(Part::RootDisk));
+    let kept =
+        state.parts(node.id).system.system_disk(node).filter(|_| terms.keeps(Part::RootDisk));
     let Some((disk, old)) = kept else { return Ok(None) };
     let hints = &new.spec.root_device;
     if hints.is_empty() || *hints == old.spec.root_device {

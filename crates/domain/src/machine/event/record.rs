@@ -108,15 +108,15 @@ pub struct SealedEvent {
     pub hash: EventHash,
 }
 
-impl ChainedReport {
-    /// The report in an event, if it has one.
+impl EventRecord {
+    /// The erase report in the event, if it has one. `hash` is the event's.
     #[must_use]
-    pub fn of(record: &EventRecord, hash: EventHash) -> Option<Self> {
-        let Event::ErasureRecorded { report } = &record.event else { return None };
-        Some(Self {
+    pub fn erase_report(&self, hash: EventHash) -> Option<ChainedReport> {
+        let Event::ErasureRecorded { report } = &self.event else { return None };
+        Some(ChainedReport {
             report: Arc::clone(report),
-            at: record.at,
-            revision: record.revision,
+            at: self.at,
+            revision: self.revision,
             hash,
             is_outdated: false,
         })

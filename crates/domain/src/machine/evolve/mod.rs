@@ -1,18 +1,15 @@
 //! Folding events into the state. Holds no rules: what an event says, is so.
 
-mod node;
 mod rollout;
 
 use std::sync::Arc;
 
-use crate::machine::{Event, EventRecord, Facts, Restored, SealedEvent, State, Subject, Tip};
+use crate::machine::record::{NodeChange, NodeRecord};
+use crate::machine::{Event, EventRecord, Restored, SealedEvent, State, Subject, Tip};
 use crate::model::allocation::Allocation;
 use crate::model::conductor::{Conductor, Registration};
-use crate::model::ids::{AllocationId, CommandId, ConductorId, NodeId, NodeName};
-use crate::model::node::{
-    EarlyBoot, Machine, Management, Node, NodeSpec, Power, Provision, ProvisionState,
-};
-use crate::model::{FeatureLevel, Timestamp};
+use crate::model::ids::{AllocationId, CommandId, ConductorId, NodeId};
+use crate::model::{EventHash, FeatureLevel};
 
 /// What a resource is after an event; none when it is no more.
 macro_rules! described {
@@ -37,8 +34,7 @@ impl State {
             "events must be folded in order"
         );
         self.now = self.now.max(sealed.record.at);
-        self.fold(&sealed.record);
-        self.fold_erasure(&sealed.record, sealed.hash);
+        self.fold(&sealed.record, Some(sealed.hash));
         self.tip = Tip { revision: sealed.record.revision, hash: sealed.hash };
     }
 
@@ -71,15 +67,15 @@ impl State {
         let mut state = Self::default();
         for record in records {
             state.now = state.now.max(record.at);
-            state.fold(record);
+            state.fold(record, None);
         }
         state
     }
 
-    pub(crate) fn fold(&mut self, record: &EventRecord) {
+    pub(crate) fn fold(&mut self, record: &EventRecord, hash: Option<EventHash>) {
         match &record.subject {
             Subject::Cluster => self.fold_cluster(record),
-            Subject::Node(id) => self.fold_node(*id, record),
+            Subject::Node(id) => self.fold_node(*id, record, hash),
             Subject::Conductor(id) => self.fold_conductor(id, record),
             Subject::Allocation(id) => self.fold_allocation(*id, record),
             Subject::Port(id) => {
@@ -130,7 +126,10 @@ impl State {
         if let Event::ClusterRestored { restoration, from_revision } = &record.event {
             self.restored = Some(Restored { id: *restoration, from_revision: *from_revision });
             if self.feature_level >= FeatureLevel::BINDS_ORDERS {
-                self.hold_all();
+                let ids: Vec<_> = self.records.keys().copied().collect();
+                for id in ids {
+                    self.records[&id].mark_restored();
+                }
                 // The hosts may have newer credentials, and a join token may have been used since.
                 let site = Arc::make_mut(&mut self.site);
                 site.rotations.clear();
@@ -150,43 +149,27 @@ impl State {
         self.cluster_version = record.sequence;
     }
 
-    fn fold_node(&mut self, id: NodeId, record: &EventRecord) {
-        self.fold_step_progress(id, &record.event);
-        let saves_boots = self.feature_level >= FeatureLevel::SAVES_BOOTS;
-        let Self { nodes, indexes, .. } = self;
+    fn fold_node(&mut self, id: NodeId, record: &EventRecord, hash: Option<EventHash>) {
+        let Self { records, indexes, .. } = self;
         if let Event::NodeCreated { name, spec } = &record.event {
-            indexes.rename(id, None, name.as_ref());
-            indexes.adopt(id, None, spec.parent_node);
-            indexes.update_bmc(id, None, Some(spec));
-            indexes.identify(id, None, spec.system_uuid());
-            indexes.recount(None, Some(ProvisionState::Enroll));
-            nodes.insert(id, Arc::new(created(id, name.clone(), Arc::clone(spec), record.at)));
+            let created = NodeRecord::new(id, name.clone(), Arc::clone(spec), record.at);
+            indexes.add_node(&created.node);
+            records.insert(id, created);
         }
         if matches!(record.event, Event::NodeDeleted {}) {
-            if let Some(node) = nodes.remove(&id) {
-                indexes.rename(id, node.name.as_ref(), None);
-                indexes.adopt(id, node.spec.parent_node, None);
-                indexes.update_bmc(id, Some(&node.spec), None);
-                indexes.identify(id, node.system_uuid(), None);
-                indexes.recount(Some(node.provision.state), None);
-            }
-            indexes.offer(id, None);
+            records.remove(&id).iter().for_each(|deleted| indexes.remove_node(&deleted.node));
             self.deleted_nodes.insert(id, record.sequence);
-            self.facts.remove(&id);
             return;
         }
-        let node = nodes.get_mut(&id).expect("a node's first event creates it");
-        let node = Arc::make_mut(node);
+        let known = records.get_mut(&id).expect("a node's first event creates it");
+        let node = &known.node;
         if let Event::NodeUpdated { name, spec } = &record.event {
             indexes.rename(id, node.name.as_ref(), name.as_ref());
             indexes.adopt(id, node.spec.parent_node, spec.parent_node);
             indexes.update_bmc(id, Some(&node.spec), Some(spec));
         }
-        if let Event::ProvisionStateChanged { from, to, .. } = &record.event {
+        if let Event::ProvisionStateChanged { to, .. } = &record.event {
             indexes.recount(Some(node.provision.state), Some(*to));
-            if saves_boots && *from == ProvisionState::Available && to.is_transient() {
-                node.machine.early_boot = Some(EarlyBoot::Allowed);
-            }
         }
         let may_change_uuid = matches!(
             record.event,
@@ -195,26 +178,11 @@ impl State {
                 | Event::MachineAccepted { .. }
         );
         let old_uuid = may_change_uuid.then(|| node.system_uuid());
-        if self.feature_level >= FeatureLevel::BINDS_ORDERS {
-            let mut facts = self.facts.remove(&id).map(Arc::unwrap_or_clone).unwrap_or_default();
-            facts.fold(node, &record.event, record.at);
-            facts.fold_use_of_disks(record);
-            facts.fold_firmware(&record.event);
-            if facts != Facts::default() {
-                self.facts.insert(id, Arc::new(facts));
-            }
-        } else {
-            node.fold(&record.event, record.at);
-        }
+        known.fold(&NodeChange { record, hash, level: self.feature_level });
         if let Some(old_uuid) = old_uuid {
-            indexes.identify(id, old_uuid, node.system_uuid());
+            indexes.identify(id, old_uuid, known.node.system_uuid());
         }
-        if matches!(record.event, Event::FirmwareRecorded { .. }) {
-            node.firmware = Some(record.revision);
-        }
-        node.version = record.sequence;
-        node.updated_at = record.at;
-        indexes.offer(id, node.place_in_line());
+        indexes.offer(id, known.node.place_in_line());
     }
 
     fn fold_allocation(&mut self, id: AllocationId, record: &EventRecord) {
@@ -291,32 +259,5 @@ fn registered(id: &ConductorId, registration: &Registration, record: &EventRecor
         online: true,
         since: record.at,
         draining: false,
-    }
-}
-
-fn created(id: NodeId, name: Option<NodeName>, spec: Arc<NodeSpec>, at: Timestamp) -> Node {
-    Node {
-        id,
-        name,
-        version: 0,
-        created_at: at,
-        updated_at: at,
-        spec,
-        provision: Provision { state: ProvisionState::Enroll, since: at, target: None },
-        power: Power::default(),
-        maintenance: None,
-        last_error: None,
-        claim: None,
-        deployment: None,
-        plan: None,
-        agent: None,
-        inventory: None,
-        firmware: None,
-        allocation: None,
-        fault: None,
-        raid: Vec::new(),
-        rescue_password_hash: None,
-        management: Management::default(),
-        machine: Machine::default(),
     }
 }

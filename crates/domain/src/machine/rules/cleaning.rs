@@ -3,10 +3,9 @@
 use crate::machine::State;
 use crate::model::erasure::ErasePolicy;
 use crate::model::ids::PlanId;
-use crate::model::node::text_of;
 use crate::model::node::{
     DeployInterface, Node, NodeSpec, Plan, PlanKind, PlannedStep, Step, StepStatus, Trait,
-    check_template_steps,
+    check_template_steps, text_of,
 };
 use crate::model::site::settings::{OFF, RUNBOOK, RUNBOOK_BY_CLASS, RUNBOOK_TRAITS};
 use crate::model::template::TemplateKind;

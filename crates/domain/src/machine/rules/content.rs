@@ -22,7 +22,7 @@ impl State {
         let Some(deployment) = &node.deployment else { return Content::default() };
         Content {
             container: deployment.container.clone(),
-            checksum: self.facts(node.id).source_checksum.clone(),
+            checksum: self.source_checksum(node.id).cloned(),
             ..Content::of_image(deployment.image.clone())
         }
     }

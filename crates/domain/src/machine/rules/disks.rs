@@ -2,14 +2,21 @@
 
 use crate::machine::State;
 use crate::model::Invalid;
-use crate::model::node::{Disk, DiskPolicy, Node};
+use crate::model::node::{Disk, DiskPolicy, Node, ProvisionState};
 
 impl State {
+    /// Whether `abort` returns the node to `active`, with the deployment that it had there.
+    #[must_use]
+    pub fn can_revert(&self, node: &Node) -> bool {
+        [ProvisionState::DeployFailed, ProvisionState::Error].contains(&node.provision.state)
+            && self.parts(node.id).system.previous.is_some()
+    }
+
     /// The disk of the node's deployment, once that is chosen.
     #[must_use]
     pub fn root_disk(&self, node: &Node) -> Option<Disk> {
-        let facts = self.facts(node.id);
-        facts.root_disk.clone().or_else(|| facts.used_root_disk(node))
+        let system = &self.parts(node.id).system;
+        system.root_disk.clone().or_else(|| system.written_disk(node))
     }
 
     /// The node with hints that select only its root disk, for whatever writes to the machine.
@@ -32,7 +39,7 @@ impl State {
         let mut policy = DiskPolicy::of(&node.spec)?;
         for hints in &mut policy.skip {
             let known =
-                self.facts(node.id).protected_disks.iter().find(|(entry, _)| entry == hints);
+                self.parts(node.id).disks.protected.iter().find(|(entry, _)| entry == hints);
             hints.extend(known.and_then(|(_, disk)| disk.id_hint()));
         }
         Ok(policy)

@@ -1,5 +1,6 @@
 //! The replicated state, and the one way to change it.
 
+mod nodes;
 mod part;
 mod stored;
 
@@ -8,14 +9,12 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
-use uuid::Uuid;
 
-use self::stored::Stored;
-use crate::machine::facts::progress::StepProgress;
 use crate::machine::indexes::Indexes;
 use crate::machine::outcome::Outcomes;
+use crate::machine::record::NodeRecord;
 use crate::machine::ring::Rings;
-use crate::machine::{Facts, Outcome, Resources, Subject};
+use crate::machine::{Outcome, Resources, Subject};
 use crate::model::allocation::Allocation;
 use crate::model::chassis::ChassisSpec;
 use crate::model::cleaning::CleaningPolicy;
@@ -24,7 +23,7 @@ use crate::model::ids::{
     AllocationId, ClusterId, CommandId, ConductorId, NodeId, NodeName, RestorationId, RolloutId,
 };
 use crate::model::inspection::InspectionRuleSpec;
-use crate::model::node::{BmcTarget, Node, NodeSpec, ProvisionState};
+use crate::model::node::Node;
 use crate::model::order::Terms;
 use crate::model::port::PortSpec;
 use crate::model::portgroup::PortgroupSpec;
@@ -53,8 +52,7 @@ pub struct Restored {
 }
 
 /// Everything the cluster knows. Cloning is cheap: maps are persistent and shared.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(from = "Stored", into = "Stored")]
+#[derive(Debug, Clone, Default)]
 pub struct State {
     pub(crate) cluster_id: Option<ClusterId>,
     pub(crate) cluster_version: u64,
@@ -63,18 +61,17 @@ pub struct State {
     pub(crate) restored: Option<Restored>,
     pub(crate) tip: Tip,
     pub(crate) now: Timestamp,
-    pub(crate) nodes: OrdMap<NodeId, Arc<Node>>,
+    pub(crate) records: OrdMap<NodeId, NodeRecord>,
     /// Nodes that are no more, and their last sequence: an id is not used twice, or its history would be two.
     pub(crate) deleted_nodes: OrdMap<NodeId, u64>,
-    pub(crate) step_progress: OrdMap<NodeId, StepProgress>,
+
     /// The base URLs at which conductors accept boot reports.
     pub(crate) http_urls: OrdMap<ConductorId, String>,
     /// The site's default for nodes that do not set `automated_clean`.
     pub(crate) automated_clean: Option<bool>,
     /// The terms of the rollouts that have any.
     pub(crate) rollout_terms: OrdMap<RolloutId, Terms>,
-    /// The facts of the nodes that have any.
-    pub(crate) facts: OrdMap<NodeId, Arc<Facts>>,
+
     pub(crate) ports: Resources<PortSpec>,
     pub(crate) portgroups: Resources<PortgroupSpec>,
     pub(crate) volume_targets: Resources<VolumeTargetSpec>,
@@ -106,18 +103,13 @@ impl State {
         serde_json::from_slice(json)
     }
 
-    /// Does nothing.
-    #[deprecated(note = "has no effect; remove the call")]
-    pub fn prefetch<'a>(&self, _commands: impl Iterator<Item = &'a crate::machine::Command>) {}
-
     /// How many events a subject has had, also one that is no more; 0 for one that never was.
     #[must_use]
     pub fn version_of(&self, subject: &Subject) -> u64 {
         match subject {
             Subject::Cluster => self.cluster_version,
             Subject::Node(id) => self
-                .nodes
-                .get(id)
+                .node(*id)
                 .map(|node| node.version)
                 .or_else(|| self.deleted_nodes.get(id).copied())
                 .unwrap_or_default(),
@@ -195,71 +187,6 @@ impl State {
     #[must_use]
     pub fn first_outcome(&self, command_id: CommandId, fingerprint: u64) -> Option<Outcome> {
         self.outcomes.first(command_id, fingerprint)
-    }
-
-    /// A node by id.
-    #[must_use]
-    pub fn node(&self, id: NodeId) -> Option<&Node> {
-        self.nodes.get(&id).map(Arc::as_ref)
-    }
-
-    /// A node by name.
-    #[must_use]
-    pub fn node_by_name(&self, name: &NodeName) -> Option<&Node> {
-        self.indexes.node_by_name.get(name).and_then(|id| self.node(*id))
-    }
-
-    /// All nodes, by id.
-    pub fn nodes(&self) -> impl Iterator<Item = &Node> {
-        self.nodes.values().map(Arc::as_ref)
-    }
-
-    /// The same, for who keeps some of them longer than the state.
-    pub fn shared_nodes(&self) -> impl Iterator<Item = &Arc<Node>> {
-        self.nodes.values()
-    }
-
-    /// Nodes with an id after `after`, by id.
-    pub fn nodes_after(&self, after: Option<NodeId>) -> impl Iterator<Item = &Node> {
-        use std::ops::Bound::{Excluded, Unbounded};
-        let start = after.map_or(Unbounded, Excluded);
-        self.nodes.range((start, Unbounded)).map(|(_, node)| node.as_ref())
-    }
-
-    /// The nodes that are parts of a node, by id.
-    pub fn children_of(&self, parent: NodeId) -> impl Iterator<Item = &Node> {
-        let first = (parent, NodeId::new(Uuid::nil()));
-        let last = (parent, NodeId::new(Uuid::max()));
-        self.indexes.nodes_by_parent.range(first..=last).filter_map(|(_, child)| self.node(*child))
-    }
-
-    /// The nodes whose properties have a system UUID, by id. Case does not matter.
-    pub fn nodes_by_system_uuid(&self, uuid: &str) -> impl Iterator<Item = &Node> {
-        let uuid = uuid.to_ascii_lowercase();
-        let first = (uuid.clone(), NodeId::new(Uuid::nil()));
-        let last = (uuid, NodeId::new(Uuid::max()));
-        let found = self.indexes.nodes_by_system_uuid.range(first..=last);
-        found.filter_map(|(_, id)| self.node(*id))
-    }
-
-    /// How many nodes there are.
-    #[must_use]
-    pub fn node_count(&self) -> usize {
-        self.nodes.len()
-    }
-
-    /// The provision states that nodes are in, and how many in each. Looks at no node.
-    pub fn provision_states(&self) -> impl Iterator<Item = (ProvisionState, u64)> {
-        self.indexes.count_by_provision_state.iter().map(|(state, count)| (*state, *count))
-    }
-
-    /// The nodes of a resource class that allocations may have, who has been offered longest first.
-    pub fn offered<'a>(&'a self, resource_class: &'a str) -> impl Iterator<Item = &'a Node> {
-        let first = (resource_class.to_owned(), Timestamp::default(), NodeId::new(Uuid::nil()));
-        let places = self.indexes.offered.range(first..);
-        places
-            .take_while(move |(class, ..)| class == resource_class)
-            .filter_map(|(.., id)| self.node(*id))
     }
 
     /// A rollout by id.
@@ -364,7 +291,7 @@ impl State {
 
     /// Everything that has had an event, also what is no more.
     pub fn subjects(&self) -> impl Iterator<Item = Subject> {
-        let nodes = self.nodes.keys().chain(self.deleted_nodes.keys());
+        let nodes = self.records.keys().chain(self.deleted_nodes.keys());
         let allocations = self.allocations.keys().chain(self.deleted_allocations.keys());
         let rollouts = self.rollouts.keys().chain(self.forgotten_rollouts.keys());
         std::iter::once(Subject::Cluster)
@@ -417,42 +344,14 @@ impl State {
 }
 
 impl State {
-    /// The nodes that reach the same system of the same BMC as `spec`. Incomplete in a share.
-    #[must_use]
-    pub fn nodes_on_bmc_of(&self, spec: &NodeSpec) -> Vec<&Node> {
-        let Some(target) = BmcTarget::of(spec) else { return Vec::new() };
-        let from = |first: &BmcTarget| {
-            self.indexes.nodes_by_bmc.range((first.clone(), NodeId::new(Uuid::nil()))..)
-        };
-        // A node that names no system can mean any of them.
-        let unnamed = BmcTarget { system: None, ..target.clone() };
-        let found: Vec<_> = if target == unnamed {
-            from(&target).take_while(|(it, _)| it.controller == target.controller).collect()
-        } else {
-            [&unnamed, &target]
-                .into_iter()
-                .flat_map(|key| from(key).take_while(move |(it, _)| it == key))
-                .collect()
-        };
-        found.into_iter().filter_map(|(_, id)| self.node(*id)).collect()
-    }
-
     pub(crate) fn rebuild_indexes(&mut self) {
-        let (nodes, indexes) = (&self.nodes, &mut self.indexes);
-        let named = nodes.values().filter_map(|node| Some((node.name.clone()?, node.id)));
-        indexes.node_by_name = named.collect();
-        nodes.values().for_each(|node| indexes.recount(None, Some(node.provision.state)));
-        let parts = nodes.values().filter_map(|node| Some((node.spec.parent_node?, node.id)));
-        indexes.nodes_by_parent = parts.collect();
-        let known = nodes.values().filter_map(|node| Some((node.system_uuid()?, node.id)));
-        indexes.nodes_by_system_uuid = known.collect();
-        nodes.values().for_each(|node| indexes.update_bmc(node.id, None, Some(&node.spec)));
+        let indexes = &mut self.indexes;
+        for record in self.records.values() {
+            indexes.add_node(&record.node);
+        }
         let allocations = self.allocations.values();
         let named = allocations.filter_map(|it| Some((it.spec.name.clone()?, it.id)));
         indexes.allocation_by_name = named.collect();
-        let places = nodes.values().filter_map(|node| Some((node.id, node.place_in_line()?)));
-        indexes.places = places.collect();
-        indexes.offered = indexes.places.values().cloned().collect();
         let rolling = self.rollouts.values();
         let rolling = rolling.flat_map(|it| it.in_flight.iter().map(|node| (*node, it.id)));
         indexes.rolling = rolling.collect();

@@ -57,8 +57,7 @@ impl State {
                 });
             }
             self.now = self.now.max(record.at);
-            self.fold(record);
-            self.fold_erasure(record, EventHash::default());
+            self.fold(record, Some(EventHash::default()));
             observe(self, record);
         }
         if let Some(gained) = change.gained {
@@ -97,12 +96,10 @@ impl State {
                 self.site = source.site.clone();
             }
             Subject::Node(id) => {
-                copy_entry(&mut self.nodes, &source.nodes, id);
-                copy_entry(&mut self.facts, &source.facts, id);
-                if let Some(facts) = self.facts.get_mut(&id) {
-                    *facts = facts.without_hashes();
-                }
-                copy_entry(&mut self.step_progress, &source.step_progress, id);
+                match source.records.get(&id) {
+                    Some(record) => self.records.insert(id, record.without_hashes()),
+                    None => self.records.remove(&id),
+                };
                 copy_entry(&mut self.deleted_nodes, &source.deleted_nodes, id);
             }
             Subject::Allocation(id) => {

@@ -1,14 +1,15 @@
 //! The stored form of the state, as snapshots have it: all but what can be derived. Names are stored: never rename or reuse one.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::machine::facts::progress::StepProgress;
 use crate::machine::indexes::Indexes;
 use crate::machine::outcome::Outcomes;
-use crate::machine::{Facts, Resources, Restored, State, Tip};
+use crate::machine::record::{NodeRecord, StepProgress};
+use crate::machine::{Resources, Restored, State, StoredParts, Tip};
 use crate::model::allocation::Allocation;
 use crate::model::chassis::Chassis;
 use crate::model::cleaning::CleaningPolicy;
@@ -30,7 +31,7 @@ use crate::model::{FeatureLevel, Timestamp};
 
 /// The stored form. What is newer than the first version is left out while there is none of it.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Stored {
+struct Stored {
     cluster_id: Option<ClusterId>,
     cluster_version: u64,
     #[serde(default, skip_serializing_if = "FeatureLevel::is_first")]
@@ -41,18 +42,18 @@ pub(crate) struct Stored {
     restored: Option<Restored>,
     tip: Tip,
     now: Timestamp,
-    nodes: OrdMap<NodeId, Arc<Node>>,
+    nodes: BTreeMap<NodeId, Arc<Node>>,
     deleted_nodes: OrdMap<NodeId, u64>,
-    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
-    step_progress: OrdMap<NodeId, StepProgress>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    step_progress: BTreeMap<NodeId, StepProgress>,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     http_urls: OrdMap<ConductorId, String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     automated_clean: Option<bool>,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     rollout_terms: OrdMap<RolloutId, Terms>,
-    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
-    facts: OrdMap<NodeId, Arc<Facts>>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    facts: BTreeMap<NodeId, StoredParts>,
     ports: OrdMap<PortId, Port>,
     deleted_ports: OrdMap<PortId, u64>,
     conductors: OrdMap<ConductorId, Conductor>,
@@ -99,8 +100,22 @@ pub(crate) struct Stored {
     outcomes_forgotten_upto: Option<Timestamp>,
 }
 
+impl Serialize for State {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Stored::from(self.clone()).serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for State {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Stored::deserialize(deserializer).map(Self::from)
+    }
+}
+
 impl From<State> for Stored {
     fn from(state: State) -> Self {
+        let parts = || state.records.iter().map(|(id, record)| (*id, record.parts()));
+        let empty = StoredParts::default();
         Self {
             cluster_id: state.cluster_id,
             cluster_version: state.cluster_version,
@@ -109,13 +124,22 @@ impl From<State> for Stored {
             restored: state.restored,
             tip: state.tip,
             now: state.now,
-            nodes: state.nodes,
+            nodes: state
+                .records
+                .iter()
+                .map(|(id, record)| (*id, Arc::clone(&record.node)))
+                .collect(),
             deleted_nodes: state.deleted_nodes,
-            step_progress: state.step_progress,
+            step_progress: parts()
+                .filter_map(|(id, it)| Some((id, it.work.progress.clone()?)))
+                .collect(),
             http_urls: state.http_urls,
             automated_clean: state.automated_clean,
             rollout_terms: state.rollout_terms,
-            facts: state.facts,
+            facts: parts()
+                .map(|(id, it)| (id, it.to_stored()))
+                .filter(|it| it.1 != empty)
+                .collect(),
             ports: state.ports.known,
             deleted_ports: state.ports.deleted,
             conductors: state.conductors,
@@ -145,7 +169,11 @@ impl From<State> for Stored {
 }
 
 impl From<Stored> for State {
-    fn from(stored: Stored) -> Self {
+    fn from(mut stored: Stored) -> Self {
+        let record = |(id, node)| {
+            let progress = stored.step_progress.remove(&id);
+            (id, NodeRecord::from_stored(node, stored.facts.remove(&id), progress))
+        };
         let mut state = Self {
             cluster_id: stored.cluster_id,
             cluster_version: stored.cluster_version,
@@ -154,13 +182,13 @@ impl From<Stored> for State {
             restored: stored.restored,
             tip: stored.tip,
             now: stored.now,
-            nodes: stored.nodes,
+            records: stored.nodes.into_iter().map(record).collect(),
             deleted_nodes: stored.deleted_nodes,
-            step_progress: stored.step_progress,
+
             http_urls: stored.http_urls,
             automated_clean: stored.automated_clean,
             rollout_terms: stored.rollout_terms,
-            facts: stored.facts,
+
             ports: Resources::new(stored.ports, stored.deleted_ports),
             portgroups: Resources::new(stored.portgroups, stored.deleted_portgroups),
             volume_targets: Resources::new(stored.volume_targets, stored.deleted_volume_targets),

@@ -3,8 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::model::node::{FieldChange, Inventory};
-use crate::model::port::MacAddress;
-use crate::model::port::identifies;
+use crate::model::port::{MacAddress, identifies};
 
 /// What is taken from an inventory without a rule. Names are Ironic's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

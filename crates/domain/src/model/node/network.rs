@@ -1,7 +1,6 @@
 //! A node's network interface and tenant.
 
-use super::text_of;
-use super::{HardwareType, NodeSpec};
+use super::{HardwareType, NodeSpec, text_of};
 use crate::model::Invalid;
 use crate::model::network::Backend;
 

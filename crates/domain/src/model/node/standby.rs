@@ -6,9 +6,6 @@ use serde::{Deserialize, Serialize};
 use super::{BmcTarget, Node, NodeSpec, Plan, PlanKind, Step, boot};
 use crate::model::{Invalid, Timestamp};
 
-/// The last second of the year 9999, which stands for no timeout.
-const NEVER: Timestamp = Timestamp::from_micros(253_402_300_799_000_000);
-
 /// A machine that a plan has left on, with its agent running.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IdleAgent {
@@ -16,6 +13,11 @@ pub struct IdleAgent {
     pub until: Timestamp,
     /// SHA-256 of the agent's token. `None` once the agent must not be reused.
     pub token_digest: Option<String>,
+}
+
+impl IdleAgent {
+    /// The last second of the year 9999.
+    pub(crate) const NO_TIMEOUT: Timestamp = Timestamp::from_micros(253_402_300_799_000_000);
 }
 
 /// The progress of booting the agent while the image is prepared. The names are stored.
@@ -53,7 +55,7 @@ impl NodeSpec {
     }
 
     /// Whether both specs reach the same machine and boot the same ramdisk on it.
-    fn boots_same_agent(&self, other: &Self) -> bool {
+    pub(crate) fn boots_same_agent(&self, other: &Self) -> bool {
         self.driver == other.driver
             && self.driver_info == other.driver_info
             && self.boot_interface() == other.boot_interface()
@@ -91,50 +93,14 @@ impl Node {
         plan.holds_machine() || self.machine.early_boot >= Some(EarlyBoot::Started)
     }
 
-    pub(crate) fn keep_agent(&mut self, until: Timestamp) {
-        let token_digest = self.agent.as_ref().map(|agent| agent.token_digest.clone());
-        self.machine.idle = Some(IdleAgent { until, token_digest });
-    }
-
-    /// The machine is still powered off at the idle limit.
-    pub(crate) fn distrust_idle_agent(&mut self) {
-        if let Some(idle) = &mut self.machine.idle {
-            idle.token_digest = None;
-            self.agent = None;
-        }
-    }
-
-    pub(crate) fn end_idle(&mut self) {
-        self.distrust_idle_agent();
-        self.machine.idle = None;
-    }
-
-    pub(crate) fn check_idle_agent_for_spec(&mut self, spec: &NodeSpec) {
-        if !self.spec.boots_same_agent(spec) {
-            self.distrust_idle_agent();
-        }
-    }
-
-    /// Every plan that can lead to an instance either takes the idle agent over or ends it.
-    pub(crate) fn check_idle_agent_for_plan(&mut self, plan: &Plan) {
-        if plan.uses_agent() {
-            return;
-        }
-        if ![PlanKind::Inspect, PlanKind::ManualClean].contains(&plan.kind) {
-            self.end_idle();
-        } else if plan.touches_machine() {
-            self.distrust_idle_agent();
-        }
-    }
-
     /// The time at which its idle machine is powered off, if it will be.
     #[must_use]
     pub fn idle_timeout(&self) -> Option<Timestamp> {
-        self.machine.idle.as_ref().map(|idle| idle.until).filter(|until| *until != NEVER)
-    }
-
-    pub(crate) fn cancel_idle_timeout(&mut self) {
-        self.machine.idle.iter_mut().for_each(|idle| idle.until = NEVER);
+        self.machine
+            .idle
+            .as_ref()
+            .map(|idle| idle.until)
+            .filter(|until| *until != IdleAgent::NO_TIMEOUT)
     }
 
     pub(crate) fn is_staging(&self) -> bool {

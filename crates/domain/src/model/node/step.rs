@@ -250,6 +250,20 @@ impl Step {
         )
     }
 
+    /// Whether it ends what runs on the machine, and with that its agent.
+    pub(crate) const fn tears_down(&self) -> bool {
+        matches!(
+            self,
+            Self::TearDown
+                | Self::TearDownAgent
+                | Self::TearDownInstaller
+                | Self::TearDownCleaning
+                | Self::TearDownInspection
+                | Self::TearDownRescue
+                | Self::TearDownService
+        )
+    }
+
     /// Whether an agent has to run for it.
     pub(super) fn needs_agent(&self) -> bool {
         let waits = matches!(self, Self::Wait(step) if step.wait_seconds().is_none());

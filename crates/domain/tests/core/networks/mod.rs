@@ -110,7 +110,7 @@ fn active() -> World {
 }
 
 fn attachment(world: &World) -> &Attachment {
-    &world.state.facts(world.subject).network
+    world.state.attachment(world.subject)
 }
 
 /// The applied settings, with their network.

@@ -28,7 +28,7 @@ pub(crate) async fn page(
 ) -> Result<Html<String>, Problem> {
     let has_none = revision == 0
         && dashboard.api.ledger.look(|state| {
-            Ok::<_, Failure>(state.facts(super::found(state, &node)?).last_erasure.is_none())
+            Ok::<_, Failure>(state.last_erasure(super::found(state, &node)?).is_none())
         })?;
     let main = if has_none {
         html! { h1 { "Erase report" } p { "No erasure of this node has been recorded." } }

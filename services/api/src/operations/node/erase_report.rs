@@ -29,9 +29,8 @@ impl Api {
             }
         };
         let mut found = state
-            .facts(id)
-            .last_erasure
-            .clone()
+            .last_erasure(id)
+            .cloned()
             .filter(|it| [0, it.revision.0].contains(&request.revision));
         // A project learns nothing about the node's earlier users.
         if found.is_none() && request.revision > 0 && project.is_none() {

@@ -89,7 +89,7 @@ impl Api {
     /// Waits for the move that the change has started on a deployed node.
     async fn until_moved(&self, id: NodeId, vif: &str, change: &str) -> Result<(), Failure> {
         let is_moving = |state: &State| {
-            state.facts(id).network.due_move().is_some()
+            state.attachment(id).due_move().is_some()
                 && state.node(id).is_some_and(|node| node.maintenance.is_none())
         };
         let mut tips = self.ledger.applied();
@@ -97,7 +97,7 @@ impl Api {
         tokio::time::timeout(MOVE_TIMEOUT, moved).await.ok();
         let failure = self.ledger.look(|state| {
             let is_deployed = state.node(id)?.deployment.is_some();
-            state.facts(id).network.failure.clone().filter(|_| is_deployed)
+            state.attachment(id).failure.clone().filter(|_| is_deployed)
         });
         failure.map_or(Ok(()), |cause| {
             let reason = format!("is {change}, but the ports were not moved: {cause}");

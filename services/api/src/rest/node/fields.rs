@@ -106,7 +106,7 @@ const FIELDS: &[F] = &[
     F::new("service_step", 87, |node, _| step(node, &[PlanKind::Service]).into()).unsortable(),
     F::new("inspection_started_at", 6, |node, _| inspected(node).0.into()),
     F::new("inspection_finished_at", 6, |node, context| {
-        inspected(node).1.or_else(|| context.state.facts(node.id).inspected_at).into()
+        inspected(node).1.or_else(|| context.state.inspected_at(node.id)).into()
     }),
     F::new("created_at", 1, |node, _| Shown::At(node.created_at)),
     F::new("updated_at", 1, |node, _| (node.version > 1).then_some(node.updated_at).into()),

@@ -135,7 +135,7 @@ pub(in crate::rest) async fn components(
         let lower = component.name.to_ascii_lowercase();
         let is_renamed = ["bios", "bmc"].contains(&lower.as_str())
             && firmware.components.iter().all(|it| it.name != lower);
-        let flashed = state.facts(node.id).flashed.get(&component.name);
+        let flashed = state.flashed(node.id).get(&component.name);
         json!({
             "component": if is_renamed { &lower } else { &component.name },
             "current_version": component.version,

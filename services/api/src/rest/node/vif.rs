@@ -27,7 +27,7 @@ async fn attached(rest: &Shared, asked: &Asked, node: &str) -> Result<Option<Vec
     let state = rest.api.state(Freshness::Latest).await?;
     let node = reference(node)?.find(&state)?;
     let has_vifs = node.spec.network_backend().is_some_and(Backend::has_vifs);
-    Ok(has_vifs.then(|| state.facts(node.id).network.vifs.clone()))
+    Ok(has_vifs.then(|| state.attachment(node.id).vifs.clone()))
 }
 
 /// The `internal_info` of the port or port group whose VIF `is_own` selects.
@@ -36,7 +36,7 @@ pub(in crate::rest) fn internal_info(
     node: NodeId,
     is_own: impl Fn(&Vif) -> bool,
 ) -> Value {
-    let vif = state.facts(node).network.vifs.iter().find(|vif| is_own(vif));
+    let vif = state.attachment(node).vifs.iter().find(|vif| is_own(vif));
     vif.map_or_else(|| json!({}), |vif| json!({ "tenant_vif_port_id": vif.id }))
 }
 

@@ -217,7 +217,7 @@ impl Networks for Neutron {
             self.network(call, &name).await?;
         }
         if networks.iter().any(uses_vifs) {
-            for vif in call.read(|state| Ok(state.facts(call.node.id).network.vifs.clone()))? {
+            for vif in call.read(|state| Ok(state.attachment(call.node.id).vifs.clone()))? {
                 self.describe_vif(call, &vif.id, "").await?;
             }
         }

@@ -86,7 +86,7 @@ async fn run_to_end(scenario: &Scenario, interrupt_at: Option<usize>) -> Run {
         format!("{state:?} {recorded:?}")
     };
     // The URL of a deployment's medium must have the recorded secret, which is random.
-    let secrets = world.state.borrow().facts(NODE).url_secrets.clone();
+    let secrets = world.state.borrow().url_secrets(NODE).clone();
     let token = node.deployment.as_ref().map(|it| secrets.token(it.id, Purpose::BootMedia));
     let end_state =
         token.map_or_else(|| end_state.clone(), |token| end_state.replace(&token, "TOKEN"));

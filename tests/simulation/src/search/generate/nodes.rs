@@ -175,7 +175,7 @@ pub(super) fn attach_vif(run: &mut Run) {
 }
 
 pub(super) fn detach_vif(run: &mut Run) {
-    let attached = run.state.facts(run.node_id()).network.vifs.first().map(|vif| vif.id.clone());
+    let attached = run.state.attachment(run.node_id()).vifs.first().map(|vif| vif.id.clone());
     let id = attached.unwrap_or_else(|| vif_id(run));
     run.order(CommandBody::DetachVif { node: run.node_id(), id });
 }

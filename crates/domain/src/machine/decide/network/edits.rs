@@ -61,7 +61,7 @@ fn check_port(
         let is_new = before.and_then(|it| Switchport::of(it).ok()?) != setting;
         // After a restore, the next move checks the setting.
         let applies_at_once =
-            (is_running(node) || state.can_revert(node)) && !state.facts(node.id).network.is_stale;
+            (is_running(node) || state.can_revert(node)) && !state.attachment(node.id).is_stale;
         if let Some(setting) = setting.filter(|_| is_new && applies_at_once) {
             check_live_vlan(state, node, port, &setting)?;
         }
@@ -109,7 +109,7 @@ fn check_unused(node: &Node, field: &str, value: &str) -> Result<(), Invalid> {
 }
 
 fn check_no_vif(state: &State, subject: &Subject) -> Result<(), Invalid> {
-    let vifs = state.node_of_part(subject).map(|id| &state.facts(id).network.vifs);
+    let vifs = state.node_of_part(subject).map(|id| &state.attachment(id).vifs);
     let attached = vifs.into_iter().flatten().find(|vif| {
         let holder = vif.port.map(Subject::Port).or_else(|| vif.portgroup.map(Subject::Portgroup));
         holder.as_ref() == Some(subject)
@@ -124,7 +124,7 @@ pub(in crate::machine::decide) fn check_delete(
     state: &State,
     node: &Node,
 ) -> Result<(), Rejection> {
-    let attachment = &state.facts(node.id).network;
+    let attachment = state.attachment(node.id);
     let is_placed = attachment.pending.is_none()
         && attachment.applied.as_ref().is_none_or(|it| !it.network.is_service());
     if is_placed || node.maintenance.is_some() {
@@ -142,7 +142,7 @@ pub(in crate::machine::decide) fn detach_vifs(
     let mut added = Vec::new();
     for (subject, event) in events {
         let Subject::Node(id) = subject else { continue };
-        let attachment = &state.facts(*id).network;
+        let attachment = state.attachment(*id);
         let Some(node) = state.node(*id).filter(|_| !attachment.is_empty()) else { continue };
         let is_undeployed = matches!(event, Event::DeploymentCleared {})
             && node.plan.as_ref().is_some_and(|plan| plan.kind == PlanKind::Undeploy);

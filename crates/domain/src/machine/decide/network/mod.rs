@@ -38,7 +38,7 @@ pub(super) fn step_started(
     if network == Network::Idle && node.has_idle_agent() {
         return Ok(None);
     }
-    let attachment = &state.facts(node.id).network;
+    let attachment = state.attachment(node.id);
     let target = placement(state, node, backend, network)?;
     target.check(state, node, backend)?;
     if network == Network::Tenant && plan.kind == PlanKind::Deploy {
@@ -66,7 +66,7 @@ pub(super) fn step_started(
 
 /// The event with which a network step ends, if it has changed anything.
 pub(super) fn step_completed(state: &State, node: &Node) -> Option<Event> {
-    let pending = state.facts(node.id).network.due_move()?;
+    let pending = state.attachment(node.id).due_move()?;
     Some(Event::NetworkMoveFinished { placement: Box::new(pending.target.clone()) })
 }
 
@@ -78,8 +78,7 @@ pub(super) fn reported(
     failure: Option<&str>,
 ) -> Option<Event> {
     state
-        .facts(node.id)
-        .network
+        .attachment(node.id)
         .due_move()
         .filter(|it| it.id == id && node.current_step().is_none())?;
     match failure {
@@ -89,7 +88,7 @@ pub(super) fn reported(
 }
 
 fn is_settled(state: &State, node: &Node, target: &Placement) -> bool {
-    let attachment = &state.facts(node.id).network;
+    let attachment = state.attachment(node.id);
     attachment.applied.as_ref() == Some(target)
         && attachment.pending.is_none()
         && attachment.failure.is_none()
@@ -105,7 +104,7 @@ fn start(
     target: Placement,
     is_live: bool,
 ) -> Result<Event, Problem> {
-    let attachment = &state.facts(node.id).network;
+    let attachment = state.attachment(node.id);
     let is_known = attachment.latest().is_some() && !attachment.is_stale;
     let has_bindings = attachment.applied.as_ref().is_some_and(|it| it.bindings == target.bindings);
     if is_known && has_bindings && attachment.pending.is_none() {
@@ -134,7 +133,7 @@ fn start(
 
 /// The network of a node without a plan. `None` if its ports are to be left alone.
 fn resting_network(state: &State, node: &Node, has_request: bool) -> Option<Network> {
-    let attachment = &state.facts(node.id).network;
+    let attachment = state.attachment(node.id);
     if [ProvisionState::Active, ProvisionState::Rescue].contains(&node.provision.state) {
         return Some(Network::Tenant);
     }
@@ -148,7 +147,7 @@ fn resting_network(state: &State, node: &Node, has_request: bool) -> Option<Netw
 
 /// Records an edit of the last tenant's settings while an idle agent keeps the ports in place.
 fn update_usage(state: &State, node: &Node, backend: Backend) -> Option<Event> {
-    let applied = state.facts(node.id).network.applied.as_ref();
+    let applied = state.attachment(node.id).applied.as_ref();
     let applied = applied.filter(|it| it.network.is_service() && is_settled(state, node, it))?;
     let usage = placement(state, node, backend, applied.network).ok()?.usage;
     (usage != applied.usage).then(|| Event::NetworkMoveFinished {
@@ -160,7 +159,7 @@ fn update_usage(state: &State, node: &Node, backend: Backend) -> Option<Event> {
 /// the network or puts a tenant on its own, so it never needs to stop the machine.
 fn correct(state: &State, command: CommandId, node: &Node, has_request: bool) -> Option<Event> {
     let backend = node.spec.network_backend().filter(|_| node.current_step().is_none())?;
-    let attachment = &state.facts(node.id).network;
+    let attachment = state.attachment(node.id);
     let Some(network) = resting_network(state, node, has_request) else {
         return update_usage(state, node, backend);
     };

@@ -22,8 +22,8 @@ pub(in crate::machine::decide) fn attach(
     };
     check_no_plan(node, "attaching a VIF")?;
     let has_it = |vifs: &[Vif]| vifs.iter().any(|vif| vif.id == wanted.id);
-    let attached = &state.facts(node.id).network.vifs;
-    if state.facts.values().any(|facts| has_it(&facts.network.vifs)) {
+    let attached = &state.attachment(node.id).vifs;
+    if state.attachments().any(|(_, attachment)| has_it(&attachment.vifs)) {
         return Err(Rejection::AlreadyExists {
             field: "vif".to_owned(),
             value: wanted.id.clone(),
@@ -61,7 +61,7 @@ pub(in crate::machine::decide) fn attach(
 }
 
 pub(in crate::machine::decide) fn detach(state: &State, node: &Node, id: &str) -> Decision {
-    if state.facts(node.id).network.vifs.iter().all(|vif| vif.id != id) {
+    if state.attachment(node.id).vifs.iter().all(|vif| vif.id != id) {
         let reason = format!("is not attached to node {}", node.label());
         return Err(Invalid::new("vif", id, reason).into());
     }

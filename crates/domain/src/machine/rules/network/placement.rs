@@ -69,7 +69,7 @@ fn profile(ports: &[&PortSpec], physical_network: &str) -> JsonMap {
 }
 
 fn vif_bindings(state: &State, node: &Node, backend: Backend) -> Result<Vec<Binding>, Problem> {
-    let vifs = &state.facts(node.id).network.vifs;
+    let vifs = &state.attachment(node.id).vifs;
     vifs.iter().map(|vif| vif_binding(state, node, backend, vif)).collect()
 }
 
@@ -158,7 +158,7 @@ impl Placement {
         node: &Node,
         backend: Backend,
     ) -> Result<(), Problem> {
-        let vifs = &state.facts(node.id).network.vifs;
+        let vifs = &state.attachment(node.id).vifs;
         if let Some(vif) = vifs.iter().find(|vif| vif.is_left_over(&node.spec)) {
             let id = &vif.id;
             return Err(not_configured(format!("VIF {id} is an earlier tenant's; detach it")));
@@ -212,11 +212,11 @@ fn check_exclusive(state: &State, node: &Node) -> Result<(), Problem> {
         let has_not_left = || {
             // Any other node has been moved as soon as its link was changed.
             let mut others = state.nodes().filter(|it| it.id != node.id).filter(|other| {
-                let attachment = &state.facts(other.id).network;
+                let attachment = state.attachment(other.id);
                 attachment.pending.is_some() || attachment.failure.is_some() || attachment.is_stale
             });
             others.find(|other| {
-                let possible = state.facts(other.id).network.possible();
+                let possible = state.attachment(other.id).possible();
                 let mut links = possible.flat_map(|(binding, _)| binding.links());
                 links.any(|it| it.is_same_port(&link))
             })

@@ -47,7 +47,7 @@ impl Plan {
             // Its only step restarts a machine that runs an idle agent.
             PlanKind::Deploy => Some((0, Network::Tenant)),
             // Otherwise the ports are moved once the node is active, and cannot fail the adoption.
-            PlanKind::Adopt => state.facts(node.id).network.latest().map(|_| (0, Network::Tenant)),
+            PlanKind::Adopt => state.attachment(node.id).latest().map(|_| (0, Network::Tenant)),
             PlanKind::Undeploy => Some((end, Network::Idle)),
             PlanKind::Verify
             | PlanKind::Clean

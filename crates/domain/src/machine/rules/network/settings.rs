@@ -2,8 +2,7 @@
 
 use crate::machine::State;
 use crate::model::network::{Backend, Network};
-use crate::model::node::Node;
-use crate::model::node::text_of;
+use crate::model::node::{Node, text_of};
 use crate::model::site::settings::OFF;
 use crate::model::{Problem, Reason};
 

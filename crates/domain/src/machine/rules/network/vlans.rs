@@ -79,7 +79,7 @@ pub(super) fn usage(state: &State, node: &Node, network: Network) -> Option<Usag
     let usage = if network == Network::Tenant {
         Usage { project: state.user_of(node).to_owned(), ports }
     } else {
-        let mut last = state.facts(node.id).network.latest()?.usage.clone()?;
+        let mut last = state.attachment(node.id).latest()?.usage.clone()?;
         last.ports.retain(|address, setting| ports.get(address) == Some(setting));
         last
     };
@@ -88,8 +88,8 @@ pub(super) fn usage(state: &State, node: &Node, network: Network) -> Option<Usag
 
 /// The settings of all nodes but one, as they are applied or being applied.
 fn placements(state: &State, except: Option<NodeId>) -> impl Iterator<Item = &Placement> {
-    let others = state.facts.iter().filter(move |(id, _)| Some(**id) != except);
-    others.filter_map(|(_, facts)| facts.network.latest())
+    let others = state.attachments().filter(move |(id, _)| Some(*id) != except);
+    others.filter_map(|(_, attachment)| attachment.latest())
 }
 
 /// The VLANs on which systems run, with their projects.
@@ -168,7 +168,7 @@ pub(crate) fn check_tenant_port(
     let taken = tenant_vlans(state, Some(node.id)).filter(|(_, project)| is_another(project));
     let taken: BTreeSet<_> = taken.map(|(vlan, _)| vlan).collect();
     let reserved = reserved_vlans(state, node);
-    let last = state.facts(node.id).network.latest().and_then(|it| it.usage.as_ref());
+    let last = state.attachment(node.id).latest().and_then(|it| it.usage.as_ref());
     let is_unedited =
         last.is_some_and(|it| is_another(&it.project) && it.ports.get(address) == Some(setting));
 

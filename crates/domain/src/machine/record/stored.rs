@@ -1,41 +1,31 @@
-//! The facts that an order is bound to: its machine, occupant, disks and content.
-//!
-//! Each is resolved once, recorded here, and compared again before a step acts.
-
-mod disks;
-mod firmware;
-mod fold;
-mod network;
-mod previous;
-pub(crate) mod progress;
+//! The stored form of a node's private parts.
 
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
 
 use serde::{Deserialize, Serialize};
 
-use crate::machine::State;
-use crate::machine::rules::hold::Hold;
-use crate::machine::rules::tenancy::Handover;
+use super::system::Previous;
+use super::tenancy::Tenancy;
+use crate::machine::Hold;
 use crate::model::disks::Hints;
 use crate::model::erasure::ChainedReport;
-use crate::model::ids::NodeId;
 use crate::model::network::Attachment;
 use crate::model::node::{Disk, ImageChecksum, SystemIdentity};
 use crate::model::url_secrets::UrlSecrets;
 use crate::model::{Timestamp, Topic};
 
-/// What is recorded about a node from feature level 6 on.
+/// The private parts of a node's record, as a snapshot stores them. The names and their order are
+/// stored; add a new field at the end, and omit it while it is empty.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
-pub struct Facts {
+pub struct StoredParts {
     /// The identity in the machine's firmware, which can differ from the one that its BMC reports.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub agent_identity: Option<SystemIdentity>,
     /// SHA-256 of the tokens of the last agents that were given up.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) revoked_tokens: Vec<String>,
+    pub(super) revoked_tokens: Vec<String>,
     /// What an operator should know.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub warnings: BTreeMap<Topic, String>,
@@ -44,26 +34,26 @@ pub struct Facts {
     pub hold: Option<Hold>,
     /// Whether the deployment comes from a backup, so that the machine may run another system.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) has_restored_deployment: bool,
+    pub(super) has_restored_deployment: bool,
     /// Whether the node's boot settings have changed since its idle agent was booted.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_idle_agent_outdated: bool,
     /// The disk that the deployment writes to.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) root_disk: Option<Disk>,
+    pub(super) root_disk: Option<Disk>,
     /// Whether a system was written to that disk, so that a rebuild must stay on it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) keeps_root_disk: bool,
+    pub(super) keeps_root_disk: bool,
     /// The protection entries that name a position, such as `/dev/sdb`, and the disk first seen
     /// there.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) protected_disks: Vec<(Hints, Disk)>,
+    pub(super) protected_disks: Vec<(Hints, Disk)>,
     /// The digest that the checksum file listed, for an image that the agent downloads itself.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub source_checksum: Option<ImageChecksum>,
     /// The deployment that is being replaced or removed, until a step may have destroyed it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    previous: Option<Box<previous::Previous>>,
+    pub(super) previous: Option<Box<Previous>>,
     /// Whether the running order came with a preview's facts, and no agent has confirmed the disks.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub expects_disks: bool,
@@ -72,7 +62,7 @@ pub struct Facts {
     pub last_erasure: Option<ChainedReport>,
     /// The caller whose order has led to the cleaning in progress.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) cleaning_ordered_by: Option<String>,
+    pub(super) cleaning_ordered_by: Option<String>,
     /// The notes of the last plan's steps, by position.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub step_notes: Vec<(usize, String)>,
@@ -89,18 +79,9 @@ pub struct Facts {
     #[serde(skip_serializing_if = "Attachment::is_empty")]
     pub network: Attachment,
     /// The data from before the last change of lessee.
-    #[serde(skip_serializing_if = "Handover::is_empty")]
-    pub(crate) handover: Handover,
+    #[serde(skip_serializing_if = "Tenancy::is_empty")]
+    pub(super) handover: Tenancy,
     /// The secrets of the machine's URLs.
     #[serde(skip_serializing_if = "UrlSecrets::is_empty")]
     pub url_secrets: UrlSecrets,
-}
-
-impl State {
-    /// The recorded facts of a node.
-    #[must_use]
-    pub fn facts(&self, node: NodeId) -> &Facts {
-        static NONE: LazyLock<Facts> = LazyLock::new(Facts::default);
-        self.facts.get(&node).map_or(&NONE, |facts| facts)
-    }
 }

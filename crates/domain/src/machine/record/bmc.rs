@@ -1,0 +1,66 @@
+//! The settings of the BMC, and the requests to change them. Writes `power`, `management`, and the
+//! boot settings and health in `machine`.
+
+use super::NodeChange;
+use crate::machine::{Event, Hold};
+use crate::model::node::{
+    BootChangeCause, ManagementChange, ManagementRequest, Node, PlanKind, PowerRequest, PowerTarget,
+};
+
+pub(super) fn fold(node: &mut Node, hold: Option<&Hold>, change: &NodeChange<'_>) {
+    let at = change.at();
+    node.power.state = change.power_state().or(node.power.state);
+    match change.event() {
+        Event::PowerRequested { target, until, boot_device } => {
+            node.power.request = Some(PowerRequest {
+                target: *target,
+                boot_device: *boot_device,
+                since: at,
+                until: *until,
+                is_begun: false,
+            });
+            if boot_device.is_some() {
+                node.management.free_drive(at);
+            }
+        }
+        Event::PowerBegun {} => node.power.request.iter_mut().for_each(|it| it.is_begun = true),
+        Event::PowerChanged { .. } | Event::PowerFailed { .. } => node.power.request = None,
+        Event::ManagementRequested { change, until } => {
+            let request = ManagementRequest { change: change.clone(), since: at, until: *until };
+            node.management.ask(request);
+        }
+        Event::ManagementChanged { change } => fold_management_change(node, change),
+        Event::ManagementFailed { change, message } => node.management.failed(change, message),
+        Event::BootModeChanged { mode, .. } => node.machine.boot_mode = Some(*mode),
+        Event::SecureBootChanged { enabled, cause } => {
+            node.machine.secure_boot = Some(*enabled);
+            node.machine.secure_boot_by_deployment =
+                *enabled && *cause == BootChangeCause::Deployment;
+        }
+        Event::HealthChanged { health } => node.machine.health = Some(*health),
+        Event::PlanStarted { plan } => {
+            // A pending power-off stays, because the plan may end before it touches the machine.
+            node.power.request.take_if(|request| request.target != PowerTarget::Off);
+            if !matches!(plan.kind, PlanKind::Verify | PlanKind::Adopt) {
+                node.management.free_drive(at);
+            }
+        }
+        Event::HoldReleased { resume: false } if hold.is_some_and(|hold| hold.has_work) => {
+            node.power.request = None;
+            node.management.requests.clear();
+        }
+        _ => {}
+    }
+}
+
+fn fold_management_change(node: &mut Node, change: &ManagementChange) {
+    node.management.made(change);
+    match change {
+        ManagementChange::BootMode(mode) => node.machine.boot_mode = Some(*mode),
+        ManagementChange::SecureBoot(enabled) => {
+            node.machine.secure_boot = Some(*enabled);
+            node.machine.secure_boot_by_deployment = false;
+        }
+        ManagementChange::Indicator(_) | ManagementChange::VirtualMedia(_) => {}
+    }
+}

@@ -1,0 +1,74 @@
+//! The machine's disks. Writes `inventory`, `raid` and `machine.volumes`.
+
+use super::NodeChange;
+use crate::machine::Event;
+use crate::model::FeatureLevel;
+use crate::model::disks::{Hints, selected};
+use crate::model::node::{Disk, DiskHints, DiskPolicy, Node, NodeSpec, Step, StepResult, Volumes};
+
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) struct Disks {
+    /// The protection entries that name a position, such as `/dev/sdb`, each with the disk that was
+    /// first seen there.
+    pub(crate) protected: Vec<(Hints, Disk)>,
+    /// Whether the running order came with a preview, whose disks no agent has confirmed yet.
+    pub(crate) await_confirmation: bool,
+}
+
+impl Disks {
+    pub(super) fn fold(&mut self, node: &mut Node, change: &NodeChange<'_>) {
+        match change.event() {
+            Event::InventoryRecorded { inventory } => {
+                node.inventory = Some(inventory.clone());
+                self.await_confirmation = false;
+                self.identify_protected(&node.spec, node.disks());
+            }
+            Event::NodeUpdated { spec, .. } => self.identify_protected(spec, node.disks()),
+            Event::PlanStarted { .. } => self.identify_protected(&node.spec, node.disks()),
+            Event::PreviewConfirmed { .. } => self.await_confirmation = !node.disks().is_empty(),
+            _ => {}
+        }
+        match change.result() {
+            Some(StepResult::Raid(arrays)) => node.raid.clone_from(arrays),
+            Some(StepResult::Volumes(result)) => fold_volumes(node, result, change.level),
+            _ => {}
+        }
+        self.await_confirmation &= change.state_after(node).is_transient();
+    }
+
+    fn identify_protected(&mut self, spec: &NodeSpec, disks: &[Disk]) {
+        let Ok(policy) = DiskPolicy::of(spec) else { return };
+        self.protected.retain(|(entry, _)| policy.skip.contains(entry));
+        for entry in policy.skip {
+            let is_position =
+                ["name", "hctl", "by_path"].iter().any(|key| entry.contains_key(*key))
+                    && entry.values().all(|value| !value.contains('<'))
+                    && DiskHints::parse("", &entry).is_ok_and(|hints| hints.name_one_disk());
+            let is_new = self.protected.iter().all(|(known, _)| *known != entry);
+            if is_position
+                && is_new
+                && let [disk] = selected(&entry, disks)[..]
+            {
+                self.protected.push((entry, disk.clone()));
+            }
+        }
+    }
+}
+
+/// After a change of volumes the machine has other disks, which the next agent reports. If volumes
+/// are created before that, the step needs the protected disks.
+fn fold_volumes(node: &mut Node, result: &Volumes, level: FeatureLevel) {
+    node.machine.volumes.clone_from(&result.volumes);
+    let creates_next = node.current_step().is_some_and(|(plan, index, _)| {
+        plan.steps.get(index + 1).is_some_and(|next| next.step == Step::CreateVolumes)
+    });
+    let mut remaining = Vec::new();
+    if creates_next && level >= FeatureLevel::BINDS_ORDERS {
+        let policy = DiskPolicy::of(&node.spec).unwrap_or_default();
+        remaining.extend(node.disks().iter().filter(|disk| policy.skips(disk)).cloned());
+    }
+    if let Some(inventory) = node.inventory.as_mut().filter(|_| result.has_changed) {
+        inventory.disks = remaining;
+        node.raid.clear();
+    }
+}

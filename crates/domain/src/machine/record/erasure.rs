@@ -1,0 +1,42 @@
+//! The erasures of the machine's disks.
+
+use super::NodeChange;
+use crate::machine::Event;
+use crate::model::erasure::ChainedReport;
+use crate::model::node::{PlanKind, Trigger, Verb};
+
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) struct Erasures {
+    /// The last report. It is kept in the state, where event retention does not reach it.
+    pub(crate) last: Option<ChainedReport>,
+    /// The caller whose order has led to the cleaning in progress.
+    pub(crate) ordered_by: Option<String>,
+}
+
+impl Erasures {
+    pub(super) fn fold(&mut self, change: &NodeChange<'_>) {
+        match change.event() {
+            Event::ErasureRecorded { .. } => {
+                if let Some(hash) = change.hash {
+                    self.last = change.record.erase_report(hash);
+                }
+            }
+            Event::ProvisionStateChanged {
+                trigger: Trigger::Verb(Verb::Provide | Verb::Clean | Verb::Undeploy),
+                ..
+            } => self.ordered_by = Some(change.record.actor.clone()),
+            Event::ProvisionStateChanged { to, .. } if !to.is_transient() => self.ordered_by = None,
+            Event::MachineAccepted { .. } => self.mark_outdated(),
+            Event::PlanStarted { plan }
+                if [PlanKind::Deploy, PlanKind::Adopt, PlanKind::Stage].contains(&plan.kind) =>
+            {
+                self.mark_outdated();
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn mark_outdated(&mut self) {
+        self.last.iter_mut().for_each(|report| report.is_outdated = true);
+    }
+}

@@ -1,0 +1,50 @@
+//! The machine's firmware, and updates that can outlive their step. Writes `firmware`.
+
+use std::collections::BTreeMap;
+
+use super::NodeChange;
+use crate::machine::Event;
+use crate::model::Timestamp;
+use crate::model::node::{FirmwareComponent, Node, Trigger};
+use crate::model::observation::updated_note;
+
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) struct FirmwareUpdates {
+    /// Whether a plan with an update has started, and no plan has succeeded since.
+    pub(crate) may_be_running: bool,
+    /// The version that an update has last installed, and when, by component.
+    pub(crate) installed: BTreeMap<String, (String, Timestamp)>,
+}
+
+impl FirmwareUpdates {
+    pub(super) fn fold(
+        &mut self,
+        node: &mut Node,
+        step_notes: &[(usize, String)],
+        change: &NodeChange<'_>,
+    ) {
+        match change.event() {
+            Event::FirmwareRecorded { firmware } => {
+                node.firmware = Some(change.record.revision);
+                let Some((_, index, _)) = node.current_step() else { return };
+                // The step notes each component whose new version it has read back.
+                for FirmwareComponent { name, version } in &firmware.components {
+                    let note = updated_note(name, version);
+                    if step_notes.iter().any(|it| it.0 == index && it.1.eq_ignore_ascii_case(&note))
+                    {
+                        self.installed.insert(name.clone(), (version.clone(), change.at()));
+                    }
+                }
+            }
+            Event::PlanStarted { plan } => {
+                self.may_be_running |=
+                    plan.steps.iter().any(|it| it.step.interface() == "firmware");
+            }
+            Event::ProvisionStateChanged { trigger: Trigger::Done, .. } => {
+                self.may_be_running = false;
+            }
+            Event::MachineAccepted { .. } => self.installed.clear(),
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! The record of a node: the [`Node`] that clients see, and the private parts behind it.
+//!
+//! Each file is one subject. It has the subject's private part, and the one fold that writes both
+//! that part and the subject's fields of [`Node`]. A fold reads other subjects only as they were
+//! before the event, which the order in `Parts::fold` ensures.
+#![expect(clippy::wildcard_enum_match_arm, reason = "a fold ignores the events of other subjects")]
+
+mod agent;
+mod bmc;
+mod change;
+mod disks;
+mod erasure;
+mod faults;
+mod firmware;
+mod hold;
+mod identity;
+mod network;
+mod parts;
+mod stored;
+mod system;
+mod tenancy;
+mod warnings;
+mod work;
+
+use std::sync::Arc;
+
+use crate::model::ids::{NodeId, NodeName};
+use crate::model::node::{Machine, Management, Node, NodeSpec, Power, Provision, ProvisionState};
+use crate::model::{EventHash, FeatureLevel, Timestamp};
+
+pub(crate) use self::change::NodeChange;
+pub use self::hold::Hold;
+pub(crate) use self::parts::Parts;
+pub use self::stored::StoredParts;
+pub(crate) use self::tenancy::keeps_drive;
+pub(crate) use self::work::StepProgress;
+
+/// Everything that is recorded about a node.
+#[derive(Debug, Clone)]
+pub(crate) struct NodeRecord {
+    pub(crate) node: Arc<Node>,
+    /// `None` while all parts are empty, as they are for a node that was only enrolled.
+    parts: Option<Arc<Parts>>,
+}
+
+impl NodeRecord {
+    /// The record before the fold of `node.created`.
+    pub(crate) fn new(
+        id: NodeId,
+        name: Option<NodeName>,
+        spec: Arc<NodeSpec>,
+        at: Timestamp,
+    ) -> Self {
+        let node = Node {
+            id,
+            name,
+            version: 0,
+            created_at: at,
+            updated_at: at,
+            spec,
+            provision: Provision { state: ProvisionState::Enroll, since: at, target: None },
+            power: Power::default(),
+            maintenance: None,
+            last_error: None,
+            claim: None,
+            deployment: None,
+            plan: None,
+            agent: None,
+            inventory: None,
+            firmware: None,
+            allocation: None,
+            fault: None,
+            raid: Vec::new(),
+            rescue_password_hash: None,
+            management: Management::default(),
+            machine: Machine::default(),
+        };
+        Self { node: Arc::new(node), parts: None }
+    }
+
+    pub(crate) fn from_stored(
+        node: Arc<Node>,
+        parts: Option<StoredParts>,
+        progress: Option<StepProgress>,
+    ) -> Self {
+        let mut record = Self { node, parts: None };
+        if parts.is_some() || progress.is_some() {
+            record.parts = Some(Arc::new(Parts::from_stored(parts.unwrap_or_default(), progress)));
+        }
+        record
+    }
+
+    pub(crate) fn parts(&self) -> &Parts {
+        self.parts.as_deref().unwrap_or_else(|| Parts::empty())
+    }
+
+    pub(crate) fn fold(&mut self, change: &NodeChange<'_>) {
+        let mut parts = self.parts.take().map(Arc::unwrap_or_clone).unwrap_or_default();
+        parts.released_view.take();
+        let node = Arc::make_mut(&mut self.node);
+        if change.is_known_at_its_level() {
+            parts.fold(node, change);
+        }
+        node.version = change.record.sequence;
+        node.updated_at = change.record.at;
+        // The members of earlier versions have no parts, and all members must have the same state.
+        if change.level >= FeatureLevel::BINDS_ORDERS && parts != *Parts::empty() {
+            self.parts = Some(Arc::new(parts));
+        }
+    }
+
+    /// Holds the node after a restore, and marks what the machine may no longer have.
+    pub(crate) fn mark_restored(&mut self) {
+        let parts = Arc::make_mut(self.parts.get_or_insert_default());
+        parts.released_view.take();
+        parts.hold = Some(Hold::after_restore(&self.node, parts.hold.as_ref()));
+        parts.system.is_from_backup = self.node.deployment.is_some();
+        parts.erasure.mark_outdated();
+        parts.network.is_stale = self.node.spec.network_backend().is_some();
+    }
+
+    /// A copy for a conductor, which receives events without their hashes.
+    pub(crate) fn without_hashes(&self) -> Self {
+        let mut copy = self.clone();
+        if let Some(parts) = copy.parts.as_mut().filter(|parts| parts.erasure.last.is_some()) {
+            let parts = Arc::make_mut(parts);
+            parts.released_view.take();
+            parts.erasure.last.iter_mut().for_each(|report| report.hash = EventHash::default());
+        }
+        copy
+    }
+}

@@ -1,0 +1,190 @@
+//! The system on the machine's disks. Writes `deployment` and `machine.staged`.
+
+use serde::{Deserialize, Serialize};
+
+use super::NodeChange;
+use crate::machine::{Event, Hold};
+use crate::model::node::{
+    Deployment, Disk, ImageChecksum, InstallerReport, Node, PlanKind, ProvisionState, Step,
+    StepResult,
+};
+use crate::model::url_secrets::UrlSecrets;
+
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) struct System {
+    /// The disk that the deployment writes to.
+    pub(crate) root_disk: Option<Disk>,
+    /// Whether a system was written to that disk, so that a rebuild must stay on it.
+    pub(crate) keeps_root_disk: bool,
+    /// The digest that the checksum file listed, for an image that the agent downloads itself.
+    pub(crate) source_checksum: Option<ImageChecksum>,
+    /// The deployment that is being replaced or removed, until a step may have destroyed it.
+    pub(crate) previous: Option<Box<Previous>>,
+    /// Whether the deployment comes from a backup, so that the machine may run another system.
+    pub(crate) is_from_backup: bool,
+    pub(crate) url_secrets: UrlSecrets,
+}
+
+/// What `abort` restores after a rebuild or an undeployment that has destroyed nothing. The names
+/// are stored.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Previous {
+    deployment: Option<Box<Deployment>>,
+    root_disk: Option<Disk>,
+    source_checksum: Option<ImageChecksum>,
+    /// Whether the machine was booted into the agent since.
+    was_stopped: bool,
+}
+
+impl System {
+    pub(super) fn fold(&mut self, node: &mut Node, hold: Option<&Hold>, change: &NodeChange<'_>) {
+        self.fold_previous(node, hold, change);
+        self.fold_root_disk(node, change);
+        match change.event() {
+            Event::DeploymentRequested { deployment } => {
+                node.deployment = Some(deployment.clone());
+                self.source_checksum = None;
+                self.is_from_backup = false;
+            }
+            Event::DeploymentCleared {} => {
+                node.deployment = None;
+                self.source_checksum = None;
+            }
+            Event::SourceResolved { checksum } => self.source_checksum = Some(checksum.clone()),
+            Event::UrlSecretChosen { deployment, secret } => {
+                let previous = self.previous_deployment().map(|it| it.id);
+                self.url_secrets.set(*deployment, secret, previous);
+            }
+            Event::StagingRequested { deployment } => node.deployment = Some(deployment.clone()),
+            Event::StagingEnded { image } => {
+                node.deployment = None;
+                node.machine.staged = image.clone().or_else(|| node.machine.staged.take());
+            }
+            Event::PlanStarted { plan }
+                if ![PlanKind::Inspect, PlanKind::Stage].contains(&plan.kind) =>
+            {
+                node.machine.staged = None;
+            }
+            Event::StepStarted { .. } if change.step(node) == Some(&Step::WriteImage) => {
+                node.machine.staged = None;
+            }
+            _ => node.deployment.iter_mut().for_each(|it| fold_status(it, change)),
+        }
+        self.is_from_backup &= node.deployment.is_some();
+    }
+
+    fn fold_previous(&mut self, node: &mut Node, hold: Option<&Hold>, change: &NodeChange<'_>) {
+        let event = change.event();
+        let leaves_active = node.provision.state == ProvisionState::Active
+            && matches!(
+                event,
+                Event::DeploymentRequested { .. }
+                    | Event::ProvisionStateChanged { to: ProvisionState::Deleting, .. }
+            );
+        let started = change.step(node).filter(|_| matches!(event, Event::StepStarted { .. }));
+        // After a restore, the plan may have run further than the backup shows.
+        let is_unknown = hold.is_some_and(|hold| hold.has_work);
+        let has_ended = matches!(
+            event,
+            Event::DeploymentCleared {}
+                | Event::ProvisionStateChanged { to: ProvisionState::Active, .. }
+        );
+        if leaves_active {
+            self.previous = Some(Box::new(Previous {
+                deployment: node.deployment.clone(),
+                root_disk: self.written_disk(node),
+                source_checksum: self.source_checksum.clone(),
+                was_stopped: false,
+            }));
+        } else if started.is_some_and(|step| *step == Step::Deploy || step.network().is_some()) {
+            self.previous.iter_mut().for_each(|it| it.was_stopped = true);
+        } else if started.is_some_and(Step::touches_machine) || is_unknown || has_ended {
+            // From here on, the system's place is the disk that the rebuild has chosen.
+            self.keeps_root_disk |= self.previous.take().is_some() && self.root_disk.is_some();
+        } else if let Some(previous) =
+            self.previous.take_if(|_| matches!(event, Event::DeploymentReverted {}))
+        {
+            node.deployment = previous.deployment;
+            self.keeps_root_disk = previous.root_disk.is_some();
+            self.root_disk = previous.root_disk;
+            self.source_checksum = previous.source_checksum;
+        }
+    }
+
+    fn fold_root_disk(&mut self, node: &Node, change: &NodeChange<'_>) {
+        match (change.event(), change.result()) {
+            _ if change.ends_root_disk(node) => {
+                self.root_disk = None;
+                self.keeps_root_disk = false;
+            }
+            (Event::RootDiskChosen { disk, is_kept }, _) => {
+                self.root_disk = Some(Disk::clone(disk));
+                self.keeps_root_disk = *is_kept;
+            }
+            (Event::PlanStarted { .. }, _) if self.root_disk.is_none() => {
+                self.root_disk = self.written_disk(node);
+                self.keeps_root_disk = self.root_disk.is_some();
+            }
+            (Event::ProvisionStateChanged { to: ProvisionState::Active, .. }, _)
+            | (_, Some(StepResult::Written(_) | StepResult::Installed(_))) => {
+                self.keeps_root_disk = self.root_disk.is_some();
+            }
+            _ => {}
+        }
+    }
+
+    /// The disk that the node's deployment was written to. Older agents report only its name, which
+    /// is valid for the inventory of the same boot.
+    pub(crate) fn written_disk(&self, node: &Node) -> Option<Disk> {
+        if self.root_disk.is_some() {
+            return self.root_disk.clone().filter(|_| self.keeps_root_disk);
+        }
+        node.plan.as_ref().filter(|plan| plan.kind == PlanKind::Deploy)?;
+        let deployment = node.deployment.as_ref()?;
+        let written = deployment.write.as_ref().map(|it| &it.device);
+        let name = written.or_else(|| deployment.install.as_ref().map(|it| &it.device))?;
+        node.disks().iter().find(|disk| disk.name == *name).cloned()
+    }
+
+    /// The disk that holds the node's system, and the deployment that put it there.
+    pub(crate) fn system_disk<'a>(&'a self, node: &'a Node) -> Option<(Disk, &'a Deployment)> {
+        let previous = || {
+            self.previous.as_ref().and_then(|it| it.root_disk.clone().zip(it.deployment.as_deref()))
+        };
+        self.written_disk(node).zip(node.deployment.as_deref()).or_else(previous)
+    }
+
+    pub(crate) fn previous_deployment(&self) -> Option<&Deployment> {
+        self.previous.as_ref()?.deployment.as_deref()
+    }
+
+    /// The previous deployment, if a return to it needs a boot.
+    pub(crate) fn stopped_deployment(&self) -> Option<&Deployment> {
+        self.previous.as_ref().filter(|it| it.was_stopped)?.deployment.as_deref()
+    }
+}
+
+/// Adds to a deployment what its steps and its system report.
+fn fold_status(deployment: &mut Deployment, change: &NodeChange<'_>) {
+    match change.event() {
+        Event::InstanceBooted { addresses } => deployment.addresses = Some(addresses.clone()),
+        Event::InstallerReported { status, message } => {
+            let report =
+                InstallerReport { status: *status, message: message.clone(), at: change.at() };
+            deployment.installer = Some(report);
+        }
+        Event::AgentReset {} => deployment.installer = None,
+        Event::ImageDigestRecorded { digest } => {
+            deployment.image.iter_mut().for_each(|image| image.raw_hash_value.clone_from(digest));
+        }
+        _ => {}
+    }
+    match change.result() {
+        Some(StepResult::Image(image)) => deployment.image = Some(image.clone()),
+        Some(StepResult::Written(report)) => deployment.write = Some(report.clone()),
+        Some(StepResult::Pinned(container)) => deployment.container = Some(container.clone()),
+        Some(StepResult::Installed(report)) => deployment.install = Some(report.clone()),
+        Some(StepResult::Kickstart(template)) => deployment.ks_template = Some(template.clone()),
+        _ => {}
+    }
+}

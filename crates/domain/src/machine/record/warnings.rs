@@ -1,0 +1,33 @@
+//! The node's warnings. The one about the idle timeout belongs to the agent's fold.
+
+use std::collections::BTreeMap;
+
+use super::NodeChange;
+use crate::machine::Event;
+use crate::model::Topic;
+use crate::model::node::Node;
+
+pub(crate) type Warnings = BTreeMap<Topic, String>;
+
+pub(super) fn fold(warnings: &mut Warnings, node: &Node, change: &NodeChange<'_>) {
+    warnings.retain(|topic, _| !is_ended_by(*topic, node, change));
+    if let Event::WarningChanged { topic, message } = change.event() {
+        warnings.remove(topic);
+        warnings.extend(message.clone().map(|message| (*topic, message)));
+    }
+}
+
+fn is_ended_by(topic: Topic, node: &Node, change: &NodeChange<'_>) -> bool {
+    let event = change.event();
+    let is_removed = matches!(event, Event::DeploymentCleared {} | Event::DeploymentReverted {});
+    match topic {
+        Topic::Machine => matches!(event, Event::MachineAccepted { .. }),
+        Topic::SecureBoot => {
+            matches!(event, Event::SecureBootChanged { .. } | Event::MachineAccepted { .. })
+        }
+        Topic::ConfigDrive => change.ends_root_disk(node),
+        Topic::FirstBoot => is_removed || matches!(event, Event::DeploymentRequested { .. }),
+        Topic::Handover => is_removed,
+        Topic::IdleTimeout | Topic::Drivers => false,
+    }
+}

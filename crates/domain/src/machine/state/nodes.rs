@@ -1,0 +1,213 @@
+//! Reads the nodes of a state, and the parts of their records that other crates need.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use uuid::Uuid;
+
+use crate::machine::record::{NodeRecord, Parts, StepProgress};
+use crate::machine::{Hold, State};
+use crate::model::erasure::ChainedReport;
+use crate::model::ids::{NodeId, NodeName};
+use crate::model::network::Attachment;
+use crate::model::node::{
+    BmcTarget, ImageChecksum, Node, NodeSpec, ProvisionState, SystemIdentity,
+};
+use crate::model::progress::Checkpoint;
+use crate::model::url_secrets::UrlSecrets;
+use crate::model::{Timestamp, Topic};
+
+impl State {
+    /// A node by id.
+    #[must_use]
+    pub fn node(&self, id: NodeId) -> Option<&Node> {
+        self.records.get(&id).map(|record| &*record.node)
+    }
+
+    /// A node by name.
+    #[must_use]
+    pub fn node_by_name(&self, name: &NodeName) -> Option<&Node> {
+        self.indexes.node_by_name.get(name).and_then(|id| self.node(*id))
+    }
+
+    /// All nodes, by id.
+    pub fn nodes(&self) -> impl Iterator<Item = &Node> {
+        self.records.values().map(|record| &*record.node)
+    }
+
+    /// The same, for who keeps some of them longer than the state.
+    pub fn shared_nodes(&self) -> impl Iterator<Item = &Arc<Node>> {
+        self.records.values().map(|record| &record.node)
+    }
+
+    /// Nodes with an id after `after`, by id.
+    pub fn nodes_after(&self, after: Option<NodeId>) -> impl Iterator<Item = &Node> {
+        use std::ops::Bound::{Excluded, Unbounded};
+        let start = after.map_or(Unbounded, Excluded);
+        self.records.range((start, Unbounded)).map(|(_, record)| &*record.node)
+    }
+
+    /// The nodes that are parts of a node, by id.
+    pub fn children_of(&self, parent: NodeId) -> impl Iterator<Item = &Node> {
+        let first = (parent, NodeId::new(Uuid::nil()));
+        let last = (parent, NodeId::new(Uuid::max()));
+        self.indexes.nodes_by_parent.range(first..=last).filter_map(|(_, child)| self.node(*child))
+    }
+
+    /// The nodes whose properties have a system UUID, by id. Case does not matter.
+    pub fn nodes_by_system_uuid(&self, uuid: &str) -> impl Iterator<Item = &Node> {
+        let uuid = uuid.to_ascii_lowercase();
+        let first = (uuid.clone(), NodeId::new(Uuid::nil()));
+        let last = (uuid, NodeId::new(Uuid::max()));
+        let found = self.indexes.nodes_by_system_uuid.range(first..=last);
+        found.filter_map(|(_, id)| self.node(*id))
+    }
+
+    /// The nodes that reach the same system of the same BMC as `spec`. Incomplete in a share.
+    #[must_use]
+    pub fn nodes_on_bmc_of(&self, spec: &NodeSpec) -> Vec<&Node> {
+        let Some(target) = BmcTarget::of(spec) else { return Vec::new() };
+        let from = |first: &BmcTarget| {
+            self.indexes.nodes_by_bmc.range((first.clone(), NodeId::new(Uuid::nil()))..)
+        };
+        // A node that names no system can mean any of them.
+        let unnamed = BmcTarget { system: None, ..target.clone() };
+        let found: Vec<_> = if target == unnamed {
+            from(&target).take_while(|(it, _)| it.controller == target.controller).collect()
+        } else {
+            [&unnamed, &target]
+                .into_iter()
+                .flat_map(|key| from(key).take_while(move |(it, _)| it == key))
+                .collect()
+        };
+        found.into_iter().filter_map(|(_, id)| self.node(*id)).collect()
+    }
+
+    /// How many nodes there are.
+    #[must_use]
+    pub fn node_count(&self) -> usize {
+        self.records.len()
+    }
+
+    /// The provision states that nodes are in, and how many in each. Looks at no node.
+    pub fn provision_states(&self) -> impl Iterator<Item = (ProvisionState, u64)> {
+        self.indexes.count_by_provision_state.iter().map(|(state, count)| (*state, *count))
+    }
+
+    /// The nodes of a resource class that allocations may have, who has been offered longest first.
+    pub fn offered<'a>(&'a self, resource_class: &'a str) -> impl Iterator<Item = &'a Node> {
+        let first = (resource_class.to_owned(), Timestamp::default(), NodeId::new(Uuid::nil()));
+        let places = self.indexes.offered.range(first..);
+        places
+            .take_while(move |(class, ..)| class == resource_class)
+            .filter_map(|(.., id)| self.node(*id))
+    }
+
+    /// The private parts of a node's record. They are empty for an unknown node.
+    pub(crate) fn parts(&self, node: NodeId) -> &Parts {
+        self.records.get(&node).map_or_else(|| Parts::empty(), NodeRecord::parts)
+    }
+
+    /// The attachment of each node.
+    pub(crate) fn attachments(&self) -> impl Iterator<Item = (NodeId, &Attachment)> {
+        self.records.iter().map(|(id, record)| (*id, &record.parts().network))
+    }
+
+    /// The settings of the node's switch ports, and its VIFs.
+    #[must_use]
+    pub fn attachment(&self, node: NodeId) -> &Attachment {
+        &self.parts(node).network
+    }
+
+    /// The node's warnings.
+    #[must_use]
+    pub fn warnings(&self, node: NodeId) -> &BTreeMap<Topic, String> {
+        &self.parts(node).warnings
+    }
+
+    /// The node's hold, from a restore until an operator releases it.
+    #[must_use]
+    pub fn hold(&self, node: NodeId) -> Option<&Hold> {
+        self.parts(node).hold.as_ref()
+    }
+
+    /// The identity that the node's first agent read from the firmware.
+    #[must_use]
+    pub fn agent_identity(&self, node: NodeId) -> Option<&SystemIdentity> {
+        self.parts(node).identity.of_agent.as_ref()
+    }
+
+    /// Whether the node's boot settings have changed since its idle agent was booted.
+    #[must_use]
+    pub fn is_idle_agent_outdated(&self, node: NodeId) -> bool {
+        self.parts(node).agent.is_outdated
+    }
+
+    /// Whether the running order came with a preview, whose disks no agent has confirmed yet.
+    #[must_use]
+    pub fn expects_disks(&self, node: NodeId) -> bool {
+        self.parts(node).disks.await_confirmation
+    }
+
+    /// The digest that the checksum file listed, for an image that the agent downloads itself.
+    #[must_use]
+    pub fn source_checksum(&self, node: NodeId) -> Option<&ImageChecksum> {
+        self.parts(node).system.source_checksum.as_ref()
+    }
+
+    /// The secrets of the machine's URLs.
+    #[must_use]
+    pub fn url_secrets(&self, node: NodeId) -> &UrlSecrets {
+        &self.parts(node).system.url_secrets
+    }
+
+    /// The report of the node's last erasure.
+    #[must_use]
+    pub fn last_erasure(&self, node: NodeId) -> Option<&ChainedReport> {
+        self.parts(node).erasure.last.as_ref()
+    }
+
+    /// Whether a plan with a firmware update has started, and no plan has succeeded since.
+    #[must_use]
+    pub fn may_be_flashing(&self, node: NodeId) -> bool {
+        self.parts(node).firmware.may_be_running
+    }
+
+    /// The version that a firmware update has last installed, and when, by component.
+    #[must_use]
+    pub fn flashed(&self, node: NodeId) -> &BTreeMap<String, (String, Timestamp)> {
+        &self.parts(node).firmware.installed
+    }
+
+    /// The notes of the last plan's steps, each with the step's index.
+    #[must_use]
+    pub fn step_notes(&self, node: NodeId) -> &[(usize, String)] {
+        &self.parts(node).work.step_notes
+    }
+
+    /// The end of the last inspection, if it succeeded and another plan has replaced it.
+    #[must_use]
+    pub fn inspected_at(&self, node: NodeId) -> Option<Timestamp> {
+        self.parts(node).work.inspected_at
+    }
+
+    /// The checkpoints of the node's running step, the latest last. `None` if the step started
+    /// below feature level 6, so that its progress is unknown.
+    #[must_use]
+    pub fn checkpoints(&self, node: NodeId) -> Option<&[Checkpoint]> {
+        match self.parts(node).work.progress.as_ref()? {
+            StepProgress::Running(checkpoints) => Some(checkpoints),
+            StepProgress::Failed(_) => None,
+        }
+    }
+
+    /// The name of the reason for which the node's last plan failed. `None` if it did not, or
+    /// failed below feature level 6.
+    #[must_use]
+    pub fn failure_reason(&self, node: NodeId) -> Option<&str> {
+        match self.parts(node).work.progress.as_ref()? {
+            StepProgress::Failed(reason) => Some(reason),
+            StepProgress::Running(_) => None,
+        }
+    }
+}
