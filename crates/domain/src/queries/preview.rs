@@ -2,21 +2,17 @@
 
 use serde_json::json;
 use sha2::{Digest, Sha256};
-use uuid::Uuid;
 
-use crate::machine::decide::decide;
+use crate::machine::decide::{decide, level_6_preview};
 use crate::machine::rules::cleaning::is_cleaned;
-use crate::machine::{Command, Event, State, Subject};
+use crate::machine::{Command, State};
 use crate::model::disks::{root_candidates, selected};
-use crate::model::ids::{CommandId, NodeId};
+use crate::model::ids::NodeId;
 use crate::model::node::{
     DeployInterface, Deployment, Disk, DiskHints, ImageChecksum, Node, Plan, PlanKind, PowerState,
     PowerTarget, Step,
 };
 use crate::model::{Invalid, Rejection, Topic};
-
-/// What the parts of a preview's facts stand for, in order. A request may omit the last.
-const PARTS: [&str; 5] = ["id", "machine", "occupant or state", "disks", "image or steps"];
 
 /// What an order would do.
 #[derive(Debug, Clone)]
@@ -82,107 +78,43 @@ pub fn are_facts_of(facts: &str, node: NodeId) -> bool {
     facts.starts_with(&hash(&json!(node)))
 }
 
-impl State {
-    /// What the command would do.
-    ///
-    /// # Errors
-    /// Its rejection.
-    pub fn preview(&self, command: &Command) -> Result<Preview, Rejection> {
-        Ok(self.preview_of(&decide(self, command)?)?)
-    }
+/// What the command would do.
+///
+/// # Errors
+/// Its rejection.
+pub fn preview(state: &State, command: &Command) -> Result<Preview, Rejection> {
+    let events = decide(state, command)?;
+    let (before, after) = state.try_out(&events)?;
+    let node = after.node(before.id).unwrap_or(before);
+    let plans = plans_of(&after, node);
+    let deploys = plans.iter().any(|it| [PlanKind::Deploy, PlanKind::Stage].contains(&it.kind));
+    let deployment = node.deployment.as_deref().filter(|_| deploys);
+    let mut preview = Preview {
+        node: node.clone(),
+        disks: Vec::new(),
+        source: deployment.and_then(Deployment::source).map(str::to_owned),
+        digest: deployment.and_then(|it| digest_of(it, after.source_checksum(node.id))),
+        boots: boots(node, &plans, after.is_idle_agent_outdated(node.id)),
+        plans,
+        notes: Vec::new(),
+        would_fail: false,
+        facts: level_6_preview::digests(state, before, &after, node)?,
+    };
+    let handover = after.warnings(node.id).get(&Topic::Handover);
+    preview.notes.extend(handover.filter(|_| deploys).cloned());
+    preview.judge_disks(&after, deployment)?;
+    Ok(preview)
+}
 
-    pub(crate) fn confirm_preview(
-        &self,
-        events: &[(Subject, Event)],
-        expected: &str,
-    ) -> Result<(Subject, Event), Invalid> {
-        if !(PARTS.len() - 1..=PARTS.len()).contains(&expected.split('-').count()) {
-            return Err(Invalid::new("expected_facts", expected, "are not those of a preview"));
-        }
-        let Preview { node, facts, .. } = self.preview_of(events)?;
-        let pairs = expected.split('-').zip(facts.split('-')).zip(PARTS);
-        let changed: Vec<_> =
-            pairs.filter(|((old, new), _)| old != new).map(|(_, name)| name).collect();
-        if changed.is_empty() {
-            return Ok((Subject::Node(node.id), Event::PreviewConfirmed { facts }));
-        }
-        let reason = format!(
-            "differs from the preview in: {}. Nothing was done; preview it again",
-            changed.join(", ")
-        );
-        Err(Invalid::new("node", &node.label(), reason))
-    }
-
-    fn preview_of(&self, events: &[(Subject, Event)]) -> Result<Preview, Invalid> {
-        let no_order = || Invalid::new("action", "", "is not an order for a node");
-        let Some((subject @ Subject::Node(id), _)) = events.first() else { return Err(no_order()) };
-        let mut after = self.part([Subject::Cluster, subject.clone()]);
-        for (_, event) in events.iter().filter(|(its, _)| its == subject) {
-            after.seal("", CommandId::new(Uuid::nil()), subject.clone(), event.clone());
-        }
-        let (before, node) = self.node(*id).zip(after.node(*id)).ok_or_else(no_order)?;
-        let plans = after.plans_of(node);
-        let deploys = plans.iter().any(|it| [PlanKind::Deploy, PlanKind::Stage].contains(&it.kind));
-        let deployment = node.deployment.as_deref().filter(|_| deploys);
-        let mut preview = Preview {
-            node: node.clone(),
-            disks: Vec::new(),
-            source: deployment.and_then(Deployment::source).map(str::to_owned),
-            digest: deployment.and_then(|it| digest_of(it, after.source_checksum(*id))),
-            boots: boots(node, &plans, after.is_idle_agent_outdated(*id)),
-            plans,
-            notes: Vec::new(),
-            would_fail: false,
-            facts: String::new(),
-        };
-        let handover = after.warnings(*id).get(&Topic::Handover);
-        preview.notes.extend(handover.filter(|_| deploys).cloned());
-        preview.judge_disks(&after, deployment)?;
-        let mut disks: Vec<_> = preview
-            .disks
-            .iter()
-            .map(|(it, fate)| (&it.wwn, &it.serial, it.size_bytes, fate.as_str()))
-            .collect();
-        disks.sort_unstable();
-        let spec = &before.spec;
-        let identity = before.identity();
-        let kinds: Vec<_> = preview.plans.iter().map(|plan| plan.kind).collect();
-        let steps: Vec<_> =
-            preview.plans.iter().flat_map(|plan| &plan.steps).map(|it| it.step.name()).collect();
-        let policy = after.disk_policy(node).unwrap_or_default();
-        let hints = deployment.map(|it| &it.spec.root_device);
-        let power = node.power.request.as_ref().filter(|_| steps.is_empty()).map(|it| it.target);
-        let parts = [
-            json!(id),
-            json!([
-                identity.uuid,
-                identity.serials,
-                self.warnings(*id).contains_key(&Topic::Machine)
-            ]),
-            json!([
-                before.deployment.as_ref().map(|it| it.id),
-                before.allocation,
-                spec.owner,
-                spec.lessee,
-                before.provision.since
-            ]),
-            json!([disks, kinds, hints, policy.skip, policy.skip_volumes]),
-            json!([preview.digest.as_ref().or(preview.source.as_ref()), steps, power]),
-        ];
-        preview.facts = parts.each_ref().map(hash).join("-");
-        Ok(preview)
-    }
-
-    /// The running plan, and the one that follows it without another order.
-    fn plans_of(&self, node: &Node) -> Vec<Plan> {
-        let Some((plan, ..)) = node.current_step() else { return Vec::new() };
-        let cleans = plan.kind == PlanKind::Undeploy && is_cleaned(self, node);
-        let cleaning = cleans.then(|| self.cleaning_plan(plan.id, node));
-        let pending = node.pending_deployment().map(|it| Plan::deploy(it.id, &it.spec));
-        let mut plans: Vec<_> = [plan.clone()].into_iter().chain(cleaning).chain(pending).collect();
-        plans.iter_mut().for_each(|plan| plan.add_network_steps(self, node));
-        plans
-    }
+/// The running plan, and the one that follows it without another order.
+fn plans_of(state: &State, node: &Node) -> Vec<Plan> {
+    let Some((plan, ..)) = node.current_step() else { return Vec::new() };
+    let cleans = plan.kind == PlanKind::Undeploy && is_cleaned(state, node);
+    let cleaning = cleans.then(|| state.cleaning_plan(plan.id, node));
+    let pending = node.pending_deployment().map(|it| Plan::deploy(it.id, &it.spec));
+    let mut plans: Vec<_> = [plan.clone()].into_iter().chain(cleaning).chain(pending).collect();
+    plans.iter_mut().for_each(|plan| plan.add_network_steps(state, node));
+    plans
 }
 
 impl Preview {

@@ -2,13 +2,23 @@
 
 use crate::machine::{Command, EventRecord, State, StoredParts};
 use crate::model::EventHash;
+use crate::model::Rejection;
 use crate::model::erasure::ChainedReport;
 use crate::model::ids::NodeId;
+use crate::queries::preview::{self, Preview};
 
 impl State {
     /// Does nothing.
     #[deprecated(note = "has no effect; remove the call")]
     pub fn prefetch<'a>(&self, _commands: impl Iterator<Item = &'a Command>) {}
+
+    /// See [`preview::preview`].
+    ///
+    /// # Errors
+    /// The command's rejection.
+    pub fn preview(&self, command: &Command) -> Result<Preview, Rejection> {
+        preview::preview(self, command)
+    }
 
     /// A view of the private parts of a node's record.
     #[must_use]

@@ -8,6 +8,7 @@ mod hold;
 mod inspected_ports;
 mod inspection_rule;
 mod installer;
+pub(crate) mod level_6_preview;
 mod machine;
 mod management;
 pub(crate) mod network;
@@ -52,7 +53,7 @@ pub(crate) fn decide(state: &State, command: &Command) -> Decision {
         events.extend(network::detach_vifs(state, &events));
         events = terms::apply(state, terms, events)?;
         if let Some(expected) = &terms.expected {
-            events.push(state.confirm_preview(&events, expected)?);
+            events.push(level_6_preview::confirm(state, &events, expected)?);
         }
         events.extend(occupant::cancel_deferred_orders(state, &events));
     }

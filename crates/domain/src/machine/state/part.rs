@@ -1,8 +1,12 @@
 //! A state with only some subjects, and the changes that keep it current.
 
+use uuid::Uuid;
+
 use crate::machine::resources::copy_entry;
-use crate::machine::{EventRecord, State, Subject, Tip};
-use crate::model::EventHash;
+use crate::machine::{Event, EventRecord, State, Subject, Tip};
+use crate::model::ids::CommandId;
+use crate::model::node::Node;
+use crate::model::{EventHash, Invalid};
 
 /// A [`Delta`] with its content.
 #[derive(Debug)]
@@ -33,6 +37,18 @@ impl State {
         let mut part = Self { tip: self.tip, now: self.now, ..Self::default() };
         part.copy_all(self, subjects);
         part
+    }
+
+    /// The node that an order's events are about, and a state with only that node after them.
+    pub(crate) fn try_out(&self, events: &[(Subject, Event)]) -> Result<(&Node, Self), Invalid> {
+        let no_order = || Invalid::new("action", "", "is not an order for a node");
+        let Some((subject @ Subject::Node(id), _)) = events.first() else { return Err(no_order()) };
+        let mut after = self.part([Subject::Cluster, subject.clone()]);
+        for (_, event) in events.iter().filter(|(other, _)| other == subject) {
+            after.seal("", CommandId::new(Uuid::nil()), subject.clone(), event.clone());
+        }
+        let before = self.node(*id).filter(|_| after.node(*id).is_some()).ok_or_else(no_order)?;
+        Ok((before, after))
     }
 
     /// Applies a change to a share. `observe` sees the state after each event.
