@@ -11,6 +11,8 @@ use bessemer_proto::v1::health_check::{CallBack, Kind};
 
 use crate::text::{DESCRIPTION_CHARACTERS_MAX, SHORT_CHARACTERS_MAX, bounded};
 use crate::{deployment, spec, time};
+use bessemer_domain::machine::rules::rollout::stages;
+use bessemer_domain::queries::rollout;
 
 /// How long a machine has for its health check when the request does not say.
 const HEALTH_LIMIT_SECONDS_DEFAULT: u32 = 300;
@@ -79,7 +81,7 @@ fn status(state: &State, rollout: &Rollout) -> v1::RolloutStatus {
         failed_count: count(rollout.failures.len()),
         skipped_count: count(rollout.plan.skipped.len()),
         failed_max: count(rollout.spec.limits.failures_max(rollout.plan.nodes.len())),
-        waiting_on: rollout.waiting_on(state).map(|wait| v1::WaitingOn {
+        waiting_on: rollout::waiting_on(state, rollout).map(|wait| v1::WaitingOn {
             what: wait.what,
             since: Some(time::to_proto(wait.since)),
             until: wait.until.map(time::to_proto),
@@ -94,7 +96,7 @@ fn status(state: &State, rollout: &Rollout) -> v1::RolloutStatus {
 pub fn whole_to_proto(state: &State, rollout: &Rollout) -> v1::Rollout {
     let mut message = to_proto(state, rollout);
     if let Some(status) = &mut message.status {
-        status.nodes = rollout.stages(state).map(|node| node_to_proto(state, node)).collect();
+        status.nodes = stages(state, rollout).map(|node| node_to_proto(state, node)).collect();
     }
     message
 }

@@ -36,6 +36,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 use std::time::Duration;
 
+use bessemer_domain::queries::rollout;
 use faults::LIVENESS_LIMIT;
 use invariants::Violation;
 pub use sabotage::Sabotage;
@@ -173,7 +174,7 @@ fn unrest(world: &World) -> String {
     let rollouts: Vec<_> = state
         .rollouts()
         .filter_map(|rollout| {
-            Some(format!("rollout {}: {:?}", rollout.id, rollout.waiting_on(&state)?))
+            Some(format!("rollout {}: {:?}", rollout.id, rollout::waiting_on(&state, rollout)?))
         })
         .collect();
     format!(

@@ -11,6 +11,7 @@ use bessemer_domain::rollout::{
 use bessemer_domain::{CommandBody, State};
 
 use crate::world::World;
+use bessemer_domain::machine::rules::rollout::stages;
 
 impl World {
     /// Rolls out one thing after another while things go wrong, then sees to it that nothing of it is left.
@@ -82,8 +83,8 @@ impl World {
 
     /// What they say of a machine that a rollout has deployed, if there is one that is not known to be well.
     fn call_back(&self, state: &State, rollout: &Rollout) -> Option<CommandBody> {
-        let mut stages = rollout.stages(state);
-        let (node, ..) = stages.find(|(_, stage, _)| *stage == Stage::Checking)?;
+        let mut all = stages(state, rollout);
+        let (node, ..) = all.find(|(_, stage, _)| *stage == Stage::Checking)?;
         let failure = self.exec.chance(10).then(|| "smells odd".to_owned());
         Some(CommandBody::CallBack { rollout: rollout.id, node, failure })
     }

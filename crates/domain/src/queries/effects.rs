@@ -83,7 +83,7 @@ pub fn effect(
 fn work(state: &State, node: &Node) -> Option<Effect> {
     let hold = state.hold(node.id);
     wanted(state, node)
-        .filter(|work| !is_held_up(node, work) && !hold.is_some_and(|it| it.blocks(work)))
+        .filter(|work| !is_held_up(node, work) && !hold.is_some_and(|it| blocks(it, work)))
 }
 
 fn is_held_up(node: &Node, work: &Effect) -> bool {
@@ -166,7 +166,7 @@ pub fn waiting_on(state: &State, node: &Node) -> Option<WaitingOn> {
         );
         return Some(WaitingOn { what, since, until: None });
     };
-    if state.hold(node.id).is_some_and(|hold| hold.blocks(&work)) {
+    if state.hold(node.id).is_some_and(|hold| blocks(hold, &work)) {
         let what = "`bessemer cluster release`: it is held since a restore".to_owned();
         return Some(WaitingOn { what, since, until: None });
     }
@@ -269,9 +269,6 @@ pub enum Touched {
 /// move outside of a plan. Its `plan` is the id of the move.
 pub const OUTSIDE_PLAN: usize = usize::MAX;
 
-impl Hold {
-    pub(crate) fn blocks(&self, effect: &Effect) -> bool {
-        self.has_work
-            || matches!(effect, Effect::Idle { until, .. } if Some(*until) == self.idle_until)
-    }
+fn blocks(hold: &Hold, effect: &Effect) -> bool {
+    hold.has_work || matches!(effect, Effect::Idle { until, .. } if Some(*until) == hold.idle_until)
 }

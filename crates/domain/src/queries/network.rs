@@ -1,7 +1,7 @@
 //! Checks of a node's ports that conductors and the API make.
 
 use crate::machine::State;
-use crate::machine::rules::network::{check_cables, checked_link, placement};
+use crate::machine::rules::network::{check_cables, check_placement, checked_link, placement};
 use crate::model::Problem;
 use crate::model::network::{Network, neighbour_of};
 use crate::model::node::{Inventory, Node, Step};
@@ -55,7 +55,7 @@ pub fn awaits_lldp(state: &State, node: &Node, inventory: &Inventory) -> bool {
 pub fn check_node(state: &State, node: &Node) -> Result<(), Problem> {
     let Some(backend) = node.spec.network_backend() else { return Ok(()) };
     for network in [Network::Cleaning, Network::Tenant] {
-        placement(state, node, backend, network)?.check(state, node, backend)?;
+        check_placement(state, node, backend, &placement(state, node, backend, network)?)?;
     }
     Network::SERVICES
         .into_iter()

@@ -5,6 +5,7 @@ use sha2::{Digest, Sha256};
 
 use crate::machine::decide::{decide, level_6_preview};
 use crate::machine::rules::cleaning::is_cleaned;
+use crate::machine::rules::network::add_network_steps;
 use crate::machine::{Command, State};
 use crate::model::disks::{root_candidates, selected};
 use crate::model::ids::NodeId;
@@ -113,7 +114,7 @@ fn plans_of(state: &State, node: &Node) -> Vec<Plan> {
     let cleaning = cleans.then(|| state.cleaning_plan(plan.id, node));
     let pending = node.pending_deployment().map(|it| Plan::deploy(it.id, &it.spec));
     let mut plans: Vec<_> = [plan.clone()].into_iter().chain(cleaning).chain(pending).collect();
-    plans.iter_mut().for_each(|plan| plan.add_network_steps(state, node));
+    plans.iter_mut().for_each(|plan| add_network_steps(state, node, plan));
     plans
 }
 

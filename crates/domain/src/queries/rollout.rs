@@ -2,10 +2,10 @@
 //! that takes a node over goes on, until the same time.
 
 use crate::machine::State;
-use crate::machine::rules::rollout::DueCheck;
+use crate::machine::rules::rollout::{DueCheck, due_check};
 use crate::model::ids::{ConductorId, NodeId};
 use crate::model::rollout::{Rollout, Standing};
-use crate::queries::effects::{WaitingOn, waiting_on};
+use crate::queries::effects::{self, WaitingOn};
 
 /// The machines that this conductor is to see to now.
 pub fn due_checks<'a>(
@@ -17,36 +17,34 @@ pub fn due_checks<'a>(
     state.rollouts().filter(|rollout| rollout.spec.health_check.is_some()).flat_map(
         move |rollout| {
             let in_flight = rollout.in_flight.iter().copied().filter(is_ours);
-            in_flight.filter_map(|node| rollout.check_of(state, node))
+            in_flight.filter_map(|node| due_check(state, rollout, node))
         },
     )
 }
 
-impl Rollout {
-    /// What it waits for; none once it has ended.
-    #[must_use]
-    pub fn waiting_on(&self, state: &State) -> Option<WaitingOn> {
-        let Some(node) = self.in_flight.iter().find_map(|id| state.node(*id)) else {
-            let what = if self.standing == Standing::Running {
-                "the release of its nodes after a restore".to_owned()
-            } else {
-                format!("somebody to resume or abort it: it is {}", self.standing.as_str())
-            };
-            let waits = WaitingOn { what, since: self.since, until: None };
-            return (!self.standing.is_final()).then_some(waits);
+/// What it waits for; none once it has ended.
+#[must_use]
+pub fn waiting_on(state: &State, rollout: &Rollout) -> Option<WaitingOn> {
+    let Some(node) = rollout.in_flight.iter().find_map(|id| state.node(*id)) else {
+        let what = if rollout.standing == Standing::Running {
+            "the release of its nodes after a restore".to_owned()
+        } else {
+            format!("somebody to resume or abort it: it is {}", rollout.standing.as_str())
         };
-        let (what, since, until) = match self.check_of(state, node.id) {
-            Some(check) => (check.kind.awaited(), node.provision.since, Some(check.until)),
-            None => match waiting_on(state, node) {
-                Some(waits) => (waits.what, waits.since, waits.until),
-                None => ("its end".to_owned(), node.provision.since, None),
-            },
-        };
-        let others = match self.in_flight.len() - 1 {
-            0 => String::new(),
-            others => format!(", and {others} others"),
-        };
-        let what = format!("node {}, which waits for {what}{others}", node.label());
-        Some(WaitingOn { what, since, until })
-    }
+        let waits = WaitingOn { what, since: rollout.since, until: None };
+        return (!rollout.standing.is_final()).then_some(waits);
+    };
+    let (what, since, until) = match due_check(state, rollout, node.id) {
+        Some(check) => (check.kind.awaited(), node.provision.since, Some(check.until)),
+        None => match effects::waiting_on(state, node) {
+            Some(waits) => (waits.what, waits.since, waits.until),
+            None => ("its end".to_owned(), node.provision.since, None),
+        },
+    };
+    let others = match rollout.in_flight.len() - 1 {
+        0 => String::new(),
+        others => format!(", and {others} others"),
+    };
+    let what = format!("node {}, which waits for {what}{others}", node.label());
+    Some(WaitingOn { what, since, until })
 }

@@ -53,7 +53,7 @@ impl<'a> Followers<'a> {
 
     /// Sorted indexes of the followers whose share has the subject.
     fn of(&self, state: &State, subject: &Subject) -> Vec<usize> {
-        let Workers::Named(workers) = state.workers(subject) else {
+        let Workers::Named(workers) = workers(state, subject) else {
             return (0..self.all.len()).collect();
         };
         let named = |name: Option<&ConductorId>| {
@@ -101,7 +101,7 @@ pub fn deltas(
     };
     let mut receivers: HashMap<Subject, Vec<usize>> = HashMap::new();
     for subject in subjects {
-        for affected in std::iter::once(subject.clone()).chain(after.ports_of(subject)) {
+        for affected in std::iter::once(subject.clone()).chain(ports_of(after, subject)) {
             receivers.entry(affected).or_insert_with_key(&mut compare);
         }
     }
@@ -122,49 +122,47 @@ pub fn moves_ring(subjects: &[Subject]) -> bool {
     subjects.iter().any(|subject| matches!(subject, Subject::Conductor(_)))
 }
 
-impl State {
-    /// The follower's share of this state.
-    #[must_use]
-    pub fn share(&self, follower: &Follower) -> Self {
-        let followers = Followers::new(std::slice::from_ref(follower));
-        self.part(self.subjects().filter(|subject| !followers.of(self, subject).is_empty()))
-    }
-
-    fn workers(&self, subject: &Subject) -> Workers<'_> {
-        let of_node = |id: NodeId| {
-            self.node(id).map_or([None; 2], |node| [self.owner(node), busy_claimant(self, node)])
-        };
-        match subject {
-            Subject::Cluster | Subject::Conductor(_) | Subject::InspectionRule(_) => Workers::All,
-            Subject::Rollout(id)
-                if self.rollout(*id).is_some_and(|it| it.spec.health_check.is_some()) =>
-            {
-                Workers::All
-            }
-            Subject::Node(id) => Workers::Named(of_node(*id)),
-            Subject::Port(id) => Workers::Named(
-                self.ports.get(*id).map_or([None; 2], |port| of_node(port.spec.node)),
-            ),
-            Subject::Portgroup(_)
-            | Subject::VolumeTarget(_)
-            | Subject::VolumeConnector(_)
-            | Subject::Chassis(_)
-            | Subject::Allocation(_)
-            | Subject::Template(_)
-            | Subject::Rollout(_) => Workers::Named([None; 2]),
-        }
-    }
-
-    /// The ports of a node, which move with it.
-    fn ports_of(&self, subject: &Subject) -> impl Iterator<Item = Subject> {
-        let node = if let Subject::Node(id) = subject { Some(*id) } else { None };
-        node.into_iter().flat_map(|node| self.ports.of(node)).map(|port| Subject::Port(port.id))
-    }
-}
-
 /// The conductor whose reports about a node would still be accepted, even if it is offline. A step that lost sight of its node
 /// would report a failure.
 fn busy_claimant<'a>(state: &State, node: &'a Node) -> Option<&'a ConductorId> {
     let claim = node.claim.as_ref().filter(|claim| !claim.released)?;
     effects::has_work(state, node).then_some(&claim.conductor)
+}
+
+/// The follower's share of a state.
+#[must_use]
+pub fn share(state: &State, follower: &Follower) -> State {
+    let followers = Followers::new(std::slice::from_ref(follower));
+    state.part(state.subjects().filter(|subject| !followers.of(state, subject).is_empty()))
+}
+
+fn workers<'a>(state: &'a State, subject: &Subject) -> Workers<'a> {
+    let of_node = |id: NodeId| {
+        state.node(id).map_or([None; 2], |node| [state.owner(node), busy_claimant(state, node)])
+    };
+    match subject {
+        Subject::Cluster | Subject::Conductor(_) | Subject::InspectionRule(_) => Workers::All,
+        Subject::Rollout(id)
+            if state.rollout(*id).is_some_and(|it| it.spec.health_check.is_some()) =>
+        {
+            Workers::All
+        }
+        Subject::Node(id) => Workers::Named(of_node(*id)),
+        Subject::Port(id) => {
+            Workers::Named(state.ports.get(*id).map_or([None; 2], |port| of_node(port.spec.node)))
+        }
+        Subject::Portgroup(_)
+        | Subject::VolumeTarget(_)
+        | Subject::VolumeConnector(_)
+        | Subject::Chassis(_)
+        | Subject::Allocation(_)
+        | Subject::Template(_)
+        | Subject::Rollout(_) => Workers::Named([None; 2]),
+    }
+}
+
+/// The ports of a node, which move with it.
+fn ports_of(state: &State, subject: &Subject) -> impl Iterator<Item = Subject> {
+    let node = if let Subject::Node(id) = subject { Some(*id) } else { None };
+    node.into_iter().flat_map(|node| state.ports.of(node)).map(|port| Subject::Port(port.id))
 }

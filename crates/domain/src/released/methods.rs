@@ -1,11 +1,20 @@
 //! Released methods that would make their type import a later layer, or that nothing needs now.
 
+use crate::machine::rules::network;
+use crate::machine::rules::rollout::stages;
 use crate::machine::{Command, EventRecord, State, StoredParts};
 use crate::model::EventHash;
+use crate::model::Problem;
 use crate::model::Rejection;
 use crate::model::erasure::ChainedReport;
 use crate::model::ids::NodeId;
+use crate::model::network::{Backend, Network};
+use crate::model::node::Node;
+use crate::model::rollout::{Rollout, Stage};
+use crate::queries::effects::WaitingOn;
 use crate::queries::preview::{self, Preview};
+use crate::queries::rollout;
+use crate::queries::share::{self, Follower};
 
 impl State {
     /// Does nothing.
@@ -18,6 +27,12 @@ impl State {
     /// The command's rejection.
     pub fn preview(&self, command: &Command) -> Result<Preview, Rejection> {
         preview::preview(self, command)
+    }
+
+    /// See [`share::share`].
+    #[must_use]
+    pub fn share(&self, follower: &Follower) -> Self {
+        share::share(self, follower)
     }
 
     /// A view of the private parts of a node's record.
@@ -33,5 +48,49 @@ impl ChainedReport {
     #[must_use]
     pub fn of(record: &EventRecord, hash: EventHash) -> Option<Self> {
         record.erase_report(hash)
+    }
+}
+
+impl Rollout {
+    /// See [`stages`].
+    pub fn stages<'a>(
+        &'a self,
+        state: &'a State,
+    ) -> impl Iterator<Item = (NodeId, Stage, &'a str)> {
+        stages(state, self)
+    }
+
+    /// See [`rollout::waiting_on`].
+    #[must_use]
+    pub fn waiting_on(&self, state: &State) -> Option<WaitingOn> {
+        rollout::waiting_on(state, self)
+    }
+}
+
+impl Backend {
+    /// See [`network::service_networks`].
+    pub fn service_networks(self, state: &State, node: &Node) -> impl Iterator<Item = String> {
+        network::service_networks(state, node, self)
+    }
+
+    /// See [`network::configured_network`].
+    ///
+    /// # Errors
+    /// A [`Problem`] that names the missing setting.
+    pub fn network(
+        self,
+        state: &State,
+        node: &Node,
+        network: Network,
+    ) -> Result<(String, String), Problem> {
+        network::configured_network(state, node, self, network)
+    }
+
+    /// See [`network::service_url`].
+    ///
+    /// # Errors
+    /// A [`Problem`] that names the missing setting.
+    pub fn url(self, state: &State) -> Result<String, Problem> {
+        network::service_url(state, self)
     }
 }

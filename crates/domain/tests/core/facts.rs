@@ -17,6 +17,7 @@ use uuid::Uuid;
 
 use crate::standby::{bind, deploy, fail, provided};
 use crate::world::{World, deployment, node_id};
+use bessemer_domain::queries::preview::preview;
 
 pub(crate) fn observe(world: &mut World, observation: Observation) {
     world.expect(CommandBody::Observe {
@@ -82,7 +83,7 @@ fn previewed_rebuild(world: &World) -> CommandBody {
         world.state.now(),
         rebuild(deployment(), |_| ()),
     );
-    let preview = world.state.preview(&command).unwrap();
+    let preview = preview(&world.state, &command).unwrap();
     let fates: Vec<_> =
         preview.disks.iter().map(|(disk, fate)| (disk.serial.as_str(), fate.as_str())).collect();
     assert_eq!((fates, preview.boots), (vec![("ROOT", "written"), ("DATA", "kept")], 2));

@@ -13,6 +13,7 @@ use crate::facts::observe;
 use crate::rollouts::{create, fleet, id, spec};
 use crate::standby::{deploy, fail, provided};
 use crate::world::{World, deployment, ramdisk, resolved};
+use bessemer_domain::machine::rules::rollout;
 
 /// The first of three nodes is the canary.
 fn rolling() -> (World, Vec<NodeId>) {
@@ -25,7 +26,7 @@ fn rolling() -> (World, Vec<NodeId>) {
 }
 
 fn stages(world: &World) -> Vec<Stage> {
-    world.state.rollout(id(1)).unwrap().stages(&world.state).map(|it| it.1).collect()
+    rollout::stages(&world.state, world.state.rollout(id(1)).unwrap()).map(|it| it.1).collect()
 }
 
 pub(crate) fn restore(world: &mut World) {

@@ -17,6 +17,8 @@ use serde_json::json;
 use uuid::Uuid;
 
 use crate::world::{World, deployment};
+use bessemer_domain::machine::rules::rollout::stages;
+use bessemer_domain::queries::rollout;
 
 /// Machines that are available, `m0` and on.
 pub(crate) fn fleet(count: usize) -> (World, Vec<NodeId>) {
@@ -312,7 +314,7 @@ fn a_machine_is_done_once_it_is_well() {
     assert_eq!(check.kind, by_url(&format!("http://m0.example/{}", nodes[0])));
     let node = world.state.node(nodes[0]).unwrap();
     assert_eq!(check.until.since(node.provision.since).as_secs(), 60);
-    let stage = rollout(&world).stages(&world.state).next().unwrap().1;
+    let stage = stages(&world.state, rollout(&world)).next().unwrap().1;
     assert_eq!((stage, begun(&world).len()), (Stage::Checking, 1));
     let waits = rollout(&world).waiting_on(&world.state).unwrap();
     assert!(waits.what.contains("http://m0.example/") && waits.until == Some(check.until));
@@ -478,7 +480,7 @@ fn check(world: &World) {
         Standing::Completed => assert_eq!((in_flight, rollout.pending()), (0, 0)),
         Standing::Paused | Standing::Stopped(_) | Standing::Aborted => {}
     }
-    let waits = rollout.waiting_on(&world.state);
+    let waits = rollout::waiting_on(&world.state, rollout);
     let is_over = rollout.standing.is_final() && in_flight == 0;
     assert_eq!(waits.is_none(), is_over, "it says what it waits for: {rollout:?}");
 }

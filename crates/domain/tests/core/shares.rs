@@ -55,7 +55,12 @@ fn check(whole: &State, share: &State, follower: &Follower) {
         stored["now"].take();
         stored
     };
-    assert_eq!(stored(share), stored(&whole.share(follower)), "{follower:?} at {:?}", whole.tip());
+    assert_eq!(
+        stored(share),
+        stored(&bessemer_domain::queries::share::share(whole, follower)),
+        "{follower:?} at {:?}",
+        whole.tip()
+    );
     let Some(conductor) = whole.conductor(&follower.conductor) else { return };
     let work = |state: &State, id| {
         let effect =

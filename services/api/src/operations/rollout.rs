@@ -20,6 +20,7 @@ use crate::operations::project;
 
 use crate::operations::reference::{NodeReference, new_id};
 use crate::operations::template::add_steps_of_traits;
+use bessemer_domain::machine::rules::rollout::stages;
 
 impl Api {
     pub(crate) async fn plan_rollout(
@@ -287,7 +288,7 @@ impl Api {
             let kind = found.spec.health_check.as_ref().map(|check| &check.kind);
             let asks = || {
                 kind == Some(&HealthCheckKind::CallBack {})
-                    && found.stages(state).any(|it| it.0 == node)
+                    && stages(state, found).any(|it| it.0 == node)
             };
             if caller.project.is_some() && !asks() {
                 return Err(Failure::not_found("rollout", &request.rollout));
@@ -301,7 +302,7 @@ impl Api {
         self.submit(caller, body).await?;
         let state = self.ledger.state();
         let found = find(&state, &rollout.to_string())?;
-        let stage = found.stages(&state).find(|(its, ..)| *its == node);
+        let stage = stages(&state, found).find(|(its, ..)| *its == node);
         let stage = stage.ok_or_else(|| Failure::not_found("node", &request.node))?;
         Ok(rollout::node_to_proto(&state, stage))
     }

@@ -64,7 +64,10 @@ impl Api {
             .map_err(|_| Failure::Stopping)?;
         let state = state.await.map_err(|_| Failure::Stopping)?;
         let end = end_of_change(&state);
-        let share = spawn_blocking(move || gained(&state.share(&follower))).await;
+        let share = spawn_blocking(move || {
+            gained(&bessemer_domain::queries::share::share(&state, &follower))
+        })
+        .await;
         let share = share.map_err(|error| unencoded(&error))?.map_err(|error| unencoded(&error))?;
         let updates =
             iter(share).chain(iter([end])).chain(ReceiverStream::new(changes).flat_map(iter));

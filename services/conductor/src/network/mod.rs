@@ -16,6 +16,7 @@ pub use self::options::{NeutronConfig, Options, SwitchServiceConfig};
 use self::switch_service::SwitchService;
 use crate::cluster::Cluster;
 use crate::cluster::epoch::Epoch;
+use bessemer_domain::machine::rules::network::service_url;
 
 /// A call that has not had its effect.
 #[derive(Debug, thiserror::Error)]
@@ -67,7 +68,7 @@ impl<'a> Call<'a> {
     }
 
     fn url(&self) -> Result<String, NetworkError> {
-        self.read(|state| self.backend.url(state))
+        self.read(|state| service_url(state, self.backend))
     }
 }
 

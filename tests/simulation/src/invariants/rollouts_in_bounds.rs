@@ -10,6 +10,7 @@ use bessemer_domain::rollout::{Rollout, Standing};
 use bessemer_domain::{Event, SealedEvent, State};
 
 use super::{Verdict, Violation};
+use bessemer_domain::queries::rollout;
 
 const NAME: &str = "rollouts_in_bounds";
 
@@ -50,7 +51,7 @@ fn in_bounds(state: &State, rollout: &Rollout) -> Verdict {
         return broken("nothing will ever move it");
     }
     let is_over = rollout.standing.is_final() && in_flight == 0;
-    let waits = rollout.waiting_on(state).filter(|waits| !waits.what.is_empty());
+    let waits = rollout::waiting_on(state, rollout).filter(|waits| !waits.what.is_empty());
     if waits.is_none() && !is_over {
         return broken("does not say what it waits for");
     }

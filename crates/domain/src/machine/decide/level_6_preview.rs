@@ -9,6 +9,7 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 
 use crate::machine::rules::cleaning::is_cleaned;
+use crate::machine::rules::network::add_network_steps;
 use crate::machine::{Event, State, Subject};
 use crate::model::disks::selected;
 use crate::model::node::{
@@ -94,7 +95,7 @@ fn plans(state: &State, node: &Node) -> Vec<Plan> {
     let cleaning = cleans.then(|| state.cleaning_plan(plan.id, node));
     let pending = node.pending_deployment().map(|it| Plan::deploy(it.id, &it.spec));
     let mut plans: Vec<_> = [plan.clone()].into_iter().chain(cleaning).chain(pending).collect();
-    plans.iter_mut().for_each(|plan| plan.add_network_steps(state, node));
+    plans.iter_mut().for_each(|plan| add_network_steps(state, node, plan));
     plans
 }
 

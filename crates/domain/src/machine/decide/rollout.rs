@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Decision, conductor, known, occupant, provision};
-use crate::machine::rules::rollout::Next;
+use crate::machine::rules::rollout::{Next, due_check, next_move, node_result, stages};
 use crate::machine::{Event, State, Subject};
 use crate::model::ids::{ConductorId, Incarnation, NodeId, RolloutId};
 use crate::model::node::{Node, Verb};
@@ -137,7 +137,7 @@ pub(super) fn report_health(
 ) -> Decision {
     let (rollout, known) = (known_rollout(state, id)?, known(state, node)?);
     conductor::check_owner(state, known, conductor, incarnation)?;
-    if rollout.check_of(state, node).is_none() {
+    if due_check(state, rollout, node).is_none() {
         let reason = format!("is not being checked for rollout {}", rollout.label());
         return Err(Invalid::new("node", &known.label(), reason).into());
     }
@@ -159,7 +159,7 @@ pub(super) fn call_back(
         let reason = "has no health check by call-back";
         return Err(Invalid::new("rollout", &rollout.label(), reason).into());
     }
-    let Some((_, stage, _)) = rollout.stages(state).find(|(its, ..)| *its == node) else {
+    let Some((_, stage, _)) = stages(state, rollout).find(|(its, ..)| *its == node) else {
         let reason = format!("is not in rollout {}", rollout.label());
         return Err(Invalid::new("node", &known.label(), reason).into());
     };
@@ -186,12 +186,12 @@ pub(crate) fn follow(
 ) -> Vec<(Subject, Event)> {
     let of = |event| (Subject::Rollout(rollout.id), event);
     if let Some(node) = node.filter(|node| rollout.in_flight.contains(node))
-        && let Some(end) = rollout.end_of(state, node)
+        && let Some(end) = node_result(state, rollout, node)
     {
         return vec![of(Event::RolloutNodeEnded { node, failure: end.err() })];
     }
     let moved = |standing| vec![of(Event::RolloutStateChanged { standing })];
-    match rollout.next(state) {
+    match next_move(state, rollout) {
         Next::Begin(node) => begin(state, rollout, node),
         Next::Stop(reason) => moved(Standing::Stopped(reason)),
         Next::Complete => moved(Standing::Completed),

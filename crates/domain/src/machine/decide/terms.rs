@@ -2,8 +2,8 @@
 
 use super::{Decision, known};
 use crate::machine::{Event, State, Subject};
-use crate::model::node::{Deployment, Disk, DiskHints, Node};
-use crate::model::order::{Part, Terms};
+use crate::model::node::{DeployInterface, Deployment, Disk, DiskHints, ImageDownloadSource, Node};
+use crate::model::order::{Content, Part, Terms};
 use crate::model::{Invalid, Topic};
 
 pub(super) fn apply(state: &State, terms: &Terms, mut events: Vec<(Subject, Event)>) -> Decision {
@@ -29,7 +29,9 @@ pub(super) fn apply(state: &State, terms: &Terms, mut events: Vec<(Subject, Even
                 let reason = "got another deployment while this request was checked; review it";
                 return Err(Invalid::new("node", &node.label(), reason).into());
             }
-            added.extend(terms.content.pin(node, deployment).map(|event| (subject.clone(), event)));
+            added.extend(
+                pin_content(&terms.content, node, deployment).map(|event| (subject.clone(), event)),
+            );
             if let message @ Some(_) = terms.first_boot_warning.clone() {
                 added.push((
                     subject.clone(),
@@ -97,4 +99,27 @@ fn resolved_for_rollout(
     let mut terms = Box::new(known.clone());
     terms.content.learn(node, result);
     (*terms != known).then_some((Subject::Rollout(rollout), Event::RolloutTermsRecorded { terms }))
+}
+
+/// Makes a new deployment one of this content.
+fn pin_content(content: &Content, node: &Node, deployment: &mut Deployment) -> Option<Event> {
+    let spec = &mut deployment.spec;
+    if let (Some(image), Some(checksum)) = (&mut spec.image, &content.checksum) {
+        if spec.deploy_interface == DeployInterface::Direct
+            && spec.image_download_source == ImageDownloadSource::Http
+        {
+            // The agent verifies only after the write, so the checksum file is read again
+            // before.
+            return Some(Event::SourceResolved { checksum: checksum.clone() });
+        }
+        image.checksum = Some(checksum.clone());
+    }
+    if spec.deploy_interface == DeployInterface::Bootc {
+        deployment.container.clone_from(&content.container);
+    } else if [DeployInterface::Direct, DeployInterface::Ansible].contains(&spec.deploy_interface)
+        && spec.image_download_source == ImageDownloadSource::Local
+    {
+        deployment.image = content.image_for(node, spec).cloned();
+    }
+    None
 }

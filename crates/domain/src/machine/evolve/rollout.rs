@@ -30,35 +30,33 @@ impl State {
             self.indexes.rolling.remove(&(node, id));
         }
         if let Some(rollout) = self.rollouts.get_mut(&id) {
-            rollout.fold(&record.event, record.at);
+            fold_progress(rollout, &record.event, record.at);
             rollout.version = record.sequence;
             rollout.updated_at = record.at;
         }
     }
 }
 
-impl Rollout {
-    fn fold(&mut self, event: &Event, at: Timestamp) {
-        if let Event::RolloutNodeBegun { node } = event {
-            self.begun += 1;
-            self.in_flight.insert(*node);
+fn fold_progress(rollout: &mut Rollout, event: &Event, at: Timestamp) {
+    if let Event::RolloutNodeBegun { node } = event {
+        rollout.begun += 1;
+        rollout.in_flight.insert(*node);
+    }
+    if let Event::RolloutNodeEnded { node, failure } = event {
+        rollout.in_flight.remove(node);
+        let failure = failure.clone().map(|reason| NotDeployed { node: *node, reason });
+        rollout.failures.extend(failure);
+    }
+    if let Event::RolloutNodeSkipped { node, reason } = event {
+        let plan = Arc::make_mut(&mut rollout.plan);
+        plan.nodes.retain(|other| other != node);
+        plan.skipped.push(NotDeployed { node: *node, reason: reason.clone() });
+    }
+    if let Event::RolloutStateChanged { standing } = event {
+        if *standing == Standing::Running {
+            rollout.pardoned = rollout.failures.len();
         }
-        if let Event::RolloutNodeEnded { node, failure } = event {
-            self.in_flight.remove(node);
-            let failure = failure.clone().map(|reason| NotDeployed { node: *node, reason });
-            self.failures.extend(failure);
-        }
-        if let Event::RolloutNodeSkipped { node, reason } = event {
-            let plan = Arc::make_mut(&mut self.plan);
-            plan.nodes.retain(|other| other != node);
-            plan.skipped.push(NotDeployed { node: *node, reason: reason.clone() });
-        }
-        if let Event::RolloutStateChanged { standing } = event {
-            if *standing == Standing::Running {
-                self.pardoned = self.failures.len();
-            }
-            self.standing = standing.clone();
-            self.since = at;
-        }
+        rollout.standing = standing.clone();
+        rollout.since = at;
     }
 }

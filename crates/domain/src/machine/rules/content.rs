@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use crate::machine::{Event, State, Subject};
 use crate::model::ids::RolloutId;
-use crate::model::node::{DeployInterface, Deployment, ImageDownloadSource, Node, ResolvedImage};
+use crate::model::node::{Node, ResolvedImage};
 use crate::model::order::{Content, Terms};
 
 impl State {
@@ -71,31 +71,5 @@ impl State {
         let first = (node.id, RolloutId::new(Uuid::nil()));
         let (_, id) = self.indexes.rolling.range(first..).next().filter(|it| it.0 == node.id)?;
         Some((*id, self.rollout_terms.get(id).cloned().unwrap_or_default()))
-    }
-}
-
-impl Content {
-    /// Makes a new deployment one of this content.
-    pub(crate) fn pin(&self, node: &Node, deployment: &mut Deployment) -> Option<Event> {
-        let spec = &mut deployment.spec;
-        if let (Some(image), Some(checksum)) = (&mut spec.image, &self.checksum) {
-            if spec.deploy_interface == DeployInterface::Direct
-                && spec.image_download_source == ImageDownloadSource::Http
-            {
-                // The agent verifies only after the write, so the checksum file is read again
-                // before.
-                return Some(Event::SourceResolved { checksum: checksum.clone() });
-            }
-            image.checksum = Some(checksum.clone());
-        }
-        if spec.deploy_interface == DeployInterface::Bootc {
-            deployment.container.clone_from(&self.container);
-        } else if [DeployInterface::Direct, DeployInterface::Ansible]
-            .contains(&spec.deploy_interface)
-            && spec.image_download_source == ImageDownloadSource::Local
-        {
-            deployment.image = self.image_for(node, spec).cloned();
-        }
-        None
     }
 }

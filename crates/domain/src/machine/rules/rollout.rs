@@ -34,97 +34,99 @@ pub struct DueCheck {
     pub until: Timestamp,
 }
 
-impl Rollout {
-    /// What must happen next, once all that has ended is noted.
-    pub(crate) fn next(&self, state: &State) -> Next {
-        match (&self.standing, self.plan.nodes.get(self.begun)) {
-            (Standing::Running | Standing::Paused, None) if self.in_flight.is_empty() => {
-                Next::Complete
-            }
-            (Standing::Running, Some(node)) => match self.too_much_failed(state) {
-                Some(reason) => Next::Stop(reason),
-                None if self.room() > 0 && !state.is_held(*node) => Next::Begin(*node),
-                None => Next::Wait,
-            },
-            (_, _) => Next::Wait,
+/// What must happen next, once all that has ended is noted.
+pub(crate) fn next_move(state: &State, rollout: &Rollout) -> Next {
+    match (&rollout.standing, rollout.plan.nodes.get(rollout.begun)) {
+        (Standing::Running | Standing::Paused, None) if rollout.in_flight.is_empty() => {
+            Next::Complete
         }
+        (Standing::Running, Some(node)) => match reason_to_stop(state, rollout) {
+            Some(reason) => Next::Stop(reason),
+            None if free_slots(rollout) > 0 && !state.is_held(*node) => Next::Begin(*node),
+            None => Next::Wait,
+        },
+        (_, _) => Next::Wait,
     }
+}
 
-    /// How many more may begin now. The canary comes alone; then no more are in flight than one above those that have succeeded:
-    /// each wave may be twice the one before, up to the limit.
-    fn room(&self) -> usize {
-        let limits = self.spec.limits;
-        let (canary, succeeded) = (limits.canary as usize, self.succeeded());
-        let width = if succeeded < canary { canary - succeeded } else { succeeded + 1 };
-        width.min(limits.max_in_flight as usize).saturating_sub(self.in_flight.len())
+/// How many more may begin now. The canary comes alone; then no more are in flight than one above those that have succeeded:
+/// each wave may be twice the one before, up to the limit.
+fn free_slots(rollout: &Rollout) -> usize {
+    let limits = rollout.spec.limits;
+    let (canary, succeeded) = (limits.canary as usize, rollout.succeeded());
+    let width = if succeeded < canary { canary - succeeded } else { succeeded + 1 };
+    width.min(limits.max_in_flight as usize).saturating_sub(rollout.in_flight.len())
+}
+
+fn reason_to_stop(state: &State, rollout: &Rollout) -> Option<String> {
+    let limits = rollout.spec.limits;
+    let (failed, total) = (rollout.failures.len() - rollout.pardoned, rollout.plan.nodes.len());
+    let newest = rollout.failures.last().filter(|_| failed > 0)?;
+    let why = if rollout.succeeded() < limits.canary as usize {
+        "the canary failed".to_owned()
+    } else if failed > limits.failures_allowed(total) {
+        let percent = limits.max_failed_percent;
+        format!("{failed} of {total} nodes failed, more than {percent} %")
+    } else {
+        return None;
+    };
+    let node = state.node(newest.node);
+    let node = node.map_or_else(|| newest.node.to_string(), |node| node.label());
+    Some(format!("{why}; the last one, {node}: {}", newest.reason))
+}
+
+/// How the turn of a machine in flight has ended; none while it goes on.
+pub(crate) fn node_result(
+    state: &State,
+    rollout: &Rollout,
+    id: NodeId,
+) -> Option<Result<(), String>> {
+    use ProvisionState::{Active, DeployHold, Deploying, WaitCallBack};
+    let Some(node) = state.node(id) else { return Some(Err("was deleted".to_owned())) };
+    let held = node.deployment.as_ref().map(|deployment| deployment.id);
+    if held != Some(rollout.deployment_of(id)) {
+        return Some(Err("was taken: it was given something else to do".to_owned()));
     }
+    let at = node.provision.state;
+    if [Deploying, WaitCallBack, DeployHold].contains(&at) {
+        None
+    } else if at == Active {
+        rollout.spec.health_check.is_none().then_some(Ok(()))
+    } else {
+        Some(Err(node.last_error.clone().unwrap_or_else(|| format!("is `{at}`"))))
+    }
+}
 
-    fn too_much_failed(&self, state: &State) -> Option<String> {
-        let limits = self.spec.limits;
-        let (failed, total) = (self.failures.len() - self.pardoned, self.plan.nodes.len());
-        let newest = self.failures.last().filter(|_| failed > 0)?;
-        let why = if self.succeeded() < limits.canary as usize {
-            "the canary failed".to_owned()
-        } else if failed > limits.failures_allowed(total) {
-            let percent = limits.max_failed_percent;
-            format!("{failed} of {total} nodes failed, more than {percent} %")
-        } else {
-            return None;
+/// How far each machine is, and why it is not done where there is a reason.
+pub fn stages<'a>(
+    state: &'a State,
+    rollout: &'a Rollout,
+) -> impl Iterator<Item = (NodeId, Stage, &'a str)> {
+    let failures: BTreeMap<_, _> =
+        rollout.failures.iter().map(|failure| (failure.node, failure.reason.as_str())).collect();
+    let taking_part = rollout.plan.nodes.iter().enumerate().map(move |(place, node)| {
+        let (stage, reason) = match failures.get(node) {
+            Some(reason) => (Stage::Failed, *reason),
+            None if place >= rollout.begun => (Stage::Pending, ""),
+            None if !rollout.in_flight.contains(node) => (Stage::Succeeded, ""),
+            None if due_check(state, rollout, *node).is_some() => (Stage::Checking, ""),
+            None => (Stage::Deploying, ""),
         };
-        let node = state.node(newest.node);
-        let node = node.map_or_else(|| newest.node.to_string(), |node| node.label());
-        Some(format!("{why}; the last one, {node}: {}", newest.reason))
-    }
+        (*node, stage, reason)
+    });
+    let skipped = rollout.plan.skipped.iter();
+    taking_part.chain(skipped.map(|it| (it.node, Stage::Skipped, it.reason.as_str())))
+}
 
-    /// How the turn of a machine in flight has ended; none while it goes on.
-    pub(crate) fn end_of(&self, state: &State, id: NodeId) -> Option<Result<(), String>> {
-        use ProvisionState::{Active, DeployHold, Deploying, WaitCallBack};
-        let Some(node) = state.node(id) else { return Some(Err("was deleted".to_owned())) };
-        let held = node.deployment.as_ref().map(|deployment| deployment.id);
-        if held != Some(self.deployment_of(id)) {
-            return Some(Err("was taken: it was given something else to do".to_owned()));
-        }
-        let at = node.provision.state;
-        if [Deploying, WaitCallBack, DeployHold].contains(&at) {
-            None
-        } else if at == Active {
-            self.spec.health_check.is_none().then_some(Ok(()))
-        } else {
-            Some(Err(node.last_error.clone().unwrap_or_else(|| format!("is `{at}`"))))
-        }
+/// The check that a machine in flight is to pass; none before it is `active`, or without one.
+pub(crate) fn due_check(state: &State, rollout: &Rollout, id: NodeId) -> Option<DueCheck> {
+    let check = rollout.spec.health_check.as_ref()?;
+    let node = state.node(id).filter(|_| rollout.in_flight.contains(&id))?;
+    let is_ours = node.deployment.as_ref().is_some_and(|it| it.id == rollout.deployment_of(id));
+    if !is_ours || node.provision.state != ProvisionState::Active {
+        return None;
     }
-
-    /// How far each machine is, and why it is not done where there is a reason.
-    pub fn stages<'a>(
-        &'a self,
-        state: &'a State,
-    ) -> impl Iterator<Item = (NodeId, Stage, &'a str)> {
-        let failures: BTreeMap<_, _> =
-            self.failures.iter().map(|failure| (failure.node, failure.reason.as_str())).collect();
-        let taking_part = self.plan.nodes.iter().enumerate().map(move |(place, node)| {
-            let (stage, reason) = match failures.get(node) {
-                Some(reason) => (Stage::Failed, *reason),
-                None if place >= self.begun => (Stage::Pending, ""),
-                None if !self.in_flight.contains(node) => (Stage::Succeeded, ""),
-                None if self.check_of(state, *node).is_some() => (Stage::Checking, ""),
-                None => (Stage::Deploying, ""),
-            };
-            (*node, stage, reason)
-        });
-        let skipped = self.plan.skipped.iter();
-        taking_part.chain(skipped.map(|it| (it.node, Stage::Skipped, it.reason.as_str())))
-    }
-
-    /// The check that a machine in flight is to pass; none before it is `active`, or without one.
-    pub(crate) fn check_of(&self, state: &State, id: NodeId) -> Option<DueCheck> {
-        let check = self.spec.health_check.as_ref()?;
-        let node = state.node(id).filter(|_| self.in_flight.contains(&id))?;
-        let is_ours = node.deployment.as_ref().is_some_and(|it| it.id == self.deployment_of(id));
-        if !is_ours || node.provision.state != ProvisionState::Active {
-            return None;
-        }
-        let limit = std::time::Duration::from_secs(check.limit_seconds.into());
-        let (kind, until) = (check.kind.of(node), node.provision.since + limit);
-        Some(DueCheck { rollout: self.id, node: id, kind, until })
-    }
+    let limit = std::time::Duration::from_secs(check.limit_seconds.into());
+    let (kind, until) = (check.kind.of(node), node.provision.since + limit);
+    Some(DueCheck { rollout: rollout.id, node: id, kind, until })
 }

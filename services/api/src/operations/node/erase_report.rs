@@ -63,8 +63,8 @@ impl Api {
             return Ok(None);
         };
         let record = filter::record(stored)?;
-        let mut found = ChainedReport::of(&record, stored.hash)
-            .filter(|_| record.subject == Subject::Node(node));
+        let mut found =
+            record.erase_report(stored.hash).filter(|_| record.subject == Subject::Node(node));
         found.iter_mut().for_each(|it| it.is_outdated = true);
         Ok(found)
     }

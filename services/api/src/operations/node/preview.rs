@@ -14,6 +14,7 @@ use crate::operations::deployment::preflight::refusal;
 use crate::operations::lookup::conductor_address;
 use crate::operations::project;
 use crate::upstream::conductors;
+use bessemer_domain::queries::preview::preview;
 
 const BMC_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -38,7 +39,7 @@ impl Api {
         } else {
             None
         };
-        let mut preview = state.preview(&self.sealed(Caller::once(String::new()), body)?)?;
+        let mut preview = preview(&state, &self.sealed(Caller::once(String::new()), body)?)?;
         for plan in &preview.plans {
             match readiness::check_order(&state, &preview.node, plan, self.ramdisks(&state, node)) {
                 // The conductor first asks the BMC for a system UUID.

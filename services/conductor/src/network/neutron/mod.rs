@@ -16,6 +16,7 @@ use uuid::Uuid;
 use self::api::{Api, Network, Port};
 use super::endpoint::InFlight;
 use super::{Call, NetworkError, Networks, NeutronConfig, unsupported};
+use bessemer_domain::machine::rules::network::{configured_network, service_networks};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -54,7 +55,7 @@ impl Neutron {
         }
         let network = self.network(call, &port.network_id).await?;
         let is_service = call.cluster.replica.look(|state| {
-            let mut names = call.backend.service_networks(state, call.node);
+            let mut names = service_networks(state, call.node, call.backend);
             names.any(|name| name == network.name || name.eq_ignore_ascii_case(&network.id))
         });
         if is_service && call.backend.separates() {
@@ -213,7 +214,8 @@ impl Networks for Neutron {
         let networks: Vec<_> = call.node.plan.iter().flat_map(|plan| plan.networks()).collect();
         let uses_vifs = |it: &network::Network| call.backend.uses_vifs_on(*it);
         for purpose in networks.iter().filter(|it| it.is_service() && !uses_vifs(it)) {
-            let (_, name) = call.read(|state| call.backend.network(state, call.node, *purpose))?;
+            let (_, name) =
+                call.read(|state| configured_network(state, call.node, call.backend, *purpose))?;
             self.network(call, &name).await?;
         }
         if networks.iter().any(uses_vifs) {

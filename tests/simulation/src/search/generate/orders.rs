@@ -15,6 +15,7 @@ use super::deployments::{deployment, steps};
 use super::resources::allocation;
 use crate::search::fleet::SLOTS;
 use crate::search::run::{Role, Run};
+use bessemer_domain::queries::preview::preview;
 
 const PARTS: [Part; 7] = [
     Part::RootDisk,
@@ -235,7 +236,7 @@ pub(super) fn with_terms(run: &mut Run) {
     };
     if run.chance(50) {
         let trial = run.command(Role::Operator, bound(&terms));
-        terms.expected = run.state.preview(&trial).ok().map(|preview| preview.facts);
+        terms.expected = preview(&run.state, &trial).ok().map(|preview| preview.facts);
         if run.chance(30) {
             super::nodes::update(run);
         }

@@ -5,7 +5,9 @@ mod vif;
 
 use std::collections::BTreeSet;
 
-use crate::machine::rules::network::{idle_vlan, placement, tenant_bindings};
+use crate::machine::rules::network::{
+    add_network_steps, check_new_system, check_placement, idle_vlan, placement, tenant_bindings,
+};
 use crate::machine::{Event, SealedEvent, State, Subject};
 use crate::model::Problem;
 use crate::model::ids::{CommandId, NodeId};
@@ -21,7 +23,7 @@ pub(crate) fn complete_plans(state: &State, events: &mut [(Subject, Event)]) {
         if let (Subject::Node(id), Event::PlanStarted { plan }) = (subject, event)
             && let Some(node) = state.node(*id)
         {
-            plan.add_network_steps(state, node);
+            add_network_steps(state, node, plan);
         }
     }
 }
@@ -40,9 +42,9 @@ pub(super) fn step_started(
     }
     let attachment = state.attachment(node.id);
     let target = placement(state, node, backend, network)?;
-    target.check(state, node, backend)?;
+    check_placement(state, node, backend, &target)?;
     if network == Network::Tenant && plan.kind == PlanKind::Deploy {
-        target.check_for_deployment(state, node, backend)?;
+        check_new_system(state, node, backend)?;
     }
     let runs_agent = match (&attachment.applied, &attachment.pending) {
         // The operator says that a system runs, whatever the backup has.
@@ -173,10 +175,10 @@ fn correct(state: &State, command: CommandId, node: &Node, has_request: bool) ->
         if is_under_way || is_settled(state, node, &target) {
             return Ok(None);
         }
-        target.check(state, node, backend)?;
+        check_placement(state, node, backend, &target)?;
         if backend == Backend::SwitchService && attachment.latest().is_none() {
             // Or the ports of an adopted system would go to the idle network.
-            target.check_for_deployment(state, node, backend)?;
+            check_new_system(state, node, backend)?;
         }
         start(state, command, node, backend, target, true).map(Some)
     });

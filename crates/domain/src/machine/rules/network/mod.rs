@@ -7,6 +7,8 @@ mod settings;
 mod vlans;
 
 pub(crate) use self::cables::{check_cables, checked_link};
-pub(crate) use self::placement::{placement, tenant_bindings};
+pub(crate) use self::placement::{check_new_system, check_placement, placement, tenant_bindings};
+pub(crate) use self::plan::add_network_steps;
 pub use self::plan::{check_deployment, check_plan};
+pub use self::settings::{configured_network, service_networks, service_url};
 pub(crate) use self::vlans::{check_site_vlan, check_tenant_port, idle_vlan};

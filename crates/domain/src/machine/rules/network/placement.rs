@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::settings::not_configured;
-use super::{check_cables, vlans};
+use super::{check_cables, configured_network, service_url, vlans};
 use crate::machine::State;
 use crate::model::network::{
     Backend, Binding, Link, Network, Placement, Switchport, Vif, is_same_port_name, is_unmanaged,
@@ -47,7 +47,7 @@ fn service_ports(
     backend: Backend,
     network: Network,
 ) -> Result<Vec<Binding>, Problem> {
-    let (_, name) = backend.network(state, node, network)?;
+    let (_, name) = configured_network(state, node, backend, network)?;
     let usable = specs(state, node).filter(|port| {
         port.pxe_enabled && (backend == Backend::Flat || !port.local_link_connection.is_empty())
     });
@@ -111,73 +111,70 @@ fn vif_binding(
     Ok(Binding::Vif { id: vif.id.clone(), address, profile })
 }
 
-impl Placement {
-    /// Checks that applying it harms no other node and no other tenant.
-    pub(crate) fn check(
-        &self,
-        state: &State,
-        node: &Node,
-        backend: Backend,
-    ) -> Result<(), Problem> {
-        backend.url(state)?;
-        if let Some(port) = specs(state, node).find(|port| port.is_smartnic) {
-            let address = port.address;
-            return Err(not_configured(format!(
-                "port {address} is a smart NIC, which is not supported; use the interface noop"
-            )));
-        }
-        if backend.separates() {
-            check_exclusive(state, node)?;
-        }
-        if backend == Backend::SwitchService && self.network == Network::Tenant {
-            vlans::check_tenant(state, node)?;
-        } else if backend == Backend::SwitchService {
-            vlans::check_vacant(state, node, self)?;
-        }
-        let is_agent_cut_off = self.network.is_service()
-            && self.network != Network::Inspection
-            && self.bindings.is_empty();
-        if is_agent_cut_off {
-            let missing = match backend {
-                Backend::SwitchService => "no port has a local_link_connection; inspect the node",
-                Backend::Neutron => "no port has pxe_enabled and a local_link_connection",
-                Backend::Flat => "it has no VIF, or no port with pxe_enabled",
-            };
-            let network = self.network;
-            return Err(not_configured(format!(
-                "the node cannot be put on the {network} network: {missing}"
-            )));
-        }
-        Ok(())
+/// Checks that applying it harms no other node and no other tenant.
+pub(crate) fn check_placement(
+    state: &State,
+    node: &Node,
+    backend: Backend,
+    target: &Placement,
+) -> Result<(), Problem> {
+    service_url(state, backend)?;
+    if let Some(port) = specs(state, node).find(|port| port.is_smartnic) {
+        let address = port.address;
+        return Err(not_configured(format!(
+            "port {address} is a smart NIC, which is not supported; use the interface noop"
+        )));
     }
+    if backend.separates() {
+        check_exclusive(state, node)?;
+    }
+    if backend == Backend::SwitchService && target.network == Network::Tenant {
+        vlans::check_tenant(state, node)?;
+    } else if backend == Backend::SwitchService {
+        vlans::check_vacant(state, node, target)?;
+    }
+    let is_agent_cut_off = target.network.is_service()
+        && target.network != Network::Inspection
+        && target.bindings.is_empty();
+    if is_agent_cut_off {
+        let missing = match backend {
+            Backend::SwitchService => "no port has a local_link_connection; inspect the node",
+            Backend::Neutron => "no port has pxe_enabled and a local_link_connection",
+            Backend::Flat => "it has no VIF, or no port with pxe_enabled",
+        };
+        let network = target.network;
+        return Err(not_configured(format!(
+            "the node cannot be put on the {network} network: {missing}"
+        )));
+    }
+    Ok(())
+}
 
-    /// The further checks for the network of a new system.
-    pub(crate) fn check_for_deployment(
-        &self,
-        state: &State,
-        node: &Node,
-        backend: Backend,
-    ) -> Result<(), Problem> {
-        let vifs = &state.attachment(node.id).vifs;
-        if let Some(vif) = vifs.iter().find(|vif| vif.is_left_over(&node.spec)) {
-            let id = &vif.id;
-            return Err(not_configured(format!("VIF {id} is an earlier tenant's; detach it")));
-        }
-        if backend.has_vifs() && vifs.is_empty() {
-            let message = "the node has no VIF; attach one with `bessemer node vif attach`";
-            return Err(not_configured(message.to_owned()));
-        }
-        let has_vlan = |port| Link::of(port).is_some() && Switchport::of(port) != Ok(None);
-        if !backend.has_vifs() && !specs(state, node).any(has_vlan) {
-            let message = "no port has both a local_link_connection and the tenant's VLAN; set \
-                           that with `bessemer port set PORT --switchport access/native_vlan=N`";
-            return Err(not_configured(message.to_owned()));
-        }
-        if backend.separates() {
-            check_all_linked(state, node)?;
-        }
-        node.inventory.as_deref().map_or(Ok(()), |seen| check_cables(state, node, seen))
+/// The further checks for the network of a new system.
+pub(crate) fn check_new_system(
+    state: &State,
+    node: &Node,
+    backend: Backend,
+) -> Result<(), Problem> {
+    let vifs = &state.attachment(node.id).vifs;
+    if let Some(vif) = vifs.iter().find(|vif| vif.is_left_over(&node.spec)) {
+        let id = &vif.id;
+        return Err(not_configured(format!("VIF {id} is an earlier tenant's; detach it")));
     }
+    if backend.has_vifs() && vifs.is_empty() {
+        let message = "the node has no VIF; attach one with `bessemer node vif attach`";
+        return Err(not_configured(message.to_owned()));
+    }
+    let has_vlan = |port| Link::of(port).is_some() && Switchport::of(port) != Ok(None);
+    if !backend.has_vifs() && !specs(state, node).any(has_vlan) {
+        let message = "no port has both a local_link_connection and the tenant's VLAN; set \
+                       that with `bessemer port set PORT --switchport access/native_vlan=N`";
+        return Err(not_configured(message.to_owned()));
+    }
+    if backend.separates() {
+        check_all_linked(state, node)?;
+    }
+    node.inventory.as_deref().map_or(Ok(()), |seen| check_cables(state, node, seen))
 }
 
 /// A port that cannot be moved may be on a service network.

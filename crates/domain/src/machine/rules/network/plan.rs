@@ -2,8 +2,8 @@
 
 use uuid::Uuid;
 
-use super::placement;
 use super::settings::not_configured;
+use super::{check_new_system, check_placement, placement};
 use crate::machine::State;
 use crate::model::Problem;
 use crate::model::ids::PlanId;
@@ -13,57 +13,50 @@ use crate::model::node::{
     StepStatus,
 };
 
-impl Plan {
-    /// Inserts the steps that the node's network interface needs. `node` is as before the plan.
-    pub(crate) fn add_network_steps(&mut self, state: &State, node: &Node) {
-        if node.spec.network_backend().is_none() || self.networks().next().is_some() {
-            return;
-        }
-        let service = self.service_network();
-        let touches = |it: &PlannedStep| it.step.touches_machine();
-        let boots_instance =
-            |it: &PlannedStep| matches!(it.step, Step::BootInstance | Step::BootRamdisk);
-        let first_touch = self.steps.iter().position(touches);
-        let boot = self.steps.iter().position(boots_instance);
-        let end = self.steps.len();
+/// Inserts the steps that the node's network interface needs. `node` is as before the plan.
+pub(crate) fn add_network_steps(state: &State, node: &Node, plan: &mut Plan) {
+    if node.spec.network_backend().is_none() || plan.networks().next().is_some() {
+        return;
+    }
+    let service = plan.service_network();
+    let touches = |it: &PlannedStep| it.step.touches_machine();
+    let boots_instance =
+        |it: &PlannedStep| matches!(it.step, Step::BootInstance | Step::BootRamdisk);
+    let first_touch = plan.steps.iter().position(touches);
+    let boot = plan.steps.iter().position(boots_instance);
+    let end = plan.steps.len();
 
-        let first = match service {
-            // An available machine boots the agent while the image is prepared.
-            Some(network) if node.provision.state == ProvisionState::Available => {
-                Some((0, network))
-            }
-            Some(network) => first_touch.map(|at| (at, network)),
-            // Firmware steps restart the machine into whatever its disks hold.
-            None if [PlanKind::Clean, PlanKind::ManualClean].contains(&self.kind) => {
-                first_touch.map(|at| (at, Network::Idle))
-            }
-            None => None,
-        };
-        let last = match self.kind {
-            _ if boot.is_some() => boot.map(|at| (at, Network::Tenant)),
-            PlanKind::Deploy | PlanKind::Rescue if service.is_some() => {
-                Some((end, Network::Tenant))
-            }
-            // Its only step restarts a machine that runs an idle agent.
-            PlanKind::Deploy => Some((0, Network::Tenant)),
-            // Otherwise the ports are moved once the node is active, and cannot fail the adoption.
-            PlanKind::Adopt => state.attachment(node.id).latest().map(|_| (0, Network::Tenant)),
-            PlanKind::Undeploy => Some((end, Network::Idle)),
-            PlanKind::Verify
-            | PlanKind::Clean
-            | PlanKind::ManualClean
-            | PlanKind::Inspect
-            | PlanKind::Stage
-            | PlanKind::Rescue
-            | PlanKind::Unrescue
-            | PlanKind::Service
-            | PlanKind::AbortService => service.map(|_| (end, Network::Idle)),
-        };
-        for (at, network) in last.into_iter().chain(first) {
-            let step = Step::switch_to(network);
-            self.steps
-                .insert(at, PlannedStep { step, priority: None, status: StepStatus::Pending });
+    let first = match service {
+        // An available machine boots the agent while the image is prepared.
+        Some(network) if node.provision.state == ProvisionState::Available => Some((0, network)),
+        Some(network) => first_touch.map(|at| (at, network)),
+        // Firmware steps restart the machine into whatever its disks hold.
+        None if [PlanKind::Clean, PlanKind::ManualClean].contains(&plan.kind) => {
+            first_touch.map(|at| (at, Network::Idle))
         }
+        None => None,
+    };
+    let last = match plan.kind {
+        _ if boot.is_some() => boot.map(|at| (at, Network::Tenant)),
+        PlanKind::Deploy | PlanKind::Rescue if service.is_some() => Some((end, Network::Tenant)),
+        // Its only step restarts a machine that runs an idle agent.
+        PlanKind::Deploy => Some((0, Network::Tenant)),
+        // Otherwise the ports are moved once the node is active, and cannot fail the adoption.
+        PlanKind::Adopt => state.attachment(node.id).latest().map(|_| (0, Network::Tenant)),
+        PlanKind::Undeploy => Some((end, Network::Idle)),
+        PlanKind::Verify
+        | PlanKind::Clean
+        | PlanKind::ManualClean
+        | PlanKind::Inspect
+        | PlanKind::Stage
+        | PlanKind::Rescue
+        | PlanKind::Unrescue
+        | PlanKind::Service
+        | PlanKind::AbortService => service.map(|_| (end, Network::Idle)),
+    };
+    for (at, network) in last.into_iter().chain(first) {
+        let step = Step::switch_to(network);
+        plan.steps.insert(at, PlannedStep { step, priority: None, status: StepStatus::Pending });
     }
 }
 
@@ -76,7 +69,7 @@ pub fn check_plan(state: &State, node: &Node, plan: &Plan) -> Result<(), Problem
     let backend = node.spec.network_backend().filter(|_| plan.kind != PlanKind::Undeploy);
     let Some(backend) = backend else { return Ok(()) };
     let mut plan = plan.clone();
-    plan.add_network_steps(state, node);
+    add_network_steps(state, node, &mut plan);
     let boots_over_network = plan.steps.iter().any(|it| it.step == Step::BootRamdisk)
         && [BootInterface::Ipxe, BootInterface::Http].contains(&node.spec.boot_interface());
     if boots_over_network && backend.separates() {
@@ -86,9 +79,9 @@ pub fn check_plan(state: &State, node: &Node, plan: &Plan) -> Result<(), Problem
     }
     for network in plan.networks() {
         let placement = placement(state, node, backend, network)?;
-        placement.check(state, node, backend)?;
+        check_placement(state, node, backend, &placement)?;
         if network == Network::Tenant && plan.kind == PlanKind::Deploy {
-            placement.check_for_deployment(state, node, backend)?;
+            check_new_system(state, node, backend)?;
         }
     }
     Ok(())

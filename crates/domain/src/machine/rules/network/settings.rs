@@ -6,47 +6,50 @@ use crate::model::node::{Node, text_of};
 use crate::model::site::settings::OFF;
 use crate::model::{Problem, Reason};
 
-impl Backend {
-    /// The configured service networks: the site's, and the node's own.
-    pub fn service_networks(self, state: &State, node: &Node) -> impl Iterator<Item = String> {
-        Network::SERVICES.into_iter().flat_map(move |network| {
-            let of_site = state.site().get(&self.setting(&format!("{network}_network")));
-            of_site.into_iter().chain(self.network(state, node, network).ok().map(|it| it.1))
-        })
-    }
+/// The configured service networks: the site's, and the node's own.
+pub fn service_networks(
+    state: &State,
+    node: &Node,
+    backend: Backend,
+) -> impl Iterator<Item = String> {
+    Network::SERVICES.into_iter().flat_map(move |network| {
+        let of_site = state.site().get(&backend.setting(&format!("{network}_network")));
+        let of_node = configured_network(state, node, backend, network).ok().map(|it| it.1);
+        of_site.into_iter().chain(of_node)
+    })
+}
 
-    /// The configured value of a service or idle network, and the key that holds it.
-    ///
-    /// # Errors
-    /// A [`Problem`] that names the missing setting.
-    pub fn network(
-        self,
-        state: &State,
-        node: &Node,
-        network: Network,
-    ) -> Result<(String, String), Problem> {
-        let name = format!("{network}_network");
-        if let Some(value) = node.spec.driver_info.get(&name).and_then(text_of) {
-            return Ok((format!("driver_info.{name}"), value));
-        }
-        let key = self.setting(&name);
-        match state.site().value(&key) {
-            OFF | "" if network.is_service() && network != Network::Provisioning => {
-                self.network(state, node, Network::Provisioning)
-            }
-            OFF | "" => Err(missing_setting(&key)),
-            value => Ok((key, value.to_owned())),
-        }
+/// The key that configures a service or idle network, and its value.
+///
+/// # Errors
+/// A [`Problem`] that names the missing setting.
+pub fn configured_network(
+    state: &State,
+    node: &Node,
+    backend: Backend,
+    network: Network,
+) -> Result<(String, String), Problem> {
+    let name = format!("{network}_network");
+    if let Some(value) = node.spec.driver_info.get(&name).and_then(text_of) {
+        return Ok((format!("driver_info.{name}"), value));
     }
+    let key = backend.setting(&name);
+    match state.site().value(&key) {
+        OFF | "" if network.is_service() && network != Network::Provisioning => {
+            configured_network(state, node, backend, Network::Provisioning)
+        }
+        OFF | "" => Err(missing_setting(&key)),
+        value => Ok((key, value.to_owned())),
+    }
+}
 
-    /// The URL of its service.
-    ///
-    /// # Errors
-    /// A [`Problem`] that names the missing setting.
-    pub fn url(self, state: &State) -> Result<String, Problem> {
-        let key = self.setting("url");
-        state.site().get(&key).ok_or_else(|| missing_setting(&key))
-    }
+/// The URL of a back end's service.
+///
+/// # Errors
+/// A [`Problem`] that names the missing setting.
+pub fn service_url(state: &State, backend: Backend) -> Result<String, Problem> {
+    let key = backend.setting("url");
+    state.site().get(&key).ok_or_else(|| missing_setting(&key))
 }
 
 fn missing_setting(key: &str) -> Problem {

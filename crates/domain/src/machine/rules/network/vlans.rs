@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::configured_network;
 use super::settings::not_configured;
 use crate::machine::State;
 use crate::model::ids::NodeId;
@@ -15,7 +16,7 @@ use crate::model::site::settings::SHARED_VLANS;
 use crate::model::{Invalid, Problem, Reason};
 
 fn configured(state: &State, node: &Node, network: Network) -> Result<Switchport, Problem> {
-    let (key, value) = Backend::SwitchService.network(state, node, network)?;
+    let (key, value) = configured_network(state, node, Backend::SwitchService, network)?;
     let invalid = |invalid| not_configured(Invalid { field: key.clone(), ..invalid }.to_string());
     let setting: Switchport = value.parse().map_err(invalid)?;
     if network == Network::Idle && setting.mode != Mode::Access {
