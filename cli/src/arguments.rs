@@ -3,7 +3,7 @@
 use std::str::FromStr;
 use std::time::Duration;
 
-use bessemer_domain::json_limits::DEPTH_MAX;
+use bessemer_domain::model::json_limits::DEPTH_MAX;
 use prost_types::value::Kind;
 use prost_types::{ListValue, Struct, Value};
 use serde::de::DeserializeOwned;

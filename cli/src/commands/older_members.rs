@@ -2,7 +2,7 @@
 //! image names, to normalize user data, and to pass SSH keys to bootc.
 
 use bessemer_client::{Client, Error};
-use bessemer_domain::node::glance_image;
+use bessemer_domain::model::node::glance_image;
 use bessemer_proto::v1::{DeploymentSpec, GetImageRequest, GetStatusRequest, ImageSpec};
 use bessemer_text::user_data;
 use bessemer_wire::ssh_key;

@@ -233,7 +233,7 @@ pub(crate) struct Applied {
 
 #[cfg(test)]
 mod tests {
-    use bessemer_domain::ids::{ClusterId, CommandId};
+    use bessemer_domain::model::ids::{ClusterId, CommandId};
     use bessemer_domain::{CommandBody, Timestamp};
     use uuid::Uuid;
 

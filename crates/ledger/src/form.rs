@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::ids::ClusterId;
+use bessemer_domain::model::ids::ClusterId;
 use futures::future::join_all;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use bessemer_domain::ids::ClusterId;
+use bessemer_domain::model::ids::ClusterId;
 use bessemer_domain::{FeatureLevel, State};
 
 use crate::Config;

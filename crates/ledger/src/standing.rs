@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::{fs, io};
 
 use bessemer_domain::State;
-use bessemer_domain::ids::ClusterId;
+use bessemer_domain::model::ids::ClusterId;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use bessemer_domain::ids::CommandId;
+use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::{Command, CommandBody, FeatureLevel, State, Timestamp};
 use futures::future::try_join_all;
 use openraft::async_runtime::watch::WatchReceiver;

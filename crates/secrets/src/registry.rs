@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use bessemer_domain::node::{JsonMap, Node};
+use bessemer_domain::model::node::{JsonMap, Node};
 
 use crate::{KeyRing, NotOpened, opened, opened_instance_info};
 

@@ -3,10 +3,10 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::{FieldChange, JsonMap, RequestedStep, Step};
-use bessemer_domain::resource::Edit;
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::{FieldChange, JsonMap, RequestedStep, Step};
+use bessemer_domain::model::resource::Edit;
 use bessemer_domain::{CommandBody, Invalid};
 use bessemer_wire::mask;
 use ring::aead::{Aad, NONCE_LEN, Nonce};
@@ -316,7 +316,7 @@ pub fn keys_needed(text: &str) -> std::collections::BTreeSet<&str> {
 
 #[cfg(test)]
 mod tests {
-    use bessemer_domain::volume::VolumeTargetSpec;
+    use bessemer_domain::model::volume::VolumeTargetSpec;
     use serde_json::json;
     use uuid::Uuid;
 

@@ -10,7 +10,7 @@ use std::convert::Infallible;
 use std::error::Error;
 use std::time::Duration;
 
-use bessemer_domain::task::{Act, Answer, Desk, Ending, Start};
+use bessemer_domain::process::task::{Act, Answer, Desk, Ending, Start};
 use bessemer_proto::v1::agent_message::Message as ToConductor;
 use bessemer_proto::v1::agent_session_service_client::AgentSessionServiceClient;
 use bessemer_proto::v1::conductor_message::Message as FromConductor;

@@ -1,9 +1,9 @@
 //! Allocations.
 
 use bessemer_domain::Invalid;
-use bessemer_domain::allocation::{Allocation, AllocationOutcome, AllocationSpec};
-use bessemer_domain::ids::{NodeId, NodeName};
-use bessemer_domain::node::JsonMap;
+use bessemer_domain::model::allocation::{Allocation, AllocationOutcome, AllocationSpec};
+use bessemer_domain::model::ids::{NodeId, NodeName};
+use bessemer_domain::model::node::JsonMap;
 use bessemer_proto::v1;
 
 use crate::text::{SHORT_CHARACTERS_MAX, bounded};

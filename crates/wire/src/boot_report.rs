@@ -1,6 +1,6 @@
 //! Tells from a deployment's config drive that its system will not report its boot.
 
-use bessemer_domain::node::{DeploymentSpec, Step};
+use bessemer_domain::model::node::{DeploymentSpec, Step};
 use serde_json::Value;
 
 use crate::deployment::spec_to_proto;

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use bessemer_domain::conductor::Conductor;
-use bessemer_domain::ids::ConductorId;
-use bessemer_domain::{State, effects};
+use bessemer_domain::State;
+use bessemer_domain::model::conductor::Conductor;
+use bessemer_domain::model::ids::ConductorId;
+use bessemer_domain::queries::effects;
 use bessemer_proto::v1;
 
 use crate::time;

@@ -1,7 +1,7 @@
 //! Containers that install themselves, as deploy interface `bootc` has them.
 
 use bessemer_domain::Invalid;
-use bessemer_domain::node::{
+use bessemer_domain::model::node::{
     BootcOptions, INSTALL_LOG_BYTES_MAX, InstallReport, PinnedContainer, RootFilesystem,
 };
 use bessemer_proto::v1;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bessemer_domain::Invalid;
-use bessemer_domain::node::{
+use bessemer_domain::model::node::{
     ConfigDrive, ConfigDriveFile, DeployInterface, Deployment, DeploymentSpec, DiskFormat,
     EphemeralFormat, ImageChecksum, ImageDownloadSource, ImageInput, ImageSpec, ImageType, JsonMap,
     KernelAndRamdisk, PartitionInput, PartitionLayout, ResolvedImage, WriteReport,

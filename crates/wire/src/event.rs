@@ -1,6 +1,6 @@
 //! Events: stored records and their hashes.
 
-use bessemer_domain::node::JsonMap;
+use bessemer_domain::model::node::JsonMap;
 use bessemer_domain::{EventHash, EventRecord, SealedEvent};
 use bessemer_proto::v1;
 use prost::bytes::Bytes;
@@ -111,7 +111,7 @@ pub fn summary(stored: &[u8]) -> Result<JsonMap, Failure> {
 
 #[cfg(test)]
 mod tests {
-    use bessemer_domain::ids::{ClusterId, CommandId};
+    use bessemer_domain::model::ids::{ClusterId, CommandId};
     use bessemer_domain::{Command, CommandBody, FeatureLevel, State, Timestamp};
     use uuid::Uuid;
 

@@ -431,8 +431,8 @@ mod tests {
     use std::collections::HashSet;
 
     use bessemer_domain::Revision;
-    use bessemer_domain::ids::{CommandId, ConductorId};
-    use bessemer_domain::node::{ProvisionState, Verb};
+    use bessemer_domain::model::ids::{CommandId, ConductorId};
+    use bessemer_domain::model::node::{ProvisionState, Verb};
     use uuid::Uuid;
 
     use super::*;

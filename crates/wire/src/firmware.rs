@@ -1,6 +1,6 @@
 //! Firmware of machines.
 
-use bessemer_domain::node::Firmware;
+use bessemer_domain::model::node::Firmware;
 use bessemer_domain::{Revision, Timestamp};
 use bessemer_proto::v1;
 

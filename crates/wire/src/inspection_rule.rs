@@ -1,8 +1,8 @@
 //! Inspection rules.
 
 use bessemer_domain::Invalid;
-use bessemer_domain::ids::NodeName;
-use bessemer_domain::inspection::{
+use bessemer_domain::model::ids::NodeName;
+use bessemer_domain::model::inspection::{
     Action, Condition, InspectionRule, InspectionRuleSpec, IronicRule, Multiple,
 };
 use bessemer_proto::v1;

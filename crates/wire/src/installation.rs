@@ -1,7 +1,7 @@
 //! Installers that machines boot, as deploy interface `anaconda` has them.
 
 use bessemer_domain::Invalid;
-use bessemer_domain::node::{
+use bessemer_domain::model::node::{
     HashAlgorithm, InstallSource, Installation, InstallationInput, InstallerReport, KsTemplate,
 };
 use bessemer_proto::v1;
@@ -65,7 +65,7 @@ pub fn report_to_proto(report: &InstallerReport) -> v1::InstallerReport {
 
 #[cfg(test)]
 mod tests {
-    use bessemer_domain::node::DeployInterface;
+    use bessemer_domain::model::node::DeployInterface;
 
     use super::*;
     use crate::deployment::{spec_from_proto, spec_to_proto};

@@ -1,6 +1,6 @@
 //! What machines are made of.
 
-use bessemer_domain::node::{
+use bessemer_domain::model::node::{
     Disk, InterfaceDetails, Inventory, InventoryDetails, Neighbour, NetworkInterface, NumaNode,
     PciDevice,
 };

@@ -1,7 +1,7 @@
 //! The messages about a machine's disks and about how an image can boot.
 
-use bessemer_domain::node::{DiskPolicy, ImageBoot};
-use bessemer_domain::readiness::Ramdisks;
+use bessemer_domain::model::node::{DiskPolicy, ImageBoot};
+use bessemer_domain::queries::readiness::Ramdisks;
 use bessemer_proto::v1;
 use bessemer_proto::v1::start_task::Task;
 

@@ -1,6 +1,6 @@
 //! Secrets in `driver_info` and `instance_info`: hidden on the way out, put back on the way in.
 
-use bessemer_domain::node::{FieldChange, JsonMap};
+use bessemer_domain::model::node::{FieldChange, JsonMap};
 use bessemer_domain::{CommandBody, Invalid};
 use serde_json::Value;
 
@@ -12,7 +12,7 @@ pub const MASK: &str = "******";
 /// Whether what stands under a key is a secret.
 #[must_use]
 pub fn is_secret(key: &str) -> bool {
-    bessemer_domain::secret::is_secret_key(key)
+    bessemer_domain::model::secret::is_secret_key(key)
 }
 
 /// Whether a key holds the address of a BMC. Earlier versions stored one with a login in it.

@@ -1,11 +1,12 @@
 //! Nodes as callers see them.
 
-use bessemer_domain::facts::hold;
-use bessemer_domain::node::{
+use bessemer_domain::machine::rules::hold;
+use bessemer_domain::model::node::{
     BootMode, BootOnce, Claim, IndicatorState, Management, Node, NodeSpec, PowerState, PowerTarget,
     RaidArray, RaidVolume,
 };
-use bessemer_domain::{Invalid, Reason, State, effects};
+use bessemer_domain::queries::effects;
+use bessemer_domain::{Invalid, Reason, State};
 use bessemer_proto::v1;
 
 use crate::text::{DESCRIPTION_CHARACTERS_MAX, bounded};

@@ -1,8 +1,8 @@
 //! Plans of steps.
 
 use bessemer_domain::Invalid;
-use bessemer_domain::cleaning::CLEAR_TPM;
-use bessemer_domain::node::{
+use bessemer_domain::model::cleaning::CLEAR_TPM;
+use bessemer_domain::model::node::{
     Node, PlannedStep, RequestedStep, Step, StepStatus, check_clean_steps,
 };
 use bessemer_proto::v1;

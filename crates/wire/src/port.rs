@@ -1,9 +1,9 @@
 //! Network interfaces of nodes.
 
 use bessemer_domain::Invalid;
-use bessemer_domain::ids::{NodeId, NodeName};
-use bessemer_domain::node::JsonMap;
-use bessemer_domain::port::{MacAddress, Port, PortChange, PortSpec, check_link};
+use bessemer_domain::model::ids::{NodeId, NodeName};
+use bessemer_domain::model::node::JsonMap;
+use bessemer_domain::model::port::{MacAddress, Port, PortChange, PortSpec, check_link};
 use bessemer_proto::v1;
 
 use crate::json;
@@ -146,7 +146,7 @@ pub(crate) fn category(name: &str) -> Result<String, Invalid> {
 #[cfg(test)]
 mod tests {
     use bessemer_domain::Timestamp;
-    use bessemer_domain::ids::{PortId, PortgroupId};
+    use bessemer_domain::model::ids::{PortId, PortgroupId};
     use proptest::prelude::*;
     use uuid::Uuid;
 

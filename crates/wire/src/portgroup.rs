@@ -1,8 +1,8 @@
 //! Port groups.
 
 use bessemer_domain::Invalid;
-use bessemer_domain::ids::{NodeId, NodeName};
-use bessemer_domain::portgroup::{Portgroup, PortgroupSpec};
+use bessemer_domain::model::ids::{NodeId, NodeName};
+use bessemer_domain::model::portgroup::{Portgroup, PortgroupSpec};
 use bessemer_proto::v1;
 
 use crate::json;

@@ -1,7 +1,7 @@
 //! The preview of an order: as a message, and in words for the CLI and the dashboard.
 
-use bessemer_domain::facts::preview::Preview;
-use bessemer_domain::node::SystemIdentity;
+use bessemer_domain::model::node::SystemIdentity;
+use bessemer_domain::queries::preview::Preview;
 use bessemer_proto::v1;
 
 use crate::{inventory, quantity, redact};

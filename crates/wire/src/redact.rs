@@ -3,7 +3,7 @@
 //! [`crate::mask`] hides values from everybody, and restores them on the way in. What is removed here cannot be restored, so it
 //! is removed only for those who write nothing back: readers, logs, pages and support bundles.
 
-use bessemer_domain::node::JsonMap;
+use bessemer_domain::model::node::JsonMap;
 pub use bessemer_text::redact::{markup, text, without_login};
 use serde::Serialize;
 use serde::de::DeserializeOwned;

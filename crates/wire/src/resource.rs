@@ -1,6 +1,6 @@
 //! What every resource carries, whatever kind it is of.
 
-use bessemer_domain::resource::{Resource, Spec};
+use bessemer_domain::model::resource::{Resource, Spec};
 use bessemer_proto::v1;
 
 use crate::time;

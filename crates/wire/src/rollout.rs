@@ -1,18 +1,18 @@
 //! Rollouts.
 
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::{DeployInterface, Verb};
-use bessemer_domain::rollout::{
+use bessemer_domain::machine::rules::rollout::stages;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::{DeployInterface, Verb};
+use bessemer_domain::model::rollout::{
     HealthCheck, HealthCheckKind, Limits, Rollout, RolloutSpec, Stage, Standing,
 };
+use bessemer_domain::queries::rollout;
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
 use bessemer_proto::v1::health_check::{CallBack, Kind};
 
 use crate::text::{DESCRIPTION_CHARACTERS_MAX, SHORT_CHARACTERS_MAX, bounded};
 use crate::{deployment, spec, time};
-use bessemer_domain::machine::rules::rollout::stages;
-use bessemer_domain::queries::rollout;
 
 /// How long a machine has for its health check when the request does not say.
 const HEALTH_LIMIT_SECONDS_DEFAULT: u32 = 300;

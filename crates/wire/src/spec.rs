@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use bessemer_domain::Invalid;
-use bessemer_domain::ids::NodeName;
-use bessemer_domain::node::{
+use bessemer_domain::model::ids::NodeName;
+use bessemer_domain::model::node::{
     BootInterface, DeployInterface, FieldChange, JsonMap, NodeSpec, RaidConfig, StaticNetwork,
     Trait,
 };

@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use bessemer_domain::node::DeployInterface;
+use bessemer_domain::model::node::DeployInterface;
 use bessemer_proto::v1::DeploymentSpec;
 use prost_types::value::Kind;
 

@@ -1,7 +1,7 @@
 //! Steps of plug-ins: what operators ask for, and what agents offer.
 
 use bessemer_domain::Invalid;
-use bessemer_domain::node::{
+use bessemer_domain::model::node::{
     Argument, ArgumentType, FirmwareStep, OfferedStep, REQUESTED_STEPS_MAX, RequestedStep,
     STEP_LIMIT_SECONDS_MAX, UniversalStep,
 };
@@ -179,7 +179,7 @@ pub fn offered_from_proto(step: v1::OfferedStep) -> OfferedStep {
 
 #[cfg(test)]
 mod tests {
-    use bessemer_domain::node::JsonMap;
+    use bessemer_domain::model::node::JsonMap;
     use proptest::prelude::*;
 
     use super::*;

@@ -7,7 +7,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bessemer_domain::node::{BootMode, DiskHints};
+use bessemer_domain::model::node::{BootMode, DiskHints};
 use bessemer_proto::v1::{Disk, DiskPolicy, Inventory, NetworkInterface};
 use bessemer_runtime::proxy::{InvalidProxy, Proxy};
 use bessemer_runtime::tls::Transport;

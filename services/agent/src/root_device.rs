@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 
-use bessemer_domain::facts::disks::root_candidates;
-use bessemer_domain::node::DiskHints;
+use bessemer_domain::model::disks::root_candidates;
+use bessemer_domain::model::node::DiskHints;
 use bessemer_wire::inventory::disk_from_proto;
 
 use crate::machine::FoundDisk;

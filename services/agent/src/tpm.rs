@@ -7,8 +7,8 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::Path;
 
-use bessemer_domain::cleaning::CLEAR_TPM;
-use bessemer_domain::node::{JsonMap, OfferedStep};
+use bessemer_domain::model::cleaning::CLEAR_TPM;
+use bessemer_domain::model::node::{JsonMap, OfferedStep};
 
 use crate::machine::Machine;
 use crate::task::{TaskError, blocking};

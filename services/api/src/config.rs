@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bessemer_access::{RateLimits, oidc};
-use bessemer_domain::node::DeployInterface;
+use bessemer_domain::model::node::DeployInterface;
 use bessemer_ledger::MemberId;
 use bessemer_runtime::{telemetry, tls};
 use serde::{Deserialize, Serialize};

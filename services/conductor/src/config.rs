@@ -5,8 +5,8 @@ use std::num::{NonZeroU32, NonZeroUsize};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use bessemer_domain::inspection::Hook;
-use bessemer_domain::turn::AtOnce;
+use bessemer_domain::model::inspection::Hook;
+use bessemer_domain::process::turn::AtOnce;
 use bessemer_hardware::ipmi::Ipmi;
 use serde::{Deserialize, Serialize};
 

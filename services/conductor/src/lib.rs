@@ -1,6 +1,6 @@
 //! The conductor: claims nodes, runs the steps that their state asks for, and publishes their events.
 //!
-//! It holds nothing that must not be lost. It follows its share of the state, does what [`bessemer_domain::effects`] says
+//! It holds nothing that must not be lost. It follows its share of the state, does what [`bessemer_domain::queries::effects`] says
 //! must be happening for the nodes that the ring gives it, and reports with commands. Another conductor that takes over
 //! computes the same effects from the same state.
 

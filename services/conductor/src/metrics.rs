@@ -4,8 +4,8 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use bessemer_domain::ids::ConductorId;
-use bessemer_domain::node::StepStatus;
+use bessemer_domain::model::ids::ConductorId;
+use bessemer_domain::model::node::StepStatus;
 use bessemer_domain::{Event, EventRecord, State, Subject};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;

@@ -4,9 +4,9 @@
 use std::collections::HashMap;
 use std::time::SystemTime;
 
-use bessemer_domain::ids::{ConductorId, NodeId, PlanId};
-use bessemer_domain::node::{Node, PlanKind, PlannedStep, StepStatus};
-use bessemer_domain::task::{task_id, trace_id};
+use bessemer_domain::model::ids::{ConductorId, NodeId, PlanId};
+use bessemer_domain::model::node::{Node, PlanKind, PlannedStep, StepStatus};
+use bessemer_domain::process::task::{task_id, trace_id};
 use bessemer_domain::{State, Timestamp};
 use bessemer_runtime::telemetry;
 use bessemer_runtime::trace::{Finished, Trace};

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use bessemer_domain::task::{Act, Answer, Desk, Ending, Start};
+use bessemer_domain::process::task::{Act, Answer, Desk, Ending, Start};
 use futures::FutureExt;
 use futures::future::Either;
 

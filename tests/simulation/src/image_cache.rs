@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use bessemer_domain::node::{ImageInput, ImageSpec, ResolvedImage};
+use bessemer_domain::model::node::{ImageInput, ImageSpec, ResolvedImage};
 
 use crate::disk::Image;
 use crate::world::World;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bessemer_domain::outbox::{Acknowledgement, Cursor};
+use bessemer_domain::process::outbox::{Acknowledgement, Cursor};
 use bessemer_domain::{SealedEvent, Subject};
 use futures::channel::oneshot;
 

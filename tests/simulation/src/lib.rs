@@ -167,7 +167,7 @@ fn unrest(world: &World) -> String {
     let nodes: Vec<_> = state
         .nodes()
         .map(|node| {
-            let waiting = bessemer_domain::effects::waiting_on(&state, node);
+            let waiting = bessemer_domain::queries::effects::waiting_on(&state, node);
             format!("{} is `{}`, waits for {waiting:?}", node.id, node.provision.state)
         })
         .collect();

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bessemer_domain::ids::{ClusterId, ConductorId, Incarnation, NodeId};
-use bessemer_domain::lease::{LOOKS_PER_LEASE, Leases};
+use bessemer_domain::model::ids::{ClusterId, ConductorId, Incarnation, NodeId};
+use bessemer_domain::process::lease::{LOOKS_PER_LEASE, Leases};
 use bessemer_domain::{Command, CommandBody, FeatureLevel, Outcome, Rejection, SealedEvent, State};
 
 use crate::clock::WallClock;

@@ -2,16 +2,16 @@
 
 use std::rc::Rc;
 
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::ids::RolloutId;
-use bessemer_domain::node::{DeploymentSpec, ProvisionState, Verb};
-use bessemer_domain::rollout::{
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::machine::rules::rollout::stages;
+use bessemer_domain::model::ids::RolloutId;
+use bessemer_domain::model::node::{DeploymentSpec, ProvisionState, Verb};
+use bessemer_domain::model::rollout::{
     HealthCheck, HealthCheckKind, Limits, Rollout, RolloutSpec, RolloutVerb, Stage, Standing,
 };
 use bessemer_domain::{CommandBody, State};
 
 use crate::world::World;
-use bessemer_domain::machine::rules::rollout::stages;
 
 impl World {
     /// Rolls out one thing after another while things go wrong, then sees to it that nothing of it is left.

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::ids::{CommandId, NodeId};
-use bessemer_domain::node::{
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::ids::{CommandId, NodeId};
+use bessemer_domain::model::node::{
     DeploymentSpec, ImageDownloadSource, Node, NodeSpec, PowerTarget, ProvisionState,
     RequestedStep, Step,
 };

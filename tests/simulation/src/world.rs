@@ -4,10 +4,8 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Instant;
 
-use bessemer_domain::Command;
-use bessemer_domain::CommandBody;
-use bessemer_domain::Timestamp;
-use bessemer_domain::ids::CommandId;
+use bessemer_domain::model::ids::CommandId;
+use bessemer_domain::{Command, CommandBody, Timestamp};
 
 use crate::conductor::ConductorHost;
 use crate::executor::{Executor, Process};

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use bessemer_domain::node::capabilities;
+use bessemer_domain::model::node::capabilities;
 use bessemer_proto::v1::{Deployment, DeploymentSpec, Node, NodeSpec, PowerState};
 use prost_types::Struct;
 use prost_types::value::Kind;

@@ -4,7 +4,7 @@ use std::sync::Once;
 use std::time::Duration;
 
 use bessemer_client::{Error, Goal};
-use bessemer_domain::allocation::CANDIDATE_NODES_MAX;
+use bessemer_domain::model::allocation::CANDIDATE_NODES_MAX;
 use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::v1::{
     Allocation, AllocationSpec, CompareSecretsRequest, CreateAllocationRequest, CreateNodeRequest,

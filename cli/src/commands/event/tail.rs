@@ -1,6 +1,6 @@
 //! `event tail`: events as they happen, or from a revision on.
 
-use bessemer_domain::ids::NodeId;
+use bessemer_domain::model::ids::NodeId;
 use bessemer_proto::v1::{Event, EventFilter, GetNodeRequest, WatchRequest};
 use futures::StreamExt;
 use serde_json::Value;

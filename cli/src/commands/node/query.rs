@@ -1,6 +1,6 @@
 //! `node list` and `node show`.
 
-use bessemer_domain::node::HardwareType;
+use bessemer_domain::model::node::HardwareType;
 use bessemer_proto::v1::{GetNodeHealthRequest, GetNodeRequest, NodeFilter};
 
 use super::columns::NODES;

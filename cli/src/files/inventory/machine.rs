@@ -1,7 +1,7 @@
 //! Turns one entry of an inventory into a request.
 
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::port::MacAddress;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::port::MacAddress;
 use bessemer_proto::v1::{CreateNodeRequest, PortSpec};
 use bessemer_wire::spec::{name_from_proto, node_name_for};
 use serde_json::{Map, Value, json};

@@ -4,7 +4,7 @@ pub(crate) mod effective;
 
 use std::collections::BTreeMap;
 
-use bessemer_domain::node::DeployInterface;
+use bessemer_domain::model::node::DeployInterface;
 use bessemer_runtime::text::entries;
 use toml::{Table, Value};
 

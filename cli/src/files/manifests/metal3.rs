@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use bessemer_domain::port::MacAddress;
+use bessemer_domain::model::port::MacAddress;
 use bessemer_proto::v1::{ConfigDrive, DeploymentSpec, ImageSpec, NodeSpec};
 use bessemer_runtime::text;
 use bessemer_wire::redact::without_login;

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use bessemer_access::{Identity, Role};
-use bessemer_domain::site::Host;
+use bessemer_domain::model::site::Host;
 
 use super::place::{Membership, Place};
 use super::secrets::Secrets;

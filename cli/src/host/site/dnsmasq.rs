@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 
-use bessemer_domain::site::{Site, settings};
+use bessemer_domain::model::site::{Site, settings};
 
 use super::place::Place;
 use crate::failure::Failure;

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use bessemer_domain::site::{Service, Site, ports};
+use bessemer_domain::model::site::{Service, Site, ports};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 

@@ -7,7 +7,7 @@ use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use bessemer_domain::site::ports;
+use bessemer_domain::model::site::ports;
 use bessemer_runtime::config::{Binding, ConfigError, Settings};
 use bessemer_runtime::{chain, tls};
 use uuid::Uuid;

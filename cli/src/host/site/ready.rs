@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bessemer_client::Error;
 use bessemer_domain::FeatureLevel;
-use bessemer_domain::site::ports;
+use bessemer_domain::model::site::ports;
 use bessemer_proto::v1;
 
 use super::place::{Membership, Place};

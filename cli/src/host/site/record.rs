@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use bessemer_domain::site::{Credential, Rotation};
+use bessemer_domain::model::site::{Credential, Rotation};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use bessemer_domain::allocation::{AllocationOutcome, AllocationSpec};
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::ids::{AllocationId, NodeId, NodeName};
-use bessemer_domain::node::{FieldChange, JsonMap, NodeSpec, ProvisionState};
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::allocation::{AllocationOutcome, AllocationSpec};
+use bessemer_domain::model::ids::{AllocationId, NodeId, NodeName};
+use bessemer_domain::model::node::{FieldChange, JsonMap, NodeSpec, ProvisionState};
 use bessemer_domain::{CommandBody, Rejection, State};
 use proptest::prelude::*;
 use uuid::Uuid;

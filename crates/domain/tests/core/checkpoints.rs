@@ -1,7 +1,7 @@
 //! The checkpoints of running steps.
 
-use bessemer_domain::node::{Step, StepReport};
-use bessemer_domain::progress::Checkpoint;
+use bessemer_domain::model::node::{Step, StepReport};
+use bessemer_domain::model::progress::Checkpoint;
 use bessemer_domain::{CommandBody, Outcome};
 
 use crate::world::{World, deployment, node_id};

@@ -1,8 +1,8 @@
 //! How a node goes from one conductor to the next: let go of, taken over, claimed anew.
 
-use bessemer_domain::effects::{Effect, waiting_on};
-use bessemer_domain::ids::{ConductorId, Incarnation};
-use bessemer_domain::node::{Step, StepReport, StepStatus};
+use bessemer_domain::model::ids::{ConductorId, Incarnation};
+use bessemer_domain::model::node::{Step, StepReport, StepStatus};
+use bessemer_domain::queries::effects::{Effect, waiting_on};
 use bessemer_domain::{CommandBody, Rejection};
 use uuid::Uuid;
 

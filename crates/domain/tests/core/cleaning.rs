@@ -1,9 +1,9 @@
 //! The site's erase priorities.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::cleaning::CleaningPolicy;
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::node::{FieldChange, PlanKind, ProvisionState};
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::cleaning::CleaningPolicy;
+use bessemer_domain::model::node::{FieldChange, PlanKind, ProvisionState};
 
 use crate::world::{World, deployment};
 

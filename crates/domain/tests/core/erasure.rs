@@ -1,9 +1,9 @@
 //! Erase reports, step notes and cleaning runbooks.
 
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::erasure::{Erasure, Level, Medium, Outcome};
-use bessemer_domain::facts::Observation;
-use bessemer_domain::node::{FieldChange, RequestedStep, Step};
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::erasure::{Erasure, Level, Medium, Outcome};
+use bessemer_domain::model::node::{FieldChange, RequestedStep, Step};
+use bessemer_domain::model::observation::Observation;
 use bessemer_domain::{CommandBody, State};
 use serde_json::json;
 

@@ -1,7 +1,7 @@
 //! Deployments that need feature level 5.
 
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::node::{
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::node::{
     BootcOptions, ConfigDrive, ConfigDriveFile, DeploymentSpec, ImageDownloadSource, ImageInput,
     ImageSpec, JsonMap, KernelAndRamdisk, RequestedStep, RootFilesystem, Step,
 };
@@ -105,7 +105,7 @@ fn extend_plan_inserts_steps_by_priority_once() {
 pub(crate) fn scenario() -> World {
     let mut world = World::available();
     world.expect(CommandBody::RaiseFeatureLevel { to: FeatureLevel(5) });
-    let policy = bessemer_domain::cleaning::CleaningPolicy {
+    let policy = bessemer_domain::model::cleaning::CleaningPolicy {
         erase_devices_priority: Some(20),
         erase_devices_metadata_priority: Some(10),
     };
@@ -125,7 +125,7 @@ pub(crate) fn scenario() -> World {
 
 /// A deployment that ends when its system has reported in.
 pub(crate) fn reported_boot() -> World {
-    use bessemer_domain::node::{DeploymentSpec, Step, StepReport, StepResult};
+    use bessemer_domain::model::node::{DeploymentSpec, Step, StepReport, StepResult};
 
     let mut world = World::available().upgraded();
     let spec = DeploymentSpec { boot_timeout_seconds: Some(600), ..crate::world::deployment() };

@@ -1,23 +1,24 @@
 //! An order is bound to its machine, disks and content.
 
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::facts::disks::selected;
-use bessemer_domain::facts::machine::differs;
-use bessemer_domain::facts::terms::{Part, Terms};
-use bessemer_domain::facts::{Observation, Topic};
-use bessemer_domain::ids::{CommandId, ConductorId};
-use bessemer_domain::lookup::{self, Evidence, Lookup};
-use bessemer_domain::node::{
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::Topic;
+use bessemer_domain::model::disks::selected;
+use bessemer_domain::model::ids::{CommandId, ConductorId};
+use bessemer_domain::model::node::{
     ConfigDrive, DeploymentSpec, Disk, FieldChange, Inventory, MachineFact, Plan, ProvisionState,
-    Step, StepReport, StepResult, SystemIdentity,
+    Step, StepReport, StepResult, SystemIdentity, differs,
 };
-use bessemer_domain::{Command, CommandBody, FeatureLevel, Outcome, readiness};
+use bessemer_domain::model::observation::Observation;
+use bessemer_domain::model::order::{Part, Terms};
+use bessemer_domain::queries::lookup::{self, Evidence, Lookup};
+use bessemer_domain::queries::preview::preview;
+use bessemer_domain::queries::readiness;
+use bessemer_domain::{Command, CommandBody, FeatureLevel, Outcome};
 use serde_json::json;
 use uuid::Uuid;
 
 use crate::standby::{bind, deploy, fail, provided};
 use crate::world::{World, deployment, node_id};
-use bessemer_domain::queries::preview::preview;
 
 pub(crate) fn observe(world: &mut World, observation: Observation) {
     world.expect(CommandBody::Observe {

@@ -1,8 +1,8 @@
 //! Fields of nodes that forbid verbs, or that only some states let change.
 
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::{FieldChange, NodeSpec, ProvisionState, Step, Trait};
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::{FieldChange, NodeSpec, ProvisionState, Step, Trait};
 use bessemer_domain::{CommandBody, Outcome, Rejection, State};
 use uuid::Uuid;
 

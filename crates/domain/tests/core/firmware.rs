@@ -1,11 +1,11 @@
 //! Firmware of machines: steps that the BMC does, what is recorded of them, and starts into something else than usual.
 
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::effects::{Effect, waiting_on};
-use bessemer_domain::facts::{Observation, updated_note};
-use bessemer_domain::node::{
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::node::{
     BootOnce, FieldChange, PowerState, PowerTarget, ProvisionState, RequestedStep, Step, StepReport,
 };
+use bessemer_domain::model::observation::{Observation, updated_note};
+use bessemer_domain::queries::effects::{Effect, waiting_on};
 use bessemer_domain::{CommandBody, Event, Outcome};
 use serde_json::json;
 

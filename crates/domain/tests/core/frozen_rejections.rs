@@ -4,7 +4,7 @@
 //! of a985217 those of `rejected_at_level_5`. Both logs also cover what a library could change:
 //! Unicode classes, the size limit of regular expressions, and the formatting of numbers.
 
-use bessemer_domain::ids::CommandId;
+use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::{Command, CommandBody, FeatureLevel, Outcome, State};
 use uuid::Uuid;
 

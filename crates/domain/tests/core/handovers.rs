@@ -1,12 +1,12 @@
 //! Changes of lessee, and allocations by a project.
 
-use bessemer_domain::allocation::AllocationSpec;
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::facts::Topic;
-use bessemer_domain::facts::handover::Inherited;
-use bessemer_domain::facts::terms::{Part, Terms};
-use bessemer_domain::ids::AllocationId;
-use bessemer_domain::node::{ConfigDrive, DeploymentSpec, FieldChange, Step, StepReport};
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::machine::rules::tenancy::Inherited;
+use bessemer_domain::model::Topic;
+use bessemer_domain::model::allocation::AllocationSpec;
+use bessemer_domain::model::ids::AllocationId;
+use bessemer_domain::model::node::{ConfigDrive, DeploymentSpec, FieldChange, Step, StepReport};
+use bessemer_domain::model::order::{Part, Terms};
 use bessemer_domain::{CommandBody, FeatureLevel};
 use uuid::Uuid;
 

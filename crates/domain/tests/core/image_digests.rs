@@ -1,9 +1,9 @@
 //! Images whose raw digest is computed after their deployment has started.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::{ProvisionState, ResolvedImage, Step, StepReport, StepResult};
-use bessemer_domain::rollout::RolloutSpec;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::{ProvisionState, ResolvedImage, Step, StepReport, StepResult};
+use bessemer_domain::model::rollout::RolloutSpec;
 
 use crate::rollouts;
 use crate::world::{World, deployment, resolved};

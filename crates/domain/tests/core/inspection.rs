@@ -1,11 +1,11 @@
 //! Inspection rules and hooks: what they make of an inventory, and how that comes to the node.
 
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::ids::{NodeName, PortId};
-use bessemer_domain::inspection::{
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::ids::{NodeName, PortId};
+use bessemer_domain::model::inspection::{
     Action, ActionOperation, Condition, Hook, InspectionRuleSpec, Multiple, Operator, findings,
 };
-use bessemer_domain::node::{
+use bessemer_domain::model::node::{
     FieldChange, Inspected, Inventory, NetworkInterface, ProvisionState, Step, StepReport,
     StepResult,
 };

@@ -1,7 +1,7 @@
 //! Installers: who is heard, how often, and which disks they are let at.
 
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::node::{InstallerStatus, Inventory, ProvisionState, Step, StepReport};
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::node::{InstallerStatus, Inventory, ProvisionState, Step, StepReport};
 use bessemer_domain::{CommandBody, Outcome, Rejection};
 
 use crate::world::{World, anaconda, inventory, ipmi_node_id};
@@ -68,12 +68,15 @@ fn a_machine_that_was_not_touched_is_not_switched_off() {
 fn several_disks_are_not_all_given_to_an_installer_unasked() {
     let mut world = World::with_ipmi();
     let mut disks = inventory(100 << 30).disks;
-    disks.push(bessemer_domain::node::Disk { name: "/dev/sdb".to_owned(), ..disks[0].clone() });
+    disks.push(bessemer_domain::model::node::Disk {
+        name: "/dev/sdb".to_owned(),
+        ..disks[0].clone()
+    });
     let inventory = Inventory { disks, ..Inventory::default() };
     world.verb(ProvisionVerb::Manage).unwrap();
     world.verb(ProvisionVerb::Inspect).unwrap();
     world.begin(Step::PrepareInspection);
-    let result = bessemer_domain::node::StepResult::Agent(inventory);
+    let result = bessemer_domain::model::node::StepResult::Agent(inventory);
     world.report(StepReport::Completed(Box::new(result)));
     world.settle();
     world.verb(ProvisionVerb::Provide).unwrap();

@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::effects::{Effect, waiting_on};
-use bessemer_domain::node::{
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::node::{
     DeployInterface, DeploymentSpec, Fault, FieldChange, PowerState, PowerTarget, ProvisionState,
     Step, StepReport, StepStatus,
 };
+use bessemer_domain::queries::effects::{Effect, waiting_on};
 use bessemer_domain::{Command, CommandBody, Timestamp};
 
 use crate::world::{World, deployment, node_id};
@@ -195,7 +195,7 @@ fn numbers_are_what_they_were_once_a_member_has_read_them() {
     let changes = vec![FieldChange::ExtraKey("score".to_owned(), Some(score))];
     let body = CommandBody::UpdateNode { node: node_id(), expected_version: None, changes };
     let sent = Command::new(
-        bessemer_domain::ids::CommandId::new(uuid::Uuid::nil()),
+        bessemer_domain::model::ids::CommandId::new(uuid::Uuid::nil()),
         "test",
         Timestamp::from_micros(1),
         body,

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use crate::world::{World, deployment, inventory, mirror, node_id, raw_over_http, resolved};
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::effects::{Effect, waiting_on};
-use bessemer_domain::ids::CommandId;
-use bessemer_domain::node::{
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::ids::CommandId;
+use bessemer_domain::model::node::{
     DeploymentSpec, FieldChange, PowerState, PowerTarget, ProvisionState, RaidConfig, Step,
     StepReport, StepResult,
 };
+use bessemer_domain::queries::effects::{Effect, waiting_on};
 use bessemer_domain::{Command, CommandBody, Event, Rejection, State, Timestamp};
 use serde_json::json;
 use uuid::{Uuid, Variant};
@@ -70,7 +70,7 @@ fn from_enroll_to_active_and_back() {
 fn the_steps_of_a_deployment_are_in_irons_order() {
     let mut world = World::available();
     let mut spec = deployment();
-    spec.config_drive = Some(bessemer_domain::node::ConfigDrive {
+    spec.config_drive = Some(bessemer_domain::model::node::ConfigDrive {
         meta_data: Default::default(),
         network_data: None,
         user_data: None,
@@ -457,7 +457,7 @@ fn an_id_is_not_used_twice_in_history() {
         .send(CommandBody::CreateNode {
             node: node_id(),
             name: None,
-            spec: Box::new(bessemer_domain::node::NodeSpec {
+            spec: Box::new(bessemer_domain::model::node::NodeSpec {
                 driver: "fake".to_owned(),
                 ..Default::default()
             }),

@@ -2,26 +2,26 @@
 
 use std::collections::BTreeSet;
 
-use bessemer_domain::allocation::AllocationSpec;
-use bessemer_domain::chassis::ChassisSpec;
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::ids::{
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::machine::outcome::RETENTION;
+use bessemer_domain::model::allocation::AllocationSpec;
+use bessemer_domain::model::chassis::ChassisSpec;
+use bessemer_domain::model::ids::{
     AllocationId, ChassisId, ConductorId, Incarnation, InspectionRuleId, NodeName, PortId,
     TemplateId,
 };
-use bessemer_domain::inspection::InspectionRuleSpec;
-use bessemer_domain::node::{
+use bessemer_domain::model::inspection::InspectionRuleSpec;
+use bessemer_domain::model::node::{
     BootChangeCause, BootMode, BootOnce, ConfigDrive, DeployInterface, DeploymentSpec, FieldChange,
     FirmwareStep, Inspected, InstallerStatus, MachineFact, ManagementChange, PowerState,
     PowerTarget, RaidConfig, RequestedStep, Step, StepReport, StepResult, SystemIdentity, Verb,
 };
-use bessemer_domain::outcome::RETENTION;
-use bessemer_domain::port::{PortChange, PortSpec};
-use bessemer_domain::portgroup::PortgroupSpec;
-use bessemer_domain::resource::Edit;
-use bessemer_domain::rollout::{HealthCheckKind, RolloutSpec, RolloutVerb};
-use bessemer_domain::template::{TemplateKind, TemplateSpec};
-use bessemer_domain::volume::VolumeConnectorSpec;
+use bessemer_domain::model::port::{PortChange, PortSpec};
+use bessemer_domain::model::portgroup::PortgroupSpec;
+use bessemer_domain::model::resource::Edit;
+use bessemer_domain::model::rollout::{HealthCheckKind, RolloutSpec, RolloutVerb};
+use bessemer_domain::model::template::{TemplateKind, TemplateSpec};
+use bessemer_domain::model::volume::VolumeConnectorSpec;
 use bessemer_domain::{CommandBody, FeatureLevel};
 use serde_json::json;
 use uuid::Uuid;
@@ -642,7 +642,7 @@ fn recorded_machine() -> World {
 
 /// A model, a change of health, and controller RAID.
 fn reported_by_bmc() -> World {
-    use bessemer_domain::node::{MachineHealth, MachineModel};
+    use bessemer_domain::model::node::{MachineHealth, MachineModel};
 
     let mut world = World::available().upgraded();
     let model = MachineModel {

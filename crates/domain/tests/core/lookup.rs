@@ -1,9 +1,9 @@
 //! Matching a machine to its node.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::ids::{NodeId, NodeName, PortId};
-use bessemer_domain::lookup::{Evidence, Lookup, find};
-use bessemer_domain::node::{MachineFact, NodeSpec, SystemIdentity};
+use bessemer_domain::model::ids::{NodeId, NodeName, PortId};
+use bessemer_domain::model::node::{MachineFact, NodeSpec, SystemIdentity};
+use bessemer_domain::queries::lookup::{Evidence, Lookup, find};
 use serde_json::json;
 use uuid::Uuid;
 

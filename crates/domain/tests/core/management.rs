@@ -1,10 +1,10 @@
 //! The indicator and virtual media beside power and plans: what is asked is done in its order, and no user finds another's CD.
 
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::effects::{Effect, waiting_on};
-use bessemer_domain::node::{
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::node::{
     BootOnce, IndicatorState, ManagementChange, ManagementRequest, PowerTarget,
 };
+use bessemer_domain::queries::effects::{Effect, waiting_on};
 use bessemer_domain::{CommandBody, Event, Outcome, Rejection};
 
 use crate::world::{World, deployment, ipmi_node_id, ramdisk};

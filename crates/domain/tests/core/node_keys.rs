@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::path::Path;
 
-use bessemer_domain::node::{KEYS, Support};
+use bessemer_domain::model::node::{KEYS, Support};
 
 use crate::generated::assert_stored;
 

@@ -1,10 +1,11 @@
 //! Deferred orders after a change of hands, and after a restore.
 
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::facts::Observation;
-use bessemer_domain::ids::{NodeId, RestorationId};
-use bessemer_domain::node::{FieldChange, ProvisionState, Step, Verb};
-use bessemer_domain::rollout::{RolloutSpec, Stage};
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::machine::rules::rollout;
+use bessemer_domain::model::ids::{NodeId, RestorationId};
+use bessemer_domain::model::node::{FieldChange, ProvisionState, Step, Verb};
+use bessemer_domain::model::observation::Observation;
+use bessemer_domain::model::rollout::{RolloutSpec, Stage};
 use bessemer_domain::{CommandBody, Event};
 use serde_json::json;
 use uuid::Uuid;
@@ -13,7 +14,6 @@ use crate::facts::observe;
 use crate::rollouts::{create, fleet, id, spec};
 use crate::standby::{deploy, fail, provided};
 use crate::world::{World, deployment, ramdisk, resolved};
-use bessemer_domain::machine::rules::rollout;
 
 /// The first of three nodes is the canary.
 fn rolling() -> (World, Vec<NodeId>) {

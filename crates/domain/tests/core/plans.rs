@@ -1,8 +1,8 @@
 //! Which steps a deployment goes through: a function of the request, and of nothing else.
 
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::ids::PlanId;
-use bessemer_domain::node::{
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::ids::PlanId;
+use bessemer_domain::model::node::{
     BootInterface, BootcOptions, ConfigDrive, DeployInterface, DeploymentSpec, DiskFormat,
     FieldChange, ImageSpec, KernelAndRamdisk, Plan, PowerState, ProvisionState, RequestedStep,
     Step, StepReport,

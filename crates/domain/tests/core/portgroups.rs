@@ -1,10 +1,10 @@
 //! Port groups, and the ports in them.
 
-use bessemer_domain::ids::{NodeId, NodeName, PortId, PortgroupId};
-use bessemer_domain::node::NodeSpec;
-use bessemer_domain::port::{LinkKey, PortChange, PortSpec, check_link};
-use bessemer_domain::portgroup::PortgroupSpec;
-use bessemer_domain::resource::Edit;
+use bessemer_domain::model::ids::{NodeId, NodeName, PortId, PortgroupId};
+use bessemer_domain::model::node::NodeSpec;
+use bessemer_domain::model::port::{LinkKey, PortChange, PortSpec, check_link};
+use bessemer_domain::model::portgroup::PortgroupSpec;
+use bessemer_domain::model::resource::Edit;
 use bessemer_domain::{CommandBody, Outcome, Rejection, State, Subject};
 use serde_json::json;
 use uuid::Uuid;

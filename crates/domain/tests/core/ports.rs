@@ -1,7 +1,7 @@
 //! Changes of network interfaces.
 
-use bessemer_domain::ids::PortId;
-use bessemer_domain::port::{LinkKey, MacAddress, PortChange, PortSpec};
+use bessemer_domain::model::ids::PortId;
+use bessemer_domain::model::port::{LinkKey, MacAddress, PortChange, PortSpec};
 use bessemer_domain::{CommandBody, Outcome, Rejection, State};
 use serde_json::json;
 use uuid::Uuid;

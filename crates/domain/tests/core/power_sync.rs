@@ -1,10 +1,11 @@
 //! What a conductor's looks at the power of its nodes lead to.
 
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::effects::Effect;
-use bessemer_domain::ids::{ConductorId, Incarnation, NodeId, NodeName};
-use bessemer_domain::node::{Fault, NodeSpec, PowerState, PowerTarget, Step};
-use bessemer_domain::power_sync::{Rounds, is_watched};
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::machine::rules::power::is_watched;
+use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, NodeName};
+use bessemer_domain::model::node::{Fault, NodeSpec, PowerState, PowerTarget, Step};
+use bessemer_domain::process::power_sync::Rounds;
+use bessemer_domain::queries::effects::Effect;
 use bessemer_domain::{CommandBody, Outcome, Rejection};
 use uuid::Uuid;
 

@@ -1,7 +1,7 @@
 //! One command that checks, cleans and deploys.
 
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::node::{Fault, FieldChange, ProvisionState, Step, StepReport};
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::node::{Fault, FieldChange, ProvisionState, Step, StepReport};
 use bessemer_domain::{CommandBody, Event, FeatureLevel, Outcome};
 
 use crate::world::{World, deployment, node_id};

@@ -1,10 +1,10 @@
 //! Random lives: whatever is sent, in whatever order, the node keeps its invariants and history stays whole.
 
 use crate::world::{World, custom_agent, deployment, node_id, plugin_step, ramdisk, requested};
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::effects::waiting_on;
-use bessemer_domain::ids::{ConductorId, Incarnation};
-use bessemer_domain::node::{PowerState, PowerTarget, Step, StepReport, StepStatus};
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::ids::{ConductorId, Incarnation};
+use bessemer_domain::model::node::{PowerState, PowerTarget, Step, StepReport, StepStatus};
+use bessemer_domain::queries::effects::waiting_on;
 use bessemer_domain::{CommandBody, State};
 use proptest::prelude::*;
 use uuid::Uuid;
@@ -66,7 +66,7 @@ fn take(world: &mut World, one: &Move) {
     let step_under_claim = alive
         && matches!(
             world.effect_of("c1", 1),
-            Some(bessemer_domain::effects::Effect::RunStep { .. })
+            Some(bessemer_domain::queries::effects::Effect::RunStep { .. })
         );
     match one {
         Move::Verb(number) => drop(world.verb(verb(*number))),

@@ -1,10 +1,10 @@
 //! Problems that are found before a machine is touched.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::ids::PortId;
-use bessemer_domain::node::{DeploymentSpec, FieldChange};
-use bessemer_domain::port::PortSpec;
-use bessemer_domain::readiness::{Ramdisks, check_agent, check_deployment, check_disks};
+use bessemer_domain::model::ids::PortId;
+use bessemer_domain::model::node::{DeploymentSpec, FieldChange};
+use bessemer_domain::model::port::PortSpec;
+use bessemer_domain::queries::readiness::{Ramdisks, check_agent, check_deployment, check_disks};
 use serde_json::json;
 use uuid::Uuid;
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use bessemer_domain::ids::CommandId;
-use bessemer_domain::node::FieldChange;
-use bessemer_domain::outcome::{OUTCOMES_MAX, RETENTION};
+use bessemer_domain::machine::outcome::{OUTCOMES_MAX, RETENTION};
+use bessemer_domain::model::ids::CommandId;
+use bessemer_domain::model::node::FieldChange;
 use bessemer_domain::{Command, CommandBody, FeatureLevel, Rejection, State, Timestamp};
 use uuid::Uuid;
 

@@ -1,11 +1,11 @@
 //! What is asked of a machine that holds a deployment: rescue, service, and holds in the middle of plans.
 
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::effects::{Effect, waiting_on};
-use bessemer_domain::node::{
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::node::{
     DeployInterface, DeploymentSpec, Fault, FieldChange, PowerState, ProvisionState, RequestedStep,
     Step, StepReport, Verb,
 };
+use bessemer_domain::queries::effects::{Effect, waiting_on};
 use bessemer_domain::{CommandBody, Event, Rejection};
 use serde_json::json;
 

@@ -2,23 +2,22 @@
 
 use std::collections::BTreeSet;
 
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::ids::{ConductorId, Incarnation, NodeId, NodeName, RolloutId};
-use bessemer_domain::node::{
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::machine::rules::rollout::stages;
+use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, NodeName, RolloutId};
+use bessemer_domain::model::node::{
     DeployInterface, DeploymentSpec, FieldChange, NodeSpec, ProvisionState, Step, StepReport, Verb,
 };
-use bessemer_domain::rollout::{
+use bessemer_domain::model::rollout::{
     HealthCheck, HealthCheckKind, Limits, Rollout, RolloutSpec, RolloutVerb, Stage, Standing,
-    due_checks,
 };
+use bessemer_domain::queries::rollout::{self, due_checks};
 use bessemer_domain::{CommandBody, Event, Outcome, Rejection, State, Subject};
 use proptest::prelude::*;
 use serde_json::json;
 use uuid::Uuid;
 
 use crate::world::{World, deployment};
-use bessemer_domain::machine::rules::rollout::stages;
-use bessemer_domain::queries::rollout;
 
 /// Machines that are available, `m0` and on.
 pub(crate) fn fleet(count: usize) -> (World, Vec<NodeId>) {

@@ -1,9 +1,9 @@
 //! Two nodes on one system of one BMC.
 
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::{NodeSpec, ProvisionState, Step};
-use bessemer_domain::readiness::check_bmc;
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::machine::rules::identity::check_bmc;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::{NodeSpec, ProvisionState, Step};
 use bessemer_domain::{CommandBody, FeatureLevel, State};
 use uuid::Uuid;
 

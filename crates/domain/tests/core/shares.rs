@@ -1,13 +1,12 @@
 //! A share that follows its deltas equals the share of the whole state, and leads to the same work.
 
-use bessemer_domain::CommandBody;
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::effects::effect;
-use bessemer_domain::ids::{ConductorId, Incarnation, NodeId, PortId};
-use bessemer_domain::node::{FieldChange, NodeSpec};
-use bessemer_domain::port::PortChange;
-use bessemer_domain::share::{Change, Follower, deltas};
-use bessemer_domain::{EventRecord, SealedEvent, State};
+use bessemer_domain::machine::{Change, ProvisionVerb};
+use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, PortId};
+use bessemer_domain::model::node::{FieldChange, NodeSpec};
+use bessemer_domain::model::port::PortChange;
+use bessemer_domain::queries::effects::effect;
+use bessemer_domain::queries::share::{Follower, deltas};
+use bessemer_domain::{CommandBody, EventRecord, SealedEvent, State};
 use uuid::Uuid;
 
 use crate::lives::LIVES;

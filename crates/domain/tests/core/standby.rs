@@ -1,13 +1,12 @@
 //! Fast track, early boot and staging.
 
-use bessemer_domain::CommandBody;
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::effects::{Effect, waiting_on};
-use bessemer_domain::node::{
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::node::{
     BootMode, DeployInterface, DeploymentSpec, EarlyBoot, FieldChange, MachineFact,
     ManagementChange, PowerState, PowerTarget, ProvisionState, Step, StepReport, StepResult,
 };
-use bessemer_domain::{Outcome, Timestamp};
+use bessemer_domain::queries::effects::{Effect, waiting_on};
+use bessemer_domain::{CommandBody, Outcome, Timestamp};
 
 use crate::management;
 use crate::world::{World, deployment, ramdisk, raw_over_http};

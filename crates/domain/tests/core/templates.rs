@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use bessemer_domain::ids::TemplateId;
-use bessemer_domain::node::{RequestedStep, Trait};
-use bessemer_domain::template::{TemplateKind, TemplateSpec, add_steps};
+use bessemer_domain::model::ids::TemplateId;
+use bessemer_domain::model::node::{RequestedStep, Trait};
+use bessemer_domain::model::template::{TemplateKind, TemplateSpec, add_steps};
 use bessemer_domain::{CommandBody, Outcome, Rejection, State};
 use uuid::Uuid;
 

@@ -1,9 +1,9 @@
 //! The secrets of a machine's URLs.
 
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::facts::Observation;
-use bessemer_domain::facts::url_secrets::Purpose;
-use bessemer_domain::node::{Step, StepReport};
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::node::{Step, StepReport};
+use bessemer_domain::model::observation::Observation;
+use bessemer_domain::model::url_secrets::Purpose;
 
 use crate::facts::observe;
 use crate::standby::deploy;

@@ -1,18 +1,19 @@
 //! A cluster of one, driven by hand: what tests of the core share.
 
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::conductor::Registration;
-use bessemer_domain::effects::{Effect, effect};
-use bessemer_domain::facts::Observation;
-use bessemer_domain::ids::{ClusterId, CommandId, ConductorId, Incarnation, NodeId, NodeName};
-use bessemer_domain::network::OUTSIDE_PLAN;
-use bessemer_domain::node::{
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::conductor::Registration;
+use bessemer_domain::model::ids::{
+    ClusterId, CommandId, ConductorId, Incarnation, NodeId, NodeName,
+};
+use bessemer_domain::model::node::{
     BootcOptions, DeployInterface, DeploymentSpec, DiskFormat, FieldChange, Firmware,
     FirmwareComponent, ImageDownloadSource, ImageInput, ImageSpec, InstallReport, Installation,
     InstallationInput, Inventory, MachineFact, Node, NodeSpec, PinnedContainer, PowerState,
     PowerTarget, ProvisionState, RaidArray, RaidLevel, RequestedStep, ResolvedImage, Step,
     StepReport, StepResult, WriteReport,
 };
+use bessemer_domain::model::observation::Observation;
+use bessemer_domain::queries::effects::{Effect, OUTSIDE_PLAN, effect};
 use bessemer_domain::{
     Command, CommandBody, Event, FeatureLevel, Outcome, SealedEvent, State, Timestamp,
 };
@@ -400,7 +401,7 @@ pub(crate) fn result_of(step: Step) -> StepResult {
         | Step::PrepareRescue
         | Step::PrepareService => StepResult::Agent(inventory(4 << 30)),
         Step::DeleteVolumes | Step::CreateVolumes => {
-            StepResult::Volumes(bessemer_domain::node::Volumes {
+            StepResult::Volumes(bessemer_domain::model::node::Volumes {
                 volumes: Vec::new(),
                 has_changed: true,
                 root_device: None,
@@ -467,7 +468,7 @@ pub(crate) fn firmware(version: &str) -> Firmware {
 }
 
 pub(crate) fn inventory(disk_bytes: u64) -> Inventory {
-    let disk = bessemer_domain::node::Disk {
+    let disk = bessemer_domain::model::node::Disk {
         name: "/dev/sda".to_owned(),
         size_bytes: disk_bytes,
         ..Default::default()

@@ -13,7 +13,7 @@ mod restore;
 mod survivor;
 mod write;
 
-use bessemer_domain::ids::{ClusterId, RestorationId};
+use bessemer_domain::model::ids::{ClusterId, RestorationId};
 use bessemer_domain::{EventHash, Revision, Timestamp, Tip};
 use serde::{Deserialize, Serialize};
 

@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bessemer_domain::site::{HostState, SiteCommand};
+use bessemer_domain::model::site::{HostState, SiteCommand};
 use futures::TryStreamExt;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use tokio_util::task::TaskTracker;

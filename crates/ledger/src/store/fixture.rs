@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use bessemer_domain::ids::RestorationId;
+use bessemer_domain::model::ids::RestorationId;
 use bessemer_domain::{SealedEvent, State, Timestamp, Tip};
 use uuid::Uuid;
 

@@ -312,7 +312,7 @@ fn subject_key(subject: &Subject, sequence: u64) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    use bessemer_domain::ids::NodeId;
+    use bessemer_domain::model::ids::NodeId;
     use uuid::Uuid;
 
     use super::*;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::fixture::{
     Cluster, LIMIT, create_node, describe_node, node_id, register_conductor, until, verify_chain,
 };
-use bessemer_domain::outcome::RETENTION;
+use bessemer_domain::machine::outcome::RETENTION;
 use bessemer_domain::{Command, FeatureLevel, Rejection, Revision, Subject};
 use bessemer_ledger::Ledger;
 use futures::{StreamExt, TryStreamExt};

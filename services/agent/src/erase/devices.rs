@@ -1,6 +1,6 @@
 //! Erases the content of all disks in parallel. A disk that fails does not stop the others.
 
-use bessemer_domain::erasure::{Level, Medium, Outcome, describe_failures};
+use bessemer_domain::model::erasure::{Level, Medium, Outcome, describe_failures};
 use bessemer_proto::v1::{EraseDevicesTask, EraseReport, ErasedDevice};
 use bessemer_runtime::chain;
 use tokio_util::sync::CancellationToken;

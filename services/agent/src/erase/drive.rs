@@ -1,6 +1,6 @@
 //! Drives that erase themselves, including the spare blocks that cannot be written to.
 
-use bessemer_domain::erasure::Level;
+use bessemer_domain::model::erasure::Level;
 
 use std::fs::File;
 use std::io;

@@ -1,6 +1,6 @@
 //! Describes the machine's media for an erase report.
 
-use bessemer_domain::erasure::{Medium, Outcome};
+use bessemer_domain::model::erasure::{Medium, Outcome};
 use bessemer_proto::v1::{EraseDevicesTask, EraseReport};
 use bessemer_wire::erasure::medium_to_proto;
 use bessemer_wire::inventory::disk_from_proto;

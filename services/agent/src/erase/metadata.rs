@@ -3,7 +3,7 @@
 
 use std::convert::Infallible;
 
-use bessemer_domain::erasure::Outcome;
+use bessemer_domain::model::erasure::Outcome;
 use bessemer_image::partition::{Extent, Gpt, Table};
 use bessemer_proto::v1::EraseReport;
 use tokio_util::sync::CancellationToken;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use bessemer_domain::node::{EphemeralFormat, PartitionLayout};
+use bessemer_domain::model::node::{EphemeralFormat, PartitionLayout};
 use bessemer_image::ReadAt;
 use bessemer_image::boot::{self, Boot};
 use bessemer_image::format::{Content, gpt_sector_bytes, probe};

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_domain::node::{Argument, ArgumentType, OfferedStep};
+use bessemer_domain::model::node::{Argument, ArgumentType, OfferedStep};
 use bessemer_image::permit::masked;
 use bessemer_proto::v1::PluginTask;
 use bessemer_runtime::{Backoff, chain};

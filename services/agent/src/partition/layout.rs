@@ -4,7 +4,7 @@
 //! partition at the same place, long before there is a table that says so.
 
 use bessemer_configdrive::MAX_SIZE_BYTES as CONFIG_DRIVE_BYTES;
-use bessemer_domain::node::PartitionLayout;
+use bessemer_domain::model::node::PartitionLayout;
 use bessemer_image::partition::{Extent, PARTITION_ALIGNMENT_BYTES};
 
 const MIB: u64 = 1 << 20;
@@ -60,7 +60,7 @@ impl Layout {
 
 #[cfg(test)]
 mod tests {
-    use bessemer_domain::node::{Ephemeral, EphemeralFormat};
+    use bessemer_domain::model::node::{Ephemeral, EphemeralFormat};
 
     use super::*;
 

@@ -8,7 +8,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use bessemer_domain::node::OfferedStep;
+use bessemer_domain::model::node::OfferedStep;
 use bessemer_process::{Cut, Process};
 use serde::Deserialize;
 use tokio::process::Command;

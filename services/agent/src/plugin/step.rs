@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_domain::node::{OfferedStep, STEP_ARGS_BYTES_MAX};
+use bessemer_domain::model::node::{OfferedStep, STEP_ARGS_BYTES_MAX};
 use bessemer_process::{Cut, Process};
 use bessemer_proto::v1::{PluginReport, PluginTask};
 use serde_json::{Map, Value, json};

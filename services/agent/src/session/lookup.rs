@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bessemer_domain::facts::machine::TOKEN_REVOKED;
+use bessemer_domain::machine::rules::identity::TOKEN_REVOKED;
 use bessemer_proto::v1::agent_lookup_service_client::AgentLookupServiceClient;
 use bessemer_proto::v1::{LookupRequest, LookupResponse};
 use bessemer_runtime::tls::{InvalidUrl, Transport};

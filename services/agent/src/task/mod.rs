@@ -7,7 +7,7 @@ mod meter;
 use std::sync::Arc;
 use std::time::Instant;
 
-use bessemer_domain::task::{Ending, Start};
+use bessemer_domain::process::task::{Ending, Start};
 use bessemer_image::permit;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::ids::{ConductorId, Incarnation};
-use bessemer_domain::lease::LOOKS_PER_LEASE;
+use bessemer_domain::model::ids::{ConductorId, Incarnation};
+use bessemer_domain::process::lease::LOOKS_PER_LEASE;
 
 use crate::operations::api::{Api, Freshness};
 

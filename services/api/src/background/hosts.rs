@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::ids::ConductorId;
-use bessemer_domain::site::{Host, HostState, SiteCommand};
+use bessemer_domain::model::ids::ConductorId;
+use bessemer_domain::model::site::{Host, HostState, SiteCommand};
 use bessemer_ledger::{Change, MemberId};
 use bessemer_wire::Failure;
 

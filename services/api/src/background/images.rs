@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bessemer_domain::site::SiteCommand;
+use bessemer_domain::model::site::SiteCommand;
 use bessemer_domain::{CommandBody, State};
 use bessemer_proto::v1::image_maintenance_service_client::ImageMaintenanceServiceClient;
 use bessemer_proto::{message, v1};

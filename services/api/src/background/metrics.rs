@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use bessemer_domain::node::ProvisionState;
-use bessemer_domain::rollout::Standing;
-use bessemer_domain::{State, effects};
+use bessemer_domain::State;
+use bessemer_domain::model::node::ProvisionState;
+use bessemer_domain::model::rollout::Standing;
+use bessemer_domain::queries::effects;
 use bessemer_ledger::Status;
 use bessemer_runtime::monitor::Monitor;
 use prometheus_client::metrics::family::Family;

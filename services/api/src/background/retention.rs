@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_domain::site::settings;
+use bessemer_domain::model::site::settings;
 use bessemer_domain::{State, Timestamp};
 use bessemer_proto::v1;
 use bessemer_wire::time;
@@ -88,8 +88,8 @@ fn published_until(
 
 #[cfg(test)]
 mod tests {
-    use bessemer_domain::conductor::Registration;
-    use bessemer_domain::ids::{CommandId, ConductorId, Incarnation};
+    use bessemer_domain::model::conductor::Registration;
+    use bessemer_domain::model::ids::{CommandId, ConductorId, Incarnation};
     use bessemer_domain::{Event, EventRecord, FeatureLevel, Revision, Subject};
     use uuid::Uuid;
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bessemer_domain::cleaning::CleaningPolicy;
-use bessemer_domain::site::{SiteCommand, settings};
+use bessemer_domain::model::cleaning::CleaningPolicy;
+use bessemer_domain::model::site::{SiteCommand, settings};
 use bessemer_domain::{CommandBody, FeatureLevel, State};
 use bessemer_runtime::telemetry;
 use bessemer_wire::Failure;

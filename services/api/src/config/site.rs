@@ -1,7 +1,7 @@
 //! The member's settings for deployments and cleaning. Their names and tables are those of `ironic.conf`.
 
-use bessemer_domain::cleaning::CleaningPolicy;
-use bessemer_domain::node::{DeployInterface, ImageDownloadSource};
+use bessemer_domain::model::cleaning::CleaningPolicy;
+use bessemer_domain::model::node::{DeployInterface, ImageDownloadSource};
 use serde::{Deserialize, Deserializer, Serialize};
 
 /// The `[agent]` table.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::response::{Html, Response};
 use bessemer_domain::State as ClusterState;
-use bessemer_domain::node::Step;
+use bessemer_domain::model::node::Step;
 use bessemer_proto::v1;
 use bessemer_wire::quantity;
 

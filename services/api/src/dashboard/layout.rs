@@ -1,7 +1,7 @@
 //! What all pages have in common: head, navigation, where this member stands, and the ways to show a value.
 
 use bessemer_domain::Timestamp;
-use bessemer_domain::node::ProvisionState;
+use bessemer_domain::model::node::ProvisionState;
 use bessemer_wire::{quantity, time};
 use maud::{DOCTYPE, Markup, html};
 use prost_types::Timestamp as ProtoTimestamp;

@@ -1,6 +1,6 @@
 //! Provision states, in the few kinds that an eye can tell apart.
 
-use bessemer_domain::node::{Node, ProvisionState};
+use bessemer_domain::model::node::{Node, ProvisionState};
 
 /// What a state means to an operator. Each has a colour and, for who does not see it, a mark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use bessemer_domain::node::ProvisionState;
+use bessemer_domain::model::node::ProvisionState;
 use bessemer_domain::{Event, EventRecord, Revision, State};
 use bessemer_wire::quantity;
 use maud::{Markup, html};

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use axum::extract::State;
 use axum::response::{Html, Response};
-use bessemer_domain::effects::{self, WaitingOn};
-use bessemer_domain::node::{Node, Step};
+use bessemer_domain::model::node::{Node, Step};
+use bessemer_domain::queries::effects::{self, WaitingOn};
 use bessemer_domain::{State as ClusterState, Timestamp};
 use bessemer_wire::time;
 use futures::FutureExt;
@@ -214,7 +214,7 @@ mod tests {
 
     #[test]
     fn a_hold_is_not_blamed_on_the_bmc() {
-        let hold = bessemer_domain::node::RequestedStep {
+        let hold = bessemer_domain::model::node::RequestedStep {
             step: "hold".to_owned(),
             args: Default::default(),
             priority: 50,

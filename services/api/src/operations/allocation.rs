@@ -1,10 +1,9 @@
 //! Allocations of nodes.
 
-use bessemer_domain::FeatureLevel;
-use bessemer_domain::allocation::{Allocation, CANDIDATE_NODES_MAX};
-use bessemer_domain::facts::terms::Terms;
-use bessemer_domain::ids::{AllocationId, NodeId, NodeName};
-use bessemer_domain::{CommandBody, Invalid, State, Subject};
+use bessemer_domain::model::allocation::{Allocation, CANDIDATE_NODES_MAX};
+use bessemer_domain::model::ids::{AllocationId, NodeId, NodeName};
+use bessemer_domain::model::order::Terms;
+use bessemer_domain::{CommandBody, FeatureLevel, Invalid, State, Subject};
 use bessemer_proto::v1;
 use bessemer_wire::{Failure, allocation};
 

@@ -6,11 +6,10 @@ use std::time::{Duration, SystemTime};
 
 use bessemer_access::Guard;
 
-use bessemer_domain::Rejection;
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::lease::Leases;
-use bessemer_domain::node::Node;
-use bessemer_domain::{Accepted, Command, CommandBody, Invalid, State, Timestamp};
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::Node;
+use bessemer_domain::process::lease::Leases;
+use bessemer_domain::{Accepted, Command, CommandBody, Invalid, Rejection, State, Timestamp};
 use bessemer_ledger::Ledger;
 use bessemer_proto::v1;
 use bessemer_runtime::telemetry;

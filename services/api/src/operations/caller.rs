@@ -4,7 +4,7 @@ use std::any::Any;
 use std::time::Duration;
 
 use bessemer_access::Who;
-use bessemer_domain::ids::CommandId;
+use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::{Command, CommandBody, Invalid, Timestamp};
 use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::{Mutation, REPEAT_METADATA, v1};

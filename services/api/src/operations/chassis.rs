@@ -1,7 +1,7 @@
 //! Chassis.
 
-use bessemer_domain::chassis::ChassisSpec;
-use bessemer_domain::resource::Edit;
+use bessemer_domain::model::chassis::ChassisSpec;
+use bessemer_domain::model::resource::Edit;
 use bessemer_domain::{CommandBody, State};
 use bessemer_proto::v1;
 use bessemer_wire::{Failure, chassis};

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
-use bessemer_domain::ids::ConductorId;
-use bessemer_domain::site::HostState;
+use bessemer_domain::model::ids::ConductorId;
+use bessemer_domain::model::site::HostState;
 use bessemer_domain::{CommandBody, Invalid};
 use bessemer_ledger::{Change, MemberId, MemberStatus};
 use bessemer_proto::{message, v1};

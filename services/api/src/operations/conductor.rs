@@ -4,7 +4,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use bessemer_access::{Identity, Refusal, Who};
-use bessemer_domain::ids::{ConductorId, Incarnation, NodeId};
+use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId};
 use bessemer_domain::{Command, CommandBody, FeatureLevel, Invalid, Revision, State};
 use bessemer_ledger::StoredEvent;
 use bessemer_proto::v1;
@@ -326,8 +326,8 @@ pub(super) fn unencoded(error: &dyn std::fmt::Display) -> Failure {
 
 #[cfg(test)]
 mod tests {
-    use bessemer_domain::conductor::Registration;
-    use bessemer_domain::ids::CommandId;
+    use bessemer_domain::model::conductor::Registration;
+    use bessemer_domain::model::ids::CommandId;
     use uuid::Uuid;
 
     use super::*;

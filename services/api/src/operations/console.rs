@@ -5,7 +5,7 @@ use std::future::ready;
 use std::time::Duration;
 
 use bessemer_domain::State;
-use bessemer_domain::ids::NodeId;
+use bessemer_domain::model::ids::NodeId;
 use bessemer_ledger::Ledger;
 use bessemer_proto::v1::console_request::Request as Asked;
 use bessemer_proto::v1::{ConsoleRequest, ConsoleResponse, OpenConsole};

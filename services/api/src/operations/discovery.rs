@@ -1,9 +1,10 @@
 //! Machines that call without anybody having enrolled them: where that is wanted, they become nodes.
 
-use bessemer_domain::ids::{NodeId, PortId};
-use bessemer_domain::lookup::{Evidence, identifies};
-use bessemer_domain::node::{JsonMap, NodeSpec};
-use bessemer_domain::site::settings;
+use bessemer_domain::model::ids::{NodeId, PortId};
+use bessemer_domain::model::node::{JsonMap, NodeSpec};
+use bessemer_domain::model::port::identifies;
+use bessemer_domain::model::site::settings;
+use bessemer_domain::queries::lookup::Evidence;
 use bessemer_domain::{CommandBody, Invalid, Rejection};
 use bessemer_proto::v1::LookupRequest;
 use bessemer_wire::Failure;

@@ -1,7 +1,7 @@
 //! Lists and releases the holds of a restore.
 
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::PowerState;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::PowerState;
 use bessemer_domain::{CommandBody, Invalid, State};
 use bessemer_proto::v1;
 use bessemer_wire::Failure;

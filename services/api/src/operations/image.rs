@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use bessemer_domain::site::{Site, SiteCommand};
+use bessemer_domain::model::site::{Site, SiteCommand};
 use bessemer_domain::{CommandBody, State};
 use bessemer_proto::v1;
 use bessemer_proto::v1::prepare_image_response::Update;

@@ -1,7 +1,7 @@
 //! Inspection rules.
 
-use bessemer_domain::inspection::InspectionRuleSpec;
-use bessemer_domain::resource::Edit;
+use bessemer_domain::model::inspection::InspectionRuleSpec;
+use bessemer_domain::model::resource::Edit;
 use bessemer_domain::{CommandBody, State};
 use bessemer_proto::v1;
 use bessemer_wire::{Failure, inspection_rule};

@@ -1,9 +1,9 @@
 //! How an agent finds its node and the conductor that drives it.
 
-use bessemer_domain::facts::Observation;
-use bessemer_domain::lookup::{self, Evidence, Lookup};
-use bessemer_domain::node::{Node, StepReport, StepStatus, SystemIdentity};
-use bessemer_domain::port::MacAddress;
+use bessemer_domain::model::node::{Node, StepReport, StepStatus, SystemIdentity};
+use bessemer_domain::model::observation::Observation;
+use bessemer_domain::model::port::MacAddress;
+use bessemer_domain::queries::lookup::{self, Evidence, Lookup};
 use bessemer_domain::{CommandBody, Invalid, Reason, State};
 use bessemer_proto::v1;
 use bessemer_wire::Failure;

@@ -12,12 +12,12 @@ mod preview;
 mod vif;
 mod watch;
 
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::facts::terms::Terms;
-use bessemer_domain::ids::{NodeId, PortId};
-use bessemer_domain::node::{FieldChange, ManagementChange, Node, NodeSpec};
-use bessemer_domain::port::MacAddress;
-use bessemer_domain::site::settings;
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::ids::{NodeId, PortId};
+use bessemer_domain::model::node::{FieldChange, ManagementChange, Node, NodeSpec};
+use bessemer_domain::model::order::Terms;
+use bessemer_domain::model::port::MacAddress;
+use bessemer_domain::model::site::settings;
 use bessemer_domain::{CommandBody, Invalid, Rejection, State, Subject};
 use bessemer_proto::v1;
 use bessemer_proto::v1::node_order::Action;

@@ -1,7 +1,7 @@
 //! Ports of nodes.
 
-use bessemer_domain::port::{PortChange, PortSpec};
-use bessemer_domain::resource::Edit;
+use bessemer_domain::model::port::{PortChange, PortSpec};
+use bessemer_domain::model::resource::Edit;
 use bessemer_domain::{CommandBody, State};
 use bessemer_proto::v1;
 use bessemer_wire::{Failure, port};

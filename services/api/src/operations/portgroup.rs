@@ -1,7 +1,7 @@
 //! Port groups.
 
-use bessemer_domain::portgroup::PortgroupSpec;
-use bessemer_domain::resource::Edit;
+use bessemer_domain::model::portgroup::PortgroupSpec;
+use bessemer_domain::model::resource::Edit;
 use bessemer_domain::{CommandBody, State};
 use bessemer_proto::v1;
 use bessemer_wire::{Failure, portgroup};

@@ -1,6 +1,6 @@
 //! Where steps stand.
 
-use bessemer_domain::node::{PlanKind, StepStatus};
+use bessemer_domain::model::node::{PlanKind, StepStatus};
 use bessemer_proto::v1;
 
 /// Puts where the step stands into its node's status.

@@ -2,7 +2,7 @@
 //! member can take any request.
 
 use bessemer_domain::Rejection;
-use bessemer_domain::ids::NodeId;
+use bessemer_domain::model::ids::NodeId;
 use bessemer_proto::v1;
 use bessemer_wire::Failure;
 use bessemer_wire::python_agent::awaits_inventory;

@@ -8,7 +8,7 @@
 use std::sync::LazyLock;
 
 use bessemer_access::{Role, Who};
-use bessemer_domain::template::Template;
+use bessemer_domain::model::template::Template;
 use bessemer_proto::{FILE_DESCRIPTOR_SET, v1};
 use bessemer_wire::mask::{self, MASK};
 use bessemer_wire::{Failure, event, redact, template};

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
-use bessemer_domain::ids::{NodeId, NodeName};
-use bessemer_domain::node::Node;
+use bessemer_domain::model::ids::{NodeId, NodeName};
+use bessemer_domain::model::node::Node;
 use bessemer_domain::{Invalid, State};
 use bessemer_wire::Failure;
 

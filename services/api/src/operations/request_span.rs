@@ -2,8 +2,8 @@
 
 use std::time::SystemTime;
 
-use bessemer_domain::ids::CommandId;
-use bessemer_domain::task::trace_id;
+use bessemer_domain::model::ids::CommandId;
+use bessemer_domain::process::task::trace_id;
 use bessemer_domain::{Accepted, Command, State, Subject};
 use bessemer_runtime::telemetry;
 use bessemer_runtime::trace::{Finished, Trace};

@@ -1,7 +1,8 @@
 //! Resources that are what their callers say of them: how they are read and changed is the same for all kinds.
 
-use bessemer_domain::port::MacAddress;
-use bessemer_domain::resource::{Edit, Resource, Resources, Spec};
+use bessemer_domain::machine::Resources;
+use bessemer_domain::model::port::MacAddress;
+use bessemer_domain::model::resource::{Edit, Resource, Spec};
 use bessemer_domain::{CommandBody, State};
 use bessemer_wire::Failure;
 use prost::Message;

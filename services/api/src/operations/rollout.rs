@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use bessemer_domain::facts::content::Content;
-use bessemer_domain::facts::terms::Terms;
-use bessemer_domain::ids::{NodeId, NodeName, RolloutId};
-use bessemer_domain::node::{DeployInterface, ImageChecksum, Node, Verb};
-use bessemer_domain::rollout::HealthCheckKind;
-use bessemer_domain::rollout::{NODES_MAX, Rollout, RolloutSpec, RolloutVerb};
+use bessemer_domain::machine::rules::rollout::stages;
+use bessemer_domain::model::ids::{NodeId, NodeName, RolloutId};
+use bessemer_domain::model::node::{DeployInterface, ImageChecksum, Node, Verb};
+use bessemer_domain::model::order::{Content, Terms};
+use bessemer_domain::model::rollout::{
+    HealthCheckKind, NODES_MAX, Rollout, RolloutSpec, RolloutVerb,
+};
 use bessemer_domain::{CommandBody, Invalid, State, Subject};
 use bessemer_proto::v1;
 use bessemer_wire::{Failure, rollout};
@@ -20,7 +21,6 @@ use crate::operations::project;
 
 use crate::operations::reference::{NodeReference, new_id};
 use crate::operations::template::add_steps_of_traits;
-use bessemer_domain::machine::rules::rollout::stages;
 
 impl Api {
     pub(crate) async fn plan_rollout(

@@ -1,8 +1,8 @@
 //! Seals all stored secrets with the newest key.
 
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::node::{FieldChange, JsonMap, Node};
-use bessemer_domain::resource::Edit;
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::node::{FieldChange, JsonMap, Node};
+use bessemer_domain::model::resource::Edit;
 use bessemer_domain::{CommandBody, Invalid};
 use bessemer_proto::v1;
 use bessemer_secrets::KeyRing;

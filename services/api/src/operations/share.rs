@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use bessemer_domain::ids::{ConductorId, NodeId};
-use bessemer_domain::share::{self, Delta, Follower};
-use bessemer_domain::{EventRecord, State, lookup};
+use bessemer_domain::model::ids::{ConductorId, NodeId};
+use bessemer_domain::queries::lookup;
+use bessemer_domain::queries::share::{self, Delta, Follower};
+use bessemer_domain::{EventRecord, State};
 use bessemer_ledger::{Ledger, StoredEvent};
 use bessemer_proto::v1;
 use bessemer_proto::v1::ShareUpdate;

@@ -3,10 +3,10 @@
 
 use std::collections::HashSet;
 
-use bessemer_domain::node::{
+use bessemer_domain::model::node::{
     DeployInterface, DeploymentSpec, HardwareType, Node, NodeSpec, glance_image, key_problems,
 };
-use bessemer_domain::readiness::{self};
+use bessemer_domain::queries::readiness;
 use bessemer_domain::{Invalid, State};
 use bessemer_hardware::HardwareError;
 use bessemer_proto::v1;
@@ -16,6 +16,7 @@ use crate::operations::api::Api;
 use crate::operations::caller::Requester;
 use crate::operations::deployment::resolve::is_image_name;
 use crate::operations::instance_info::{described_deployment, describes_deployment};
+use bessemer_domain::machine::rules::identity::check_bmc;
 
 /// An interface, and why it would not do its work.
 pub(crate) type Verdict = (&'static str, Result<(), String>);
@@ -150,11 +151,11 @@ fn settings(node: &Node, given: Option<&v1::DeploymentSpec>) -> Result<(), Strin
 }
 
 fn network(state: &State, node: &Node) -> Result<(), String> {
-    bessemer_domain::network::check_node(state, node).map_err(|problem| problem.message)
+    bessemer_domain::queries::network::check_node(state, node).map_err(|problem| problem.message)
 }
 
 fn own_bmc(state: &State, node: &Node) -> Result<(), String> {
-    readiness::check_bmc(state, node).map_err(|problem| problem.message)
+    check_bmc(state, node).map_err(|problem| problem.message)
 }
 
 /// Whether there is anybody to do it.

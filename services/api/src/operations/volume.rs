@@ -1,8 +1,8 @@
 //! Volume connectors and targets.
 
-use bessemer_domain::node::JsonMap;
-use bessemer_domain::resource::Edit;
-use bessemer_domain::volume::{VolumeConnectorSpec, VolumeTargetSpec};
+use bessemer_domain::model::node::JsonMap;
+use bessemer_domain::model::resource::Edit;
+use bessemer_domain::model::volume::{VolumeConnectorSpec, VolumeTargetSpec};
 use bessemer_domain::{CommandBody, State};
 use bessemer_proto::v1;
 use bessemer_wire::{Failure, volume};

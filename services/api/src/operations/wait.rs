@@ -1,7 +1,7 @@
 //! How much of the time that a wait may take is over.
 
 use bessemer_domain::Timestamp;
-use bessemer_domain::effects::WaitingOn;
+use bessemer_domain::queries::effects::WaitingOn;
 
 /// The part of its time that a wait has used: 1 at its deadline. None when nothing bounds it.
 pub(crate) fn used(wait: &WaitingOn, now: Timestamp) -> Option<f64> {

@@ -5,7 +5,7 @@ use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::Response;
 use bessemer_domain::State;
-use bessemer_domain::allocation::{Allocation, AllocationOutcome};
+use bessemer_domain::model::allocation::{Allocation, AllocationOutcome};
 use bessemer_proto::v1;
 use bessemer_wire::ErrorCode;
 use bessemer_wire::json as wire_json;

@@ -5,10 +5,10 @@ use axum::http::header::LOCATION;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use bessemer_domain::State;
-use bessemer_domain::ids::{NodeId, NodeName};
-use bessemer_domain::node::JsonMap;
-use bessemer_domain::port::MacAddress;
-use bessemer_domain::resource::{Edit, Resource as Kept, Spec};
+use bessemer_domain::model::ids::{NodeId, NodeName};
+use bessemer_domain::model::node::JsonMap;
+use bessemer_domain::model::port::MacAddress;
+use bessemer_domain::model::resource::{Edit, Resource as Kept, Spec};
 use bessemer_wire::{ErrorCode, Failure};
 use uuid::Uuid;
 

@@ -3,7 +3,7 @@
 use axum::extract::{Path, Query as Pairs};
 use axum::http::StatusCode;
 use axum::response::Response;
-use bessemer_domain::conductor::Conductor;
+use bessemer_domain::model::conductor::Conductor;
 
 use super::Shared;
 use super::asked::Asked;

@@ -2,7 +2,7 @@
 //! `GET …/inventory` shows it.
 
 use bessemer_domain::State;
-use bessemer_domain::inspection::{
+use bessemer_domain::model::inspection::{
     Action, ActionOperation, Condition, InspectionRule, InspectionRuleSpec, Multiple,
 };
 use bessemer_proto::v1;

@@ -2,7 +2,7 @@
 
 use axum::http::{Request, Uri};
 use bessemer_domain::State;
-use bessemer_domain::ids::NodeName;
+use bessemer_domain::model::ids::NodeName;
 
 use super::version::Microversion;
 use crate::operations::api::Api;

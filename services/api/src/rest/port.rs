@@ -3,7 +3,7 @@
 use axum::extract::{Path, Query as Pairs};
 use axum::response::Response;
 use bessemer_domain::State;
-use bessemer_domain::port::{MacAddress, Port, PortSpec};
+use bessemer_domain::model::port::{MacAddress, Port, PortSpec};
 use bessemer_proto::v1;
 use bessemer_wire::port;
 

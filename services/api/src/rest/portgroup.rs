@@ -1,8 +1,8 @@
 //! Port groups.
 
 use bessemer_domain::State;
-use bessemer_domain::port::MacAddress;
-use bessemer_domain::portgroup::{Portgroup, PortgroupSpec};
+use bessemer_domain::model::port::MacAddress;
+use bessemer_domain::model::portgroup::{Portgroup, PortgroupSpec};
 use bessemer_proto::v1;
 use bessemer_wire::portgroup;
 

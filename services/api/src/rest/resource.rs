@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 use axum::response::Response;
 use bessemer_domain::State;
-use bessemer_domain::resource::{Resource as Kept, Spec};
+use bessemer_domain::model::resource::{Resource as Kept, Spec};
 
 use super::answer;
 use super::asked::Asked;

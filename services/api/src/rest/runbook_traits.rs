@@ -4,7 +4,7 @@ use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::response::Response;
 use bessemer_domain::State;
-use bessemer_domain::node::JsonMap;
+use bessemer_domain::model::node::JsonMap;
 use serde_json::{Value, json};
 
 use super::asked::Asked;

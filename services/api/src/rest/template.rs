@@ -2,8 +2,8 @@
 
 use super::asked::Asked;
 
-use bessemer_domain::node::Trait;
-use bessemer_domain::template::{Template, TemplateKind, TemplateSpec};
+use bessemer_domain::model::node::Trait;
+use bessemer_domain::model::template::{Template, TemplateKind, TemplateSpec};
 use bessemer_domain::{FeatureLevel, Invalid, State};
 use bessemer_proto::v1;
 use bessemer_wire::{Failure, mask, template};

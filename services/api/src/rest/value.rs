@@ -1,6 +1,6 @@
 //! Values as clients write them, read as what a field is to be. Null says no more than silence.
 
-use bessemer_domain::node::JsonMap;
+use bessemer_domain::model::node::JsonMap;
 use bessemer_wire::json;
 use prost_types::Struct;
 use serde_json::{Map, Value};

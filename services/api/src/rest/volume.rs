@@ -3,9 +3,9 @@
 use axum::extract::Path;
 use axum::response::Response;
 use bessemer_domain::State;
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::{JsonMap, PowerState};
-use bessemer_domain::volume::{
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::{JsonMap, PowerState};
+use bessemer_domain::model::volume::{
     VolumeConnector, VolumeConnectorSpec, VolumeTarget, VolumeTargetSpec,
 };
 use bessemer_proto::v1;

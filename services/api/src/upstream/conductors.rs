@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bessemer_domain::Invalid;
-use bessemer_domain::node::{Node, SystemIdentity};
+use bessemer_domain::model::node::{Node, SystemIdentity};
 use bessemer_proto::v1::DescribeVifRequest;
 use bessemer_proto::v1::conductor_bmc_service_client::ConductorBmcServiceClient;
 use bessemer_proto::v1::conductor_console_service_client::ConductorConsoleServiceClient;

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::ids::{CommandId, ConductorId, NodeId, NodeName};
-use bessemer_domain::node::{NodeSpec, PowerState, StepReport, StepResult};
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::ids::{CommandId, ConductorId, NodeId, NodeName};
+use bessemer_domain::model::node::{NodeSpec, PowerState, StepReport, StepResult};
 use bessemer_domain::{Command, CommandBody, Outcome, Timestamp};
 use bessemer_proto::v1;
 use futures::future::join_all;

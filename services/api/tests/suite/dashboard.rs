@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bessemer_domain::node::StepResult;
+use bessemer_domain::model::node::StepResult;
 use bessemer_proto::v1;
 use reqwest::{Client, Response, StatusCode};
 use tokio::time::timeout;

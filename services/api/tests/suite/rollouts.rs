@@ -1,6 +1,6 @@
 //! Rollouts over gRPC: planned, begun once, steered, listed; and what is refused.
 
-use bessemer_domain::node::StepResult;
+use bessemer_domain::model::node::StepResult;
 use bessemer_proto::v1;
 use bessemer_proto::v1::health_check::{CallBack, Kind};
 

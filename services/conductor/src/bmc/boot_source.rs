@@ -1,9 +1,9 @@
 //! The device or media from which a machine boots.
 
-use bessemer_domain::facts::url_secrets::UrlSecrets;
-use bessemer_domain::node::{
+use bessemer_domain::model::node::{
     BootInterface, BootOnce, DeployInterface, Deployment, Node, ProvisionState,
 };
+use bessemer_domain::model::url_secrets::UrlSecrets;
 use bessemer_hardware::{BootDevice, NetworkProtocol};
 
 use super::gate::Bmc;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bessemer_domain::State;
-use bessemer_domain::ids::NodeId;
+use bessemer_domain::model::ids::NodeId;
 use bessemer_hardware::SerialConsole;
 use bessemer_proto::v1::conductor_console_service_server::ConductorConsoleService;
 use bessemer_proto::v1::console_request::Request as Asked;

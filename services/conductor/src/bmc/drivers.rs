@@ -4,8 +4,8 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use bessemer_domain::State;
-use bessemer_domain::ids::{ConductorId, NodeId};
-use bessemer_domain::node::{BootMode, BootRequest, HardwareType, Node, PowerState};
+use bessemer_domain::model::ids::{ConductorId, NodeId};
+use bessemer_domain::model::node::{BootMode, BootRequest, HardwareType, Node, PowerState};
 use bessemer_hardware::fake::{AgentRunner, Fake};
 use bessemer_hardware::ipmi::Ipmi;
 use bessemer_hardware::redfish::{Redfish, Timeouts};

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use bessemer_domain::State;
-use bessemer_domain::facts::url_secrets::UrlSecrets;
-use bessemer_domain::ids::{ConductorId, NodeId};
-use bessemer_domain::network::check_start;
-use bessemer_domain::node::{BootMode, JsonMap, Node, NodeSpec};
+use bessemer_domain::model::ids::{ConductorId, NodeId};
+use bessemer_domain::model::node::{BootMode, JsonMap, Node, NodeSpec};
+use bessemer_domain::model::url_secrets::UrlSecrets;
+use bessemer_domain::queries::network::check_start;
 use bessemer_hardware::{
     self as hardware, BootDevice, Firmware, FirmwareChange, FirmwareFile, HardwareError,
     HealthReport, Indicator, SerialConsole, StagedTask, Subscriptions, Summary, SystemInfo, Update,

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use bessemer_domain::facts::machine::{completed, describe_change, differs};
-use bessemer_domain::facts::{Observation, Topic};
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::SystemIdentity;
+use bessemer_domain::machine::rules::identity::describe_change;
+use bessemer_domain::model::Topic;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::{SystemIdentity, completed, differs};
+use bessemer_domain::model::observation::Observation;
 use bessemer_hardware::{Bmc, HardwareError, SystemInfo};
 use futures::future::BoxFuture;
 

@@ -3,8 +3,8 @@
 use std::time::{Duration, SystemTime};
 
 use bessemer_domain::Timestamp;
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::{IndicatorState, ManagementChange, ManagementRequest};
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::{IndicatorState, ManagementChange, ManagementRequest};
 use bessemer_hardware::{FirmwareChange, Indicator};
 use bessemer_image::permit::masked;
 use bessemer_runtime::chain;

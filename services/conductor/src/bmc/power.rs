@@ -3,12 +3,11 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use bessemer_domain::Timestamp;
-use bessemer_domain::command::CommandBody;
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::{
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::{
     BootOnce, DeployInterface, PowerState, PowerTarget, ProvisionState, StepStatus,
 };
+use bessemer_domain::{CommandBody, Timestamp};
 use bessemer_hardware::BootDevice;
 use bessemer_runtime::chain;
 

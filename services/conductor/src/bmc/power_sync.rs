@@ -1,13 +1,14 @@
 //! Keeping the recorded power of this conductor's nodes true. Whom to look at and what is worth a report is
-//! [`bessemer_domain::power_sync`]'s; here are the pace and the questions.
+//! [`bessemer_domain::process::power_sync`]'s; here are the pace and the questions.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use bessemer_domain::command::CommandBody;
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::{Node, PowerState};
-use bessemer_domain::power_sync::{Rounds, is_news};
+use bessemer_domain::CommandBody;
+use bessemer_domain::machine::rules::power::is_news;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::{Node, PowerState};
+use bessemer_domain::process::power_sync::Rounds;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 

@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::Node;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::Node;
 use bessemer_hardware::HardwareError;
 use bessemer_runtime::chain;
 

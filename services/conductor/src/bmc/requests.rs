@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use bessemer_domain::node::{JsonMap, Node};
+use bessemer_domain::model::node::{JsonMap, Node};
 use bessemer_hardware::Subscriptions;
 use bessemer_hardware::redfish::{Redfish, Timeouts};
 use bessemer_proto::v1::conductor_bmc_service_server::ConductorBmcService;

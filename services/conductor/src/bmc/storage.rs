@@ -1,7 +1,7 @@
 //! Applies the disk policy to RAID controllers, whose BMC has other names for disks than the agent.
 
-use bessemer_domain::facts::disks::{Hints, selected};
-use bessemer_domain::node::{Disk, DiskHints, DiskPolicy};
+use bessemer_domain::model::disks::{Hints, selected};
+use bessemer_domain::model::node::{Disk, DiskHints, DiskPolicy};
 use bessemer_hardware::{self as hardware, Volume};
 use serde_json::json;
 

@@ -5,11 +5,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::response::{IntoResponse, Response};
-use bessemer_domain::facts::url_secrets::UrlSecrets;
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::Node;
-use bessemer_domain::site::settings;
-use bessemer_domain::{State, lookup};
+use bessemer_domain::State;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::Node;
+use bessemer_domain::model::site::settings;
+use bessemer_domain::model::url_secrets::UrlSecrets;
+use bessemer_domain::queries::lookup;
 use bessemer_proto::v1::conductor_service_client::ConductorServiceClient;
 use bessemer_proto::v1::{FindNodeRequest, FindNodeResponse};
 use http::StatusCode;

@@ -5,9 +5,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bessemer_access::ClusterChannel as Channel;
-use bessemer_domain::effects::{Touched, touched};
-use bessemer_domain::outbox::Notice;
-use bessemer_domain::share::{Change, Follower};
+use bessemer_domain::machine::Change;
+use bessemer_domain::process::outbox::Notice;
+use bessemer_domain::queries::effects::{Touched, touched};
+use bessemer_domain::queries::share::Follower;
 use bessemer_domain::{EventHash, Revision, SealedEvent, State, Subject, Tip};
 use bessemer_proto::v1::conductor_service_client::ConductorServiceClient;
 use bessemer_proto::v1::replicate_response::Update;
@@ -303,7 +304,7 @@ impl Followers {
 
 #[cfg(test)]
 mod tests {
-    use bessemer_domain::ids::ConductorId;
+    use bessemer_domain::model::ids::ConductorId;
 
     use super::*;
 

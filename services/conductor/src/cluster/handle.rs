@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
-use bessemer_domain::facts::Observation;
-use bessemer_domain::ids::{ConductorId, Incarnation, NodeId};
-use bessemer_domain::lease::OwnLease;
+use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId};
+use bessemer_domain::model::observation::Observation;
+use bessemer_domain::process::lease::OwnLease;
 use bessemer_domain::{CommandBody, Outcome, Rejection, Timestamp};
 use tokio::sync::watch;
 

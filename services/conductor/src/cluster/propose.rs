@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use bessemer_domain::command::CommandBody;
-use bessemer_domain::ids::{CommandId, ConductorId};
-use bessemer_domain::{Command, Invalid, Outcome, Rejection};
+use bessemer_domain::model::ids::{CommandId, ConductorId};
+use bessemer_domain::{Command, CommandBody, Invalid, Outcome, Rejection};
 use bessemer_proto::v1::conductor_service_client::ConductorServiceClient;
 use bessemer_proto::v1::{ProposeRequest, ProposeResponse};
 use tokio::sync::{mpsc, oneshot};

@@ -1,7 +1,7 @@
 //! This conductor's share of the replicated state.
 
-use bessemer_domain::facts::url_secrets::UrlSecrets;
-use bessemer_domain::ids::NodeId;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::url_secrets::UrlSecrets;
 use bessemer_domain::{Revision, State};
 use tokio::sync::watch;
 

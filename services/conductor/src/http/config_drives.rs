@@ -14,9 +14,9 @@ use axum::routing::get;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bessemer_configdrive::{ConfigDrive as Documents, Files, META_DATA, build_volume};
-use bessemer_domain::facts::url_secrets::{Purpose, UrlSecrets};
-use bessemer_domain::ids::{CommandId, NodeId};
-use bessemer_domain::node::{ConfigDrive, JsonMap, Node};
+use bessemer_domain::model::ids::{CommandId, NodeId};
+use bessemer_domain::model::node::{ConfigDrive, JsonMap, Node};
+use bessemer_domain::model::url_secrets::{Purpose, UrlSecrets};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use http::{HeaderMap, StatusCode};
@@ -159,7 +159,7 @@ mod tests {
 
     #[test]
     fn a_given_file_is_in_every_metadata_version() {
-        let file = bessemer_domain::node::ConfigDriveFile {
+        let file = bessemer_domain::model::node::ConfigDriveFile {
             paths: vec!["openstack/latest/vendor_data2.json".to_owned()],
             file_content: BASE64.encode("{}"),
         };

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 use bessemer_access::{ClusterChannel as Channel, OwnCluster};
 use bessemer_domain::Reason;
-use bessemer_domain::ids::CommandId;
-use bessemer_domain::rendezvous::preference;
+use bessemer_domain::model::ids::CommandId;
+use bessemer_domain::process::rendezvous::preference;
 use bessemer_image::permit::{Permit, PermitKey, masked};
 use bessemer_proto::v1::container_service_client::ContainerServiceClient;
 use bessemer_proto::v1::image_relay_service_client::ImageRelayServiceClient;

@@ -5,9 +5,10 @@ mod neutron;
 mod options;
 mod switch_service;
 
-use bessemer_domain::network::{Backend, Binding};
-use bessemer_domain::node::Node;
-use bessemer_domain::readiness::Problem;
+use bessemer_domain::machine::rules::network::service_url;
+use bessemer_domain::model::Problem;
+use bessemer_domain::model::network::{Backend, Binding};
+use bessemer_domain::model::node::Node;
 use bessemer_domain::{Reason, State};
 
 use self::endpoint::InFlight;
@@ -16,7 +17,6 @@ pub use self::options::{NeutronConfig, Options, SwitchServiceConfig};
 use self::switch_service::SwitchService;
 use crate::cluster::Cluster;
 use crate::cluster::epoch::Epoch;
-use bessemer_domain::machine::rules::network::service_url;
 
 /// A call that has not had its effect.
 #[derive(Debug, thiserror::Error)]

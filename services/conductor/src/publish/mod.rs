@@ -12,9 +12,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_domain::conductor::PublishTarget;
-use bessemer_domain::ids::ConductorId;
-use bessemer_domain::outbox::{self, Backlog, Cursor, Next, Notice};
+use bessemer_domain::model::conductor::PublishTarget;
+use bessemer_domain::model::ids::ConductorId;
+use bessemer_domain::process::outbox::{self, Backlog, Cursor, Next, Notice};
 use bessemer_domain::{CommandBody, FeatureLevel, SealedEvent, State, Subject, Timestamp};
 use bessemer_runtime::chain;
 use futures::StreamExt;

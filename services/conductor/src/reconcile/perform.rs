@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use bessemer_domain::command::CommandBody;
-use bessemer_domain::effects::Effect;
-use bessemer_domain::facts::Observation;
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::network::OUTSIDE_PLAN;
-use bessemer_domain::node::{Node, PowerTarget};
+use bessemer_domain::CommandBody;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::{Node, PowerTarget};
+use bessemer_domain::model::observation::Observation;
+use bessemer_domain::queries::effects::{Effect, OUTSIDE_PLAN};
 
 use crate::bmc::management;
 use crate::bmc::power::{self, PowerControl};

@@ -1,17 +1,17 @@
 //! Keeping the right work in progress: what the state asks for, no more and no less.
 //!
-//! The rules are [`bessemer_domain::workload`]'s; here its runs are tasks.
+//! The rules are [`bessemer_domain::process::workload`]'s; here its runs are tasks.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use bessemer_domain::effects::{Effect, Touched};
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::Step;
-use bessemer_domain::task::task_id;
-use bessemer_domain::turn::{AtOnce, Place};
-use bessemer_domain::workload::{RunId, UnwantedTask, Workload};
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::Step;
+use bessemer_domain::process::task::task_id;
+use bessemer_domain::process::turn::{AtOnce, Place};
+use bessemer_domain::process::workload::{RunId, UnwantedTask, Workload};
+use bessemer_domain::queries::effects::{Effect, Touched};
 use bessemer_proto::v1::{Progress, Turn};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bessemer_domain::Reason;
-use bessemer_domain::node::{Node, PlanKind, Step};
+use bessemer_domain::model::node::{Node, PlanKind, Step};
 use bessemer_proto::v1::EraseDevicesTask;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;

@@ -1,7 +1,7 @@
 //! Checks a deployment that follows a cleaning against what the cleaning's agent has found.
 
-use bessemer_domain::node::{DeploymentSpec, Disk, Inventory, PlannedStep, Step};
-use bessemer_domain::readiness;
+use bessemer_domain::model::node::{DeploymentSpec, Disk, Inventory, PlannedStep, Step};
+use bessemer_domain::queries::readiness;
 use bessemer_proto::v1::FindRootDeviceTask;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;

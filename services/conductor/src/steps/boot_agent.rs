@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use bessemer_domain::Reason;
-use bessemer_domain::command::CommandBody;
-use bessemer_domain::node::{BootInterface, BootOnce, MachineFact, Node};
-use bessemer_domain::readiness::boots_own_iso;
+use bessemer_domain::model::node::{BootInterface, BootOnce, MachineFact, Node};
+use bessemer_domain::queries::readiness::boots_own_iso;
+use bessemer_domain::{CommandBody, Reason};
 use bessemer_hardware::BootDevice;
 
 use tokio::time::timeout;

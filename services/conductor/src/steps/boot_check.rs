@@ -1,11 +1,13 @@
 //! Checks that a deployment's image can boot on its machine, and chooses the boot mode for it.
 
 use bessemer_domain::Reason;
-use bessemer_domain::node::{
+use bessemer_domain::model::node::{
     BootChangeCause, BootMode, BootRequest, Disk, ImageBoot, MachineFact, Node, SKIP_BOOT_CHECK,
     Unbootable,
 };
-use bessemer_domain::readiness::image::{architecture, check_layout, choose_mode, written_disk};
+use bessemer_domain::queries::readiness::image::{
+    architecture, check_layout, choose_mode, written_disk,
+};
 use bessemer_proto::v1;
 use bessemer_wire::machine::image_boot_from_proto;
 

@@ -1,11 +1,12 @@
 //! Sets the boot mode and Secure Boot before a machine is powered on. Only a deployment changes the mode.
 
 use bessemer_domain::Reason;
-use bessemer_domain::facts::{Observation, Topic};
-use bessemer_domain::node::{
+use bessemer_domain::model::Topic;
+use bessemer_domain::model::node::{
     BootChangeCause, BootMode, BootRequest, MachineFact, Node, PlanKind, Step,
 };
-use bessemer_domain::readiness::image::choose_mode;
+use bessemer_domain::model::observation::Observation;
+use bessemer_domain::queries::readiness::image::choose_mode;
 use bessemer_hardware::{FirmwareChange, SystemInfo};
 
 use super::context::{Context, bmc, node_of, observe};

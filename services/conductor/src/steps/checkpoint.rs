@@ -5,7 +5,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bessemer_domain::progress::Checkpoint;
+use bessemer_domain::model::progress::Checkpoint;
 use bessemer_domain::{CommandBody, Reason};
 use bessemer_hardware::StagedTask;
 

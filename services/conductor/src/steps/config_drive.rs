@@ -1,7 +1,7 @@
 //! The step that writes a deployment's config drive.
 
 use bessemer_domain::Reason;
-use bessemer_domain::node::{Node, StepResult};
+use bessemer_domain::model::node::{Node, StepResult};
 use bessemer_proto::v1::WriteConfigDriveTask;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;

@@ -1,9 +1,9 @@
 //! Deploy interface `bootc`: which container is meant is looked up once, and the agent runs that one.
 
 use bessemer_domain::Reason;
-use bessemer_domain::ids::CommandId;
-use bessemer_domain::node::{Deployment, StepResult};
-use bessemer_domain::readiness::image::architecture;
+use bessemer_domain::model::ids::CommandId;
+use bessemer_domain::model::node::{Deployment, StepResult};
+use bessemer_domain::queries::readiness::image::architecture;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::{

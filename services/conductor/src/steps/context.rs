@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use bessemer_domain::Reason;
-use bessemer_domain::effects::{Begun, begun};
-use bessemer_domain::facts::Observation;
-use bessemer_domain::node::{Deployment, Node, Plan, PlanKind};
-use bessemer_domain::readiness::Ramdisks;
+use bessemer_domain::model::node::{Deployment, Node, Plan, PlanKind};
+use bessemer_domain::model::observation::Observation;
+use bessemer_domain::queries::effects::{Begun, begun};
+use bessemer_domain::queries::readiness::Ramdisks;
 use bessemer_runtime::chain;
 use bessemer_runtime::proxy::Proxy;
 use bessemer_runtime::tls::Transport;

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use bessemer_domain::Reason;
-use bessemer_domain::facts::{Observation, Topic};
-use bessemer_domain::network::awaits_lldp;
-use bessemer_domain::node::{DeployInterface, DiskPolicy, Inventory, Node, PlanKind, Step};
+use bessemer_domain::model::Topic;
+use bessemer_domain::model::node::{DeployInterface, DiskPolicy, Inventory, Node, PlanKind, Step};
+use bessemer_domain::model::observation::Observation;
+use bessemer_domain::queries::network::awaits_lldp;
 use bessemer_proto::v1::WaitForDisksTask;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;

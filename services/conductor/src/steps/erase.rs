@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use bessemer_domain::Reason;
-use bessemer_domain::erasure::{Erasure, Level, Medium, Outcome, describe_failures};
-use bessemer_domain::facts::Observation;
-use bessemer_domain::node::{Disk, DiskPolicy, ErasedDevice, HardwareType, Node, StepResult};
+use bessemer_domain::model::erasure::{Erasure, Level, Medium, Outcome, describe_failures};
+use bessemer_domain::model::node::{
+    Disk, DiskPolicy, ErasedDevice, HardwareType, Node, StepResult,
+};
+use bessemer_domain::model::observation::Observation;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::{EraseDevicesMetadataTask, EraseDevicesTask, EraseReport};

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bessemer_domain::Reason;
-use bessemer_domain::node::{
+use bessemer_domain::model::node::{
     Firmware, FirmwareComponent, FirmwareStep, JsonMap, PowerState, RequestedStep, StepResult,
 };
 use bessemer_hardware::{self as hardware, FirmwareChange, Upkeep};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bessemer_domain::Reason;
-use bessemer_domain::node::{Node, Step, StepResult};
+use bessemer_domain::model::node::{Node, Step, StepResult};
 use bessemer_wire::boot_report;
 use tokio::time::sleep;
 

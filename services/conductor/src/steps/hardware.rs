@@ -1,7 +1,7 @@
 //! Steps that only the BMC does.
 
 use bessemer_domain::Reason;
-use bessemer_domain::node::{PowerState, StepResult};
+use bessemer_domain::model::node::{PowerState, StepResult};
 use bessemer_hardware::{BootDevice, HardwareError};
 use bessemer_runtime::chain;
 

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use bessemer_domain::node::{
+use bessemer_domain::Reason;
+use bessemer_domain::model::node::{
     BootRequest, Deployment, DeploymentSpec, ImageChecksum, ImageDownloadSource, StepResult,
 };
-use bessemer_domain::{Reason, readiness};
+use bessemer_domain::model::observation::Observation;
+use bessemer_domain::queries::readiness;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::write_image_task::Source;
@@ -20,7 +22,6 @@ use bessemer_wire::deployment::{
 use bessemer_wire::machine::image_boot_from_proto;
 use tokio::time::Instant;
 
-use bessemer_domain::facts::Observation;
 use tokio::sync::watch;
 
 use super::context::{Context, deployment_of, node_of, observe};

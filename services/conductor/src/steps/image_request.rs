@@ -1,6 +1,6 @@
 //! The request for a node's image, with the node's registry login.
 
-use bessemer_domain::node::{DeploymentSpec, ImageSpec, Node};
+use bessemer_domain::model::node::{DeploymentSpec, ImageSpec, Node};
 use bessemer_domain::{FeatureLevel, Reason};
 use bessemer_proto::v1::PrepareImageRequest;
 use bessemer_secrets::registry_login;

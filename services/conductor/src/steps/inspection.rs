@@ -1,9 +1,9 @@
 //! Inspection: what the BMC tells and the agent found, and what hooks and inspection rules make of it.
 
 use bessemer_domain::Reason;
-use bessemer_domain::ids::PortId;
-use bessemer_domain::inspection::findings;
-use bessemer_domain::node::{
+use bessemer_domain::model::ids::PortId;
+use bessemer_domain::model::inspection::findings;
+use bessemer_domain::model::node::{
     Firmware, Inspected, InterfaceDetails, Inventory, InventoryDetails, NetworkInterface,
     StepResult,
 };

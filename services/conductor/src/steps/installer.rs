@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use bessemer_domain::Reason;
-use bessemer_domain::node::{
+use bessemer_domain::model::node::{
     Deployment, InstallSource, Installation, InstallerReport, InstallerStatus,
     KS_TEMPLATE_BYTES_MAX, KsTemplate, PowerState, StepResult, names_image_file,
 };

@@ -3,9 +3,9 @@
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use bessemer_domain::ids::{NodeId, PlanId};
-use bessemer_domain::node::Step;
-use bessemer_domain::task::task_id;
+use bessemer_domain::model::ids::{NodeId, PlanId};
+use bessemer_domain::model::node::Step;
+use bessemer_domain::process::task::task_id;
 use bessemer_domain::{Invalid, Reason};
 use bessemer_image::permit::masked;
 use bessemer_runtime::trace::Trace;

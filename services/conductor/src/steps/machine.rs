@@ -1,9 +1,7 @@
 //! Reads a machine's identity and boot settings from its BMC, and records facts about the machine.
 
-use bessemer_domain::command::CommandBody;
-use bessemer_domain::facts::machine::completed;
-use bessemer_domain::node::{BootChangeCause, MachineFact, MachineModel, Node};
-use bessemer_domain::{FeatureLevel, Reason};
+use bessemer_domain::model::node::{BootChangeCause, MachineFact, MachineModel, Node, completed};
+use bessemer_domain::{CommandBody, FeatureLevel, Reason};
 use bessemer_hardware::{Summary, SystemInfo};
 use bessemer_runtime::chain;
 

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use bessemer_domain::Reason;
-use bessemer_domain::facts::Observation;
-use bessemer_domain::network::{Binding, Move, Network};
-use bessemer_domain::node::{Node, PlanKind, StepResult};
+use bessemer_domain::model::network::{Binding, Move, Network};
+use bessemer_domain::model::node::{Node, PlanKind, StepResult};
+use bessemer_domain::model::observation::Observation;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::context::{Context, node_of, observe};

@@ -3,7 +3,7 @@
 //! Some BMCs show a setting only until the start, and others only after it. A setting that the
 //! BMC does not show before the start is therefore awaited afterwards.
 
-use bessemer_domain::node::BootRequest;
+use bessemer_domain::model::node::BootRequest;
 use bessemer_hardware::BootDevice;
 
 use super::context::{Context, bmc, deploy_plan, node_of};

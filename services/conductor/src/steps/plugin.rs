@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use bessemer_domain::effects::begun;
-use bessemer_domain::node::{
+use bessemer_domain::model::node::{
     AGENT_PRIORITIES, ConfigDrive, DeployInterface, JsonMap, Node, NotOffered, Plan, PlanKind,
     RequestedStep, STEP_ARGS_BYTES_MAX, StepResult, StepStatus, check_offered,
 };
+use bessemer_domain::queries::effects::begun;
 use bessemer_domain::{CommandBody, Reason};
 use bessemer_proto::v1::PluginTask;
 use bessemer_proto::v1::start_task::Task;

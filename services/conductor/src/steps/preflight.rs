@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use bessemer_domain::Reason;
-use bessemer_domain::facts::Observation;
-use bessemer_domain::node::{
-    BootRequest, ImageDownloadSource, Node, PlannedStep, Step, StepStatus,
+use bessemer_domain::model::Problem;
+use bessemer_domain::model::node::{
+    BootRequest, DeployInterface, ImageDownloadSource, Node, PlanKind, PlannedStep, Step,
+    StepStatus,
 };
-use bessemer_domain::node::{DeployInterface, PlanKind};
-use bessemer_domain::readiness::{self, Problem};
+use bessemer_domain::model::observation::Observation;
+use bessemer_domain::queries::readiness;
 use tokio::time::timeout;
 use uuid::Uuid;
 

@@ -1,6 +1,6 @@
 //! The steps that start the agent for a plan.
 
-use bessemer_domain::node::{BootChangeCause, MachineFact, Step, StepResult};
+use bessemer_domain::model::node::{BootChangeCause, MachineFact, Step, StepResult};
 
 use super::boot_agent::{RETURN_LIMIT, booted, connected};
 use super::context::{Context, bmc, node_of};

@@ -4,7 +4,7 @@ use std::io;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use bessemer_domain::node::Node;
+use bessemer_domain::model::node::Node;
 use bessemer_process::{Cut, LastWords, Process};
 use futures::future::BoxFuture;
 use tokio::process::Command;

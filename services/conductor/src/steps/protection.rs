@@ -1,8 +1,8 @@
 //! Resolves the node's disk policy for a task of the agent, or for a change of controller volumes.
 
 use bessemer_domain::Reason;
-use bessemer_domain::facts::disks::{Hints, selected};
-use bessemer_domain::node::{DiskPolicy, HardwareType, Node};
+use bessemer_domain::model::disks::{Hints, selected};
+use bessemer_domain::model::node::{DiskPolicy, HardwareType, Node};
 use bessemer_proto::v1;
 use bessemer_wire::machine::disk_policy_to_proto;
 use serde_json::json;

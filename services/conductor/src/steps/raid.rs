@@ -1,7 +1,7 @@
 //! Software RAID, which the agent makes of the disks.
 
 use bessemer_domain::Reason;
-use bessemer_domain::node::{LogicalDisk, RaidArray, RaidLevel, RaidSize, StepResult};
+use bessemer_domain::model::node::{LogicalDisk, RaidArray, RaidLevel, RaidSize, StepResult};
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::{self, CreateRaidTask, DeleteRaidTask, DiskHints, WantedArray};

@@ -1,7 +1,10 @@
 //! Deploy interface `ramdisk`: the machine runs from an ISO, or from a kernel and a ramdisk, and its disks are left alone.
 
-use bessemer_domain::node::{BootOnce, DeployInterface, DeploymentSpec, PowerState, StepResult};
-use bessemer_domain::{Reason, readiness};
+use bessemer_domain::Reason;
+use bessemer_domain::model::node::{
+    BootOnce, DeployInterface, DeploymentSpec, PowerState, StepResult,
+};
+use bessemer_domain::queries::readiness;
 use bessemer_hardware::BootDevice;
 
 use super::boot_settings::{self, Booting};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bessemer_domain::Reason;
-use bessemer_domain::facts::Observation;
+use bessemer_domain::model::observation::Observation;
 use bessemer_image::permit::masked;
 use tokio::time::Instant;
 

@@ -4,8 +4,8 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use bessemer_domain::network::Link;
-use bessemer_domain::site::settings;
+use bessemer_domain::model::network::Link;
+use bessemer_domain::model::site::settings;
 use bessemer_proto::message;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::write_image_task::Source;

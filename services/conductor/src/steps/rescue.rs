@@ -1,7 +1,7 @@
 //! Rescue: the agent lets a person log in to the ramdisk.
 
 use bessemer_domain::Reason;
-use bessemer_domain::node::{JsonMap, StepResult};
+use bessemer_domain::model::node::{JsonMap, StepResult};
 use bessemer_proto::v1::RescueTask;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;

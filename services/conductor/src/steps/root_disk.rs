@@ -2,8 +2,8 @@
 //! every task has hints that select only that disk.
 
 use bessemer_domain::Reason;
-use bessemer_domain::facts::Observation;
-use bessemer_domain::node::{Disk, Step, StepStatus};
+use bessemer_domain::model::node::{Disk, Step, StepStatus};
+use bessemer_domain::model::observation::Observation;
 use bessemer_proto::v1::FindRootDeviceTask;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;

@@ -1,9 +1,8 @@
 //! Runs one step, and reports its start and its result.
 
-use bessemer_domain::command::CommandBody;
-use bessemer_domain::effects::Begun;
-use bessemer_domain::node::{Step, StepReport, StepResult};
-use bessemer_domain::{Reason, Rejection};
+use bessemer_domain::model::node::{Step, StepReport, StepResult};
+use bessemer_domain::queries::effects::Begun;
+use bessemer_domain::{CommandBody, Reason, Rejection};
 use bessemer_image::permit::masked;
 use bessemer_runtime::trace::{self};
 use tracing::Instrument;
@@ -101,7 +100,7 @@ async fn perform(context: &Context, job: &Job, resume: bool) -> Result<StepResul
     let is_pretended = context.cluster.replica.look(|state| {
         state.node(job.node).is_some_and(|node| {
             node.plan.as_ref().is_some_and(|plan| {
-                bessemer_domain::readiness::is_pretended(state, node, plan.kind)
+                bessemer_domain::queries::readiness::is_pretended(state, node, plan.kind)
             })
         })
     });

@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use bessemer_domain::FeatureLevel;
-use bessemer_domain::node::{EarlyBoot, MachineFact, Node, Plan, Step, StepResult};
+use bessemer_domain::model::node::{EarlyBoot, MachineFact, Node, Plan, Step, StepResult};
 use tokio::time::timeout;
 
 use super::boot_agent::{self, RETURN_LIMIT};

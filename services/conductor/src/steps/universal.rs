@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bessemer_domain::Timestamp;
-use bessemer_domain::node::{Node, PowerState, RequestedStep, StepResult, StepStatus};
+use bessemer_domain::model::node::{Node, PowerState, RequestedStep, StepResult, StepStatus};
 
 use super::context::{Context, bmc, node_of};
 use super::job::{Failure, Job};

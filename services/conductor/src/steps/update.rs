@@ -4,8 +4,10 @@ use std::io;
 use std::time::Duration;
 
 use bessemer_domain::Reason;
-use bessemer_domain::facts::updated_note;
-use bessemer_domain::node::{FirmwareExpectation, FirmwareImage, FirmwareStep, RequestedStep};
+use bessemer_domain::model::node::{
+    FirmwareExpectation, FirmwareImage, FirmwareStep, RequestedStep,
+};
+use bessemer_domain::model::observation::updated_note;
 use bessemer_hardware::{Firmware, FirmwareFile, StagedTask, Update};
 use bessemer_image::permit::masked;
 

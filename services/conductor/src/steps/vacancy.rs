@@ -1,8 +1,8 @@
 //! After a restore, checks that a machine is unused before a deployment takes it.
 
 use bessemer_domain::Reason;
-use bessemer_domain::facts::Observation;
-use bessemer_domain::node::{DiskPolicy, PlanKind, Step};
+use bessemer_domain::model::node::{DiskPolicy, PlanKind, Step};
+use bessemer_domain::model::observation::Observation;
 use bessemer_proto::v1::WaitForDisksTask;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;

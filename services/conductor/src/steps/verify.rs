@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bessemer_domain::node::{PlanKind, PowerState, StepResult};
+use bessemer_domain::model::node::{PlanKind, PowerState, StepResult};
 use tokio::time::{Instant, timeout_at};
 
 use super::context::{Context, begun_here, bmc, node_of};

@@ -1,7 +1,7 @@
 //! Controller RAID, which the BMC configures.
 
 use bessemer_domain::Reason;
-use bessemer_domain::node::{
+use bessemer_domain::model::node::{
     ApplyRaid, JsonMap, RaidSize, RaidVolume, StepResult, VolumeRequest, Volumes,
 };
 use bessemer_hardware::{StagedTask, Volume, WantedVolume};
@@ -194,7 +194,7 @@ where
 
 /// Whether a later step has the agent work on disks. Its kernel need not notice new volumes without a boot.
 fn agent_works_later(context: &Context, job: &Job) -> Result<bool, Failure> {
-    use bessemer_domain::node::Step::{CreateVolumes, DeleteVolumes};
+    use bessemer_domain::model::node::Step::{CreateVolumes, DeleteVolumes};
     let node = node_of(context, job)?;
     let mut later = node
         .plan

@@ -4,7 +4,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::rollout::{DueCheck, HealthCheckKind, due_checks};
+use bessemer_domain::machine::rules::rollout::DueCheck;
+use bessemer_domain::model::rollout::HealthCheckKind;
+use bessemer_domain::queries::rollout::due_checks;
 
 use super::Conductor;
 

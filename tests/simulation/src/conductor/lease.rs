@@ -4,9 +4,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::conductor::Registration;
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::lease::{OwnLease, Standing};
+use bessemer_domain::model::conductor::Registration;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::process::lease::{OwnLease, Standing};
 use futures::FutureExt;
 use futures::future::join_all;
 

@@ -12,10 +12,10 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use bessemer_domain::effects::Touched;
-use bessemer_domain::ids::{ConductorId, Incarnation, NodeId};
-use bessemer_domain::lease::OwnLease;
-use bessemer_domain::outbox::Notice;
+use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId};
+use bessemer_domain::process::lease::OwnLease;
+use bessemer_domain::process::outbox::Notice;
+use bessemer_domain::queries::effects::Touched;
 use bessemer_domain::{Accepted, Command, CommandBody, Outcome, Rejection, State, Timestamp};
 use futures::FutureExt;
 use futures::channel::oneshot;

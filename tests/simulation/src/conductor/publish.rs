@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bessemer_domain::outbox::{self, Backlog, Next, Notice};
+use bessemer_domain::process::outbox::{self, Backlog, Next, Notice};
 use bessemer_domain::{SealedEvent, Subject};
 use futures::FutureExt;
 use futures::future::{Either, join_all};

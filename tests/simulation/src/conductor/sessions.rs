@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::task::Start;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::process::task::Start;
 use futures::future::Either;
 
 use super::Conductor;

@@ -3,12 +3,12 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use bessemer_domain::effects::{Begun, begun};
-use bessemer_domain::ids::{NodeId, PlanId};
-use bessemer_domain::node::{
+use bessemer_domain::model::ids::{NodeId, PlanId};
+use bessemer_domain::model::node::{
     Deployment, Inventory, PowerState, Step, StepReport, StepResult, WriteReport,
 };
-use bessemer_domain::task::{Start, task_id};
+use bessemer_domain::process::task::{Start, task_id};
+use bessemer_domain::queries::effects::{Begun, begun};
 use bessemer_domain::{CommandBody, Rejection};
 use futures::future::Either;
 

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bessemer_domain::effects::{Effect, Touched};
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::{PowerState, PowerTarget, ProvisionState};
-use bessemer_domain::task::task_id;
-use bessemer_domain::turn::AtOnce;
-use bessemer_domain::workload::{RunId, UnwantedTask, Workload};
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::{PowerState, PowerTarget, ProvisionState};
+use bessemer_domain::process::task::task_id;
+use bessemer_domain::process::turn::AtOnce;
+use bessemer_domain::process::workload::{RunId, UnwantedTask, Workload};
+use bessemer_domain::queries::effects::{Effect, Touched};
 use bessemer_domain::{CommandBody, Timestamp};
 
 use super::Conductor;

@@ -3,7 +3,7 @@
 //! Why: it is what the whole system is for. A ledger that says `active` is worth nothing if the machine disagrees.
 
 use bessemer_domain::State;
-use bessemer_domain::node::ProvisionState;
+use bessemer_domain::model::node::ProvisionState;
 
 use super::{Verdict, Violation};
 use crate::image_cache::image_of;

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bessemer_domain::ids::NodeId;
+use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::{Event, SealedEvent, Subject};
 
 use super::{Verdict, Violation};

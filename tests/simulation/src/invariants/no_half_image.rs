@@ -3,7 +3,7 @@
 //!
 //! Why: half an image with a table boots, into something that nobody has ever tested.
 
-use bessemer_domain::ids::NodeId;
+use bessemer_domain::model::ids::NodeId;
 
 use super::{Verdict, Violation};
 use crate::disk::Disk;

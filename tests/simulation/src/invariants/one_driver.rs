@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use bessemer_domain::ids::NodeId;
+use bessemer_domain::model::ids::NodeId;
 
 use super::{Verdict, Violation};
 

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use bessemer_domain::ids::CommandId;
+use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::{Outcome, SealedEvent};
 
 use super::{Place, Verdict, Violation};

@@ -5,12 +5,12 @@
 
 use std::collections::BTreeSet;
 
-use bessemer_domain::ids::PlanId;
-use bessemer_domain::rollout::{Rollout, Standing};
+use bessemer_domain::model::ids::PlanId;
+use bessemer_domain::model::rollout::{Rollout, Standing};
+use bessemer_domain::queries::rollout;
 use bessemer_domain::{Event, SealedEvent, State};
 
 use super::{Verdict, Violation};
-use bessemer_domain::queries::rollout;
 
 const NAME: &str = "rollouts_in_bounds";
 

@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::task::task_id;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::process::task::task_id;
 use bessemer_domain::{Event, SealedEvent, State, Subject};
 
 use super::{Verdict, Violation};

@@ -2,8 +2,8 @@
 //!
 //! Why: "stuck in wait call-back since Tuesday" is Ironic's best known failure. Nobody can act on a node that says nothing.
 
-use bessemer_domain::effects::waiting_on;
-use bessemer_domain::node::{Node, StepStatus};
+use bessemer_domain::model::node::{Node, StepStatus};
+use bessemer_domain::queries::effects::waiting_on;
 use bessemer_domain::{State, Subject};
 
 use super::{Verdict, Violation};

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use bessemer_domain::effects::{Effect, effect};
-use bessemer_domain::facts::Observation;
-use bessemer_domain::ids::{ConductorId, Incarnation, NodeId, PlanId};
-use bessemer_domain::network::{Binding, OUTSIDE_PLAN, check_start};
-use bessemer_domain::node::{Node, PowerState, PowerTarget, Step, StepReport, StepStatus};
+use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, PlanId};
+use bessemer_domain::model::network::Binding;
+use bessemer_domain::model::node::{Node, PowerState, PowerTarget, Step, StepReport, StepStatus};
+use bessemer_domain::model::observation::Observation;
+use bessemer_domain::queries::effects::{Effect, OUTSIDE_PLAN, effect};
+use bessemer_domain::queries::network::check_start;
 use bessemer_domain::{CommandBody, Reason, Timestamp};
 
 use super::fleet::{MACHINES, PORTS, Running, machine_of, switch_port};

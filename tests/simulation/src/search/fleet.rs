@@ -3,8 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use bessemer_domain::ids::CommandId;
-use bessemer_domain::node::{Disk, Inventory, NetworkInterface, Node, PowerState, SystemIdentity};
+use bessemer_domain::model::ids::CommandId;
+use bessemer_domain::model::node::{
+    Disk, Inventory, NetworkInterface, Node, PowerState, SystemIdentity,
+};
 use fastrand::Rng;
 use serde_json::Value;
 

@@ -6,12 +6,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::facts::terms::Part;
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::{
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::{
     DeployInterface, DeploymentSpec, Node, PlanKind, ProvisionState, Step, Trigger,
 };
+use bessemer_domain::model::order::Part;
 use bessemer_domain::{CommandBody, Event, SealedEvent, State, Subject};
 
 use super::fleet::{Content, DISKS, Machine, PORTS, machine_of, switch_port};

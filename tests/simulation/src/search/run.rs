@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_domain::ids::{ClusterId, CommandId, NodeId, RestorationId};
-use bessemer_domain::node::Node;
+use bessemer_domain::model::ids::{ClusterId, CommandId, NodeId, RestorationId};
+use bessemer_domain::model::node::Node;
 use bessemer_domain::{Command, CommandBody, FeatureLevel, SealedEvent, State, Subject, Timestamp};
 use fastrand::Rng;
 use serde_json::json;

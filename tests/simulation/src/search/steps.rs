@@ -1,13 +1,13 @@
 //! The effect of each step on a machine.
 
-use bessemer_domain::erasure::{Erasure, Medium, Outcome};
-use bessemer_domain::facts::{Observation, updated_note};
-use bessemer_domain::ids::PortId;
-use bessemer_domain::node::{
+use bessemer_domain::model::erasure::{Erasure, Medium, Outcome};
+use bessemer_domain::model::ids::PortId;
+use bessemer_domain::model::node::{
     Disk, FieldChange, Firmware, FirmwareComponent, Inspected, InstallReport, InventoryDetails,
     JsonMap, Node, PinnedContainer, PlanKind, PowerState, RaidArray, RaidLevel, ResolvedImage,
     Step, StepResult, Volumes, WriteReport,
 };
+use bessemer_domain::model::observation::{Observation, updated_note};
 use bessemer_domain::{CommandBody, Reason};
 
 use super::conductor::{Job, StepFailure};

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use bessemer_client::Goal;
-use bessemer_domain::node::HardwareType;
+use bessemer_domain::model::node::HardwareType;
 use bessemer_proto::v1::{
     CreateNodeRequest, EnrollMachinesRequest, EnrolledMachine, GetNodeRequest, NodeSpec,
     ProbeBmcRequest, ProbeBmcResponse,

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-use bessemer_domain::site::{Credential, Site, ports, settings};
+use bessemer_domain::model::site::{Credential, Site, ports, settings};
 use bessemer_proto::v1::ListMembersRequest;
 
 use super::certificates::{self, Renew};

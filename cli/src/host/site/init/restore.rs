@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use bessemer_api::MemberId;
 use bessemer_api::backup::{self, Restored, SoleMember};
-use bessemer_domain::site::{Credential, Host, HostState, Phase, Site, SiteCommand, ports};
+use bessemer_domain::model::site::{Credential, Host, HostState, Phase, Site, SiteCommand, ports};
 use bessemer_runtime::chain;
 
 use super::{Init, Setup};

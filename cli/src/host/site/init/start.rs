@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bessemer_domain::FeatureLevel;
-use bessemer_domain::site::{Service, Site, settings};
+use bessemer_domain::model::site::{Service, Site, settings};
 use bessemer_proto::{message, v1};
 use tokio::time::sleep;
 

@@ -5,7 +5,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use bessemer_domain::site::settings;
+use bessemer_domain::model::site::settings;
 use bessemer_runtime::disk::Space;
 
 use super::{INTERVAL, Manager, View};

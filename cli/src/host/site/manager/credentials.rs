@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bessemer_domain::site::{Credential, Phase, Rotation};
+use bessemer_domain::model::site::{Credential, Phase, Rotation};
 use bessemer_proto::{message, v1};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_client::Client;
-use bessemer_domain::site::{Host, Site};
+use bessemer_domain::model::site::{Host, Site};
 use bessemer_proto::{message, v1};
 use futures::future::join_all;
 use tokio::sync::{Mutex, watch};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bessemer_access::GuardLayer;
 use bessemer_client::Error;
-use bessemer_domain::site::{Credential, Host, Phase, ports};
+use bessemer_domain::model::site::{Credential, Host, Phase, ports};
 use bessemer_proto::v1::host_service_client::HostServiceClient;
 use bessemer_proto::v1::host_service_server::{HostService, HostServiceServer};
 use bessemer_proto::{message, v1};

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use bessemer_domain::site::{Service, Site, settings};
+use bessemer_domain::model::site::{Service, Site, settings};
 use tokio::task::block_in_place;
 
 use super::daemon::Daemon;

@@ -1,23 +1,23 @@
 //! Links from LLDP, moved cables, and switch ports that two nodes name.
 
-use bessemer_domain::node::{Inspected, Inventory, StepResult};
+use bessemer_domain::model::node::{Inspected, Inventory, StepResult};
 
 use super::*;
 
 fn hearing(switch_port: &str) -> Inventory {
     let mut inventory = crate::world::inventory(4 << 30);
-    let interface = bessemer_domain::node::NetworkInterface {
+    let interface = bessemer_domain::model::node::NetworkInterface {
         name: "eth0".to_owned(),
         mac_address: "52:54:00:00:00:01".to_owned(),
         ..Default::default()
     };
     inventory.interfaces.push(interface);
-    let neighbour = bessemer_domain::node::Neighbour {
+    let neighbour = bessemer_domain::model::node::Neighbour {
         chassis_id: SWITCH.to_owned(),
         port_id: switch_port.to_owned(),
         ..Default::default()
     };
-    let details = bessemer_domain::node::InterfaceDetails {
+    let details = bessemer_domain::model::node::InterfaceDetails {
         name: "eth0".to_owned(),
         neighbour: Some(neighbour),
         ..Default::default()

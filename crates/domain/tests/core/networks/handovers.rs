@@ -1,9 +1,9 @@
 //! The VLANs of a node that changes hands, also between a backup and its restore.
 
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::facts::handover::Inherited;
-use bessemer_domain::node::{PowerState, ProvisionState, Step};
-use bessemer_domain::port::PortChange;
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::machine::rules::tenancy::Inherited;
+use bessemer_domain::model::node::{PowerState, ProvisionState, Step};
+use bessemer_domain::model::port::PortChange;
 
 use super::{
     active, add_available, applied, attachment, edit_port, lease, run, run_deploy, set_vlan,

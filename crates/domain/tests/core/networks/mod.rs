@@ -4,14 +4,17 @@ mod cables;
 mod handovers;
 mod vifs;
 
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::effects::Effect;
-use bessemer_domain::facts::Observation;
-use bessemer_domain::ids::{NodeId, PortId, RestorationId};
-use bessemer_domain::network::{Attachment, Network, OUTSIDE_PLAN, check_start};
-use bessemer_domain::node::{FieldChange, NodeSpec, PowerTarget, ProvisionState, Step, StepReport};
-use bessemer_domain::port::{PortChange, PortSpec};
-use bessemer_domain::site::SiteCommand;
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::ids::{NodeId, PortId, RestorationId};
+use bessemer_domain::model::network::{Attachment, Network};
+use bessemer_domain::model::node::{
+    FieldChange, NodeSpec, PowerTarget, ProvisionState, Step, StepReport,
+};
+use bessemer_domain::model::observation::Observation;
+use bessemer_domain::model::port::{PortChange, PortSpec};
+use bessemer_domain::model::site::SiteCommand;
+use bessemer_domain::queries::effects::{Effect, OUTSIDE_PLAN};
+use bessemer_domain::queries::network::check_start;
 use bessemer_domain::{CommandBody, Event, Outcome};
 use serde_json::{Value, json};
 use uuid::Uuid;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::response::sse::Event;
-use bessemer_domain::ids::NodeId;
+use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::{Revision, Subject, Tip};
 use futures::stream::{self, Stream, StreamExt, unfold};
 use serde::Deserialize;

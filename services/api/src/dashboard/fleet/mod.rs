@@ -10,7 +10,7 @@ use std::sync::Arc;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::{Html, IntoResponse, Response};
-use bessemer_domain::node::{Node, ProvisionState};
+use bessemer_domain::model::node::{Node, ProvisionState};
 use bessemer_domain::{State as ClusterState, Tip};
 use maud::{Markup, html};
 use serde::Deserialize;

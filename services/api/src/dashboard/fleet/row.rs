@@ -1,7 +1,8 @@
 //! A node as the map has it: as little as a cell and a line need.
 
-use bessemer_domain::node::{HardwareType, Node, PowerState, ProvisionState};
-use bessemer_domain::{State, Timestamp, effects};
+use bessemer_domain::model::node::{HardwareType, Node, PowerState, ProvisionState};
+use bessemer_domain::queries::effects;
+use bessemer_domain::{State, Timestamp};
 use bessemer_wire::{quantity, redact};
 use serde_json::{Value, json};
 

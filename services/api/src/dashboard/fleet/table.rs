@@ -1,7 +1,8 @@
 //! The table of nodes, as it is without scripts. `fleet.js` draws the same rows.
 
-use bessemer_domain::node::Node;
-use bessemer_domain::{State, effects};
+use bessemer_domain::State;
+use bessemer_domain::model::node::Node;
+use bessemer_domain::queries::effects;
 use bessemer_wire::time;
 use maud::{Markup, html};
 

@@ -5,7 +5,7 @@ use axum::Form;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use bessemer_access::Who;
-use bessemer_domain::node::{JsonMap, Verb};
+use bessemer_domain::model::node::{JsonMap, Verb};
 use bessemer_domain::{Invalid, Rejection};
 use bessemer_proto::v1;
 use bessemer_wire::Failure;

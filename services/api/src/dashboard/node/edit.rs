@@ -4,7 +4,7 @@ use axum::extract::{Path, State};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::{Extension, Form};
 use bessemer_access::Who;
-use bessemer_domain::node::{HardwareType, JsonMap, Node};
+use bessemer_domain::model::node::{HardwareType, JsonMap, Node};
 use bessemer_proto::v1;
 use bessemer_wire::{Failure, json};
 use maud::html;

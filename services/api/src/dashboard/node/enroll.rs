@@ -6,7 +6,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use axum::{Extension, Form};
 use bessemer_access::Who;
 use bessemer_domain::Reason;
-use bessemer_domain::node::HardwareType;
+use bessemer_domain::model::node::HardwareType;
 use bessemer_proto::v1;
 use bessemer_wire::Failure;
 

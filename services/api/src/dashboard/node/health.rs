@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use bessemer_access::Who;
-use bessemer_domain::ids::NodeId;
+use bessemer_domain::model::ids::NodeId;
 use bessemer_proto::v1;
 use maud::{Markup, html};
 use tokio::sync::Mutex;

@@ -8,7 +8,7 @@ use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::{Extension, Form};
 use bessemer_access::Who;
 use bessemer_domain::Invalid;
-use bessemer_domain::node::Node;
+use bessemer_domain::model::node::Node;
 use bessemer_wire::Failure;
 use futures::{StreamExt, stream};
 use maud::{Markup, html};

@@ -21,7 +21,7 @@ use axum::Extension;
 use axum::extract::{Path, State};
 use axum::response::{Html, IntoResponse, Response};
 use bessemer_access::{Role, Who};
-use bessemer_domain::ids::NodeId;
+use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::{State as ClusterState, Subject};
 use bessemer_ledger::StoredEvent;
 use bessemer_proto::v1;

@@ -2,8 +2,8 @@
 
 use bessemer_access::Who;
 use bessemer_domain::FeatureLevel;
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::Verb;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::Verb;
 use bessemer_proto::v1;
 use bessemer_wire::preview::{DISK_COLUMNS, disk_rows, summary};
 use bessemer_wire::{Failure, redact};

@@ -1,6 +1,6 @@
 //! What can be asked of a node on its page.
 
-use bessemer_domain::node::{ProvisionState, Verb};
+use bessemer_domain::model::node::{ProvisionState, Verb};
 use bessemer_proto::v1;
 
 /// Something that can be asked of a node.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bessemer_domain::node::ProvisionState;
+use bessemer_domain::model::node::ProvisionState;
 use bessemer_domain::{Event, Timestamp};
 use bessemer_wire::quantity;
 use maud::{Markup, html};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bessemer_domain::node::{Deployment, ImageChecksum, Node};
+use bessemer_domain::model::node::{Deployment, ImageChecksum, Node};
 use bessemer_proto::v1;
 use bessemer_secrets::registry_login;
 use bessemer_wire::deployment::image_spec_to_proto;

@@ -3,7 +3,7 @@
 use std::io::Read;
 
 use bessemer_domain::Invalid;
-use bessemer_domain::node::{CONFIG_DRIVE_BYTES_MAX, DeploymentSpec, JsonMap};
+use bessemer_domain::model::node::{CONFIG_DRIVE_BYTES_MAX, DeploymentSpec, JsonMap};
 use bessemer_proto::v1;
 use bessemer_text::{first_boot, user_data};
 use bessemer_wire::{deployment, json, ssh_key};

@@ -1,7 +1,7 @@
 //! Chooses between `bootc` and `direct` for an `oci://` source, which only its registry can tell.
 
-use bessemer_domain::node::DeployInterface::{Autodetect, Bootc};
-use bessemer_domain::node::{Architecture, ImageDownloadSource, Node};
+use bessemer_domain::model::node::DeployInterface::{Autodetect, Bootc};
+use bessemer_domain::model::node::{Architecture, ImageDownloadSource, Node};
 use bessemer_proto::v1;
 use bessemer_secrets::registry_login;
 

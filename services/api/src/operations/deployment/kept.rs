@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
-use bessemer_domain::node::{ConfigDrive, DeploymentSpec};
+use bessemer_domain::model::node::{ConfigDrive, DeploymentSpec};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 

@@ -2,8 +2,9 @@
 //!
 //! The conductor repeats these checks when the work starts, with the image prepared.
 
-use bessemer_domain::node::{DeploymentSpec, HardwareType, ImageChecksum, Node};
-use bessemer_domain::readiness::{self, Problem, Ramdisks};
+use bessemer_domain::model::Problem;
+use bessemer_domain::model::node::{DeploymentSpec, HardwareType, ImageChecksum, Node};
+use bessemer_domain::queries::readiness::{self, Ramdisks};
 use bessemer_domain::{FeatureLevel, Invalid, Reason, State};
 use bessemer_proto::v1;
 use bessemer_wire::deployment::image_spec_to_proto;
@@ -32,7 +33,7 @@ impl Api {
             .ramdisks(state, node)
             .filter(|_| state.feature_level() >= FeatureLevel::EXTENDS_DEPLOYMENTS);
         check_boot_report(state, node, spec, ramdisks)?;
-        bessemer_domain::network::check_deployment(state, node, spec)?;
+        bessemer_domain::machine::rules::network::check_deployment(state, node, spec)?;
         match readiness::check_request(state, node, spec, ramdisks) {
             // The conductor first asks the BMC for a system UUID.
             Err(problem) if problem.reason == Reason::NodeNotIdentifiable.as_str() => Ok(()),

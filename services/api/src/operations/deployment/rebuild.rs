@@ -2,10 +2,10 @@
 //! to be absent. [`Terms::inherit`] adds the others, also for rollouts.
 
 use bessemer_domain::Invalid;
-use bessemer_domain::facts::terms::{Part, Terms};
-use bessemer_domain::node::{
+use bessemer_domain::model::node::{
     DeployInterface, Deployment, DeploymentSpec, ImageType, Node, glance_image,
 };
+use bessemer_domain::model::order::{Part, Terms};
 use bessemer_proto::v1;
 use bessemer_wire::deployment::spec_to_proto;
 

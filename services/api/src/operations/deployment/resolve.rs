@@ -1,11 +1,11 @@
 //! Completes a requested deployment: image names, Glance's metadata, and the site's defaults.
 
-use bessemer_domain::facts::content::Content;
-use bessemer_domain::node::{
+use bessemer_domain::model::node::{
     DeployInterface, DeploymentSpec, ImageChecksum, ImageDownloadSource, ImageSpec, ImageType,
     Node, glance_image,
 };
-use bessemer_domain::site::settings;
+use bessemer_domain::model::order::Content;
+use bessemer_domain::model::site::settings;
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
 use bessemer_wire::{Failure, deployment, ssh_key};

@@ -8,7 +8,7 @@ mod site;
 use std::collections::HashSet;
 use std::time::{Duration, SystemTime};
 
-use bessemer_domain::site::HostState;
+use bessemer_domain::model::site::HostState;
 use bessemer_proto::v1;
 use bessemer_wire::Failure;
 use futures::future::join_all;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
 use bessemer_domain::State;
-use bessemer_domain::conductor::PublishTarget;
-use bessemer_domain::site::{HostState, Phase, SLOTS, Service, Site, settings};
+use bessemer_domain::model::conductor::PublishTarget;
+use bessemer_domain::model::site::{HostState, Phase, SLOTS, Service, Site, settings};
 use bessemer_proto::v1;
 use bessemer_wire::quantity;
 
@@ -97,7 +97,7 @@ impl SeenSite<'_> {
                 format!("set {} to three times the election timeout", settings::CONDUCTOR_LEASE),
             );
         }
-        let is_local = |token: &&bessemer_domain::site::Token| {
+        let is_local = |token: &&bessemer_domain::model::site::Token| {
             !token.is_site_wide
                 && !token.is_revoked
                 && self

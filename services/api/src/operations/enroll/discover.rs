@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use bessemer_domain::Invalid;
-use bessemer_domain::ids::NodeName;
-use bessemer_domain::lookup::identifies;
-use bessemer_domain::node::{HardwareType, SystemIdentity};
+use bessemer_domain::model::ids::NodeName;
+use bessemer_domain::model::node::{HardwareType, SystemIdentity};
+use bessemer_domain::model::port::identifies;
 use bessemer_proto::v1;
 use bessemer_wire::spec::node_name_for;
 use bessemer_wire::{Failure, json};

@@ -1,6 +1,6 @@
 //! A repeated enrollment updates the node's login and certificate.
 
-use bessemer_domain::node::{FieldChange, JsonMap, NodeSpec};
+use bessemer_domain::model::node::{FieldChange, JsonMap, NodeSpec};
 use bessemer_proto::v1;
 use bessemer_wire::mask;
 use serde_json::{Value, json};

@@ -5,10 +5,10 @@ mod existing;
 
 use std::collections::{HashMap, HashSet};
 
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::{HardwareType, Node, ProvisionState};
-use bessemer_domain::port::{LinkKey, MacAddress, PortChange};
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::{HardwareType, Node, ProvisionState};
+use bessemer_domain::model::port::{LinkKey, MacAddress, PortChange};
 use bessemer_domain::{Command, CommandBody, Invalid, State};
 use bessemer_proto::v1;
 use bessemer_wire::{Failure, json, port, spec};

@@ -6,7 +6,7 @@ use std::io::Read;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bessemer_configdrive::{Files, MAX_SIZE_BYTES, META_DATA, read_files};
-use bessemer_domain::node::JsonMap;
+use bessemer_domain::model::node::JsonMap;
 use bessemer_proto::v1;
 use bessemer_wire::{deployment, json};
 use flate2::read::GzDecoder;

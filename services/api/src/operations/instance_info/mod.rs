@@ -5,7 +5,7 @@ pub(crate) mod values;
 
 use std::collections::BTreeMap;
 
-use bessemer_domain::node::{
+use bessemer_domain::model::node::{
     DeployInterface, DeploymentSpec, ImageType, JsonMap, Node, glance_image,
 };
 use bessemer_proto::v1;
@@ -309,8 +309,8 @@ impl Info<'_> {
 mod tests {
     use std::sync::Arc;
 
-    use bessemer_domain::ids::{CommandId, NodeId};
-    use bessemer_domain::node::NodeSpec;
+    use bessemer_domain::model::ids::{CommandId, NodeId};
+    use bessemer_domain::model::node::NodeSpec;
     use bessemer_domain::{Event, EventRecord, Revision, State, Subject, Timestamp};
     use serde_json::json;
     use uuid::Uuid;

@@ -1,6 +1,6 @@
 //! Compares what a client has with a node's stored values, secrets included.
 
-use bessemer_domain::node::{JsonMap, Node};
+use bessemer_domain::model::node::{JsonMap, Node};
 use bessemer_proto::v1;
 use bessemer_secrets::{opened, opened_instance_info};
 use bessemer_wire::{Failure, json, mask};

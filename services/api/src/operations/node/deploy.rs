@@ -1,9 +1,10 @@
 //! The operations that give a node a deployment.
 
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::facts::content::Content;
-use bessemer_domain::facts::terms::{Part, Terms};
-use bessemer_domain::node::{DeployInterface, DeploymentSpec, ImageChecksum, Node, ProvisionState};
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::node::{
+    DeployInterface, DeploymentSpec, ImageChecksum, Node, ProvisionState,
+};
+use bessemer_domain::model::order::{Content, Part, Terms};
 use bessemer_domain::{CommandBody, Invalid, Rejection, State};
 use bessemer_proto::v1;
 use bessemer_proto::v1::node_order::Action;

@@ -1,6 +1,6 @@
 //! What a node's BMC told last of its firmware: an event of history, as the state only says which.
 
-use bessemer_domain::node::{Firmware, Node};
+use bessemer_domain::model::node::{Firmware, Node};
 use bessemer_domain::{Event, Revision, Subject, Timestamp};
 use bessemer_ledger::StoreError;
 use bessemer_wire::Failure;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use bessemer_access::Who;
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::{Fault, Node, ProvisionState, Trait};
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::{Fault, Node, ProvisionState, Trait};
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
 use bessemer_secrets::has_unsealed;

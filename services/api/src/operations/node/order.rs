@@ -1,9 +1,9 @@
 //! Turns an order for a machine into its command.
 
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::facts::terms::Terms;
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::Node;
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::Node;
+use bessemer_domain::model::order::Terms;
 use bessemer_domain::{CommandBody, Invalid, State};
 use bessemer_proto::v1;
 use bessemer_proto::v1::node_order::Action;
@@ -38,7 +38,7 @@ impl<'a> Target<'a> {
         self,
         name: &str,
         has_steps: bool,
-    ) -> Result<Vec<bessemer_domain::node::RequestedStep>, Failure> {
+    ) -> Result<Vec<bessemer_domain::model::node::RequestedStep>, Failure> {
         template::steps_of_runbook(
             self.state,
             self.requester.who.project(),

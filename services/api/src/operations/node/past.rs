@@ -1,7 +1,7 @@
 //! Nodes as they were, folded anew from the events they had until then.
 
 use bessemer_access::Who;
-use bessemer_domain::ids::NodeId;
+use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::{EventRecord, Invalid, Revision, State, Subject};
 use bessemer_proto::v1;
 use bessemer_wire::Failure;

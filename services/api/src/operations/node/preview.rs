@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use bessemer_domain::facts::machine::{describe_change, differs};
-use bessemer_domain::facts::preview::are_facts_of;
-use bessemer_domain::{CommandBody, FeatureLevel, Invalid, Reason, readiness};
+use bessemer_domain::machine::rules::identity::describe_change;
+use bessemer_domain::model::node::differs;
+use bessemer_domain::queries::preview::{are_facts_of, preview};
+use bessemer_domain::queries::readiness;
+use bessemer_domain::{CommandBody, FeatureLevel, Invalid, Reason};
 use bessemer_proto::v1;
 use bessemer_wire::Failure;
 
@@ -14,7 +16,7 @@ use crate::operations::deployment::preflight::refusal;
 use crate::operations::lookup::conductor_address;
 use crate::operations::project;
 use crate::upstream::conductors;
-use bessemer_domain::queries::preview::preview;
+use bessemer_domain::model::Problem;
 
 const BMC_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -70,10 +72,7 @@ impl Api {
         match tokio::time::timeout(BMC_TIMEOUT, read).await {
             Ok(Ok(seen)) if differs(recorded, &seen) => {
                 let message = describe_change(state, node, "BMC", recorded, &seen);
-                Err(refusal(
-                    node,
-                    &readiness::Problem { reason: Reason::MachineChanged.as_str(), message },
-                ))
+                Err(refusal(node, &Problem { reason: Reason::MachineChanged.as_str(), message }))
             }
             Ok(Ok(_)) => Ok(None),
             Ok(Err(_)) | Err(_) => {

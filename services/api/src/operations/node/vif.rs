@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use bessemer_domain::facts::handover::Inherited;
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::network::{Backend, Vif};
-use bessemer_domain::node::Node;
-use bessemer_domain::resource::{Resources, Spec};
+use bessemer_domain::machine::Resources;
+use bessemer_domain::machine::rules::tenancy::Inherited;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::network::{Backend, Vif};
+use bessemer_domain::model::node::Node;
+use bessemer_domain::model::resource::Spec;
 use bessemer_domain::{CommandBody, Invalid, State};
 use bessemer_proto::v1;
 use bessemer_wire::Failure;

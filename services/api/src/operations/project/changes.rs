@@ -1,9 +1,9 @@
 //! The commands that a project may give for its nodes.
 
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::network::is_network_key;
-use bessemer_domain::node::{
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::network::is_network_key;
+use bessemer_domain::model::node::{
     DeployInterface, FieldChange, ManagementChange, Node, NodeSpec, PowerTarget,
 };
 use bessemer_domain::{CommandBody, State};

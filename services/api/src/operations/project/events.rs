@@ -3,10 +3,9 @@
 
 use std::collections::HashMap;
 
-use bessemer_domain::State;
-use bessemer_domain::event::{Event, Subject};
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::Node;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::Node;
+use bessemer_domain::{Event, State, Subject};
 use bessemer_ledger::Ledger;
 use bessemer_proto::v1;
 use bessemer_wire::Failure;

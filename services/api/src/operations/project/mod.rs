@@ -7,9 +7,9 @@ mod events;
 
 use std::borrow::Cow;
 
-use bessemer_domain::allocation::Allocation;
-use bessemer_domain::facts::handover::Inherited;
-use bessemer_domain::node::{JsonMap, Node, NodeSpec};
+use bessemer_domain::machine::rules::tenancy::Inherited;
+use bessemer_domain::model::allocation::Allocation;
+use bessemer_domain::model::node::{JsonMap, Node, NodeSpec};
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
 use bessemer_wire::{Failure, redact};

@@ -4,8 +4,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use bessemer_access::token_hash;
-use bessemer_domain::ids::ConductorId;
-use bessemer_domain::site::{Host, HostState, Service, Site, SiteCommand, ports};
+use bessemer_domain::model::ids::ConductorId;
+use bessemer_domain::model::site::{Host, HostState, Service, Site, SiteCommand, ports};
 use bessemer_domain::{CommandBody, Invalid, Rejection};
 use bessemer_proto::{message, v1};
 use bessemer_wire::Failure;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_domain::Timestamp;
-use bessemer_domain::ids::ClusterId;
-use bessemer_domain::rendezvous::preference;
-use bessemer_domain::site::{HostState, Site, SiteCommand, ports, settings};
+use bessemer_domain::model::ids::ClusterId;
+use bessemer_domain::model::site::{HostState, Site, SiteCommand, ports, settings};
+use bessemer_domain::process::rendezvous::preference;
 use bessemer_proto::v1::image_maintenance_service_client::ImageMaintenanceServiceClient;
 use bessemer_proto::{message, v1};
 use futures::future::join_all;

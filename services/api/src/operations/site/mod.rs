@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_domain::site::{Site, SiteCommand};
+use bessemer_domain::model::site::{Site, SiteCommand};
 use bessemer_domain::{CommandBody, FeatureLevel, Invalid, State};
 use bessemer_wire::Failure;
 

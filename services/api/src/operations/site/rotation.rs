@@ -8,7 +8,9 @@ use std::time::{Duration, Instant};
 
 use bessemer_access::Who;
 use bessemer_domain::Invalid;
-use bessemer_domain::site::{Credential, Host, HostState, Phase, Rotation, Site, SiteCommand};
+use bessemer_domain::model::site::{
+    Credential, Host, HostState, Phase, Rotation, Site, SiteCommand,
+};
 use bessemer_proto::{message, v1};
 use bessemer_wire::Failure;
 

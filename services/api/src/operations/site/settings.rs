@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use bessemer_domain::node::ImageDownloadSource;
-use bessemer_domain::site::settings::{self, Definition};
-use bessemer_domain::site::{Credential, Site, SiteCommand, Source};
+use bessemer_domain::model::node::ImageDownloadSource;
+use bessemer_domain::model::site::settings::{self, Definition};
+use bessemer_domain::model::site::{Credential, Site, SiteCommand, Source};
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::{message, v1};
 use bessemer_wire::Failure;

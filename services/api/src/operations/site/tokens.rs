@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use bessemer_access::{Identity, InvalidIdentity, RuleSource, SiteRules, TokenEntry};
-use bessemer_domain::site::{Grant, Site, SiteCommand, Token};
+use bessemer_domain::model::site::{Grant, Site, SiteCommand, Token};
 use bessemer_domain::{Invalid, Timestamp};
 use bessemer_proto::{message, v1};
 use bessemer_wire::{Failure, time};

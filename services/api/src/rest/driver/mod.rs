@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use axum::extract::{Path, Query as Pairs};
 use axum::response::Response;
 use bessemer_domain::State;
-use bessemer_domain::node::{BootInterface, DeployInterface, HardwareType, implementations};
-use bessemer_domain::site::settings;
+use bessemer_domain::model::node::{BootInterface, DeployInterface, HardwareType, implementations};
+use bessemer_domain::model::site::settings;
 use serde_json::{Value, json};
 
 use super::Shared;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use bessemer_domain::node::HardwareType;
+use bessemer_domain::model::node::HardwareType;
 
 /// A key, and what it means.
 type Property = (&'static str, &'static str);

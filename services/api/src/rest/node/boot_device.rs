@@ -3,7 +3,7 @@
 use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::response::Response;
-use bessemer_domain::node::BootOnce;
+use bessemer_domain::model::node::BootOnce;
 use bessemer_proto::v1;
 use serde_json::{Value, json};
 

@@ -1,7 +1,7 @@
 //! The fields of a node, one line each: name, the version it came with, and where its value is.
 
 use bessemer_domain::Timestamp;
-use bessemer_domain::node::{
+use bessemer_domain::model::node::{
     BootMode, Fault, JsonMap, Node, PlanKind, PowerState, PowerTarget, ProvisionState, StepStatus,
 };
 use bessemer_wire::{mask, redact};

@@ -1,6 +1,6 @@
 //! Which nodes a list is to hold: a table of Ironic's parameters.
 
-use bessemer_domain::node::{Node, ProvisionState};
+use bessemer_domain::model::node::{Node, ProvisionState};
 
 use super::CHILDREN_SINCE;
 use super::fields::fault;

@@ -5,7 +5,7 @@ use axum::extract::{Path, Query as Pairs};
 use axum::http::StatusCode;
 use axum::response::Response;
 use bessemer_domain::State;
-use bessemer_domain::node::{Firmware, FirmwareComponent, ProvisionState};
+use bessemer_domain::model::node::{Firmware, FirmwareComponent, ProvisionState};
 use bessemer_proto::v1;
 use bessemer_wire::json;
 use serde_json::{Map, Value, json};

@@ -2,8 +2,8 @@
 
 use axum::extract::{Path, Query as Pairs};
 use axum::response::Response;
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::JsonMap;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::JsonMap;
 use bessemer_domain::{Subject, Timestamp};
 use bessemer_ledger::Ledger;
 use bessemer_wire::event::masked_record;

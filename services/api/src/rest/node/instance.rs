@@ -1,7 +1,7 @@
 //! `instance_uuid`: whose a node is. Clients that choose their nodes themselves set it: it is the id of an allocation that they make so.
 
 use axum::http::StatusCode;
-use bessemer_domain::ids::{AllocationId, NodeId};
+use bessemer_domain::model::ids::{AllocationId, NodeId};
 use bessemer_domain::{CommandBody, Invalid, State};
 use bessemer_proto::v1;
 use bessemer_wire::{ErrorCode, Failure};

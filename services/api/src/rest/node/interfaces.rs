@@ -1,6 +1,6 @@
 //! Hardware types and their interfaces, by Ironic's names.
 
-use bessemer_domain::node::HardwareType;
+use bessemer_domain::model::node::HardwareType;
 
 /// Kinds of interfaces beside `deploy` and `boot`, the field each is in, and the version of the API that it came with.
 pub(in crate::rest) const KINDS: &[(&str, u16)] = &[

@@ -2,8 +2,8 @@
 
 use axum::extract::Path;
 use axum::response::Response;
-use bessemer_domain::inspection::inventory_json;
-use bessemer_domain::node::Inventory;
+use bessemer_domain::model::inspection::inventory_json;
+use bessemer_domain::model::node::Inventory;
 use bessemer_proto::v1;
 use prost::Message;
 use serde_json::{Map, Value, json};

@@ -4,7 +4,7 @@ use axum::extract::{Path, Query as Pairs};
 use axum::http::StatusCode;
 use axum::response::Response;
 use bessemer_domain::State;
-use bessemer_domain::node::{IndicatorState, Management, ManagementChange};
+use bessemer_domain::model::node::{IndicatorState, Management, ManagementChange};
 use bessemer_proto::v1;
 use serde_json::{Value, json};
 

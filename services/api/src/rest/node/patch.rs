@@ -1,8 +1,8 @@
 //! Patches of nodes: applied to the node as the client sees it, then sent on as changes of single fields and keys, so that
 //! clients that change different keys do not undo one another.
 
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::{JsonMap, Node};
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::{JsonMap, Node};
 use bessemer_domain::{CommandBody, Rejection, State};
 use bessemer_proto::v1;
 use bessemer_wire::Failure;

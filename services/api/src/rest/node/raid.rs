@@ -2,7 +2,7 @@
 
 use axum::extract::Path;
 use axum::http::StatusCode;
-use bessemer_domain::node::{JsonMap, Node, RaidArray, RaidConfig, RaidVolume};
+use bessemer_domain::model::node::{JsonMap, Node, RaidArray, RaidConfig, RaidVolume};
 use bessemer_domain::{FeatureLevel, State};
 use bessemer_proto::v1;
 use bessemer_wire::json;

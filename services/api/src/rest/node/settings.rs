@@ -1,6 +1,6 @@
 //! What clients set of a node, one line for each field, and how that becomes the core's words.
 
-use bessemer_domain::node::BOOT_ALIASES;
+use bessemer_domain::model::node::BOOT_ALIASES;
 use bessemer_proto::v1;
 use bessemer_wire::json;
 use prost_types::Struct;

@@ -6,7 +6,7 @@ use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::{IntoResponse, Response};
-use bessemer_domain::node::{AGENT_PRIORITIES, Node, Step, Verb};
+use bessemer_domain::model::node::{AGENT_PRIORITIES, Node, Step, Verb};
 use bessemer_proto::v1;
 use serde_json::{Map, Value};
 

@@ -4,7 +4,7 @@ use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::response::Response;
 use bessemer_domain::State;
-use bessemer_domain::node::Trait;
+use bessemer_domain::model::node::Trait;
 use bessemer_proto::v1;
 use serde_json::{Value, json};
 

@@ -2,7 +2,7 @@
 
 use axum::extract::Path;
 use axum::response::Response;
-use bessemer_domain::node::Node;
+use bessemer_domain::model::node::{DeployInterface, Node};
 use bessemer_wire::redact;
 use serde_json::{Map, Value, json};
 
@@ -14,7 +14,6 @@ use crate::rest::Shared;
 use crate::rest::answer;
 use crate::rest::asked::Asked;
 use crate::rest::fault::Fault;
-use bessemer_domain::node::DeployInterface;
 
 /// `GET /v1/nodes/{node}/validate`
 pub(in crate::rest) async fn validate(
@@ -54,7 +53,7 @@ fn without_work(node: &Node, field: &str) -> (String, Value) {
     }
     if interface == "raid"
         && node.spec.target_raid_config.is_some()
-        && let Err(problem) = bessemer_domain::readiness::check_raid(node, true)
+        && let Err(problem) = bessemer_domain::queries::readiness::check_raid(node, true)
     {
         return (interface, json!({ "result": false, "reason": problem.message }));
     }

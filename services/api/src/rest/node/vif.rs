@@ -14,8 +14,8 @@ use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::response::Response;
 use bessemer_domain::State;
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::network::{Backend, Vif};
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::network::{Backend, Vif};
 use bessemer_proto::v1;
 use serde_json::{Value, json};
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use bessemer_access::ClusterChannel as Channel;
 use bessemer_domain::Invalid;
-use bessemer_domain::rendezvous::preference;
-use bessemer_domain::site::Site;
+use bessemer_domain::model::site::Site;
+use bessemer_domain::process::rendezvous::preference;
 use bessemer_proto::v1;
 use bessemer_proto::v1::image_service_client::ImageServiceClient;
 use bessemer_proto::v1::image_source_service_client::ImageSourceServiceClient;

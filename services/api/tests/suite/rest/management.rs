@@ -1,7 +1,7 @@
 //! What is below a node beside its states: indicator, virtual media, children, and what no node has.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::node::{ManagementChange, ManagementRequest};
+use bessemer_domain::model::node::{ManagementChange, ManagementRequest};
 use serde_json::{Value, json};
 
 use super::Ironic;

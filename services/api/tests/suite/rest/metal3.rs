@@ -1,7 +1,7 @@
 //! What Metal3's baremetal-operator asks, in its words.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::node::StepResult;
+use bessemer_domain::model::node::StepResult;
 use bessemer_proto::v1;
 use serde_json::{Value, json};
 

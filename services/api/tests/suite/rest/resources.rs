@@ -1,6 +1,6 @@
 //! Resources beside nodes and allocations: ports that are changed, lists of steps, shards, and what is known of firmware.
 
-use bessemer_domain::node::{Firmware, FirmwareComponent, PowerState, StepResult};
+use bessemer_domain::model::node::{Firmware, FirmwareComponent, PowerState, StepResult};
 use bessemer_proto::v1::GetTemplateRequest;
 use futures::future::join_all;
 use prost_types::value::Kind;

@@ -11,7 +11,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use bessemer_domain::ids::NodeId;
+use bessemer_domain::model::ids::NodeId;
 use bessemer_proto::v1::python_agent_relay_service_server::PythonAgentRelayService;
 use bessemer_proto::v1::{RelayHeartbeatRequest, RelayInventoryRequest, RelayResponse};
 use bessemer_wire::Failure;

@@ -5,9 +5,9 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::{Argument, ArgumentType, OfferedStep};
-use bessemer_domain::task::Ending;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::{Argument, ArgumentType, OfferedStep};
+use bessemer_domain::process::task::Ending;
 use bessemer_domain::{Reason, State};
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_update::Update;

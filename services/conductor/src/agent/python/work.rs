@@ -3,8 +3,8 @@
 use std::time::Instant;
 
 use bessemer_domain::Reason;
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::{Deployment, JsonMap, Node, PlanKind};
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::{Deployment, JsonMap, Node, PlanKind};
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as Done;
 use bessemer_proto::v1::write_image_task::Source;

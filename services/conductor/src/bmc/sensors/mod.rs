@@ -6,10 +6,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use bessemer_domain::command::CommandBody;
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::{HardwareType, MachineHealth, Node, ProvisionState};
-use bessemer_domain::{FeatureLevel, State};
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::{HardwareType, MachineHealth, Node, ProvisionState};
+use bessemer_domain::{CommandBody, FeatureLevel, State};
 use bessemer_hardware::{Health, HealthReport};
 use bessemer_proto::v1::{BmcLogEntry, NodeHealth, SensorReading};
 use tokio::sync::watch;

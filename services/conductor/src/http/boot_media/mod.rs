@@ -12,8 +12,8 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use bessemer_domain::Reason;
-use bessemer_domain::ids::CommandId;
-use bessemer_domain::node::{Architecture, Deployment, KernelAndRamdisk, Node};
+use bessemer_domain::model::ids::CommandId;
+use bessemer_domain::model::node::{Architecture, Deployment, KernelAndRamdisk, Node};
 use bessemer_image::format::VERBATIM;
 use bessemer_proto::v1::{Image, ImageSpec, PrepareImageRequest};
 use bessemer_runtime::trace::Trace;

@@ -9,9 +9,9 @@ use axum::body::{Body, Bytes};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use bessemer_domain::ids::{CommandId, NodeId};
+use bessemer_domain::model::ids::{CommandId, NodeId};
+use bessemer_domain::model::url_secrets::Purpose;
 
-use bessemer_domain::facts::url_secrets::Purpose;
 use bessemer_image::permit::masked;
 use bessemer_proto::v1::Image;
 use bessemer_runtime::chain;

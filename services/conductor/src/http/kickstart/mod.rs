@@ -13,8 +13,8 @@ use std::fmt::Write as _;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::{
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::{
     Deployment, InstallSource, Installation, KernelAndRamdisk, Node, kickstart_disk,
 };
 use serde_json::{Value, json};

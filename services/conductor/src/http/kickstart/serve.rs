@@ -9,9 +9,9 @@ use axum::Router;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
-use bessemer_domain::command::CommandBody;
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::node::{
+use bessemer_domain::CommandBody;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::{
     Deployment, INSTALLER_MESSAGE_CHARACTERS_MAX, InstallerStatus, Node, names_image_file,
 };
 use bytes::Bytes;

@@ -20,7 +20,10 @@ use axum::extract::{Query, State};
 use axum::response::IntoResponse;
 use axum::routing::get;
 use bessemer_domain::Invalid;
-use bessemer_domain::node::{Architecture, BootInterface, JsonMap, KernelAndRamdisk, Node, Step};
+use bessemer_domain::model::node::{
+    Architecture, BootInterface, JsonMap, KernelAndRamdisk, Node, Step,
+};
+use bessemer_domain::model::url_secrets::UrlSecrets;
 use http::header;
 use tower_http::services::ServeDir;
 
@@ -28,7 +31,6 @@ use crate::cluster::Directory;
 use crate::cluster::Found;
 use crate::http::boot_part::Part;
 use crate::http::kickstart;
-use bessemer_domain::facts::url_secrets::UrlSecrets;
 use script::Script;
 
 /// Where the scripts are.

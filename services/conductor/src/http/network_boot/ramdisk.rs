@@ -3,7 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use bessemer_domain::Invalid;
-use bessemer_domain::node::{Architecture, DeployInterface, KernelAndRamdisk, Node, PlanKind};
+use bessemer_domain::model::node::{
+    Architecture, DeployInterface, KernelAndRamdisk, Node, PlanKind,
+};
 use tokio::sync::watch;
 
 use bessemer_runtime::tls::Transport;

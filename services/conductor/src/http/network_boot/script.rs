@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use bessemer_domain::node::KernelAndRamdisk;
+use bessemer_domain::model::node::KernelAndRamdisk;
 
 /// Interfaces that a machine names itself by: those that iPXE has opened, and some to spare.
 const INTERFACES: usize = 8;

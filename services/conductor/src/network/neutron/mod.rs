@@ -5,10 +5,12 @@ mod api;
 use std::time::Duration;
 
 use bessemer_domain::Reason;
-use bessemer_domain::network::{self, Binding};
-use bessemer_domain::node::JsonMap;
-use bessemer_domain::port::MacAddress;
-use bessemer_domain::readiness::Problem;
+use bessemer_domain::machine::rules::network::{configured_network, service_networks};
+use bessemer_domain::model::Problem;
+use bessemer_domain::model::network;
+use bessemer_domain::model::network::Binding;
+use bessemer_domain::model::node::JsonMap;
+use bessemer_domain::model::port::MacAddress;
 use reqwest::Method;
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -16,7 +18,6 @@ use uuid::Uuid;
 use self::api::{Api, Network, Port};
 use super::endpoint::InFlight;
 use super::{Call, NetworkError, Networks, NeutronConfig, unsupported};
-use bessemer_domain::machine::rules::network::{configured_network, service_networks};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 

@@ -1,5 +1,5 @@
 //! Finding out whether deployed machines are well, for the rollouts that want to know. Which ones and until when is
-//! [`bessemer_domain::rollout`]'s; here are the pace and the questions.
+//! [`bessemer_domain::queries::rollout`]'s; here are the pace and the questions.
 
 mod page;
 mod program;
@@ -7,10 +7,11 @@ mod program;
 use std::collections::HashSet;
 use std::time::{Duration, SystemTime};
 
-use bessemer_domain::Timestamp;
-use bessemer_domain::command::CommandBody;
-use bessemer_domain::ids::{NodeId, RolloutId};
-use bessemer_domain::rollout::{DueCheck, HealthCheckKind, due_checks};
+use bessemer_domain::machine::rules::rollout::DueCheck;
+use bessemer_domain::model::ids::{NodeId, RolloutId};
+use bessemer_domain::model::rollout::HealthCheckKind;
+use bessemer_domain::queries::rollout::due_checks;
+use bessemer_domain::{CommandBody, Timestamp};
 use bessemer_runtime::proxy::Proxy;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;

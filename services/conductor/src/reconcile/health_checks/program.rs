@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bessemer_domain::State;
-use bessemer_domain::ids::{NodeId, RolloutId};
+use bessemer_domain::model::ids::{NodeId, RolloutId};
 use bessemer_process::{Cut, Process};
 use tokio::process::Command;
 use tokio::sync::Semaphore;

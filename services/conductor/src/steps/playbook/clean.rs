@@ -1,6 +1,6 @@
 //! The clean steps of an `ansible` node: tags of its clean playbook, listed in a file.
 
-use bessemer_domain::node::{DeployInterface, JsonMap, Node, PlanKind, RequestedStep, Step};
+use bessemer_domain::model::node::{DeployInterface, JsonMap, Node, PlanKind, RequestedStep, Step};
 use bessemer_domain::{CommandBody, Reason};
 use serde::Deserialize;
 use serde_json::Value;

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use bessemer_domain::Reason;
-use bessemer_domain::node::Node;
+use bessemer_domain::model::node::Node;
 use serde_json::Value;
 
 use crate::config::AnsibleConfig;

@@ -12,8 +12,8 @@ mod variables;
 use std::time::Duration;
 
 use bessemer_domain::Reason;
-use bessemer_domain::facts::Observation;
-use bessemer_domain::node::{Node, StepResult};
+use bessemer_domain::model::node::{Node, StepResult};
+use bessemer_domain::model::observation::Observation;
 use bessemer_wire::inventory::disk_from_proto;
 use tokio::time::{Instant, sleep, timeout};
 

@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use bessemer_domain::Reason;
-use bessemer_domain::node::{JsonMap, Step};
+use bessemer_domain::model::node::{JsonMap, Step};
 use bessemer_process::Cut;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;

@@ -1,6 +1,6 @@
 //! The variable `ironic`, with the names and forms that Ironic gives its playbooks.
 
-use bessemer_domain::node::{
+use bessemer_domain::model::node::{
     BootMode, Deployment, ImageDownloadSource, ImageSpec, JsonMap, Node, PartitionLayout,
 };
 use bessemer_image::format;

@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::node::InstallerStatus;
-use bessemer_domain::task::Ending;
+use bessemer_domain::model::node::InstallerStatus;
+use bessemer_domain::process::task::Ending;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as Report;
 use bessemer_proto::v1::task_update::Update;

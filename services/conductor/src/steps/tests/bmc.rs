@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_domain::ids::Incarnation;
+use bessemer_domain::model::ids::Incarnation;
 use bessemer_hardware::{
     Bmc, BootDevice, BootMode, Entitled, Firmware, FirmwareChange, HardwareError, Indicator,
     Inventory, SerialConsole, StagedTask, Summary, SystemInfo, Update, Upkeep, Volume,

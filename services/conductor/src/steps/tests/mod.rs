@@ -12,7 +12,7 @@ mod site;
 mod switch;
 mod world;
 
-use bessemer_domain::node::{PlanKind, Step};
+use bessemer_domain::model::node::{PlanKind, Step};
 
 use self::scenarios::Scenario;
 use self::world::Point;

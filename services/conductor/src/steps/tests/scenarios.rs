@@ -1,14 +1,13 @@
 //! The nodes and commands of the table's rows.
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::command::ProvisionVerb as Verb;
-use bessemer_domain::ids::NodeId;
-use bessemer_domain::ids::PortId;
-use bessemer_domain::node::{
+use bessemer_domain::machine::ProvisionVerb as Verb;
+use bessemer_domain::model::ids::{NodeId, PortId};
+use bessemer_domain::model::node::{
     BootInterface, DeployInterface, DeploymentSpec, NodeSpec, RaidConfig, RequestedStep, Step,
 };
-use bessemer_domain::port::PortChange;
-use bessemer_domain::site::SiteCommand;
+use bessemer_domain::model::port::PortChange;
+use bessemer_domain::model::site::SiteCommand;
 use bessemer_proto::v1;
 use bessemer_wire::deployment::spec_from_proto;
 use serde_json::{Value, json};

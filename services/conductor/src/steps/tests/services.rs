@@ -4,9 +4,9 @@ use std::process::ExitStatus;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_domain::ids::{CommandId, ConductorId, NodeId};
-use bessemer_domain::node::Node;
-use bessemer_domain::readiness::Ramdisks;
+use bessemer_domain::model::ids::{CommandId, ConductorId, NodeId};
+use bessemer_domain::model::node::Node;
+use bessemer_domain::queries::readiness::Ramdisks;
 use bessemer_domain::{CommandBody, Outcome, State, Timestamp};
 use bessemer_hardware::{Bmc, HardwareError};
 use bessemer_process::LastWords;

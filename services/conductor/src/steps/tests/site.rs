@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::effects::{Effect, effect};
-use bessemer_domain::facts::url_secrets::Purpose;
-use bessemer_domain::lease::OwnLease;
-use bessemer_domain::node::Step;
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::node::Step;
+use bessemer_domain::model::url_secrets::Purpose;
+use bessemer_domain::process::lease::OwnLease;
+use bessemer_domain::queries::effects::{Effect, effect};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 

@@ -1,6 +1,6 @@
 //! Deployments of every deploy interface, and lists of steps.
 
-use bessemer_domain::node::{
+use bessemer_domain::model::node::{
     BootcOptions, ConfigDrive, DeployInterface, DeploymentSpec, ImageDownloadSource, ImageInput,
     ImageSpec, Installation, InstallationInput, KernelAndRamdisk, PartitionLayout, RequestedStep,
 };

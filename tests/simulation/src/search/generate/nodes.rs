@@ -1,8 +1,8 @@
 //! Commands that enroll, edit and delete nodes.
 
-use bessemer_domain::ids::PortId;
-use bessemer_domain::network::Vif;
-use bessemer_domain::node::{
+use bessemer_domain::model::ids::PortId;
+use bessemer_domain::model::network::Vif;
+use bessemer_domain::model::node::{
     BootInterface, BootOnce, DeployInterface, FieldChange, JsonMap, NodeSpec, RaidConfig,
 };
 use bessemer_domain::{CommandBody, FeatureLevel, Subject};
@@ -37,7 +37,7 @@ fn network_interface(run: &mut Run) -> Option<String> {
     name.filter(|_| run.state.feature_level() >= FeatureLevel::MOVES_PORTS || run.chance(10))
 }
 
-fn ports(run: &mut Run, machine: usize) -> Vec<(PortId, bessemer_domain::port::MacAddress)> {
+fn ports(run: &mut Run, machine: usize) -> Vec<(PortId, bessemer_domain::model::port::MacAddress)> {
     let port = |port| {
         (PortId::new(run.uuid()), mac_address(machine, port).parse().expect("it is a MAC address"))
     };

@@ -1,21 +1,22 @@
 //! Orders for machines, and rollouts.
 
-use bessemer_domain::command::ProvisionVerb;
-use bessemer_domain::facts::content::Content;
-use bessemer_domain::facts::terms::{Part, Terms};
-use bessemer_domain::ids::RolloutId;
-use bessemer_domain::node::{
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::ids::RolloutId;
+use bessemer_domain::model::node::{
     BootMode, BootOnce, DeployInterface, HashAlgorithm, ImageChecksum, IndicatorState,
     ManagementChange, PowerTarget, ProvisionState, Step, Verb,
 };
-use bessemer_domain::rollout::{HealthCheck, HealthCheckKind, Limits, RolloutSpec, RolloutVerb};
+use bessemer_domain::model::order::{Content, Part, Terms};
+use bessemer_domain::model::rollout::{
+    HealthCheck, HealthCheckKind, Limits, RolloutSpec, RolloutVerb,
+};
+use bessemer_domain::queries::preview::preview;
 use bessemer_domain::{CommandBody, Subject};
 
 use super::deployments::{deployment, steps};
 use super::resources::allocation;
 use crate::search::fleet::SLOTS;
 use crate::search::run::{Role, Run};
-use bessemer_domain::queries::preview::preview;
 
 const PARTS: [Part; 7] = [
     Part::RootDisk,

@@ -3,14 +3,14 @@
 use std::net::IpAddr;
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::facts::Observation;
-use bessemer_domain::ids::{CommandId, ConductorId, Incarnation, PlanId};
-use bessemer_domain::node::{
+use bessemer_domain::model::ids::{CommandId, ConductorId, Incarnation, PlanId};
+use bessemer_domain::model::node::{
     BootChangeCause, BootMode, EarlyBoot, HashAlgorithm, ImageChecksum, InstallerStatus,
     MachineFact, MachineHealth, MachineModel, ManagementRequest, Node, PowerState, StepReport,
     StepResult,
 };
-use bessemer_domain::progress::Checkpoint;
+use bessemer_domain::model::observation::Observation;
+use bessemer_domain::model::progress::Checkpoint;
 
 use super::cluster::any_conductor;
 use super::deployments::steps;
