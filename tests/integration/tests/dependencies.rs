@@ -236,6 +236,62 @@ fn conductor_imports_run_one_way() {
     }
 }
 
+/// The layers of the core. Each may import only those before it.
+const CORE_LAYERS: [&str; 4] = ["model", "machine", "queries", "process"];
+
+/// The name and text of each source file below a directory of the repository.
+fn sources(directory: &str) -> Vec<(String, String)> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let read = |file: PathBuf| {
+        let name = file.strip_prefix(&root).unwrap().to_str().unwrap().to_owned();
+        (name, std::fs::read_to_string(&file).unwrap())
+    };
+    source_files(&root.join(directory)).into_iter().map(read).collect()
+}
+
+#[test]
+fn core_imports_run_one_way() {
+    let edges = sibling_imports("crates/domain/src");
+    assert!(edges.contains(&("queries".to_owned(), "machine".to_owned())));
+    let rank = |name: &str| CORE_LAYERS.iter().position(|layer| *layer == name);
+    for (from, to) in edges.iter().filter(|(from, _)| rank(from).is_some()) {
+        // Names at the crate's root and in `released` have no rank.
+        assert!(rank(to).is_some() && rank(to) < rank(from), "{from} must not import {to}");
+    }
+}
+
+/// A method is called without an import, so one in a later layer would hide a dependency.
+#[test]
+fn core_types_have_methods_only_in_their_own_layer() {
+    let definition = Regex::new(r"(?m)^(?:pub\S* )?(?:struct|enum) (\w+)").unwrap();
+    let methods = Regex::new(r"(?m)^impl(?:<[^>]*>)? (?:\w+::)*(\w+)(?:<[^>]*>)? \{").unwrap();
+    for layer in &CORE_LAYERS[1..] {
+        let files = sources(&format!("crates/domain/src/{layer}"));
+        let defined = files.iter().flat_map(|(_, text)| definition.captures_iter(text));
+        let own: BTreeSet<_> = defined.map(|found| found.extract::<1>().1[0]).collect();
+        for (name, text) in &files {
+            for found in methods.captures_iter(text) {
+                assert!(own.contains(&found[1]), "{name} adds methods to {}", &found[1]);
+            }
+        }
+    }
+}
+
+#[test]
+fn workspace_names_no_released_path_of_the_core() {
+    let released = sources("crates/domain/src/released");
+    let module = Regex::new(r"(?m)^pub mod (\w+)").unwrap();
+    let modules = released.iter().flat_map(|(_, text)| module.captures_iter(text));
+    let modules: Vec<_> = modules.map(|found| found[1].to_owned()).collect();
+    assert!(modules.contains(&"facts".to_owned()));
+    let path = format!(r"bessemer_domain::(\{{(\w+,\s*)*)?({})\b", modules.join("|"));
+    let path = Regex::new(&path).unwrap();
+    for (name, text) in ["cli", "crates", "services", "tests"].into_iter().flat_map(sources) {
+        let is_exempt = name.starts_with("tests/compat/") || name.ends_with("/released.rs");
+        assert!(is_exempt || !path.is_match(&text), "{name} must name the item by its layer");
+    }
+}
+
 #[test]
 fn cli_file_readers_know_no_commands_and_commands_no_host() {
     let edges = sibling_imports("cli/src");
