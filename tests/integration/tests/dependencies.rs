@@ -277,6 +277,17 @@ fn core_types_have_methods_only_in_their_own_layer() {
     }
 }
 
+/// The stored `PowerOff` may also be a move between networks, which only `Step::kind` tells.
+#[test]
+fn only_the_step_kinds_match_on_the_stored_power_off() {
+    for (name, text) in ["cli/src", "crates/domain/src", "crates/wire/src", "services"]
+        .into_iter()
+        .flat_map(sources)
+    {
+        assert!(!text.contains(" Step::PowerOff") && !text.contains("(Step::PowerOff"), "{name}");
+    }
+}
+
 #[test]
 fn workspace_names_no_released_path_of_the_core() {
     let released = sources("crates/domain/src/released");

@@ -134,7 +134,10 @@ fn wish<'a>(node: Option<&'a Node>, wanted: Option<&Effect>) -> Option<Wish<'a>>
     let node = node?;
     match wanted? {
         Effect::RunStep { .. } | Effect::SetPower { .. } | Effect::SetManagement { .. } => {}
-        Effect::Claim | Effect::Release { .. } | Effect::Idle { .. } => return None,
+        Effect::Claim
+        | Effect::Release { .. }
+        | Effect::MoveNetwork { .. }
+        | Effect::Idle { .. } => return None,
     }
     let (plan, index, planned) = node.current_step()?;
     // These steps only wait, for a person or for the deployed system.

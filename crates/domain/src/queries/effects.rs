@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use crate::machine::{Hold, State};
 use crate::model::Timestamp;
-use crate::model::ids::{ConductorId, Incarnation, NodeId, PlanId};
+use crate::model::ids::{CommandId, ConductorId, Incarnation, NodeId, PlanId};
+use crate::model::network::Network;
 use crate::model::node::{
     BootOnce, ManagementRequest, Node, PowerState, PowerTarget, Step, StepStatus,
 };
@@ -20,7 +21,7 @@ pub enum Effect {
         /// Epoch of the claim.
         epoch: u64,
     },
-    /// Do a step of its plan, or move its ports [outside of a plan](OUTSIDE_PLAN).
+    /// Run a step of its plan.
     RunStep {
         /// Epoch of the claim.
         epoch: u64,
@@ -30,6 +31,15 @@ pub enum Effect {
         index: usize,
         /// The step.
         step: Step,
+    },
+    /// Move its ports while it has no plan.
+    MoveNetwork {
+        /// The epoch of the claim.
+        epoch: u64,
+        /// The id of the move.
+        id: CommandId,
+        /// The target network.
+        network: Network,
     },
     /// Change its power.
     SetPower {
@@ -87,8 +97,7 @@ fn work(state: &State, node: &Node) -> Option<Effect> {
 }
 
 fn is_held_up(node: &Node, work: &Effect) -> bool {
-    let precedes_power =
-        matches!(work, Effect::RunStep { index: OUTSIDE_PLAN, .. }) && node.power.request.is_some();
+    let precedes_power = matches!(work, Effect::MoveNetwork { .. }) && node.power.request.is_some();
     node.maintenance.is_some()
         && !precedes_power
         && !matches!(work, Effect::SetPower { .. } | Effect::SetManagement { .. })
@@ -108,8 +117,7 @@ fn wanted(state: &State, node: &Node) -> Option<Effect> {
         && node.current_step().is_none()
         && power.is_none_or(|request| request.target.state() != PowerState::Off)
     {
-        let step = Step::switch_to(due.target.network);
-        return Some(Effect::RunStep { epoch, plan: due.id, index: OUTSIDE_PLAN, step });
+        return Some(Effect::MoveNetwork { epoch, id: due.id, network: due.target.network });
     }
     if let Some(request) = power {
         return Some(Effect::SetPower {
@@ -189,9 +197,11 @@ pub fn waiting_on(state: &State, node: &Node) -> Option<WaitingOn> {
             since: request.since,
             until: Some(request.until),
         },
-        Effect::RunStep { index: OUTSIDE_PLAN, step, .. } => {
-            WaitingOn { what: step.waits_for().to_owned(), since: node.updated_at, until: None }
-        }
+        Effect::MoveNetwork { network, .. } => WaitingOn {
+            what: Step::switch_to(network).waits_for().to_owned(),
+            since: node.updated_at,
+            until: None,
+        },
         Effect::RunStep { .. } | Effect::Claim | Effect::Release { .. } | Effect::Idle { .. } => {
             waiting_on_step(node, owner)?
         }
@@ -264,10 +274,6 @@ pub enum Touched {
     /// Every node's.
     Every,
 }
-
-/// The step index in an [`Effect::RunStep`] that stands for a
-/// move outside of a plan. Its `plan` is the id of the move.
-pub const OUTSIDE_PLAN: usize = usize::MAX;
 
 fn blocks(hold: &Hold, effect: &Effect) -> bool {
     hold.has_work || matches!(effect, Effect::Idle { until, .. } if Some(*until) == hold.idle_until)

@@ -1,6 +1,7 @@
 //! The public paths of versions 0.1.0 and 0.2.0. Nothing in the workspace uses them.
-#![expect(missing_docs, reason = "these modules only re-export items, which have their own docs")]
+#![expect(missing_docs, reason = "the items that these stand for have the docs")]
 
+mod effect;
 mod methods;
 
 pub mod allocation {
@@ -32,8 +33,9 @@ pub mod conductor {
 pub mod decide {}
 
 pub mod effects {
+    pub use super::effect::{Effect, effect};
     pub use crate::queries::effects::{
-        Begun, Effect, Touched, WaitingOn, begun, effect, must_let_go, touched, waiting_on,
+        Begun, Touched, WaitingOn, begun, must_let_go, touched, waiting_on,
     };
 }
 
@@ -119,12 +121,12 @@ pub mod lookup {
 }
 
 pub mod network {
+    pub use super::effect::OUTSIDE_PLAN;
     pub use crate::machine::rules::network::{check_deployment, check_plan};
     pub use crate::model::network::{
         Attachment, Backend, Binding, Link, Mode, Move, Network, Placement, Reset, SWITCHPORT,
         Switchport, Usage, Vif, is_network_key,
     };
-    pub use crate::queries::effects::OUTSIDE_PLAN;
     pub use crate::queries::network::{awaits_lldp, check_node, check_start};
 }
 
@@ -270,5 +272,6 @@ pub mod volume {
 }
 
 pub mod workload {
-    pub use crate::process::workload::{Difference, RunId, UnwantedTask, Workload};
+    pub use super::effect::{Difference, Workload};
+    pub use crate::process::workload::{RunId, UnwantedTask};
 }

@@ -13,7 +13,7 @@ use bessemer_domain::model::node::{
     StepReport, StepResult, WriteReport,
 };
 use bessemer_domain::model::observation::Observation;
-use bessemer_domain::queries::effects::{Effect, OUTSIDE_PLAN, effect};
+use bessemer_domain::queries::effects::{Effect, effect};
 use bessemer_domain::{
     Command, CommandBody, Event, FeatureLevel, Outcome, SealedEvent, State, Timestamp,
 };
@@ -219,7 +219,7 @@ impl World {
                 let (node, request) = (self.subject, Box::new(request));
                 self.expect(CommandBody::ReportManagement { node, epoch, request, failure: None });
             }
-            Some(Effect::RunStep { plan: id, index: OUTSIDE_PLAN, .. }) => {
+            Some(Effect::MoveNetwork { id, .. }) => {
                 crate::facts::observe(self, Observation::NetworkMoved { id, failure: None });
             }
             Some(Effect::RunStep { step, .. }) => {

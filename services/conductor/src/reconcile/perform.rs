@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use bessemer_domain::CommandBody;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{Node, PowerTarget};
+use bessemer_domain::model::node::{Node, PowerTarget, Step};
 use bessemer_domain::model::observation::Observation;
-use bessemer_domain::queries::effects::{Effect, OUTSIDE_PLAN};
+use bessemer_domain::queries::effects::Effect;
 
 use crate::bmc::management;
 use crate::bmc::power::{self, PowerControl};
@@ -34,11 +34,14 @@ pub(super) async fn perform(workers: &Workers, node: NodeId, effect: Effect) {
         Effect::RunStep { epoch, plan, index, step } => {
             let board = workers.steps.progress.clone();
             let mut job = Job::new(node, Epoch(epoch), plan, index, step, board);
-            if index == OUTSIDE_PLAN {
-                return steps::run_outside_plan(&workers.steps, &job).await;
-            }
+
             job.trace = cluster.replica.look(|it| step_span(it.node(node)?)).unwrap_or(job.trace);
             steps::run(&workers.steps, &job).await;
+        }
+        Effect::MoveNetwork { epoch, id, network } => {
+            let board = workers.steps.progress.clone();
+            let job = Job::new(node, Epoch(epoch), id, 0, Step::switch_to(network), board);
+            steps::run_outside_plan(&workers.steps, &job).await;
         }
         Effect::SetPower { epoch, target, requested_at, until, boot_device } => {
             let result = if target == PowerTarget::Nmi {

@@ -16,6 +16,7 @@ use super::context::{Context, bmc, node_of};
 use super::job::{Failure, Job};
 use super::{boot_agent, protection};
 use crate::agent::sessions::{CheckedTask, Session, Updates};
+use bessemer_domain::model::node::StepKind;
 
 const POWER_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -103,7 +104,7 @@ pub(super) fn follows_power_off(node: &Node) -> bool {
         step => matches!(step, Step::Hold(_)),
     };
     let last = plan.steps[..index].iter().map(|it| &it.step).rfind(|step| !only_waits(step));
-    last.is_some_and(|step| matches!(step, Step::PowerOff(_)) && step.network().is_none())
+    last.is_some_and(|step| matches!(step.kind(), StepKind::PowerOff(_)))
 }
 
 /// Whether a predecessor has powered the machine off. BMCs take seconds to do that, so the power is polled until the agent returns.

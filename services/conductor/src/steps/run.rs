@@ -1,6 +1,6 @@
 //! Runs one step, and reports its start and its result.
 
-use bessemer_domain::model::node::{Step, StepReport, StepResult};
+use bessemer_domain::model::node::{StepReport, StepResult};
 use bessemer_domain::queries::effects::Begun;
 use bessemer_domain::{CommandBody, Reason, Rejection};
 use bessemer_image::permit::masked;
@@ -11,10 +11,11 @@ use super::context::{Context, begun_here, node_of};
 use super::job::{Failure, Job};
 use super::{
     agent_task, config_drive, container, erase, firmware, first_boot, hardware, image, inspection,
-    installer, playbook, plugin, preflight, prepare_agent, raid, ramdisk, rescue, root_disk,
-    standby, universal, verify, volumes,
+    installer, network, playbook, plugin, preflight, prepare_agent, raid, ramdisk, rescue,
+    root_disk, standby, universal, verify, volumes,
 };
 use crate::retry::RETRY_PAUSE;
+use bessemer_domain::model::node::StepKind;
 
 /// Does a step, as a part of the plan's trace.
 pub(crate) async fn run(context: &Context, job: &Job) {
@@ -94,9 +95,6 @@ async fn report(context: &Context, job: &Job, report: StepReport) -> Result<(), 
 }
 
 async fn perform(context: &Context, job: &Job, resume: bool) -> Result<StepResult, Failure> {
-    if job.step.network().is_some() {
-        return Box::pin(super::network::run(context, job, resume)).await;
-    }
     let is_pretended = context.cluster.replica.look(|state| {
         state.node(job.node).is_some_and(|node| {
             node.plan.as_ref().is_some_and(|plan| {
@@ -104,57 +102,64 @@ async fn perform(context: &Context, job: &Job, resume: bool) -> Result<StepResul
             })
         })
     });
-    // The checks of a deployment that follows are never pretended.
-    let checks_source =
-        matches!(job.step, Step::PrepareImage | Step::PinContainer | Step::PrepareKickstart);
-    if is_pretended && !checks_source {
+    // Moves, and the checks of a deployment that follows, are never pretended.
+    let is_always_real = matches!(
+        job.step.kind(),
+        StepKind::MoveNetwork(_)
+            | StepKind::PrepareImage
+            | StepKind::PinContainer
+            | StepKind::PrepareKickstart
+    );
+    if is_pretended && !is_always_real {
         return Ok(StepResult::Done);
     }
 
-    match &job.step {
-        Step::VerifyPower => verify::run(context, job).await,
-        Step::PrepareImage => image::prepare(context, job).await,
-        Step::Deploy | Step::PrepareCleaning | Step::PrepareRescue | Step::PrepareService => {
-            prepare_agent::run(context, job, resume).await
-        }
-        Step::PrepareInspection => inspection::run(context, job, resume).await,
-        Step::Rescue => rescue::run(context, job, resume).await,
-        Step::PowerOn(_) => universal::power_on(context, job).await,
-        Step::Reboot(_) => universal::reboot(context, job).await,
-        Step::Hold(_) => universal::hold().await,
-        Step::Wait(step) => universal::wait(context, job, step).await,
-        Step::WriteImage => image::write(context, job, resume).await,
-        Step::RunPlaybook => Box::pin(playbook::deploy(context, job)).await,
-        Step::PinContainer => container::pin(context, job).await,
-        Step::ExecuteBootcInstall => container::install(context, job, resume).await,
-        Step::PrepareKickstart => installer::prepare(context, job).await,
-        Step::RunInstaller => installer::run(context, job).await,
-        Step::TearDownInstaller => installer::tear_down(context, job).await,
-        Step::WriteConfigdrive => config_drive::write(context, job, resume).await,
-        Step::EraseDevicesMetadata => erase::metadata(context, job, resume).await,
-        Step::EraseDevices => erase::devices(context, job, resume).await,
-        Step::DeleteRaid => raid::delete(context, job, resume).await,
-        Step::CreateRaid => raid::create(context, job, resume).await,
-        Step::DeleteVolumes => volumes::delete(context, job).await,
-        Step::CreateVolumes => volumes::create(context, job).await,
-        Step::InspectOutOfBand => inspection::out_of_band(context, job).await,
-        Step::PrepareInstanceBoot => hardware::prepare_instance_boot(context, job).await,
-        Step::TearDownCleaning => {
+    match job.step.kind() {
+        StepKind::MoveNetwork(_) => Box::pin(network::run(context, job, resume)).await,
+        StepKind::VerifyPower => verify::run(context, job).await,
+        StepKind::PrepareImage => image::prepare(context, job).await,
+        StepKind::Deploy
+        | StepKind::PrepareCleaning
+        | StepKind::PrepareRescue
+        | StepKind::PrepareService => prepare_agent::run(context, job, resume).await,
+        StepKind::PrepareInspection => inspection::run(context, job, resume).await,
+        StepKind::Rescue => rescue::run(context, job, resume).await,
+        StepKind::PowerOn(_) => universal::power_on(context, job).await,
+        StepKind::Reboot(_) => universal::reboot(context, job).await,
+        StepKind::Hold(_) => universal::hold().await,
+        StepKind::Wait(step) => universal::wait(context, job, step).await,
+        StepKind::WriteImage => image::write(context, job, resume).await,
+        StepKind::RunPlaybook => Box::pin(playbook::deploy(context, job)).await,
+        StepKind::PinContainer => container::pin(context, job).await,
+        StepKind::ExecuteBootcInstall => container::install(context, job, resume).await,
+        StepKind::PrepareKickstart => installer::prepare(context, job).await,
+        StepKind::RunInstaller => installer::run(context, job).await,
+        StepKind::TearDownInstaller => installer::tear_down(context, job).await,
+        StepKind::WriteConfigdrive => config_drive::write(context, job, resume).await,
+        StepKind::EraseDevicesMetadata => erase::metadata(context, job, resume).await,
+        StepKind::EraseDevices => erase::devices(context, job, resume).await,
+        StepKind::DeleteRaid => raid::delete(context, job, resume).await,
+        StepKind::CreateRaid => raid::create(context, job, resume).await,
+        StepKind::DeleteVolumes => volumes::delete(context, job).await,
+        StepKind::CreateVolumes => volumes::create(context, job).await,
+        StepKind::InspectOutOfBand => inspection::out_of_band(context, job).await,
+        StepKind::PrepareInstanceBoot => hardware::prepare_instance_boot(context, job).await,
+        StepKind::TearDownCleaning => {
             agent_task::sync(context, job, resume).await?;
             standby::keep_or_power_off(context, job).await
         }
-        Step::TearDownInspection => standby::keep_or_power_off(context, job).await,
-        Step::TearDownAgent | Step::TearDownService => {
+        StepKind::TearDownInspection => standby::keep_or_power_off(context, job).await,
+        StepKind::TearDownAgent | StepKind::TearDownService => {
             agent_task::sync(context, job, resume).await?;
             Box::pin(playbook::shut_down(context, job)).await?;
             hardware::power_off(context, job).await
         }
-        Step::WaitForBoot(seconds) => first_boot::wait(context, job, *seconds).await,
-        Step::BootRamdisk => ramdisk::boot(context, job).await,
-        Step::TearDown => ramdisk::tear_down(context, job).await,
-        Step::TearDownRescue | Step::PowerOff(_) => hardware::power_off(context, job).await,
-        Step::BootInstance => hardware::boot_instance(context, job).await,
-        Step::Firmware(step) => firmware::run(context, job, step, resume).await,
-        Step::Plugin(step) => plugin::run(context, job, step).await,
+        StepKind::WaitForBoot(seconds) => first_boot::wait(context, job, seconds).await,
+        StepKind::BootRamdisk => ramdisk::boot(context, job).await,
+        StepKind::TearDown => ramdisk::tear_down(context, job).await,
+        StepKind::TearDownRescue | StepKind::PowerOff(_) => hardware::power_off(context, job).await,
+        StepKind::BootInstance => hardware::boot_instance(context, job).await,
+        StepKind::Firmware(step) => firmware::run(context, job, step, resume).await,
+        StepKind::Plugin(step) => plugin::run(context, job, step).await,
     }
 }

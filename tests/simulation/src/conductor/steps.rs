@@ -19,6 +19,7 @@ use crate::disk::Image;
 use crate::executor::race;
 use crate::image_cache::PrepareError;
 use crate::machine::{BootDevice, Order};
+use bessemer_domain::model::node::StepKind;
 
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(200);
 pub(super) const RETRY_PAUSE_MAX: Duration = Duration::from_secs(10);
@@ -81,16 +82,16 @@ impl Conductor {
 
     #[expect(clippy::too_many_lines, reason = "one arm for each step")]
     async fn perform_step(self: &Rc<Self>, job: &Job, resume: bool) -> Result<StepResult, Failure> {
-        match &job.step {
-            Step::VerifyPower => Ok(StepResult::Power(self.order(job, Order::ReadPower).await)),
-            Step::PrepareImage => {
+        match job.step.kind() {
+            StepKind::VerifyPower => Ok(StepResult::Power(self.order(job, Order::ReadPower).await)),
+            StepKind::PrepareImage => {
                 self.prepare(job).await.map(|it| StepResult::Image(it.resolved()))
             }
-            Step::Deploy
-            | Step::PrepareCleaning
-            | Step::PrepareInspection
-            | Step::PrepareRescue
-            | Step::PrepareService => {
+            StepKind::Deploy
+            | StepKind::PrepareCleaning
+            | StepKind::PrepareInspection
+            | StepKind::PrepareRescue
+            | StepKind::PrepareService => {
                 if resume {
                     self.connected(job, RETURN_LIMIT).await?;
                 } else {
@@ -98,67 +99,68 @@ impl Conductor {
                 }
                 Ok(StepResult::Agent(Inventory::default()))
             }
-            Step::WriteImage => {
+            StepKind::WriteImage => {
                 let image = self.prepare(job).await?;
                 self.agent_task(job, resume, Task::Write(image)).await?;
                 Ok(StepResult::Written(written(image)))
             }
             // How a person is let in is nothing to the disk here.
-            Step::WriteConfigdrive | Step::Rescue => {
+            StepKind::WriteConfigdrive | StepKind::Rescue => {
                 self.agent_task(job, resume, Task::Sync).await.map(|()| StepResult::Done)
             }
-            Step::Plugin(_) => {
+            StepKind::Plugin(_) => {
                 self.agent_task(job, resume, Task::Plugin).await?;
                 Ok(StepResult::Plugin(Default::default()))
             }
-            Step::EraseDevicesMetadata => {
+            StepKind::EraseDevicesMetadata => {
                 self.agent_task(job, resume, Task::Erase).await?;
                 Ok(StepResult::Erased(Vec::new()))
             }
-            Step::EraseDevices => {
+            StepKind::EraseDevices => {
                 self.agent_task(job, resume, Task::Erase).await?;
                 Ok(StepResult::ErasedDevices(Vec::new()))
             }
             // What a playbook does is nothing to the disk here, nor are RAID and firmware.
-            Step::RunPlaybook
-            | Step::Firmware(_)
-            | Step::DeleteRaid
-            | Step::CreateRaid
-            | Step::DeleteVolumes
-            | Step::CreateVolumes
-            | Step::InspectOutOfBand
-            | Step::WaitForBoot(_)
-            | Step::PinContainer
-            | Step::ExecuteBootcInstall
-            | Step::PrepareKickstart
-            | Step::RunInstaller
-            | Step::TearDownInstaller => Ok(StepResult::Done),
-            Step::PrepareInstanceBoot => {
+            StepKind::RunPlaybook
+            | StepKind::Firmware(_)
+            | StepKind::DeleteRaid
+            | StepKind::CreateRaid
+            | StepKind::DeleteVolumes
+            | StepKind::CreateVolumes
+            | StepKind::InspectOutOfBand
+            | StepKind::WaitForBoot(_)
+            | StepKind::PinContainer
+            | StepKind::ExecuteBootcInstall
+            | StepKind::PrepareKickstart
+            | StepKind::RunInstaller
+            | StepKind::TearDownInstaller => Ok(StepResult::Done),
+            StepKind::PrepareInstanceBoot => {
                 self.order(job, Order::Boot(BootDevice::Disk)).await;
                 Ok(StepResult::Done)
             }
-            Step::PowerOn(_) => self.power_on(job).await,
-            Step::Reboot(_) => {
+            StepKind::PowerOn(_) => self.power_on(job).await,
+            StepKind::Reboot(_) => {
                 self.power_off(job).await;
                 self.power_on(job).await
             }
-            Step::Hold(_) => std::future::pending().await,
-            Step::Wait(step) => {
+            StepKind::Hold(_) => std::future::pending().await,
+            StepKind::Wait(step) => {
                 match step.wait_seconds() {
                     Some(seconds) => self.world.exec.sleep(Duration::from_secs(seconds)).await,
                     None => drop(self.connected(job, SILENCE_LIMIT).await?),
                 }
                 Ok(StepResult::Done)
             }
-            Step::TearDownAgent | Step::TearDownCleaning | Step::TearDownService => {
+            StepKind::TearDownAgent | StepKind::TearDownCleaning | StepKind::TearDownService => {
                 self.sync(job, resume).await?;
                 Ok(self.power_off(job).await)
             }
-            Step::TearDown
-            | Step::TearDownInspection
-            | Step::TearDownRescue
-            | Step::PowerOff(_) => Ok(self.power_off(job).await),
-            Step::BootInstance | Step::BootRamdisk => {
+            StepKind::TearDown
+            | StepKind::TearDownInspection
+            | StepKind::TearDownRescue
+            | StepKind::PowerOff(_)
+            | StepKind::MoveNetwork(_) => Ok(self.power_off(job).await),
+            StepKind::BootInstance | StepKind::BootRamdisk => {
                 // An agent may have been booted since `prepare_instance_boot`.
                 self.order(job, Order::Boot(BootDevice::Disk)).await;
                 let state = self.order(job, Order::Power(PowerState::On)).await;

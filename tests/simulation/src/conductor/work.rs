@@ -120,6 +120,7 @@ impl Conductor {
                 self.run_step(&Job { node, epoch, plan, index, step }).await;
             }
             Effect::SetManagement { .. } => unreachable!("simulated users ask for nothing of it"),
+            Effect::MoveNetwork { .. } => unreachable!("simulated nodes have no switch ports"),
             Effect::Idle { .. } => unreachable!("simulated conductors keep no agents"),
             Effect::SetPower { epoch, target, requested_at, until, .. } => {
                 let result = self.set_power(node, epoch, target, until).await;

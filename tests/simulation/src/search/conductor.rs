@@ -6,7 +6,7 @@ use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, PlanId};
 use bessemer_domain::model::network::Binding;
 use bessemer_domain::model::node::{Node, PowerState, PowerTarget, Step, StepReport, StepStatus};
 use bessemer_domain::model::observation::Observation;
-use bessemer_domain::queries::effects::{Effect, OUTSIDE_PLAN, effect};
+use bessemer_domain::queries::effects::{Effect, effect};
 use bessemer_domain::queries::network::check_start;
 use bessemer_domain::{CommandBody, Reason, Timestamp};
 
@@ -46,11 +46,11 @@ impl Run {
         match effect {
             Effect::Claim => self.report(CommandBody::ClaimNode { node, conductor, incarnation }),
             Effect::Release { epoch } => self.report(CommandBody::ReleaseNode { node, epoch }),
-            Effect::RunStep { epoch, plan, index: OUTSIDE_PLAN, .. } => {
+            Effect::MoveNetwork { epoch, id, .. } => {
                 if failure.is_none() {
                     self.move_ports(node);
                 }
-                self.observe(node, epoch, Observation::NetworkMoved { id: plan, failure })
+                self.observe(node, epoch, Observation::NetworkMoved { id, failure })
             }
             Effect::RunStep { epoch, plan, index, step } => {
                 self.run_step(&Job { node: known, epoch, plan, index, step }, failure)

@@ -5,7 +5,7 @@ use bessemer_domain::model::ids::PortId;
 use bessemer_domain::model::node::{
     Disk, FieldChange, Firmware, FirmwareComponent, Inspected, InstallReport, InventoryDetails,
     JsonMap, Node, PinnedContainer, PlanKind, PowerState, RaidArray, RaidLevel, ResolvedImage,
-    Step, StepResult, Volumes, WriteReport,
+    StepResult, Volumes, WriteReport,
 };
 use bessemer_domain::model::observation::{Observation, updated_note};
 use bessemer_domain::{CommandBody, Reason};
@@ -15,82 +15,90 @@ use super::fleet::{Content, DISKS, PORTS, Running, mac_address};
 use super::generate::{report_boot, report_installer};
 use super::run::Run;
 use crate::Sabotage;
+use bessemer_domain::model::node::StepKind;
 
 impl Run {
     /// `None` while the step waits for something else.
     pub(super) fn perform_step(&mut self, job: &Job) -> Result<Option<StepResult>, StepFailure> {
         let node = &job.node;
         let machine = self.verified_machine(node)?;
-        if job.step.network().is_some() {
-            let is_live = self.move_ports(node.id);
-            return Ok(Some(if is_live { StepResult::Done } else { self.power_off(machine) }));
-        }
-        Ok(Some(match &job.step {
-            Step::VerifyPower => StepResult::Power(self.machines[machine].power()),
-            Step::PrepareImage => StepResult::Image(self.prepared_image()),
-            Step::PinContainer => StepResult::Pinned(PinnedContainer {
+        Ok(Some(match job.step.kind() {
+            StepKind::MoveNetwork(_) => {
+                let is_live = self.move_ports(node.id);
+                if is_live { StepResult::Done } else { self.power_off(machine) }
+            }
+            StepKind::VerifyPower => StepResult::Power(self.machines[machine].power()),
+            StepKind::PrepareImage => StepResult::Image(self.prepared_image()),
+            StepKind::PinContainer => StepResult::Pinned(PinnedContainer {
                 reference: format!("registry/os@sha256:{:064}", u8::from(self.chance(10))),
                 insecure: false,
             }),
-            Step::PrepareKickstart => StepResult::Kickstart("text".to_owned()),
-            Step::Deploy | Step::PrepareCleaning | Step::PrepareRescue | Step::PrepareService => {
+            StepKind::PrepareKickstart => StepResult::Kickstart("text".to_owned()),
+            StepKind::Deploy
+            | StepKind::PrepareCleaning
+            | StepKind::PrepareRescue
+            | StepKind::PrepareService => {
                 self.boot_agent(job, machine);
                 StepResult::Agent(self.machines[machine].inventory())
             }
-            Step::PrepareInspection => {
+            StepKind::PrepareInspection => {
                 self.boot_agent(job, machine);
                 self.inspect(machine, false)
             }
-            Step::InspectOutOfBand => self.inspect(machine, true),
-            Step::WriteImage => StepResult::Written(write_report(self.write(job, machine)?)),
-            Step::ExecuteBootcInstall => StepResult::Installed(InstallReport {
+            StepKind::InspectOutOfBand => self.inspect(machine, true),
+            StepKind::WriteImage => StepResult::Written(write_report(self.write(job, machine)?)),
+            StepKind::ExecuteBootcInstall => StepResult::Installed(InstallReport {
                 device: self.write(job, machine)?.name,
                 duration_milliseconds: 1,
                 log: String::new(),
             }),
-            Step::RunPlaybook => self.write(job, machine).map(|_| StepResult::Done)?,
-            Step::RunInstaller => {
+            StepKind::RunPlaybook => self.write(job, machine).map(|_| StepResult::Done)?,
+            StepKind::RunInstaller => {
                 report_installer(self);
                 self.write(job, machine).map(|_| StepResult::Done)?
             }
-            Step::WaitForBoot(_) => {
+            StepKind::WaitForBoot(_) => {
                 report_boot(self);
                 StepResult::Done
             }
-            Step::EraseDevicesMetadata | Step::EraseDevices => self.erase(job, machine)?,
-            Step::CreateRaid => StepResult::Raid(vec![RaidArray {
+            StepKind::EraseDevicesMetadata | StepKind::EraseDevices => self.erase(job, machine)?,
+            StepKind::CreateRaid => StepResult::Raid(vec![RaidArray {
                 device: "/dev/md0".to_owned(),
                 raid_level: RaidLevel::named("1").expect("it is a RAID level"),
                 size_bytes: 100 << 30,
                 disks: Vec::new(),
             }]),
-            Step::DeleteRaid => StepResult::Raid(Vec::new()),
-            Step::CreateVolumes | Step::DeleteVolumes => self.volumes(node),
-            Step::Firmware(step) if step.step.starts_with("raid.") => self.volumes(node),
-            Step::Firmware(_) => self.update_firmware(job, machine),
-            Step::Plugin(_) => StepResult::Plugin(JsonMap::new()),
-            Step::WriteConfigdrive | Step::PrepareInstanceBoot | Step::Rescue | Step::Wait(_) => {
-                StepResult::Done
-            }
-            Step::Hold(_) => return Ok(None),
-            Step::TearDownCleaning | Step::TearDownInspection
+            StepKind::DeleteRaid => StepResult::Raid(Vec::new()),
+            StepKind::CreateVolumes | StepKind::DeleteVolumes => self.volumes(node),
+            StepKind::Firmware(step) if step.step.starts_with("raid.") => self.volumes(node),
+            StepKind::Firmware(_) => self.update_firmware(job, machine),
+            StepKind::Plugin(_) => StepResult::Plugin(JsonMap::new()),
+            StepKind::WriteConfigdrive
+            | StepKind::PrepareInstanceBoot
+            | StepKind::Rescue
+            | StepKind::Wait(_) => StepResult::Done,
+            StepKind::Hold(_) => return Ok(None),
+            StepKind::TearDownCleaning | StepKind::TearDownInspection
                 if node.spec.driver_info.contains_key("fast_track") =>
             {
                 StepResult::AgentKept { idle_seconds: 600 }
             }
-            Step::TearDown
-            | Step::TearDownAgent
-            | Step::TearDownInstaller
-            | Step::TearDownCleaning
-            | Step::TearDownInspection
-            | Step::TearDownRescue
-            | Step::TearDownService
-            | Step::PowerOff(_) => self.power_off(machine),
-            Step::PowerOn(_) | Step::Reboot(_) if node.expects_agent() => {
+            StepKind::TearDown
+            | StepKind::TearDownAgent
+            | StepKind::TearDownInstaller
+            | StepKind::TearDownCleaning
+            | StepKind::TearDownInspection
+            | StepKind::TearDownRescue
+            | StepKind::TearDownService
+            | StepKind::PowerOff(_) => self.power_off(machine),
+            StepKind::PowerOn(_) | StepKind::Reboot(_) if node.expects_agent() => {
                 self.boot_agent(job, machine);
                 StepResult::Power(PowerState::On)
             }
-            Step::BootInstance | Step::BootRamdisk | Step::PowerOn(_) | Step::Reboot(_) => {
+            StepKind::BootInstance
+            | StepKind::BootRamdisk
+            | StepKind::PowerOn(_)
+            | StepKind::Reboot(_) => {
                 self.start_system(node, machine).map(|()| StepResult::Power(PowerState::On))?
             }
         }))

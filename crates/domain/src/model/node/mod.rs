@@ -37,6 +37,8 @@ mod spec;
 mod standby;
 mod static_network;
 mod step;
+mod step_info;
+mod step_kind;
 mod traits;
 
 use std::sync::Arc;
@@ -104,6 +106,7 @@ pub use spec::{FieldChange, JsonMap, NodeSpec};
 pub use standby::{EarlyBoot, IdleAgent};
 pub use static_network::StaticNetwork;
 pub use step::Step;
+pub use step_kind::StepKind;
 pub use traits::{TRAITS_MAX, Trait};
 
 /// A managed machine.

@@ -1,15 +1,12 @@
 //! Steps: names for work, with Ironic's priorities. How a step is done is the conductor's business.
 
-use std::fmt;
-use std::time::Duration;
-
 use serde::{Deserialize, Serialize};
 
-use super::{DeployInterface, FirmwareStep, JsonMap, RequestedStep, UniversalStep};
+use super::{DeployInterface, RequestedStep};
 use crate::model::Invalid;
-use crate::model::network::Network;
 
-/// A step of a plan. Stored by name: never rename or reuse one.
+/// A step of a plan, in its stored form: never rename or reuse a name. To dispatch on a step, match
+/// on `Step::kind`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
@@ -96,19 +93,6 @@ pub enum Step {
     InspectOutOfBand,
 }
 
-/// What a step is called, when it comes and how long it may take.
-struct StepFacts<'a> {
-    interface: &'a str,
-    name: &'a str,
-    priority: u32,
-    limit: Duration,
-    waits_for_agent: bool,
-}
-
-const fn minutes(minutes: u64) -> Duration {
-    Duration::from_secs(minutes * 60)
-}
-
 impl Step {
     /// Whether it does anything to the machine. The others look, wait, or work elsewhere.
     #[must_use]
@@ -123,100 +107,6 @@ impl Step {
                 | Self::Hold(_)
                 | Self::Wait(_)
         )
-    }
-
-    /// Limits: a BMC answers within a minute or not at all; an agent boots within Ironic's call-back timeout of 30
-    /// minutes; an installer that fetches packages over a slow line may take an hour or two; images move at 50 MB/s at the very least, so six hours are enough for a terabyte, and a disk of 20 TB is
-    /// overwritten in a day and a half.
-    fn facts(&self) -> StepFacts<'_> {
-        let (interface, name, priority, limit, waits_for_agent) = match self {
-            Self::VerifyPower => ("power", "verify", 0, minutes(1), false),
-            Self::PrepareImage => ("deploy", "prepare_image", 300, minutes(360), false),
-            Self::Deploy => ("deploy", "deploy", 100, minutes(30), true),
-            Self::PrepareCleaning => ("deploy", "prepare_cleaning", 300, minutes(30), true),
-            Self::WriteImage => ("deploy", "write_image", 80, minutes(360), true),
-            Self::RunPlaybook => ("deploy", "run_playbook", 80, minutes(360), false),
-            Self::PinContainer => ("deploy", "pin_container", 300, minutes(10), false),
-            Self::ExecuteBootcInstall => {
-                ("deploy", "execute_bootc_install", 80, minutes(360), true)
-            }
-            Self::PrepareKickstart => ("deploy", "prepare_kickstart", 300, minutes(10), false),
-            Self::RunInstaller => ("deploy", "run_installer", 100, minutes(180), true),
-            Self::TearDownInstaller => ("deploy", "tear_down_installer", 40, minutes(30), true),
-            Self::WriteConfigdrive => ("deploy", "write_configdrive", 70, minutes(30), true),
-            Self::PrepareInstanceBoot => {
-                ("deploy", "prepare_instance_boot", 60, minutes(10), false)
-            }
-            Self::TearDownAgent => ("deploy", "tear_down_agent", 40, minutes(10), false),
-            Self::BootInstance => ("deploy", "boot_instance", 20, minutes(10), false),
-            Self::WaitForBoot(seconds) => {
-                ("deploy", "wait_for_boot", 10, Duration::from_secs((*seconds).into()), false)
-            }
-            Self::BootRamdisk => ("deploy", "boot_ramdisk", 100, minutes(10), false),
-            Self::TearDown => ("deploy", "tear_down", 100, minutes(10), false),
-            Self::EraseDevicesMetadata => {
-                ("deploy", "erase_devices_metadata", 99, minutes(60), true)
-            }
-            Self::EraseDevices => ("deploy", "erase_devices", 10, minutes(72 * 60), true),
-            Self::DeleteRaid => ("raid", "delete_configuration", 100, minutes(10), true),
-            Self::CreateRaid => ("raid", "create_configuration", 0, minutes(30), true),
-            Self::DeleteVolumes => ("raid", "delete_configuration", 100, minutes(90), true),
-            Self::CreateVolumes => ("raid", "create_configuration", 0, minutes(90), true),
-            Self::InspectOutOfBand => ("inspect", "inspect_hardware", 300, minutes(15), false),
-            Self::TearDownCleaning => ("deploy", "tear_down_cleaning", 0, minutes(10), false),
-            Self::PrepareInspection => ("inspect", "prepare_inspection", 300, minutes(30), true),
-            Self::TearDownInspection => ("inspect", "tear_down_inspection", 0, minutes(10), false),
-            Self::Plugin(step) => ("deploy", step.step.as_str(), step.priority, step.limit(), true),
-            Self::PrepareRescue => ("rescue", "prepare_rescue", 300, minutes(30), true),
-            Self::Rescue => ("rescue", "rescue", 100, minutes(10), true),
-            Self::TearDownRescue => ("rescue", "tear_down_rescue", 100, minutes(10), false),
-            Self::PrepareService => ("deploy", "prepare_service", 300, minutes(30), true),
-            Self::TearDownService => ("deploy", "tear_down_service", 80, minutes(10), false),
-            Self::PowerOff(step) if self.network().is_some() => {
-                ("deploy", step.step.as_str(), step.priority, step.limit(), false)
-            }
-            Self::PowerOn(step) | Self::PowerOff(step) | Self::Reboot(step) => {
-                ("power", step.step.as_str(), step.priority, step.limit(), false)
-            }
-            Self::Hold(step) | Self::Wait(step) => {
-                ("deploy", step.step.as_str(), step.priority, step.limit(), false)
-            }
-            Self::Firmware(step) => {
-                let (interface, name) = step.by_interface();
-                (interface, name, step.priority, step.limit(), false)
-            }
-        };
-        StepFacts { interface, name, priority, limit, waits_for_agent }
-    }
-
-    /// The hardware interface it belongs to.
-    #[must_use]
-    pub fn interface(&self) -> &str {
-        self.facts().interface
-    }
-
-    /// Its name within the interface.
-    #[must_use]
-    pub fn name(&self) -> &str {
-        self.facts().name
-    }
-
-    /// Higher comes first.
-    #[must_use]
-    pub fn priority(&self) -> u32 {
-        self.facts().priority
-    }
-
-    /// How long it may take in all, over every conductor that drives it.
-    #[must_use]
-    pub fn limit(&self) -> Duration {
-        self.facts().limit
-    }
-
-    /// Whether the node is in a wait state while it runs.
-    #[must_use]
-    pub fn waits_for_agent(&self) -> bool {
-        self.facts().waits_for_agent
     }
 
     /// Whether an operator may put it elsewhere among what is done while the agent runs.
@@ -288,37 +178,6 @@ impl Step {
             || self.asked().is_some_and(RequestedStep::is_extended)
     }
 
-    /// What an operator asked for, whoever does it; none for a step of the system's own.
-    #[must_use]
-    pub fn asked(&self) -> Option<&RequestedStep> {
-        if let Self::PowerOn(step)
-        | Self::PowerOff(step)
-        | Self::Reboot(step)
-        | Self::Hold(step)
-        | Self::Wait(step)
-        | Self::Firmware(step) = self
-        {
-            return self.network().is_none().then_some(step);
-        }
-        self.requested()
-    }
-
-    /// The step that an operator asks for by name: a universal one, the BMC's, or a plug-in's.
-    #[must_use]
-    pub fn asked_for(step: RequestedStep) -> Self {
-        let universal = UniversalStep::named(&step.step);
-        let step = Box::new(step);
-        match universal {
-            Some(UniversalStep::PowerOn) => Self::PowerOn(step),
-            Some(UniversalStep::PowerOff) => Self::PowerOff(step),
-            Some(UniversalStep::Reboot) => Self::Reboot(step),
-            Some(UniversalStep::Hold) => Self::Hold(step),
-            Some(UniversalStep::Wait) => Self::Wait(step),
-            None if FirmwareStep::is_name(&step.step) => Self::Firmware(step),
-            None => Self::Plugin(step),
-        }
-    }
-
     /// The step of cleaning with this name, alone or behind its interface.
     ///
     /// # Errors
@@ -338,60 +197,6 @@ impl Step {
             (Self::DeleteRaid, true) => Self::DeleteVolumes,
             (other, _) => other.clone(),
         }
-    }
-
-    /// What an operator is told the node waits for.
-    #[must_use]
-    pub fn waits_for(&self) -> &'static str {
-        match self {
-            Self::VerifyPower => "the BMC to tell the power state",
-            Self::PrepareImage => "the image cache to prepare the image",
-            Self::Deploy | Self::PrepareCleaning | Self::PrepareInspection => {
-                "the agent to boot and call back"
-            }
-            Self::WriteImage => "the agent to write the image",
-            Self::RunPlaybook => "the playbook to end",
-            Self::PinContainer => "the image cache to look up the container",
-            Self::ExecuteBootcInstall => "the container to install itself",
-            Self::PrepareKickstart => "the kickstart's template",
-            Self::RunInstaller => "the installer to say that it is done",
-            Self::TearDownInstaller => "the installer to switch the machine off",
-            Self::WriteConfigdrive => "the agent to write the config drive",
-            Self::PrepareInstanceBoot => "the BMC to set the boot device",
-            Self::TearDownAgent | Self::TearDownCleaning => {
-                "the agent to flush the disks and the BMC to power off"
-            }
-            Self::BootInstance => "the BMC to power on",
-            Self::WaitForBoot(_) => "the deployed system to boot and report in",
-            Self::BootRamdisk => "the BMC to insert the ISO and power on",
-            Self::TearDown | Self::TearDownInspection => "the BMC to power off",
-            Self::EraseDevicesMetadata => "the agent to erase the disks' metadata",
-            Self::EraseDevices => "the agent to overwrite the disks",
-            Self::DeleteRaid => "the agent to dissolve the disks' arrays",
-            Self::CreateRaid => "the agent to make arrays of the disks",
-            Self::DeleteVolumes => "the RAID controllers to delete their volumes",
-            Self::CreateVolumes => "the RAID controllers to create the volumes",
-            Self::InspectOutOfBand => "the BMC to report the hardware",
-            Self::Plugin(_) => "the agent's plug-in to do the step",
-            Self::PrepareRescue | Self::PrepareService => "the agent to boot and call back",
-            Self::Rescue => "the agent to let the rescue user in",
-            Self::TearDownRescue => "the BMC to power off",
-            Self::TearDownService => "the agent to flush the disks and the BMC to power off",
-            Self::PowerOn(_) => "the BMC to power on",
-            Self::PowerOff(_) if self.network().is_some() => "its switch ports to be moved",
-            Self::PowerOff(_) => "the BMC to power off",
-            Self::Reboot(_) => "the BMC to power off and on",
-            Self::Hold(_) => "a person to end the hold with `unhold`",
-            Self::Wait(step) if step.wait_seconds().is_some() => "time to pass",
-            Self::Wait(_) => "the agent to call back",
-            Self::Firmware(_) => "the machine's firmware to take the change",
-        }
-    }
-}
-
-impl fmt::Display for Step {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}", self.interface(), self.name())
     }
 }
 
@@ -444,41 +249,5 @@ pub(super) const fn own_steps(interface: DeployInterface) -> &'static [Step] {
         DeployInterface::Noop | DeployInterface::Fake | DeployInterface::Autodetect => {
             &[Step::VerifyPower]
         }
-    }
-}
-
-/// Enough for a rack whose switch takes one call of three seconds at a time.
-const TIMEOUT: Duration = Duration::from_secs(15 * 60);
-
-/// Ironic's priority of `switch_to_tenant_network`.
-const TENANT_PRIORITY: u32 = 30;
-
-impl Step {
-    /// The step that powers the machine off and moves its ports.
-    ///
-    /// It is a [`Step::PowerOff`] with a name that no request can give, because a new variant
-    /// would break programs that match on `Step`.
-    #[must_use]
-    pub fn switch_to(network: Network) -> Self {
-        let priority = match network {
-            Network::Tenant => TENANT_PRIORITY,
-            Network::Idle => 0,
-            Network::Provisioning => 100,
-            Network::Inspection | Network::Cleaning | Network::Rescuing | Network::Servicing => 300,
-        };
-        Self::PowerOff(Box::new(RequestedStep {
-            step: format!("switch_to_{network}_network"),
-            args: JsonMap::new(),
-            priority,
-            limit_seconds: Some(TIMEOUT.as_secs()),
-        }))
-    }
-
-    /// The network to which the step moves the ports, if it is such a step.
-    #[must_use]
-    pub fn network(&self) -> Option<Network> {
-        let Self::PowerOff(step) = self else { return None };
-        let name = step.step.strip_prefix("switch_to_")?.strip_suffix("_network")?;
-        Network::all().find(|network| network.as_str() == name)
     }
 }

@@ -14,7 +14,7 @@ use crate::model::cleaning::CLEAR_TPM;
 use crate::model::ids::PlanId;
 use crate::model::node::{
     Architecture, BootInterface, BootRequest, DeployInterface, DeploymentSpec, DiskHints,
-    DiskPolicy, HardwareType, Node, Plan, PlanKind, Step, VolumeRequest,
+    DiskPolicy, HardwareType, Node, Plan, PlanKind, Step, StepKind, VolumeRequest,
 };
 use crate::model::{FeatureLevel, Problem, Reason};
 use crate::queries::lookup;
@@ -287,8 +287,7 @@ pub fn is_pretended(state: &State, node: &Node, kind: PlanKind) -> bool {
 fn check_steps(node: &Node, plan: &Plan) -> Result<(), Problem> {
     let problem = |reason, message| Err(Problem { reason, message });
     for step in plan.steps.iter().map(|planned| &planned.step) {
-        let powers_off =
-            matches!(step, Step::PowerOff(_) | Step::RunInstaller) && step.network().is_none();
+        let powers_off = matches!(step.kind(), StepKind::PowerOff(_) | StepKind::RunInstaller);
         if node.spec.disable_power_off && powers_off {
             return problem(
                 Reason::PowerOffDisabled.as_str(),

@@ -13,7 +13,7 @@ use bessemer_domain::model::node::{
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::port::{PortChange, PortSpec};
 use bessemer_domain::model::site::SiteCommand;
-use bessemer_domain::queries::effects::{Effect, OUTSIDE_PLAN};
+use bessemer_domain::queries::effects::Effect;
 use bessemer_domain::queries::network::check_start;
 use bessemer_domain::{CommandBody, Event, Outcome};
 use serde_json::{Value, json};
@@ -144,7 +144,7 @@ fn fail_step(world: &mut World) {
 }
 
 fn fail_move(world: &mut World) {
-    while !matches!(world.effect_of("c1", 1), Some(Effect::RunStep { index: OUTSIDE_PLAN, .. })) {
+    while !matches!(world.effect_of("c1", 1), Some(Effect::MoveNetwork { .. })) {
         assert!(world.work());
     }
     let id = attachment(world).pending.as_ref().unwrap().id;
