@@ -697,6 +697,12 @@ impl CommandBody {
         if let Self::WithTerms { order, .. } = self { order } else { self }
     }
 
+    /// The terms to which the command is bound, if it has any.
+    #[must_use]
+    pub fn terms(&self) -> Option<&Terms> {
+        if let Self::WithTerms { terms, .. } = self { Some(terms) } else { None }
+    }
+
     /// The command with these terms, unless they are empty or `level` has none.
     #[must_use]
     pub fn with_terms(self, terms: Terms, level: FeatureLevel) -> Self {

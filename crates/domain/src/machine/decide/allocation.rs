@@ -1,6 +1,7 @@
 //! Which machine an allocation gets. The log orders requests, so none is given twice and nobody has to try again.
 
-use super::{Decision, known};
+use super::Decision;
+use super::guards::known;
 use crate::machine::{Event, State, Subject};
 use crate::model::allocation::{Allocation, AllocationOutcome, AllocationSpec};
 use crate::model::ids::{AllocationId, NodeId, NodeName};

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::{Decision, known, stage};
+use super::guards::known;
+use super::{Decision, stage};
 use crate::machine::rules::hold::WARNING;
 use crate::machine::{CommandBody as Body, Event, ProvisionVerb, State, Subject};
 use crate::model::ids::NodeId;
@@ -49,7 +50,7 @@ pub(super) fn release(
         let Some(hold) = state.hold(id) else { continue };
         if hold.is_unverified && !hold.has_work {
             // A new deployment is still checking the machine.
-            super::check_idle(node, "release")?;
+            super::guards::check_idle(node, "release")?;
         }
         let mut events = vec![Event::HoldReleased { resume }];
         if hold.has_work && !resume {

@@ -71,7 +71,7 @@ pub(super) fn accept(
     ports: &[(PortId, MacAddress)],
     force: bool,
 ) -> Decision {
-    super::check_idle(node, "accept-machine")?;
+    super::guards::check_idle(node, "accept-machine")?;
     let refuse = |reason: String| Err(Invalid::new("node", &node.label(), reason).into());
     if node.power.request.is_some() || !node.management.requests.is_empty() {
         return refuse("has a pending BMC request for its old machine; wait for it".to_owned());

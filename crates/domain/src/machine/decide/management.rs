@@ -9,7 +9,7 @@ use crate::model::node::{
 use crate::model::{Invalid, Rejection};
 
 pub(super) fn request(state: &State, node: &Node, change: &ManagementChange) -> Decision {
-    super::check_idle(node, change)?;
+    super::guards::check_idle(node, change)?;
     if let ManagementChange::VirtualMedia(url) = change {
         url.iter().try_for_each(|url| check_boot_url("image_url", url))?;
         check_drive(node)?;

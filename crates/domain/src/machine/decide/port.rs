@@ -1,6 +1,7 @@
 //! Adding, changing and removing network interfaces.
 
-use super::{Decision, known};
+use super::Decision;
+use super::guards::known;
 use crate::machine::{Event, State, Subject};
 use crate::model::ids::{NodeId, PortId, PortgroupId};
 use crate::model::port::{Port, PortChange, PortSpec};

@@ -1,7 +1,8 @@
 //! Port groups.
 
+use super::Decision;
+use super::guards::known;
 use super::port::members;
-use super::{Decision, known};
 use crate::machine::{Event, State, Subject};
 use crate::model::ids::PortgroupId;
 use crate::model::port::PortSpec;

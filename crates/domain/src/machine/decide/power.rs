@@ -23,7 +23,7 @@ pub(super) fn request(
     limit_seconds: Option<u32>,
     boot_device: Option<BootOnce>,
 ) -> Decision {
-    super::check_idle(node, format_args!("power {target}"))?;
+    super::guards::check_idle(node, format_args!("power {target}"))?;
     if state.feature_level >= FeatureLevel::BINDS_ORDERS
         && let Some(message) = duplicate(state, node)
     {

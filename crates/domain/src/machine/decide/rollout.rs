@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Decision, conductor, known, occupant, provision};
+use super::guards::known;
+use super::{Decision, conductor, occupant, provision};
 use crate::machine::rules::rollout::{Next, due_check, next_move, node_result, stages};
 use crate::machine::{Event, State, Subject};
 use crate::model::ids::{ConductorId, Incarnation, NodeId, RolloutId};

@@ -1,6 +1,7 @@
 //! Binds the deployments that a command requests to their disks and content.
 
-use super::{Decision, known};
+use super::guards::known;
+use super::{Decision, level_6_preview};
 use crate::machine::{Event, State, Subject};
 use crate::model::node::{DeployInterface, Deployment, Disk, DiskHints, ImageDownloadSource, Node};
 use crate::model::order::{Content, Part, Terms};
@@ -122,4 +123,14 @@ fn pin_content(content: &Content, node: &Node, deployment: &mut Deployment) -> O
         deployment.image = content.image_for(node, spec).cloned();
     }
     None
+}
+
+/// The event for an order that is bound to a preview, if the preview still holds.
+pub(super) fn confirm_preview(
+    state: &State,
+    terms: &Terms,
+    events: &[(Subject, Event)],
+) -> Result<Option<(Subject, Event)>, Invalid> {
+    let confirm = |expected| level_6_preview::confirm(state, events, expected);
+    terms.expected.as_deref().map(confirm).transpose()
 }

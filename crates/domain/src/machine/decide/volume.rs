@@ -1,6 +1,7 @@
 //! Volume connectors and targets.
 
-use super::{Decision, known};
+use super::Decision;
+use super::guards::known;
 use crate::machine::{Event, State, Subject};
 use crate::model::resource::Edit;
 use crate::model::volume::{VolumeConnectorSpec, VolumeTargetSpec};

@@ -91,7 +91,7 @@ fn check_live_vlan(
 }
 
 pub(super) fn check_no_plan(node: &Node, change: &str) -> Result<(), Rejection> {
-    crate::machine::decide::check_idle(node, change)
+    crate::machine::decide::guards::check_idle(node, change)
 }
 
 fn is_running(node: &Node) -> bool {

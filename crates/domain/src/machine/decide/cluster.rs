@@ -1,0 +1,23 @@
+//! Commands about the cluster as a whole.
+
+use super::Decision;
+use crate::machine::{Event, State, Subject};
+use crate::model::ids::ClusterId;
+use crate::model::{FeatureLevel, Rejection};
+
+pub(super) fn initialise(
+    state: &State,
+    cluster_id: ClusterId,
+    feature_level: FeatureLevel,
+) -> Decision {
+    if state.cluster_id.is_some() {
+        return Err(Rejection::AlreadyInitialised { revision: state.tip.revision });
+    }
+    Ok(vec![(Subject::Cluster, Event::ClusterInitialised { cluster_id, feature_level })])
+}
+
+/// A level is never lowered: history may hold what needs it.
+pub(super) fn raise(state: &State, to: FeatureLevel) -> Vec<(Subject, Event)> {
+    let is_higher = to > state.feature_level;
+    is_higher.then_some((Subject::Cluster, Event::FeatureLevelRaised { to })).into_iter().collect()
+}

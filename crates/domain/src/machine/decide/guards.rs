@@ -1,0 +1,61 @@
+//! Finds the node of a command, and checks that the sender may still act on it.
+
+use std::fmt::Display;
+
+use super::conductor;
+use crate::machine::State;
+use crate::model::Rejection;
+use crate::model::ids::{ConductorId, Incarnation, NodeId};
+use crate::model::node::Node;
+
+pub(super) fn known(state: &State, id: NodeId) -> Result<&Node, Rejection> {
+    state
+        .node(id)
+        .ok_or_else(|| Rejection::NotFound { kind: "node".to_owned(), reference: id.to_string() })
+}
+
+/// The node, if it still has the version that the caller read.
+pub(super) fn versioned(
+    state: &State,
+    id: NodeId,
+    expected: Option<u64>,
+) -> Result<&Node, Rejection> {
+    let node = known(state, id)?;
+    match expected {
+        Some(expected) if expected != node.version => {
+            Err(Rejection::VersionConflict { node: node.label(), expected, current: node.version })
+        }
+        Some(_) | None => Ok(node),
+    }
+}
+
+/// Refuses an order to the BMC of a machine that a plan is at work on.
+pub(super) fn check_idle(node: &Node, verb: impl Display) -> Result<(), Rejection> {
+    let Some((plan, _, step)) = node.current_step() else { return Ok(()) };
+    Err(Rejection::Busy {
+        node: node.label(),
+        work: format!("plan {} at step {}", plan.kind, step.step),
+        verb: verb.to_string(),
+    })
+}
+
+/// The node, if it is the conductor's, and still as that has seen it.
+pub(super) fn owned<'a>(
+    state: &'a State,
+    id: NodeId,
+    version: u64,
+    (conductor, incarnation): (&ConductorId, Incarnation),
+) -> Result<&'a Node, Rejection> {
+    let node = versioned(state, id, Some(version))?;
+    conductor::check_owner(state, node, conductor, incarnation)?;
+    Ok(node)
+}
+
+/// The node, if the epoch is that of its claim.
+pub(super) fn claimed(state: &State, id: NodeId, epoch: u64) -> Result<&Node, Rejection> {
+    let node = known(state, id)?;
+    if node.epoch() != epoch {
+        return Err(Rejection::StaleEpoch { given: epoch, held: node.epoch() });
+    }
+    Ok(node)
+}
