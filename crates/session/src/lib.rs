@@ -10,7 +10,7 @@ use std::convert::Infallible;
 use std::error::Error;
 use std::time::Duration;
 
-use bessemer_domain::process::task::{Act, Answer, Desk, Ending, Start};
+use bessemer_domain::process::task::{Answer, Start, TaskAction, TaskEnd, TaskTracker};
 use bessemer_proto::v1::agent_message::Message as ToConductor;
 use bessemer_proto::v1::agent_session_service_client::AgentSessionServiceClient;
 use bessemer_proto::v1::conductor_message::Message as FromConductor;
@@ -94,7 +94,7 @@ pub trait RunningTask: Send {
     fn stop(&self);
 
     /// Waits for its end. May be called again after being dropped half way.
-    fn ended(&mut self) -> impl Future<Output = Ending<Update>> + Send;
+    fn ended(&mut self) -> impl Future<Output = TaskEnd<Update>> + Send;
 }
 
 /// Why a session ended.
@@ -127,7 +127,7 @@ pub enum SessionEnd {
 #[derive(Debug)]
 pub struct Sessions<A: Agent> {
     agent: A,
-    desk: Desk<Option<Task>, Update>,
+    tracker: TaskTracker<Option<Task>, Update>,
     running: Option<A::Running>,
     timer: Timer,
 }
@@ -136,7 +136,7 @@ impl<A: Agent> Sessions<A> {
     /// Of an agent that obeys no epoch below `highest_epoch`.
     #[must_use]
     pub const fn new(agent: A, highest_epoch: u64) -> Self {
-        Self { agent, desk: Desk::new(highest_epoch), running: None, timer: Timer::IDLE }
+        Self { agent, tracker: TaskTracker::new(highest_epoch), running: None, timer: Timer::IDLE }
     }
 
     /// The agent itself.
@@ -188,9 +188,9 @@ impl<A: Agent> Sessions<A> {
         let Some(FromConductor::Welcome(welcome)) = receive(&mut inbox).await? else {
             return Err(SessionEnd::Closed);
         };
-        let act = self.desk.welcome(welcome.epoch);
+        let act = self.tracker.welcome(welcome.epoch);
         self.carry_out(act, &outbox).await?;
-        self.agent.keep_epoch(self.desk.highest_epoch()).map_err(SessionEnd::Agent)?;
+        self.agent.keep_epoch(self.tracker.highest_epoch()).map_err(SessionEnd::Agent)?;
         *was_welcome = true;
         tracing::info!(node.id = node_id, "session began");
 
@@ -218,17 +218,17 @@ impl<A: Agent> Sessions<A> {
                             self.start(wanted(start))
                         },
                         Some(FromConductor::CancelTask(cancel)) => {
-                            self.desk.cancel(&cancel.task_id, cancel.epoch)
+                            self.tracker.cancel(&cancel.task_id, cancel.epoch)
                         },
-                        Some(FromConductor::Welcome(welcome)) => self.desk.welcome(welcome.epoch),
+                        Some(FromConductor::Welcome(welcome)) => self.tracker.welcome(welcome.epoch),
                         None => None,
                     };
-                    self.agent.keep_epoch(self.desk.highest_epoch()).map_err(SessionEnd::Agent)?;
+                    self.agent.keep_epoch(self.tracker.highest_epoch()).map_err(SessionEnd::Agent)?;
                     act.into_iter().collect()
                 }
                 ending = end_of(&mut self.running) => {
                     self.running = None;
-                    self.desk.ended(ending)
+                    self.tracker.ended(ending)
                 }
                 _ = heartbeats.tick() => {
                     let rss_bytes = self.agent.resident_bytes();
@@ -237,21 +237,21 @@ impl<A: Agent> Sessions<A> {
                     outbox.try_send(message(heartbeat)).ok();
                     Vec::new()
                 }
-                _ = reports.tick(), if self.running.is_some() => vec![Act::ReportProgress],
+                _ = reports.tick(), if self.running.is_some() => vec![TaskAction::ReportProgress],
             };
             self.carry_out(acts, outbox).await?;
         }
     }
 
     /// A conductor wants a task done, or tells what it has learnt about the one that runs.
-    fn start(&mut self, start: Wanted) -> Option<Act<Option<Task>, Update>> {
-        let act = self.desk.start(start.clone());
-        if let (Some(Act::ReportProgress), Some(running)) = (&act, &self.running)
+    fn start(&mut self, start: Wanted) -> Option<TaskAction<Option<Task>, Update>> {
+        let act = self.tracker.start(start.clone());
+        if let (Some(TaskAction::ReportProgress), Some(running)) = (&act, &self.running)
             && running.task_id() == start.task_id
             && !running.tell(start.task.as_ref())
         {
-            let stop = self.desk.cancel(&start.task_id, start.epoch);
-            let next = self.desk.start(start);
+            let stop = self.tracker.cancel(&start.task_id, start.epoch);
+            let next = self.tracker.start(start);
             return stop.or(next);
         }
         act
@@ -259,13 +259,13 @@ impl<A: Agent> Sessions<A> {
 
     async fn carry_out(
         &mut self,
-        acts: impl IntoIterator<Item = Act<Option<Task>, Update>>,
+        acts: impl IntoIterator<Item = TaskAction<Option<Task>, Update>>,
         outbox: &mpsc::Sender<AgentMessage>,
     ) -> Result<(), SessionEnd> {
         let mut sent = Ok(());
         for act in acts {
             match act {
-                Act::Begin(start) => {
+                TaskAction::Begin(start) => {
                     let step = match &start.task {
                         Some(Task::WaitForDisks(_)) => "wait_for_disks".to_owned(),
                         Some(Task::FindRootDevice(_)) => "find_root_device".to_owned(),
@@ -274,8 +274,8 @@ impl<A: Agent> Sessions<A> {
                     self.timer.start(start.task_id.clone(), step);
                     self.running = Some(self.agent.begin(start));
                 }
-                Act::Stop => self.running.iter().for_each(RunningTask::stop),
-                Act::ReportProgress => {
+                TaskAction::Stop => self.running.iter().for_each(RunningTask::stop),
+                TaskAction::ReportProgress => {
                     if let Some(running) = &mut self.running {
                         let update = TaskUpdate {
                             task_id: running.task_id().to_owned(),
@@ -287,7 +287,7 @@ impl<A: Agent> Sessions<A> {
                         outbox.try_send(message(ToConductor::TaskUpdate(update))).ok();
                     }
                 }
-                Act::Send(Answer { task_id, answer }) => {
+                TaskAction::Send(Answer { task_id, answer }) => {
                     let relay = self.agent.relay_status();
                     let mut update =
                         TaskUpdate { task_id, update: Some(answer), span: None, relay };
@@ -297,7 +297,7 @@ impl<A: Agent> Sessions<A> {
                         sent = Err(SessionEnd::Closed);
                     }
                 }
-                Act::Leave => return Err(SessionEnd::Stale),
+                TaskAction::Leave => return Err(SessionEnd::Stale),
             }
         }
         sent
@@ -335,7 +335,7 @@ async fn receive(
 }
 
 /// The end of the running task; never, when none runs. Safe to drop before it is there.
-async fn end_of<R: RunningTask>(running: &mut Option<R>) -> Ending<Update> {
+async fn end_of<R: RunningTask>(running: &mut Option<R>) -> TaskEnd<Update> {
     match running {
         Some(task) => task.ended().await,
         None => std::future::pending().await,

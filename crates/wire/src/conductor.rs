@@ -19,7 +19,7 @@ pub fn all_to_proto(state: &State) -> Vec<v1::Conductor> {
         if let Some(owner) = state.owner(node) {
             *owned.entry(owner).or_default() += 1;
         }
-        if let Some(holder) = effects::must_let_go(state, node) {
+        if let Some(holder) = effects::must_release(state, node) {
             *let_go.entry(holder).or_default() += 1;
         }
     }

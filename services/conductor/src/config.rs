@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bessemer_domain::model::inspection::Hook;
-use bessemer_domain::process::turn::AtOnce;
+use bessemer_domain::process::admission::ConcurrencyLimits;
 use bessemer_hardware::ipmi::Ipmi;
 use serde::{Deserialize, Serialize};
 
@@ -321,7 +321,7 @@ impl Default for Concurrency {
     }
 }
 
-impl From<Concurrency> for AtOnce {
+impl From<Concurrency> for ConcurrencyLimits {
     fn from(concurrency: Concurrency) -> Self {
         Self { deploys: concurrency.deploys.get(), cleans: concurrency.cleans.get() }
     }

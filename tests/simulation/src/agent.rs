@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use bessemer_domain::process::task::{Act, Answer, Desk, Ending, Start};
+use bessemer_domain::process::task::{Answer, Start, TaskAction, TaskEnd, TaskTracker};
 use futures::FutureExt;
 use futures::future::Either;
 
@@ -45,7 +45,7 @@ struct Cancelled;
 struct Running {
     task_id: String,
     stop: Rc<Watch<bool>>,
-    ending: Rc<Watch<Option<Ending<Report>>>>,
+    ending: Rc<Watch<Option<TaskEnd<Report>>>>,
 }
 
 type Wire = Connection<ToConductor, ToAgent>;
@@ -56,7 +56,7 @@ struct SessionEnd;
 struct Agent {
     world: Rc<World>,
     index: usize,
-    desk: Desk<Task, Report>,
+    tracker: TaskTracker<Task, Report>,
     running: Option<Running>,
 }
 
@@ -67,8 +67,8 @@ impl World {
         let Some(memory) = memory else { return };
         self.note(&format!("machine {index}: agent starts"));
         self.invariants.steps_once.borrow_mut().agent_started(self.machines[index].node);
-        let desk = Desk::new(memory.epoch);
-        Agent { world: self, index, desk, running: None }.serve().await;
+        let tracker = TaskTracker::new(memory.epoch);
+        Agent { world: self, index, tracker, running: None }.serve().await;
     }
 }
 
@@ -125,7 +125,7 @@ impl Agent {
         let first = exec.timeout(ADMISSION_LIMIT, wire.receive()).await;
         let Some(Some(message @ ToAgent::Welcome { .. })) = first else { return SessionEnd };
         if self.world.is_sabotaged(Sabotage::AgentForgetsAnswers) && self.running.is_none() {
-            self.desk = Desk::new(self.desk.highest_epoch());
+            self.tracker = TaskTracker::new(self.tracker.highest_epoch());
         }
         match self.hear(message, &wire) {
             Ok(()) => self.carry(&wire).await,
@@ -146,7 +146,7 @@ impl Agent {
                 Either::Left(Either::Left(None)) => Err(SessionEnd),
                 Either::Left(Either::Right(ending)) => {
                     self.running = None;
-                    let acts = self.desk.ended(ending);
+                    let acts = self.tracker.ended(ending);
                     acts.into_iter().try_for_each(|act| self.carry_out(act, wire))
                 }
                 Either::Right(()) => {
@@ -163,34 +163,34 @@ impl Agent {
 
     fn hear(&mut self, message: ToAgent, wire: &Wire) -> Result<(), SessionEnd> {
         let (epoch, act) = match message {
-            ToAgent::Welcome { epoch } => (epoch, self.desk.welcome(epoch)),
-            ToAgent::Start(start) => (start.epoch, self.desk.start(start)),
-            ToAgent::Cancel { task_id, epoch } => (epoch, self.desk.cancel(&task_id, epoch)),
+            ToAgent::Welcome { epoch } => (epoch, self.tracker.welcome(epoch)),
+            ToAgent::Start(start) => (start.epoch, self.tracker.start(start)),
+            ToAgent::Cancel { task_id, epoch } => (epoch, self.tracker.cancel(&task_id, epoch)),
         };
         if let Some(memory) = self.machine().memory.borrow_mut().as_mut() {
-            memory.epoch = memory.epoch.max(self.desk.highest_epoch());
+            memory.epoch = memory.epoch.max(self.tracker.highest_epoch());
         }
-        if act != Some(Act::Leave) {
+        if act != Some(TaskAction::Leave) {
             let mut one_driver = self.world.invariants.one_driver.borrow_mut();
             self.world.judge(one_driver.agent_obeyed(self.machine().node, epoch));
         }
         act.map_or(Ok(()), |act| self.carry_out(act, wire))
     }
 
-    fn carry_out(&mut self, act: Act<Task, Report>, wire: &Wire) -> Result<(), SessionEnd> {
+    fn carry_out(&mut self, act: TaskAction<Task, Report>, wire: &Wire) -> Result<(), SessionEnd> {
         match act {
-            Act::Begin(start) => self.begin(start),
-            Act::Stop => self.running.iter().for_each(|running| running.stop.set(true)),
-            Act::ReportProgress => {
+            TaskAction::Begin(start) => self.begin(start),
+            TaskAction::Stop => self.running.iter().for_each(|running| running.stop.set(true)),
+            TaskAction::ReportProgress => {
                 if let Some(Running { task_id, .. }) = &self.running {
                     let task_id = task_id.clone();
                     wire.send(ToConductor::Update { task_id, report: Report::Progress });
                 }
             }
-            Act::Send(Answer { task_id, answer }) => {
+            TaskAction::Send(Answer { task_id, answer }) => {
                 wire.send(ToConductor::Update { task_id, report: answer });
             }
-            Act::Leave => return Err(SessionEnd),
+            TaskAction::Leave => return Err(SessionEnd),
         }
         Ok(())
     }
@@ -211,9 +211,9 @@ impl Agent {
         self.world.exec.spawn(&self.machine().process(), async move {
             let done = world.perform(index, start.task, start.resume, &stop).await;
             let (said, is_final) = match done {
-                Ok(()) => (Ending::Final(Report::Succeeded), true),
+                Ok(()) => (TaskEnd::Final(Report::Succeeded), true),
                 Err(Cancelled) => {
-                    (Ending::Cancelled(Report::Failed("CANCELLED".to_owned())), false)
+                    (TaskEnd::Cancelled(Report::Failed("CANCELLED".to_owned())), false)
                 }
             };
             world.note(&format!("machine {index}: ended {} final={is_final}", start.task_id));
@@ -224,7 +224,7 @@ impl Agent {
 }
 
 /// The end of the running task; never, when none runs.
-async fn ending_of(running: Option<&Running>) -> Ending<Report> {
+async fn ending_of(running: Option<&Running>) -> TaskEnd<Report> {
     match running {
         Some(running) => running.ending.until(Clone::clone).await,
         None => std::future::pending().await,

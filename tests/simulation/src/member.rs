@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bessemer_domain::model::ids::{ClusterId, ConductorId, Incarnation, NodeId};
-use bessemer_domain::process::lease::{LOOKS_PER_LEASE, Leases};
+use bessemer_domain::process::lease::{CHECKS_PER_LEASE, Leases};
 use bessemer_domain::{Command, CommandBody, FeatureLevel, Outcome, Rejection, SealedEvent, State};
 
 use crate::clock::WallClock;
@@ -193,7 +193,7 @@ impl World {
         let member = &self.members[index];
         let state = member.state.borrow().clone();
         let now = self.instant();
-        if !member.leases.borrow_mut().heard(&state, &conductor, incarnation, now) {
+        if !member.leases.borrow_mut().renew(&state, &conductor, incarnation, now) {
             return None;
         }
         let leads = || self.raft.leader() == Some(index);
@@ -204,10 +204,10 @@ impl World {
     async fn expire_conductors(self: Rc<Self>, index: usize) {
         let member = &self.members[index];
         loop {
-            self.exec.sleep(LEASE / LOOKS_PER_LEASE).await;
+            self.exec.sleep(LEASE / CHECKS_PER_LEASE).await;
             let leads = self.raft.leader() == Some(index);
             let state = member.state.borrow().clone();
-            let overdue = member.leases.borrow_mut().look(leads, &state, LEASE, self.instant());
+            let overdue = member.leases.borrow_mut().expired(leads, &state, LEASE, self.instant());
             for (conductor, incarnation) in overdue {
                 if self.latest_state(index).await.is_none() {
                     continue;

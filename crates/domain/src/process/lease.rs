@@ -14,7 +14,7 @@ use crate::model::ids::{ConductorId, Incarnation};
 const SURE_FOR_PERCENT: u32 = 80;
 
 /// A leader looks this often in each lease: a silent conductor is found at most a quarter late.
-pub const LOOKS_PER_LEASE: u32 = 4;
+pub const CHECKS_PER_LEASE: u32 = 4;
 
 /// A member's side: when each online conductor was last heard of.
 #[derive(Debug, Default)]
@@ -26,22 +26,23 @@ pub struct Leases {
 
 impl Leases {
     /// Notes a heartbeat. False, and nothing noted, when the conductor must register first.
-    pub fn heard(
+    pub fn renew(
         &mut self,
         state: &State,
         conductor: &ConductorId,
         incarnation: Incarnation,
         now: Instant,
     ) -> bool {
-        let registered = Standing::of(state, conductor, incarnation) == Standing::Registered;
+        let registered =
+            RegistrationStatus::of(state, conductor, incarnation) == RegistrationStatus::Registered;
         if registered {
             self.last_heard.insert(conductor.clone(), (incarnation, now));
         }
         registered
     }
 
-    /// The conductors to be expired now, none unless this member leads. Looked for [`LOOKS_PER_LEASE`] times in a lease.
-    pub fn look(
+    /// The conductors to be expired now, none unless this member leads. Looked for [`CHECKS_PER_LEASE`] times in a lease.
+    pub fn expired(
         &mut self,
         leads: bool,
         state: &State,
@@ -104,7 +105,7 @@ impl OwnLease {
 
 /// What the cluster thinks of a conductor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Standing {
+pub enum RegistrationStatus {
     /// Online, as this process.
     Registered,
     /// Online, as another process: an earlier life, or a twin.
@@ -113,7 +114,7 @@ pub enum Standing {
     Unknown,
 }
 
-impl Standing {
+impl RegistrationStatus {
     /// Of the process that is `incarnation` of `conductor`.
     #[must_use]
     pub fn of(state: &State, conductor: &ConductorId, incarnation: Incarnation) -> Self {
@@ -173,13 +174,13 @@ mod tests {
         from: Instant,
         lasting: Duration,
     ) -> Vec<(ConductorId, Incarnation)> {
-        let every = LEASE / LOOKS_PER_LEASE;
+        let every = LEASE / CHECKS_PER_LEASE;
         let mut at = from;
         while at + every <= from + lasting {
-            assert_eq!(leases.look(true, state, LEASE, at), [], "too early");
+            assert_eq!(leases.expired(true, state, LEASE, at), [], "too early");
             at += every;
         }
-        leases.look(true, state, LEASE, from + lasting)
+        leases.expired(true, state, LEASE, from + lasting)
     }
 
     #[test]
@@ -188,7 +189,7 @@ mod tests {
         registered(&mut state, "a", 1);
         registered(&mut state, "b", 2);
         look_on(&mut leases, &state, start, LEASE / 2);
-        assert!(leases.heard(&state, &conductor("a"), incarnation(1), start + LEASE / 2));
+        assert!(leases.renew(&state, &conductor("a"), incarnation(1), start + LEASE / 2));
         let overdue = look_on(&mut leases, &state, start + LEASE * 5 / 8, LEASE * 3 / 8);
         assert_eq!(overdue, [(conductor("b"), incarnation(2))]);
     }
@@ -197,8 +198,8 @@ mod tests {
     fn who_is_not_registered_is_not_heard() {
         let (mut state, mut leases, start) = (State::default(), Leases::default(), Instant::now());
         registered(&mut state, "a", 1);
-        assert!(!leases.heard(&state, &conductor("a"), incarnation(2), start));
-        assert!(!leases.heard(&state, &conductor("b"), incarnation(1), start));
+        assert!(!leases.renew(&state, &conductor("a"), incarnation(2), start));
+        assert!(!leases.renew(&state, &conductor("b"), incarnation(1), start));
     }
 
     #[test]
@@ -216,9 +217,9 @@ mod tests {
         let (mut state, mut leases, start) = (State::default(), Leases::default(), Instant::now());
         registered(&mut state, "a", 1);
         look_on(&mut leases, &state, start, LEASE * 3 / 4);
-        assert_eq!(leases.look(false, &state, LEASE, start + LEASE), [], "it does not lead");
-        assert_eq!(leases.look(true, &state, LEASE, start + LEASE), [], "it is new");
-        assert_eq!(leases.look(true, &state, LEASE, start + LEASE * 2), [], "it was deaf");
+        assert_eq!(leases.expired(false, &state, LEASE, start + LEASE), [], "it does not lead");
+        assert_eq!(leases.expired(true, &state, LEASE, start + LEASE), [], "it is new");
+        assert_eq!(leases.expired(true, &state, LEASE, start + LEASE * 2), [], "it was deaf");
     }
 
     #[test]

@@ -1,9 +1,9 @@
 //! The logic of single processes, without their I/O. No other layer imports it.
 
+pub mod admission;
 pub mod lease;
 pub mod outbox;
 pub mod power_sync;
 pub mod rendezvous;
 pub mod task;
-pub mod turn;
 pub mod workload;

@@ -56,7 +56,7 @@ pub struct Answer<A> {
 
 /// What the session has to do.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Act<T, A> {
+pub enum TaskAction<T, A> {
     /// Begin this task; none runs.
     Begin(Start<T>),
     /// Have the running task stop. Its end is reported to the desk as any other.
@@ -71,7 +71,7 @@ pub enum Act<T, A> {
 
 /// How a task ended.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Ending<A> {
+pub enum TaskEnd<A> {
     /// It succeeded or failed; the same id gets the same answer from now on.
     Final(A),
     /// It was stopped half way; the same id takes it up again.
@@ -86,7 +86,7 @@ struct Running {
 
 /// The tasks of one machine.
 #[derive(Debug)]
-pub struct Desk<T, A> {
+pub struct TaskTracker<T, A> {
     highest_epoch: u64,
     running: Option<Running>,
     /// Begins when the running task has stopped.
@@ -94,7 +94,7 @@ pub struct Desk<T, A> {
     answers: VecDeque<Answer<A>>,
 }
 
-impl<T, A: Clone> Desk<T, A> {
+impl<T, A: Clone> TaskTracker<T, A> {
     /// A desk that obeys no epoch below `highest_epoch`.
     #[must_use]
     pub const fn new(highest_epoch: u64) -> Self {
@@ -108,53 +108,53 @@ impl<T, A: Clone> Desk<T, A> {
     }
 
     /// A conductor introduces itself.
-    pub fn welcome(&mut self, epoch: u64) -> Option<Act<T, A>> {
-        self.is_stale(epoch).then_some(Act::Leave)
+    pub fn welcome(&mut self, epoch: u64) -> Option<TaskAction<T, A>> {
+        self.is_stale(epoch).then_some(TaskAction::Leave)
     }
 
     /// A conductor wants a task done.
-    pub fn start(&mut self, start: Start<T>) -> Option<Act<T, A>> {
+    pub fn start(&mut self, start: Start<T>) -> Option<TaskAction<T, A>> {
         if self.is_stale(start.epoch) {
-            return Some(Act::Leave);
+            return Some(TaskAction::Leave);
         }
         if let Some(answer) = self.answers.iter().find(|answer| answer.task_id == start.task_id) {
-            return Some(Act::Send(answer.clone()));
+            return Some(TaskAction::Send(answer.clone()));
         }
         match &mut self.running {
             None => {
                 self.running = Some(Running { task_id: start.task_id.clone(), is_stopping: false });
-                Some(Act::Begin(start))
+                Some(TaskAction::Begin(start))
             }
             Some(running) if running.task_id == start.task_id && !running.is_stopping => {
-                Some(Act::ReportProgress)
+                Some(TaskAction::ReportProgress)
             }
             Some(running) => {
                 // The last one asked for is the one wanted.
                 self.next = Some(start);
                 let is_stopping = std::mem::replace(&mut running.is_stopping, true);
-                (!is_stopping).then_some(Act::Stop)
+                (!is_stopping).then_some(TaskAction::Stop)
             }
         }
     }
 
     /// A conductor no longer wants a task.
-    pub fn cancel(&mut self, task_id: &str, epoch: u64) -> Option<Act<T, A>> {
+    pub fn cancel(&mut self, task_id: &str, epoch: u64) -> Option<TaskAction<T, A>> {
         if self.is_stale(epoch) {
-            return Some(Act::Leave);
+            return Some(TaskAction::Leave);
         }
         self.next.take_if(|next| next.task_id == task_id);
         let running = self.running.as_mut().filter(|task| task.task_id == task_id)?;
         let is_stopping = std::mem::replace(&mut running.is_stopping, true);
-        (!is_stopping).then_some(Act::Stop)
+        (!is_stopping).then_some(TaskAction::Stop)
     }
 
     /// The running task ended.
-    pub fn ended(&mut self, ending: Ending<A>) -> Vec<Act<T, A>> {
+    pub fn ended(&mut self, ending: TaskEnd<A>) -> Vec<TaskAction<T, A>> {
         let Some(Running { task_id, .. }) = self.running.take() else { return Vec::new() };
-        let (Ending::Final(said) | Ending::Cancelled(said)) = &ending;
+        let (TaskEnd::Final(said) | TaskEnd::Cancelled(said)) = &ending;
         let answer = Answer { task_id, answer: said.clone() };
         let is_wanted_again = self.next.as_ref().is_some_and(|next| next.task_id == answer.task_id);
-        if matches!(ending, Ending::Final(_)) {
+        if matches!(ending, TaskEnd::Final(_)) {
             if self.answers.len() == ANSWERS_KEPT {
                 self.answers.pop_front();
             }
@@ -162,8 +162,8 @@ impl<T, A: Clone> Desk<T, A> {
         }
 
         let mut acts = Vec::new();
-        if !(is_wanted_again && matches!(ending, Ending::Cancelled(_))) {
-            acts.push(Act::Send(answer));
+        if !(is_wanted_again && matches!(ending, TaskEnd::Cancelled(_))) {
+            acts.push(TaskAction::Send(answer));
         }
         if let Some(next) = self.next.take() {
             // What was stopped half way has left something to go on from.
@@ -190,98 +190,98 @@ mod tests {
     const SUCCESS: &str = "succeeded";
     const CANCELLED: &str = "cancelled";
 
-    fn desk(highest_epoch: u64) -> Desk<(), &'static str> {
-        Desk::new(highest_epoch)
+    fn tracker(highest_epoch: u64) -> TaskTracker<(), &'static str> {
+        TaskTracker::new(highest_epoch)
     }
 
     fn task(task_id: &str, epoch: u64) -> Start<()> {
         Start { task_id: task_id.to_owned(), epoch, resume: false, task: () }
     }
 
-    fn answer(task_id: &str, answer: &'static str) -> Act<(), &'static str> {
-        Act::Send(Answer { task_id: task_id.to_owned(), answer })
+    fn answer(task_id: &str, answer: &'static str) -> TaskAction<(), &'static str> {
+        TaskAction::Send(Answer { task_id: task_id.to_owned(), answer })
     }
 
     #[test]
     fn a_task_begins_once_and_its_answer_is_repeated() {
-        let mut desk = desk(0);
-        assert_eq!(desk.welcome(3), None);
-        assert_eq!(desk.start(task("a", 3)), Some(Act::Begin(task("a", 3))));
-        assert_eq!(desk.start(task("a", 3)), Some(Act::ReportProgress));
+        let mut tracker = tracker(0);
+        assert_eq!(tracker.welcome(3), None);
+        assert_eq!(tracker.start(task("a", 3)), Some(TaskAction::Begin(task("a", 3))));
+        assert_eq!(tracker.start(task("a", 3)), Some(TaskAction::ReportProgress));
         // Another conductor takes over while it runs.
-        assert_eq!(desk.welcome(4), None);
-        assert_eq!(desk.start(task("a", 4)), Some(Act::ReportProgress));
-        assert_eq!(desk.ended(Ending::Final(SUCCESS)), [answer("a", SUCCESS)]);
-        assert_eq!(desk.start(task("a", 5)), Some(answer("a", SUCCESS)));
-        assert_eq!(desk.highest_epoch(), 5);
+        assert_eq!(tracker.welcome(4), None);
+        assert_eq!(tracker.start(task("a", 4)), Some(TaskAction::ReportProgress));
+        assert_eq!(tracker.ended(TaskEnd::Final(SUCCESS)), [answer("a", SUCCESS)]);
+        assert_eq!(tracker.start(task("a", 5)), Some(answer("a", SUCCESS)));
+        assert_eq!(tracker.highest_epoch(), 5);
     }
 
     #[test]
     fn lower_epochs_are_refused() {
-        let mut desk = desk(5);
-        assert_eq!(desk.welcome(4), Some(Act::Leave));
-        assert_eq!(desk.start(task("a", 4)), Some(Act::Leave));
-        assert_eq!(desk.start(task("a", 5)), Some(Act::Begin(task("a", 5))));
-        assert_eq!(desk.cancel("a", 4), Some(Act::Leave));
-        assert_eq!(desk.start(task("a", 5)), Some(Act::ReportProgress));
+        let mut tracker = tracker(5);
+        assert_eq!(tracker.welcome(4), Some(TaskAction::Leave));
+        assert_eq!(tracker.start(task("a", 4)), Some(TaskAction::Leave));
+        assert_eq!(tracker.start(task("a", 5)), Some(TaskAction::Begin(task("a", 5))));
+        assert_eq!(tracker.cancel("a", 4), Some(TaskAction::Leave));
+        assert_eq!(tracker.start(task("a", 5)), Some(TaskAction::ReportProgress));
     }
 
     #[test]
     fn another_task_begins_when_the_running_one_has_stopped() {
-        let mut desk = desk(0);
-        desk.start(task("a", 1));
-        assert_eq!(desk.start(task("b", 2)), Some(Act::Stop));
-        assert_eq!(desk.start(task("b", 2)), None);
-        let expected = [answer("a", CANCELLED), Act::Begin(task("b", 2))];
-        assert_eq!(desk.ended(Ending::Cancelled(CANCELLED)), expected);
+        let mut tracker = tracker(0);
+        tracker.start(task("a", 1));
+        assert_eq!(tracker.start(task("b", 2)), Some(TaskAction::Stop));
+        assert_eq!(tracker.start(task("b", 2)), None);
+        let expected = [answer("a", CANCELLED), TaskAction::Begin(task("b", 2))];
+        assert_eq!(tracker.ended(TaskEnd::Cancelled(CANCELLED)), expected);
     }
 
     #[test]
     fn the_running_task_may_end_well_while_it_is_being_stopped() {
-        let mut desk = desk(0);
-        desk.start(task("a", 1));
-        desk.start(task("b", 1));
-        let expected = [answer("a", SUCCESS), Act::Begin(task("b", 1))];
-        assert_eq!(desk.ended(Ending::Final(SUCCESS)), expected);
-        assert_eq!(desk.start(task("a", 1)), Some(answer("a", SUCCESS)));
+        let mut tracker = tracker(0);
+        tracker.start(task("a", 1));
+        tracker.start(task("b", 1));
+        let expected = [answer("a", SUCCESS), TaskAction::Begin(task("b", 1))];
+        assert_eq!(tracker.ended(TaskEnd::Final(SUCCESS)), expected);
+        assert_eq!(tracker.start(task("a", 1)), Some(answer("a", SUCCESS)));
     }
 
     #[test]
     fn a_cancelled_task_is_taken_up_again_when_asked_for() {
-        let mut desk = desk(0);
-        desk.start(task("a", 1));
-        assert_eq!(desk.cancel("other", 1), None);
-        assert_eq!(desk.cancel("a", 1), Some(Act::Stop));
-        assert_eq!(desk.cancel("a", 1), None);
+        let mut tracker = tracker(0);
+        tracker.start(task("a", 1));
+        assert_eq!(tracker.cancel("other", 1), None);
+        assert_eq!(tracker.cancel("a", 1), Some(TaskAction::Stop));
+        assert_eq!(tracker.cancel("a", 1), None);
         // Wanted again before it has stopped: nobody waits for the word that it was cancelled.
-        assert_eq!(desk.start(task("a", 2)), None);
+        assert_eq!(tracker.start(task("a", 2)), None);
         let resumed = Start { resume: true, ..task("a", 2) };
-        assert_eq!(desk.ended(Ending::Cancelled(CANCELLED)), [Act::Begin(resumed)]);
+        assert_eq!(tracker.ended(TaskEnd::Cancelled(CANCELLED)), [TaskAction::Begin(resumed)]);
         // And wanted again after.
-        desk.cancel("a", 2);
+        tracker.cancel("a", 2);
         let told = [answer("a", CANCELLED)];
-        assert_eq!(desk.ended(Ending::Cancelled(CANCELLED)), told);
-        assert_eq!(desk.start(task("a", 2)), Some(Act::Begin(task("a", 2))));
+        assert_eq!(tracker.ended(TaskEnd::Cancelled(CANCELLED)), told);
+        assert_eq!(tracker.start(task("a", 2)), Some(TaskAction::Begin(task("a", 2))));
     }
 
     #[test]
     fn what_waits_can_be_cancelled() {
-        let mut desk = desk(0);
-        desk.start(task("a", 1));
-        desk.start(task("b", 1));
-        assert_eq!(desk.cancel("b", 1), None);
+        let mut tracker = tracker(0);
+        tracker.start(task("a", 1));
+        tracker.start(task("b", 1));
+        assert_eq!(tracker.cancel("b", 1), None);
         let told = [answer("a", CANCELLED)];
-        assert_eq!(desk.ended(Ending::Cancelled(CANCELLED)), told);
+        assert_eq!(tracker.ended(TaskEnd::Cancelled(CANCELLED)), told);
     }
 
     #[test]
     fn old_answers_are_forgotten() {
-        let mut desk = desk(0);
+        let mut tracker = tracker(0);
         for number in 0..=ANSWERS_KEPT {
-            desk.start(task(&number.to_string(), 1));
-            desk.ended(Ending::Final(SUCCESS));
+            tracker.start(task(&number.to_string(), 1));
+            tracker.ended(TaskEnd::Final(SUCCESS));
         }
-        assert_eq!(desk.start(task("1", 1)), Some(answer("1", SUCCESS)));
-        assert_eq!(desk.start(task("0", 1)), Some(Act::Begin(task("0", 1))));
+        assert_eq!(tracker.start(task("1", 1)), Some(answer("1", SUCCESS)));
+        assert_eq!(tracker.start(task("0", 1)), Some(TaskAction::Begin(task("0", 1))));
     }
 }

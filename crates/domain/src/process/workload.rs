@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use crate::machine::State;
 use crate::model::ids::{ConductorId, Incarnation, NodeId, PlanId};
 use crate::model::node::{Node, Step, StepStatus};
-use crate::process::turn::{AtOnce, Place, Turns, Wish};
+use crate::process::admission::{AdmissionQueue, ConcurrencyLimits, QueuePosition, SlotRequest};
 use crate::queries::effects::{Effect, effect};
 
 /// Tells two runs of work apart, also for the same effect.
@@ -20,7 +20,7 @@ pub struct Workload {
     conductor: ConductorId,
     incarnation: Incarnation,
     running: BTreeMap<NodeId, (RunId, Effect)>,
-    turns: Turns,
+    turns: AdmissionQueue,
     next: RunId,
     /// As of the last look at it.
     holds_lease: bool,
@@ -55,20 +55,24 @@ pub struct UnwantedTask {
 impl Workload {
     /// Nothing in progress yet, for one life of a conductor.
     #[must_use]
-    pub const fn new(conductor: ConductorId, incarnation: Incarnation, at_once: AtOnce) -> Self {
+    pub const fn new(
+        conductor: ConductorId,
+        incarnation: Incarnation,
+        at_once: ConcurrencyLimits,
+    ) -> Self {
         Self {
             conductor,
             incarnation,
             running: BTreeMap::new(),
-            turns: Turns::new(at_once),
+            turns: AdmissionQueue::new(at_once),
             next: 0,
             holds_lease: false,
         }
     }
 
     /// The nodes that wait for their turn: the first `limit` of each line, in order.
-    pub fn places(&self, limit: usize) -> impl Iterator<Item = Place> {
-        self.turns.places(limit)
+    pub fn positions(&self, limit: usize) -> impl Iterator<Item = QueuePosition> {
+        self.turns.positions(limit)
     }
 
     /// The nodes on which work is in progress or waits for its turn; some twice.
@@ -130,7 +134,7 @@ impl Workload {
 }
 
 /// What the node needs a turn for. A change of power in the middle of a plan does not cost it its turn.
-fn wish<'a>(node: Option<&'a Node>, wanted: Option<&Effect>) -> Option<Wish<'a>> {
+fn wish<'a>(node: Option<&'a Node>, wanted: Option<&Effect>) -> Option<SlotRequest<'a>> {
     let node = node?;
     match wanted? {
         Effect::RunStep { .. } | Effect::SetPower { .. } | Effect::SetManagement { .. } => {}
@@ -147,5 +151,5 @@ fn wish<'a>(node: Option<&'a Node>, wanted: Option<&Effect>) -> Option<Wish<'a>>
         return None;
     }
     let is_begun = index > 0 || planned.status != StepStatus::Pending;
-    Some(Wish { plan: plan.id, kind: plan.kind, owner: &node.spec.owner, is_begun })
+    Some(SlotRequest { plan: plan.id, kind: plan.kind, owner: &node.spec.owner, is_begun })
 }

@@ -141,7 +141,7 @@ pub(crate) fn has_work(state: &State, node: &Node) -> bool {
 
 /// The conductor that has to let go of the node, because another one is to go on with its work, or nobody.
 #[must_use]
-pub fn must_let_go<'a>(state: &'a State, node: &Node) -> Option<&'a ConductorId> {
+pub fn must_release<'a>(state: &'a State, node: &Node) -> Option<&'a ConductorId> {
     work(state, node)?;
     state.claimant(node).filter(|claimant| state.owner(node) != Some(claimant))
 }

@@ -130,7 +130,7 @@ fn by_hardware<'a>(state: &'a State, evidence: &Evidence) -> Lookup<'a> {
 
 /// Whether a lookup could establish this node without a token in its virtual media.
 #[must_use]
-pub fn can_be_found(state: &State, node: &Node) -> bool {
+pub fn is_identifiable(state: &State, node: &Node) -> bool {
     let has_port = state.ports().of(node.id).any(|port| identifies(&port.spec.address));
     // iPXE asks for its boot script by MAC address.
     has_port || (node.system_uuid().is_some() && node.spec.boot_interface() != BootInterface::Ipxe)

@@ -24,7 +24,7 @@ pub struct Preview {
     /// The plans that would run, in order.
     pub plans: Vec<Plan>,
     /// The disks of the last inventory.
-    pub disks: Vec<(Disk, Fate)>,
+    pub disks: Vec<(Disk, DiskEffect)>,
     /// The source that would be deployed.
     pub source: Option<String>,
     /// The digest of its content, if that is known yet.
@@ -42,7 +42,7 @@ pub struct Preview {
 /// What an order does to a disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Fate {
+pub enum DiskEffect {
     /// It gets the system.
     Written,
     /// It is erased.
@@ -55,7 +55,7 @@ pub enum Fate {
     Protected,
 }
 
-impl Fate {
+impl DiskEffect {
     /// Its name.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
@@ -151,13 +151,13 @@ impl Preview {
             });
         let others =
             match self.has(|it| matches!(it, Step::EraseDevices | Step::EraseDevicesMetadata)) {
-                true => Fate::Erased,
-                false if is_open => Fate::AtRisk,
-                false => Fate::Kept,
+                true => DiskEffect::Erased,
+                false if is_open => DiskEffect::AtRisk,
+                false => DiskEffect::Kept,
             };
         let disks = self.node.inventory.as_ref().map(|it| it.disks.clone()).unwrap_or_default();
-        if !writes && others == Fate::Kept {
-            self.disks = disks.into_iter().map(|disk| (disk, Fate::Kept)).collect();
+        if !writes && others == DiskEffect::Kept {
+            self.disks = disks.into_iter().map(|disk| (disk, DiskEffect::Kept)).collect();
             return Ok(());
         }
         let policy = state.disk_policy(&self.node)?;
@@ -186,8 +186,8 @@ impl Preview {
         let root = deployment.filter(|_| writes).and_then(|it| self.root(state, it, &free));
         self.would_fail = writes && root.is_none() && !is_open;
         let fate = |disk: &Disk| match disk {
-            _ if policy.skips(disk) => Fate::Protected,
-            _ if root.as_ref() == Some(disk) => Fate::Written,
+            _ if policy.skips(disk) => DiskEffect::Protected,
+            _ if root.as_ref() == Some(disk) => DiskEffect::Written,
             _ => others,
         };
         self.disks = disks.iter().map(|disk| (disk.clone(), fate(disk))).collect();

@@ -4,7 +4,7 @@ use crate::machine::State;
 use crate::model::Timestamp;
 use crate::model::ids::{ConductorId, Incarnation, NodeId, PlanId};
 use crate::model::node::{BootOnce, ManagementRequest, Node, PowerTarget, Step};
-use crate::process::turn::{AtOnce, Place};
+use crate::process::admission::{ConcurrencyLimits, QueuePosition};
 use crate::process::workload::{self, RunId, UnwantedTask};
 use crate::queries::effects;
 
@@ -89,12 +89,16 @@ pub struct Workload(workload::Workload);
 
 impl Workload {
     #[must_use]
-    pub const fn new(conductor: ConductorId, incarnation: Incarnation, at_once: AtOnce) -> Self {
+    pub const fn new(
+        conductor: ConductorId,
+        incarnation: Incarnation,
+        at_once: ConcurrencyLimits,
+    ) -> Self {
         Self(workload::Workload::new(conductor, incarnation, at_once))
     }
 
-    pub fn places(&self, limit: usize) -> impl Iterator<Item = Place> {
-        self.0.places(limit)
+    pub fn places(&self, limit: usize) -> impl Iterator<Item = QueuePosition> {
+        self.0.positions(limit)
     }
 
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> {

@@ -8,13 +8,16 @@ use crate::model::Problem;
 use crate::model::Rejection;
 use crate::model::erasure::ChainedReport;
 use crate::model::ids::NodeId;
+use crate::model::ids::{ConductorId, Incarnation};
 use crate::model::network::{Backend, Network};
 use crate::model::node::Node;
 use crate::model::rollout::{Rollout, Stage};
+use crate::process::lease::Leases;
 use crate::queries::effects::WaitingOn;
 use crate::queries::preview::{self, Preview};
 use crate::queries::rollout;
 use crate::queries::share::{self, Follower};
+use std::time::{Duration, Instant};
 
 impl State {
     /// Does nothing.
@@ -92,5 +95,29 @@ impl Backend {
     /// A [`Problem`] that names the missing setting.
     pub fn url(self, state: &State) -> Result<String, Problem> {
         network::service_url(state, self)
+    }
+}
+
+impl Leases {
+    /// See [`Self::renew`].
+    pub fn heard(
+        &mut self,
+        state: &State,
+        conductor: &ConductorId,
+        incarnation: Incarnation,
+        now: Instant,
+    ) -> bool {
+        self.renew(state, conductor, incarnation, now)
+    }
+
+    /// See [`Self::expired`].
+    pub fn look(
+        &mut self,
+        leads: bool,
+        state: &State,
+        lease: Duration,
+        now: Instant,
+    ) -> Vec<(ConductorId, Incarnation)> {
+        self.expired(leads, state, lease, now)
     }
 }

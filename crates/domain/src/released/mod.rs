@@ -35,7 +35,7 @@ pub mod decide {}
 pub mod effects {
     pub use super::effect::{Effect, effect};
     pub use crate::queries::effects::{
-        Begun, Touched, WaitingOn, begun, must_let_go, touched, waiting_on,
+        Begun, Touched, WaitingOn, begun, must_release as must_let_go, touched, waiting_on,
     };
 }
 
@@ -78,7 +78,7 @@ pub mod facts {
     }
 
     pub mod preview {
-        pub use crate::queries::preview::{Fate, Preview, are_facts_of};
+        pub use crate::queries::preview::{DiskEffect as Fate, Preview, are_facts_of};
     }
 
     pub mod terms {
@@ -110,13 +110,15 @@ pub mod json_limits {
 }
 
 pub mod lease {
-    pub use crate::process::lease::{LOOKS_PER_LEASE, Leases, OwnLease, Standing};
+    pub use crate::process::lease::{
+        CHECKS_PER_LEASE as LOOKS_PER_LEASE, Leases, OwnLease, RegistrationStatus as Standing,
+    };
 }
 
 pub mod lookup {
     pub use crate::model::port::identifies;
     pub use crate::queries::lookup::{
-        Evidence, Lookup, by_address, by_boot_token, can_be_found, find,
+        Evidence, Lookup, by_address, by_boot_token, find, is_identifiable as can_be_found,
     };
 }
 
@@ -176,8 +178,10 @@ pub mod portgroup {
 }
 
 pub mod power_sync {
-    pub use crate::machine::rules::power::{is_news, is_watched};
-    pub use crate::process::power_sync::Rounds;
+    pub use crate::machine::rules::power::{
+        is_power_change as is_news, needs_power_sync as is_watched,
+    };
+    pub use crate::process::power_sync::PowerSyncSchedule as Rounds;
 }
 
 pub mod progress {
@@ -189,7 +193,7 @@ pub mod readiness {
     pub use crate::model::Problem;
     pub use crate::queries::readiness::{
         Ramdisks, boots_own_iso, check_agent, check_boot_files, check_deployment, check_disks,
-        check_order, check_plan, check_raid, check_request, is_pretended,
+        check_order, check_plan, check_raid, check_request, is_simulated as is_pretended,
     };
 
     pub mod image {
@@ -254,7 +258,10 @@ pub mod site {
 }
 
 pub mod task {
-    pub use crate::process::task::{Act, Answer, Desk, Ending, Start, plan_of, task_id, trace_id};
+    pub use crate::process::task::{
+        Answer, Start, TaskAction as Act, TaskEnd as Ending, TaskTracker as Desk, plan_of, task_id,
+        trace_id,
+    };
 }
 
 pub mod template {
@@ -262,7 +269,7 @@ pub mod template {
 }
 
 pub mod turn {
-    pub use crate::process::turn::{AtOnce, Place};
+    pub use crate::process::admission::{ConcurrencyLimits as AtOnce, QueuePosition as Place};
 }
 
 pub mod volume {

@@ -1,10 +1,10 @@
 //! What a conductor's looks at the power of its nodes lead to.
 
 use bessemer_domain::machine::ProvisionVerb;
-use bessemer_domain::machine::rules::power::is_watched;
+use bessemer_domain::machine::rules::power::needs_power_sync;
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, NodeName};
 use bessemer_domain::model::node::{Fault, NodeSpec, PowerState, PowerTarget, Step};
-use bessemer_domain::process::power_sync::Rounds;
+use bessemer_domain::process::power_sync::PowerSyncSchedule;
 use bessemer_domain::queries::effects::Effect;
 use bessemer_domain::{CommandBody, Outcome, Rejection};
 use uuid::Uuid;
@@ -77,7 +77,7 @@ fn a_silent_bmc_is_a_fault_until_it_answers() {
     assert_eq!(node.fault, Some(Fault::Power));
     assert_eq!(node.maintenance.as_ref().unwrap().reason, "the BMC is silent");
     assert_eq!(node.last_error.as_deref(), Some("the BMC is silent"));
-    assert!(is_watched(node));
+    assert!(needs_power_sync(node));
     assert_eq!(seen(&mut world, silent(), false), Vec::<&str>::new());
 
     assert_eq!(seen(&mut world, Ok(PowerState::Off), true), ["node.maintenance_cleared"]);
@@ -99,7 +99,7 @@ fn maintenance_that_a_person_has_set_is_a_persons_to_end() {
     let mut world = managed();
     seen(&mut world, silent(), false);
     world.expect(maintenance(Some("a new BMC is ordered")));
-    assert!(!is_watched(world.node()));
+    assert!(!needs_power_sync(world.node()));
     assert_eq!(seen(&mut world, Ok(PowerState::On), false), Vec::<&str>::new());
     assert!(world.node().maintenance.is_some());
 
@@ -107,17 +107,17 @@ fn maintenance_that_a_person_has_set_is_a_persons_to_end() {
     seen(&mut world, silent(), false);
     world.expect(maintenance(None));
     assert_eq!(world.node().fault, None);
-    assert!(is_watched(world.node()));
+    assert!(needs_power_sync(world.node()));
 }
 
 #[test]
 fn who_is_worked_on_or_not_known_is_left_alone() {
     let mut world = World::new();
-    assert!(!is_watched(world.node()), "{}", world.node().provision.state);
+    assert!(!needs_power_sync(world.node()), "{}", world.node().provision.state);
     world.verb(ProvisionVerb::Manage).unwrap();
-    assert!(!is_watched(world.node()), "its power is being verified");
+    assert!(!needs_power_sync(world.node()), "its power is being verified");
     world.settle();
-    assert!(is_watched(world.node()));
+    assert!(needs_power_sync(world.node()));
 
     let target = PowerTarget::On;
     let on = CommandBody::SetPower {
@@ -128,7 +128,7 @@ fn who_is_worked_on_or_not_known_is_left_alone() {
         boot_device: None,
     };
     world.expect(on);
-    assert!(!is_watched(world.node()));
+    assert!(!needs_power_sync(world.node()));
     world.settle();
 
     world.verb(ProvisionVerb::Provide).unwrap();
@@ -137,7 +137,7 @@ fn who_is_worked_on_or_not_known_is_left_alone() {
     world.begin(Step::WriteImage);
     assert_eq!(seen(&mut world, silent(), false), Vec::<&str>::new());
     world.settle();
-    assert!(is_watched(world.node()));
+    assert!(needs_power_sync(world.node()));
     assert_eq!(seen(&mut world, Ok(PowerState::On), false), Vec::<&str>::new(), "as recorded");
 }
 
@@ -177,7 +177,7 @@ fn rounds_pass_over_silent_bmcs_ever_longer() {
         spec: Box::new(NodeSpec { driver: "fake".to_owned(), ..NodeSpec::default() }),
         ports: Vec::new(),
     });
-    let mut rounds = Rounds::new(3, 3);
+    let mut rounds = PowerSyncSchedule::new(3, 3);
     assert_eq!(rounds.begin(&world.state, &ConductorId::try_new("c9").unwrap()), []);
     let mut looks = Vec::new();
     for round in 0..20 {

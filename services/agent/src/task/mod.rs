@@ -7,7 +7,7 @@ mod meter;
 use std::sync::Arc;
 use std::time::Instant;
 
-use bessemer_domain::process::task::{Ending, Start};
+use bessemer_domain::process::task::{Start, TaskEnd};
 use bessemer_image::permit;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
@@ -109,22 +109,22 @@ impl bessemer_session::RunningTask for RunningTask {
         self.stop.cancel();
     }
 
-    async fn ended(&mut self) -> Ending<Update> {
+    async fn ended(&mut self) -> TaskEnd<Update> {
         let outcome = (&mut self.work)
             .await
             .unwrap_or_else(|abnormal| Err(TaskError::Internal { message: abnormal.to_string() }));
         match outcome {
             Ok(result) => {
                 tracing::info!(task.id = self.task_id, "task succeeded");
-                Ending::Final(Update::Succeeded(TaskSucceeded { result: Some(result) }))
+                TaskEnd::Final(Update::Succeeded(TaskSucceeded { result: Some(result) }))
             }
             Err(error) => {
                 let (reason, message) = (error.reason().to_owned(), permit::masked(&chain(&error)));
                 tracing::warn!(task.id = self.task_id, reason, message, "task failed");
                 let update = Update::Failed(TaskFailed { reason, message });
                 match error {
-                    TaskError::Cancelled => Ending::Cancelled(update),
-                    _ => Ending::Final(update),
+                    TaskError::Cancelled => TaskEnd::Cancelled(update),
+                    _ => TaskEnd::Final(update),
                 }
             }
         }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use bessemer_domain::CommandBody;
 use bessemer_domain::model::ids::{ConductorId, Incarnation};
-use bessemer_domain::process::lease::LOOKS_PER_LEASE;
+use bessemer_domain::process::lease::CHECKS_PER_LEASE;
 
 use crate::operations::api::{Api, Freshness};
 
@@ -17,7 +17,7 @@ pub(crate) async fn run(api: Arc<Api>) {
     let leadership = api.ledger.leadership();
     loop {
         tokio::select! {
-            () = tokio::time::sleep(lease / LOOKS_PER_LEASE) => {}
+            () = tokio::time::sleep(lease / CHECKS_PER_LEASE) => {}
             () = api.stopping.cancelled() => return,
         }
         // A shorter lease applies only when all longer ones have run out.
@@ -26,7 +26,7 @@ pub(crate) async fn run(api: Arc<Api>) {
             granted_at = Instant::now();
         }
         let (leads, state) = (*leadership.borrow(), api.ledger.state());
-        let overdue = api.leases.lock().expect("nothing panics while it holds the lock").look(
+        let overdue = api.leases.lock().expect("nothing panics while it holds the lock").expired(
             leads,
             &state,
             lease,

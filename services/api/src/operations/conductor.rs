@@ -65,7 +65,7 @@ impl Api {
             self.check_name(caller, &conductor)?;
         }
         let incarnation = request.incarnation.parse()?;
-        let registered = self.heard(&conductor, incarnation, request.progress, request.condition);
+        let registered = self.renew(&conductor, incarnation, request.progress, request.condition);
         if !(registered && self.leads().await) {
             return Ok(v1::HeartbeatResponse { registered, ..v1::HeartbeatResponse::default() });
         }
@@ -166,7 +166,7 @@ impl Api {
     }
 
     /// Notes what a heartbeat says; false when the conductor must register first.
-    fn heard(
+    fn renew(
         &self,
         conductor: &ConductorId,
         incarnation: Incarnation,
@@ -175,7 +175,7 @@ impl Api {
     ) -> bool {
         let state = self.ledger.state();
         let now = Instant::now();
-        let registered = self.leases.lock().expect("nothing panics while it holds the lock").heard(
+        let registered = self.leases.lock().expect("nothing panics while it holds the lock").renew(
             &state,
             conductor,
             incarnation,

@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bessemer_domain::CommandBody;
-use bessemer_domain::machine::rules::power::is_news;
+use bessemer_domain::machine::rules::power::is_power_change;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{Node, PowerState};
-use bessemer_domain::process::power_sync::Rounds;
+use bessemer_domain::process::power_sync::PowerSyncSchedule;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -30,7 +30,7 @@ struct Watch {
     gate: Gate,
     rejected_logins: Arc<RejectedLogins>,
     metrics: Metrics,
-    rounds: Mutex<Rounds>,
+    rounds: Mutex<PowerSyncSchedule>,
     force: bool,
 }
 
@@ -47,7 +47,7 @@ pub(crate) async fn run(
     }
     let interval = Duration::from_secs(interval_seconds.into());
     let passed_max = (recovery_seconds / interval_seconds).saturating_sub(1);
-    let rounds = Mutex::new(Rounds::new(tries.get(), passed_max));
+    let rounds = Mutex::new(PowerSyncSchedule::new(tries.get(), passed_max));
     let watch = Arc::new(Watch { gate, rejected_logins, metrics, rounds, force });
     let mut looks = JoinSet::new();
     let mut begin = Instant::now();
@@ -71,7 +71,7 @@ pub(crate) async fn run(
 }
 
 impl Watch {
-    fn rounds(&self) -> MutexGuard<'_, Rounds> {
+    fn rounds(&self) -> MutexGuard<'_, PowerSyncSchedule> {
         self.rounds.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -99,7 +99,7 @@ impl Watch {
         let cluster = &self.gate.cluster;
         let Some(node) = cluster.replica.state().node(id).cloned() else { return };
         let mut seen = power_of(self, &node).await;
-        if seen.is_ok() && is_news(&node, &seen) {
+        if seen.is_ok() && is_power_change(&node, &seen) {
             // The power state of another machine is not recorded.
             let confirmed = async { self.gate.bmc(id, Epoch(node.epoch()))?.confirm().await };
             seen = confirmed.await.map_err(|error| error.to_string()).and(seen);
@@ -108,8 +108,8 @@ impl Watch {
         if let Err(error) = &seen {
             tracing::info!(node.id = %id, error, "cannot read the power state");
         }
-        let is_news = self.rounds().note(&node, &seen);
-        if !is_news {
+        let is_power_change = self.rounds().note(&node, &seen);
+        if !is_power_change {
             return;
         }
         let Identity { id: conductor, incarnation } = &*cluster.own;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use bessemer_access::ClusterChannel as Channel;
 use bessemer_domain::model::conductor::Registration;
-use bessemer_domain::process::lease::{OwnLease, Standing};
+use bessemer_domain::process::lease::{OwnLease, RegistrationStatus};
 use bessemer_domain::queries::readiness::Ramdisks;
 use bessemer_domain::{CommandBody, FeatureLevel};
 use bessemer_proto::v1::conductor_service_client::ConductorServiceClient;
@@ -65,17 +65,17 @@ pub(crate) async fn keep_lease(
             own.granted(sent, granted);
             leader
         });
-        let standing = Standing::of(
+        let standing = RegistrationStatus::of(
             &heartbeats.cluster.replica.state(),
             &heartbeats.cluster.own.id,
             heartbeats.cluster.own.incarnation,
         );
-        let is_registered = standing == Standing::Registered;
+        let is_registered = standing == RegistrationStatus::Registered;
         lease.send_replace(if is_registered { own } else { OwnLease::default() });
         match standing {
-            Standing::Registered => (registered_once, rests) = (true, false),
+            RegistrationStatus::Registered => (registered_once, rests) = (true, false),
             // If it took the name back, the two would go on like that. The other's farewell makes it free.
-            Standing::Replaced if registered_once => {
+            RegistrationStatus::Replaced if registered_once => {
                 if !std::mem::replace(&mut rests, true) {
                     tracing::error!(
                         conductor.id = %heartbeats.cluster.own.id,
@@ -83,7 +83,7 @@ pub(crate) async fn keep_lease(
                     );
                 }
             }
-            Standing::Replaced | Standing::Unknown => {
+            RegistrationStatus::Replaced | RegistrationStatus::Unknown => {
                 stop.run_until_cancelled(register(&heartbeats, &registration)).await;
             }
         }

@@ -8,8 +8,8 @@ use std::time::{Duration, SystemTime};
 
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::Step;
+use bessemer_domain::process::admission::{ConcurrencyLimits, QueuePosition};
 use bessemer_domain::process::task::task_id;
-use bessemer_domain::process::turn::{AtOnce, Place};
 use bessemer_domain::process::workload::{RunId, UnwantedTask, Workload};
 use bessemer_domain::queries::effects::{Effect, Touched};
 use bessemer_proto::v1::{Progress, Turn};
@@ -51,7 +51,7 @@ impl Work {
         workers: Workers,
         sessions: Sessions,
         metrics: Metrics,
-        at_once: AtOnce,
+        at_once: ConcurrencyLimits,
     ) -> Self {
         let cluster = workers.steps.cluster.clone();
         let workload = Workload::new(cluster.own.id.clone(), cluster.own.incarnation, at_once);
@@ -146,10 +146,10 @@ impl Work {
     }
 
     fn tell_places(&self) {
-        let waiting = self.workload.places(1).map(|first| first.waiting).sum();
+        let waiting = self.workload.positions(1).map(|first| first.waiting).sum();
         self.metrics.work(self.workload.busy(), waiting);
         let state = self.cluster.replica.state();
-        let told = self.workload.places(PLACES_TOLD).filter_map(|place| {
+        let told = self.workload.positions(PLACES_TOLD).filter_map(|place| {
             let (.., planned) = state.node(place.node)?.current_step()?;
             Some((place.node, in_line(place, &planned.step)))
         });
@@ -175,7 +175,7 @@ impl Work {
     }
 }
 
-fn in_line(place: Place, step: &Step) -> Progress {
+fn in_line(place: QueuePosition, step: &Step) -> Progress {
     let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
     let turn = Turn {
         position: count(place.position),

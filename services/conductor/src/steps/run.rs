@@ -95,10 +95,10 @@ async fn report(context: &Context, job: &Job, report: StepReport) -> Result<(), 
 }
 
 async fn perform(context: &Context, job: &Job, resume: bool) -> Result<StepResult, Failure> {
-    let is_pretended = context.cluster.replica.look(|state| {
+    let is_simulated = context.cluster.replica.look(|state| {
         state.node(job.node).is_some_and(|node| {
             node.plan.as_ref().is_some_and(|plan| {
-                bessemer_domain::queries::readiness::is_pretended(state, node, plan.kind)
+                bessemer_domain::queries::readiness::is_simulated(state, node, plan.kind)
             })
         })
     });
@@ -110,7 +110,7 @@ async fn perform(context: &Context, job: &Job, resume: bool) -> Result<StepResul
             | StepKind::PinContainer
             | StepKind::PrepareKickstart
     );
-    if is_pretended && !is_always_real {
+    if is_simulated && !is_always_real {
         return Ok(StepResult::Done);
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bessemer_domain::CommandBody;
 use bessemer_domain::model::conductor::Registration;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::process::lease::{OwnLease, Standing};
+use bessemer_domain::process::lease::{OwnLease, RegistrationStatus};
 use futures::FutureExt;
 use futures::future::join_all;
 
@@ -31,8 +31,8 @@ impl Conductor {
             if let Some(granted) = self.heartbeat().await {
                 own.granted(sent, granted);
             }
-            let standing = Standing::of(&self.replica.get(), &self.id, self.incarnation);
-            let is_registered = standing == Standing::Registered;
+            let standing = RegistrationStatus::of(&self.replica.get(), &self.id, self.incarnation);
+            let is_registered = standing == RegistrationStatus::Registered;
             self.lease.set(if is_registered { own } else { OwnLease::default() });
             self.changes.push(work::Change::Lease);
             if !is_registered {

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{PowerState, PowerTarget, ProvisionState};
+use bessemer_domain::process::admission::ConcurrencyLimits;
 use bessemer_domain::process::task::task_id;
-use bessemer_domain::process::turn::AtOnce;
 use bessemer_domain::process::workload::{RunId, UnwantedTask, Workload};
 use bessemer_domain::queries::effects::{Effect, Touched};
 use bessemer_domain::{CommandBody, Timestamp};
@@ -23,7 +23,7 @@ const AGAIN_AFTER: Duration = Duration::from_millis(500);
 const ORDER_LIMIT: Duration = Duration::from_millis(200);
 
 /// Few, so that some nodes have to wait in line.
-const AT_ONCE: AtOnce = AtOnce { deploys: 2, cleans: 1 };
+const AT_ONCE: ConcurrencyLimits = ConcurrencyLimits { deploys: 2, cleans: 1 };
 
 /// Why nodes have to be looked at again.
 #[derive(Debug)]

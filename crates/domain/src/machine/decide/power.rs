@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::Decision;
 use crate::machine::rules::identity::duplicate;
-use crate::machine::rules::power::{is_news, is_watched};
+use crate::machine::rules::power::{is_power_change, needs_power_sync};
 use crate::machine::{Event, State, Subject};
 use crate::model::node::{
     BootOnce, Fault, Node, NodeSpec, POWER_CHANGE_LIMIT, PowerCause, PowerRequest, PowerState,
@@ -124,7 +124,7 @@ pub(super) fn sync(
     seen: &Result<PowerState, String>,
     force: bool,
 ) -> Vec<(Subject, Event)> {
-    if !is_watched(node) || !is_news(node, seen) {
+    if !needs_power_sync(node) || !is_power_change(node, seen) {
         return Vec::new();
     }
     let force = force && !state.is_held(node.id);

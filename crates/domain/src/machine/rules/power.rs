@@ -5,7 +5,7 @@ use crate::model::node::{Fault, Node, PowerState, ProvisionState};
 /// Whether the node's owner looks at its power. Whoever works on a machine knows its power better; one in maintenance is left
 /// alone, unless that is because its BMC was silent.
 #[must_use]
-pub fn is_watched(node: &Node) -> bool {
+pub fn needs_power_sync(node: &Node) -> bool {
     if node.power.request.is_some() {
         return false;
     }
@@ -20,7 +20,7 @@ pub fn is_watched(node: &Node) -> bool {
 
 /// Whether a look at a watched node tells what is not recorded: only then is it a command.
 #[must_use]
-pub fn is_news(node: &Node, seen: &Result<PowerState, String>) -> bool {
+pub fn is_power_change(node: &Node, seen: &Result<PowerState, String>) -> bool {
     match seen {
         Ok(state) => node.power.state != Some(*state) || node.maintenance.is_some(),
         Err(_) => node.maintenance.is_none(),

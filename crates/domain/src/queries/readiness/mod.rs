@@ -77,7 +77,7 @@ pub fn check_agent(state: &State, node: &Node, ramdisks: Option<Ramdisks>) -> Re
     }
     let has_token = state.feature_level() >= FeatureLevel::RECORDS_MACHINES
         && ramdisks.is_some_and(|it| it.own_iso && boots_own_iso(node, it));
-    if has_token || lookup::can_be_found(state, node) {
+    if has_token || lookup::is_identifiable(state, node) {
         return Ok(());
     }
     let message = "the node has no port, so its agent could not be identified: add one of the machine's MAC \
@@ -232,7 +232,7 @@ fn check_work(
     deployment: Option<&DeploymentSpec>,
     ramdisks: Option<Ramdisks>,
 ) -> Result<(), Problem> {
-    if is_pretended(state, node, plan.kind) {
+    if is_simulated(state, node, plan.kind) {
         return Ok(());
     }
     keys::check(node, plan, deployment)?;
@@ -264,7 +264,7 @@ fn check_work(
 
 /// Whether a plan is only pretended, as Ironic's `fake` interfaces do it: that of a simulated node that has no agent to boot.
 #[must_use]
-pub fn is_pretended(state: &State, node: &Node, kind: PlanKind) -> bool {
+pub fn is_simulated(state: &State, node: &Node, kind: PlanKind) -> bool {
     let is_fake = |kind| node.spec.interfaces.get(kind).is_some_and(|name| name == "fake");
     let is_chosen = match kind {
         PlanKind::Inspect => is_fake("inspect"),
@@ -280,7 +280,7 @@ pub fn is_pretended(state: &State, node: &Node, kind: PlanKind) -> bool {
         | PlanKind::Stage
         | PlanKind::AbortService => return false,
     };
-    node.spec.is_fake() && (is_chosen || !lookup::can_be_found(state, node))
+    node.spec.is_fake() && (is_chosen || !lookup::is_identifiable(state, node))
 }
 
 /// Refuses steps that the node's settings rule out.

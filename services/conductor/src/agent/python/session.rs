@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{Argument, ArgumentType, OfferedStep};
-use bessemer_domain::process::task::Ending;
+use bessemer_domain::process::task::TaskEnd;
 use bessemer_domain::{Reason, State};
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_update::Update;
@@ -251,15 +251,15 @@ impl RunningTask for Commanded {
         self.work.abort();
     }
 
-    async fn ended(&mut self) -> Ending<Update> {
+    async fn ended(&mut self) -> TaskEnd<Update> {
         let failed = |reason: Reason, message: String| {
             Update::Failed(TaskFailed { reason: reason.as_str().to_owned(), message })
         };
         match (&mut self.work).await {
-            Ok(Ok(done)) => Ending::Final(Update::Succeeded(done)),
-            Ok(Err(Refusal { reason, message })) => Ending::Final(failed(reason, message)),
+            Ok(Ok(done)) => TaskEnd::Final(Update::Succeeded(done)),
+            Ok(Err(Refusal { reason, message })) => TaskEnd::Final(failed(reason, message)),
             Err(_stopped) => {
-                Ending::Cancelled(failed(Reason::Cancelled, "it was stopped".to_owned()))
+                TaskEnd::Cancelled(failed(Reason::Cancelled, "it was stopped".to_owned()))
             }
         }
     }

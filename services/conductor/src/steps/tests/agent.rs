@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bessemer_domain::CommandBody;
 use bessemer_domain::model::node::InstallerStatus;
-use bessemer_domain::process::task::Ending;
+use bessemer_domain::process::task::TaskEnd;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as Report;
 use bessemer_proto::v1::task_update::Update;
@@ -136,7 +136,7 @@ impl RunningTask for Running {
 
     fn stop(&self) {}
 
-    async fn ended(&mut self) -> Ending<Update> {
+    async fn ended(&mut self) -> TaskEnd<Update> {
         sleep_until(self.ends_at).await;
         let report = match self.wanted.task.as_ref().unwrap() {
             Task::WriteImage(_) => Report::WriteImage(Default::default()),
@@ -161,6 +161,6 @@ impl RunningTask for Running {
                 inventory: Some(inventory()),
             }),
         };
-        Ending::Final(Update::Succeeded(TaskSucceeded { result: Some(report) }))
+        TaskEnd::Final(Update::Succeeded(TaskSucceeded { result: Some(report) }))
     }
 }

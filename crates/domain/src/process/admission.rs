@@ -11,21 +11,21 @@ use crate::model::node::PlanKind;
 
 /// How many plans of a kind a conductor runs at once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct AtOnce {
+pub struct ConcurrencyLimits {
     /// Deployments.
     pub deploys: usize,
     /// Cleanings.
     pub cleans: usize,
 }
 
-impl AtOnce {
+impl ConcurrencyLimits {
     /// As many as there are.
     pub const UNBOUNDED: Self = Self { deploys: usize::MAX, cleans: usize::MAX };
 }
 
 /// A node that waits, and where.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Place {
+pub struct QueuePosition {
     /// Which.
     pub node: NodeId,
     /// What for.
@@ -40,7 +40,7 @@ pub struct Place {
 
 /// A node's plan that takes its turn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Wish<'a> {
+pub(crate) struct SlotRequest<'a> {
     pub(crate) plan: PlanId,
     pub(crate) kind: PlanKind,
     pub(crate) owner: &'a str,
@@ -50,16 +50,16 @@ pub(crate) struct Wish<'a> {
 
 /// The turns of one conductor's nodes.
 #[derive(Debug)]
-pub(crate) struct Turns {
-    deploys: Line,
-    cleans: Line,
+pub(crate) struct AdmissionQueue {
+    deploys: FairQueue,
+    cleans: FairQueue,
     /// The plan with which each node has a turn or waits for one.
     plans: BTreeMap<NodeId, (PlanId, PlanKind)>,
 }
 
 /// Those who do the same, and those who wait to.
 #[derive(Debug)]
-struct Line {
+struct FairQueue {
     at_once: usize,
     having: BTreeSet<NodeId>,
     /// By owner, each one's as they came; never an empty queue.
@@ -72,18 +72,22 @@ struct Line {
     last_owner: String,
 }
 
-impl Turns {
-    pub(crate) const fn new(at_once: AtOnce) -> Self {
+impl AdmissionQueue {
+    pub(crate) const fn new(at_once: ConcurrencyLimits) -> Self {
         Self {
-            deploys: Line::new(at_once.deploys),
-            cleans: Line::new(at_once.cleans),
+            deploys: FairQueue::new(at_once.deploys),
+            cleans: FairQueue::new(at_once.cleans),
             plans: BTreeMap::new(),
         }
     }
 
     /// Whether the node may go on with what it wishes to do, if anything. The node that gets the turn which this one
     /// gives up, if it does.
-    pub(crate) fn ask(&mut self, node: NodeId, wish: Option<Wish<'_>>) -> (bool, Option<NodeId>) {
+    pub(crate) fn ask(
+        &mut self,
+        node: NodeId,
+        wish: Option<SlotRequest<'_>>,
+    ) -> (bool, Option<NodeId>) {
         let next = match self.plans.get(&node) {
             Some((plan, _)) if wish.is_some_and(|wish| wish.plan == *plan) => None,
             Some((_, kind)) => {
@@ -106,11 +110,11 @@ impl Turns {
     }
 
     /// The first `limit` of each line, in order.
-    pub(crate) fn places(&self, limit: usize) -> impl Iterator<Item = Place> {
+    pub(crate) fn positions(&self, limit: usize) -> impl Iterator<Item = QueuePosition> {
         [(PlanKind::Deploy, &self.deploys), (PlanKind::Clean, &self.cleans)].into_iter().flat_map(
             move |(kind, line)| {
                 let (waiting, at_once) = (line.standing.len(), line.at_once);
-                line.in_order().take(limit).enumerate().map(move |(index, node)| Place {
+                line.in_order().take(limit).enumerate().map(move |(index, node)| QueuePosition {
                     node,
                     kind,
                     position: index + 1,
@@ -122,7 +126,7 @@ impl Turns {
     }
 
     /// Verifying and tearing down take seconds and no image, and a person waits for a rescue or a service: they need no turn.
-    const fn line(&mut self, kind: PlanKind) -> Option<&mut Line> {
+    const fn line(&mut self, kind: PlanKind) -> Option<&mut FairQueue> {
         match kind {
             PlanKind::Deploy | PlanKind::Stage => Some(&mut self.deploys),
             PlanKind::Clean | PlanKind::ManualClean | PlanKind::Inspect => Some(&mut self.cleans),
@@ -137,7 +141,7 @@ impl Turns {
     }
 }
 
-impl Line {
+impl FairQueue {
     const fn new(at_once: usize) -> Self {
         Self {
             at_once,
@@ -231,17 +235,17 @@ mod tests {
         NodeId::new(Uuid::from_u128(n))
     }
 
-    fn deploy(n: u128, owner: &str) -> Wish<'_> {
+    fn deploy(n: u128, owner: &str) -> SlotRequest<'_> {
         let plan = PlanId::new(Uuid::from_u128(n));
-        Wish { plan, kind: PlanKind::Deploy, owner, is_begun: false }
+        SlotRequest { plan, kind: PlanKind::Deploy, owner, is_begun: false }
     }
 
-    fn turns(deploys: usize) -> Turns {
-        Turns::new(AtOnce { deploys, cleans: 1 })
+    fn turns(deploys: usize) -> AdmissionQueue {
+        AdmissionQueue::new(ConcurrencyLimits { deploys, cleans: 1 })
     }
 
-    fn in_line(turns: &Turns) -> Vec<NodeId> {
-        turns.places(usize::MAX).map(|place| place.node).collect()
+    fn in_line(turns: &AdmissionQueue) -> Vec<NodeId> {
+        turns.positions(usize::MAX).map(|place| place.node).collect()
     }
 
     #[test]
@@ -254,9 +258,9 @@ mod tests {
             assert_eq!(turns.ask(node(n), Some(deploy(n, ""))), (false, None), "asked again");
         }
         assert_eq!(turns.ask(node(1), Some(deploy(1, ""))), (true, None));
-        let places: Vec<_> = turns.places(9).collect();
+        let places: Vec<_> = turns.positions(9).collect();
         let (kind, waiting, at_once) = (PlanKind::Deploy, 2, 2);
-        let place = |n, position| Place { node: node(n), kind, position, waiting, at_once };
+        let place = |n, position| QueuePosition { node: node(n), kind, position, waiting, at_once };
         assert_eq!(places, [place(3, 1), place(4, 2)]);
         assert_eq!(turns.ask(node(1), None), (true, Some(node(3))));
         assert_eq!(turns.ask(node(3), Some(deploy(3, ""))), (true, None));
@@ -287,7 +291,7 @@ mod tests {
     #[test]
     fn what_was_begun_does_not_wait_again_and_the_limit_is_kept_afterwards() {
         let mut turns = turns(1);
-        let begun = |n| Some(Wish { is_begun: true, ..deploy(n, "") });
+        let begun = |n| Some(SlotRequest { is_begun: true, ..deploy(n, "") });
         assert_eq!(turns.ask(node(1), begun(1)), (true, None));
         assert_eq!(turns.ask(node(2), begun(2)), (true, None));
         assert_eq!(turns.ask(node(3), Some(deploy(3, ""))), (false, None));
@@ -298,12 +302,12 @@ mod tests {
     #[test]
     fn lines_are_apart_and_the_next_plan_of_a_node_asks_anew() {
         let mut turns = turns(1);
-        let clean = |n: u128| Wish {
+        let clean = |n: u128| SlotRequest {
             plan: PlanId::new(Uuid::from_u128(100 + n)),
             kind: PlanKind::Clean,
             ..deploy(n, "")
         };
-        let verify = |n: u128| Wish { kind: PlanKind::Verify, ..deploy(n, "") };
+        let verify = |n: u128| SlotRequest { kind: PlanKind::Verify, ..deploy(n, "") };
         assert!(turns.ask(node(1), Some(deploy(1, ""))).0);
         assert!(turns.ask(node(2), Some(clean(2))).0);
         assert!(!turns.ask(node(3), Some(deploy(3, ""))).0);
