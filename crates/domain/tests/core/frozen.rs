@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use bessemer_domain::{Command, EventRecord, State};
 
-use crate::lives::LIVES;
+use crate::scenarios::SCENARIOS;
 use crate::world::World;
 
 /// Kinds of events that need a restore, to which no command leads. `occupants` has their form.
@@ -47,7 +47,7 @@ fn freeze_refuses_to_replace_frozen_files() {
 
 #[test]
 fn frozen_commands_give_the_frozen_events_and_state() {
-    for (name, life) in LIVES {
+    for (name, life) in SCENARIOS {
         if std::env::var_os("BESSEMER_FREEZE").is_some_and(|wanted| wanted == name) {
             freeze(&file(name, ""), &life()).expect("only a new scenario can be frozen");
         }
@@ -69,7 +69,7 @@ fn frozen_commands_give_the_frozen_events_and_state() {
 
 #[test]
 fn frozen_events_and_state_are_read_and_written_again_as_they_were() {
-    for (name, _) in LIVES {
+    for (name, _) in SCENARIOS {
         for line in read(name, "events.jsonl").lines() {
             let record = EventRecord::decode(line.as_bytes()).unwrap();
             assert_eq!(String::from_utf8(record.encode()).unwrap(), line);
@@ -86,7 +86,7 @@ fn counts_by_provision_state_are_true_all_life_long_and_after_a_snapshot() {
         state.nodes().for_each(|node| *counted.entry(node.provision.state).or_default() += 1);
         assert_eq!(state.provision_states().collect::<BTreeMap<_, u64>>(), counted);
     };
-    for (name, life) in LIVES {
+    for (name, life) in SCENARIOS {
         let mut state = State::default();
         for event in &life().history {
             state.evolve(event);
@@ -103,7 +103,7 @@ fn every_kind_of_event_is_frozen() {
     let kinds = source
         .lines()
         .filter_map(|line| line.trim().strip_prefix("#[serde(rename = \"")?.strip_suffix("\")]"));
-    let events = LIVES.map(|(name, _)| read(name, "events.jsonl"));
+    let events = SCENARIOS.map(|(name, _)| read(name, "events.jsonl"));
     let frozen: BTreeSet<_> = events
         .iter()
         .flat_map(|events| events.lines())

@@ -9,7 +9,7 @@ use bessemer_domain::queries::share::{Follower, deltas};
 use bessemer_domain::{CommandBody, EventRecord, SealedEvent, State};
 use uuid::Uuid;
 
-use crate::lives::LIVES;
+use crate::scenarios::SCENARIOS;
 use crate::world::World;
 
 fn followers() -> Vec<Follower> {
@@ -96,7 +96,7 @@ fn create(world: &mut World, number: u8) {
 
 #[test]
 fn shares_follow_every_kind_of_event() {
-    for (_, life) in LIVES {
+    for (_, life) in SCENARIOS {
         follow(&life().history, 7);
     }
 }

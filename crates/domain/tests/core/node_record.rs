@@ -280,7 +280,7 @@ fn an_unsupported_key_stops_only_the_plans_that_it_would_change() {
         world.update(FieldChange::DriverInfoKey(key.to_owned(), Some("x".into()))).unwrap();
         let stops = |plan| {
             readiness::check_order(&world.state, world.node(), plan, None)
-                .is_err_and(|it| it.reason == "UNSUPPORTED_KEY")
+                .is_err_and(|it| it.reason.as_str() == "UNSUPPORTED_KEY")
         };
         assert_eq!(plans.each_ref().map(stops), expected, "{key}");
     }

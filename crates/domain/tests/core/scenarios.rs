@@ -38,16 +38,16 @@ use crate::world::{
 };
 
 /// A life and the directory that holds it.
-type Life = (&'static str, fn() -> World);
+type Scenario = (&'static str, fn() -> World);
 
-pub(crate) const LIVES: [Life; 35] = [
+pub(crate) const SCENARIOS: [Scenario; 35] = [
     ("image_digests", crate::image_digests::scenario),
     ("handovers", crate::handovers::scenario),
     ("url_secrets", crate::url_secrets::scenario),
     ("networks", crate::networks::scenario),
     ("erasure", crate::erasure::scenario),
     ("site", crate::site::scenario),
-    ("facts", crate::facts::scenario),
+    ("facts", crate::node_record::scenario),
     ("occupants", crate::occupants::scenario),
     ("shared_bmc", crate::shared_bmc::scenario),
     ("provide_and_deploy", crate::provide_and_deploy::scenario),
