@@ -4,15 +4,23 @@ use crate::model::{Invalid, Reason};
 
 /// A reason why work would fail.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Problem {
-    /// Stable, such as `NO_DEPLOY_RAMDISK`.
-    pub reason: &'static str,
-    /// The problem and its remedy.
+    /// The cause, for programs.
+    pub reason: Reason,
+    /// The problem and its remedy, for people.
     pub message: String,
+}
+
+impl Problem {
+    /// A problem with this cause and description.
+    pub fn new(reason: Reason, message: impl Into<String>) -> Self {
+        Self { reason, message: message.into() }
+    }
 }
 
 impl From<Invalid> for Problem {
     fn from(invalid: Invalid) -> Self {
-        Self { reason: Reason::InvalidNode.as_str(), message: invalid.to_string() }
+        Self::new(Reason::InvalidNode, invalid.to_string())
     }
 }

@@ -1,10 +1,10 @@
 //! Released methods that would make their type import a later layer, or that nothing needs now.
 
+use super::problem::Problem;
 use crate::machine::rules::network;
 use crate::machine::rules::rollout::stages;
 use crate::machine::{Command, EventRecord, State, StoredParts};
 use crate::model::EventHash;
-use crate::model::Problem;
 use crate::model::Rejection;
 use crate::model::erasure::ChainedReport;
 use crate::model::ids::NodeId;
@@ -86,7 +86,7 @@ impl Backend {
         node: &Node,
         network: Network,
     ) -> Result<(String, String), Problem> {
-        network::configured_network(state, node, self, network)
+        Ok(network::configured_network(state, node, self, network)?)
     }
 
     /// See [`network::service_url`].
@@ -94,7 +94,7 @@ impl Backend {
     /// # Errors
     /// A [`Problem`] that names the missing setting.
     pub fn url(self, state: &State) -> Result<String, Problem> {
-        network::service_url(state, self)
+        Ok(network::service_url(state, self)?)
     }
 }
 

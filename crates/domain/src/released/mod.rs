@@ -1,8 +1,13 @@
 //! The public paths of versions 0.1.0 and 0.2.0. Nothing in the workspace uses them.
-#![expect(missing_docs, reason = "the items that these stand for have the docs")]
+#![expect(
+    missing_docs,
+    clippy::missing_errors_doc,
+    reason = "the items that these stand for have the docs"
+)]
 
 mod effect;
 mod methods;
+mod problem;
 
 pub mod allocation {
     pub use crate::model::allocation::{
@@ -124,15 +129,16 @@ pub mod lookup {
 
 pub mod network {
     pub use super::effect::OUTSIDE_PLAN;
-    pub use crate::machine::rules::network::{check_deployment, check_plan};
+    pub use super::problem::network::{check_deployment, check_node, check_plan};
     pub use crate::model::network::{
         Attachment, Backend, Binding, Link, Mode, Move, Network, Placement, Reset, SWITCHPORT,
         Switchport, Usage, Vif, is_network_key,
     };
-    pub use crate::queries::network::{awaits_lldp, check_node, check_start};
+    pub use crate::queries::network::{awaits_lldp, check_start};
 }
 
 pub mod node {
+    pub use super::problem::{NotOffered, Unbootable, check_offered};
     pub use crate::model::node::{
         AGENT_PRIORITIES, AUTHORIZED_KEYS_BYTES_MAX, AgentBinding, ApplyRaid, Architecture,
         Argument, ArgumentType, BOOT_ALIASES, BootChangeCause, BootInterface, BootMode, BootOnce,
@@ -147,16 +153,15 @@ pub mod node {
         KEYS, KS_TEMPLATE_BYTES_MAX, KernelAndRamdisk, KernelArguments, Key, KeyProblem,
         KsTemplate, LogicalDisk, Machine, MachineFact, MachineHealth, MachineModel, Maintenance,
         Management, ManagementChange, ManagementRequest, Max, Neighbour, NetworkInterface, Node,
-        NodeSpec, NotOffered, NumaNode, OfferedStep, PartitionInput, PartitionLayout, PciDevice,
+        NodeSpec, NumaNode, OfferedStep, PartitionInput, PartitionLayout, PciDevice,
         PinnedContainer, Plan, PlanKind, PlannedStep, Power, PowerCause, PowerRequest, PowerState,
         PowerTarget, Provision, ProvisionState, REQUESTED_STEPS_MAX, RaidArray, RaidConfig,
         RaidController, RaidLevel, RaidSize, RaidVolume, RequestedStep, ResolvedImage,
         RootFilesystem, SKIP_BOOT_CHECK, STEP_ARGS_BYTES_MAX, STEP_LIMIT_SECONDS_MAX, StagedImage,
         StaticNetwork, Step, StepReport, StepResult, StepStatus, Support, SystemIdentity,
-        TRAITS_MAX, TRANSITIONS, Trait, Transition, Trigger, Unbootable, UniversalStep, Verb,
-        VolumeRequest, Volumes, WriteReport, capabilities, check_clean_steps, check_offered,
-        check_service_steps, glance_image, implementations, key_problems, kickstart_disk,
-        names_image_file,
+        TRAITS_MAX, TRANSITIONS, Trait, Transition, Trigger, UniversalStep, Verb, VolumeRequest,
+        Volumes, WriteReport, capabilities, check_clean_steps, check_service_steps, glance_image,
+        implementations, key_problems, kickstart_disk, names_image_file,
     };
 }
 
@@ -189,17 +194,15 @@ pub mod progress {
 }
 
 pub mod readiness {
-    pub use crate::machine::rules::identity::check_bmc;
-    pub use crate::model::Problem;
-    pub use crate::queries::readiness::{
-        Ramdisks, boots_own_iso, check_agent, check_boot_files, check_deployment, check_disks,
-        check_order, check_plan, check_raid, check_request, is_simulated as is_pretended,
+    pub use super::problem::{
+        Problem, check_agent, check_bmc, check_boot_files, check_deployment, check_disks,
+        check_order, check_plan, check_raid, check_request,
     };
+    pub use crate::queries::readiness::{Ramdisks, boots_own_iso, is_simulated as is_pretended};
 
     pub mod image {
-        pub use crate::queries::readiness::image::{
-            architecture, check, check_layout, choose_mode, written_disk,
-        };
+        pub use crate::queries::readiness::image::architecture;
+        pub use crate::released::problem::image::{check, check_layout, choose_mode, written_disk};
     }
 }
 

@@ -10,7 +10,7 @@ use bessemer_domain::{CommandBody, Event};
 use serde_json::json;
 use uuid::Uuid;
 
-use crate::facts::observe;
+use crate::node_record::observe;
 use crate::rollouts::{create, fleet, id, spec};
 use crate::standby::{deploy, fail, provided};
 use crate::world::{World, deployment, ramdisk, resolved};

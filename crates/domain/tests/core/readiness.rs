@@ -32,7 +32,9 @@ const ALL: Ramdisks = Ramdisks {
 };
 
 fn agent_problem(world: &World, ramdisks: Ramdisks) -> Option<&'static str> {
-    check_agent(&world.state, world.node(), Some(ramdisks)).err().map(|problem| problem.reason)
+    check_agent(&world.state, world.node(), Some(ramdisks))
+        .err()
+        .map(|problem| problem.reason.as_str())
 }
 
 fn add_port(world: &mut World, number: u128, address: &str) {
@@ -123,7 +125,7 @@ fn installer_needs_hints_where_a_disk_is_protected() {
     let mut world = World::new();
     world.set_property("skip_block_devices", json!([{"serial": "DATA"}]));
     let problem = check_deployment(world.node(), Some(&anaconda())).unwrap_err();
-    assert_eq!(problem.reason, "PROTECTED_DISK_AT_RISK");
+    assert_eq!(problem.reason.as_str(), "PROTECTED_DISK_AT_RISK");
     world.set_property("root_device", json!({"serial": "SYSTEM"}));
     check_deployment(world.node(), Some(&anaconda())).unwrap();
 }

@@ -5,7 +5,7 @@ use bessemer_domain::model::node::{Step, StepReport};
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::url_secrets::Purpose;
 
-use crate::facts::observe;
+use crate::node_record::observe;
 use crate::standby::deploy;
 use crate::world::{World, deployment, ramdisk};
 

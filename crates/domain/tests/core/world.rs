@@ -220,7 +220,7 @@ impl World {
                 self.expect(CommandBody::ReportManagement { node, epoch, request, failure: None });
             }
             Some(Effect::MoveNetwork { id, .. }) => {
-                crate::facts::observe(self, Observation::NetworkMoved { id, failure: None });
+                crate::node_record::observe(self, Observation::NetworkMoved { id, failure: None });
             }
             Some(Effect::RunStep { step, .. }) => {
                 self.report(StepReport::Started);

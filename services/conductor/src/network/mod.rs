@@ -38,7 +38,7 @@ pub(crate) enum NetworkError {
 impl NetworkError {
     pub(crate) fn reason(&self) -> &'static str {
         match self {
-            Self::Invalid(problem) => problem.reason,
+            Self::Invalid(problem) => problem.reason.as_str(),
             _ => Reason::NetworkFailed.as_str(),
         }
     }

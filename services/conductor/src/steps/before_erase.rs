@@ -37,7 +37,7 @@ pub(super) async fn check(
     let mut candidates = inventory.clone();
     if needs_root && session.can_find_root_device {
         candidates.disks = vec![root_device(context, job, spec, size_bytes).await?];
-        disk.iter().try_for_each(|disk| disk.check_layout(&candidates.disks))?;
+        disk.iter().try_for_each(|disk| disk.check_partition_table(&candidates.disks))?;
     }
     Ok(readiness::image::check(&node, Some(&candidates), spec, size_bytes, disk)?)
 }

@@ -3,7 +3,6 @@
 use bessemer_domain::Reason;
 use bessemer_domain::model::node::{
     BootChangeCause, BootMode, BootRequest, Disk, ImageBoot, MachineFact, Node, SKIP_BOOT_CHECK,
-    Unbootable,
 };
 use bessemer_domain::queries::readiness::image::{
     architecture, check_layout, choose_mode, written_disk,
@@ -16,12 +15,6 @@ use super::image_request::{image_of, prepare_request};
 use super::job::{Failure, Job};
 use super::machine;
 use crate::agent::sessions::Session;
-
-impl From<Unbootable> for Failure {
-    fn from(Unbootable { reason, message }: Unbootable) -> Self {
-        Self::relayed(reason, message)
-    }
-}
 
 fn disk_of(node: &Node, image: Option<v1::ImageBoot>) -> Result<Option<ImageBoot>, Failure> {
     let Some(deployment) = &node.deployment else { return Ok(None) };
@@ -74,7 +67,7 @@ pub(super) async fn before_write(
         }
     }
     if let (Some(disk), Some(mode)) = (disk, session.boot_mode.or(node.machine.boot_mode)) {
-        disk.check_mode(mode, architecture(&node, Some(&session.inventory)))?;
+        disk.check_boots_in(mode, architecture(&node, Some(&session.inventory)))?;
     }
     Ok(())
 }
@@ -90,6 +83,6 @@ pub(super) fn after_write(
         logical_sector_bytes: report.disk_sector_bytes,
         ..Disk::default()
     };
-    disk.check_layout([&written])?;
+    disk.check_partition_table([&written])?;
     Ok(choose_mode(node, node.machine.boot_mode, Some(&disk))?)
 }

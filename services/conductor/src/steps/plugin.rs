@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use bessemer_domain::model::node::{
-    AGENT_PRIORITIES, ConfigDrive, DeployInterface, JsonMap, Node, NotOffered, Plan, PlanKind,
-    RequestedStep, STEP_ARGS_BYTES_MAX, StepResult, StepStatus, check_offered,
+    AGENT_PRIORITIES, ConfigDrive, DeployInterface, JsonMap, Node, Plan, PlanKind, RequestedStep,
+    STEP_ARGS_BYTES_MAX, StepResult, StepStatus, check_offered,
 };
 use bessemer_domain::queries::effects::begun;
 use bessemer_domain::{CommandBody, Reason};
@@ -32,11 +32,11 @@ pub(super) fn check_offered_by(
     let requested = requested.filter(|step| by_playbook.iter().all(|it| it.name != step.step));
     let opened = requested.map(|step| opened(context, node, step));
     let requested = opened.collect::<Result<Vec<_>, _>>()?;
-    check_offered(&requested, &session.steps).map_err(|NotOffered { reason, mut message }| {
+    check_offered(&requested, &session.steps).map_err(|mut problem| {
         for fault in &*session.plugin_faults {
-            message += &format!("; not to be used: {fault}");
+            problem.message += &format!("; not to be used: {fault}");
         }
-        Failure::relayed(reason, message)
+        problem.into()
     })
 }
 
@@ -81,8 +81,7 @@ pub(super) fn agent_steps(session: &Session) -> Result<Vec<RequestedStep>, Failu
         );
         return Err(Failure::new(Reason::NoDeploySteps, message));
     }
-    check_offered(&steps, &session.steps)
-        .map_err(|NotOffered { reason, message }| Failure::relayed(reason, message))?;
+    check_offered(&steps, &session.steps)?;
     Ok(steps)
 }
 

@@ -25,8 +25,8 @@ use crate::http::network_boot;
 const SOURCES_TIMEOUT: Duration = Duration::from_secs(600);
 
 impl From<Problem> for Failure {
-    fn from(Problem { reason, message }: Problem) -> Self {
-        Self::relayed(reason, message)
+    fn from(problem: Problem) -> Self {
+        Self::relayed(problem.reason.as_str(), problem.message)
     }
 }
 

@@ -138,7 +138,7 @@ impl Place<'_> {
                 .and_then(|()| state.check_runbook(self.node, self.plan))
                 .and_then(|()| self.check_networks(state))
         {
-            return self.failed(state, problem.reason, &problem.message);
+            return self.failed(state, problem.reason.as_str(), &problem.message);
         }
         let step = &self.step.step;
         let moved = step
@@ -146,7 +146,7 @@ impl Place<'_> {
             .map(|it| super::network::step_started(state, command.id, self.node, self.plan, it));
         let moved = match moved.transpose() {
             Ok(event) => event.flatten(),
-            Err(problem) => return self.failed(state, problem.reason, &problem.message),
+            Err(problem) => return self.failed(state, problem.reason.as_str(), &problem.message),
         };
         let (attempt, until) = match self.step.status {
             StepStatus::Running { attempt, until, .. } => (attempt + 1, until),
@@ -319,7 +319,7 @@ impl Place<'_> {
         let StepResult::Agent(inventory) = result else { return None };
         let problem = network::check_cables(self.site, self.node, inventory).err()?;
         let mut events = vec![Event::InventoryRecorded { inventory: Box::new(inventory.clone()) }];
-        events.extend(self.failed(self.site, problem.reason, &problem.message));
+        events.extend(self.failed(self.site, problem.reason.as_str(), &problem.message));
         Some(events)
     }
 

@@ -74,7 +74,7 @@ impl State {
             Ok(_) => "the cleaning runbook has changed since this cleaning was planned".to_owned(),
             Err(invalid) => invalid.to_string(),
         };
-        Err(Problem { reason: Reason::CleaningRunbook.as_str(), message })
+        Err(Problem { reason: Reason::CleaningRunbook, message })
     }
 
     /// Refuses the settings that the plans of a cluster below level 6 do not follow.
@@ -90,7 +90,7 @@ impl State {
         }
         let message =
             "cleaning_runbook and erase_minimum_level need all members and conductors upgraded";
-        Err(Problem { reason: Reason::FeatureLevelTooLow.as_str(), message: message.to_owned() })
+        Err(Problem { reason: Reason::FeatureLevelTooLow, message: message.to_owned() })
     }
 
     /// The field by which an update would lower a node's erase level or replace its runbook.

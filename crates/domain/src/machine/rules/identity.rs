@@ -74,7 +74,7 @@ pub(crate) fn check_bmc_for(state: &State, node: &Node, plan: &Plan) -> Result<(
 
 fn check_own_machine(state: &State, node: &Node) -> Result<(), Problem> {
     duplicate(state, node)
-        .map_or(Ok(()), |message| Err(Problem { reason: Reason::BmcShared.as_str(), message }))
+        .map_or(Ok(()), |message| Err(Problem { reason: Reason::BmcShared, message }))
 }
 
 fn check_bmc_among(node: &Node, others: Vec<&Node>) -> Result<(), Problem> {
@@ -85,5 +85,5 @@ fn check_bmc_among(node: &Node, others: Vec<&Node>) -> Result<(), Problem> {
         "node {name} has the same BMC and system, so both would control one machine; delete one of \
          them, or correct its driver_info"
     );
-    Err(Problem { reason: Reason::BmcShared.as_str(), message })
+    Err(Problem { reason: Reason::BmcShared, message })
 }

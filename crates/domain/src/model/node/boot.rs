@@ -170,15 +170,6 @@ pub struct ImageBoot {
     pub summary: String,
 }
 
-/// The reason why an image would not boot.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Unbootable {
-    /// Stable, such as `IMAGE_NOT_BOOTABLE`.
-    pub reason: &'static str,
-    /// The findings, the remedy and the override.
-    pub message: String,
-}
-
 impl ImageBoot {
     /// The disk that the agent lays out around a partition image: a GPT with an EFI system partition.
     #[must_use]
@@ -190,15 +181,15 @@ impl ImageBoot {
     /// Checks that the image is a disk, and was laid out for one of the `disks` that it may be written to.
     ///
     /// # Errors
-    /// [`Unbootable`] if it has no partition table and cannot boot otherwise, or has another sector size.
-    pub fn check_layout<'a>(
+    /// [`Problem`] if it has no partition table and cannot boot otherwise, or has another sector size.
+    pub fn check_partition_table<'a>(
         &self,
         disks: impl IntoIterator<Item = &'a Disk>,
-    ) -> Result<(), Unbootable> {
+    ) -> Result<(), Problem> {
         if !self.has_table && !self.bios && !self.uefi {
             let problem = "has no partition table";
             let remedy = "Check that the source is a disk image; for a single file system, use image_type `partition`";
-            return Err(self.unbootable(Reason::ImageNoPartitionTable.as_str(), problem, remedy));
+            return Err(self.unbootable(Reason::ImageNoPartitionTable, problem, remedy));
         }
         let Some(sector_bytes) = self.sector_bytes else { return Ok(()) };
         let disks: Vec<_> = disks.into_iter().collect();
@@ -209,7 +200,7 @@ impl ImageBoot {
                     "is laid out for sectors of {sector_bytes} bytes, and disk {name} has sectors of {logical_sector_bytes}"
                 );
                 Err(self.unbootable(
-                    Reason::ImageSectorSize.as_str(),
+                    Reason::ImageSectorSize,
                     &problem,
                     "Use an image made for such disks",
                 ))
@@ -222,25 +213,25 @@ impl ImageBoot {
     /// that the image needs. `architecture` is the machine's, and may be empty.
     ///
     /// # Errors
-    /// [`Unbootable`] if the image cannot boot in the named mode, or in any.
-    pub fn choose_mode(
+    /// [`Problem`] if the image cannot boot in the named mode, or in any.
+    pub fn boot_mode(
         &self,
         named: Option<BootMode>,
         current: Option<BootMode>,
         architecture: &str,
-    ) -> Result<BootMode, Unbootable> {
+    ) -> Result<BootMode, Problem> {
         let first = named.or(current).unwrap_or(BootMode::Uefi);
-        let Err(refused) = self.check_mode(first, architecture) else { return Ok(first) };
+        let Err(refused) = self.check_boots_in(first, architecture) else { return Ok(first) };
         let other = if first == BootMode::Uefi { BootMode::Bios } else { BootMode::Uefi };
-        let may_switch = named.is_none() && self.check_mode(other, architecture).is_ok();
+        let may_switch = named.is_none() && self.check_boots_in(other, architecture).is_ok();
         if may_switch { Ok(other) } else { Err(refused) }
     }
 
     /// Checks that the image may boot in a mode on an architecture.
     ///
     /// # Errors
-    /// [`Unbootable`] if it certainly cannot.
-    pub fn check_mode(&self, mode: BootMode, architecture: &str) -> Result<(), Unbootable> {
+    /// [`Problem`] if it certainly cannot.
+    pub fn check_boots_in(&self, mode: BootMode, architecture: &str) -> Result<(), Problem> {
         let architecture = match architecture.to_ascii_lowercase().as_str() {
             "x86_64" | "amd64" | "x86-64" => Some("x86_64"),
             "aarch64" | "arm64" => Some("aarch64"),
@@ -258,7 +249,7 @@ impl ImageBoot {
             let problem =
                 format!("cannot boot on {} in {mode} mode", architecture.unwrap_or_default());
             let remedy = "Use an image for this architecture, or correct properties.cpu_arch";
-            return Err(self.unbootable(Reason::ImageArchitecture.as_str(), &problem, remedy));
+            return Err(self.unbootable(Reason::ImageArchitecture, &problem, remedy));
         }
         let can_boot = if mode == BootMode::Bios { self.bios } else { self.uefi };
         if can_boot {
@@ -266,25 +257,19 @@ impl ImageBoot {
         }
         let remedy = "Use another image, or change boot_mode in the node's capabilities";
         Err(self.unbootable(
-            Reason::ImageNotBootable.as_str(),
+            Reason::ImageNotBootable,
             &format!("cannot boot in {mode} mode"),
             remedy,
         ))
     }
 
-    fn unbootable(&self, reason: &'static str, problem: &str, remedy: &str) -> Unbootable {
+    fn unbootable(&self, reason: Reason, problem: &str, remedy: &str) -> Problem {
         let message = format!(
             "the image {problem} (found: {}). {remedy}. To deploy it anyway, set {SKIP_BOOT_CHECK}=true in instance_info or \
              properties (`bessemer node set NODE --property {SKIP_BOOT_CHECK}=true`)",
             self.summary
         );
-        Unbootable { reason, message }
-    }
-}
-
-impl From<Unbootable> for Problem {
-    fn from(Unbootable { reason, message }: Unbootable) -> Self {
-        Self { reason, message }
+        Problem { reason, message }
     }
 }
 
@@ -347,7 +332,7 @@ mod tests {
             (false, false, None, Some(Uefi), None),
         ];
         for (bios, uefi, named, current, chosen) in cases {
-            let found = image(bios, uefi).choose_mode(named, current, "x86_64");
+            let found = image(bios, uefi).boot_mode(named, current, "x86_64");
             assert_eq!(found.ok(), chosen, "{bios} {uefi} {named:?} {current:?}");
         }
     }
@@ -355,19 +340,25 @@ mod tests {
     #[test]
     fn loader_of_another_architecture_is_refused() {
         let arm = ImageBoot { architectures: vec!["aarch64".to_owned()], ..image(true, true) };
-        assert_eq!(arm.choose_mode(None, None, "x86_64").unwrap_err().reason, "IMAGE_ARCHITECTURE");
-        assert_eq!(arm.choose_mode(None, None, "arm64"), Ok(Uefi));
-        assert_eq!(arm.choose_mode(None, None, ""), Ok(Uefi));
-        image(true, false).choose_mode(None, None, "aarch64").unwrap_err();
+        assert_eq!(
+            arm.boot_mode(None, None, "x86_64").unwrap_err().reason.as_str(),
+            "IMAGE_ARCHITECTURE"
+        );
+        assert_eq!(arm.boot_mode(None, None, "arm64"), Ok(Uefi));
+        assert_eq!(arm.boot_mode(None, None, ""), Ok(Uefi));
+        image(true, false).boot_mode(None, None, "aarch64").unwrap_err();
     }
 
     #[test]
     fn layout_needs_a_table_for_the_sector_size_of_a_disk() {
         let disk = |logical_sector_bytes| Disk { logical_sector_bytes, ..Disk::default() };
         let mbr = ImageBoot { sector_bytes: Some(512), ..image(true, false) };
-        assert_eq!(mbr.check_layout(&[disk(4096)]).unwrap_err().reason, "IMAGE_SECTOR_SIZE");
-        mbr.check_layout(&[disk(4096), disk(512)]).unwrap();
-        let refused = ImageBoot::default().check_layout([]).unwrap_err();
+        assert_eq!(
+            mbr.check_partition_table(&[disk(4096)]).unwrap_err().reason.as_str(),
+            "IMAGE_SECTOR_SIZE"
+        );
+        mbr.check_partition_table(&[disk(4096), disk(512)]).unwrap();
+        let refused = ImageBoot::default().check_partition_table([]).unwrap_err();
         assert!(refused.message.contains("--property skip_boot_check=true"), "{refused:?}");
     }
 }

@@ -70,9 +70,24 @@ pub struct KeyProblem {
     pub message: String,
 }
 
+/// A [`KeyProblem`], with the key's name if the key is known and unsupported.
+pub(crate) struct KeyFinding {
+    pub(crate) unsupported: Option<String>,
+    pub(crate) problem: KeyProblem,
+}
+
+enum Defect {
+    Unsupported { note: &'static str },
+    Misspelt { meant: &'static str },
+}
+
 /// The node's unsupported keys, and those that are probably misspelt.
 #[must_use]
 pub fn key_problems(spec: &NodeSpec) -> Vec<KeyProblem> {
+    key_findings(spec).into_iter().map(|finding| finding.problem).collect()
+}
+
+pub(crate) fn key_findings(spec: &NodeSpec) -> Vec<KeyFinding> {
     let mut problems = Vec::new();
     let mut check = |section: &str, path: &str, map: &JsonMap| {
         for (name, value) in map {
@@ -83,16 +98,25 @@ pub fn key_problems(spec: &NodeSpec) -> Vec<KeyProblem> {
                 && is_network_key(name)
                 && spec.network_backend().is_none()
                 && text_of(value).is_some();
-            let unused = has_no_effect.then(|| {
-                "is not supported: the network interface `noop` moves no ports".to_owned()
+            let unused = has_no_effect.then_some(Defect::Unsupported {
+                note: "the network interface `noop` moves no ports",
             });
-            let Some(problem) = unused.or_else(|| problem(section, name, value)) else { continue };
+            let Some(defect) = unused.or_else(|| defect(section, name, value)) else { continue };
+            let (unsupported, text) = match defect {
+                Defect::Unsupported { note } => {
+                    (Some(name.clone()), format!("is not supported: {note}"))
+                }
+                Defect::Misspelt { meant } => {
+                    (None, format!("is not a known key; did you mean {meant}?"))
+                }
+            };
             let interface = match section {
                 "driver_info" if name.starts_with(&spec.driver) => "power",
                 "driver_info" => "boot",
                 _ => "deploy",
             };
-            problems.push(KeyProblem { interface, message: format!("{path}.{name} {problem}") });
+            let problem = KeyProblem { interface, message: format!("{path}.{name} {text}") };
+            problems.push(KeyFinding { unsupported, problem });
         }
     };
     check("driver_info", "driver_info", &spec.driver_info);
@@ -105,7 +129,7 @@ pub fn key_problems(spec: &NodeSpec) -> Vec<KeyProblem> {
     problems
 }
 
-fn problem(section: &str, name: &str, value: &Value) -> Option<String> {
+fn defect(section: &str, name: &str, value: &Value) -> Option<Defect> {
     let keys = || KEYS.iter().filter(|key| key.section == section);
     let by_prefix = || {
         let has_prefix =
@@ -114,8 +138,7 @@ fn problem(section: &str, name: &str, value: &Value) -> Option<String> {
     };
     if let Some(key) = keys().find(|key| key.name == name).or_else(by_prefix) {
         let is_reported = key.support == Support::Unsupported && !key.is_harmless(value);
-        return is_reported
-            .then(|| format!("is not supported: {}", key.note.trim_end_matches('.')));
+        return is_reported.then(|| Defect::Unsupported { note: key.note.trim_end_matches('.') });
     }
     let lower = name.trim().to_ascii_lowercase();
     let meant = keys()
@@ -126,7 +149,7 @@ fn problem(section: &str, name: &str, value: &Value) -> Option<String> {
         .map(|key| (strsim::osa_distance(key.name, &lower), key.name))
         .min()
         .filter(|(edits, _)| *edits <= NEAR_MISS_EDITS_MAX)?;
-    Some(format!("is not a known key; did you mean {}?", meant.1))
+    Some(Defect::Misspelt { meant: meant.1 })
 }
 
 impl Key {

@@ -49,7 +49,7 @@ use crate::model::ids::{AllocationId, ConductorId, Incarnation, NodeId, NodeName
 use crate::model::{FeatureLevel, Invalid, Revision, Timestamp};
 
 pub(crate) use bmc_target::BmcTarget;
-pub use boot::{BootMode, BootRequest, ImageBoot, SKIP_BOOT_CHECK, Unbootable, capabilities};
+pub use boot::{BootMode, BootRequest, ImageBoot, SKIP_BOOT_CHECK, capabilities};
 pub(crate) use boot::{parse_bool, text_of};
 pub use boot_interface::BootInterface;
 pub use config_drive::{CONFIG_DRIVE_BYTES_MAX, ConfigDrive, ConfigDriveFile};
@@ -80,13 +80,14 @@ pub use inventory::{
     PciDevice,
 };
 pub use kernel_arguments::KernelArguments;
+pub(crate) use keys::key_findings;
 pub use keys::{KEYS, Key, KeyProblem, Support, key_problems};
 pub use machine::{
     Architecture, BootChangeCause, Machine, MachineFact, MachineHealth, MachineModel, StagedImage,
 };
 pub(crate) use management::MANAGEMENT_LIMIT;
 pub use management::{IndicatorState, Management, ManagementChange, ManagementRequest};
-pub use offered_step::{Argument, ArgumentType, NotOffered, OfferedStep, check_offered};
+pub use offered_step::{Argument, ArgumentType, OfferedStep, check_offered};
 pub use partitions::{Ephemeral, EphemeralFormat, PartitionInput, PartitionLayout};
 pub use plan::{
     ErasedDevice, Inspected, Plan, PlanKind, PlannedStep, StepReport, StepResult, StepStatus,

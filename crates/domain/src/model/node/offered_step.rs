@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::RequestedStep;
-use crate::model::Reason;
+use crate::model::{Problem, Reason};
 
 /// A step of an agent's plug-in, as it describes it.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -110,34 +110,25 @@ impl fmt::Display for OfferedStep {
     }
 }
 
-/// A step that the agent cannot do as it is asked for.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NotOffered {
-    /// `STEP_NOT_OFFERED` or `STEP_ARGUMENTS`.
-    pub reason: &'static str,
-    /// With what the agent offers.
-    pub message: String,
-}
-
 /// Whether the agent offers every step that is asked for, with the arguments given.
 ///
 /// # Errors
-/// [`NotOffered`] for the first that it does not.
+/// [`Problem`] for the first that it does not.
 pub fn check_offered<'a>(
     requested: impl IntoIterator<Item = &'a RequestedStep>,
     offered: &[OfferedStep],
-) -> Result<(), NotOffered> {
+) -> Result<(), Problem> {
     for request in requested {
         let Some(step) = offered.iter().find(|step| step.name == request.step) else {
             let steps: Vec<_> = offered.iter().map(ToString::to_string).collect();
             let steps = if steps.is_empty() { "none".to_owned() } else { steps.join(", ") };
             let message =
                 format!("the agent has no step `{}`; its plug-ins offer: {steps}", request.step);
-            return Err(NotOffered { reason: Reason::StepNotOffered.as_str(), message });
+            return Err(Problem { reason: Reason::StepNotOffered, message });
         };
         if let Some(wrong) = wrong_argument(request, step) {
             let message = format!("step `{}`: {wrong}; the agent offers: {step}", request.step);
-            return Err(NotOffered { reason: Reason::StepArguments.as_str(), message });
+            return Err(Problem { reason: Reason::StepArguments, message });
         }
     }
     Ok(())
@@ -223,7 +214,7 @@ mod tests {
         ];
         for (request, reason, said) in cases {
             let refused = check_offered([&request], &offered()).unwrap_err();
-            assert_eq!(refused.reason, reason);
+            assert_eq!(refused.reason.as_str(), reason);
             assert!(refused.message.contains(said), "{}", refused.message);
         }
         let refused = check_offered([&request("x", json!({}))], &offered()).unwrap_err();

@@ -21,7 +21,7 @@ pub fn check(
         choose_mode(node, node.machine.boot_mode, Some(&disk))?;
     }
     match inventory.and_then(|inventory| inventory.too_small_for(size_bytes)) {
-        Some(message) => Err(Problem { reason: Reason::ImageLargerThanDisk.as_str(), message }),
+        Some(message) => Err(Problem { reason: Reason::ImageLargerThanDisk, message }),
         None => Ok(()),
     }
 }
@@ -55,8 +55,9 @@ pub fn check_layout(
 ) -> Result<(), Problem> {
     let hints = DiskHints::parse("root_device", &spec.root_device).ok();
     let disks = inventory.into_iter().flat_map(|inventory| &inventory.disks);
-    Ok(disk
-        .check_layout(disks.filter(|it| hints.as_ref().is_some_and(|hints| hints.matches(it))))?)
+    Ok(disk.check_partition_table(
+        disks.filter(|it| hints.as_ref().is_some_and(|hints| hints.matches(it))),
+    )?)
 }
 
 /// The boot mode for a deployment. `None` leaves the machine's mode as it is.
@@ -70,7 +71,7 @@ pub fn choose_mode(
 ) -> Result<Option<BootMode>, Problem> {
     let named = BootRequest::of(&node.spec)?.mode;
     let Some(disk) = disk.filter(|_| !node.spec.is_fake()) else { return Ok(named) };
-    Ok(Some(disk.choose_mode(named, current, architecture(node, node.inventory.as_deref()))?))
+    Ok(Some(disk.boot_mode(named, current, architecture(node, node.inventory.as_deref()))?))
 }
 
 /// `properties.cpu_arch`, else the inventory's architecture, else empty.

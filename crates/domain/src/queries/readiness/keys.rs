@@ -1,6 +1,6 @@
 //! Refuses a plan that an unsupported key would change in Ironic.
 
-use crate::model::node::{BootInterface, DeploymentSpec, Node, Plan, PlanKind, Step, key_problems};
+use crate::model::node::{BootInterface, DeploymentSpec, Node, Plan, PlanKind, Step, key_findings};
 use crate::model::{Problem, Reason};
 
 pub(super) fn check(
@@ -11,14 +11,10 @@ pub(super) fn check(
     if plan.steps.iter().any(|planned| planned.step == Step::BootRamdisk) {
         node.spec.boots_ramdisk_once()?;
     }
-    let mut messages = key_problems(&node.spec).into_iter().map(|problem| problem.message);
-    let is_relevant = |message: &String| {
-        let path = message.split_once(" is not supported: ").map(|(path, _)| path);
-        path.and_then(|it| it.rsplit('.').next())
-            .is_some_and(|key| changes(key, node, plan, deployment))
-    };
-    match messages.find(is_relevant) {
-        Some(message) => Err(Problem { reason: Reason::UnsupportedKey.as_str(), message }),
+    let is_relevant = |key: &str| changes(key, node, plan, deployment);
+    let mut findings = key_findings(&node.spec).into_iter();
+    match findings.find(|it| it.unsupported.as_deref().is_some_and(is_relevant)) {
+        Some(finding) => Err(Problem::new(Reason::UnsupportedKey, finding.problem.message)),
         None => Ok(()),
     }
 }

@@ -58,7 +58,7 @@ pub fn check_agent(state: &State, node: &Node, ramdisks: Option<Ramdisks>) -> Re
     node.spec.has_external_boot_server()?;
     if let Some(remedy) = ramdisks.and_then(|ramdisks| missing_ramdisk(node, ramdisks)) {
         let message = format!("there is no deploy ramdisk for this node: {remedy}");
-        return Err(Problem { reason: Reason::NoDeployRamdisk.as_str(), message });
+        return Err(Problem { reason: Reason::NoDeployRamdisk, message });
     }
     if let Some((ramdisks, architecture)) = ramdisks.zip(node.architecture())
         && boots_served_ramdisk(node, ramdisks)
@@ -73,7 +73,7 @@ pub fn check_agent(state: &State, node: &Node, ramdisks: Option<Ramdisks>) -> Re
             "there is no deploy ramdisk for {name}: build one with `deploy/ramdisk/build --arch {name} --output RAMDISK_DIR/{name}`, and \
              restart the conductors"
         );
-        return Err(Problem { reason: Reason::NoDeployRamdisk.as_str(), message });
+        return Err(Problem { reason: Reason::NoDeployRamdisk, message });
     }
     let has_token = state.feature_level() >= FeatureLevel::RECORDS_MACHINES
         && ramdisks.is_some_and(|it| it.own_iso && boots_own_iso(node, it));
@@ -82,7 +82,7 @@ pub fn check_agent(state: &State, node: &Node, ramdisks: Option<Ramdisks>) -> Re
     }
     let message = "the node has no port, so its agent could not be identified: add one of the machine's MAC \
                    addresses with `bessemer port create`";
-    Err(Problem { reason: Reason::NodeNotIdentifiable.as_str(), message: message.to_owned() })
+    Err(Problem { reason: Reason::NodeNotIdentifiable, message: message.to_owned() })
 }
 
 /// Checks the properties that tell an agent which disks it may touch.
@@ -131,7 +131,7 @@ fn check_protected_disks(
         "deploy interface `{interface}` does not read properties.skip_block_devices: give root device hints that name one \
          unprotected disk"
     );
-    Err(Problem { reason: Reason::ProtectedDiskAtRisk.as_str(), message })
+    Err(Problem { reason: Reason::ProtectedDiskAtRisk, message })
 }
 
 /// Checks that the node's conductor can serve what a deployment boots.
@@ -148,7 +148,7 @@ pub fn check_boot_files(
     match spec.detected().deploy_interface {
         DeployInterface::Bootc if ramdisks.lacks_bootc && boots_served_ramdisk(node, ramdisks) => {
             problem(
-                Reason::NoDeployRamdisk.as_str(),
+                Reason::NoDeployRamdisk,
                 "the deploy ramdisk has no bootc tool set: build it with `deploy/ramdisk/build --bootc`, and restart the conductors",
             )
         }
@@ -161,12 +161,12 @@ pub fn check_boot_files(
                 || (boot != BootInterface::Fake && spec.boots_local_file());
             if is_served && !ramdisks.serves_files {
                 problem(
-                    Reason::NotServed.as_str(),
+                    Reason::NotServed,
                     "the conductor has to serve the boot script, ISO or config drive of this deployment: add [http] to its configuration",
                 )
             } else if builds_iso && !ramdisks.loaders {
                 problem(
-                    Reason::NoBootLoaders.as_str(),
+                    Reason::NoBootLoaders,
                     "the conductor has no boot loaders for an ISO with this kernel: set `ramdisk_dir` in its [http] to the output of a \
                      current `deploy/ramdisk/build`, or give boot_iso",
                 )
@@ -290,7 +290,7 @@ fn check_steps(node: &Node, plan: &Plan) -> Result<(), Problem> {
         let powers_off = matches!(step.kind(), StepKind::PowerOff(_) | StepKind::RunInstaller);
         if node.spec.disable_power_off && powers_off {
             return problem(
-                Reason::PowerOffDisabled.as_str(),
+                Reason::PowerOffDisabled,
                 format!("{step} powers the machine off, which disable_power_off forbids"),
             );
         }
@@ -299,7 +299,7 @@ fn check_steps(node: &Node, plan: &Plan) -> Result<(), Problem> {
         {
             let message =
                 format!("{step} destroys the keys of the node's system; run it in a cleaning");
-            return problem(Reason::StepsRefused.as_str(), message);
+            return problem(Reason::StepsRefused, message);
         }
         if matches!(step, Step::CreateRaid | Step::CreateVolumes | Step::DeleteVolumes) {
             check_raid(node, *step != Step::DeleteVolumes)?;
@@ -313,7 +313,7 @@ fn check_steps(node: &Node, plan: &Plan) -> Result<(), Problem> {
 /// # Errors
 /// The first [`Problem`].
 pub fn check_raid(node: &Node, creates: bool) -> Result<(), Problem> {
-    let unsupported = |message| Problem { reason: Reason::RaidUnsupported.as_str(), message };
+    let unsupported = |message| Problem { reason: Reason::RaidUnsupported, message };
     let uses_controller = node.uses_raid_controller();
     if uses_controller && !node.spec.hardware_type().is_some_and(HardwareType::is_redfish) {
         return Err(unsupported("controller RAID needs hardware type redfish; for software RAID, set `controller` to `software`".to_owned()));

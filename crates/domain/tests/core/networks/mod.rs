@@ -19,7 +19,7 @@ use bessemer_domain::{CommandBody, Event, Outcome};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use crate::facts::observe;
+use crate::node_record::observe;
 use crate::standby::{deploy, keep_after};
 use crate::world::{World, deployment};
 

@@ -36,7 +36,7 @@ impl Api {
         bessemer_domain::machine::rules::network::check_deployment(state, node, spec)?;
         match readiness::check_request(state, node, spec, ramdisks) {
             // The conductor first asks the BMC for a system UUID.
-            Err(problem) if problem.reason == Reason::NodeNotIdentifiable.as_str() => Ok(()),
+            Err(problem) if problem.reason == Reason::NodeNotIdentifiable => Ok(()),
             checked => checked,
         }
     }
@@ -97,13 +97,13 @@ fn check_boot_report(
         return Ok(());
     };
     let message = format!("the system cannot report in: {cause}; omit --wait-for-boot");
-    Err(Problem { reason: reason.as_str(), message })
+    Err(Problem::new(reason, message))
 }
 
-pub(crate) fn refusal(node: &Node, Problem { reason, message }: &Problem) -> Invalid {
+pub(crate) fn refusal(node: &Node, Problem { reason, message, .. }: &Problem) -> Invalid {
     Invalid::new(
         "node",
         &node.label(),
-        format!("would fail with {reason}: {}", redact::text(message)),
+        format!("would fail with {}: {}", reason.as_str(), redact::text(message)),
     )
 }

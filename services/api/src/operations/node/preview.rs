@@ -45,7 +45,7 @@ impl Api {
         for plan in &preview.plans {
             match readiness::check_order(&state, &preview.node, plan, self.ramdisks(&state, node)) {
                 // The conductor first asks the BMC for a system UUID.
-                Err(problem) if problem.reason == Reason::NodeNotIdentifiable.as_str() => {}
+                Err(problem) if problem.reason == Reason::NodeNotIdentifiable => {}
                 checked => checked.map_err(|problem| refusal(node, &problem))?,
             }
         }
@@ -72,7 +72,7 @@ impl Api {
         match tokio::time::timeout(BMC_TIMEOUT, read).await {
             Ok(Ok(seen)) if differs(recorded, &seen) => {
                 let message = describe_change(state, node, "BMC", recorded, &seen);
-                Err(refusal(node, &Problem { reason: Reason::MachineChanged.as_str(), message }))
+                Err(refusal(node, &Problem::new(Reason::MachineChanged, message)))
             }
             Ok(Ok(_)) => Ok(None),
             Ok(Err(_)) | Err(_) => {

@@ -49,7 +49,7 @@ impl Neutron {
     async fn check_vif(&self, call: &Call<'_>, port: &Port) -> Result<Network, NetworkError> {
         let refusal = |finding: &str| {
             let message = format!("VIF {} {finding}; use another Neutron port", port.id);
-            NetworkError::Invalid(Problem { reason: Reason::NetworkOfAnother.as_str(), message })
+            NetworkError::Invalid(Problem::new(Reason::NetworkOfAnother, message))
         };
         if !port.host().is_empty() && port.host() != call.node.id.to_string() {
             return Err(refusal("is bound to another host"));
@@ -80,10 +80,7 @@ impl Neutron {
             (None, _) => "no network",
         };
         let message = format!("Neutron has {finding} `{name}`; give the network's UUID");
-        Err(NetworkError::Invalid(Problem {
-            reason: Reason::NetworkNotConfigured.as_str(),
-            message,
-        }))
+        Err(NetworkError::Invalid(Problem::new(Reason::NetworkNotConfigured, message)))
     }
 
     /// The ports that a conductor has created for this address, on any network.
@@ -265,7 +262,7 @@ fn service_port_name(call: &Call<'_>) -> String {
 
 fn missing(id: &str) -> NetworkError {
     let message = format!("Neutron has no port {id}");
-    NetworkError::Invalid(Problem { reason: Reason::NetworkNotConfigured.as_str(), message })
+    NetworkError::Invalid(Problem::new(Reason::NetworkNotConfigured, message))
 }
 
 fn unbound() -> Value {

@@ -36,7 +36,7 @@ pub(crate) fn check_cables(
                 quoted(&heard.port_id),
                 address = port.address,
             );
-            return Err(Problem { reason: Reason::CableMoved.as_str(), message });
+            return Err(Problem { reason: Reason::CableMoved, message });
         }
     }
     Ok(())

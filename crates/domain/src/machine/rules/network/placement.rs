@@ -229,7 +229,7 @@ fn check_exclusive(state: &State, node: &Node) -> Result<(), Problem> {
         let other =
             if is_visible { format!("node {}", other.label()) } else { "another node".into() };
         let message = format!("port {} names {link}, and {other} {finding}", port.spec.address);
-        return Err(Problem { reason: Reason::SwitchPortShared.as_str(), message });
+        return Err(Problem { reason: Reason::SwitchPortShared, message });
     }
     Ok(())
 }

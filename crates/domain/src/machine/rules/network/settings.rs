@@ -57,5 +57,5 @@ fn missing_setting(key: &str) -> Problem {
 }
 
 pub(crate) fn not_configured(message: String) -> Problem {
-    Problem { reason: Reason::NetworkNotConfigured.as_str(), message }
+    Problem { reason: Reason::NetworkNotConfigured, message }
 }

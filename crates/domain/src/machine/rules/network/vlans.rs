@@ -124,7 +124,7 @@ pub(super) fn check_vacant(
             let message = format!(
                 "the {network} network has VLAN {vlan}, on which a tenant's system runs; give it another"
             );
-            Err(Problem { reason: Reason::NetworkOfAnother.as_str(), message })
+            Err(Problem { reason: Reason::NetworkOfAnother, message })
         }
     }
 }
@@ -188,7 +188,7 @@ pub(crate) fn check_tenant_port(
             continue;
         };
         let message = format!("port {address} has VLAN {vlan}, {finding}");
-        return Err(Problem { reason: Reason::NetworkOfAnother.as_str(), message });
+        return Err(Problem { reason: Reason::NetworkOfAnother, message });
     }
     Ok(())
 }
