@@ -134,14 +134,13 @@ pub(super) fn render(
         format!("dhcp-leasefile={}", place.var().join("dnsmasq/leases").display()),
         format!("enable-tftp\ntftp-root={IPXE_DIR}\ndhcp-userclass=set:ipxe,iPXE"),
     ];
-    if let Some(range) = settings::address_range(site.value(settings::BOOT_RANGE)) {
+    if let Some(range) = settings::address_range(site.value(settings::BOOT_RANGE.name)) {
         lines.push(format!("dhcp-range={},12h", part(range, index, count)?));
-        let router =
-            site.get::<String>(settings::BOOT_ROUTER).map(|it| format!("{NO_ROUTER},{it}"));
+        let router = site.setting(settings::BOOT_ROUTER).map(|it| format!("{NO_ROUTER},{it}"));
         let has_own_router = own.iter().any(|line| line.starts_with(NO_ROUTER));
         lines.extend(router.or_else(|| (!has_own_router).then(|| NO_ROUTER.to_owned())));
         lines.extend(
-            site.get::<String>(settings::BOOT_DNS)
+            site.setting(settings::BOOT_DNS)
                 .map(|it| format!("dhcp-option=option:dns-server,{it}")),
         );
         for (number, _, file) in PXE_CLIENTS {
@@ -196,7 +195,7 @@ mod tests {
     #[test]
     fn the_lines_of_an_operator_are_kept() {
         let mut site = Site::default();
-        site.set([(settings::BOOT_RANGE.into(), Some("10.0.7.100,10.0.7.200".into()))].into());
+        site.set([(settings::BOOT_RANGE.name.into(), Some("10.0.7.100,10.0.7.200".into()))].into());
         let render = |old: &str| {
             render(&Place { dir: None }, &site, [10, 0, 7, 5].into(), (0, 1), old).unwrap()
         };

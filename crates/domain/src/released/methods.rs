@@ -12,11 +12,14 @@ use crate::model::ids::{ConductorId, Incarnation};
 use crate::model::network::{Backend, Network};
 use crate::model::node::Node;
 use crate::model::rollout::{Rollout, Stage};
+use crate::model::site::Site;
+use crate::model::site::settings::OFF;
 use crate::process::lease::Leases;
 use crate::queries::effects::WaitingOn;
 use crate::queries::preview::{self, Preview};
 use crate::queries::rollout;
 use crate::queries::share::{self, Follower};
+use std::str::FromStr;
 use std::time::{Duration, Instant};
 
 impl State {
@@ -119,5 +122,17 @@ impl Leases {
         now: Instant,
     ) -> Vec<(ConductorId, Incarnation)> {
         self.expired(leads, state, lease, now)
+    }
+}
+
+impl Site {
+    /// See [`Self::setting`].
+    pub fn get<T: FromStr>(&self, key: &str) -> Option<T> {
+        Some(self.value(key)).filter(|value| *value != OFF)?.parse().ok()
+    }
+
+    /// See [`Self::configuration`].
+    pub fn effective<'a>(&'a self, key: &str, written: Option<&'a str>) -> &'a str {
+        self.commanded(key).or(written).unwrap_or_else(|| self.value(key))
     }
 }

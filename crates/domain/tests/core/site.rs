@@ -51,7 +51,8 @@ fn join(world: &mut World, number: u8, token: &str) -> Outcome {
 }
 
 fn report_priority(world: &mut World, member: u64, value: Option<&str>) -> Option<u32> {
-    let values = value.map(|it| (ERASE_PRIORITY.to_owned(), it.to_owned())).into_iter().collect();
+    let values =
+        value.map(|it| (ERASE_PRIORITY.name.to_owned(), it.to_owned())).into_iter().collect();
     change(world, SiteCommand::ReportSettings { member, values, members: [1, 2].into() }).unwrap();
     world.state.cleaning_policy().erase_devices_priority
 }
@@ -59,7 +60,7 @@ fn report_priority(world: &mut World, member: u64, value: Option<&str>) -> Optio
 fn set_priority(world: &mut World, value: Option<&str>) {
     change(
         world,
-        SiteCommand::Set { values: [(ERASE_PRIORITY.into(), value.map(Into::into))].into() },
+        SiteCommand::Set { values: [(ERASE_PRIORITY.name.into(), value.map(Into::into))].into() },
     )
     .unwrap();
 }

@@ -24,7 +24,7 @@ pub(crate) async fn run(api: Arc<Api>) {
     let mut looks = interval(LOOK_EVERY);
     loop {
         looks.tick().await;
-        let Some(days) = api.setting::<u64>(settings::EVENT_RETENTION) else { continue };
+        let Some(days) = api.setting(settings::EVENT_RETENTION) else { continue };
         // A member that was down must not act on a setting that has been reset since.
         if api.ledger.catch_up().await.is_err()
             || api.setting(settings::EVENT_RETENTION) != Some(days)

@@ -20,7 +20,7 @@ const FOLLOWER_DELAY: Duration = Duration::from_secs(2);
 
 /// One member's file must not make the others delete events, enroll machines or send traces.
 const LOCAL_KEYS: [&str; 3] =
-    [settings::EVENT_RETENTION, settings::DISCOVERY_DRIVER, settings::OTLP_ENDPOINT];
+    [settings::EVENT_RETENTION.name, settings::DISCOVERY_DRIVER.name, settings::OTLP_ENDPOINT.name];
 
 pub(crate) async fn follow(api: Arc<Api>) {
     let mut applied = api.ledger.applied();
@@ -28,7 +28,7 @@ pub(crate) async fn follow(api: Arc<Api>) {
         let site = api.site();
         let cluster_id = api.ledger.look(State::cluster_id);
         api.refresh_access();
-        telemetry::follow_site(site.commanded(settings::OTLP_ENDPOINT));
+        telemetry::follow_site(site.commanded(settings::OTLP_ENDPOINT.name));
         while api.ledger.look(|it| Arc::ptr_eq(it.site(), &site) && it.cluster_id() == cluster_id) {
             sleep(FOLLOW_INTERVAL).await;
             if applied.changed().await.is_err() {

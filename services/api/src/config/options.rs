@@ -71,8 +71,8 @@ impl Options {
         let mut values = config.site_settings();
         values.retain(|key, value| self.stated.contains(key) || defaults.get(key) != Some(value));
         for (key, value) in [
-            (settings::HEARTBEAT, self.raft.heartbeat_milliseconds),
-            (settings::ELECTION_TIMEOUT, self.raft.election_timeout_milliseconds),
+            (settings::HEARTBEAT.name, self.raft.heartbeat_milliseconds),
+            (settings::ELECTION_TIMEOUT.name, self.raft.election_timeout_milliseconds),
         ] {
             if let Some(value) = value {
                 values.insert(key, settings::definition(key)?.parse(&value.to_string())?);
@@ -90,16 +90,19 @@ impl Config {
         let interfaces: Vec<_> =
             self.enabled_deploy_interfaces.iter().map(|it| it.as_str()).collect();
         let values = [
-            (settings::ERASE_DEVICES, Some(self.erase_devices.to_string())),
-            (settings::ERASE_PRIORITY, number(self.deploy.erase_devices_priority)),
-            (settings::METADATA_PRIORITY, number(self.deploy.erase_devices_metadata_priority)),
-            (settings::DEPLOY_INTERFACES, Some(interfaces.join(","))),
-            (settings::DOWNLOAD_SOURCE, Some(self.agent.image_download_source.as_str().to_owned())),
-            (settings::DISCOVERY_DRIVER, self.discovery_driver.clone()),
-            (settings::EVENT_RETENTION, number(self.event_retention_days.map(u32::from))),
-            (settings::CONDUCTOR_LEASE, number(Some(self.conductor_lease_milliseconds))),
+            (settings::ERASE_DEVICES.name, Some(self.erase_devices.to_string())),
+            (settings::ERASE_PRIORITY.name, number(self.deploy.erase_devices_priority)),
+            (settings::METADATA_PRIORITY.name, number(self.deploy.erase_devices_metadata_priority)),
+            (settings::DEPLOY_INTERFACES.name, Some(interfaces.join(","))),
             (
-                settings::OTLP_ENDPOINT,
+                settings::DOWNLOAD_SOURCE.name,
+                Some(self.agent.image_download_source.as_str().to_owned()),
+            ),
+            (settings::DISCOVERY_DRIVER.name, self.discovery_driver.clone()),
+            (settings::EVENT_RETENTION.name, number(self.event_retention_days.map(u32::from))),
+            (settings::CONDUCTOR_LEASE.name, number(Some(self.conductor_lease_milliseconds))),
+            (
+                settings::OTLP_ENDPOINT.name,
                 self.telemetry.otlp_endpoint.as_deref().map(settings::without_login),
             ),
         ];
@@ -126,8 +129,7 @@ pub(crate) struct Timing {
 
 impl Timing {
     pub(crate) fn of(site: &Site, file: &BTreeMap<String, String>) -> Self {
-        let value =
-            |key| site.effective(key, file.get(key).map(String::as_str)).parse().unwrap_or(0);
+        let value = |key| site.configuration(file).get(key).unwrap_or(0);
         Self { heartbeat: value(settings::HEARTBEAT), election: value(settings::ELECTION_TIMEOUT) }
     }
 
@@ -137,10 +139,10 @@ impl Timing {
         }
         let reason = format!(
             "must be at least {HEARTBEATS_PER_ELECTION_MIN} times {}, which is {}",
-            settings::HEARTBEAT,
+            settings::HEARTBEAT.name,
             self.heartbeat
         );
-        Err(Invalid::new(settings::ELECTION_TIMEOUT, &self.election.to_string(), reason))
+        Err(Invalid::new(settings::ELECTION_TIMEOUT.name, &self.election.to_string(), reason))
     }
 
     pub(crate) fn apply(&self, config: &mut bessemer_ledger::Config) {
@@ -169,7 +171,7 @@ mod tests {
         assert_eq!(config.election_timeout, defaults.election_timeout);
 
         let mut of_file = Config::new(1, "", Vec::new()).site_settings();
-        of_file.remove(settings::DEPLOY_INTERFACES);
+        of_file.remove(settings::DEPLOY_INTERFACES.name);
         for (key, value) in of_file {
             assert_eq!(Site::default().value(key), value, "{key}");
         }

@@ -390,8 +390,8 @@ impl Api {
     fn fill_in(&self, spec: &mut v1::NodeSpec) {
         spec.erase_devices = spec.erase_devices.or_else(|| self.setting(settings::ERASE_DEVICES));
         if spec.deploy_interface.is_empty() {
-            spec.deploy_interface =
-                self.setting(settings::DEFAULT_DEPLOY_INTERFACE).unwrap_or_default();
+            let default = self.setting(settings::DEFAULT_DEPLOY_INTERFACE);
+            spec.deploy_interface = default.map(|it| it.to_string()).unwrap_or_default();
         }
     }
 

@@ -73,8 +73,9 @@ impl Directory {
 
     /// The kernel parameters for a node's own ramdisk, which is usually ironic-python-agent.
     pub(crate) async fn agent_parameters(&self, node: NodeId) -> Result<String, Unavailable> {
-        let of_site =
-            self.replica.look(|state| state.site().value(settings::AGENT_PARAMETERS).to_owned());
+        let of_site = self
+            .replica
+            .look(|state| state.site().value(settings::AGENT_PARAMETERS.name).to_owned());
         if self.is_whole.load(Ordering::Relaxed) {
             return Ok(of_site);
         }

@@ -43,7 +43,7 @@ impl SwitchService {
         link: &Link,
         params: Value,
     ) -> Result<(), NetworkError> {
-        let limit = call.cluster.replica.look(|state| state.site().get(CALLS_PER_SWITCH));
+        let limit = call.cluster.replica.look(|state| state.site().setting(CALLS_PER_SWITCH));
         let switch = (link.switch_id.as_str(), limit.unwrap_or(1));
         let request = self.request(call, method, params)?;
         let response = self.in_flight.change(SERVICE, call, Some(switch), request).await?;

@@ -27,7 +27,7 @@ impl Local {
         // Two destinations would each get a part of the events.
         let others_use_file =
             state.publishers().any(|(it, target)| it.id != *own && target == PublishTarget::File);
-        let config = match (state.site().commanded(settings::NATS_URL), &self.nats) {
+        let config = match (state.site().commanded(settings::NATS_URL.name), &self.nats) {
             (Some(settings::OFF), _) => return None,
             (None, Some(config)) => return Some((PublishTarget::File, config.clone())),
             (None, None) if others_use_file => return None,
@@ -66,8 +66,8 @@ impl Local {
         let mut config = candidates
             .find(|config| settings::without_login(&config.url) == url)
             .unwrap_or_else(|| NatsConfig::new(url.to_owned()));
-        let replicas = state.site().commanded(settings::NATS_REPLICAS);
-        config.replicas = replicas.and_then(|it| it.parse().ok()).unwrap_or(config.replicas);
+        config.replicas =
+            state.site().override_of(settings::NATS_REPLICAS).unwrap_or(config.replicas);
         config
     }
 }

@@ -47,7 +47,7 @@ impl SiteFollower {
             let mut rules = SiteRules::default();
             rules.refused_certificates = site.refused_certificates();
             self.guard.follow(rules);
-            telemetry::follow_site(site.commanded(settings::OTLP_ENDPOINT));
+            telemetry::follow_site(site.commanded(settings::OTLP_ENDPOINT.name));
             while self.replica.look(|state| Arc::ptr_eq(state.site(), &site)) {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }

@@ -32,7 +32,7 @@ const NOTED_PEERS_MAX: usize = 3;
 const NOTED_CHARACTERS_MAX: usize = 160;
 
 pub(super) fn is_enabled(context: &Context) -> bool {
-    context.cluster.replica.look(|state| state.site().get(settings::IMAGE_RELAY) == Some(true))
+    context.cluster.replica.look(|state| state.site().setting(settings::IMAGE_RELAY) == Some(true))
 }
 
 /// The relay of one write.

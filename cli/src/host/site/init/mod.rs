@@ -181,13 +181,13 @@ impl Init {
     fn settings(&self) -> Result<BTreeMap<String, String>, Failure> {
         let mut values = BTreeMap::new();
         for (option, key, value) in [
-            ("--network-boot", settings::BOOT_RANGE, &self.network_boot),
-            ("--router", settings::BOOT_ROUTER, &self.router),
-            ("--dns", settings::BOOT_DNS, &self.dns),
-            ("--nats", settings::NATS_URL, &self.nats),
+            ("--network-boot", settings::BOOT_RANGE.name, &self.network_boot),
+            ("--router", settings::BOOT_ROUTER.name, &self.router),
+            ("--dns", settings::BOOT_DNS.name, &self.dns),
+            ("--nats", settings::NATS_URL.name, &self.nats),
         ] {
             let Some(value) = value else { continue };
-            let is_nats = key == settings::NATS_URL;
+            let is_nats = key == settings::NATS_URL.name;
             let public = if is_nats { settings::without_login(value) } else { value.clone() };
             let parsed = settings::definition(key)
                 .and_then(|it| it.parse(&public))
@@ -196,7 +196,7 @@ impl Init {
         }
         let site = site_with(&values);
         site.check_network_boot().map_err(|invalid| Failure::refused(invalid.to_string()))?;
-        if let Some(range) = site.get::<String>(settings::BOOT_RANGE) {
+        if let Some(range) = site.setting(settings::BOOT_RANGE) {
             dnsmasq::check(self.address, &range)?;
         }
         if self.nats.as_deref() == Some("hosts") && !Path::new(super::nats::PROGRAM).exists() {
@@ -311,7 +311,7 @@ impl Init {
             return Ok(());
         }
         let site = site_with(&settings);
-        if site.value(settings::BOOT_RANGE) != settings::OFF
+        if site.setting(settings::BOOT_RANGE).is_some()
             && own.others.is_empty()
             && !place.file(dnsmasq::FILE).exists()
             && let Some(text) = dnsmasq::render(place, &site, own.address, (0, 1), "")

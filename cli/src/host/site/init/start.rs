@@ -88,7 +88,7 @@ async fn until_services_run(
         .await?;
     let site: Site = from_json(&String::from_utf8_lossy(&view.site), "the site")?;
     if let Some(Err(failure)) =
-        site.get::<String>(settings::BOOT_RANGE).map(|it| dnsmasq::check(own.address, &it))
+        site.setting(settings::BOOT_RANGE).map(|it| dnsmasq::check(own.address, &it))
     {
         eprintln!("warning: this host does not serve network boot: {}", failure.message());
     }
@@ -96,7 +96,7 @@ async fn until_services_run(
     for (service, name) in
         [(Service::Nats, manager::NATS), (Service::NetworkBoot, manager::NETWORK_BOOT)]
     {
-        let is_on = service != Service::Nats || site.value(settings::NATS_URL) == "hosts";
+        let is_on = service != Service::Nats || site.value(settings::NATS_URL.name) == "hosts";
         while is_on && site.servers(service).any(|(id, _)| id == own.id) {
             let status = client.get_host_status(v1::GetHostStatusRequest::default()).await;
             let status = status.map_err(|_| stopped(systemd::MANAGER))?.into_inner();

@@ -48,7 +48,7 @@ async fn back_up_if_due(manager: &Manager, view: &View, has_grown: bool) -> Resu
     // A file from the future must not stop backups.
     let newest = files.filter_map(|it| it.modified().ok().filter(|at| at.elapsed().is_ok())).max();
     manager.status.send_modify(|status| status.last_backup_at = newest.map(Into::into));
-    let interval = Duration::from_mins(view.site.get(settings::BACKUP_INTERVAL).unwrap_or(0));
+    let interval = Duration::from_mins(view.site.setting(settings::BACKUP_INTERVAL).unwrap_or(0));
     if interval.is_zero()
         || newest.is_some_and(|at| at.elapsed().is_ok_and(|age| age < interval && !has_grown))
     {
@@ -62,7 +62,7 @@ async fn back_up_if_due(manager: &Manager, view: &View, has_grown: bool) -> Resu
         .and_then(|it| it.set_modified(std::time::SystemTime::now()))
         .map_err(cannot("touch", &file))?;
     tracing::info!(file = %file.display(), "backup written");
-    let keep: usize = view.site.get(settings::BACKUP_KEEP).unwrap_or(1);
+    let keep: usize = view.site.setting(settings::BACKUP_KEEP).unwrap_or(1);
     for old in earlier.iter().rev().skip(keep.saturating_sub(1)).filter(|old| **old != file) {
         fs::remove_file(old).map_err(cannot("remove", old))?;
     }

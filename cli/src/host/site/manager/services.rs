@@ -30,13 +30,12 @@ pub(super) fn can_run_nats(place: &Place, site: &Site, id: u64, is_upgraded: boo
         || !is_upgraded && !place.conductor_config().is_ok_and(|it| it.0.nats.is_some());
     Path::new(nats::PROGRAM).exists()
         && site
-            .commanded(settings::NATS_URL)
+            .commanded(settings::NATS_URL.name)
             .map_or_else(by_default, |url| url == "hosts" || has_slot)
 }
 
 pub(super) fn can_run_network_boot(site: &Site, own: &Membership) -> bool {
-    site.get::<String>(settings::BOOT_RANGE)
-        .is_some_and(|it| dnsmasq::check(own.address, &it).is_ok())
+    site.setting(settings::BOOT_RANGE).is_some_and(|it| dnsmasq::check(own.address, &it).is_ok())
 }
 
 impl Services {
@@ -75,7 +74,7 @@ impl Services {
     }
 
     fn run_nats(&mut self, place: &Place, view: &View) -> Result<bool, Failure> {
-        if view.site.value(settings::NATS_URL) != "hosts" {
+        if view.site.value(settings::NATS_URL.name) != "hosts" {
             return self.nats.stop().map(|()| false);
         }
         if view.site.slots.contains_key(&Service::Nats) {
@@ -95,7 +94,7 @@ impl Services {
 
     fn run_dnsmasq(&mut self, place: &Place, view: Option<&View>) -> Result<bool, Failure> {
         let present = place.read(dnsmasq::FILE)?;
-        let is_set = view.is_some_and(|it| it.site.commanded(settings::BOOT_RANGE).is_some());
+        let is_set = view.is_some_and(|it| it.site.commanded(settings::BOOT_RANGE.name).is_some());
         if !is_set && present.as_deref().is_some_and(dnsmasq::is_unmanaged) {
             // A file of version 0.1.0 applies as it is, unless the operator has disabled its unit.
             if self.dnsmasq.is_disabled() {
@@ -107,7 +106,7 @@ impl Services {
             let slot = servers
                 .iter()
                 .position(|id| *id == own.id)
-                .filter(|_| site.value(settings::BOOT_RANGE) != settings::OFF);
+                .filter(|_| site.setting(settings::BOOT_RANGE).is_some());
             let existing = present.as_deref().unwrap_or_default();
             let Some(text) = slot.and_then(|slot| {
                 dnsmasq::render(place, site, own.address, (slot, servers.len()), existing)

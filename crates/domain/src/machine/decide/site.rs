@@ -29,8 +29,8 @@ fn policy_events(state: &State, site: &Site, commanded: &[&str]) -> Vec<Event> {
         |key| commanded.contains(&key) || site.settings.get(key) != state.site.settings.get(key);
     let mut policy = state.cleaning;
     for (key, priority) in [
-        (ERASE_PRIORITY, &mut policy.erase_devices_priority),
-        (METADATA_PRIORITY, &mut policy.erase_devices_metadata_priority),
+        (ERASE_PRIORITY.name, &mut policy.erase_devices_priority),
+        (METADATA_PRIORITY.name, &mut policy.erase_devices_metadata_priority),
     ] {
         if is_changed(key) {
             *priority = site.settings.get(key).and_then(|it| it.value.parse().ok());
@@ -38,8 +38,8 @@ fn policy_events(state: &State, site: &Site, commanded: &[&str]) -> Vec<Event> {
     }
     let mut events =
         Vec::from_iter((policy != state.cleaning).then_some(Event::CleaningConfigured { policy }));
-    let enabled = site.value(AUTOMATED_CLEAN) != "false";
-    if is_changed(AUTOMATED_CLEAN) && enabled != state.automated_clean() {
+    let enabled = site.setting(AUTOMATED_CLEAN) != Some(false);
+    if is_changed(AUTOMATED_CLEAN.name) && enabled != state.automated_clean() {
         events.push(Event::AutomatedCleanSet { enabled });
     }
     events

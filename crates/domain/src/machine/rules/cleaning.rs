@@ -108,13 +108,17 @@ impl State {
     fn runbook_setting(&self, spec: &NodeSpec) -> Option<(&'static str, String)> {
         let of_node = spec.driver_info.get("cleaning_runbook").and_then(text_of);
         let mut pairs =
-            self.site.value(RUNBOOK_BY_CLASS).split(',').filter_map(|it| it.rsplit_once(':'));
+            self.site.value(RUNBOOK_BY_CLASS.name).split(',').filter_map(|it| it.rsplit_once(':'));
         let of_class = pairs.find(|it| it.0 == spec.resource_class).map(|it| it.1.to_owned());
-        [(NODE_RUNBOOK, of_node), (RUNBOOK_BY_CLASS, of_class), (RUNBOOK, self.site.get(RUNBOOK))]
-            .into_iter()
-            .find_map(|(key, name)| Some((key, name?)))
-            // Only an admin can exempt nodes: a node's owner can set its key.
-            .filter(|(key, name)| *key != RUNBOOK_BY_CLASS || name != OFF)
+        [
+            (NODE_RUNBOOK, of_node),
+            (RUNBOOK_BY_CLASS.name, of_class),
+            (RUNBOOK.name, self.site.setting(RUNBOOK)),
+        ]
+        .into_iter()
+        .find_map(|(key, name)| Some((key, name?)))
+        // Only an admin can exempt nodes: a node's owner can set its key.
+        .filter(|(key, name)| *key != RUNBOOK_BY_CLASS.name || name != OFF)
     }
 
     fn runbook_steps(&self, node: &Node) -> Result<Vec<Step>, Invalid> {
@@ -135,7 +139,7 @@ impl State {
         });
         let runbook =
             runbook.ok_or_else(|| Invalid::new(key, &name, "is not an existing runbook"))?;
-        if self.site.get(RUNBOOK_TRAITS) == Some(true) && !runbook.suits(&node.spec.traits) {
+        if self.site.setting(RUNBOOK_TRAITS) == Some(true) && !runbook.suits(&node.spec.traits) {
             let wanted = runbook.traits.first().unwrap_or(&runbook.name);
             let reason = format!(
                 "needs the trait {wanted}; add it to the node, or set {RUNBOOK_TRAITS}=false"

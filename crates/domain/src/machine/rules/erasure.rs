@@ -16,7 +16,7 @@ impl State {
     /// [`Invalid`] naming the property.
     pub fn erase_policy(&self, node: &Node) -> Result<ErasePolicy, Invalid> {
         let mut policy = ErasePolicy::of(&node.spec)?;
-        policy.minimum_level = policy.minimum_level.max(self.site.get(MINIMUM_LEVEL));
+        policy.minimum_level = policy.minimum_level.max(self.site.setting(MINIMUM_LEVEL));
         Ok(policy)
     }
 

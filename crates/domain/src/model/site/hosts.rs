@@ -216,7 +216,7 @@ impl Site {
     #[must_use]
     pub fn image_caches(&self, configured: &[String]) -> Vec<String> {
         let listed: Option<Vec<_>> = self
-            .commanded(super::settings::IMAGE_CACHES)
+            .commanded(super::settings::IMAGE_CACHES.name)
             .map(|urls| urls.split_terminator(',').map(str::to_owned).collect());
         self.urls(ports::IMAGE_CACHE, listed.as_deref().unwrap_or(configured))
     }

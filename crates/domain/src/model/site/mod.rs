@@ -2,6 +2,7 @@
 
 mod change;
 mod command;
+mod configuration;
 mod hosts;
 mod images;
 mod network_settings;
@@ -15,6 +16,7 @@ use serde::{Deserialize, Serialize};
 pub use self::change::SiteChange;
 pub use self::command::SiteCommand;
 
+pub use self::configuration::Configuration;
 pub use self::hosts::{
     Credential, Host, HostState, JoinToken, Phase, Rotation, SLOTS, Service, ports,
 };

@@ -9,7 +9,11 @@ use serde::{Deserialize, Serialize};
 use super::Site;
 use super::network_settings::NetworkKind;
 use crate::model::Invalid;
+use crate::model::erasure::Level;
+use crate::model::network::{Network, Switchport};
 use crate::model::node::{DeployInterface, HardwareType, ImageDownloadSource, KernelArguments};
+use std::fmt;
+use std::marker::PhantomData;
 
 /// A recorded setting.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,12 +73,59 @@ enum Kind {
     Addresses,
 }
 
+/// The key of a setting whose values have the type `T`.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Key<T> {
+    /// The key in commands, files and the log.
+    pub name: &'static str,
+    value: PhantomData<fn() -> T>,
+}
+
+impl<T> Clone for Key<T> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+impl<T> Copy for Key<T> {}
+
+impl<T> fmt::Display for Key<T> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(self.name)
+    }
+}
+
+impl<T: FromStr> Key<T> {
+    const fn new(name: &'static str) -> Self {
+        Self { name, value: PhantomData }
+    }
+
+    /// `None` if the setting is off.
+    pub(super) fn parse(self, text: &str) -> Option<T> {
+        Some(text).filter(|text| *text != OFF)?.parse().ok()
+    }
+}
+
 /// The value that disables an optional feature.
 pub const OFF: &str = "off";
 
 macro_rules! settings {
-    ($(#[doc = $doc:literal] $name:ident: $key:literal = $default:expr, $kind:expr;)+) => {
-        $(#[doc = $doc] pub const $name: &str = $key;)+
+    ($(#[doc = $doc:literal] $name:ident<$type:ty>: $key:literal = $default:expr, $kind:expr;)+) => {
+        $(#[doc = $doc] pub const $name: Key<$type> = Key::new($key);)+
+
+        #[test]
+        fn defaults_and_limits_have_the_type_of_their_key() {
+            $(
+                let mut values = vec![$default.to_owned()];
+                if let Kind::Number(min, max) = $kind {
+                    values.extend([min.to_string(), max.to_string()]);
+                }
+                for value in values.iter().filter(|value| *value != OFF) {
+                    assert!($name.parse(value).is_some(), "{} = {value}", $key);
+                }
+            )+
+        }
 
         /// All settings.
         pub const ALL: &[Definition] = &[$(Definition {
@@ -88,97 +139,110 @@ macro_rules! settings {
 
 settings! {
     /// Whether nodes without a setting of their own are cleaned.
-    AUTOMATED_CLEAN: "automated_clean" = "true", Kind::Boolean;
+    AUTOMATED_CLEAN<bool>: "automated_clean" = "true", Kind::Boolean;
     /// The default for new nodes: whether cleaning erases all data.
-    ERASE_DEVICES: "erase_devices" = "false", Kind::Boolean;
+    ERASE_DEVICES<bool>: "erase_devices" = "false", Kind::Boolean;
     /// Above 0, cleaning erases all data on all nodes, with this priority.
-    ERASE_PRIORITY: "deploy.erase_devices_priority" = "0", Kind::Number(0, u32::MAX);
+    ERASE_PRIORITY<u32>: "deploy.erase_devices_priority" = "0", Kind::Number(0, u32::MAX);
     /// The priority with which cleaning erases metadata; 0 disables that.
-    METADATA_PRIORITY: "deploy.erase_devices_metadata_priority" = "99", Kind::Number(0, u32::MAX);
+    METADATA_PRIORITY<u32>: "deploy.erase_devices_metadata_priority" = "99", Kind::Number(0, u32::MAX);
     /// With `clear` or `purge`, cleaning erases all data, and fails below that level.
-    MINIMUM_LEVEL: "cleaning.minimum_level" = OFF, Kind::EraseLevel;
+    MINIMUM_LEVEL<Level>: "cleaning.minimum_level" = OFF, Kind::EraseLevel;
     /// The runbook that automated cleaning runs in addition to the erase steps.
-    RUNBOOK: "cleaning.runbook" = OFF, Kind::Runbook;
+    RUNBOOK<String>: "cleaning.runbook" = OFF, Kind::Runbook;
     /// The runbooks for some resource classes, as CLASS:RUNBOOK,CLASS:RUNBOOK.
-    RUNBOOK_BY_CLASS: "cleaning.runbook_by_resource_class" = OFF, Kind::Runbooks;
+    RUNBOOK_BY_CLASS<String>: "cleaning.runbook_by_resource_class" = OFF, Kind::Runbooks;
     /// Whether a node needs one of the runbook's traits to be cleaned with it.
-    RUNBOOK_TRAITS: "cleaning.runbook_validate_traits" = "true", Kind::Boolean;
+    RUNBOOK_TRAITS<bool>: "cleaning.runbook_validate_traits" = "true", Kind::Boolean;
     /// The deploy interfaces that nodes may use.
-    DEPLOY_INTERFACES: "enabled_deploy_interfaces" = "all", Kind::DeployInterfaces;
+    DEPLOY_INTERFACES<String>: "enabled_deploy_interfaces" = "all", Kind::DeployInterfaces;
     /// The deploy interface of new nodes that name none.
-    DEFAULT_DEPLOY_INTERFACE: "default_deploy_interface" = OFF, Kind::DeployInterface;
+    DEFAULT_DEPLOY_INTERFACE<DeployInterface>: "default_deploy_interface" = OFF, Kind::DeployInterface;
     /// The download source of deployments that set none.
-    DOWNLOAD_SOURCE: "agent.image_download_source" = "local", Kind::DownloadSource;
+    DOWNLOAD_SOURCE<ImageDownloadSource>: "agent.image_download_source" = "local", Kind::DownloadSource;
     /// Kernel parameters for nodes that boot their own `deploy_ramdisk` by iPXE.
-    AGENT_PARAMETERS: "agent.kernel_append_params" = "", Kind::KernelArguments;
+    AGENT_PARAMETERS<String>: "agent.kernel_append_params" = "", Kind::KernelArguments;
     /// The hardware type of nodes that are created for unknown machines.
-    DISCOVERY_DRIVER: "discovery_driver" = OFF, Kind::Driver;
+    DISCOVERY_DRIVER<String>: "discovery_driver" = OFF, Kind::Driver;
     /// Published events are deleted after this many days.
-    EVENT_RETENTION: "event_retention_days" = OFF, Kind::Number(1, 36_500);
+    EVENT_RETENTION<u64>: "event_retention_days" = OFF, Kind::Number(1, 36_500);
     /// A conductor without a heartbeat for this long loses its nodes.
-    CONDUCTOR_LEASE: "conductor_lease_milliseconds" = "3000", Kind::Number(1000, 600_000);
+    CONDUCTOR_LEASE<u32>: "conductor_lease_milliseconds" = "3000", Kind::Number(1000, 600_000);
     /// The interval of the leader's heartbeats. Applies when a member restarts.
-    HEARTBEAT: "raft.heartbeat_milliseconds" = "100", Kind::Number(10, 500);
+    HEARTBEAT<u64>: "raft.heartbeat_milliseconds" = "100", Kind::Number(10, 500);
     /// The least silence after which members elect a new leader. Applies when a member restarts.
-    ELECTION_TIMEOUT: "raft.election_timeout_milliseconds" = "1000", Kind::Number(200, 60_000);
+    ELECTION_TIMEOUT<u64>: "raft.election_timeout_milliseconds" = "1000", Kind::Number(200, 60_000);
     /// The gRPC URLs of image caches other than those of the hosts.
-    IMAGE_CACHES: "image_caches" = "", Kind::Urls;
+    IMAGE_CACHES<String>: "image_caches" = "", Kind::Urls;
     /// The number of caches that hold each image.
-    IMAGE_COPIES: "image_copies" = "2", Kind::Number(1, 100);
+    IMAGE_COPIES<u32>: "image_copies" = "2", Kind::Number(1, 100);
     /// Whether machines that are given the same image in one project pass it on to each other.
-    IMAGE_RELAY: "image_relay" = "false", Kind::Boolean;
+    IMAGE_RELAY<bool>: "image_relay" = "false", Kind::Boolean;
     /// How long an image server may be silent before a cache retries.
-    SOURCE_TIMEOUT: "image_source_timeout_seconds" = "30", Kind::Number(1, 3600);
+    SOURCE_TIMEOUT<u32>: "image_source_timeout_seconds" = "30", Kind::Number(1, 3600);
     /// The NATS servers that receive events: URLs, `hosts` for the hosts' own servers, or `off`.
-    NATS_URL: "nats.url" = "hosts", Kind::NatsUrls;
+    NATS_URL<String>: "nats.url" = "hosts", Kind::NatsUrls;
     /// The number of replicas with which the stream is created on external servers.
-    NATS_REPLICAS: "nats.replicas" = "1", Kind::Number(1, 5);
+    NATS_REPLICAS<usize>: "nats.replicas" = "1", Kind::Number(1, 5);
     /// The OpenTelemetry collector that receives traces.
-    OTLP_ENDPOINT: "telemetry.otlp_endpoint" = OFF, Kind::Url;
+    OTLP_ENDPOINT<String>: "telemetry.otlp_endpoint" = OFF, Kind::Url;
     /// The DHCP addresses as FIRST,LAST, or `proxy` beside another DHCP server.
-    BOOT_RANGE: "network_boot.range" = OFF, Kind::Range;
+    BOOT_RANGE<String>: "network_boot.range" = OFF, Kind::Range;
     /// The router in DHCP leases.
-    BOOT_ROUTER: "network_boot.router" = OFF, Kind::Addresses;
+    BOOT_ROUTER<String>: "network_boot.router" = OFF, Kind::Addresses;
     /// The DNS servers in DHCP leases.
-    BOOT_DNS: "network_boot.dns" = OFF, Kind::Addresses;
+    BOOT_DNS<String>: "network_boot.dns" = OFF, Kind::Addresses;
     /// The network interface of new nodes that name none.
-    DEFAULT_NETWORK_INTERFACE: "default_network_interface" = "noop", Kind::Network(NetworkKind::Interface);
+    DEFAULT_NETWORK_INTERFACE<String>: "default_network_interface" = "noop", Kind::Network(NetworkKind::Interface);
     /// The URL of the switch service.
-    SWITCH_URL: "ironic_networking.url" = OFF, Kind::Network(NetworkKind::Url);
+    SWITCH_URL<String>: "ironic_networking.url" = OFF, Kind::Network(NetworkKind::Url);
     /// The number of concurrent calls that each conductor makes for one switch.
-    CALLS_PER_SWITCH: "ironic_networking.calls_per_switch" = "2", Kind::Number(1, 64);
+    CALLS_PER_SWITCH<usize>: "ironic_networking.calls_per_switch" = "2", Kind::Number(1, 64);
     /// The VLANs that several projects may use.
-    SHARED_VLANS: "ironic_networking.shared_vlans" = OFF, Kind::Network(NetworkKind::Vlans);
+    SHARED_VLANS<String>: "ironic_networking.shared_vlans" = OFF, Kind::Network(NetworkKind::Vlans);
     /// The VLAN of unused ports, as access/native_vlan=N.
-    IDLE_VLAN: "ironic_networking.idle_network" = OFF, Kind::Network(NetworkKind::AccessPort);
+    IDLE_VLAN<Switchport>: "ironic_networking.idle_network" = OFF, Kind::Network(NetworkKind::AccessPort);
     /// The VLAN for deployments, and the default for the other service networks.
-    PROVISIONING_VLAN: "ironic_networking.provisioning_network" = OFF, Kind::Network(NetworkKind::Switchport);
+    PROVISIONING_VLAN<Switchport>: "ironic_networking.provisioning_network" = OFF, Kind::Network(NetworkKind::Switchport);
     /// The VLAN for cleaning and staging.
-    CLEANING_VLAN: "ironic_networking.cleaning_network" = OFF, Kind::Network(NetworkKind::Switchport);
+    CLEANING_VLAN<Switchport>: "ironic_networking.cleaning_network" = OFF, Kind::Network(NetworkKind::Switchport);
     /// The VLAN for inspections.
-    INSPECTION_VLAN: "ironic_networking.inspection_network" = OFF, Kind::Network(NetworkKind::Switchport);
+    INSPECTION_VLAN<Switchport>: "ironic_networking.inspection_network" = OFF, Kind::Network(NetworkKind::Switchport);
     /// The VLAN for the start of a rescue.
-    RESCUING_VLAN: "ironic_networking.rescuing_network" = OFF, Kind::Network(NetworkKind::Switchport);
+    RESCUING_VLAN<Switchport>: "ironic_networking.rescuing_network" = OFF, Kind::Network(NetworkKind::Switchport);
     /// The VLAN for services.
-    SERVICING_VLAN: "ironic_networking.servicing_network" = OFF, Kind::Network(NetworkKind::Switchport);
+    SERVICING_VLAN<Switchport>: "ironic_networking.servicing_network" = OFF, Kind::Network(NetworkKind::Switchport);
     /// The URL of Neutron.
-    NEUTRON_URL: "neutron.url" = OFF, Kind::Network(NetworkKind::Url);
+    NEUTRON_URL<String>: "neutron.url" = OFF, Kind::Network(NetworkKind::Url);
     /// The TFTP server in the DHCP options of Neutron ports. If off, the conductor's host.
-    NEUTRON_TFTP: "neutron.tftp_server" = OFF, Kind::Network(NetworkKind::Name);
+    NEUTRON_TFTP<String>: "neutron.tftp_server" = OFF, Kind::Network(NetworkKind::Name);
     /// The Neutron network for deployments, and the default for the other service networks.
-    PROVISIONING_NETWORK: "neutron.provisioning_network" = OFF, Kind::Network(NetworkKind::Name);
+    PROVISIONING_NETWORK<String>: "neutron.provisioning_network" = OFF, Kind::Network(NetworkKind::Name);
     /// The Neutron network for cleaning and staging.
-    CLEANING_NETWORK: "neutron.cleaning_network" = OFF, Kind::Network(NetworkKind::Name);
+    CLEANING_NETWORK<String>: "neutron.cleaning_network" = OFF, Kind::Network(NetworkKind::Name);
     /// The Neutron network for inspections.
-    INSPECTION_NETWORK: "neutron.inspection_network" = OFF, Kind::Network(NetworkKind::Name);
+    INSPECTION_NETWORK<String>: "neutron.inspection_network" = OFF, Kind::Network(NetworkKind::Name);
     /// The Neutron network for the start of a rescue.
-    RESCUING_NETWORK: "neutron.rescuing_network" = OFF, Kind::Network(NetworkKind::Name);
+    RESCUING_NETWORK<String>: "neutron.rescuing_network" = OFF, Kind::Network(NetworkKind::Name);
     /// The Neutron network for services.
-    SERVICING_NETWORK: "neutron.servicing_network" = OFF, Kind::Network(NetworkKind::Name);
+    SERVICING_NETWORK<String>: "neutron.servicing_network" = OFF, Kind::Network(NetworkKind::Name);
     /// The interval of each host's backups; 0 disables them.
-    BACKUP_INTERVAL: "backup.interval_minutes" = "720", Kind::Number(0, 525_600);
+    BACKUP_INTERVAL<u64>: "backup.interval_minutes" = "720", Kind::Number(0, 525_600);
     /// The number of backups that each host keeps.
-    BACKUP_KEEP: "backup.keep" = "5", Kind::Number(1, 10_000);
+    BACKUP_KEEP<usize>: "backup.keep" = "5", Kind::Number(1, 10_000);
+}
+
+/// The key of a network's VLAN. The tenant's network has none.
+pub(crate) const fn vlan_key(network: Network) -> Option<Key<Switchport>> {
+    match network {
+        Network::Provisioning => Some(PROVISIONING_VLAN),
+        Network::Cleaning => Some(CLEANING_VLAN),
+        Network::Inspection => Some(INSPECTION_VLAN),
+        Network::Rescuing => Some(RESCUING_VLAN),
+        Network::Servicing => Some(SERVICING_VLAN),
+        Network::Idle => Some(IDLE_VLAN),
+        Network::Tenant => None,
+    }
 }
 
 /// The definition of a setting.
@@ -228,9 +292,7 @@ impl Definition {
             Kind::Driver => {
                 (HardwareType::named(&value).is_some(), "a hardware type, such as redfish".into())
             }
-            Kind::EraseLevel => {
-                (value.parse::<crate::model::erasure::Level>().is_ok(), "clear or purge".into())
-            }
+            Kind::EraseLevel => (value.parse::<Level>().is_ok(), "clear or purge".into()),
             Kind::KernelArguments => (
                 value.parse::<KernelArguments>().is_ok(),
                 "kernel parameters, such as ipa-insecure=1".into(),
@@ -308,29 +370,10 @@ pub fn without_login(urls: &str) -> String {
 }
 
 impl Site {
-    /// The recorded value of a setting, or its default.
-    #[must_use]
-    pub fn value(&self, key: &str) -> &str {
-        let default = || definition(key).map_or("", |it| it.default);
-        self.settings.get(key).map_or_else(default, |it| &it.value)
-    }
-
-    /// [`Self::value`], parsed. `None` if the setting is off.
-    #[must_use]
-    pub fn get<T: FromStr>(&self, key: &str) -> Option<T> {
-        Some(self.value(key)).filter(|value| *value != OFF)?.parse().ok()
-    }
-
     /// The value of a setting, if a command has set it.
     #[must_use]
     pub fn commanded(&self, key: &str) -> Option<&str> {
         self.settings.get(key).filter(|it| it.source == Source::Command).map(|it| it.value.as_str())
-    }
-
-    /// The value for a process whose own file has `written`.
-    #[must_use]
-    pub fn effective<'a>(&'a self, key: &str, written: Option<&'a str>) -> &'a str {
-        self.commanded(key).or(written).unwrap_or_else(|| self.value(key))
     }
 
     /// Sets settings as a command does, or with `None` resets them.
@@ -347,18 +390,21 @@ impl Site {
     /// # Errors
     /// If one would have no effect, or a host's address would be leased.
     pub fn check_network_boot(&self) -> Result<(), Invalid> {
-        let text = self.value(BOOT_RANGE);
+        let text = self.value(BOOT_RANGE.name);
         let Some((first, last)) = address_range(text) else {
-            let unused = [BOOT_ROUTER, BOOT_DNS].into_iter().find(|key| self.value(key) != OFF);
+            let unused =
+                [BOOT_ROUTER.name, BOOT_DNS.name].into_iter().find(|key| self.value(key) != OFF);
             let reason = format!(
                 "needs addresses in {BOOT_RANGE}, which is `{text}`; set those, or set this to `off`"
             );
             return unused.map_or(Ok(()), |key| Err(Invalid::new(key, self.value(key), reason)));
         };
         match self.running_hosts().find(|(_, host)| first <= host.address && host.address <= last) {
-            Some((id, _)) => {
-                Err(Invalid::new(BOOT_RANGE, text, format!("includes the address of host {id}")))
-            }
+            Some((id, _)) => Err(Invalid::new(
+                BOOT_RANGE.name,
+                text,
+                format!("includes the address of host {id}"),
+            )),
             None => Ok(()),
         }
     }

@@ -89,12 +89,15 @@ impl SeenSite<'_> {
             }
         }
         let election = site
-            .get::<u64>(settings::ELECTION_TIMEOUT)
-            .filter(|_| site.settings.contains_key(settings::ELECTION_TIMEOUT));
-        if site.get(settings::CONDUCTOR_LEASE) < election.map(|it| it * 2) {
+            .setting(settings::ELECTION_TIMEOUT)
+            .filter(|_| site.settings.contains_key(settings::ELECTION_TIMEOUT.name));
+        if site.setting(settings::CONDUCTOR_LEASE).map(u64::from) < election.map(|it| it * 2) {
             subject.warn(
                 "conductors stop work during each election".to_owned(),
-                format!("set {} to three times the election timeout", settings::CONDUCTOR_LEASE),
+                format!(
+                    "set {} to three times the election timeout",
+                    settings::CONDUCTOR_LEASE.name
+                ),
             );
         }
         let is_local = |token: &&bessemer_domain::model::site::Token| {
@@ -185,7 +188,7 @@ impl SeenSite<'_> {
         let online = self.state.conductors().filter(|it| it.online).map(|it| &it.id);
         let (publishers, others): (Vec<_>, Vec<_>) =
             online.partition(|id| self.state.publish_target(id).is_some());
-        let url = self.site().value(settings::NATS_URL);
+        let url = self.site().value(settings::NATS_URL.name);
         let servers = self.site().servers(Service::Nats).count();
         if url == settings::OFF
             || (url == "hosts" && servers == 0 && self.state.publishers().next().is_none())
@@ -259,7 +262,7 @@ impl SeenSite<'_> {
     fn network_boot(&self) -> Vec<Finding> {
         let mut subject = Subject("netboot", Vec::new());
         let running = self.running("network boot");
-        let is_set = self.site().value(settings::BOOT_RANGE) != settings::OFF;
+        let is_set = self.site().setting(settings::BOOT_RANGE).is_some();
         let advice = if is_set {
             "install dnsmasq-base and ipxe on the hosts in the range's network"
         } else {
@@ -278,7 +281,8 @@ impl SeenSite<'_> {
 
     fn backups(&self) -> Vec<Finding> {
         let mut subject = Subject("backups", Vec::new());
-        let interval = Duration::from_mins(self.site().get(settings::BACKUP_INTERVAL).unwrap_or(0));
+        let interval =
+            Duration::from_mins(self.site().setting(settings::BACKUP_INTERVAL).unwrap_or(0));
         let times =
             self.statuses().filter_map(|(_, it)| SystemTime::try_from(it.last_backup_at?).ok());
         let age = times.max().map(|at| self.cluster.now.duration_since(at).unwrap_or_default());

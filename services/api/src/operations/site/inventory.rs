@@ -205,10 +205,10 @@ fn directive(site: &Site, cluster_id: ClusterId, url: &str) -> v1::CacheDirectiv
         cluster_id: cluster_id.to_string(),
         peers,
         former_peers: former.map(|host| host.url(ports::IMAGE_CACHE)).collect(),
-        copies: site.commanded(settings::IMAGE_COPIES).and_then(|it| it.parse().ok()).unwrap_or(0),
-        source_timeout_seconds: site.get(settings::SOURCE_TIMEOUT).unwrap_or(0),
+        copies: site.override_of(settings::IMAGE_COPIES).unwrap_or(0),
+        source_timeout_seconds: site.setting(settings::SOURCE_TIMEOUT).unwrap_or(0),
         pins: site.image_pins.clone().into_iter().collect(),
         refused_certificates: site.refused_certificates().into_iter().collect(),
-        otlp_endpoint: site.commanded(settings::OTLP_ENDPOINT).unwrap_or_default().to_owned(),
+        otlp_endpoint: site.commanded(settings::OTLP_ENDPOINT.name).unwrap_or_default().to_owned(),
     })
 }

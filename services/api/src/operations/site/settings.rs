@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use bessemer_domain::model::node::ImageDownloadSource;
-use bessemer_domain::model::site::settings::{self, Definition};
+use bessemer_domain::model::site::settings::{self, Definition, Key};
 use bessemer_domain::model::site::{Credential, Site, SiteCommand, Source};
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::{message, v1};
@@ -20,10 +20,8 @@ const OF_HOSTS: [&str; 2] = ["network_boot.", "backup."];
 
 impl Api {
     /// The value of a setting for this member; `None` if it is off.
-    pub(crate) fn setting<T: FromStr>(&self, key: &str) -> Option<T> {
-        let site = self.site();
-        let value = site.effective(key, self.file_settings.get(key).map(String::as_str));
-        Some(value).filter(|it| *it != settings::OFF)?.parse().ok()
+    pub(crate) fn setting<T: FromStr>(&self, key: Key<T>) -> Option<T> {
+        self.site().configuration(&self.file_settings).get(key)
     }
 
     pub(crate) fn download_source(&self) -> ImageDownloadSource {
@@ -50,13 +48,13 @@ impl Api {
         // A login enters neither the log nor the request's fingerprint.
         let with_login = request
             .set
-            .get_mut(settings::NATS_URL)
+            .get_mut(settings::NATS_URL.name)
             .filter(|urls| urls.contains('@'))
             .map(|urls| std::mem::replace(urls, settings::without_login(urls)));
         let (caller, request) = requester.identify("update_site_settings", request)?;
         let values = parse(request)?;
         self.check_settings(Site::clone(&*self.latest_site().await?), &values)?;
-        if let Some(Some(range)) = values.get(settings::BOOT_RANGE)
+        if let Some(Some(range)) = values.get(settings::BOOT_RANGE.name)
             && range != settings::OFF
         {
             self.check_served(range).await?;
@@ -76,7 +74,7 @@ impl Api {
             objections.map(|(id, it)| Some(format!("host {id}: {}", it?.message()))).collect();
         reasons.map_or(Ok(()), |reasons| {
             Err(Invalid::new(
-                settings::BOOT_RANGE,
+                settings::BOOT_RANGE.name,
                 range,
                 format!("can be served by no host ({})", reasons.join("; ")),
             ))
@@ -101,26 +99,24 @@ impl Api {
                     "applies only to hosts that `bessemer init` has set up",
                 ));
             }
-            match key.as_str() {
-                settings::HEARTBEAT | settings::ELECTION_TIMEOUT => {
-                    Timing::of(&site, &self.file_settings).check()?
+            let is_one_of = |names: &[&str]| names.contains(&key.as_str());
+            if is_one_of(&[settings::HEARTBEAT.name, settings::ELECTION_TIMEOUT.name]) {
+                Timing::of(&site, &self.file_settings).check()?;
+            } else if is_one_of(&[
+                settings::BOOT_RANGE.name,
+                settings::BOOT_ROUTER.name,
+                settings::BOOT_DNS.name,
+            ]) {
+                site.check_network_boot()?;
+            } else if key == settings::NATS_REPLICAS.name
+                && !value.is_empty()
+                && !site.value(settings::NATS_URL.name).contains("://")
+            {
+                return Err(Invalid::new(key, value, "needs external servers in nats.url"));
+            } else if key == settings::IMAGE_CACHES.name {
+                for url in value.split_terminator(',') {
+                    self.transport.endpoint(url).map_err(|it| Invalid::new(key, url, it.reason))?;
                 }
-                settings::BOOT_RANGE | settings::BOOT_ROUTER | settings::BOOT_DNS => {
-                    site.check_network_boot()?
-                }
-                settings::NATS_REPLICAS
-                    if !value.is_empty() && !site.value(settings::NATS_URL).contains("://") =>
-                {
-                    return Err(Invalid::new(key, value, "needs external servers in nats.url"));
-                }
-                settings::IMAGE_CACHES => {
-                    for url in value.split_terminator(',') {
-                        self.transport
-                            .endpoint(url)
-                            .map_err(|it| Invalid::new(key, url, it.reason))?;
-                    }
-                }
-                _ => {}
             }
         }
         Ok(())
@@ -134,24 +130,24 @@ impl Api {
     fn describe_setting(&self, state: &State, definition: &Definition) -> v1::SiteSetting {
         let key = definition.key;
         let policy = state.cleaning_policy();
-        let of_older_release = match key {
-            settings::ERASE_PRIORITY => policy.erase_devices_priority.map(|it| it.to_string()),
-            settings::METADATA_PRIORITY => {
-                policy.erase_devices_metadata_priority.map(|it| it.to_string())
-            }
-            settings::AUTOMATED_CLEAN if !state.automated_clean() => Some("false".to_owned()),
-            _ => None,
-        };
+        let of_older_release = [
+            (settings::ERASE_PRIORITY.name, policy.erase_devices_priority.map(|it| it.to_string())),
+            (
+                settings::METADATA_PRIORITY.name,
+                policy.erase_devices_metadata_priority.map(|it| it.to_string()),
+            ),
+            (settings::AUTOMATED_CLEAN.name, (!state.automated_clean()).then(|| false.to_string())),
+        ]
+        .into_iter()
+        .find_map(|(name, value)| value.filter(|_| name == key));
         let recorded = state.site().settings.get(key).map(|it| (it.value.clone(), it.source));
         let own =
             self.file_settings.get(key).map(|it| (it.clone(), Source::File(self.config.member_id)));
         // The erase priorities are the same for all members. Any other key of the own file applies
         // here.
-        let overrides = |(value, source): &(String, Source)| {
-            *source == Source::Command
-                || of_older_release.is_some()
-                || own.as_ref().is_none_or(|own| own.0 == *value)
-        };
+        let effective = state.site().configuration(&self.file_settings).text(key);
+        let overrides =
+            |(value, _): &(String, Source)| value == effective || of_older_release.is_some();
         let recorded = recorded.filter(overrides);
         let (value, source) = recorded
             .or_else(|| of_older_release.map(|it| (it, Source::FormerFile)))
@@ -176,7 +172,7 @@ fn parse(
     request: v1::UpdateSiteSettingsRequest,
 ) -> Result<BTreeMap<String, Option<String>>, Invalid> {
     let clean = request.settings.and_then(|it| it.automated_clean);
-    let clean = clean.map(|it| (settings::AUTOMATED_CLEAN.to_owned(), it.to_string()));
+    let clean = clean.map(|it| (settings::AUTOMATED_CLEAN.name.to_owned(), it.to_string()));
     let set = request.set.into_iter().chain(clean).map(|(key, value)| (key, Some(value)));
     let mut values = BTreeMap::new();
     for (key, value) in set.chain(request.unset.into_iter().map(|key| (key, None))) {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use axum::extract::{Path, Query as Pairs};
 use axum::response::Response;
 use bessemer_domain::State;
-use bessemer_domain::model::node::{BootInterface, DeployInterface, HardwareType, implementations};
+use bessemer_domain::model::node::{BootInterface, HardwareType, implementations};
 use bessemer_domain::model::site::settings;
 use serde_json::{Value, json};
 
@@ -167,10 +167,7 @@ fn shown(rest: &Shared, driver: &str, hosts: &[String], asked: &Asked, detail: b
         shown["default_deploy_interface"] = if driver == HardwareType::Fake.as_str() {
             "fake"
         } else {
-            rest.api
-                .setting::<DeployInterface>(settings::DEFAULT_DEPLOY_INTERFACE)
-                .unwrap_or_default()
-                .as_str()
+            rest.api.setting(settings::DEFAULT_DEPLOY_INTERFACE).unwrap_or_default().as_str()
         }
         .into();
         shown["enabled_deploy_interfaces"] = deploy.collect();

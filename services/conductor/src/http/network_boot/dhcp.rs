@@ -23,7 +23,7 @@ pub(crate) fn options(state: &State, node: &Node, url: &str) -> Vec<(&'static st
         }
         BootInterface::Ipxe => {
             let own_host = || Some(reqwest::Url::parse(url).ok()?.host_str()?.to_owned());
-            let server: Option<String> = state.site().get(NEUTRON_TFTP).or_else(own_host);
+            let server: Option<String> = state.site().setting(NEUTRON_TFTP).or_else(own_host);
             let mut options = vec![
                 ("tag:!ipxe,67", loader(node).to_owned()),
                 ("tag:ipxe,67", format!("{url}{SCRIPT}")),

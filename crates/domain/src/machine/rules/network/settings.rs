@@ -3,7 +3,7 @@
 use crate::machine::State;
 use crate::model::network::{Backend, Network};
 use crate::model::node::{Node, text_of};
-use crate::model::site::settings::OFF;
+use crate::model::site::settings::{NEUTRON_URL, OFF, SWITCH_URL};
 use crate::model::{Problem, Reason};
 
 /// The configured service networks: the site's, and the node's own.
@@ -13,7 +13,8 @@ pub fn service_networks(
     backend: Backend,
 ) -> impl Iterator<Item = String> {
     Network::SERVICES.into_iter().flat_map(move |network| {
-        let of_site = state.site().get(&backend.setting(&format!("{network}_network")));
+        let of_site = state.site().value(&backend.setting(&format!("{network}_network")));
+        let of_site = (of_site != OFF).then(|| of_site.to_owned());
         let of_node = configured_network(state, node, backend, network).ok().map(|it| it.1);
         of_site.into_iter().chain(of_node)
     })
@@ -48,8 +49,8 @@ pub fn configured_network(
 /// # Errors
 /// A [`Problem`] that names the missing setting.
 pub fn service_url(state: &State, backend: Backend) -> Result<String, Problem> {
-    let key = backend.setting("url");
-    state.site().get(&key).ok_or_else(|| missing_setting(&key))
+    let key = if backend.has_vifs() { NEUTRON_URL } else { SWITCH_URL };
+    state.site().setting(key).ok_or_else(|| missing_setting(key.name))
 }
 
 fn missing_setting(key: &str) -> Problem {

@@ -12,7 +12,7 @@ use crate::model::network::{
 use crate::model::node::Node;
 use crate::model::port::PortSpec;
 use crate::model::site::Site;
-use crate::model::site::settings::SHARED_VLANS;
+use crate::model::site::settings::{IDLE_VLAN, SHARED_VLANS, vlan_key};
 use crate::model::{Invalid, Problem, Reason};
 
 fn configured(state: &State, node: &Node, network: Network) -> Result<Switchport, Problem> {
@@ -131,15 +131,16 @@ pub(super) fn check_vacant(
 
 /// Checks a new site setting, if it is the VLAN of a service or idle network.
 pub(crate) fn check_site_vlan(state: &State, site: &Site, key: &str) -> Result<(), Invalid> {
-    let key_of = |network| Backend::SwitchService.setting(&format!("{network}_network"));
-    let is_idle = key == key_of(Network::Idle);
-    let services = Network::SERVICES.map(key_of);
-    let is_network = is_idle || services.iter().any(|it| it == key);
-    let Some(setting) = site.get::<Switchport>(key).filter(|_| is_network) else { return Ok(()) };
+    let services = Network::SERVICES.into_iter().filter_map(vlan_key);
+    let (own, rivals) = match services.clone().find(|it| it.name == key) {
+        Some(service) => (service, vec![IDLE_VLAN]),
+        None if key == IDLE_VLAN.name => (IDLE_VLAN, services.collect()),
+        None => return Ok(()),
+    };
+    let Some(setting) = site.setting(own) else { return Ok(()) };
     let has = |vlan| setting.vlans().any(|it| it == vlan);
-    let rivals = if is_idle { services.to_vec() } else { vec![key_of(Network::Idle)] };
     let rival =
-        rivals.iter().find(|key| site.get::<Switchport>(key).is_some_and(|it| it.vlans().any(has)));
+        rivals.into_iter().find(|key| site.setting(*key).is_some_and(|it| it.vlans().any(has)));
     let reason = match rival {
         Some(rival) => format!("shares a VLAN with {rival}; give another"),
         None if tenant_vlans(state, None).any(|(vlan, _)| has(vlan)) => {
@@ -165,7 +166,7 @@ pub(crate) fn check_tenant_port(
 ) -> Result<(), Problem> {
     let tenant = state.user_of(node);
     let is_another = |project: &str| !tenant.is_empty() && !project.is_empty() && project != tenant;
-    let shared = parse_vlans(state.site().value(SHARED_VLANS)).unwrap_or_default();
+    let shared = parse_vlans(state.site().value(SHARED_VLANS.name)).unwrap_or_default();
     let taken = tenant_vlans(state, Some(node.id)).filter(|(_, project)| is_another(project));
     let taken: BTreeSet<_> = taken.map(|(vlan, _)| vlan).collect();
     let reserved = reserved_vlans(state, node);
@@ -197,8 +198,7 @@ pub(crate) fn check_tenant_port(
 fn reserved_vlans(state: &State, node: &Node) -> BTreeMap<u16, Network> {
     let mut reserved = BTreeMap::new();
     for network in Network::SERVICES.into_iter().chain([Network::Idle]) {
-        let key = Backend::SwitchService.setting(&format!("{network}_network"));
-        let of_site = state.site().get::<Switchport>(&key);
+        let of_site = vlan_key(network).and_then(|key| state.site().setting(key));
         for setting in of_site.into_iter().chain(configured(state, node, network).ok()) {
             for vlan in setting.vlans() {
                 let name = reserved.entry(vlan).or_insert(network);
