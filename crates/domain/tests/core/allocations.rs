@@ -1,4 +1,5 @@
-//! Allocations beside the lives of nodes: whose a node is, it says; nobody's node is anybody's.
+//! Allocations across the node lifecycle: a node records the allocation that holds it, and a free
+//! node can be allocated.
 
 use std::collections::BTreeMap;
 
@@ -40,11 +41,11 @@ fn offered(count: u128) -> World {
     world
 }
 
-fn ask(world: &mut World, number: u128) -> Option<NodeId> {
-    ask_for(world, number, "")
+fn allocate(world: &mut World, number: u128) -> Option<NodeId> {
+    allocate_for(world, number, "")
 }
 
-fn ask_for(world: &mut World, number: u128, owner: &str) -> Option<NodeId> {
+fn allocate_for(world: &mut World, number: u128, owner: &str) -> Option<NodeId> {
     let (resource_class, owner) = ("gold".to_owned(), owner.to_owned());
     let spec = AllocationSpec { resource_class, owner, ..AllocationSpec::default() };
     let (allocation, spec, node) = (allocation(number), Box::new(spec), None);
@@ -62,39 +63,39 @@ fn backfill(world: &mut World, number: u128, of: NodeId) -> Result<(), Rejection
 }
 
 #[test]
-fn a_node_that_is_lent_is_whom_it_is_lent_to() {
+fn allocation_matches_lessee_not_owner() {
     let mut world = offered(1);
     let changes =
         vec![FieldChange::Owner("theirs".to_owned()), FieldChange::Lessee("ours".to_owned())];
     let update = CommandBody::UpdateNode { node: node(0), expected_version: None, changes };
     world.expect(update);
-    assert_eq!(ask_for(&mut world, 1, "theirs"), None);
-    assert_eq!(ask_for(&mut world, 2, ""), None);
-    assert_eq!(ask_for(&mut world, 3, "ours"), Some(node(0)));
+    assert_eq!(allocate_for(&mut world, 1, "theirs"), None);
+    assert_eq!(allocate_for(&mut world, 2, ""), None);
+    assert_eq!(allocate_for(&mut world, 3, "ours"), Some(node(0)));
 }
 
 #[test]
-fn who_was_offered_first_is_given_first_and_comes_back_last() {
+fn allocation_takes_oldest_offer_and_delete_frees_the_node() {
     let mut world = offered(2);
-    assert_eq!(ask(&mut world, 1), Some(node(0)));
-    assert_eq!(ask(&mut world, 2), Some(node(1)));
-    assert_eq!(ask(&mut world, 3), None);
+    assert_eq!(allocate(&mut world, 1), Some(node(0)));
+    assert_eq!(allocate(&mut world, 2), Some(node(1)));
+    assert_eq!(allocate(&mut world, 3), None);
     let AllocationOutcome::Error(why) = &world.state.allocation(allocation(3)).unwrap().outcome
     else {
-        panic!("it has a node")
+        panic!("the allocation succeeded")
     };
     assert!(why.starts_with("no node fits: 0 of resource class `gold`"), "{why}");
-    // Forgotten, it gives nothing back.
+    // Deleting a failed allocation frees no node.
     delete(&mut world, 3).unwrap();
     delete(&mut world, 1).unwrap();
-    assert_eq!(ask(&mut world, 4), Some(node(0)));
-    assert!(delete(&mut world, 1).is_err(), "it is no more");
+    assert_eq!(allocate(&mut world, 4), Some(node(0)));
+    assert!(delete(&mut world, 1).is_err(), "already deleted");
 }
 
 #[test]
-fn undeploy_gives_back_and_a_running_deployment_does_not() {
+fn undeploy_deletes_allocation_and_delete_is_refused_while_active() {
     let mut world = offered(1);
-    ask(&mut world, 1);
+    allocate(&mut world, 1);
     world.subject = node(0);
     world.verb(ProvisionVerb::Deploy(Box::new(deployment()))).unwrap();
     world.settle();
@@ -104,17 +105,17 @@ fn undeploy_gives_back_and_a_running_deployment_does_not() {
     assert_eq!(world.node().provision.state, ProvisionState::Available);
     assert_eq!(world.node().allocation, None);
     assert!(world.state.allocation(allocation(1)).is_none());
-    assert_eq!(ask(&mut world, 2), Some(node(0)));
+    assert_eq!(allocate(&mut world, 2), Some(node(0)));
 }
 
 #[test]
-fn a_node_is_named_whatever_runs_on_it_and_again_under_the_same_id() {
+fn backfill_accepts_available_or_active_node_and_reused_id() {
     let mut world = offered(1);
     world.subject = node(0);
     for _deployment in 0..2 {
         backfill(&mut world, 1, node(0)).unwrap();
         assert_eq!(world.node().allocation, Some(allocation(1)));
-        assert!(backfill(&mut world, 2, node(0)).is_err(), "it is given already");
+        assert!(backfill(&mut world, 2, node(0)).is_err(), "already allocated");
         world.verb(ProvisionVerb::Deploy(Box::new(deployment()))).unwrap();
         world.settle();
         world.verb(ProvisionVerb::Undeploy).unwrap();
@@ -126,50 +127,51 @@ fn a_node_is_named_whatever_runs_on_it_and_again_under_the_same_id() {
     backfill(&mut world, 2, node(0)).unwrap();
 }
 
-/// What an allocation says of its node, the node says of itself, and nobody else has it.
+/// Asserts that allocations and nodes refer to each other, that no node is allocated twice, and
+/// that free nodes are offered oldest first.
 fn check(state: &State) {
     let mut holders = BTreeMap::new();
     for allocation in state.allocations_after(None) {
         if let Some(node) = allocation.outcome.node() {
-            assert_eq!(holders.insert(node, allocation.id), None, "given twice");
+            assert_eq!(holders.insert(node, allocation.id), None, "allocated twice");
         }
     }
     for node in state.nodes() {
         assert_eq!(node.allocation, holders.get(&node.id).copied(), "{node:?}");
     }
-    let in_line: Vec<_> = state.offered("gold").map(|node| node.id).collect();
+    let queue: Vec<_> = state.offered("gold").map(|node| node.id).collect();
     let mut free: Vec<_> = state.nodes().filter(|it| it.spec.resource_class == "gold").collect();
     free.retain(|node| node.is_offered());
     free.sort_by_key(|node| (node.provision.since, node.id));
-    assert_eq!(in_line, free.iter().map(|node| node.id).collect::<Vec<_>>());
+    assert_eq!(queue, free.iter().map(|node| node.id).collect::<Vec<_>>());
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 100, ..ProptestConfig::default() })]
 
     #[test]
-    fn nothing_is_given_twice_whatever_is_asked(
+    fn random_commands_never_allocate_a_node_twice(
         moves in prop::collection::vec((0_u8..9, 0_u128..3), 0..80),
     ) {
         let mut world = offered(3);
-        let mut asked = 0;
+        let mut requests = 0;
         for (what, which) in moves {
             world.subject = node(which);
             let alive = world.state.node(world.subject).is_some();
             match what {
                 0 | 1 => {
-                    asked += 1;
+                    requests += 1;
                     let free = world.state.offered("gold").count();
-                    let given = ask(&mut world, asked);
+                    let given = allocate(&mut world, requests);
                     prop_assert_eq!(given.is_some(), free > 0);
                 }
-                2 => drop(delete(&mut world, which + asked.saturating_sub(3))),
+                2 => drop(delete(&mut world, which + requests.saturating_sub(3))),
                 3 => drop(world.verb(ProvisionVerb::Deploy(Box::new(deployment())))),
                 4 => drop(world.verb(ProvisionVerb::Undeploy)),
                 5 => drop(world.verb(ProvisionVerb::Manage)),
                 6 => drop(world.verb(ProvisionVerb::Provide)),
                 7 => {
-                    let reason = (asked % 2 == 0).then(|| "a look".to_owned());
+                    let reason = (requests % 2 == 0).then(|| "a look".to_owned());
                     let (node, expected_version) = (world.subject, None);
                     drop(world.send(CommandBody::SetMaintenance { node, expected_version, reason }));
                 }
@@ -186,9 +188,9 @@ proptest! {
 }
 
 #[test]
-fn a_name_is_one_allocations_at_a_time() {
+fn rename_keeps_allocation_names_unique() {
     let mut world = offered(2);
-    let nodes = [ask(&mut world, 1), ask(&mut world, 2)];
+    let nodes = [allocate(&mut world, 1), allocate(&mut world, 2)];
     let name = |name: &str| NodeName::try_new(name).unwrap();
     let mut rename = |number, to: &str, expected_version| {
         let (allocation, name, extra) = (allocation(number), Some(name(to)), JsonMap::new());

@@ -19,12 +19,12 @@ fn put_into(world: &mut World, chassis: Option<ChassisId>) -> Outcome {
 }
 
 fn field_of(outcome: Outcome) -> String {
-    let Rejection::Invalid(invalid) = outcome.unwrap_err() else { panic!("it is invalid") };
+    let Rejection::Invalid(invalid) = outcome.unwrap_err() else { panic!("not `Invalid`") };
     invalid.field
 }
 
 #[test]
-fn a_chassis_that_has_nodes_stays() {
+fn delete_rejects_chassis_that_has_nodes() {
     let mut world = World::new();
     assert_eq!(field_of(put_into(&mut world, Some(id(1)))), "spec.chassis_id");
     let create = Edit::Create { id: id(1), spec: Box::new(ChassisSpec::default()) };

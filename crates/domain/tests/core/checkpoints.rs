@@ -29,7 +29,7 @@ pub(crate) fn scenario() -> World {
 }
 
 #[test]
-fn checkpoints_outlast_a_takeover_but_not_their_step() {
+fn checkpoints_survive_takeover_and_end_with_their_step() {
     let mut world = scenario();
     let names: Vec<_> =
         world.state.checkpoints(node_id()).unwrap().iter().map(|it| &it.name).collect();

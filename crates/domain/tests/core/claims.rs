@@ -1,4 +1,4 @@
-//! How a node goes from one conductor to the next: let go of, taken over, claimed anew.
+//! How a node moves between conductors: release, takeover and a new claim.
 
 use bessemer_domain::model::ids::{ConductorId, Incarnation};
 use bessemer_domain::model::node::{Step, StepReport, StepStatus};
@@ -8,7 +8,8 @@ use uuid::Uuid;
 
 use crate::world::{World, deployment, node_id};
 
-/// A conductor whose place on the ring is before `c1`'s for the test's node.
+/// Registers conductors until one precedes `c1` on the hash ring for the test's node, and returns
+/// its name.
 fn joined(world: &mut World) -> String {
     for number in 2.. {
         let name = format!("c{number}");
@@ -17,11 +18,11 @@ fn joined(world: &mut World) -> String {
             return name;
         }
     }
-    unreachable!("sooner or later one is")
+    unreachable!("some conductor eventually owns the node")
 }
 
 #[test]
-fn a_conductor_that_is_online_lets_go_before_the_next_one_claims() {
+fn claim_waits_for_release_by_online_conductor() {
     let mut world = World::deploying(deployment());
     world.begin(Step::WriteImage);
     let epoch = world.node().epoch();
@@ -32,7 +33,7 @@ fn a_conductor_that_is_online_lets_go_before_the_next_one_claims() {
         conductor: ConductorId::try_new(&name).unwrap(),
         incarnation: Incarnation::new(Uuid::from_u128(number)),
     };
-    // A BMC knows no epochs: two claims in force would be two at the machine.
+    // A BMC does not check epochs, so two live claims would let two conductors control the machine.
     assert_eq!(world.effect_of(&name, number), None);
     assert!(matches!(world.send(claim.clone()), Err(Rejection::StillClaimed { .. })));
     let waiting = waiting_on(&world.state, world.node()).unwrap();
@@ -52,7 +53,7 @@ fn a_conductor_that_is_online_lets_go_before_the_next_one_claims() {
 }
 
 #[test]
-fn another_conductor_takes_over_where_the_lost_one_was() {
+fn takeover_resumes_step_of_expired_conductor() {
     let mut world = World::deploying(deployment());
     world.begin(Step::WriteImage);
     let epoch = world.node().epoch();
@@ -76,7 +77,7 @@ fn another_conductor_takes_over_where_the_lost_one_was() {
     let next = Effect::RunStep { epoch: epoch + 1, plan, index, step: Step::WriteImage };
     assert_eq!(world.effect_of("c2", 2), Some(next));
 
-    // The lost one, still alive somewhere, is refused.
+    // The expired conductor may still be running. Its reports are rejected.
     let stale = CommandBody::ReportStep {
         node: node_id(),
         epoch,
@@ -90,11 +91,11 @@ fn another_conductor_takes_over_where_the_lost_one_was() {
     world.report(StepReport::Started);
     let (.., planned) = world.node().current_step().unwrap();
     let StepStatus::Running { attempt, until: still, .. } = planned.status else { panic!() };
-    assert_eq!((attempt, still), (2, until), "a take-over does not move the deadline");
+    assert_eq!((attempt, still), (2, until), "a takeover does not move the deadline");
 }
 
 #[test]
-fn a_restarted_conductor_must_claim_anew() {
+fn restarted_conductor_must_claim_again() {
     let mut world = World::deploying(deployment());
     world.begin(Step::PrepareImage);
     world.register("c1", 7);

@@ -37,6 +37,6 @@ fn cleaning_orders_and_omits_steps_by_priority() {
 }
 
 #[test]
-fn cleaning_overwrites_a_node_that_asks_for_it_whatever_the_site_sets() {
+fn node_erase_devices_overrides_site_policy() {
     assert_eq!(erase_steps(Some(0), Some(0), true), ["erase_devices 10"]);
 }

@@ -39,7 +39,7 @@ pub(crate) fn scenario() -> World {
     let mut erasure = Erasure::default();
     erasure.media = vec![Medium::of(&inventory(1 << 30).disks[0]).with(Outcome::Erased, "")];
     erasure.media[0].level = Some(Level::Clear);
-    // A conductor that takes over repeats them.
+    // A conductor that takes over repeats these observations.
     for _ in 0..2 {
         observe(&mut world, Observation::MissingDrivers(vec!["network controller".into()]));
         observe(&mut world, Observation::StepNote { plan, index: 1, note: "skipped sdb".into() });
@@ -52,7 +52,7 @@ pub(crate) fn scenario() -> World {
 }
 
 #[test]
-fn a_runbook_keeps_its_order_and_cannot_remove_an_erase_step() {
+fn runbook_keeps_its_order_and_cannot_remove_an_erase_step() {
     let world = scenario();
     let names: Vec<_> =
         world.node().plan.as_ref().unwrap().steps.iter().map(|it| it.step.name()).collect();
@@ -60,14 +60,14 @@ fn a_runbook_keeps_its_order_and_cannot_remove_an_erase_step() {
 }
 
 #[test]
-fn a_restore_outdates_the_report() {
+fn restore_marks_report_outdated() {
     let mut world = scenario();
     crate::occupants::restore(&mut world);
     assert!(world.state.last_erasure(node_id()).unwrap().is_outdated);
 }
 
 #[test]
-fn the_full_report_is_recorded_once_and_kept_without_the_history() {
+fn full_report_is_recorded_once_and_kept_in_snapshot() {
     let mut world = scenario();
     let events: Vec<_> = world
         .history
@@ -89,7 +89,7 @@ fn the_full_report_is_recorded_once_and_kept_without_the_history() {
 }
 
 #[test]
-fn an_expected_firmware_version_waits_for_the_upgrade() {
+fn expected_firmware_version_requires_feature_level_upgrade() {
     let args = json!({"settings": [{"component": "bios", "url": "http://a/b", "version": "2"}]});
     let step = RequestedStep {
         args: args.as_object().unwrap().clone(),

@@ -56,7 +56,7 @@ fn extend(world: &mut World, steps: Vec<RequestedStep>) -> Outcome {
 }
 
 #[test]
-fn new_fields_wait_for_every_member() {
+fn new_fields_require_level_5() {
     let level = |spec| {
         CommandBody::Provision { node: node_id(), expected_version: None, verb: deploy(spec) }
             .feature_level()
@@ -98,7 +98,7 @@ fn extend_plan_inserts_steps_by_priority_once() {
         ["deploy", "write", "prepare_instance_boot", "late", "tear_down_agent", "boot_instance"]
     );
     world.settle();
-    assert!(extend(&mut world, vec![requested("write", 80)]).is_err(), "the plan is over");
+    assert!(extend(&mut world, vec![requested("write", 80)]).is_err(), "the plan has finished");
 }
 
 /// The frozen scenario with these deployments and the site's erase priorities.
@@ -123,7 +123,7 @@ pub(crate) fn scenario() -> World {
     world
 }
 
-/// A deployment that ends when its system has reported in.
+/// A deployment that completes when the deployed system reports its boot.
 pub(crate) fn reported_boot() -> World {
     use bessemer_domain::model::node::{DeploymentSpec, Step, StepReport, StepResult};
 

@@ -1,4 +1,4 @@
-//! Fields of nodes that forbid verbs, or that only some states let change.
+//! Node fields that forbid verbs, or that can change only in some states.
 
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::NodeId;
@@ -20,7 +20,7 @@ fn refused_field(outcome: Outcome) -> String {
 }
 
 #[test]
-fn a_protected_node_stays_as_it_is() {
+fn protected_node_rejects_undeploy_rebuild_and_delete() {
     let protect = || {
         vec![FieldChange::Protected(true), FieldChange::ProtectedReason("the database".to_owned())]
     };
@@ -45,7 +45,7 @@ fn a_protected_node_stays_as_it_is() {
 }
 
 #[test]
-fn a_retired_node_is_not_offered_again() {
+fn retired_node_is_not_offered_again() {
     let mut world = World::available();
     let retire = || vec![FieldChange::Retired(true), FieldChange::RetiredReason("old".to_owned())];
     assert_eq!(refused_field(update(&mut world, retire())), "spec.retired");
@@ -58,7 +58,7 @@ fn a_retired_node_is_not_offered_again() {
     let refused = world.verb(ProvisionVerb::Provide).unwrap_err();
     assert!(refused.to_string().contains("is retired (old)"), "{refused}");
 
-    // Also where nothing is cleaned.
+    // The same holds with automated cleaning disabled.
     let mut world = World::active(deployment());
     update(&mut world, retire()).unwrap();
     update(&mut world, vec![FieldChange::AutomatedClean(Some(false))]).unwrap();
@@ -68,7 +68,7 @@ fn a_retired_node_is_not_offered_again() {
 }
 
 #[test]
-fn a_resource_class_changes_only_while_nobody_counts_on_it() {
+fn changing_resource_class_of_active_node_requires_maintenance() {
     let class = |name: &str| vec![FieldChange::ResourceClass(name.to_owned())];
     let mut world = World::active(deployment());
     update(&mut world, class("gold")).unwrap();
@@ -80,7 +80,7 @@ fn a_resource_class_changes_only_while_nobody_counts_on_it() {
 }
 
 #[test]
-fn how_a_machine_is_reached_changes_at_rest_or_while_its_inspection_waits() {
+fn driver_info_update_is_refused_while_busy_except_in_inspect_wait() {
     let address =
         |to: &str| vec![FieldChange::DriverInfoKey("address".to_owned(), Some(to.into()))];
     let mut world = World::new();
@@ -95,7 +95,7 @@ fn how_a_machine_is_reached_changes_at_rest_or_while_its_inspection_waits() {
 }
 
 #[test]
-fn traits_are_set_one_by_one_and_are_not_too_many() {
+fn traits_are_set_individually_and_limited_in_number() {
     let named = |name: String| name.parse::<Trait>().unwrap();
     let mut world = World::new();
     update(&mut world, vec![FieldChange::Trait(named("CUSTOM_A".into()), true)]).unwrap();
@@ -108,7 +108,7 @@ fn traits_are_set_one_by_one_and_are_not_too_many() {
 }
 
 #[test]
-fn nodes_are_found_by_their_system_uuid_in_whatever_case() {
+fn system_uuid_lookup_ignores_case() {
     let is =
         |uuid: &str| vec![FieldChange::PropertiesKey("system_uuid".to_owned(), Some(uuid.into()))];
     let found = |state: &State, uuid: &str| state.nodes_by_system_uuid(uuid).count();
@@ -124,11 +124,11 @@ fn nodes_are_found_by_their_system_uuid_in_whatever_case() {
 }
 
 #[test]
-fn a_parent_exists_is_another_one_and_is_not_deleted_before_its_parts() {
+fn parent_must_exist_form_no_cycle_and_outlive_its_children() {
     let parent_of = |parent| vec![FieldChange::ParentNode(Some(parent))];
     let mut world = World::new();
-    let nobody = NodeId::new(Uuid::from_u128(0xdead));
-    assert_eq!(refused_field(update(&mut world, parent_of(nobody))), "spec.parent_node");
+    let missing = NodeId::new(Uuid::from_u128(0xdead));
+    assert_eq!(refused_field(update(&mut world, parent_of(missing))), "spec.parent_node");
     assert_eq!(refused_field(update(&mut world, parent_of(node_id()))), "spec.parent_node");
 
     let child = NodeId::new(Uuid::from_u128(0x0b));
@@ -141,7 +141,7 @@ fn a_parent_exists_is_another_one_and_is_not_deleted_before_its_parts() {
     assert_eq!(refused_field(update(&mut world, parent_of(child))), "spec.parent_node");
     let delete = |node| CommandBody::DeleteNode { node, expected_version: None };
     assert_eq!(refused_field(world.send(delete(node_id()))), "node");
-    // A state that was stored knows its children too.
+    // A deserialized state has the index of children too.
     let stored = serde_json::to_vec(&world.state).unwrap();
     let read: State = serde_json::from_slice(&stored).unwrap();
     assert_eq!(read.children_of(node_id()).count(), 1);

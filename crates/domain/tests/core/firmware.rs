@@ -1,4 +1,4 @@
-//! Firmware of machines: steps that the BMC does, what is recorded of them, and starts into something else than usual.
+//! Firmware: steps that the BMC performs, the results that are recorded, and one-time boot devices.
 
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{
@@ -16,7 +16,7 @@ fn factory_reset() -> Step {
 }
 
 #[test]
-fn a_step_of_the_bmc_needs_no_agent_and_its_result_is_stored_once() {
+fn bmc_step_needs_no_agent_and_its_result_is_stored_once() {
     let mut world = World::new();
     world.verb(ProvisionVerb::Manage).unwrap();
     world.settle();
@@ -31,11 +31,11 @@ fn a_step_of_the_bmc_needs_no_agent_and_its_result_is_stored_once() {
     assert_eq!(waits, "the machine's firmware to take the change");
     world.settle();
     assert_eq!(world.node().provision.state, ProvisionState::Manageable);
-    let told = |event: &&bessemer_domain::SealedEvent| {
+    let is_firmware_event = |event: &&bessemer_domain::SealedEvent| {
         matches!(event.record.event, Event::FirmwareRecorded { .. })
     };
-    let [recorded] = world.history.iter().filter(told).collect::<Vec<_>>()[..] else {
-        panic!("is recorded once")
+    let [recorded] = world.history.iter().filter(is_firmware_event).collect::<Vec<_>>()[..] else {
+        panic!("expected exactly one firmware event")
     };
     assert_eq!(world.node().firmware, Some(recorded.record.revision));
     let expected = Event::FirmwareRecorded { firmware: Box::new(firmware("1.1")) };
@@ -47,7 +47,7 @@ fn a_step_of_the_bmc_needs_no_agent_and_its_result_is_stored_once() {
     assert_eq!(stored.count(), 1);
 }
 
-/// A machine that writes its firmware while an agent runs on it.
+/// A machine whose firmware is being updated while an agent runs on it.
 fn updating() -> World {
     let args = json!({"settings": [{"component": "BIOS", "url": "http://mirror/2.0"}]});
     let args = args.as_object().unwrap().clone();
@@ -61,26 +61,22 @@ fn updating() -> World {
 }
 
 #[test]
-fn the_power_is_not_cut_while_firmware_is_written() {
-    let mut given_up = updating();
-    let refused = given_up.verb(ProvisionVerb::Abort).unwrap_err().to_string();
+fn firmware_update_keeps_power_on_after_abort_or_timeout() {
+    let mut aborted = updating();
+    let refused = aborted.verb(ProvisionVerb::Abort).unwrap_err().to_string();
     assert_eq!(
         refused,
         "node n1 is busy: firmware.update writes its firmware; `abort` must wait for its end"
     );
     let reason = Some("its conductors are gone".to_owned());
-    given_up.expect(CommandBody::SetMaintenance {
-        node: node_id(),
-        expected_version: None,
-        reason,
-    });
-    given_up.verb(ProvisionVerb::Abort).unwrap();
+    aborted.expect(CommandBody::SetMaintenance { node: node_id(), expected_version: None, reason });
+    aborted.verb(ProvisionVerb::Abort).unwrap();
 
     let mut timed_out = updating();
     let (reason, message) = ("TIMED_OUT".to_owned(), "gave up".to_owned());
     timed_out.report(StepReport::Failed { reason, message });
 
-    for world in [given_up, timed_out] {
+    for world in [aborted, timed_out] {
         let node = world.node();
         assert_eq!(node.provision.state, ProvisionState::CleanFailed);
         assert_eq!((node.power.state, &node.power.request), (Some(PowerState::On), &None));
@@ -88,7 +84,7 @@ fn the_power_is_not_cut_while_firmware_is_written() {
 }
 
 #[test]
-fn arguments_are_checked_before_anything_begins() {
+fn step_arguments_are_validated_before_the_plan_starts() {
     let mut world = World::new();
     world.verb(ProvisionVerb::Manage).unwrap();
     world.settle();
@@ -114,15 +110,15 @@ fn power(world: &mut World, target: PowerTarget, device: impl Into<Option<BootOn
 }
 
 #[test]
-fn a_machine_boots_something_else_only_when_it_is_switched_on() {
+fn boot_device_requires_a_request_that_boots_the_machine() {
     let mut world = World::new();
     power(&mut world, PowerTarget::On, BootOnce::Setup).unwrap();
     while !matches!(world.effect_of("c1", 1), Some(Effect::SetPower { .. })) {
         assert!(world.work());
     }
     let effect = world.effect_of("c1", 1).unwrap();
-    let asked = matches!(effect, Effect::SetPower { boot_device: Some(BootOnce::Setup), .. });
-    assert!(asked, "{effect:?}");
+    let is_setup = matches!(effect, Effect::SetPower { boot_device: Some(BootOnce::Setup), .. });
+    assert!(is_setup, "{effect:?}");
     world.settle();
     let refused = power(&mut world, PowerTarget::On, BootOnce::Setup).unwrap_err().to_string();
     assert!(refused.ends_with("and the machine is on; reboot it"), "{refused}");
@@ -134,20 +130,20 @@ fn a_machine_boots_something_else_only_when_it_is_switched_on() {
 }
 
 #[test]
-fn what_a_node_is_to_boot_next_is_used_once() {
+fn node_boot_device_applies_to_one_boot() {
     let mut world = World::new();
     let changes = vec![FieldChange::BootDevice(Some(BootOnce::Setup))];
     world.expect(CommandBody::UpdateNode { node: node_id(), expected_version: None, changes });
     power(&mut world, PowerTarget::Off, None).unwrap();
     world.settle();
-    assert_eq!(world.node().spec.boot_device, Some(BootOnce::Setup), "it was not switched on");
+    assert_eq!(world.node().spec.boot_device, Some(BootOnce::Setup), "the machine has not booted");
     for expected in [Some(BootOnce::Setup), None] {
         power(&mut world, PowerTarget::Reboot, None).unwrap();
-        let asked = world.history.iter().rev().find_map(|event| match event.record.event {
+        let device = world.history.iter().rev().find_map(|event| match event.record.event {
             Event::PowerRequested { boot_device, .. } => Some(boot_device),
             _ => None,
         });
-        assert_eq!(asked, Some(expected));
+        assert_eq!(device, Some(expected));
         assert_eq!(world.node().spec.boot_device, None);
         world.settle();
     }

@@ -1,9 +1,12 @@
-//! What clusters have stored stays readable, and means the same: commands of a log, the events they led to, the state.
+//! Stored data stays readable and keeps its meaning: the commands of a log, their events, and the
+//! state.
 //!
-//! Members of two versions apply one log during an upgrade, and a new version applies what an old one left behind: the same
-//! commands must give the same events, byte for byte. A new kind of command or event gets a life of its own, in a directory of
-//! its own: `BESSEMER_FREEZE=NAME cargo test --test core frozen_commands` writes the files of scenario NAME, and refuses to replace
-//! any.
+//! During an upgrade, members of two versions apply the same log, and a new version replays the log
+//! of an old one. The same commands must therefore produce the same events, byte for byte. A new
+//! kind of command or event gets its own scenario and directory. This command writes the files of
+//! scenario `NAME`, and refuses to replace existing ones:
+//!
+//! `BESSEMER_FREEZE=NAME cargo test --test core frozen_commands`
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -14,19 +17,21 @@ use bessemer_domain::{Command, EventRecord, State};
 use crate::scenarios::SCENARIOS;
 use crate::world::World;
 
-/// Kinds of events that need a restore, to which no command leads. `occupants` has their form.
+/// Event kinds that occur only with a restore, which no command can cause. `occupants` tests the
+/// serialized form of the two node events.
 const NOT_BY_COMMAND: [&str; 3] =
     ["cluster.restored", "node.hold_released", "node.vacancy_confirmed"];
 
-fn file(life: &str, name: &str) -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/core/frozen").join(life).join(name)
+fn file(scenario: &str, name: &str) -> PathBuf {
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/core/frozen").join(scenario).join(name)
 }
 
-pub(crate) fn read(life: &str, name: &str) -> String {
-    std::fs::read_to_string(file(life, name)).unwrap()
+pub(crate) fn read(scenario: &str, name: &str) -> String {
+    std::fs::read_to_string(file(scenario, name)).unwrap()
 }
 
-/// Writes a scenario's files into a new directory. Fails if it exists: frozen files are never replaced.
+/// Writes a scenario's files into a new directory. Fails if it exists: frozen files are never
+/// replaced.
 fn freeze(directory: &Path, world: &World) -> io::Result<()> {
     let lines = |lines: Vec<String>| lines.join("\n") + "\n";
     let commands = world.commands.iter().map(|command| serde_json::to_string(command).unwrap());
@@ -47,9 +52,9 @@ fn freeze_refuses_to_replace_frozen_files() {
 
 #[test]
 fn frozen_commands_give_the_frozen_events_and_state() {
-    for (name, life) in SCENARIOS {
+    for (name, scenario) in SCENARIOS {
         if std::env::var_os("BESSEMER_FREEZE").is_some_and(|wanted| wanted == name) {
-            freeze(&file(name, ""), &life()).expect("only a new scenario can be frozen");
+            freeze(&file(name, ""), &scenario()).expect("only a new scenario can be frozen");
         }
         let mut state = State::default();
         let mut events = Vec::new();
@@ -68,7 +73,7 @@ fn frozen_commands_give_the_frozen_events_and_state() {
 }
 
 #[test]
-fn frozen_events_and_state_are_read_and_written_again_as_they_were() {
+fn frozen_events_and_state_round_trip() {
     for (name, _) in SCENARIOS {
         for line in read(name, "events.jsonl").lines() {
             let record = EventRecord::decode(line.as_bytes()).unwrap();
@@ -80,15 +85,15 @@ fn frozen_events_and_state_are_read_and_written_again_as_they_were() {
 }
 
 #[test]
-fn counts_by_provision_state_are_true_all_life_long_and_after_a_snapshot() {
+fn provision_state_counts_are_correct_after_each_event_and_snapshot() {
     let check = |state: &State| {
         let mut counted = BTreeMap::new();
         state.nodes().for_each(|node| *counted.entry(node.provision.state).or_default() += 1);
         assert_eq!(state.provision_states().collect::<BTreeMap<_, u64>>(), counted);
     };
-    for (name, life) in SCENARIOS {
+    for (name, scenario) in SCENARIOS {
         let mut state = State::default();
-        for event in &life().history {
+        for event in &scenario().history {
             state.evolve(event);
             check(&state);
         }
@@ -96,7 +101,7 @@ fn counts_by_provision_state_are_true_all_life_long_and_after_a_snapshot() {
     }
 }
 
-/// A kind that is not frozen would be free to change.
+/// An event kind that is not frozen could change unnoticed.
 #[test]
 fn every_kind_of_event_is_frozen() {
     let source = include_str!("../../src/machine/event/mod.rs");

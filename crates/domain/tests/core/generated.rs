@@ -8,5 +8,5 @@ pub(crate) fn assert_stored(path: &Path, made: &str) {
         std::fs::write(path, made).unwrap();
     }
     let stored = std::fs::read_to_string(path).unwrap_or_default();
-    assert_eq!(made, stored, "run with BLESS=1 to store the new one, and look at its diff");
+    assert_eq!(made, stored, "run with BLESS=1 to regenerate the file, and review the diff");
 }

@@ -78,7 +78,7 @@ fn deployment_is_hidden_from_every_lessee_but_its_own() {
 }
 
 #[test]
-fn rebuild_by_an_operator_stays_hidden_and_an_undeployment_ends_that() {
+fn operator_rebuild_stays_hidden_from_lessee_until_undeploy() {
     let mut world = deploying_for("");
     world.settle();
     lease(&mut world, "blue");
@@ -103,7 +103,7 @@ pub(crate) fn with_key(key: &str, user_data: Option<&str>) -> DeploymentSpec {
 }
 
 #[test]
-fn rebuild_is_the_new_lessees_if_it_keeps_nothing_of_the_config_drive() {
+fn rebuild_belongs_to_new_lessee_only_if_config_drive_is_reset() {
     for resets in [true, false] {
         let mut world = World::available().upgraded();
         lease(&mut world, "red");
@@ -128,7 +128,7 @@ fn rebuild_is_the_new_lessees_if_it_keeps_nothing_of_the_config_drive() {
 }
 
 #[test]
-fn disks_stay_an_earlier_lessees_until_a_cleaning_succeeds() {
+fn disks_belong_to_previous_lessee_until_cleaning_succeeds() {
     let mut world = deploying_for("red");
     world.settle();
     world.verb(ProvisionVerb::Undeploy).unwrap();

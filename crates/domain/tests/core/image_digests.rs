@@ -66,7 +66,7 @@ fn digest_is_recorded_once_and_only_for_its_image_and_algorithm() {
 }
 
 #[test]
-fn rollout_is_bound_by_the_id_until_it_has_the_digest() {
+fn rollout_pins_image_by_id_until_digest_is_known() {
     let repacked = resolved(1 << 30);
     for (is_recorded, image, is_accepted) in [
         (false, pending("11"), true),

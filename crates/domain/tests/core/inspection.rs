@@ -1,4 +1,5 @@
-//! Inspection rules and hooks: what they make of an inventory, and how that comes to the node.
+//! Inspection rules and hooks: the findings they derive from an inventory, and how those are
+//! applied to the node.
 
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::{NodeName, PortId};
@@ -31,7 +32,7 @@ fn action(op: ActionOperation, field: &str, value: Value) -> Action {
     Action { op, field: field.to_owned(), value }
 }
 
-/// Machines with a disk of 64 GiB or more are `big`.
+/// A rule that sets resource class `big` on machines with a disk of 64 GiB or more.
 pub(crate) fn big() -> InspectionRuleSpec {
     let condition = Condition {
         field: "inventory.disks.size_bytes".to_owned(),
@@ -58,7 +59,7 @@ fn found() -> Inventory {
 }
 
 #[test]
-fn rules_see_what_hooks_and_rules_before_them_have_changed() {
+fn rules_see_changes_of_hooks_and_earlier_rules() {
     let world = World::new();
     let class = Condition {
         field: "node.resource_class".to_owned(),
@@ -98,7 +99,7 @@ fn rules_see_what_hooks_and_rules_before_them_have_changed() {
 }
 
 #[test]
-fn a_rule_may_refuse_a_machine_and_says_what_it_misses() {
+fn rule_fails_on_fail_action_missing_field_or_wrong_type() {
     let world = World::new();
     let refusal =
         |action| findings(&[], &[rule("r", vec![], vec![action])], world.node(), &found());
@@ -111,7 +112,7 @@ fn a_rule_may_refuse_a_machine_and_says_what_it_misses() {
 }
 
 #[test]
-fn what_a_rule_cannot_do_is_refused_when_it_is_made() {
+fn rule_validation_names_the_invalid_field() {
     let refused = |actions| -> Invalid { rule("r", vec![], actions).check().unwrap_err() };
     let of = |op, field: &str, value| refused(vec![action(op, field, value)]).field;
     assert_eq!(refused(vec![]).field, "spec.actions");
@@ -126,18 +127,18 @@ fn what_a_rule_cannot_do_is_refused_when_it_is_made() {
 }
 
 #[test]
-fn what_was_found_comes_to_the_node_and_ports_only_if_they_are_free() {
+fn inspection_updates_node_and_creates_ports_for_unused_addresses() {
     let mut world = World::new();
     let inspect = |world: &mut World| {
         world.verb(ProvisionVerb::Inspect).unwrap();
         world.begin(Step::PrepareInspection);
         let address = "52:54:00:00:00:01".parse().unwrap();
         let port = |number| (PortId::new(Uuid::from_u128(number)), address);
-        let drawn = u128::try_from(world.history.len()).unwrap() << 8;
+        let first_id = u128::try_from(world.history.len()).unwrap() << 8;
         let inspected = Inspected {
             inventory: found(),
             changes: vec![FieldChange::ResourceClass("big".to_owned())],
-            ports: vec![port(drawn), port(drawn + 1)],
+            ports: vec![port(first_id), port(first_id + 1)],
             firmware: None,
         };
         let result = StepResult::Inspected(Box::new(inspected));
@@ -153,5 +154,5 @@ fn what_was_found_comes_to_the_node_and_ports_only_if_they_are_free() {
     inspect(&mut world);
     inspect(&mut world);
     let updates = world.events().filter(|event| matches!(event, Event::NodeUpdated { .. }));
-    assert_eq!(updates.count(), 1, "the second one found nothing new");
+    assert_eq!(updates.count(), 1, "the second inspection changes nothing");
 }

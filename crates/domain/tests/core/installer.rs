@@ -1,4 +1,5 @@
-//! Installers: who is heard, how often, and which disks they are let at.
+//! Installers: which reports are accepted, how duplicates are handled, and which disks an installer
+//! may use.
 
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{InstallerStatus, Inventory, ProvisionState, Step, StepReport};
@@ -6,7 +7,7 @@ use bessemer_domain::{CommandBody, Outcome, Rejection};
 
 use crate::world::{World, anaconda, inventory, ipmi_node_id};
 
-fn say(world: &mut World, token: &str, status: InstallerStatus) -> Outcome {
+fn report_status(world: &mut World, token: &str, status: InstallerStatus) -> Outcome {
     let (token_digest, message) = (token.to_owned(), format!("{status:?}"));
     world.send(CommandBody::ReportInstaller { node: ipmi_node_id(), token_digest, status, message })
 }
@@ -19,42 +20,42 @@ fn installing() -> World {
 }
 
 #[test]
-fn an_installer_is_heard_by_the_token_of_its_kickstart_and_each_word_once() {
+fn installer_reports_require_kickstart_token_and_are_idempotent() {
     let mut world = World::with_ipmi();
-    let early = say(&mut world, "a", InstallerStatus::Fetched).unwrap_err();
+    let early = report_status(&mut world, "a", InstallerStatus::Fetched).unwrap_err();
     assert!(matches!(early, Rejection::AgentNotExpected { .. }), "{early}");
 
     let mut world = installing();
     assert_eq!(world.node().provision.state, ProvisionState::WaitCallBack);
-    let stranger = |world: &mut World, token, status| {
-        let refused = say(world, token, status).unwrap_err();
+    let assert_refused = |world: &mut World, token, status| {
+        let refused = report_status(world, token, status).unwrap_err();
         assert!(matches!(refused, Rejection::AgentAlreadyBound { .. }), "{refused}");
     };
-    stranger(&mut world, "a", InstallerStatus::End);
-    say(&mut world, "a", InstallerStatus::Fetched).unwrap();
-    stranger(&mut world, "b", InstallerStatus::Fetched);
-    stranger(&mut world, "b", InstallerStatus::End);
+    assert_refused(&mut world, "a", InstallerStatus::End);
+    report_status(&mut world, "a", InstallerStatus::Fetched).unwrap();
+    assert_refused(&mut world, "b", InstallerStatus::Fetched);
+    assert_refused(&mut world, "b", InstallerStatus::End);
     for status in [InstallerStatus::Start, InstallerStatus::End] {
         let before = world.history.len();
-        say(&mut world, "a", status).unwrap();
-        say(&mut world, "a", status).unwrap();
+        report_status(&mut world, "a", status).unwrap();
+        report_status(&mut world, "a", status).unwrap();
         assert_eq!(world.history.len(), before + 1);
-        let said = world.node().deployment.as_ref().unwrap().installer_status();
-        assert_eq!(said, Some(status));
+        let recorded = world.node().deployment.as_ref().unwrap().installer_status();
+        assert_eq!(recorded, Some(status));
     }
 
-    // Another boot is another installer.
+    // After a reset, the next boot counts as a new installer.
     let epoch = world.node().epoch();
     world.expect(CommandBody::ResetAgent { node: ipmi_node_id(), epoch });
     assert_eq!(world.node().deployment.as_ref().unwrap().installer, None);
-    say(&mut world, "b", InstallerStatus::Fetched).unwrap();
+    report_status(&mut world, "b", InstallerStatus::Fetched).unwrap();
     world.settle();
     assert_eq!(world.node().provision.state, ProvisionState::Active);
     assert_eq!(world.node().agent, None);
 }
 
 #[test]
-fn a_machine_that_was_not_touched_is_not_switched_off() {
+fn kickstart_failure_does_not_power_off() {
     let mut world = World::with_ipmi();
     world.verb(ProvisionVerb::Deploy(Box::new(anaconda()))).unwrap();
     world.begin(Step::PrepareKickstart);
@@ -65,7 +66,7 @@ fn a_machine_that_was_not_touched_is_not_switched_off() {
 }
 
 #[test]
-fn several_disks_are_not_all_given_to_an_installer_unasked() {
+fn installer_requires_root_device_with_several_disks() {
     let mut world = World::with_ipmi();
     let mut disks = inventory(100 << 30).disks;
     disks.push(bessemer_domain::model::node::Disk {

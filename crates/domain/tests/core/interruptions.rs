@@ -1,5 +1,5 @@
-//! What interrupts the work on a machine: aborts, maintenance, reports that come too late. None of it touches a machine that
-//! nobody has touched, and nothing that was asked for is forgotten.
+//! Interruptions of work on a machine: aborts, maintenance and late reports. None of them affects a
+//! machine that the plan has not touched yet, and no request is lost.
 
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ fn power_report(world: &World, requested_at: Option<Timestamp>, seen: PowerState
 }
 
 #[test]
-fn a_machine_is_switched_off_only_once_it_was_touched() {
+fn abort_powers_off_only_a_touched_machine() {
     for (step, is_touched) in
         [(None, false), (Some(Step::PrepareImage), false), (Some(Step::Deploy), true)]
     {
@@ -51,7 +51,7 @@ fn a_machine_is_switched_off_only_once_it_was_touched() {
 }
 
 #[test]
-fn what_was_not_left_to_others_is_cleaned_whatever_the_next_deployment_would_be() {
+fn undeploy_cleans_after_node_is_switched_to_noop() {
     let mut world = World::active(deployment());
     let changes = vec![FieldChange::DeployInterface(Some(DeployInterface::Noop))];
     world.expect(CommandBody::UpdateNode { node: node_id(), expected_version: None, changes });
@@ -60,7 +60,7 @@ fn what_was_not_left_to_others_is_cleaned_whatever_the_next_deployment_would_be(
 }
 
 #[test]
-fn what_a_tenant_deploys_with_noop_is_cleaned_all_the_same() {
+fn undeploy_cleans_after_tenant_rebuilds_with_noop() {
     let mut world = World::active(deployment());
     let noop = DeploymentSpec { deploy_interface: DeployInterface::Noop, ..deployment() };
     world.verb(ProvisionVerb::Rebuild(Some(Box::new(noop)))).unwrap();
@@ -70,7 +70,7 @@ fn what_a_tenant_deploys_with_noop_is_cleaned_all_the_same() {
 }
 
 #[test]
-fn a_machine_that_is_to_be_switched_off_is_so_whatever_comes_next() {
+fn pending_power_off_survives_rebuild_and_abort() {
     let mut world = World::active(deployment());
     world.verb(ProvisionVerb::Rebuild(None)).unwrap();
     world.begin(Step::Deploy);
@@ -83,7 +83,7 @@ fn a_machine_that_is_to_be_switched_off_is_so_whatever_comes_next() {
 }
 
 #[test]
-fn a_removal_that_nobody_carries_out_can_be_given_up() {
+fn stalled_undeploy_can_be_aborted() {
     let mut world = World::active(deployment());
     world.verb(ProvisionVerb::Undeploy).unwrap();
     world.verb(ProvisionVerb::Abort).unwrap();
@@ -93,7 +93,7 @@ fn a_removal_that_nobody_carries_out_can_be_given_up() {
 }
 
 #[test]
-fn power_is_changed_in_maintenance_too() {
+fn set_power_works_in_maintenance() {
     let mut world = World::active(deployment());
     maintenance(&mut world, Some("memory"));
     power(&mut world, PowerTarget::Off);
@@ -107,7 +107,7 @@ fn power_is_changed_in_maintenance_too() {
 }
 
 #[test]
-fn time_in_maintenance_is_not_the_steps() {
+fn maintenance_extends_step_deadline() {
     let mut world = World::active(deployment());
     world.verb(ProvisionVerb::Rebuild(None)).unwrap();
     world.begin(Step::Deploy);
@@ -119,7 +119,7 @@ fn time_in_maintenance_is_not_the_steps() {
     maintenance(&mut world, Some("fan"));
     let set_at = world.state.now();
     for day in 1..40 {
-        // Time goes on with commands, and another reason begins no other maintenance.
+        // Each command advances the clock. Changing the reason does not restart maintenance.
         maintenance(&mut world, Some(&format!("fan, day {day}")));
     }
     maintenance(&mut world, None);
@@ -129,20 +129,20 @@ fn time_in_maintenance_is_not_the_steps() {
 }
 
 #[test]
-fn what_became_of_an_earlier_request_does_not_end_the_next_one() {
+fn stale_power_report_does_not_complete_next_request() {
     let mut world = World::active(deployment());
     power(&mut world, PowerTarget::Off);
     let first = world.node().power.request.as_ref().unwrap().since;
     power(&mut world, PowerTarget::On);
     let second = world.node().power.request.as_ref().unwrap().since;
     world.expect(power_report(&world, Some(first), PowerState::Off));
-    assert!(world.node().power.request.is_some(), "the machine is still to be switched on");
+    assert!(world.node().power.request.is_some(), "the power-on request is still pending");
     world.expect(power_report(&world, Some(second), PowerState::On));
     assert_eq!(world.node().power.request, None);
 }
 
 #[test]
-fn an_nmi_that_was_begun_is_known_to_be_by_whoever_takes_over() {
+fn begin_power_marks_only_the_matching_nmi_as_begun() {
     let mut world = World::active(deployment());
     let request = |world: &World| world.node().power.request.clone().unwrap();
     power(&mut world, PowerTarget::Nmi);
@@ -151,14 +151,14 @@ fn an_nmi_that_was_begun_is_known_to_be_by_whoever_takes_over() {
     let wanted = world.effect_of("c1", 1);
     world.expect(begin());
     assert!(request(&world).is_begun);
-    assert_eq!(world.effect_of("c1", 1), wanted, "who has begun it goes on");
+    assert_eq!(world.effect_of("c1", 1), wanted, "the conductor that began it continues");
     power(&mut world, PowerTarget::Nmi);
     world.expect(begin());
-    assert!(!request(&world).is_begun, "that was said of the first one");
+    assert!(!request(&world).is_begun, "the command refers to the first NMI");
 }
 
 #[test]
-fn the_cause_of_a_failure_outlives_what_goes_wrong_afterwards() {
+fn last_error_keeps_original_cause_after_power_failure() {
     let mut world = World::active(deployment());
     world.verb(ProvisionVerb::Rebuild(None)).unwrap();
     world.begin(Step::Deploy);
@@ -167,14 +167,14 @@ fn the_cause_of_a_failure_outlives_what_goes_wrong_afterwards() {
     let (node, epoch) = (node_id(), world.node().epoch());
     let result = Err("the BMC is silent".to_owned());
     world.expect(CommandBody::ReportPower { node, epoch, requested_at: None, result });
-    let told = world.node().last_error.clone().unwrap();
-    assert_eq!(told, "no agent called back; then: the BMC is silent");
+    let error = world.node().last_error.clone().unwrap();
+    assert_eq!(error, "no agent called back; then: the BMC is silent");
     world.expect(power_report(&world, None, PowerState::Off));
     assert_eq!(world.node().last_error.as_deref(), Some("no agent called back"));
 }
 
 #[test]
-fn trouble_with_the_power_is_over_once_the_next_plan_has_changed_it() {
+fn power_fault_clears_when_next_plan_changes_power() {
     let mut world = World::active(deployment());
     world.verb(ProvisionVerb::Rebuild(None)).unwrap();
     world.begin(Step::Deploy);
@@ -190,7 +190,7 @@ fn trouble_with_the_power_is_over_once_the_next_plan_has_changed_it() {
 }
 
 #[test]
-fn numbers_are_what_they_were_once_a_member_has_read_them() {
+fn command_serialization_preserves_floats() {
     let score = serde_json::Value::from(0.952_244_455_291_193_7_f64);
     let changes = vec![FieldChange::ExtraKey("score".to_owned(), Some(score))];
     let body = CommandBody::UpdateNode { node: node_id(), expected_version: None, changes };

@@ -57,7 +57,7 @@ fn conditions_follow_ironics_operators() {
 }
 
 #[test]
-fn each_action_sees_the_earlier_ones() {
+fn each_action_sees_earlier_changes() {
     let actions = json!([
         {"op": "set-plugin-data", "args": {"path": "rack.row", "value": "a"}},
         {"op": "set-attribute", "args": ["{item[path]}", "{item[value]}"], "loop": [

@@ -1,4 +1,4 @@
-//! The life of a node through commands, as a conductor and a user would send them.
+//! A node's lifecycle, driven by the commands that a conductor and a user would send.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ fn deploy(world: &mut World) {
 }
 
 #[test]
-fn the_disk_is_what_the_deployment_hints_at_and_else_what_the_machine_does() {
+fn root_device_hints_of_deployment_override_those_of_node() {
     let machine = |hints: serde_json::Value| {
         let mut world = World::available();
         let changes = vec![FieldChange::PropertiesKey("root_device".to_owned(), Some(hints))];
@@ -27,14 +27,16 @@ fn the_disk_is_what_the_deployment_hints_at_and_else_what_the_machine_does() {
         world
     };
     let hinted = |name: &str, value: &str| BTreeMap::from([(name.to_owned(), value.to_owned())]);
-    let own = deployment();
-    let of_its_own = DeploymentSpec { root_device: hinted("serial", "B"), ..deployment() };
-    for (spec, expected) in [(own, hinted("size", "40")), (of_its_own, hinted("serial", "B"))] {
+    let without_hints = deployment();
+    let with_hints = DeploymentSpec { root_device: hinted("serial", "B"), ..deployment() };
+    for (spec, expected) in
+        [(without_hints, hinted("size", "40")), (with_hints, hinted("serial", "B"))]
+    {
         let mut world = machine(json!({"size": 40}));
         world.verb(ProvisionVerb::Deploy(Box::new(spec))).unwrap();
         assert_eq!(world.node().deployment.as_ref().unwrap().spec.root_device, expected);
         world.settle();
-        // The machine has another disk by now.
+        // The node's root device hints change before the rebuild.
         let other = Some(json!({"size": 80}));
         let changes = vec![FieldChange::PropertiesKey("root_device".to_owned(), other)];
         world.expect(CommandBody::UpdateNode { node: node_id(), expected_version: None, changes });
@@ -48,7 +50,7 @@ fn the_disk_is_what_the_deployment_hints_at_and_else_what_the_machine_does() {
 }
 
 #[test]
-fn from_enroll_to_active_and_back() {
+fn deploy_and_undeploy_return_to_available() {
     let mut world = World::available();
     deploy(&mut world);
     world.settle();
@@ -67,7 +69,7 @@ fn from_enroll_to_active_and_back() {
 }
 
 #[test]
-fn the_steps_of_a_deployment_are_in_irons_order() {
+fn deploy_steps_follow_ironics_order() {
     let mut world = World::available();
     let mut spec = deployment();
     spec.config_drive = Some(bessemer_domain::model::node::ConfigDrive {
@@ -95,7 +97,7 @@ fn the_steps_of_a_deployment_are_in_irons_order() {
 }
 
 #[test]
-fn the_agents_turn_is_a_wait_state() {
+fn agent_step_enters_wait_state() {
     let mut world = World::available();
     deploy(&mut world);
     world.begin(Step::PrepareImage);
@@ -109,7 +111,7 @@ fn the_agents_turn_is_a_wait_state() {
 }
 
 #[test]
-fn a_failed_step_ends_in_a_failed_state_that_leads_on() {
+fn failed_step_enters_failed_state_that_allows_rebuild() {
     let mut world = World::available();
     deploy(&mut world);
     world.begin(Step::WriteImage);
@@ -119,7 +121,7 @@ fn a_failed_step_ends_in_a_failed_state_that_leads_on() {
     });
     assert_eq!(world.node().provision.state, ProvisionState::DeployFailed);
     assert_eq!(world.node().last_error.as_deref(), Some("writing /dev/sda failed"));
-    // Half a deployment does not stay powered on.
+    // A partly deployed machine is powered off.
     assert!(matches!(
         world.effect_of("c1", 1),
         Some(Effect::SetPower { target: PowerTarget::Off, .. })
@@ -132,7 +134,7 @@ fn a_failed_step_ends_in_a_failed_state_that_leads_on() {
 }
 
 #[test]
-fn a_deployment_that_could_not_be_prepared_leaves_the_machine_alone() {
+fn failed_image_preparation_does_not_touch_the_machine() {
     let mut world = World::available();
     deploy(&mut world);
     world.begin(Step::PrepareImage);
@@ -142,7 +144,7 @@ fn a_deployment_that_could_not_be_prepared_leaves_the_machine_alone() {
 }
 
 #[test]
-fn an_image_larger_than_every_disk_fails_before_the_machine_is_touched() {
+fn image_larger_than_every_disk_fails_before_the_machine_is_touched() {
     let mut world = World::available();
     deploy(&mut world);
     world.begin(Step::PrepareImage);
@@ -153,7 +155,7 @@ fn an_image_larger_than_every_disk_fails_before_the_machine_is_touched() {
     assert_eq!(world.effect_of("c1", 1), None);
 }
 
-/// A node that was verified and is not offered.
+/// A `manageable` node: verified, but not offered.
 fn manageable() -> World {
     let mut world = World::available();
     world.verb(ProvisionVerb::Manage).unwrap();
@@ -162,7 +164,7 @@ fn manageable() -> World {
 }
 
 #[test]
-fn an_inspection_records_what_the_machine_is_made_of_and_leads_back() {
+fn inspection_records_inventory_and_returns_to_manageable() {
     let mut world = manageable();
     world.verb(ProvisionVerb::Inspect).unwrap();
     assert_eq!(world.node().provision.target, Some(ProvisionState::Manageable));
@@ -185,7 +187,7 @@ fn an_inspection_records_what_the_machine_is_made_of_and_leads_back() {
 }
 
 #[test]
-fn a_cleaning_that_was_asked_for_does_its_steps_and_offers_nothing() {
+fn manual_cleaning_runs_its_steps_and_returns_to_manageable() {
     let mut world = manageable();
     assert!(world.verb(ProvisionVerb::Clean(Vec::new())).is_err());
     let steps = vec![Step::EraseDevices, Step::EraseDevicesMetadata];
@@ -209,7 +211,7 @@ fn a_cleaning_that_was_asked_for_does_its_steps_and_offers_nothing() {
 }
 
 #[test]
-fn automated_cleaning_erases_the_content_of_disks_where_the_node_says_so() {
+fn automated_cleaning_erases_disks_if_node_sets_erase_devices() {
     let metadata = [Step::PrepareCleaning, Step::EraseDevicesMetadata, Step::TearDownCleaning];
     let all = [
         Step::PrepareCleaning,
@@ -238,7 +240,7 @@ fn automated_cleaning_erases_the_content_of_disks_where_the_node_says_so() {
 }
 
 #[test]
-fn arrays_are_made_when_they_are_asked_for_and_known_until_they_are_dissolved() {
+fn raid_arrays_are_created_on_request_and_recorded_until_deleted() {
     let mut world = manageable();
     let refused = world.verb(ProvisionVerb::Clean(vec![Step::CreateRaid])).unwrap_err();
     assert!(refused.to_string().contains("target_raid_config"), "{refused}");
@@ -263,7 +265,7 @@ fn arrays_are_made_when_they_are_asked_for_and_known_until_they_are_dissolved() 
     assert_eq!(world.node().raid, [mirror()]);
     world.verb(ProvisionVerb::Provide).unwrap();
     world.settle();
-    assert_eq!(world.node().raid, [mirror()], "a cleaning leaves arrays as they are");
+    assert_eq!(world.node().raid, [mirror()], "automated cleaning keeps the arrays");
     world.verb(ProvisionVerb::Manage).unwrap();
     let refused = world.verb(ProvisionVerb::Clean(vec![Step::CreateRaid])).unwrap_err();
     assert!(refused.to_string().contains("/dev/md0 already"), "{refused}");
@@ -273,7 +275,7 @@ fn arrays_are_made_when_they_are_asked_for_and_known_until_they_are_dissolved() 
 }
 
 #[test]
-fn an_adopted_machine_is_active_and_was_not_touched() {
+fn adoption_activates_node_without_writing() {
     let mut world = manageable();
     world.verb(ProvisionVerb::Adopt(Box::new(deployment()))).unwrap();
     assert_eq!(world.node().provision.state, ProvisionState::Adopting);
@@ -306,8 +308,8 @@ fn abort_stops_every_working_state() {
         world.verb(ProvisionVerb::Abort).unwrap();
         assert_eq!(world.node().provision.state, ProvisionState::DeployFailed);
         assert_eq!(world.node().current_step(), None);
-        let told = world.node().last_error.clone().unwrap();
-        assert_eq!(told, format!("deploy was ended by `abort` at step {step}"));
+        let error = world.node().last_error.clone().unwrap();
+        assert_eq!(error, format!("deploy was ended by `abort` at step {step}"));
         world.settle();
         assert_eq!(world.node().power.state, Some(PowerState::Off));
     }
@@ -335,7 +337,7 @@ fn maintenance_stops_work_and_forbids_deploying() {
 }
 
 #[test]
-fn a_token_is_given_once_for_each_boot() {
+fn bind_agent_issues_one_token_per_boot() {
     let mut world = World::available();
     let bind = |token: &str, held: Option<&str>| CommandBody::BindAgent {
         node: node_id(),
@@ -356,7 +358,7 @@ fn a_token_is_given_once_for_each_boot() {
 }
 
 #[test]
-fn updates_of_different_keys_do_not_undo_one_another() {
+fn updates_of_different_keys_are_merged() {
     let mut world = World::new();
     let set = |key: &str| CommandBody::UpdateNode {
         node: node_id(),
@@ -368,7 +370,7 @@ fn updates_of_different_keys_do_not_undo_one_another() {
     let version = world.node().version;
     assert_eq!(world.node().spec.properties.len(), 2);
     world.expect(set("b"));
-    assert_eq!(world.node().version, version, "what changes nothing leaves no event");
+    assert_eq!(world.node().version, version, "a no-op update emits no event");
     let stale = CommandBody::UpdateNode {
         node: node_id(),
         expected_version: Some(version - 1),
@@ -378,7 +380,7 @@ fn updates_of_different_keys_do_not_undo_one_another() {
 }
 
 #[test]
-fn what_the_next_deployment_is_made_of_goes_with_the_last_one() {
+fn undeploy_clears_instance_info() {
     let mut world = World::available();
     let set = |key: &str, value: Option<&str>| CommandBody::UpdateNode {
         node: node_id(),
@@ -390,7 +392,7 @@ fn what_the_next_deployment_is_made_of_goes_with_the_last_one() {
     world.expect(set("colour", None));
     deploy(&mut world);
     world.settle();
-    assert_eq!(world.node().spec.instance_info.len(), 1, "it is the user's until then");
+    assert_eq!(world.node().spec.instance_info.len(), 1, "kept until undeploy");
     world.verb(ProvisionVerb::Undeploy).unwrap();
     world.settle();
     assert!(world.node().spec.instance_info.is_empty());
@@ -398,7 +400,7 @@ fn what_the_next_deployment_is_made_of_goes_with_the_last_one() {
 }
 
 #[test]
-fn a_command_id_belongs_to_one_request() {
+fn command_id_reused_for_another_request_is_rejected() {
     let mut world = World::new();
     let command = |fingerprint, target| Command {
         id: CommandId::new(Uuid::from_u128(77)),
@@ -421,7 +423,7 @@ fn a_command_id_belongs_to_one_request() {
 }
 
 #[test]
-fn a_manifests_deployment_is_known_by_its_id_when_it_is_repeated() {
+fn rebuild_without_spec_keeps_prefix_of_manifest_deployment_id() {
     let mut world = World::available();
     let id = Uuid::from_u128(0x0123_4567_89ab_8def_8000_0000_0000_0001);
     let verb = ProvisionVerb::Deploy(Box::new(deployment()));
@@ -438,18 +440,18 @@ fn a_manifests_deployment_is_known_by_its_id_when_it_is_repeated() {
 
     world.verb(ProvisionVerb::Rebuild(None)).unwrap();
     let (again, command) = (held(&world).as_uuid(), world.commands.last().unwrap().id);
-    assert_ne!(again, id, "it is another deployment");
+    assert_ne!(again, id, "a rebuild is a new deployment");
     assert_eq!(again.as_u64_pair().0, id.as_u64_pair().0);
     assert_eq!(again.get_variant(), Variant::RFC4122);
     assert_eq!(world.node().plan.as_ref().unwrap().id, command);
 
     world.settle();
     world.verb(ProvisionVerb::Rebuild(Some(Box::new(deployment())))).unwrap();
-    assert_eq!(held(&world), world.commands.last().unwrap().id, "it was said anew");
+    assert_eq!(held(&world), world.commands.last().unwrap().id, "a new spec gets a new id");
 }
 
 #[test]
-fn an_id_is_not_used_twice_in_history() {
+fn create_rejects_id_of_deleted_node() {
     let mut world = World::new();
     let delete = CommandBody::DeleteNode { node: node_id(), expected_version: None };
     world.expect(delete);
@@ -468,7 +470,7 @@ fn an_id_is_not_used_twice_in_history() {
 }
 
 #[test]
-fn http_takes_only_what_the_agent_can_read_from_its_source() {
+fn http_download_requires_a_source_the_agent_can_read() {
     let mut world = World::available();
     let mut local = raw_over_http();
     local.image.as_mut().unwrap().source = "file:///srv/disk.raw".to_owned();
@@ -487,7 +489,7 @@ fn http_takes_only_what_the_agent_can_read_from_its_source() {
 }
 
 #[test]
-fn without_cleaning_a_node_is_available_at_once() {
+fn provide_without_cleaning_is_immediate() {
     let mut world = World::new();
     world.expect(CommandBody::UpdateNode {
         node: node_id(),
@@ -506,7 +508,7 @@ fn without_cleaning_a_node_is_available_at_once() {
 }
 
 #[test]
-fn the_state_is_its_history() {
+fn replaying_history_rebuilds_the_state() {
     let mut world = World::available();
     deploy(&mut world);
     world.settle();
@@ -518,7 +520,7 @@ fn the_state_is_its_history() {
     let (before, after) = (world.node(), replayed.node(node_id()).unwrap());
     assert_eq!(before, after);
     assert_eq!(world.state.tip(), replayed.tip());
-    // And a stored state reads back as it was, with what is derived from it.
+    // The state also survives serialization, including its derived indexes.
     let stored = serde_json::to_vec(&world.state).unwrap();
     let read: State = serde_json::from_slice(&stored).unwrap();
     assert_eq!(serde_json::to_vec(&read).unwrap(), stored);

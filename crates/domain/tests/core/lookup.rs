@@ -90,7 +90,7 @@ fn addresses_decide_between_nodes_that_share_a_uuid() {
 }
 
 #[test]
-fn only_the_current_boot_token_identifies() {
+fn only_the_current_boot_token_identifies_a_node() {
     let mut world = World::new().upgraded();
     enroll(&mut world, "b", &[MAC_B], "", "");
     enroll(&mut world, "a", &[], UUID_A, "");

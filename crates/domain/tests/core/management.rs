@@ -1,4 +1,5 @@
-//! The indicator and virtual media beside power and plans: what is asked is done in its order, and no user finds another's CD.
+//! Indicator and virtual media requests, mixed with power requests and plans. Requests run in
+//! order, and no user inherits another user's virtual media.
 
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{
@@ -39,21 +40,21 @@ fn reboot(world: &mut World, boot_device: Option<BootOnce>) {
     });
 }
 
-/// What the BMC is told until the node rests.
+/// Settles the node, and returns the operations performed, in order.
 fn settled(world: &mut World) -> Vec<String> {
     let before = world.events().count();
     world.settle();
-    let told = |event: &Event| match event {
+    let operation = |event: &Event| match event {
         Event::ManagementChanged { change } => Some(change.to_string()),
         Event::PowerChanged { .. } => Some("power".to_owned()),
         Event::StepStarted { index: 0, .. } => Some("plan".to_owned()),
         _ => None,
     };
-    world.events().skip(before).filter_map(told).collect()
+    world.events().skip(before).filter_map(operation).collect()
 }
 
 #[test]
-fn what_is_asked_is_done_in_its_order() {
+fn requests_run_in_order() {
     let mut world = World::active(deployment());
     ask(&mut world, attach()).unwrap();
     reboot(&mut world, None);
@@ -70,7 +71,7 @@ fn what_is_asked_is_done_in_its_order() {
 }
 
 #[test]
-fn a_request_replaces_one_of_its_kind_whose_report_counts_no_more() {
+fn request_replaces_one_of_same_kind_and_stale_report_is_ignored() {
     let mut world = World::active(deployment());
     ask(&mut world, attach()).unwrap();
     let first = world.node().management.requests[0].clone();
@@ -81,7 +82,7 @@ fn a_request_replaces_one_of_its_kind_whose_report_counts_no_more() {
 }
 
 #[test]
-fn a_failure_is_told_until_something_else_is_asked() {
+fn failure_is_kept_until_next_request() {
     let mut world = World::active(deployment());
     ask(&mut world, attach()).unwrap();
     let request = world.node().management.requests[0].clone();
@@ -94,7 +95,7 @@ fn a_failure_is_told_until_something_else_is_asked() {
 }
 
 #[test]
-fn the_drive_is_emptied_before_other_work_has_it() {
+fn virtual_media_is_detached_before_plan_or_one_time_boot() {
     for is_attached in [true, false] {
         let mut world = World::active(deployment());
         ask(&mut world, attach()).unwrap();
@@ -113,7 +114,7 @@ fn the_drive_is_emptied_before_other_work_has_it() {
 }
 
 #[test]
-fn a_machine_in_maintenance_can_be_found() {
+fn set_indicator_works_in_maintenance() {
     let mut world = World::active(deployment());
     let (node, reason) = (world.subject, Some("fan".to_owned()));
     world.expect(CommandBody::SetMaintenance { node, expected_version: None, reason });
@@ -122,7 +123,7 @@ fn a_machine_in_maintenance_can_be_found() {
 }
 
 #[test]
-fn what_cannot_be_is_refused_with_the_reason() {
+fn invalid_request_is_refused_with_a_reason() {
     let refusal = |mut world: World, change| ask(&mut world, change).unwrap_err();
     assert!(matches!(refusal(World::deploying(deployment()), BLINK), Rejection::Busy { .. }));
     let mut ipmi = World::with_ipmi();

@@ -125,7 +125,7 @@ fn identities_differ_by_any_value_that_both_have() {
 }
 
 #[test]
-fn another_nodes_machine_is_named_and_neither_recorded_nor_accepted() {
+fn identity_of_another_node_warns_and_is_neither_recorded_nor_accepted() {
     let mut world = World::with_ipmi().upgraded();
     observe(&mut world, Observation::BmcIdentity(board(1)));
     let own = std::mem::replace(&mut world.subject, node_id());
@@ -147,7 +147,7 @@ fn another_nodes_machine_is_named_and_neither_recorded_nor_accepted() {
 }
 
 #[test]
-fn the_token_of_an_agent_that_was_given_up_is_refused() {
+fn bind_rejects_token_of_abandoned_agent() {
     let mut world = provided();
     world
         .update(FieldChange::DriverInfoKey("directory".to_owned(), Some("/other".into())))
@@ -159,7 +159,7 @@ fn the_token_of_an_agent_that_was_given_up_is_refused() {
 }
 
 #[test]
-fn a_rebuild_follows_its_disk_and_merges_the_config_drive() {
+fn rebuild_follows_root_disk_and_merges_config_drive() {
     let mut world = active();
     let meta_data = json!({"public_keys": "new"}).as_object().unwrap().clone();
     let config_drive = Some(ConfigDrive { meta_data, ..ConfigDrive::default() });
@@ -182,7 +182,7 @@ fn reset_drops_the_disk_and_the_config_drive() {
 }
 
 #[test]
-fn a_protected_position_matches_nothing_once_the_disks_are_reordered() {
+fn disk_protected_by_name_matches_nothing_after_reordering() {
     let mut world = active();
     world.set_property("skip_block_devices", json!([{"name": "/dev/sdb"}]));
     let entry = &world.state.disk_policy(world.node()).unwrap().skip[0];
@@ -191,7 +191,7 @@ fn a_protected_position_matches_nothing_once_the_disks_are_reordered() {
 }
 
 #[test]
-fn a_serial_number_matches_in_each_of_udevs_forms() {
+fn serial_number_matches_in_each_udev_form() {
     let disk = [Disk {
         model: "ST 4000".to_owned(),
         wwn: "0x5000c500a1b2c3d4".to_owned(),
@@ -227,7 +227,7 @@ fn abort_returns_to_active_only_if_nothing_was_written() {
 }
 
 #[test]
-fn a_previewed_order_is_refused_when_a_fact_has_changed() {
+fn previewed_order_is_refused_when_a_fact_has_changed() {
     for part in ["machine", "occupant", "disks"] {
         let mut world = active();
         let order = previewed_rebuild(&world);
@@ -242,7 +242,7 @@ fn a_previewed_order_is_refused_when_a_fact_has_changed() {
 }
 
 #[test]
-fn a_previewed_order_fails_if_the_agent_finds_other_disks() {
+fn previewed_order_fails_if_the_agent_finds_other_disks() {
     for (found, reason) in
         [(&["DATA", "ROOT"][..], None), (&["ROOT", "DATA", "MORE"], Some("DISKS_CHANGED"))]
     {
@@ -254,7 +254,7 @@ fn a_previewed_order_fails_if_the_agent_finds_other_disks() {
 }
 
 #[test]
-fn the_sites_automated_clean_is_only_the_default() {
+fn node_automated_clean_overrides_site_default() {
     for (own, cleans) in [(None, false), (Some(true), true)] {
         let mut world = World::available().upgraded();
         world.expect(CommandBody::SetAutomatedClean { enabled: false });
@@ -266,7 +266,7 @@ fn the_sites_automated_clean_is_only_the_default() {
 }
 
 #[test]
-fn an_unsupported_key_stops_only_the_plans_that_it_would_change() {
+fn unsupported_key_blocks_only_the_plans_it_would_affect() {
     let id = CommandId::new(Uuid::nil());
     let plans = [Plan::deploy(id, &deployment()), Plan::clean(id, false), Plan::rescue(id)];
     for (key, expected) in [
@@ -287,7 +287,7 @@ fn an_unsupported_key_stops_only_the_plans_that_it_would_change() {
 }
 
 #[test]
-fn a_mistyped_hint_does_not_make_the_node_forget_its_root_disk() {
+fn mistyped_hint_keeps_recorded_root_disk() {
     let mut world = active();
     let root_device = [("serial".to_owned(), "TYPO".to_owned())].into();
     world.expect(rebuild(DeploymentSpec { root_device, ..deployment() }, |_| ()));
@@ -298,7 +298,7 @@ fn a_mistyped_hint_does_not_make_the_node_forget_its_root_disk() {
 }
 
 #[test]
-fn a_null_value_has_the_same_effect_before_and_after_the_log() {
+fn null_value_has_the_same_effect_after_serialization() {
     let kinds = [
         FieldChange::DriverInfoKey,
         FieldChange::InstanceInfoKey,

@@ -1,4 +1,4 @@
-//! Deferred orders after a change of hands, and after a restore.
+//! Deferred orders after a change of lessee, and after a restore.
 
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::machine::rules::rollout;
@@ -15,7 +15,7 @@ use crate::rollouts::{create, fleet, id, spec};
 use crate::standby::{deploy, fail, provided};
 use crate::world::{World, deployment, ramdisk, resolved};
 
-/// The first of three nodes is the canary.
+/// A rollout of three nodes. The first is the canary.
 fn rolling() -> (World, Vec<NodeId>) {
     let (world, nodes) = fleet(3);
     let mut world = world.upgraded();
@@ -56,14 +56,14 @@ pub(crate) fn scenario() -> World {
 }
 
 #[test]
-fn a_rollout_skips_a_leased_node_and_gives_the_next_one_the_canarys_content() {
+fn rollout_skips_leased_node_and_reuses_canary_image() {
     let world = scenario();
     assert_eq!(stages(&world), [Stage::Succeeded, Stage::Deploying, Stage::Skipped]);
     assert_eq!(world.node().deployment.as_ref().unwrap().image, Some(resolved(1 << 30)));
 }
 
 #[test]
-fn a_release_cancels_held_work_without_a_power_request() {
+fn release_cancels_held_work_without_a_power_request() {
     let (mut world, nodes) = rolling();
     world.begin(Step::WriteImage);
     restore(&mut world);
@@ -79,7 +79,7 @@ fn a_release_cancels_held_work_without_a_power_request() {
 }
 
 #[test]
-fn a_resumed_rollout_waits_for_each_held_node() {
+fn resumed_rollout_waits_for_each_held_node() {
     let (mut world, nodes) = rolling();
     restore(&mut world);
     release(&mut world, &nodes[..1], true);
@@ -90,7 +90,7 @@ fn a_resumed_rollout_waits_for_each_held_node() {
 }
 
 #[test]
-fn a_rollout_skips_nodes_that_are_set_aside_before_their_turn() {
+fn rollout_skips_pending_node_that_enters_maintenance() {
     let mut world = rolling().0;
     let canary = world.subject;
     let pending = world.state.rollout(id(1)).unwrap().plan.nodes[1];
@@ -102,7 +102,7 @@ fn a_rollout_skips_nodes_that_are_set_aside_before_their_turn() {
 }
 
 #[test]
-fn only_a_rebuilding_rollout_takes_a_node_whose_previous_system_is_intact() {
+fn only_rebuild_rollout_includes_node_whose_previous_system_is_intact() {
     let mut world = World::active(deployment()).upgraded();
     world.verb(ProvisionVerb::Rebuild(None)).unwrap();
     world.begin(Step::PrepareImage);
@@ -136,7 +136,7 @@ fn adoption_replaces_the_deployment_of_a_backup_once_and_touches_nothing() {
 }
 
 #[test]
-fn the_idle_timeout_of_a_backup_never_fires() {
+fn restored_idle_timeout_never_fires() {
     let mut world = provided();
     restore(&mut world);
     assert_eq!(world.effect_of("c1", 1), None);
@@ -146,7 +146,7 @@ fn the_idle_timeout_of_a_backup_never_fires() {
 }
 
 #[test]
-fn an_unused_node_of_an_older_backup_is_not_erased_before_its_disks_are_checked() {
+fn restored_unused_node_is_not_erased_before_its_disks_are_checked() {
     let mut world = World::available();
     restore(&mut world);
     deploy(&mut world, ramdisk());
@@ -157,7 +157,7 @@ fn an_unused_node_of_an_older_backup_is_not_erased_before_its_disks_are_checked(
 }
 
 #[test]
-fn the_events_after_a_restore_keep_their_form() {
+fn restore_events_keep_their_serialized_form() {
     let stored = json!([
         {"type": "node.hold_released", "data": {"resume": true}},
         {"type": "node.vacancy_confirmed", "data": {}},

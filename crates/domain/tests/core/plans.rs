@@ -1,4 +1,4 @@
-//! Which steps a deployment goes through: a function of the request, and of nothing else.
+//! The steps of a deployment, which depend only on the request.
 
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::PlanId;
@@ -42,7 +42,7 @@ fn with_drive(spec: DeploymentSpec) -> DeploymentSpec {
 }
 
 #[test]
-fn each_interface_has_its_steps() {
+fn deploy_plan_has_the_steps_of_its_interface() {
     let direct = [
         "prepare_image 300",
         "deploy 100",
@@ -64,7 +64,7 @@ fn each_interface_has_its_steps() {
     ];
     assert_eq!(steps(&with_drive(custom_agent())), custom);
     assert_eq!(steps(&ramdisk()), ["boot_ramdisk 100"]);
-    let contained = [
+    let bootc_steps = [
         "pin_container 300",
         "deploy 100",
         "execute_bootc_install 80",
@@ -73,7 +73,7 @@ fn each_interface_has_its_steps() {
         "tear_down_agent 40",
         "boot_instance 20",
     ];
-    assert_eq!(steps(&with_drive(bootc())), contained);
+    assert_eq!(steps(&with_drive(bootc())), bootc_steps);
     let installed = [
         "prepare_kickstart 300",
         "run_installer 100",
@@ -83,15 +83,15 @@ fn each_interface_has_its_steps() {
     ];
     assert_eq!(steps(&with_drive(anaconda())), installed);
     let ansible = DeploymentSpec { deploy_interface: DeployInterface::Ansible, ..deployment() };
-    let played = direct.map(|step| step.replace("write_image", "run_playbook"));
-    assert_eq!(steps(&ansible), played);
+    let ansible_steps = direct.map(|step| step.replace("write_image", "run_playbook"));
+    assert_eq!(steps(&ansible), ansible_steps);
     let no_image = DeploymentSpec { image: None, ..ansible };
     assert_eq!(no_image.check(), Ok(()));
-    assert_eq!(steps(&no_image), played[1..]);
+    assert_eq!(steps(&no_image), ansible_steps[1..]);
 }
 
 #[test]
-fn an_operators_steps_come_among_the_interfaces_own() {
+fn deploy_plan_merges_requested_steps_by_priority() {
     let spec = with_steps(vec![
         requested("after_boot_setup", 41),
         requested("beside_the_write", 80),
@@ -113,7 +113,7 @@ fn an_operators_steps_come_among_the_interfaces_own() {
 }
 
 #[test]
-fn priority_0_leaves_a_step_out() {
+fn priority_0_omits_a_step() {
     let left_out = ["write_image", "write_configdrive", "prepare_instance_boot", "boot_instance"];
     let spec = with_drive(with_steps(left_out.map(|step| requested(step, 0)).to_vec()));
     // Without a write there is nothing to prepare.
@@ -121,7 +121,7 @@ fn priority_0_leaves_a_step_out() {
 }
 
 #[test]
-fn what_cannot_be_is_refused_by_its_place() {
+fn deploy_step_validation_names_the_invalid_field() {
     let large = json!({"blob": "x".repeat(70_000)}).as_object().unwrap().clone();
     let args = json!({"a": 1}).as_object().unwrap().clone();
     let cases = [
@@ -162,23 +162,23 @@ fn what_cannot_be_is_refused_by_its_place() {
 }
 
 #[test]
-fn each_interface_wants_what_it_needs() {
+fn deployment_validation_depends_on_the_interface() {
     let no_image = DeploymentSpec { image: None, ..deployment() };
     assert_eq!(no_image.check().unwrap_err().field, "image");
-    // The image is what the steps are told; it need not be one that this cluster could write.
-    let told = DeploymentSpec { image: deployment().image, ..custom_agent() };
-    assert_eq!(told.check(), Ok(()));
+    // The image is only passed to the steps; this cluster need not be able to write it.
+    let with_image = DeploymentSpec { image: deployment().image, ..custom_agent() };
+    assert_eq!(with_image.check(), Ok(()));
     let idle = DeploymentSpec { deploy_steps: Vec::new(), ..custom_agent() };
-    assert_eq!(idle.check(), Ok(()), "it may be there already");
+    assert_eq!(idle.check(), Ok(()), "the system may be installed already");
     let steps_alone =
         DeploymentSpec { deploy_interface: DeployInterface::Autodetect, ..custom_agent() };
     assert_eq!(steps_alone.check(), Ok(()));
-    let divided = DeploymentSpec { partitions: Some(Default::default()), ..custom_agent() };
-    assert_eq!(divided.check().unwrap_err().field, "partitions");
+    let partitioned = DeploymentSpec { partitions: Some(Default::default()), ..custom_agent() };
+    assert_eq!(partitioned.check().unwrap_err().field, "partitions");
 
     let boot_iso = || Some("http://images/live.iso".to_owned());
     assert_eq!(ramdisk().check(), Ok(()));
-    // Beside the ISO; the steps are the same.
+    // The config drive is attached alongside the ISO; the steps are the same.
     assert_eq!(with_drive(ramdisk()).check(), Ok(()));
     assert_eq!(steps(&with_drive(ramdisk())), ["boot_ramdisk 100"]);
     let boots = |kernel: &str| {
@@ -232,7 +232,7 @@ fn each_interface_wants_what_it_needs() {
 }
 
 #[test]
-fn a_container_is_in_a_registry_and_nothing_of_a_disk_image_is_told_of_it() {
+fn bootc_requires_registry_image_and_rejects_disk_image_options() {
     assert_eq!(bootc().check(), Ok(()));
     assert_eq!(DeploymentSpec { bootc: None, ..bootc() }.check(), Ok(()));
     let detected = DeploymentSpec { deploy_interface: DeployInterface::Autodetect, ..bootc() };
@@ -264,7 +264,7 @@ fn a_container_is_in_a_registry_and_nothing_of_a_disk_image_is_told_of_it() {
 }
 
 #[test]
-fn requests_and_nodes_from_before_are_direct() {
+fn older_requests_deserialize_as_direct_and_steps_keep_their_form() {
     let mut stored = serde_json::to_value(deployment()).unwrap();
     let request: DeploymentSpec = serde_json::from_value(stored.clone()).unwrap();
     assert_eq!(request.deploy_interface, DeployInterface::Direct);
@@ -279,7 +279,7 @@ fn requests_and_nodes_from_before_are_direct() {
 }
 
 #[test]
-fn a_node_that_chose_no_interface_has_that_of_its_hardware_type() {
+fn deploy_interface_defaults_to_that_of_hardware_type() {
     let mut world = World::new();
     assert_eq!(world.node().spec.deploy_interface(), DeployInterface::Direct);
     let mut choose = |to| {
@@ -292,7 +292,7 @@ fn a_node_that_chose_no_interface_has_that_of_its_hardware_type() {
 }
 
 #[test]
-fn a_custom_agent_deploys_by_the_operators_steps_alone() {
+fn custom_agent_deploys_with_requested_steps_only() {
     let mut world = World::available();
     world.verb(ProvisionVerb::Deploy(Box::new(custom_agent()))).unwrap();
     world.begin(plugin_step("write_raw", 80));
@@ -310,7 +310,7 @@ fn a_custom_agent_deploys_by_the_operators_steps_alone() {
 }
 
 #[test]
-fn a_custom_agent_without_steps_is_adopted_but_not_deployed() {
+fn custom_agent_without_steps_is_adopted_but_not_deployed() {
     let idle = || Box::new(DeploymentSpec { deploy_steps: Vec::new(), ..custom_agent() });
     let mut world = World::available();
     let refused = world.verb(ProvisionVerb::Deploy(idle())).unwrap_err();
@@ -323,7 +323,7 @@ fn a_custom_agent_without_steps_is_adopted_but_not_deployed() {
 }
 
 #[test]
-fn a_ramdisk_is_active_when_the_machine_is_on_and_no_agent_speaks_for_it() {
+fn ramdisk_deploy_completes_at_power_on_and_accepts_no_agent() {
     let mut world = World::available();
     world.verb(ProvisionVerb::Deploy(Box::new(ramdisk()))).unwrap();
     world.begin(Step::BootRamdisk);
@@ -347,7 +347,7 @@ fn a_ramdisk_is_active_when_the_machine_is_on_and_no_agent_speaks_for_it() {
 }
 
 #[test]
-fn what_the_hardware_cannot_is_refused_with_what_it_can() {
+fn unsupported_interface_error_lists_alternatives() {
     for (driver, default) in
         [("fake", "fake"), ("ipmi", "ipxe"), ("redfish", "redfish-virtual-media")]
     {
@@ -372,7 +372,7 @@ fn what_the_hardware_cannot_is_refused_with_what_it_can() {
 }
 
 #[test]
-fn a_cleaning_does_the_plugins_steps_too() {
+fn cleaning_runs_plugin_steps() {
     let mut world = World::available();
     world.verb(ProvisionVerb::Manage).unwrap();
     let steps = vec![Step::EraseDevices, plugin_step("burn_in", 50)];

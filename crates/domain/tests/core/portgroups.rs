@@ -67,7 +67,7 @@ fn world() -> World {
 }
 
 #[test]
-fn a_group_takes_ports_of_its_node_and_network_alone() {
+fn group_accepts_only_ports_of_its_node_and_network() {
     let mut world = world();
     let other = NodeId::new(Uuid::from_u128(0x0c));
     let spec = NodeSpec { driver: "fake".to_owned(), ..NodeSpec::default() };
@@ -81,7 +81,7 @@ fn a_group_takes_ports_of_its_node_and_network_alone() {
     let elsewhere = || vec![PortChange::PhysicalNetwork("storage".to_owned())];
     assert_eq!(field_of(change(&mut world, 11, elsewhere())), "spec.physical_network");
 
-    // The group takes them along.
+    // Changing the group's physical network also changes that of its ports.
     let spec =
         PortgroupSpec { physical_network: "storage".to_owned(), ..group(node_id(), "bond0") };
     let update = Edit::Update { id: group_id(1), expected_version: Some(1), spec: Box::new(spec) };
@@ -93,7 +93,7 @@ fn a_group_takes_ports_of_its_node_and_network_alone() {
 }
 
 #[test]
-fn names_and_addresses_are_had_once_and_a_group_stays_with_its_node() {
+fn group_name_and_address_are_unique_and_node_is_immutable() {
     let mut world = world();
     let address = Some("52:54:00:00:00:20".parse().unwrap());
     create(&mut world, 2, PortgroupSpec { address, ..group(node_id(), "bond1") }).unwrap();
@@ -111,7 +111,7 @@ fn names_and_addresses_are_had_once_and_a_group_stays_with_its_node() {
 }
 
 #[test]
-fn a_group_goes_when_it_is_empty_or_with_its_node() {
+fn group_is_deleted_only_when_empty_or_with_its_node() {
     let mut world = world();
     let delete = || Edit::Delete { id: group_id(1) };
     assert_eq!(field_of(edit(&mut world, delete())), "portgroup");
@@ -136,7 +136,7 @@ fn a_group_goes_when_it_is_empty_or_with_its_node() {
 }
 
 #[test]
-fn a_link_says_where_it_ends() {
+fn link_validation_requires_a_complete_endpoint() {
     for right in [
         json!({}),
         json!({"switch_id": "0a:1b:2c:3d:4e:5f", "port_id": "Ethernet3/1", "switch_info": "s"}),

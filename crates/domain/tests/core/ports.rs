@@ -1,4 +1,4 @@
-//! Changes of network interfaces.
+//! Port updates.
 
 use bessemer_domain::model::ids::PortId;
 use bessemer_domain::model::port::{LinkKey, MacAddress, PortChange, PortSpec};
@@ -31,7 +31,7 @@ fn update(world: &mut World, version: Option<u64>, changes: Vec<PortChange>) -> 
 }
 
 #[test]
-fn a_port_is_found_by_its_new_address_and_no_longer_by_the_old_one() {
+fn update_reindexes_port_by_new_address() {
     let mut world = world();
     update(&mut world, None, vec![PortChange::Address(address(3))]).unwrap();
     let with = |number| LinkKey::Address(address(number));
@@ -45,7 +45,7 @@ fn a_port_is_found_by_its_new_address_and_no_longer_by_the_old_one() {
 }
 
 #[test]
-fn an_address_that_is_taken_an_old_version_and_an_unknown_port_are_refused() {
+fn update_rejects_duplicate_address_stale_version_and_unknown_port() {
     let mut world = world();
     let taken = update(&mut world, None, vec![PortChange::Address(address(2))]).unwrap_err();
     assert!(matches!(taken, Rejection::AlreadyExists { .. }), "{taken}");
@@ -57,7 +57,7 @@ fn an_address_that_is_taken_an_old_version_and_an_unknown_port_are_refused() {
 }
 
 #[test]
-fn changes_of_different_keys_are_both_kept_and_none_is_no_event() {
+fn update_merges_keys_and_emits_no_event_without_a_change() {
     let mut world = world();
     for key in ["rack", "unit"] {
         let change = PortChange::ExtraKey(key.to_owned(), Some(json!(7)));

@@ -1,4 +1,4 @@
-//! What a conductor's looks at the power of its nodes lead to.
+//! Power sync: the effects of a conductor polling the power state of its nodes.
 
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::machine::rules::power::needs_power_sync;
@@ -15,7 +15,7 @@ fn conductor() -> ConductorId {
     ConductorId::try_new("c1").unwrap()
 }
 
-/// A node that is `manageable`, off and at rest.
+/// A node that is `manageable`, powered off and has no pending work.
 fn managed() -> World {
     let mut world = World::new();
     world.verb(ProvisionVerb::Manage).unwrap();
@@ -40,7 +40,7 @@ fn report(world: &mut World, seen: Result<PowerState, String>, force: bool) -> O
     })
 }
 
-/// What a look leads to, by the names of the events.
+/// Reports a poll result, and returns the names of the resulting events.
 fn seen(world: &mut World, seen: Result<PowerState, String>, force: bool) -> Vec<&'static str> {
     let before = world.history.len();
     report(world, seen, force).unwrap();
@@ -48,7 +48,7 @@ fn seen(world: &mut World, seen: Result<PowerState, String>, force: bool) -> Vec
 }
 
 #[test]
-fn what_was_switched_outside_is_recorded_with_its_cause_and_left_so() {
+fn sync_records_external_change_without_reverting_it() {
     let mut world = managed();
     assert_eq!(seen(&mut world, Ok(PowerState::Off), false), Vec::<&str>::new());
     assert_eq!(seen(&mut world, Ok(PowerState::On), false), ["node.power_changed"]);
@@ -59,7 +59,7 @@ fn what_was_switched_outside_is_recorded_with_its_cause_and_left_so() {
 }
 
 #[test]
-fn it_is_switched_back_where_that_is_wanted() {
+fn forced_sync_reverts_external_change() {
     let mut world = managed();
     let events = seen(&mut world, Ok(PowerState::On), true);
     assert_eq!(events, ["node.power_changed", "node.power_requested"]);
@@ -70,7 +70,7 @@ fn it_is_switched_back_where_that_is_wanted() {
 }
 
 #[test]
-fn a_silent_bmc_is_a_fault_until_it_answers() {
+fn unreachable_bmc_sets_fault_until_it_responds() {
     let mut world = managed();
     assert_eq!(seen(&mut world, silent(), false), ["node.maintenance_set"]);
     let node = world.node();
@@ -84,14 +84,14 @@ fn a_silent_bmc_is_a_fault_until_it_answers() {
     let node = world.node();
     assert_eq!((node.fault, &node.last_error, &node.maintenance), (None, &None, &None));
 
-    // What happened meanwhile is recorded, and not undone: nobody knows how long ago it was.
+    // A change during the outage is recorded but not reverted, because its age is unknown.
     seen(&mut world, silent(), false);
     let events = seen(&mut world, Ok(PowerState::On), true);
     assert_eq!(events, ["node.power_changed", "node.maintenance_cleared"]);
 }
 
 #[test]
-fn maintenance_that_a_person_has_set_is_a_persons_to_end() {
+fn sync_does_not_clear_maintenance_set_by_operator() {
     let maintenance = |reason: Option<&str>| {
         let reason = reason.map(str::to_owned);
         CommandBody::SetMaintenance { node: node_id(), expected_version: None, reason }
@@ -111,7 +111,7 @@ fn maintenance_that_a_person_has_set_is_a_persons_to_end() {
 }
 
 #[test]
-fn who_is_worked_on_or_not_known_is_left_alone() {
+fn sync_skips_busy_and_unverified_nodes() {
     let mut world = World::new();
     assert!(!needs_power_sync(world.node()), "{}", world.node().provision.state);
     world.verb(ProvisionVerb::Manage).unwrap();
@@ -138,11 +138,11 @@ fn who_is_worked_on_or_not_known_is_left_alone() {
     assert_eq!(seen(&mut world, silent(), false), Vec::<&str>::new());
     world.settle();
     assert!(needs_power_sync(world.node()));
-    assert_eq!(seen(&mut world, Ok(PowerState::On), false), Vec::<&str>::new(), "as recorded");
+    assert_eq!(seen(&mut world, Ok(PowerState::On), false), Vec::<&str>::new(), "no change");
 }
 
 #[test]
-fn an_old_look_and_a_strangers_are_refused() {
+fn sync_rejects_stale_version_stale_incarnation_and_non_owner() {
     let mut world = managed();
     let sync = |version, name, incarnation| CommandBody::SyncPower {
         node: node_id(),
@@ -168,7 +168,7 @@ fn an_old_look_and_a_strangers_are_refused() {
 }
 
 #[test]
-fn rounds_pass_over_silent_bmcs_ever_longer() {
+fn schedule_backs_off_from_unreachable_bmc() {
     let mut world = managed();
     let other = NodeId::new(Uuid::from_u128(0x0b));
     world.expect(CommandBody::CreateNode {
@@ -179,21 +179,21 @@ fn rounds_pass_over_silent_bmcs_ever_longer() {
     });
     let mut rounds = PowerSyncSchedule::new(3, 3);
     assert_eq!(rounds.begin(&world.state, &ConductorId::try_new("c9").unwrap()), []);
-    let mut looks = Vec::new();
+    let mut polls = Vec::new();
     for round in 0..20 {
         if rounds.begin(&world.state, &conductor()) == [node_id()] {
             let is_reported = rounds.note(world.node(), &silent());
             if is_reported {
                 report(&mut world, silent(), false).unwrap();
             }
-            looks.push((round, is_reported));
+            polls.push((round, is_reported));
         }
     }
     let expected = [(0, false), (1, false), (3, true), (7, false), (11, false), (15, false)];
-    assert_eq!(looks[..6], expected);
-    assert!(rounds.note(world.node(), &Ok(PowerState::Off)), "that it answers again is news");
+    assert_eq!(polls[..6], expected);
+    assert!(rounds.note(world.node(), &Ok(PowerState::Off)), "a recovery is reported");
     report(&mut world, Ok(PowerState::Off), false).unwrap();
     assert_eq!(rounds.begin(&world.state, &conductor()), [node_id()]);
     assert!(!rounds.note(world.node(), &Ok(PowerState::Off)), "nothing has changed");
-    assert!(!rounds.note(world.node(), &silent()), "it begins anew");
+    assert!(!rounds.note(world.node(), &silent()), "the failure count restarts");
 }

@@ -95,7 +95,7 @@ fn later_provide_does_not_run_an_aborted_deployment() {
 }
 
 #[test]
-fn node_without_cleaning_is_deployed_at_once() {
+fn node_without_cleaning_is_deployed_immediately() {
     let mut world = manageable(6);
     world.update(FieldChange::AutomatedClean(Some(false))).unwrap();
     request(&mut world).unwrap();

@@ -1,5 +1,5 @@
-//! Every provision state against every verb and outcome, held against a stored table: a change of the machine is a
-//! change of that file, seen in review.
+//! Compares the transitions for every provision state, verb and outcome with a golden file, so that
+//! any change to the state machine is visible in review.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -32,7 +32,7 @@ fn table() -> String {
     table
 }
 
-/// The same for people: what the page on provision states refers to.
+/// Renders the transitions as `docs/provision-states.md`.
 fn page() -> String {
     let mut page = String::from(
         "# Provision states\n\n\
@@ -65,19 +65,19 @@ fn page() -> String {
     page
 }
 
-/// The state as an identifier of the diagram.
+/// The state's identifier in the diagram.
 fn name(state: ProvisionState) -> String {
     state.as_str().replace([' ', '-'], "_")
 }
 
 #[test]
-fn the_table_is_the_stored_one() {
+fn transitions_match_golden_file() {
     let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests");
     assert_stored(&tests.join("golden/provision_table.txt"), &table());
 }
 
 #[test]
-fn the_documentation_is_the_table() {
+fn documentation_matches_transitions() {
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
     assert_stored(&docs.join("provision-states.md"), &page());
 }

@@ -1,4 +1,5 @@
-//! Random lives: whatever is sent, in whatever order, the node keeps its invariants and history stays whole.
+//! Random command sequences: in any order, the node's invariants hold and the history replays to
+//! the same state.
 
 use crate::world::{World, custom_agent, deployment, node_id, plugin_step, ramdisk, requested};
 use bessemer_domain::machine::ProvisionVerb;
@@ -61,7 +62,7 @@ fn verb(number: u8) -> ProvisionVerb {
     }
 }
 
-fn take(world: &mut World, one: &Move) {
+fn apply_move(world: &mut World, one: &Move) {
     let alive = world.state.node(node_id()).is_some();
     let step_under_claim = alive
         && matches!(
@@ -113,27 +114,31 @@ fn take(world: &mut World, one: &Move) {
     }
 }
 
-/// What must be so of a node at any time.
+/// Asserts the invariants of the node.
 fn check(world: &World) {
     let Some(node) = world.state.node(node_id()) else { return };
     let working = node.provision.state.is_transient();
-    assert_eq!(node.current_step().is_some(), working, "work has a step: {node:?}");
+    assert_eq!(
+        node.current_step().is_some(),
+        working,
+        "only transient states have a step: {node:?}"
+    );
     if working {
         let waiting = waiting_on(&world.state, node);
         assert!(
             waiting.is_some_and(|waiting| !waiting.what.is_empty()),
-            "work says what it waits for"
+            "a busy node reports what it waits for"
         );
         let is_held = node.current_step().is_some_and(|(.., planned)| {
             matches!(planned.step, Step::Hold(_))
                 && matches!(planned.status, StepStatus::Running { .. })
         });
-        let says_so = node.provision.state.as_str().ends_with("hold");
-        assert_eq!(is_held, says_so, "a hold is a state: {node:?}");
+        let is_hold_state = node.provision.state.as_str().ends_with("hold");
+        assert_eq!(is_held, is_hold_state, "hold step and state must agree: {node:?}");
     } else {
         assert_eq!(node.provision.target, None);
-        assert_eq!(node.rescue_password_hash, None, "the hash goes with its plan");
-        assert!(!node.provision.state.verbs().is_empty(), "a resting node has a way on");
+        assert_eq!(node.rescue_password_hash, None, "the hash is cleared with its plan");
+        assert!(!node.provision.state.verbs().is_empty(), "a stable state allows a verb");
     }
 }
 
@@ -141,10 +146,10 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
 
     #[test]
-    fn invariants_hold_and_history_is_whole(moves in moves()) {
+    fn random_commands_keep_invariants_and_hash_chain(moves in moves()) {
         let mut world = World::new();
         for one in &moves {
-            take(&mut world, one);
+            apply_move(&mut world, one);
             check(&world);
         }
         let mut replayed = State::default();

@@ -43,7 +43,7 @@ fn add_port(world: &mut World, number: u128, address: &str) {
 }
 
 #[test]
-fn network_boot_needs_a_ramdisk_and_a_port_that_identifies() {
+fn network_boot_needs_a_ramdisk_and_an_identifying_port() {
     let mut world = World::with_ipmi();
     assert_eq!(agent_problem(&world, NONE), Some("NO_DEPLOY_RAMDISK"));
     world.set_property("system_uuid", json!("4c4c4544-0042-3510-8052-b4c04f564433"));

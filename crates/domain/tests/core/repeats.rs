@@ -1,4 +1,4 @@
-//! A command that comes again after its outcome was forgotten.
+//! Retries of a command whose outcome is no longer retained.
 
 use std::time::Duration;
 
@@ -20,7 +20,8 @@ fn repeat(command: Command) -> Command {
     Command { first_sent_at: Some(command.at), ..command }
 }
 
-/// The node was described as `old`, and then so many times as `new`, so much later. Also gives the repeat of the first.
+/// At feature level `level`, sets the node's description to `old` and, after the delay `later`,
+/// `times` times to `new`. Also returns a retry of the first command.
 pub(crate) fn overtaken(level: u32, times: usize, later: Duration) -> (World, Command) {
     let mut world = World::new();
     world.expect(CommandBody::RaiseFeatureLevel { to: FeatureLevel(level) });
@@ -33,7 +34,7 @@ pub(crate) fn overtaken(level: u32, times: usize, later: Duration) -> (World, Co
 }
 
 #[test]
-fn a_repeat_never_undoes_what_came_after_it() {
+fn retry_never_undoes_later_commands() {
     let moment = Duration::from_micros(1);
     for (times, later, is_remembered) in [
         (1, RETENTION, true),
@@ -49,14 +50,14 @@ fn a_repeat_never_undoes_what_came_after_it() {
 }
 
 #[test]
-fn a_snapshot_knows_what_was_forgotten() {
+fn late_retry_is_rejected_after_snapshot() {
     let (world, repeat) = overtaken(2, 1, RETENTION * 2);
     let mut read: State = serde_json::from_value(serde_json::json!(world.state)).unwrap();
     assert_eq!(read.apply(&repeat).0, Err(Rejection::OutcomeForgotten { command_id: repeat.id }));
 }
 
 #[test]
-fn what_cannot_have_happened_before_is_done() {
+fn command_that_cannot_be_a_duplicate_is_applied() {
     let (mut world, forgotten) = overtaken(2, 1, RETENTION * 2);
     let sent_later = repeat(describe(2, forgotten.at + Duration::from_micros(1), "first try lost"));
     world.apply(sent_later).unwrap();
@@ -64,7 +65,7 @@ fn what_cannot_have_happened_before_is_done() {
 }
 
 #[test]
-fn until_every_member_refuses_late_repeats_none_does() {
+fn late_retry_is_applied_below_level_2() {
     let (mut world, repeat) = overtaken(1, 1, RETENTION * 2);
     world.apply(repeat).unwrap();
     assert_eq!(world.node().spec.description, "old");

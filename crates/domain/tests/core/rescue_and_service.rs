@@ -1,4 +1,4 @@
-//! What is asked of a machine that holds a deployment: rescue, service, and holds in the middle of plans.
+//! Operations on a deployed machine (rescue and service), and holds in the middle of plans.
 
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{
@@ -27,16 +27,16 @@ fn fail(world: &mut World) {
     world.report(StepReport::Failed { reason, message });
 }
 
-/// Works until the node is held.
+/// Runs the plan up to its hold step, and starts that step.
 fn until_held(world: &mut World) {
     while !matches!(world.effect_of("c1", 1), Some(Effect::RunStep { step: Step::Hold(_), .. })) {
-        assert!(world.work(), "at rest before the hold");
+        assert!(world.work(), "ran out of work before the hold");
     }
     world.report(StepReport::Started);
 }
 
 #[test]
-fn a_machine_is_rescued_and_back() {
+fn rescue_and_unrescue_return_to_active() {
     let mut world = World::active(deployment());
     world.verb(rescue()).unwrap();
     assert_eq!(world.node().provision.target, Some(ProvisionState::Rescue));
@@ -46,7 +46,7 @@ fn a_machine_is_rescued_and_back() {
     assert_eq!(world.node().rescue_password_hash.as_deref(), Some(HASH));
     world.settle();
     assert_eq!(world.node().provision.state, ProvisionState::Rescue);
-    assert_eq!(world.node().rescue_password_hash, None, "the machine has it now");
+    assert_eq!(world.node().rescue_password_hash, None, "cleared once the machine has it");
     assert!(world.node().deployment.is_some());
 
     world.verb(ProvisionVerb::Unrescue).unwrap();
@@ -57,7 +57,7 @@ fn a_machine_is_rescued_and_back() {
 }
 
 #[test]
-fn a_rescue_that_failed_leads_on_and_its_machine_is_off() {
+fn failed_rescue_powers_off_and_can_be_retried() {
     for stop_by_verb in [true, false] {
         let mut world = World::active(deployment());
         world.verb(rescue()).unwrap();
@@ -73,7 +73,7 @@ fn a_rescue_that_failed_leads_on_and_its_machine_is_off() {
         assert_eq!(world.node().rescue_password_hash, None);
         world.verb(rescue()).unwrap();
         world.settle();
-        assert_eq!(world.node().power.state, Some(PowerState::On), "somebody logs in");
+        assert_eq!(world.node().power.state, Some(PowerState::On), "stays on for the login");
         world.verb(ProvisionVerb::Unrescue).unwrap();
         world.settle();
         assert_eq!(world.node().provision.state, ProvisionState::Active);
@@ -81,7 +81,7 @@ fn a_rescue_that_failed_leads_on_and_its_machine_is_off() {
 }
 
 #[test]
-fn a_machine_that_runs_from_an_iso_is_booted_from_it_again() {
+fn unrescue_boots_ramdisk_deployment_from_its_iso() {
     let mut world = World::deploying(ramdisk());
     world.settle();
     world.verb(rescue()).unwrap();
@@ -91,7 +91,7 @@ fn a_machine_that_runs_from_an_iso_is_booted_from_it_again() {
 }
 
 #[test]
-fn a_service_boots_the_agent_only_if_a_step_needs_it() {
+fn service_boots_agent_only_if_a_step_needs_it() {
     let mut world = World::active(deployment());
     let steps = vec![requested("burn_in", 60), requested("reboot", 80)];
     world.verb(ProvisionVerb::Service(steps)).unwrap();
@@ -116,11 +116,11 @@ fn a_service_boots_the_agent_only_if_a_step_needs_it() {
     fail(&mut world);
     assert_eq!(world.node().provision.state, ProvisionState::ServiceFailed);
     assert_eq!(world.node().fault, Some(Fault::Service));
-    assert_eq!(world.effect_of("c1", 1), None, "its system is its user's, and stays on");
+    assert_eq!(world.effect_of("c1", 1), None, "the user's instance stays powered on");
 }
 
 #[test]
-fn a_failed_service_is_given_up_by_booting_the_machines_own_system() {
+fn abort_after_failed_service_boots_the_instance() {
     let mut world = World::active(deployment());
     world.verb(ProvisionVerb::Service(vec![requested("burn_in", 60)])).unwrap();
     world.begin(plugin_step("burn_in", 60));
@@ -136,7 +136,7 @@ fn a_failed_service_is_given_up_by_booting_the_machines_own_system() {
 }
 
 #[test]
-fn a_service_without_an_agent_is_done_on_the_machines_own_system() {
+fn service_without_agent_runs_with_the_instance_booted() {
     let reboot = || ProvisionVerb::Service(vec![requested("reboot", 50)]);
     let hold = || requested("hold", 50);
     for steps in [vec![hold()], vec![requested("reboot", 80), hold()]] {
@@ -144,7 +144,7 @@ fn a_service_without_an_agent_is_done_on_the_machines_own_system() {
         world.verb(ProvisionVerb::Service(steps)).unwrap();
         until_held(&mut world);
         world.verb(reboot()).unwrap();
-        assert_eq!(names(&world), ["reboot"], "it still runs");
+        assert_eq!(names(&world), ["reboot"], "the instance is still running");
     }
 
     let mut world = World::active(deployment());
@@ -160,7 +160,7 @@ fn a_service_without_an_agent_is_done_on_the_machines_own_system() {
 }
 
 #[test]
-fn every_hold_is_ended_by_a_person_or_by_its_deadline() {
+fn hold_ends_by_verb_or_timeout() {
     use ProvisionState::{
         Active, Available, CleanFailed, CleanHold, DeployFailed, DeployHold, Manageable,
         ServiceFailed, ServiceHold,
@@ -200,7 +200,7 @@ fn every_hold_is_ended_by_a_person_or_by_its_deadline() {
         assert_eq!(waiting.what, "a person to end the hold with `unhold`");
         let seconds = waiting.until.unwrap().since(waiting.since).as_secs();
         assert_eq!(seconds, 24 * 60 * 60);
-        // A conductor that takes over holds on.
+        // The hold continues after a conductor takes over.
         world.report(StepReport::Started);
         assert_eq!(world.node().provision.state, held);
         world.verb(ProvisionVerb::Unhold).unwrap();
@@ -227,7 +227,7 @@ fn every_hold_is_ended_by_a_person_or_by_its_deadline() {
 }
 
 #[test]
-fn universal_steps_are_checked_by_their_place() {
+fn universal_step_validation_names_the_invalid_field() {
     let args = |value| json!({ "seconds": value }).as_object().unwrap().clone();
     let wait = |value| RequestedStep { args: args(value), ..requested("wait", 50) };
     let cases = [
@@ -251,15 +251,15 @@ fn universal_steps_are_checked_by_their_place() {
     }
     let mut world = World::active(deployment());
     assert!(world.verb(ProvisionVerb::Service(Vec::new())).is_err());
-    // More than once is no mistake.
+    // A step may appear more than once.
     let steps = vec![wait(json!(9)), requested("reboot", 40), requested("reboot", 30)];
     world.verb(ProvisionVerb::Service(steps)).unwrap();
     assert_eq!(names(&world), ["wait", "reboot", "reboot"]);
     assert_eq!(world.node().current_step().unwrap().2.step.limit().as_secs(), 69);
 }
 
-/// A machine that nobody here looks after.
-fn left_to_others() -> World {
+/// An active node that is provisioned externally (the `noop` deploy interface).
+fn active_with_noop() -> World {
     let noop =
         DeploymentSpec { deploy_interface: DeployInterface::Noop, image: None, ..deployment() };
     let mut world = World::deploying(noop);
@@ -272,11 +272,11 @@ fn left_to_others() -> World {
 }
 
 #[test]
-fn what_we_have_booted_on_a_machine_is_left_to_nobody() {
-    let mut world = left_to_others();
+fn undeploy_tears_down_rescued_noop_node() {
+    let mut world = active_with_noop();
     world.verb(rescue()).unwrap();
     world.settle();
-    // Given up and asked for again, too.
+    // Also when the undeploy is aborted and requested again.
     for _ in 0..2 {
         world.verb(ProvisionVerb::Undeploy).unwrap();
         assert_eq!(names(&world), ["tear_down"]);
@@ -285,8 +285,8 @@ fn what_we_have_booted_on_a_machine_is_left_to_nobody() {
 }
 
 #[test]
-fn noop_does_nothing_to_the_machine_and_autodetect_says_what_it_took() {
-    let mut world = left_to_others();
+fn noop_only_verifies_and_autodetect_records_its_choice() {
+    let mut world = active_with_noop();
     let before = world.history.len();
     world.verb(ProvisionVerb::Undeploy).unwrap();
     assert_eq!(names(&world), ["verify"]);
@@ -302,20 +302,20 @@ fn noop_does_nothing_to_the_machine_and_autodetect_says_what_it_took() {
         deploy_steps: vec![requested("write_raw", 80)],
         ..deployment()
     };
-    for (spec, taken) in [
+    for (spec, detected) in [
         (deployment(), DeployInterface::Direct),
         (ramdisk(), DeployInterface::Ramdisk),
         (steps, DeployInterface::CustomAgent),
     ] {
         let world = World::deploying(auto(spec));
-        assert_eq!(world.node().deployment.as_ref().unwrap().spec.deploy_interface, taken);
+        assert_eq!(world.node().deployment.as_ref().unwrap().spec.deploy_interface, detected);
     }
     let nothing = DeploymentSpec { image: None, ..auto(deployment()) };
     assert_eq!(nothing.check().unwrap_err().field, "image");
 }
 
 #[test]
-fn a_failed_cleaning_is_a_fault_until_other_work_begins() {
+fn failed_cleaning_sets_fault_until_manage() {
     let mut world = World::deploying(deployment());
     world.settle();
     world.verb(ProvisionVerb::Undeploy).unwrap();

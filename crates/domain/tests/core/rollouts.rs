@@ -1,4 +1,4 @@
-//! Rollouts: how they grow, when they stop, and that no machine is begun twice, whatever happens meanwhile.
+//! Rollouts: how they widen, when they stop, and that no node is ever started twice.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 use crate::world::{World, deployment};
 
-/// Machines that are available, `m0` and on.
+/// Creates `count` available nodes, named `m0`, `m1` and so on.
 pub(crate) fn fleet(count: usize) -> (World, Vec<NodeId>) {
     let mut world = World::new();
     let nodes: Vec<_> =
@@ -62,7 +62,7 @@ pub(crate) fn spec(canary: u32, max_in_flight: u32, max_failed_percent: u32) -> 
     }
 }
 
-/// The same with a health check, for which a machine has a minute.
+/// Adds a health check with a one-minute limit to `spec`.
 pub(crate) fn checked(kind: HealthCheckKind, spec: RolloutSpec) -> RolloutSpec {
     RolloutSpec { health_check: Some(HealthCheck { kind, limit_seconds: 60 }), ..spec }
 }
@@ -97,13 +97,13 @@ fn state_of(world: &World, node: NodeId) -> ProvisionState {
     world.state.node(node).unwrap().provision.state
 }
 
-/// The deployment of a node goes on to its end.
+/// Runs the node's deployment to completion.
 pub(crate) fn succeed(world: &mut World, node: NodeId) {
     world.subject = node;
     world.settle();
 }
 
-/// The step of a node fails that is next.
+/// Fails the node's next step.
 pub(crate) fn fail(world: &mut World, node: NodeId) {
     world.subject = node;
     while world.node().claim.is_none() {
@@ -113,19 +113,19 @@ pub(crate) fn fail(world: &mut World, node: NodeId) {
     world.report(StepReport::Failed { reason, message });
 }
 
-/// How often each node was given a deployment.
+/// The node of each deployment request, in order.
 fn begun(world: &World) -> Vec<NodeId> {
-    let asked = world.history.iter().filter_map(|event| match event.record.subject {
+    let requested = world.history.iter().filter_map(|event| match event.record.subject {
         Subject::Node(node) => {
             matches!(event.record.event, Event::DeploymentRequested { .. }).then_some(node)
         }
         _ => None,
     });
-    asked.collect()
+    requested.collect()
 }
 
 #[test]
-fn it_begins_with_the_canary_and_grows_as_machines_succeed() {
+fn rollout_starts_with_canary_and_widens_as_nodes_succeed() {
     let (mut world, nodes) = fleet(12);
     create(&mut world, 1, &spec(2, 5, 0), &nodes).unwrap();
     let mut widths = Vec::new();
@@ -135,20 +135,20 @@ fn it_begins_with_the_canary_and_grows_as_machines_succeed() {
         succeed(&mut world, node);
     }
     assert_eq!(widths, [2, 1, 3, 4, 5, 5, 5, 5, 4, 3, 2, 1]);
-    assert_eq!(begun(&world), nodes, "each once, in their order");
+    assert_eq!(begun(&world), nodes, "each node starts once, in order");
     assert_eq!(rollout(&world).standing, Standing::Completed);
     assert_eq!(rollout(&world).waiting_on(&world.state), None);
     assert!(nodes.iter().all(|node| state_of(&world, *node) == ProvisionState::Active));
     let last = world.history.iter().rfind(|event| event.record.subject == Subject::Rollout(id(1)));
-    assert_eq!(last.unwrap().record.actor, "test", "in the name of who asked for it");
+    assert_eq!(last.unwrap().record.actor, "test", "the actor is the rollout's creator");
 }
 
 #[test]
-fn a_bad_image_stops_it_at_its_canary_and_somebody_may_have_it_go_on() {
+fn failed_canary_stops_rollout_until_resumed() {
     let (mut world, nodes) = fleet(4);
     create(&mut world, 1, &spec(1, 20, 100), &nodes).unwrap();
     fail(&mut world, nodes[0]);
-    let Standing::Stopped(reason) = &rollout(&world).standing else { panic!("it goes on") };
+    let Standing::Stopped(reason) = &rollout(&world).standing else { panic!("not stopped") };
     assert_eq!(reason, "the canary failed; the last one, m0: the image is no good");
     assert_eq!(begun(&world), nodes[..1]);
     let waits = rollout(&world).waiting_on(&world.state).unwrap();
@@ -157,16 +157,16 @@ fn a_bad_image_stops_it_at_its_canary_and_somebody_may_have_it_go_on() {
     let refused = steer(&mut world, RolloutVerb::Pause).unwrap_err();
     assert!(matches!(refused, Rejection::RolloutNotRunning { .. }), "{refused}");
     steer(&mut world, RolloutVerb::Resume).unwrap();
-    assert_eq!(begun(&world), nodes[..2], "the next one is the canary now");
+    assert_eq!(begun(&world), nodes[..2], "the next node becomes the canary");
     steer(&mut world, RolloutVerb::Abort).unwrap();
     succeed(&mut world, nodes[1]);
-    assert_eq!((begun(&world).len(), rollout(&world).succeeded()), (2, 1), "nothing begins");
+    assert_eq!((begun(&world).len(), rollout(&world).succeeded()), (2, 1), "no node starts");
     assert_eq!(rollout(&world).waiting_on(&world.state), None);
     assert!(steer(&mut world, RolloutVerb::Resume).unwrap_err().to_string().contains("`aborted`"));
 }
 
 #[test]
-fn it_stops_when_too_large_a_part_has_failed() {
+fn rollout_stops_above_max_failed_percent() {
     let (mut world, nodes) = fleet(10);
     create(&mut world, 1, &spec(1, 3, 20), &nodes).unwrap();
     succeed(&mut world, nodes[0]);
@@ -175,15 +175,15 @@ fn it_stops_when_too_large_a_part_has_failed() {
         assert_eq!(rollout(&world).standing, Standing::Running);
     }
     fail(&mut world, nodes[3]);
-    let Standing::Stopped(reason) = &rollout(&world).standing else { panic!("it goes on") };
+    let Standing::Stopped(reason) = &rollout(&world).standing else { panic!("not stopped") };
     assert!(
         reason.starts_with("3 of 10 nodes failed, more than 20 %; the last one, m3"),
         "{reason}"
     );
     let in_flight = rollout(&world).in_flight.clone();
-    assert_eq!(in_flight.len(), 1, "what was in flight is left to end");
+    assert_eq!(in_flight.len(), 1, "nodes in flight keep running");
     steer(&mut world, RolloutVerb::Resume).unwrap();
-    assert_eq!(rollout(&world).in_flight.len(), 2, "one more than have succeeded");
+    assert_eq!(rollout(&world).in_flight.len(), 2, "one more than the number of successes");
     while let Some(node) = rollout(&world).in_flight.iter().next().copied() {
         succeed(&mut world, node);
     }
@@ -192,7 +192,7 @@ fn it_stops_when_too_large_a_part_has_failed() {
 }
 
 #[test]
-fn a_pause_lets_what_is_in_flight_end() {
+fn pause_lets_nodes_in_flight_finish() {
     let (mut world, nodes) = fleet(3);
     create(&mut world, 1, &spec(1, 3, 0), &nodes).unwrap();
     steer(&mut world, RolloutVerb::Pause).unwrap();
@@ -203,7 +203,7 @@ fn a_pause_lets_what_is_in_flight_end() {
 }
 
 #[test]
-fn who_cannot_take_part_is_named_and_not_touched() {
+fn rollout_skips_ineligible_nodes_with_a_reason() {
     let (mut world, nodes) = fleet(5);
     let set = |world: &mut World, node: NodeId, reason: &str| {
         let reason = Some(reason.to_owned());
@@ -221,7 +221,7 @@ fn who_cannot_take_part_is_named_and_not_touched() {
     assert!(reasons[1].contains("is `manageable`, which does not allow `deploy`"), "{reasons:?}");
     assert!(reasons[2].contains("is part of rollout"), "{reasons:?}");
 
-    // What changes before its turn has come counts as failed, with what is so by then.
+    // A node that becomes ineligible while it is pending counts as failed, with the current reason.
     set(&mut world, nodes[4], "disk");
     succeed(&mut world, nodes[3]);
     let failure = &rollout(&world).failures[0];
@@ -233,7 +233,7 @@ fn who_cannot_take_part_is_named_and_not_touched() {
 }
 
 #[test]
-fn a_protected_machine_is_not_rebuilt() {
+fn rollout_does_not_rebuild_protected_node() {
     let (mut world, nodes) = fleet(2);
     create(&mut world, 1, &spec(2, 2, 0), &nodes).unwrap();
     nodes.iter().for_each(|node| succeed(&mut world, *node));
@@ -247,7 +247,7 @@ fn a_protected_machine_is_not_rebuilt() {
 }
 
 #[test]
-fn a_machine_whose_disks_are_too_small_for_the_image_is_not_touched() {
+fn rollout_skips_node_whose_disks_are_too_small() {
     let (mut world, nodes) = fleet(1);
     world.subject = nodes[0];
     world.verb(ProvisionVerb::Manage).unwrap();
@@ -265,7 +265,7 @@ fn a_machine_whose_disks_are_too_small_for_the_image_is_not_touched() {
 }
 
 #[test]
-fn a_machine_that_was_taken_or_deleted_has_failed() {
+fn rollout_counts_aborted_rebuilt_or_deleted_node_as_failed() {
     let (mut world, nodes) = fleet(3);
     create(&mut world, 1, &spec(3, 3, 100), &nodes).unwrap();
     for node in &nodes {
@@ -291,7 +291,7 @@ fn a_machine_that_was_taken_or_deleted_has_failed() {
 }
 
 #[test]
-fn a_machine_is_done_once_it_is_well() {
+fn url_health_check_decides_node_result() {
     let (mut world, nodes) = fleet(3);
     let kind = by_url("http://{name}.example/{id}");
     create(&mut world, 1, &checked(kind, spec(1, 2, 100)), &nodes).unwrap();
@@ -309,7 +309,7 @@ fn a_machine_is_done_once_it_is_well() {
     assert!(due(&world).is_empty());
     report(&mut world, nodes[0], None).unwrap_err();
     succeed(&mut world, nodes[0]);
-    let [check] = &due(&world)[..] else { panic!("it is to be asked") };
+    let [check] = &due(&world)[..] else { panic!("expected one due health check") };
     assert_eq!(check.kind, by_url(&format!("http://m0.example/{}", nodes[0])));
     let node = world.state.node(nodes[0]).unwrap();
     assert_eq!(check.until.since(node.provision.since).as_secs(), 60);
@@ -327,43 +327,43 @@ fn a_machine_is_done_once_it_is_well() {
 }
 
 #[test]
-fn whoever_knows_says_whether_a_machine_is_well() {
+fn call_back_decides_node_result() {
     let (mut world, nodes) = fleet(4);
     create(&mut world, 1, &checked(HealthCheckKind::CallBack {}, spec(1, 2, 100)), &nodes[..3])
         .unwrap();
     create(&mut world, 2, &checked(by_url("http://{name}/"), spec(1, 1, 0)), &nodes[3..]).unwrap();
-    let say = |world: &mut World, number, node: usize, failure: Option<&str>| {
+    let call_back = |world: &mut World, number, node: usize, failure: Option<&str>| {
         let (rollout, node, failure) = (id(number), nodes[node], failure.map(str::to_owned));
         world.send(CommandBody::CallBack { rollout, node, failure }).map_err(|it| it.to_string())
     };
-    let early = say(&mut world, 1, 0, None).unwrap_err();
+    let early = call_back(&mut world, 1, 0, None).unwrap_err();
     assert!(early.starts_with("node m0 is `deploying` in rollout"), "{early}");
     succeed(&mut world, nodes[0]);
     let waits = rollout(&world).waiting_on(&world.state).unwrap();
     assert!(waits.what.contains("somebody to report by `rollout report`"), "{}", waits.what);
     assert!(waits.until.is_some());
-    say(&mut world, 1, 0, None).unwrap();
+    call_back(&mut world, 1, 0, None).unwrap();
     assert_eq!((rollout(&world).succeeded(), begun(&world).len()), (1, 4));
     succeed(&mut world, nodes[1]);
-    say(&mut world, 1, 1, Some("the disk smokes")).unwrap();
+    call_back(&mut world, 1, 1, Some("the disk smokes")).unwrap();
     assert_eq!(rollout(&world).failures[0].reason, "the disk smokes");
 
-    // What was said before changes nothing; the contrary comes too late.
+    // Repeating a result changes nothing; the opposite result is rejected as too late.
     let before = world.history.len();
-    say(&mut world, 1, 0, None).unwrap();
-    say(&mut world, 1, 1, Some("it still does")).unwrap();
-    let late = say(&mut world, 1, 1, None).unwrap_err();
+    call_back(&mut world, 1, 0, None).unwrap();
+    call_back(&mut world, 1, 1, Some("it still does")).unwrap();
+    let late = call_back(&mut world, 1, 1, None).unwrap_err();
     assert!(late.starts_with("node m1 is `failed`"), "{late}");
     assert_eq!(world.history.len(), before);
     succeed(&mut world, nodes[3]);
-    let elsewhere = say(&mut world, 1, 3, None).unwrap_err();
+    let elsewhere = call_back(&mut world, 1, 3, None).unwrap_err();
     assert!(elsewhere.starts_with("node `m3` is not in rollout"), "{elsewhere}");
-    let unasked = say(&mut world, 2, 3, None).unwrap_err();
-    assert!(unasked.contains("has no health check by call-back"), "{unasked}");
+    let unexpected = call_back(&mut world, 2, 3, None).unwrap_err();
+    assert!(unexpected.contains("has no health check by call-back"), "{unexpected}");
 }
 
 #[test]
-fn each_kind_of_health_check_is_checked_and_stored_in_its_own_way() {
+fn health_check_kinds_are_validated_and_serialized() {
     let command = |name: &str| HealthCheckKind::Command(name.to_owned());
     let with = |kind| checked(kind, spec(1, 1, 0));
     for (kind, stored) in [
@@ -383,7 +383,7 @@ fn each_kind_of_health_check_is_checked_and_stored_in_its_own_way() {
 }
 
 #[test]
-fn names_are_free_again_after_the_end_and_old_ones_are_forgotten() {
+fn finished_rollout_frees_its_name_and_oldest_are_pruned() {
     let (mut world, nodes) = fleet(1);
     let name = Some(NodeName::try_new("weekly").unwrap());
     let named = RolloutSpec { name, verb: Verb::Rebuild, ..spec(1, 1, 0) };
@@ -398,10 +398,13 @@ fn names_are_free_again_after_the_end_and_old_ones_are_forgotten() {
     assert_eq!(world.state.rollouts().count(), 20);
     assert_eq!(world.state.rollouts().next().unwrap().id, id(10));
     create(&mut world, 1, &named, &nodes).unwrap_err();
-    assert!(world.state.version_of(&Subject::Rollout(id(1))) > 4, "history goes on from there");
+    assert!(
+        world.state.version_of(&Subject::Rollout(id(1))) > 4,
+        "a pruned rollout keeps its version"
+    );
 }
 
-/// What may happen to a fleet that is being rolled.
+/// An action on a fleet during a rollout.
 #[derive(Debug, Clone)]
 enum Move {
     Work(usize),
@@ -428,7 +431,7 @@ fn moves() -> impl Strategy<Value = Vec<Move>> {
     prop::collection::vec(one, 0..150)
 }
 
-fn take(world: &mut World, nodes: &[NodeId], one: &Move) {
+fn apply_move(world: &mut World, nodes: &[NodeId], one: &Move) {
     let (Move::Work(at)
     | Move::Fail(at)
     | Move::Abort(at)
@@ -465,30 +468,30 @@ fn take(world: &mut World, nodes: &[NodeId], one: &Move) {
     }
 }
 
-/// What must be so of a rollout at any time.
+/// Asserts the invariants of a rollout.
 fn check(world: &World) {
     let rollout = rollout(world);
     let limits = rollout.spec.limits;
     let (in_flight, succeeded) = (rollout.in_flight.len(), rollout.succeeded());
     assert!(in_flight <= limits.max_in_flight as usize, "{rollout:?}");
     if succeeded < limits.canary as usize {
-        assert!(in_flight + succeeded <= limits.canary as usize, "beside the canary: {rollout:?}");
+        assert!(in_flight + succeeded <= limits.canary as usize, "canary exceeded: {rollout:?}");
     }
     match rollout.standing {
-        Standing::Running => assert!(in_flight > 0, "nothing will move it: {rollout:?}"),
+        Standing::Running => assert!(in_flight > 0, "running but stalled: {rollout:?}"),
         Standing::Completed => assert_eq!((in_flight, rollout.pending()), (0, 0)),
         Standing::Paused | Standing::Stopped(_) | Standing::Aborted => {}
     }
     let waits = rollout::waiting_on(&world.state, rollout);
     let is_over = rollout.standing.is_final() && in_flight == 0;
-    assert_eq!(waits.is_none(), is_over, "it says what it waits for: {rollout:?}");
+    assert_eq!(waits.is_none(), is_over, "must wait unless finished: {rollout:?}");
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 150, ..ProptestConfig::default() })]
 
     #[test]
-    fn limits_hold_and_no_machine_is_begun_twice(
+    fn random_actions_keep_limits_and_start_no_node_twice(
         moves in moves(),
         canary in 1_u32..4,
         max_in_flight in 1_u32..6,
@@ -497,7 +500,7 @@ proptest! {
         let (mut world, nodes) = fleet(8);
         create(&mut world, 1, &spec(canary, max_in_flight, max_failed_percent), &nodes).unwrap();
         for one in &moves {
-            take(&mut world, &nodes, one);
+            apply_move(&mut world, &nodes, one);
             check(&world);
         }
         let begun: Vec<_> = world.events().filter_map(|event| match event {

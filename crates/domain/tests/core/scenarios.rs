@@ -1,4 +1,5 @@
-//! Histories in which every kind of command and event occurs: what the frozen files were made of.
+//! The scenarios from which the frozen files were generated. Together they cover every kind of
+//! command and event.
 
 use std::collections::BTreeSet;
 
@@ -37,7 +38,7 @@ use crate::world::{
     ramdisk, raw_over_http, requested,
 };
 
-/// A life and the directory that holds it.
+/// The directory of a scenario's frozen files, and the function that builds the scenario.
 type Scenario = (&'static str, fn() -> World);
 
 pub(crate) const SCENARIOS: [Scenario; 35] = [
@@ -53,24 +54,24 @@ pub(crate) const SCENARIOS: [Scenario; 35] = [
     ("provide_and_deploy", crate::provide_and_deploy::scenario),
     ("checkpoints", crate::checkpoints::scenario),
     ("standby", crate::standby::life),
-    ("first", life),
-    ("rescue", rescued_life),
-    ("allocation", allocated_life),
-    ("template", life_with_templates),
-    ("power_sync", watched_life),
-    ("installer", installed_life),
-    ("inspection", inspected_life),
-    ("raid", life_with_raid),
-    ("firmware", life_with_firmware),
-    ("portgroup", life_with_portgroups),
-    ("volume", life_with_volumes),
-    ("chassis", life_with_chassis),
-    ("upgrade", upgraded_life),
-    ("rollout", rolled_life),
-    ("health_check", checked_life),
-    ("nmi", interrupted_life),
-    ("late_repeat", life_with_late_repeat),
-    ("management", managed_life),
+    ("first", lifecycle),
+    ("rescue", rescue_scenario),
+    ("allocation", allocation_scenario),
+    ("template", template_scenario),
+    ("power_sync", power_sync_scenario),
+    ("installer", installer_scenario),
+    ("inspection", inspection_scenario),
+    ("raid", raid_scenario),
+    ("firmware", firmware_scenario),
+    ("portgroup", portgroup_scenario),
+    ("volume", volume_scenario),
+    ("chassis", chassis_scenario),
+    ("upgrade", upgrade_scenario),
+    ("rollout", rollout_scenario),
+    ("health_check", health_check_scenario),
+    ("nmi", nmi_scenario),
+    ("late_repeat", late_repeat_scenario),
+    ("management", management_scenario),
     ("deploy_interfaces", every_deploy_interface),
     ("machine", recorded_machine),
     ("bmc_reports", reported_by_bmc),
@@ -101,8 +102,8 @@ fn maintenance(reason: Option<&str>) -> CommandBody {
     CommandBody::SetMaintenance { node: node_id(), expected_version: None, reason }
 }
 
-/// A life in which everything happens that can.
-fn life() -> World {
+/// A node's lifecycle from creation to deletion, with failures, aborts and conductor changes.
+fn lifecycle() -> World {
     let mut world = World::new();
     let changes = vec![FieldChange::Description("rack 7".to_owned())];
     world.expect(CommandBody::UpdateNode { node: node_id(), expected_version: None, changes });
@@ -123,10 +124,10 @@ fn life() -> World {
     world.verb(ProvisionVerb::Deploy(Box::new(deployment()))).unwrap();
     world.register("c2", 2);
     world.expect(CommandBody::DrainConductor { conductor: conductor("c1"), force: true });
-    assert!(world.work(), "c1 lets go");
+    assert!(world.work(), "c1 releases the node");
     world.expect(CommandBody::ResumeConductor { conductor: conductor("c1") });
-    let (lost, life) = (conductor("c2"), incarnation(2));
-    world.expect(CommandBody::ExpireConductor { conductor: lost, incarnation: life });
+    let (lost, process) = (conductor("c2"), incarnation(2));
+    world.expect(CommandBody::ExpireConductor { conductor: lost, incarnation: process });
     world.begin(Step::Deploy);
     let bind = || {
         let token_digest = "ab".repeat(32);
@@ -155,20 +156,20 @@ fn life() -> World {
     world.verb(ProvisionVerb::Manage).unwrap();
     world.expect(CommandBody::DeletePort { port });
     world.expect(CommandBody::DeleteNode { node: node_id(), expected_version: None });
-    let (gone, life) = (conductor("c1"), incarnation(1));
-    world.expect(CommandBody::UnregisterConductor { conductor: gone, incarnation: life });
+    let (gone, process) = (conductor("c1"), incarnation(1));
+    world.expect(CommandBody::UnregisterConductor { conductor: gone, incarnation: process });
     world
 }
 
-/// What came with feature levels.
-fn upgraded_life() -> World {
+/// Raising the feature level.
+fn upgrade_scenario() -> World {
     let mut world = World::new();
     world.expect(CommandBody::RaiseFeatureLevel { to: FeatureLevel(1) });
     world
 }
 
-/// What came with rescue, service and holds.
-fn rescued_life() -> World {
+/// Rescue, service and holds.
+fn rescue_scenario() -> World {
     let mut world = World::new();
     world.verb(ProvisionVerb::Manage).unwrap();
     world.settle();
@@ -209,8 +210,8 @@ fn rescued_life() -> World {
     world
 }
 
-/// What came with allocations.
-fn allocated_life() -> World {
+/// Allocations.
+fn allocation_scenario() -> World {
     let mut world = World::new();
     let changes = vec![
         FieldChange::ResourceClass("gold".to_owned()),
@@ -220,7 +221,7 @@ fn allocated_life() -> World {
     world.verb(ProvisionVerb::Manage).unwrap();
     world.settle();
     world.verb(ProvisionVerb::Provide).unwrap();
-    let mut ask = |number, name: &str, node| {
+    let mut allocate = |number, name: &str, node| {
         let allocation = AllocationId::new(Uuid::from_u128(number));
         let spec = AllocationSpec {
             name: Some(NodeName::try_new(name).unwrap()),
@@ -231,8 +232,8 @@ fn allocated_life() -> World {
         world.expect(CommandBody::CreateAllocation { allocation, spec, node });
         allocation
     };
-    let first = ask(0x501, "first", None);
-    ask(0x502, "none-left", None);
+    let first = allocate(0x501, "first", None);
+    allocate(0x502, "none-left", None);
     world.expect(CommandBody::DeleteAllocation { allocation: first });
     world.verb(ProvisionVerb::Deploy(Box::new(deployment()))).unwrap();
     world.settle();
@@ -244,8 +245,8 @@ fn allocated_life() -> World {
     world
 }
 
-/// What came with deploy templates and runbooks.
-fn life_with_templates() -> World {
+/// Deploy templates and runbooks.
+fn template_scenario() -> World {
     let mut world = World::new();
     let template = TemplateId::new(Uuid::from_u128(0x601));
     let spec = TemplateSpec {
@@ -268,8 +269,8 @@ fn life_with_templates() -> World {
     world
 }
 
-/// What came with looks at the power of nodes at rest.
-fn watched_life() -> World {
+/// Power sync of nodes that have no pending work.
+fn power_sync_scenario() -> World {
     let mut world = World::new();
     world.verb(ProvisionVerb::Manage).unwrap();
     world.settle();
@@ -286,10 +287,10 @@ fn watched_life() -> World {
     world
 }
 
-/// What came with installers.
-fn installed_life() -> World {
+/// Installer reports.
+fn installer_scenario() -> World {
     let mut world = World::with_ipmi();
-    let say = |status, message: &str| CommandBody::ReportInstaller {
+    let report = |status, message: &str| CommandBody::ReportInstaller {
         node: ipmi_node_id(),
         token_digest: "ab".repeat(32),
         status,
@@ -297,18 +298,18 @@ fn installed_life() -> World {
     };
     world.verb(ProvisionVerb::Deploy(Box::new(anaconda()))).unwrap();
     world.begin(Step::RunInstaller);
-    world.expect(say(InstallerStatus::Fetched, ""));
+    world.expect(report(InstallerStatus::Fetched, ""));
     let epoch = world.node().epoch();
     world.expect(CommandBody::ResetAgent { node: ipmi_node_id(), epoch });
-    world.expect(say(InstallerStatus::Fetched, ""));
-    world.expect(say(InstallerStatus::Start, "begins"));
-    world.expect(say(InstallerStatus::End, "is installed"));
+    world.expect(report(InstallerStatus::Fetched, ""));
+    world.expect(report(InstallerStatus::Start, "begins"));
+    world.expect(report(InstallerStatus::End, "is installed"));
     world.settle();
     world
 }
 
-/// What came with inspection rules.
-fn inspected_life() -> World {
+/// Inspection rules.
+fn inspection_scenario() -> World {
     let mut world = World::new();
     let rule = InspectionRuleId::new(Uuid::from_u128(0x701));
     let spec = big();
@@ -332,8 +333,8 @@ fn inspected_life() -> World {
     world
 }
 
-/// What came with software RAID and networks without DHCP.
-fn life_with_raid() -> World {
+/// Software RAID and networks without DHCP.
+fn raid_scenario() -> World {
     let mut world = World::new();
     world.verb(ProvisionVerb::Manage).unwrap();
     world.settle();
@@ -358,8 +359,8 @@ fn life_with_raid() -> World {
     world
 }
 
-/// What came with firmware, boots of something else than usual, and changes of ports.
-fn life_with_firmware() -> World {
+/// Firmware steps, one-time boot devices and port updates.
+fn firmware_scenario() -> World {
     let mut world = World::new();
     let port = PortId::new(Uuid::from_u128(0x801));
     let address = |last: u8| format!("52:54:00:00:00:{last:02}").parse().unwrap();
@@ -410,8 +411,8 @@ fn life_with_firmware() -> World {
     world
 }
 
-/// What came with port groups, and with the rest of Ironic's fields of ports.
-fn life_with_portgroups() -> World {
+/// Port groups, and the rest of Ironic's port fields.
+fn portgroup_scenario() -> World {
     let mut world = World::new();
     let (id, port) = (group_id(0x901), PortId::new(Uuid::from_u128(0x902)));
     let object = |json: serde_json::Value| json.as_object().unwrap().clone();
@@ -447,8 +448,8 @@ fn life_with_portgroups() -> World {
     world
 }
 
-/// What came with volumes.
-fn life_with_volumes() -> World {
+/// Volume connectors and targets.
+fn volume_scenario() -> World {
     let mut world = World::new();
     let id = volumes::connector_id(0xa01);
     let spec = volumes::connector();
@@ -471,8 +472,8 @@ fn life_with_volumes() -> World {
     world
 }
 
-/// What came with chassis.
-fn life_with_chassis() -> World {
+/// Chassis.
+fn chassis_scenario() -> World {
     let mut world = World::new();
     let id = ChassisId::new(Uuid::from_u128(0xb01));
     let described = |text: &str| {
@@ -490,8 +491,8 @@ fn life_with_chassis() -> World {
     world
 }
 
-/// What came with rollouts.
-fn rolled_life() -> World {
+/// Rollouts.
+fn rollout_scenario() -> World {
     let (mut world, nodes) = fleet(3);
     let reason = Some("fan".to_owned());
     world.expect(CommandBody::SetMaintenance { node: nodes[2], expected_version: None, reason });
@@ -517,7 +518,7 @@ fn rolled_life() -> World {
         incarnation: incarnation(1),
         failure: None,
     });
-    // So many that the first is forgotten.
+    // Enough rollouts for the first one to be pruned.
     let again = RolloutSpec { verb: Verb::Rebuild, ..rollouts::spec(1, 1, 0) };
     for number in 2..22 {
         rollouts::create(&mut world, number, &again, &nodes[1..2]).unwrap();
@@ -526,8 +527,8 @@ fn rolled_life() -> World {
     world
 }
 
-/// What came with health checks by command and by call-back.
-fn checked_life() -> World {
+/// Health checks by command and by call-back.
+fn health_check_scenario() -> World {
     let (mut world, nodes) = fleet(2);
     let command = HealthCheckKind::Command("web-answers".to_owned());
     for (number, kind) in [(1, command), (2, HealthCheckKind::CallBack {})] {
@@ -540,8 +541,8 @@ fn checked_life() -> World {
     world
 }
 
-/// What came with NMIs that are sent once.
-fn interrupted_life() -> World {
+/// An NMI, which is sent at most once.
+fn nmi_scenario() -> World {
     let mut world = World::active(deployment());
     world.expect(power(PowerTarget::Nmi));
     let (node, epoch) = (node_id(), world.node().epoch());
@@ -550,15 +551,15 @@ fn interrupted_life() -> World {
     world
 }
 
-/// What came with feature level 2.
-fn life_with_late_repeat() -> World {
+/// Feature level 2: a late retry is rejected.
+fn late_repeat_scenario() -> World {
     let (mut world, repeat) = overtaken(2, 1, RETENTION * 2);
     world.apply(repeat).unwrap_err();
     world
 }
 
-/// What came with feature level 4.
-fn managed_life() -> World {
+/// Feature level 4: the indicator, virtual media and allocation updates.
+fn management_scenario() -> World {
     let mut world = World::active(deployment());
     management::ask(&mut world, BLINK).unwrap();
     let request = world.node().management.requests[0].clone();
@@ -574,7 +575,7 @@ fn managed_life() -> World {
     world
 }
 
-/// A deployment by each deploy interface, with a config drive wherever it takes one.
+/// A deployment with each deploy interface, with a config drive where the interface accepts one.
 fn every_deploy_interface() -> World {
     let object = |value: serde_json::Value| value.as_object().cloned();
     let drive = ConfigDrive {

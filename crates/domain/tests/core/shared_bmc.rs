@@ -1,4 +1,4 @@
-//! Two nodes on one system of one BMC.
+//! Two nodes that refer to the same system of the same BMC.
 
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::machine::rules::identity::check_bmc;
@@ -26,7 +26,7 @@ fn create(world: &mut World, number: u128, settings: &str) {
 }
 
 #[test]
-fn addresses_are_compared_by_what_they_reach() {
+fn bmc_addresses_are_normalized_before_comparison() {
     let first = "redfish address=bmc system_id=/redfish/v1/Systems/1";
     let blade = "ipmi address=bmc bridging=single target_channel=7 target_address=0x82";
     for (one, other, is_shared) in [

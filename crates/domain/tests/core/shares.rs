@@ -1,4 +1,5 @@
-//! A share that follows its deltas equals the share of the whole state, and leads to the same work.
+//! A share that is updated by deltas equals the share computed from the whole state, and yields the
+//! same effects.
 
 use bessemer_domain::machine::{Change, ProvisionVerb};
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, PortId};
@@ -21,7 +22,8 @@ fn followers() -> Vec<Follower> {
         .collect()
 }
 
-/// Follows a history in rounds of `step` events. Returns the number of events that each follower received.
+/// Replays a history in batches of `step` events. Returns the number of events that each follower
+/// received.
 fn follow(history: &[SealedEvent], step: usize) -> Vec<usize> {
     let followers = followers();
     let mut whole = State::default();
@@ -96,8 +98,8 @@ fn create(world: &mut World, number: u8) {
 
 #[test]
 fn shares_follow_every_kind_of_event() {
-    for (_, life) in SCENARIOS {
-        follow(&life().history, 7);
+    for (_, scenario) in SCENARIOS {
+        follow(&scenario().history, 7);
     }
 }
 
@@ -151,7 +153,7 @@ fn each_event_of_a_node_goes_to_one_conductor() {
 }
 
 #[test]
-fn a_missing_event_is_detected() {
+fn advance_detects_missing_event() {
     let world = World::available();
     let last = &world.history.last().unwrap().record;
     let change = Change {

@@ -137,7 +137,7 @@ pub(crate) fn scenario() -> World {
 }
 
 #[test]
-fn a_late_report_undoes_neither_a_name_nor_an_unpin() {
+fn late_report_undoes_neither_an_image_name_nor_an_unpin() {
     let world = scenario();
     let site = world.state.site();
     assert!(!site.is_pinned(&site.image_names["golden"].image));
@@ -158,7 +158,7 @@ fn only_a_command_or_the_first_file_changes_a_setting() {
 }
 
 #[test]
-fn an_invalid_value_names_its_key_and_shows_no_password() {
+fn invalid_setting_error_names_key_and_hides_password() {
     for definition in settings::ALL {
         assert_eq!(definition.parse(definition.default).unwrap(), definition.default);
         // Any one line is a kernel command line.
@@ -175,7 +175,7 @@ fn an_invalid_value_names_its_key_and_shows_no_password() {
 }
 
 #[test]
-fn a_token_of_the_files_spreads_only_while_all_agree_on_it() {
+fn file_token_is_site_wide_only_while_all_members_agree() {
     let world = &mut World::new().upgraded();
     assert!(!report_token(world, 1, Some("admin")));
     assert!(!report_token(world, 2, Some("reader")));
@@ -187,7 +187,7 @@ fn a_token_of_the_files_spreads_only_while_all_agree_on_it() {
 }
 
 #[test]
-fn a_join_token_admits_one_host_and_ids_are_not_reused() {
+fn join_token_admits_one_host_and_ids_are_not_reused() {
     let world = &mut World::new().upgraded();
     start_host(world, 1);
     for (token, expires_at) in [("one", NEVER), ("two", NEVER), ("old", Timestamp::default())] {
@@ -207,7 +207,7 @@ fn a_join_token_admits_one_host_and_ids_are_not_reused() {
 }
 
 #[test]
-fn a_replacement_takes_the_slot_of_the_retired_host() {
+fn replacement_takes_the_slot_of_the_retired_host() {
     let world = &mut World::new().upgraded();
     let nats = |world: &World| world.state.site().slots[&Service::Nats].clone();
     for (host, expected) in [(1, &[1][..]), (2, &[1]), (3, &[1, 2, 3]), (4, &[1, 2, 3])] {
@@ -230,7 +230,7 @@ fn every_subject_goes_to_a_conductor_that_publishes() {
 }
 
 #[test]
-fn a_forgotten_conductor_continues_its_history() {
+fn forgotten_conductor_continues_its_history() {
     let mut world = World::new().upgraded();
     publish(&mut world);
     assert!(world.send(CommandBody::ForgetConductor { conductor: second() }).is_err());

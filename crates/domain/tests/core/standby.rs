@@ -111,7 +111,7 @@ pub(crate) fn life() -> World {
 }
 
 #[test]
-fn one_agent_serves_inspection_cleaning_and_deployment_and_no_instance() {
+fn fast_track_reuses_agent_until_the_instance_boots() {
     let mut world = provided();
     assert_eq!(world.node().power.state, Some(PowerState::On));
     assert_eq!(waiting_on(&world.state, world.node()), None);
@@ -194,7 +194,7 @@ fn successor_claims_a_node_with_an_idle_agent() {
 }
 
 #[test]
-fn another_login_or_ramdisk_keeps_the_agent_for_the_idle_timeout_only() {
+fn changing_credentials_or_ramdisk_marks_idle_agent_outdated() {
     for key in ["redfish_password", "deploy_iso"] {
         let mut world = provided();
         let is_outdated = |world: &World| world.state.is_idle_agent_outdated(world.subject);
@@ -208,7 +208,7 @@ fn another_login_or_ramdisk_keeps_the_agent_for_the_idle_timeout_only() {
 }
 
 #[test]
-fn another_bmc_or_boot_mode_ends_trust_but_not_the_limit() {
+fn changing_bmc_or_boot_mode_drops_idle_agent_but_keeps_timeout() {
     let changes: [fn(&mut World); 2] = [
         |world| {
             drop(
@@ -303,7 +303,7 @@ fn staging_that_fails_or_is_aborted_returns_to_available() {
 }
 
 #[test]
-fn staging_is_refused_where_it_would_harm_or_not_help() {
+fn staging_rejects_active_node_and_unsupported_deployments() {
     let refusal = |world: &mut World, spec| stage(world, spec).unwrap_err().to_string();
     assert!(
         refusal(&mut World::active(deployment()).upgraded(), deployment())

@@ -35,7 +35,7 @@ fn create(world: &mut World, number: u128, spec: TemplateSpec) -> Outcome {
 }
 
 #[test]
-fn a_name_is_unique_among_its_kind_and_free_again_afterwards() {
+fn template_name_is_unique_per_kind_and_freed_by_rename() {
     let mut world = World::new();
     let of = |kind| spec(kind, "CUSTOM_HT", vec![requested("ht", 90)]);
     create(&mut world, 1, of(TemplateKind::Runbook)).unwrap();
@@ -57,8 +57,8 @@ fn a_name_is_unique_among_its_kind_and_free_again_afterwards() {
     create(&mut world, 4, of(TemplateKind::Runbook)).unwrap();
     world.expect(CommandBody::DeleteTemplate { template });
     assert!(world.state.templates().get(template).is_none());
-    assert!(create(&mut world, 1, renamed).is_err(), "ids are not used again");
-    // A state that was stored knows the names too.
+    assert!(create(&mut world, 1, renamed).is_err(), "ids are not reused");
+    // A deserialized state has the name index too.
     let stored = serde_json::to_vec(&world.state).unwrap();
     let read: State = serde_json::from_slice(&stored).unwrap();
     let found = read.templates().find(&(TemplateKind::Runbook, named("CUSTOM_HT"))).unwrap();
@@ -66,7 +66,7 @@ fn a_name_is_unique_among_its_kind_and_free_again_afterwards() {
 }
 
 #[test]
-fn what_cannot_be_done_is_refused_by_its_place() {
+fn template_validation_names_the_invalid_field() {
     let runbook = |steps| spec(TemplateKind::Runbook, "CUSTOM_A", steps);
     assert_eq!(runbook(Vec::new()).check().unwrap_err().field, "spec.steps");
     let wrong = runbook(vec![requested("burn_in", 200)]).check().unwrap_err();
@@ -77,13 +77,13 @@ fn what_cannot_be_done_is_refused_by_its_place() {
     };
     assert_eq!(with_traits.check().unwrap_err().field, "spec.traits");
     runbook(vec![requested("erase_devices", 1), requested("hold", 50)]).check().unwrap();
-    // What a deployment does with its interface's own steps is judged with the deployment.
+    // Overrides of a deploy interface's own steps are validated with the deployment.
     let moved = vec![requested("write_image", 0)];
     spec(TemplateKind::DeployTemplate, "CUSTOM_A", moved).check().unwrap();
 }
 
 #[test]
-fn a_runbook_suits_nodes_with_its_name_or_one_of_its_traits() {
+fn runbook_matches_by_its_traits_or_else_its_name() {
     let mut runbook = spec(TemplateKind::Runbook, "CUSTOM_A", vec![requested("burn_in", 90)]);
     let has = |name: &str| BTreeSet::from([named(name)]);
     assert!(runbook.suits(&has("CUSTOM_A")) && !runbook.suits(&has("CUSTOM_B")));
@@ -92,13 +92,13 @@ fn a_runbook_suits_nodes_with_its_name_or_one_of_its_traits() {
 }
 
 #[test]
-fn a_requests_own_steps_win_over_those_of_templates() {
+fn request_steps_override_template_steps() {
     let template = spec(
         TemplateKind::DeployTemplate,
         "CUSTOM_A",
         vec![requested("burn_in", 90), requested("flash_nic", 85)],
     );
-    let mut asked = vec![requested("burn_in", 50)];
-    add_steps(&mut asked, [&template]);
-    assert_eq!(asked, [requested("burn_in", 50), requested("flash_nic", 85)]);
+    let mut steps = vec![requested("burn_in", 50)];
+    add_steps(&mut steps, [&template]);
+    assert_eq!(steps, [requested("burn_in", 50), requested("flash_nic", 85)]);
 }

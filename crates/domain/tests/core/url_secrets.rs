@@ -9,7 +9,7 @@ use crate::node_record::observe;
 use crate::standby::deploy;
 use crate::world::{World, deployment, ramdisk};
 
-fn draw(world: &mut World, secret: &str) {
+fn record_secret(world: &mut World, secret: &str) {
     while world.node().claim.is_none() {
         world.work();
     }
@@ -25,7 +25,7 @@ fn token(world: &World, purpose: Purpose) -> String {
 pub(crate) fn scenario() -> World {
     let mut world = World::available().upgraded();
     deploy(&mut world, ramdisk());
-    draw(&mut world, "first");
+    record_secret(&mut world, "first");
     observe(&mut world, Observation::UrlSecret { deployment: None, secret: "agent".to_owned() });
     world.settle();
     world
@@ -40,20 +40,20 @@ fn tokens_keep_their_derivation_and_differ_by_purpose() {
 }
 
 #[test]
-fn deployment_without_a_secret_keeps_the_url_of_its_release() {
+fn deployment_without_a_secret_uses_its_id_as_token() {
     let world = World::active(ramdisk());
     let id = world.node().served_deployment().unwrap().id;
     assert_eq!(token(&world, Purpose::ConfigDrive), id.to_string());
 }
 
 #[test]
-fn secret_survives_a_second_draw_and_a_reverted_rebuild() {
+fn secret_survives_regeneration_and_a_reverted_rebuild() {
     let mut world = scenario();
     let first = token(&world, Purpose::BootMedia);
-    draw(&mut world, "again");
+    record_secret(&mut world, "again");
     for secret in ["second", "third"] {
         world.verb(ProvisionVerb::Rebuild(None)).unwrap();
-        draw(&mut world, secret);
+        record_secret(&mut world, secret);
         assert_ne!(token(&world, Purpose::BootMedia), first);
         world.report(StepReport::Failed { reason: "NOT_SERVED".into(), message: "no".into() });
     }

@@ -51,7 +51,7 @@ fn field_of(outcome: Outcome) -> String {
 }
 
 #[test]
-fn a_connector_and_a_place_are_had_once() {
+fn connector_id_and_boot_index_are_unique() {
     let mut world = World::new();
     let create = |number| {
         let edit = Edit::Create { id: connector_id(number), spec: Box::new(connector()) };

@@ -1,4 +1,4 @@
-//! A cluster of one, driven by hand: what tests of the core share.
+//! The shared fixture of the core's tests: a single-member cluster that a test drives step by step.
 
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::conductor::Registration;
@@ -21,14 +21,14 @@ use uuid::Uuid;
 
 pub(crate) const NODE: u128 = 0x0a;
 
-/// A state and everything that happened to it.
+/// A state, with the commands and events that produced it.
 pub(crate) struct World {
     pub(crate) state: State,
     pub(crate) history: Vec<SealedEvent>,
     pub(crate) commands: Vec<Command>,
-    /// The node that it is about, `n1` unless told.
+    /// The node that the helper methods act on; `n1` by default.
     pub(crate) subject: NodeId,
-    drawn: u128,
+    sequence: u128,
 }
 
 impl World {
@@ -39,7 +39,7 @@ impl World {
             history: Vec::new(),
             commands: Vec::new(),
             subject: node_id(),
-            drawn: 1000,
+            sequence: 1000,
         };
         world.expect(CommandBody::InitialiseCluster {
             cluster_id: ClusterId::new(Uuid::nil()),
@@ -55,7 +55,8 @@ impl World {
         world
     }
 
-    /// The same with another node, which can boot over the network and is available.
+    /// Like [`World::new`], with a second, available node that boots over the network as the
+    /// subject.
     pub(crate) fn with_ipmi() -> Self {
         let mut world = Self::new();
         world.register_for("c1", 1, &["fake", "ipmi"]);
@@ -77,7 +78,7 @@ impl World {
         world
     }
 
-    /// The same at the newest feature level.
+    /// Raises the cluster to the newest feature level.
     pub(crate) fn upgraded(mut self) -> Self {
         self.expect(CommandBody::RaiseFeatureLevel { to: FeatureLevel::SUPPORTED });
         self
@@ -95,7 +96,7 @@ impl World {
         self.update(FieldChange::PropertiesKey(key.to_owned(), Some(value))).unwrap();
     }
 
-    /// Reports facts about the machine, under a claim that is taken for the purpose.
+    /// Records facts about the machine. Requests a reboot to obtain the claim that this needs.
     pub(crate) fn record(&mut self, facts: Vec<MachineFact>) {
         let node = self.subject;
         let target = PowerTarget::Reboot;
@@ -111,7 +112,7 @@ impl World {
         self.settle();
     }
 
-    /// The node is `available`.
+    /// A cluster whose node is `available`.
     pub(crate) fn available() -> Self {
         let mut world = Self::new();
         world.verb(ProvisionVerb::Manage).unwrap();
@@ -122,14 +123,14 @@ impl World {
         world
     }
 
-    /// The node is to get a deployment.
+    /// A cluster whose node has just been requested to deploy.
     pub(crate) fn deploying(deployment: DeploymentSpec) -> Self {
         let mut world = Self::available();
         world.verb(ProvisionVerb::Deploy(Box::new(deployment))).unwrap();
         world
     }
 
-    /// The node is `active` with a deployment.
+    /// A cluster whose node is `active` with `deployment`.
     pub(crate) fn active(deployment: DeploymentSpec) -> Self {
         let mut world = Self::deploying(deployment);
         world.settle();
@@ -154,11 +155,11 @@ impl World {
     }
 
     pub(crate) fn send(&mut self, body: CommandBody) -> Outcome {
-        self.drawn += 1;
+        self.sequence += 1;
         self.apply(Command::new(
-            CommandId::new(Uuid::from_u128(self.drawn)),
+            CommandId::new(Uuid::from_u128(self.sequence)),
             "test",
-            Timestamp::from_micros(u64::try_from(self.drawn).unwrap() * 1_000_000),
+            Timestamp::from_micros(u64::try_from(self.sequence).unwrap() * 1_000_000),
             body,
         ))
     }
@@ -167,7 +168,7 @@ impl World {
         let (outcome, events) = self.state.apply(&command);
         let before = self.state.tip();
         let (again, none) = self.state.apply(&command);
-        assert_eq!((&again, none.len()), (&outcome, 0), "a repeat has the first outcome");
+        assert_eq!((&again, none.len()), (&outcome, 0), "a retry returns the first outcome");
         assert_eq!(self.state.tip(), before);
         self.history.extend(events);
         self.commands.push(command);
@@ -195,7 +196,7 @@ impl World {
         effect(&self.state, self.node(), &conductor, incarnation)
     }
 
-    /// Does what the state asks of `c1`, once. False when it asks for nothing.
+    /// Performs the next effect as conductor `c1`. Returns false if there is no work.
     pub(crate) fn work(&mut self) -> bool {
         match self.effect_of("c1", 1) {
             None | Some(Effect::Idle { .. }) => return false,
@@ -236,28 +237,28 @@ impl World {
         true
     }
 
-    /// Works until the node is at rest.
+    /// Performs effects until no work is left for the node.
     pub(crate) fn settle(&mut self) {
         for _ in 0..100 {
             if !self.work() {
                 return;
             }
         }
-        panic!("never at rest: {:?}", self.node());
+        panic!("the node never settled: {:?}", self.node());
     }
 
-    /// Reports the current step.
+    /// Sends `report` for the current step.
     pub(crate) fn report(&mut self, report: StepReport) {
         let (plan, index, _) = self.node().current_step().unwrap();
         let (plan, epoch) = (plan.id, self.node().epoch());
         self.expect(CommandBody::ReportStep { node: self.subject, epoch, plan, index, report });
     }
 
-    /// Works until `step` is the next to be done, and begins it.
+    /// Performs effects until `step` is next, and starts it.
     pub(crate) fn begin(&mut self, step: Step) {
         while !matches!(self.effect_of("c1", 1), Some(Effect::RunStep { step: next, .. }) if next == step)
         {
-            assert!(self.work(), "at rest before {step}");
+            assert!(self.work(), "ran out of work before {step}");
         }
         self.report(StepReport::Started);
     }
@@ -306,7 +307,7 @@ pub(crate) fn raw_over_http() -> DeploymentSpec {
     spec
 }
 
-/// What an operator asks of a plug-in.
+/// A step as an operator requests it, without arguments.
 pub(crate) fn requested(step: &str, priority: u32) -> RequestedStep {
     RequestedStep {
         step: step.to_owned(),
@@ -320,7 +321,7 @@ pub(crate) fn plugin_step(step: &str, priority: u32) -> Step {
     Step::Plugin(Box::new(requested(step, priority)))
 }
 
-/// A deployment that the operator's steps do.
+/// A deployment that is performed by the operator's steps.
 pub(crate) fn custom_agent() -> DeploymentSpec {
     DeploymentSpec {
         image: None,
@@ -378,7 +379,7 @@ pub(crate) fn resolved(raw_size_bytes: u64) -> ResolvedImage {
     }
 }
 
-/// What a step that goes well reports.
+/// The result that `step` reports on success.
 pub(crate) fn result_of(step: Step) -> StepResult {
     match step {
         Step::VerifyPower
@@ -446,7 +447,7 @@ pub(crate) fn result_of(step: Step) -> StepResult {
     }
 }
 
-/// What [`Step::CreateRaid`] makes.
+/// The array that [`Step::CreateRaid`] creates.
 pub(crate) fn mirror() -> RaidArray {
     RaidArray {
         device: "/dev/md0".to_owned(),

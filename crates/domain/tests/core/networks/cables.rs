@@ -1,10 +1,10 @@
-//! Links from LLDP, moved cables, and switch ports that two nodes name.
+//! Links from LLDP, moved cables, and switch ports shared by two nodes.
 
 use bessemer_domain::model::node::{Inspected, Inventory, StepResult};
 
 use super::*;
 
-fn hearing(switch_port: &str) -> Inventory {
+fn inventory_with_neighbour(switch_port: &str) -> Inventory {
     let mut inventory = crate::world::inventory(4 << 30);
     let interface = bessemer_domain::model::node::NetworkInterface {
         name: "eth0".to_owned(),
@@ -29,7 +29,7 @@ fn hearing(switch_port: &str) -> Inventory {
 fn inspect(world: &mut World, switch_port: &str) {
     world.verb(ProvisionVerb::Inspect).unwrap();
     world.begin(Step::PrepareInspection);
-    let inventory = hearing(switch_port);
+    let inventory = inventory_with_neighbour(switch_port);
     let inspected = Inspected { inventory, changes: vec![], ports: vec![], firmware: None };
     world.report(StepReport::Completed(Box::new(StepResult::Inspected(inspected.into()))));
     world.settle();
@@ -52,7 +52,8 @@ fn moved_cable_stops_a_deployment_before_it_writes() {
     let mut world = available();
     deploy(&mut world, deployment());
     world.begin(Step::Deploy);
-    world.report(StepReport::Completed(Box::new(StepResult::Agent(hearing("p2")))));
+    world
+        .report(StepReport::Completed(Box::new(StepResult::Agent(inventory_with_neighbour("p2")))));
     world.settle();
     assert_eq!(reason(&world), "CABLE_MOVED");
     assert!(applied(&world).starts_with("idle"));
@@ -64,7 +65,7 @@ fn moved_cable_stops_a_deployment_before_it_writes() {
 }
 
 #[test]
-fn second_node_on_a_switch_port_leaves_the_first_alone() {
+fn second_node_on_a_switch_port_fails_before_any_move() {
     let mut world = active();
     add_node(&mut world, 2, "ironic-networking", Some("P1"));
     assert_eq!(moves(&mut world, |world| run(world, ProvisionVerb::Provide)), []);

@@ -1,4 +1,4 @@
-//! The VLANs of a node that changes hands, also between a backup and its restore.
+//! The VLANs of a node whose lessee changes, including between a backup and its restore.
 
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::machine::rules::tenancy::Inherited;
@@ -28,7 +28,7 @@ fn idling() -> World {
 }
 
 #[test]
-fn earlier_lessees_system_does_not_follow_the_next_lessees_vlan() {
+fn vlan_change_is_refused_while_previous_lessees_system_runs() {
     let mut world = active();
     lease(&mut world, "blue");
     let error = set_vlan(&mut world, 200).unwrap_err().to_string();
@@ -38,7 +38,7 @@ fn earlier_lessees_system_does_not_follow_the_next_lessees_vlan() {
 }
 
 #[test]
-fn earlier_lessees_system_stays_its_own_while_a_rebuild_has_not_written() {
+fn vlan_change_is_refused_while_previous_lessees_system_is_intact() {
     let mut world = active();
     lease(&mut world, "blue");
     run(&mut world, ProvisionVerb::Rebuild(Some(Box::new(with_key("blue", None)))));
@@ -60,7 +60,7 @@ fn vlan_can_be_given_to_the_next_lessee_while_the_agent_idles() {
 }
 
 #[test]
-fn node_that_changed_hands_after_the_backup_is_adopted_on_the_new_vlan() {
+fn adoption_uses_new_vlan_if_lessee_changed_after_backup() {
     let mut world = active();
     let node = world.subject;
     add_available(&mut world, 2, "blue", 200);
@@ -77,7 +77,7 @@ fn node_that_changed_hands_after_the_backup_is_adopted_on_the_new_vlan() {
 }
 
 #[test]
-fn adoption_after_a_restore_keeps_the_power_of_a_machine_that_the_backup_has_idle() {
+fn adoption_after_restore_keeps_power_of_node_backed_up_as_idle() {
     let mut world = idling();
     let node = world.subject;
     restore(&mut world);

@@ -1,4 +1,4 @@
-//! Moves of switch ports, as the ledger plans and records them.
+//! Moves of switch ports between networks, as the ledger plans and records them.
 
 mod cables;
 mod handovers;
@@ -355,7 +355,7 @@ fn running_system_keeps_its_project_when_the_lessee_changes() {
 }
 
 #[test]
-fn no_service_network_gets_a_vlan_on_which_a_system_runs() {
+fn service_network_cannot_use_a_vlan_that_is_in_use() {
     let mut world = active();
     for (key, vlan) in [("cleaning", 100), ("idle", 100), ("idle", 10), ("cleaning", 999)] {
         let value = (
