@@ -9,9 +9,9 @@ use super::{NodeSpec, text_of};
 /// A system behind a BMC.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct BmcTarget {
-    /// The host, with any other than the default port, a proxy's path, or an IPMI bridging route.
+    /// The host, plus any non-default port, proxy path or IPMI bridging route.
     pub(crate) controller: String,
-    /// The id of the Redfish system; `None` for the controller's only one.
+    /// The id of the Redfish system; `None` if the controller's only system is meant.
     pub(crate) system: Option<String>,
 }
 

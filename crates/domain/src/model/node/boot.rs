@@ -1,4 +1,5 @@
-//! Boot mode and Secure Boot: what a node asks for, what an image supports, and the mode that a deployment uses.
+//! Boot mode and Secure Boot: what a node requests, what an image supports, and the mode that a
+//! deployment uses.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,10 +10,10 @@ use serde_json::Value;
 use super::{Disk, JsonMap, NodeSpec, choice};
 use crate::model::{Invalid, Problem, Reason};
 
-/// The key of `instance_info` or `properties` that switches the checks of an image off.
+/// The key of `instance_info` or `properties` that disables the boot checks of an image.
 pub const SKIP_BOOT_CHECK: &str = "skip_boot_check";
 
-/// The way in which firmware starts an operating system. The names are Ironic's, and stored.
+/// How firmware starts an operating system. The names are Ironic's, and are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
@@ -48,12 +49,12 @@ impl FromStr for BootMode {
     }
 }
 
-/// The boot settings that a node asks for. `instance_info` takes precedence over `properties`.
+/// The boot settings that a node requests. `instance_info` takes precedence over `properties`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct BootRequest {
     /// The mode; Secure Boot implies UEFI.
     pub mode: Option<BootMode>,
-    /// Whether the deployed system boots with Secure Boot. `None` leaves it as it is.
+    /// Whether the deployed system boots with Secure Boot. `None` leaves the setting unchanged.
     pub secure_boot: Option<bool>,
     /// Whether to deploy an image that seems unable to boot.
     pub skips_check: bool,
@@ -106,8 +107,8 @@ impl BootRequest {
     }
 }
 
-/// The `capabilities` of `properties` or `instance_info`, in any of Ironic's forms: an object, an object as JSON text, or
-/// `name:value,name:value`.
+/// The `capabilities` of `properties` or `instance_info`, in any of Ironic's forms: an object, an
+/// object as JSON text, or `name:value,name:value`.
 ///
 /// # Errors
 /// [`Invalid`] for any other form.
@@ -144,7 +145,7 @@ pub(crate) fn text_of(value: &Value) -> Option<String> {
     }
 }
 
-/// A truth value in any spelling that Ironic accepts.
+/// Parses a boolean in any spelling that Ironic accepts.
 pub(crate) fn parse_bool(text: &str) -> Option<bool> {
     match text.trim().to_ascii_lowercase().as_str() {
         "true" | "t" | "yes" | "y" | "on" | "1" => Some(true),
@@ -158,7 +159,7 @@ pub(crate) fn parse_bool(text: &str) -> Option<bool> {
 pub struct ImageBoot {
     /// Whether it has a partition table.
     pub has_table: bool,
-    /// The sector size that the table was written for, if that can be told.
+    /// The sector size that the table was written for, if it can be determined.
     pub sector_bytes: Option<u32>,
     /// Whether its first sector has boot code.
     pub bios: bool,
@@ -166,22 +167,25 @@ pub struct ImageBoot {
     pub uefi: bool,
     /// The architectures of its EFI loaders, such as `x86_64`; empty if they are not known.
     pub architectures: Vec<String>,
-    /// The findings in words.
+    /// A human-readable summary of the findings.
     pub summary: String,
 }
 
 impl ImageBoot {
-    /// The disk that the agent lays out around a partition image: a GPT with an EFI system partition.
+    /// The disk that the agent lays out around a partition image: a GPT with an EFI system
+    /// partition.
     #[must_use]
     pub fn of_partition_image() -> Self {
         let summary = "one file system, for which the agent creates an EFI system partition";
         Self { has_table: true, uefi: true, summary: summary.to_owned(), ..Self::default() }
     }
 
-    /// Checks that the image is a disk, and was laid out for one of the `disks` that it may be written to.
+    /// Checks that the image is a disk, and was laid out for one of the `disks` that it may be
+    /// written to.
     ///
     /// # Errors
-    /// [`Problem`] if it has no partition table and cannot boot otherwise, or has another sector size.
+    /// [`Problem`] if it has no partition table and cannot boot otherwise, or has another sector
+    /// size.
     pub fn check_partition_table<'a>(
         &self,
         disks: impl IntoIterator<Item = &'a Disk>,
@@ -209,8 +213,9 @@ impl ImageBoot {
         }
     }
 
-    /// The mode for a deployment: the `named` one, else the machine's `current` one if the image boots in it, else the one
-    /// that the image needs. `architecture` is the machine's, and may be empty.
+    /// The mode for a deployment: the `named` one, else the machine's `current` one if the image
+    /// boots in it, else the one that the image needs. `architecture` is the machine's, and may be
+    /// empty.
     ///
     /// # Errors
     /// [`Problem`] if the image cannot boot in the named mode, or in any.
@@ -320,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn mode_is_named_else_kept_else_switched() {
+    fn boot_mode_prefers_named_then_current_then_supported() {
         let cases = [
             // (image boots in BIOS, in UEFI, named, current, chosen)
             (true, true, None, Some(Bios), Some(Bios)),
@@ -338,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn loader_of_another_architecture_is_refused() {
+    fn boot_mode_rejects_loader_of_another_architecture() {
         let arm = ImageBoot { architectures: vec!["aarch64".to_owned()], ..image(true, true) };
         assert_eq!(
             arm.boot_mode(None, None, "x86_64").unwrap_err().reason.as_str(),
@@ -350,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn layout_needs_a_table_for_the_sector_size_of_a_disk() {
+    fn check_partition_table_requires_table_and_matching_sector_size() {
         let disk = |logical_sector_bytes| Disk { logical_sector_bytes, ..Disk::default() };
         let mbr = ImageBoot { sector_bytes: Some(512), ..image(true, false) };
         assert_eq!(

@@ -1,4 +1,4 @@
-//! Boot interfaces: the ways in which a machine gets at the deploy ramdisk.
+//! Boot interfaces: how a machine loads the deploy ramdisk.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,18 +8,18 @@ use serde::{Deserialize, Serialize};
 use super::{HardwareType, NodeSpec, choice, parse_bool, text_of};
 use crate::model::Invalid;
 
-/// How a machine gets at what it boots instead of its disk. Names are Ironic's, and stored.
+/// How a machine boots from something other than its disk. The names are Ironic's, and are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum BootInterface {
-    /// Simulated machines: as their simulation has it.
+    /// For simulated machines: the simulation determines how they boot.
     Fake,
-    /// The BMC shows it an ISO as a virtual CD.
+    /// The BMC presents an ISO as a virtual CD.
     RedfishVirtualMedia,
-    /// By DHCP and PXE to iPXE, which asks a conductor for a script.
+    /// DHCP and PXE load iPXE, which requests a script from a conductor.
     Ipxe,
-    /// By DHCP to the URL of an EFI program, which the firmware fetches itself (UEFI 2.10, 24.7).
+    /// DHCP supplies the URL of an EFI program, which the firmware downloads (UEFI 2.10, 24.7).
     Http,
 }
 
@@ -47,7 +47,7 @@ impl NodeSpec {
 impl BootInterface {
     const ALL: &'static [Self] = &[Self::Fake, Self::RedfishVirtualMedia, Self::Ipxe, Self::Http];
 
-    /// Its name.
+    /// The stored name.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -64,8 +64,8 @@ impl BootInterface {
         matches!(self, Self::Fake | Self::RedfishVirtualMedia)
     }
 
-    /// Those that machines of a hardware type can have, the default first. IPMI has no virtual media, and no boot device that
-    /// means HTTP.
+    /// The interfaces that a hardware type supports, the default first. IPMI has no virtual media
+    /// and no boot device for HTTP.
     #[must_use]
     pub fn supported_by(driver: &str) -> &'static [Self] {
         match HardwareType::named(driver) {
@@ -78,16 +78,16 @@ impl BootInterface {
         }
     }
 
-    /// What machines of a hardware type have unless something else is chosen.
+    /// The default interface of a hardware type.
     #[must_use]
     pub fn default_of(driver: &str) -> Self {
         Self::supported_by(driver).first().copied().unwrap_or(Self::Fake)
     }
 
-    /// Refuses an interface that machines of a hardware type cannot have.
+    /// Checks that a hardware type supports this interface.
     ///
     /// # Errors
-    /// [`Invalid`] with the interfaces that they can have.
+    /// [`Invalid`] listing the supported interfaces.
     pub fn check_supported_by(self, driver: &str) -> Result<(), Invalid> {
         let supported = Self::supported_by(driver);
         if supported.contains(&self) {
@@ -100,7 +100,8 @@ impl BootInterface {
         Err(Invalid::new("boot_interface", self.as_str(), reason))
     }
 
-    /// Whether the machine can boot a user's ISO. With `http`, the DHCP server names one program for all machines.
+    /// Whether the machine can boot a user's ISO. With `http`, the DHCP server names one program
+    /// for all machines.
     #[must_use]
     pub const fn boots_iso(self) -> bool {
         !matches!(self, Self::Http)

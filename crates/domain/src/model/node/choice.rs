@@ -1,11 +1,11 @@
-//! Choices among names: how one is read, and how one that is not there is refused.
+//! Helpers for parsing one of a fixed set of names.
 
 use crate::model::Invalid;
 
-/// The one of `all` that is called `text`.
+/// Returns the item of `all` whose name is `text`.
 ///
 /// # Errors
-/// [`Invalid`] for `field`, with the names that there are.
+/// [`Invalid`] for `field`, listing the valid names.
 pub(super) fn named<T: Copy>(
     field: &str,
     text: &str,
@@ -18,7 +18,7 @@ pub(super) fn named<T: Copy>(
         .ok_or_else(|| Invalid::new(field, text, format!("is not one of: {}", names(all, name))))
 }
 
-/// Their names, for a person.
+/// The names of `all`, comma-separated, for error messages.
 pub(super) fn names<T: Copy>(all: &[T], name: fn(T) -> &'static str) -> String {
     all.iter().map(|it| name(*it)).collect::<Vec<_>>().join(", ")
 }

@@ -7,10 +7,11 @@ use serde::{Deserialize, Serialize};
 use super::JsonMap;
 use crate::model::Invalid;
 
-/// Largest size of a config drive's documents in the ledger, and also of its files. Larger user data belongs behind a URL.
+/// Maximum size of a config drive's documents in the ledger, and separately of its files. Larger
+/// user data should be served from a URL.
 pub const CONFIG_DRIVE_BYTES_MAX: usize = 1024 * 1024;
 
-/// Most files of a config drive. Nova writes about 50.
+/// Maximum number of files in a config drive. Nova writes about 50.
 const FILES_MAX: usize = 1024;
 
 const PATH_BYTES_MAX: usize = 255;
@@ -36,9 +37,9 @@ pub struct ConfigDrive {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ConfigDriveFile {
-    /// Relative to the root of the drive.
+    /// The files' paths, relative to the root of the drive.
     pub paths: Vec<String>,
-    /// Base64.
+    /// The content, base64-encoded.
     pub file_content: String,
 }
 
@@ -124,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn check_rejects_paths_that_no_volume_can_hold() {
+    fn check_rejects_invalid_paths() {
         let cases: [&[&str]; 7] =
             [&[], &["/a"], &["a/../b"], &["a//b"], &["a\nb"], &["a", "a"], &["a", "a/b"]];
         for paths in cases {

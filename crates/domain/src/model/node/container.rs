@@ -5,26 +5,27 @@ use serde::{Deserialize, Serialize};
 use super::ImageSpec;
 use crate::model::Invalid;
 
-/// Most bytes of SSH keys: the container gets them as a file, history keeps them.
+/// Maximum size of the SSH keys, which are passed to the container as a file and kept in history.
 pub const AUTHORIZED_KEYS_BYTES_MAX: usize = 64 * 1024;
 
-/// Most bytes that are kept of what an installation printed; the last ones are.
+/// Maximum number of bytes kept from the end of an installation's output.
 pub const INSTALL_LOG_BYTES_MAX: usize = 16 * 1024;
 
-/// How images in registries begin.
+/// The URL scheme of images in a registry.
 const REGISTRY_SCHEME: &str = "oci://";
 
-/// What the container is told beside the disk. Ironic's `instance_info` keys `bootc_…`.
+/// Options passed to the container in addition to the disk: Ironic's `bootc_…` keys of
+/// `instance_info`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct BootcOptions {
-    /// Who may log in as root by SSH, in the form of `authorized_keys`; empty adds nobody.
+    /// SSH keys that may log in as root, in `authorized_keys` format; empty adds none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub authorized_keys: String,
     /// Whether the root file system is encrypted with a key that the machine's TPM holds.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub tpm2_luks: bool,
-    /// Type of the root file system; unset takes the container's default, or else ext4.
+    /// Type of the root file system. If unset, the container's default, or else ext4.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub filesystem: Option<RootFilesystem>,
 }
@@ -41,7 +42,7 @@ pub enum RootFilesystem {
 }
 
 impl RootFilesystem {
-    /// The name that bootc takes.
+    /// The name that bootc accepts.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -65,34 +66,35 @@ impl std::str::FromStr for RootFilesystem {
     }
 }
 
-/// Which container a deployment's tag meant when it began.
+/// The container that a deployment's tag resolved to when the deployment began.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PinnedContainer {
-    /// `host[:port]/repository@sha256:digest`, of the manifest or of the index over several architectures.
+    /// `host[:port]/repository@sha256:digest`, with the digest of the manifest or of the
+    /// multi-architecture index.
     pub reference: String,
-    /// The registry is reached by HTTP instead of HTTPS.
+    /// Whether the registry is accessed over HTTP instead of HTTPS.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub insecure: bool,
 }
 
-/// What became of a container that installed itself.
+/// The result of a container's installation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct InstallReport {
-    /// Where it installed itself.
+    /// The target device.
     pub device: String,
-    /// From the beginning of the download to the end, in the last attempt.
+    /// Time from the start of the download to the end of the installation, in the last attempt.
     pub duration_milliseconds: u64,
-    /// The end of what it printed, [`INSTALL_LOG_BYTES_MAX`] at most.
+    /// The end of the output, at most [`INSTALL_LOG_BYTES_MAX`] bytes.
     pub log: String,
 }
 
 impl BootcOptions {
-    /// What must be so of them, each alone.
+    /// Validates each option independently.
     ///
     /// # Errors
-    /// [`Invalid`] when the keys are too long, or a line of them is none.
+    /// [`Invalid`] if the keys are too long or contain a malformed line.
     pub(super) fn check(&self) -> Result<(), Invalid> {
         let field = "bootc.authorized_keys";
         if self.authorized_keys.len() > AUTHORIZED_KEYS_BYTES_MAX {
@@ -100,7 +102,7 @@ impl BootcOptions {
             let reason = format!("are more than {AUTHORIZED_KEYS_BYTES_MAX}");
             return Err(Invalid::new(field, &bytes, reason));
         }
-        // sshd (8), "AUTHORIZED_KEYS FILE FORMAT": options, type of the key, the key, a comment.
+        // sshd(8), "AUTHORIZED_KEYS FILE FORMAT": options, key type, key, comment.
         let is_key = |line: &str| {
             let line = line.trim();
             line.is_empty() || line.starts_with('#') || line.split_whitespace().count() >= 2
@@ -116,10 +118,11 @@ impl BootcOptions {
 }
 
 impl ImageSpec {
-    /// Whether it can be an image of a container.
+    /// Checks that this can be a container image.
     ///
     /// # Errors
-    /// [`Invalid`] when it is in no registry, or says what only images of disks have.
+    /// [`Invalid`] if the source is not in a registry, or a field that applies only to disk images
+    /// is set.
     pub(super) fn check_container(&self) -> Result<(), Invalid> {
         if !self.source.starts_with(REGISTRY_SCHEME) {
             let reason = "is not in a registry: deploy_interface `bootc` takes oci://HOST/REPOSITORY[:TAG][@DIGEST]";

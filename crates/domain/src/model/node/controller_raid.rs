@@ -1,4 +1,5 @@
-//! Controller RAID: the volumes that Ironic's `target_raid_config` asks of a BMC, and those that exist.
+//! Controller RAID: the volumes that Ironic's `target_raid_config` requests from a BMC, and the
+//! volumes that exist.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -15,15 +16,15 @@ const ANY_CONTROLLER: &str = "hardware";
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct VolumeRequest {
-    /// Its size.
+    /// The volume's size.
     pub size_gb: RaidSize,
     /// Ironic's name of the level.
     pub raid_level: String,
-    /// Its name.
+    /// The volume's name.
     pub volume_name: Option<String>,
     /// Whether it becomes the root device.
     pub is_root_volume: Option<bool>,
-    /// Whether it may have the same drives as others.
+    /// Whether it may share drives with other volumes.
     pub share_physical_disks: Option<bool>,
     /// `hdd` or `ssd`.
     pub disk_type: Option<String>,
@@ -41,13 +42,13 @@ pub struct VolumeRequest {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RaidVolume {
-    /// Its name.
+    /// The volume's name.
     pub name: String,
     /// The id of its controller.
     pub controller: String,
     /// Ironic's name of the level, or else the BMC's.
     pub raid_level: String,
-    /// Its capacity.
+    /// The volume's capacity.
     pub size_bytes: u64,
     /// The ids of its drives.
     pub disks: Vec<String>,
@@ -59,9 +60,10 @@ pub struct RaidVolume {
 pub struct Volumes {
     /// All volumes.
     pub volumes: Vec<RaidVolume>,
-    /// Whether the machine's disks may be others than before.
+    /// Whether the machine's set of disks may have changed.
     pub has_changed: bool,
-    /// The root device hints of the volume with `is_root_volume`; empty if the volume that the node's hints name was deleted.
+    /// The root device hints of the volume with `is_root_volume`; empty if the volume that the
+    /// node's hints name was deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub root_device: Option<JsonMap>,
 }
@@ -100,10 +102,10 @@ impl VolumeRequest {
         self.is_root_volume == Some(true)
     }
 
-    /// The volumes in a document.
+    /// Parses and validates the volumes in a document.
     ///
     /// # Errors
-    /// The reason, to follow the field's name.
+    /// The reason, worded to follow the field's name in a message.
     pub fn all_in(document: &JsonMap) -> Result<Vec<Self>, String> {
         let entries = document
             .get("logical_disks")
@@ -160,7 +162,7 @@ pub(super) fn names_controller(document: &JsonMap) -> bool {
 }
 
 impl Node {
-    /// Whether the RAID steps go to the machine's controllers, and not to software RAID.
+    /// Whether RAID steps use the machine's controllers instead of software RAID.
     #[must_use]
     pub fn uses_raid_controller(&self) -> bool {
         let is_redfish = self.spec.interface("raid").ends_with("redfish");
@@ -190,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn the_form_that_metal3_sends_is_read() {
+    fn all_in_accepts_metal3_request() {
         let entry = json!({"size_gb": "MAX", "raid_level": "5+0", "volume_name": "data", "disk_type": "hdd", "controller": "hardware",
                            "number_of_physical_disks": 6, "is_root_volume": null});
         let [volume] = &read(&json!([entry])).unwrap()[..] else { panic!() };
@@ -201,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_entry_is_named() {
+    fn all_in_names_invalid_entry() {
         let root = json!({"size_gb": 1, "raid_level": "1", "is_root_volume": true});
         for (entries, reason) in [
             (json!([]), "needs 1 to 64"),

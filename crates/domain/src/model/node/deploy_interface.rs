@@ -1,4 +1,4 @@
-//! Deploy interfaces: the ways in which a deployment gets onto a machine.
+//! Deploy interfaces: how a deployment is installed on a machine.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::choice;
 use crate::model::Invalid;
 
-/// How a deployment gets onto the machine. Names are Ironic's, and stored.
+/// How a deployment is installed on the machine. The names are Ironic's, and are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
@@ -16,26 +16,26 @@ pub enum DeployInterface {
     /// The agent writes an image.
     #[default]
     Direct,
-    /// The agent does the operator's steps, and nothing else writes the disk.
+    /// The agent runs the operator's steps, and nothing else writes the disk.
     CustomAgent,
-    /// The machine boots an ISO, or a kernel over the network, and runs from that; nothing is written.
+    /// The machine runs from an ISO or a network-booted kernel; nothing is written to disk.
     Ramdisk,
-    /// A playbook of the operator's reaches the machine, on which the agent runs, by SSH.
+    /// The operator's playbook connects over SSH to the machine, which runs the agent.
     Ansible,
     /// The agent runs a container, which installs itself.
     Bootc,
-    /// The machine boots an installer, which is told by a kickstart.
+    /// The machine boots an installer that is configured by a kickstart.
     Anaconda,
-    /// Nothing is done: somebody else looks after what runs on the machine.
+    /// Nothing is deployed: the machine's software is managed externally.
     Noop,
-    /// What the request asks for says which: one of the others, in the deployment.
+    /// The interface is inferred from the request; the deployment records the inferred one.
     Autodetect,
     /// Nothing is deployed. Only for the hardware type `fake`.
     Fake,
 }
 
 impl DeployInterface {
-    /// All there are.
+    /// All deploy interfaces.
     pub const ALL: &'static [Self] = &[
         Self::Direct,
         Self::CustomAgent,
@@ -48,7 +48,7 @@ impl DeployInterface {
         Self::Fake,
     ];
 
-    /// Its name.
+    /// The stored name.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {

@@ -1,7 +1,7 @@
-//! Deployments: the request, checked and immutable, and what was found out about it.
+//! Deployments: the validated, immutable request, and the values derived from it.
 //!
-//! Ironic writes derived values into the user's own fields, so that a rebuild depends on a warm cache; here the two
-//! never mix.
+//! Ironic writes derived values into the user's own fields, which makes a rebuild depend on a warm
+//! cache. Here the two are kept separate.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,34 +17,34 @@ use super::{
 use crate::model::ids::CommandId;
 use crate::model::{Invalid, Timestamp};
 
-/// A deployment that a node holds or is getting.
+/// A node's current or in-progress deployment.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Deployment {
-    /// Named after the command that asked for it; in a rollout, after that and the node. One that repeats a manifest's keeps the
-    /// first half of its id.
+    /// The id of the command that requested it; in a rollout, derived from that id and the node. A
+    /// deployment that repeats a manifest's deployment keeps the first half of that one's id.
     pub id: CommandId,
-    /// As asked for, and as the node has it done.
+    /// The request, as resolved for this node.
     pub spec: DeploymentSpec,
-    /// Whether the root device hints in it are those of the node's `properties`.
+    /// Whether the root device hints in `spec` come from the node's `properties`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hinted_by_node: bool,
-    /// When.
+    /// When it was requested.
     pub requested_at: Timestamp,
-    /// What the image cache made of the source, once it has.
+    /// The image, once the image cache has prepared it.
     pub image: Option<ResolvedImage>,
-    /// How the disk was written, once it was.
+    /// The report on writing the disk, once it is written.
     pub write: Option<WriteReport>,
-    /// Which container is meant, once that was looked up.
+    /// The container, once its tag is resolved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub container: Option<PinnedContainer>,
-    /// How the container installed itself, once it has.
+    /// The report on the container's installation, once it has finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub install: Option<InstallReport>,
-    /// What the installer's kickstart is made from, once that was read.
+    /// The installer's kickstart template, once it is loaded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ks_template: Option<String>,
-    /// What the installer said last, since the machine was booted for it.
+    /// The installer's latest report since the machine was booted into it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub installer: Option<InstallerReport>,
     /// The addresses from which the deployed system reported in, if it has.
@@ -53,7 +53,8 @@ pub struct Deployment {
 }
 
 impl Deployment {
-    /// What was asked for: repeated, it goes to the disk that the node hints at by then.
+    /// The request without the hints inherited from the node, so that repeating it uses the node's
+    /// hints at that time.
     #[must_use]
     pub fn asked(&self) -> DeploymentSpec {
         let mut spec = self.spec.clone();
@@ -63,46 +64,47 @@ impl Deployment {
         spec
     }
 
-    /// How far the installer says that it is; none before it has its kickstart.
+    /// The status that the installer last reported; `None` before it has fetched its kickstart.
     #[must_use]
     pub fn installer_status(&self) -> Option<InstallerStatus> {
         self.installer.as_ref().map(|report| report.status)
     }
 }
 
-/// What is asked for.
+/// A deployment request.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct DeploymentSpec {
-    /// What goes on the disk; none where the operator's steps see to that.
+    /// The image to write to disk; `None` if there is none, as when the operator's steps write it.
     pub image: Option<ImageSpec>,
-    /// How.
+    /// How the deployment is installed.
     pub deploy_interface: DeployInterface,
-    /// From where the agent reads it.
+    /// Where the agent downloads the image from.
     pub image_download_source: ImageDownloadSource,
     /// First-boot configuration for the deployed system.
     pub config_drive: Option<ConfigDrive>,
     /// Root device hints; empty leaves the choice to the agent.
     pub root_device: BTreeMap<String, String>,
-    /// Set when the image is one file system, of type `partition`: what else the disk is divided into.
+    /// The disk's partition layout. Set if the image is a single file system (type `partition`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partitions: Option<PartitionLayout>,
-    /// Steps of the agent's plug-ins, and what becomes of the interface's own.
+    /// Steps of the agent's plug-ins, and overrides of the interface's built-in steps.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deploy_steps: Vec<RequestedStep>,
-    /// URL of the ISO that the machine is to run from.
+    /// URL of the ISO that the machine runs from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub boot_iso: Option<String>,
-    /// What the container of `bootc` is told.
+    /// Options for the `bootc` container.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootc: Option<BootcOptions>,
-    /// What the machine is to run from, over the network.
+    /// The kernel and ramdisk that the machine boots over the network and runs from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network_boot: Option<KernelAndRamdisk>,
-    /// What `anaconda` installs, in the place of an image.
+    /// What `anaconda` installs, instead of an image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub installation: Option<Installation>,
-    /// If set, the deployment ends only when the system has reported in, and fails if it has not after this time.
+    /// If set, the deployment ends only when the system has reported in, and fails if it has not
+    /// after this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub boot_timeout_seconds: Option<u32>,
 }
@@ -113,14 +115,14 @@ pub struct DeploymentSpec {
 pub struct KernelAndRamdisk {
     /// URL of the kernel.
     pub kernel: String,
-    /// The same of the ramdisk.
+    /// URL of the ramdisk.
     pub ramdisk: String,
-    /// Words for the kernel's command line.
+    /// Kernel command-line arguments.
     #[serde(default)]
     pub arguments: KernelArguments,
 }
 
-/// From where the agent reads the image.
+/// Where the agent downloads the image from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
@@ -135,7 +137,7 @@ pub enum ImageDownloadSource {
 }
 
 impl ImageDownloadSource {
-    /// Its name.
+    /// The stored name.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -145,7 +147,8 @@ impl ImageDownloadSource {
         }
     }
 
-    /// The download source that applies to `image`: the agent can download only HTTP URLs, and Glance images from Swift.
+    /// The download source that applies to `image`: the agent can download only HTTP URLs, and
+    /// Glance images from Swift.
     #[must_use]
     pub fn effective_for(self, image: Option<&ImageSpec>) -> Self {
         match (self, image) {
@@ -181,15 +184,15 @@ impl FromStr for ImageDownloadSource {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum DiskFormat {
-    /// The disk's bytes as they are.
+    /// An unencoded copy of the disk.
     Raw,
     /// QEMU's copy-on-write format, version 2 or 3.
     Qcow2,
     /// VMware's format, as one file.
     Vmdk,
-    /// Microsoft's first format; QEMU's `vpc`.
+    /// Microsoft's VHD format, which QEMU calls `vpc`.
     Vhd,
-    /// Microsoft's second format.
+    /// Microsoft's successor to VHD.
     Vhdx,
     /// VirtualBox's format.
     Vdi,
@@ -198,7 +201,7 @@ pub enum DiskFormat {
 impl DiskFormat {
     const ALL: [Self; 6] = [Self::Raw, Self::Qcow2, Self::Vmdk, Self::Vhd, Self::Vhdx, Self::Vdi];
 
-    /// By its name, or by what users of Ironic and QEMU call it.
+    /// Parses a format's name, or an alias that Ironic or QEMU uses.
     fn parse(text: &str) -> Option<Self> {
         let lower = text.to_ascii_lowercase();
         match lower.as_str() {
@@ -208,7 +211,7 @@ impl DiskFormat {
         }
     }
 
-    /// Its name.
+    /// The stored name.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -227,16 +230,16 @@ impl DiskFormat {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum HashAlgorithm {
-    /// Kept for old checksum files; proves transfer, not origin.
+    /// MD5, for old checksum files. It detects transfer errors but does not prove origin.
     Md5,
-    /// The usual one.
+    /// SHA-256, the most common choice.
     Sha256,
-    /// The strongest one.
+    /// SHA-512, the strongest of the three.
     Sha512,
 }
 
 impl HashAlgorithm {
-    /// Its name.
+    /// The stored name.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -274,26 +277,26 @@ impl FromStr for HashAlgorithm {
     }
 }
 
-/// How the image is known to be the right one.
+/// The checksum that an image is verified against.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum ImageChecksum {
-    /// The digest itself, lower case hexadecimal.
+    /// A literal digest.
     Digest {
-        /// Its algorithm.
+        /// The hash algorithm.
         algorithm: HashAlgorithm,
-        /// Its value.
+        /// The digest, in lower-case hexadecimal.
         value: String,
     },
-    /// A checksum file that names the image.
+    /// A checksum file that lists the image.
     File {
-        /// Where it is.
+        /// URL of the checksum file.
         url: String,
     },
 }
 
-/// An image, checked as far as it can be without reading it.
+/// An image reference, validated as far as possible without reading the image.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ImageSpec {
@@ -301,22 +304,22 @@ pub struct ImageSpec {
     pub source: String,
     /// Required unless the source is a local file, or in a registry or Glance.
     pub checksum: Option<ImageChecksum>,
-    /// What the content must be; none leaves it to the cache to find out.
+    /// The required format; if `None`, the image cache detects it.
     pub disk_format: Option<DiskFormat>,
 }
 
-/// What an image is an image of.
+/// The kind of content in an image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum ImageType {
     /// A disk, with its own partition table.
     #[default]
     WholeDisk,
-    /// One file system.
+    /// A single file system.
     Partition,
 }
 
 impl ImageType {
-    /// Its name.
+    /// The name in Ironic's `image_type`.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -329,7 +332,7 @@ impl ImageType {
 impl FromStr for ImageType {
     type Err = Invalid;
 
-    /// The empty text means the usual one.
+    /// The empty string means `whole-disk`.
     fn from_str(text: &str) -> Result<Self, Invalid> {
         match text {
             "" | "whole-disk" => Ok(Self::WholeDisk),
@@ -339,7 +342,7 @@ impl FromStr for ImageType {
     }
 }
 
-/// An image as Ironic's `instance_info` keys give it, unchecked.
+/// An unvalidated image, as given by Ironic's `instance_info` keys.
 #[derive(Debug, Clone, Default)]
 pub struct ImageInput<'a> {
     /// `image_source`.
@@ -357,7 +360,7 @@ pub struct ImageInput<'a> {
 }
 
 impl ImageSpec {
-    /// Checks all that can be known without reading the image, by Ironic's rules.
+    /// Validates the input by Ironic's rules, as far as possible without reading the image.
     ///
     /// # Errors
     /// [`Invalid`] naming the field, relative to the image.
@@ -423,7 +426,7 @@ fn check_source(source: &str) -> Result<String, Invalid> {
     }
 }
 
-/// History keeps what it is told: a URL must not hold a password.
+/// Rejects a URL that contains a password, because history would keep it.
 pub(super) fn refuse_password(field: &'static str, url: &str) -> Result<(), Invalid> {
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
     let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
@@ -442,7 +445,8 @@ fn checksum_file(field: &'static str, url: &str) -> Result<ImageChecksum, Invali
     Ok(ImageChecksum::File { url: url.to_owned() })
 }
 
-/// `os_hash_*` wins over `checksum`, as in Ironic; half a pair is refused.
+/// `os_hash_*` takes precedence over `checksum`, as in Ironic. Setting only one of the pair is an
+/// error.
 pub(super) fn parse_checksum(input: &ImageInput<'_>) -> Result<Option<ImageChecksum>, Invalid> {
     match (input.os_hash_algo, input.os_hash_value) {
         ("", "") => {}
@@ -505,13 +509,13 @@ fn digest(field: &str, algorithm: HashAlgorithm, value: &str) -> Result<ImageChe
     Ok(ImageChecksum::Digest { algorithm, value: value.to_ascii_lowercase() })
 }
 
-/// What the image cache made of the source.
+/// An image that the image cache has prepared from its source.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ResolvedImage {
     /// BLAKE3 of its manifest, hexadecimal.
     pub id: String,
-    /// What the source was.
+    /// The format of the source.
     pub source_format: String,
     /// Size of the disk it describes.
     pub raw_size_bytes: u64,
@@ -523,23 +527,24 @@ pub struct ResolvedImage {
     pub pack_size_bytes: u64,
 }
 
-/// How the disk was written.
+/// A report on writing an image to disk.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct WriteReport {
-    /// Which disk.
+    /// The target disk.
     pub device: String,
     /// Size of the raw image.
     pub image_bytes: u64,
-    /// Received, repeated ones included.
+    /// Bytes received, including retransmissions.
     pub wire_bytes: u64,
     /// Chunks that arrived damaged.
     pub refused_chunks: u64,
-    /// Found right on the disk and not sent again: of an earlier attempt, or of what was there before.
+    /// Bytes that were already correct on the disk and were not sent again, whether from an earlier
+    /// attempt or from the disk's previous content.
     pub resumed_bytes: u64,
-    /// From first to last byte, in the last attempt.
+    /// Time from the first to the last byte, in the last attempt.
     pub duration_milliseconds: u64,
-    /// Most memory that the agent held.
+    /// The agent's peak resident memory.
     pub agent_peak_rss_bytes: u64,
     /// UUID of the root file system, for an image of type `partition` whose file system has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -6,10 +6,10 @@ use crate::model::Invalid;
 /// The unit of the hint `size`, in bytes.
 const GIB: u64 = 1 << 30;
 
-/// Length of `0x` and the 16 digits of a world wide name without its vendor extension.
+/// Length of `0x` plus the 16 digits of a World Wide Name without its vendor extension.
 const SHORT_WWN_CHARACTERS: usize = 18;
 
-/// A set of hints. It matches the disks that all of them match.
+/// A set of hints. A disk matches the set if it matches every hint.
 #[derive(Debug, Clone, PartialEq)]
 pub struct DiskHints(Vec<Hint>);
 
@@ -41,7 +41,8 @@ impl DiskHints {
         self.name_by_other_than(&[TextProperty::Model, TextProperty::Vendor])
     }
 
-    /// The same, by a property that does not depend on the order in which disks appear.
+    /// Like [`Self::name_one_disk`], but only by a property that does not depend on the order in
+    /// which disks are detected.
     #[must_use]
     pub fn identify_one_disk(&self) -> bool {
         self.name_by_other_than(&[
@@ -84,7 +85,7 @@ enum Hint {
     Rotational(bool),
 }
 
-/// Properties that are compared as text, without regard to case.
+/// Properties that are compared as case-insensitive text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum TextProperty {
     Model,
@@ -101,11 +102,11 @@ enum TextProperty {
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum TextCondition {
     Compare(Comparison, String),
-    /// The value is part of the disk's.
+    /// The disk's value contains this one.
     In(String),
-    /// All values are parts of the disk's.
+    /// The disk's value contains all of these.
     AllIn(Vec<String>),
-    /// One of the values is the disk's.
+    /// The disk's value equals one of these.
     Or(Vec<String>),
 }
 
@@ -149,7 +150,7 @@ const TEXT_OPERATORS: [(&str, Comparison); 6] = [
 const NAMES: &str = "model, vendor, serial, wwn, wwn_with_extension, wwn_vendor_extension, name, by_path, hctl, size, rotational";
 
 impl Hint {
-    /// Reads the hint `name` with `value`.
+    /// Parses the hint `name` with `value`.
     fn parse(name: &str, value: &str) -> Result<Self, String> {
         let invalid = str::to_owned;
         let property = match name {
@@ -178,7 +179,7 @@ impl Hint {
         Ok(Self::Text { property, condition })
     }
 
-    /// Whether `disk` is what the hint means.
+    /// Whether `disk` matches the hint.
     fn matches(&self, disk: &Disk) -> bool {
         match self {
             Self::Text { property, condition } => {
@@ -189,7 +190,8 @@ impl Hint {
         }
     }
 
-    /// Only for equality: `s!=` would hold for some alias of every disk.
+    /// Matches udev's forms of the serial number. Only equality applies: `s!=` would hold for some
+    /// alias of every disk.
     fn matches_alias(&self, disk: &Disk) -> bool {
         let Self::Text {
             property: TextProperty::Serial,
@@ -230,7 +232,7 @@ impl TextProperty {
             Self::Model => disk.model.clone(),
             Self::Vendor => disk.vendor.clone(),
             Self::Serial => disk.serial.clone(),
-            // Ironic's `wwn` has no extension; the one in our inventory has.
+            // Ironic's `wwn` excludes the extension; our inventory's includes it.
             Self::Wwn if condition.values().iter().all(|value| value.len() == short.len()) => {
                 short.to_owned()
             }
@@ -284,7 +286,7 @@ impl Comparison {
     }
 }
 
-/// The operator at the start of `value` and what follows it.
+/// Splits `value` into its leading operator and the rest.
 fn split_operator(value: &str) -> (&str, &str) {
     value.split_once(char::is_whitespace).map_or((value, ""), |(head, tail)| (head, tail.trim()))
 }
@@ -293,7 +295,8 @@ fn comparison(operators: &[(&str, Comparison)], operator: &str) -> Option<Compar
     operators.iter().find(|(name, _)| *name == operator).map(|(_, comparison)| *comparison)
 }
 
-/// Without an operator the text has to be equal; models and the like contain spaces.
+/// Without an operator, the whole text is compared for equality; values such as models contain
+/// spaces.
 fn parse_text(value: &str) -> Option<TextCondition> {
     let value = value.trim().to_lowercase();
     let (operator, rest) = split_operator(&value);
@@ -317,7 +320,7 @@ fn parse_text(value: &str) -> Option<TextCondition> {
     has_value.then_some(condition)
 }
 
-/// A bare number has to be equal.
+/// A number without an operator is compared for equality.
 fn parse_size(value: &str) -> Option<NumberCondition> {
     let value = value.trim();
     // The space after the operator is optional.
@@ -350,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn operators_compare_as_ironics_do() {
+    fn matches_applies_ironic_operators() {
         let cases = [
             ("serial", "s5gx", true),
             ("serial", "S5G", false),
@@ -391,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_hints_are_named() {
+    fn parse_names_invalid_hint() {
         let wrong = [
             ("size", "large"),
             ("size", ">="),
@@ -429,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn device_names_do_not_identify_a_disk() {
+    fn identify_one_disk_ignores_name_and_hctl() {
         for (hint, identifies) in
             [("name", false), ("hctl", false), ("serial", true), ("wwn", true)]
         {

@@ -32,7 +32,7 @@ impl NodeSpec {
     /// Whether `properties.erase_shared_file_systems` lets steps destroy cluster file systems.
     ///
     /// # Errors
-    /// [`Invalid`] if it is not a truth value.
+    /// [`Invalid`] if it is not a boolean.
     pub fn erases_shared_file_systems(&self) -> Result<bool, Invalid> {
         let Some(text) = self.properties.get("erase_shared_file_systems").and_then(text_of) else {
             return Ok(false);
@@ -45,11 +45,12 @@ impl NodeSpec {
 /// The disks that an agent may touch.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct DiskPolicy {
-    /// Root device hints. Every disk that matches one set of them is left alone.
+    /// Sets of root device hints. A disk that matches any set is skipped.
     pub skip: Vec<BTreeMap<String, String>>,
-    /// Names of software RAID arrays whose disks are left alone.
+    /// Names of software RAID arrays whose disks are skipped.
     pub skip_volumes: Vec<String>,
-    /// Whether Fibre Channel, iSCSI and NVMe-oF volumes and the BMC's virtual USB disks are treated as local disks.
+    /// Whether Fibre Channel, iSCSI and NVMe-oF volumes and the BMC's virtual USB disks are treated
+    /// as local disks.
     pub erase_remote_devices: bool,
     /// The number of disks that cleaning must find, if the operator has set it.
     pub expected_disks: Option<u32>,
@@ -59,7 +60,8 @@ impl DiskPolicy {
     /// Reads the policy from a node's `properties`.
     ///
     /// # Errors
-    /// [`Invalid`] naming the property. No disk may be touched then: it could be one that was to be protected.
+    /// [`Invalid`] naming the property. The caller must then touch no disk, because any of them
+    /// could be protected.
     pub fn of(spec: &NodeSpec) -> Result<Self, Invalid> {
         let mut policy = Self::default();
         let text = |key: &str| spec.properties.get(key).and_then(text_of);
@@ -103,8 +105,8 @@ impl DiskPolicy {
         !self.skip.is_empty() || !self.skip_volumes.is_empty()
     }
 
-    /// The number of physical disks that cleaning must find: as the operator has set it, else as many as the last inventory
-    /// had, and at least one.
+    /// The number of physical disks that cleaning must find: the operator's value, or else the
+    /// number in the last inventory but at least one.
     #[must_use]
     pub fn disks_to_find(&self, node: &Node) -> u32 {
         let disks = node.inventory.iter().flat_map(|inventory| inventory.seen_disks());
@@ -141,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn skip_list_has_hints_and_volume_names() {
+    fn policy_reads_hints_and_volume_names() {
         let read =
             policy(&json!([{"size": 960, "rotational": false}, {"volume_name": "data"}])).unwrap();
         assert_eq!(read.skip.len(), 1);
@@ -152,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_skip_list_is_refused() {
+    fn policy_rejects_malformed_skip_list() {
         for skip in [
             json!("/dev/sdb"),
             json!({"name": "/dev/sdb"}),

@@ -1,4 +1,5 @@
-//! What a machine's firmware is and how it is set, as its BMC tells it, and the steps that change it.
+//! A machine's firmware versions and settings, as its BMC reports them, and the steps that change
+//! them.
 
 use std::fmt;
 
@@ -10,23 +11,23 @@ use super::firmware_expectation::split_expectations;
 use super::{ApplyRaid, JsonMap, RequestedStep};
 use crate::model::Invalid;
 
-/// Most settings, or components, of one step.
+/// Maximum number of settings or components in one step.
 const SETTINGS_MAX: usize = 500;
 
-/// Longest name of a setting or a component.
+/// Maximum length of a setting's or component's name.
 const NAME_CHARACTERS_MAX: usize = 255;
 
 /// A machine's firmware.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Firmware {
-    /// Settings of the BIOS by name: texts, numbers and truth values.
+    /// BIOS settings by name. Values are strings, numbers or booleans.
     #[serde(default, skip_serializing_if = "JsonMap::is_empty")]
     pub bios: JsonMap,
-    /// Whether the machine boots only what is signed; none where its BMC does not say.
+    /// Whether Secure Boot is enabled; `None` if the BMC does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secure_boot: Option<bool>,
-    /// Its parts.
+    /// The firmware components.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub components: Vec<FirmwareComponent>,
     /// The type and limits of each BIOS setting, with Ironic's keys. Recorded from feature level 5.
@@ -34,43 +35,45 @@ pub struct Firmware {
     pub bios_registry: JsonMap,
 }
 
-/// A part of a machine's firmware.
+/// A firmware component.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FirmwareComponent {
-    /// As its BMC names it.
+    /// The name that the BMC reports.
     pub name: String,
-    /// In its vendor's words.
+    /// The version, in the vendor's format.
     pub version: String,
 }
 
-/// An image for a part of a machine's firmware.
+/// An image for a firmware component.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FirmwareImage {
-    /// The part, as its BMC names it; `bios` and `bmc` leave it to the image what it is for.
+    /// The component's name in the BMC. With `bios` and `bmc`, the image itself determines the
+    /// target.
     pub component: String,
-    /// Where the BMC fetches it.
+    /// The URL from which the BMC downloads the image.
     pub url: String,
-    /// How long the part needs afterwards before anything else is done, in seconds.
+    /// Seconds to wait after the update before doing anything else.
     #[serde(default)]
     pub wait: u32,
 }
 
-/// A step that the BMC does, with no agent on the machine: of Ironic's interfaces `bios`, `firmware` and `management`.
+/// A step that the BMC performs without an agent on the machine, from Ironic's `bios`, `firmware`
+/// and `management` interfaces.
 #[derive(Debug, Clone, PartialEq)]
 pub enum FirmwareStep {
-    /// Has the BIOS take these settings.
+    /// Applies these BIOS settings.
     ApplyBiosConfiguration(JsonMap),
-    /// Has the BIOS take the settings that it came with.
+    /// Restores the factory BIOS settings.
     ResetBios,
-    /// Puts other firmware on the machine, in this order.
+    /// Installs these firmware images, in order.
     Update(Vec<FirmwareImage>),
-    /// Has the machine boot only what is signed, or anything.
+    /// Enables or disables Secure Boot.
     SetSecureBoot(bool),
     /// Creates RAID volumes.
     ApplyRaid(ApplyRaid),
-    /// Restarts the BMC, then deletes the jobs in a Dell BMC's queue; or one of the two.
+    /// Restarts the BMC, clears a Dell BMC's job queue, or does both in that order.
     ResetBmc {
         /// Whether the BMC is restarted.
         restart: bool,
@@ -100,10 +103,10 @@ struct Switch {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Nothing {}
+struct NoArgs {}
 
 impl FirmwareStep {
-    /// All of them, by interface and name.
+    /// The steps available at every feature level, as `interface.step`.
     pub const NAMES: [&'static str; 4] = [
         "bios.apply_configuration",
         "bios.factory_reset",
@@ -111,7 +114,7 @@ impl FirmwareStep {
         "management.set_secure_boot",
     ];
 
-    /// Those that need feature level 5.
+    /// The steps that need feature level 5.
     pub const LATER_NAMES: [&'static str; 4] = [
         "management.clear_job_queue",
         "management.known_good_state",
@@ -119,21 +122,21 @@ impl FirmwareStep {
         "raid.apply_configuration",
     ];
 
-    /// Whether a step of that name, its interface before it, is one of these.
+    /// Whether `name`, in the form `interface.step`, is a firmware step.
     #[must_use]
     pub fn is_name(name: &str) -> bool {
         Self::NAMES.contains(&name) || Self::LATER_NAMES.contains(&name)
     }
 
-    /// What the step is asked for; none when it is another kind of step.
+    /// Parses a requested step; `None` if it is not a firmware step.
     ///
     /// # Errors
-    /// [`Invalid`] for `args`, with what is wrong in them.
+    /// [`Invalid`] for `args`, describing the problem.
     pub fn read(step: &RequestedStep) -> Result<Option<Self>, Invalid> {
         Ok(Some(match step.step.as_str() {
             "bios.apply_configuration" => Self::ApplyBiosConfiguration(bios_settings(step)?),
             "bios.factory_reset" => {
-                let Nothing {} = args(step)?;
+                let NoArgs {} = args(step)?;
                 Self::ResetBios
             }
             "firmware.update" => Self::Update(images(step)?),
@@ -146,7 +149,7 @@ impl FirmwareStep {
             name @ ("management.clear_job_queue"
             | "management.known_good_state"
             | "management.reset_idrac") => {
-                let Nothing {} = args(step)?;
+                let NoArgs {} = args(step)?;
                 Self::ResetBmc {
                     restart: name != "management.clear_job_queue",
                     clear_jobs: name != "management.reset_idrac",
@@ -169,7 +172,7 @@ fn args<T: DeserializeOwned>(step: &RequestedStep) -> Result<T, Invalid> {
     })
 }
 
-/// A list that is neither empty nor endless.
+/// Parses `args.settings`, which must have 1 to `SETTINGS_MAX` entries.
 fn settings<T: DeserializeOwned>(step: &RequestedStep) -> Result<Vec<T>, Invalid> {
     let Settings { settings } = args::<Settings<T>>(step)?;
     if (1..=SETTINGS_MAX).contains(&settings.len()) {
@@ -243,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn what_ironic_documents_is_read() {
+    fn read_accepts_ironic_documented_args() {
         let settings = json!({"settings": [{"name": "ProcTurboMode", "value": "Disabled"}]});
         let expected = json!({"ProcTurboMode": "Disabled"}).as_object().unwrap().clone();
         assert_eq!(
@@ -255,7 +258,7 @@ mod tests {
             {"component": "bios", "url": "http://mirror/bios.bin"},
         ]});
         let Some(FirmwareStep::Update(images)) = read("firmware.update", images).unwrap() else {
-            panic!("is an update");
+            panic!("expected a firmware update");
         };
         assert_eq!((images[0].wait, images[1].wait), (300, 0));
         assert_eq!(read("bios.factory_reset", json!({})).unwrap(), Some(FirmwareStep::ResetBios));
@@ -264,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_named() {
+    fn read_names_invalid_field() {
         let bios = |setting: Value| ("bios.apply_configuration", json!({"settings": [setting]}));
         let image = |url: &str| {
             ("firmware.update", json!({"settings": [{"component": "bios", "url": url}]}))

@@ -6,7 +6,7 @@ use super::deployment::parse_checksum;
 use super::{ImageInput, RequestedStep};
 use crate::model::Invalid;
 
-/// The facts that an operator states about a firmware image.
+/// The version and checksum that an operator expects of a firmware image.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct FirmwareExpectation {
@@ -17,13 +17,13 @@ pub struct FirmwareExpectation {
 }
 
 impl FirmwareExpectation {
-    /// One for each image of a valid step.
+    /// The expectation for each image of a valid step.
     #[must_use]
     pub fn all_in(step: &RequestedStep) -> Vec<Self> {
         split_expectations(step).map(|it| it.1).unwrap_or_default()
     }
 
-    /// Whether a version is expected, and `reported` is that. A dotted number also matches one
+    /// Whether a version is expected and `reported` matches it. A dotted number also matches one
     /// word of a longer text, as `2.34` does in `U46 v2.34 (03/11/2025)`.
     #[must_use]
     pub fn is_met_by(&self, reported: &str) -> bool {
@@ -44,7 +44,7 @@ impl RequestedStep {
     }
 }
 
-/// The step without these keys, and their values.
+/// Splits a step into a copy without `version` and `checksum`, and the values of those keys.
 pub(super) fn split_expectations(
     step: &RequestedStep,
 ) -> Result<(RequestedStep, Vec<FirmwareExpectation>), Invalid> {
@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_version_matches_whole_words_only() {
+    fn is_met_by_matches_whole_words_only() {
         let cases = [
             ("2.34", "U46 v2.34 (03/11/2025)", true),
             ("AFE120G", "afe120g", true),

@@ -2,7 +2,8 @@
 
 use super::NodeSpec;
 
-/// A hardware type. Nodes and conductors store its name, which may be that of a later version's.
+/// A hardware type. Nodes and conductors store the name, which may belong to a type that only a
+/// later version knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum HardwareType {
@@ -19,7 +20,7 @@ pub enum HardwareType {
 }
 
 impl HardwareType {
-    /// All of them.
+    /// All hardware types.
     pub const ALL: &[Self] =
         &[Self::Redfish, Self::Idrac, Self::Ipmi, Self::ManualManagement, Self::Fake];
 

@@ -1,4 +1,4 @@
-//! The values that identify a machine, and the placeholders that only look as if they did.
+//! The values that identify a machine, and the placeholder values that must be ignored.
 
 use std::fmt;
 
@@ -14,7 +14,7 @@ const PLACEHOLDER_UUIDS: [u128; 4] = [
     0x01234567_89ab_cdef_0123_456789abcdef,
 ];
 
-/// The same for serial numbers, in lower case and without spaces or punctuation.
+/// Placeholder serial numbers, in lower case and without spaces or punctuation.
 const PLACEHOLDER_SERIALS: [&str; 21] = [
     "0123456789",
     "123456789",
@@ -50,12 +50,13 @@ const VALUE_BYTES_MAX: usize = 64;
 pub struct SystemIdentity {
     /// The SMBIOS system UUID.
     pub uuid: Option<String>,
-    /// Serial numbers. BMCs and firmware differ in whether they report that of the product, the board or the chassis.
+    /// Serial numbers. BMCs and firmware differ in whether they report that of the product, the
+    /// board or the chassis.
     pub serials: Vec<String>,
 }
 
 impl SystemIdentity {
-    /// The identity in the reported values. Placeholders count as absent.
+    /// Builds an identity from reported values. Placeholders count as absent.
     pub fn new<S: AsRef<str>>(uuid: &str, serials: impl IntoIterator<Item = S>) -> Self {
         let serials = serials.into_iter().filter_map(|serial| real_serial(serial.as_ref()));
         let mut serials: Vec<_> = serials.take(SERIALS_MAX).collect();
@@ -64,8 +65,9 @@ impl SystemIdentity {
         Self { uuid: real_uuid(uuid), serials }
     }
 
-    /// The UUID in each byte order in which firmware and BMCs report it: as it is, with the first three fields reversed
-    /// (SMBIOS before and after 2.6), and both of these reversed as a whole (IPMI).
+    /// The UUID in each byte order in which firmware and BMCs report it: as it is, with the first
+    /// three fields reversed (SMBIOS before and after 2.6), and both of these reversed as a whole
+    /// (IPMI).
     #[must_use]
     pub fn uuid_forms(&self) -> Vec<String> {
         let Some(text) = &self.uuid else { return Vec::new() };
@@ -99,7 +101,8 @@ fn byte_orders(uuid: Uuid) -> impl Iterator<Item = Uuid> {
     unreversed.into_iter().chain(forms)
 }
 
-/// The UUID in canonical form, unless it is a placeholder. Text that is no UUID is compared as it is.
+/// The UUID in canonical form, unless it is a placeholder. Text that is not a UUID is treated like
+/// a serial number.
 pub(crate) fn real_uuid(text: &str) -> Option<String> {
     let Ok(uuid) = Uuid::try_parse(text.trim()) else {
         return real_serial(text).filter(|text| !text.starts_with("not "));
@@ -130,7 +133,8 @@ impl fmt::Display for SystemIdentity {
 
 /// Whether `seen` is not the machine that the same source reported as `recorded`.
 ///
-/// Nothing differs from an unknown machine. A report with none of the recorded values does differ.
+/// Always false if nothing is recorded. Otherwise a report with none of the recorded values
+/// differs.
 #[must_use]
 pub fn differs(recorded: &SystemIdentity, seen: &SystemIdentity) -> bool {
     match [recorded.same_uuid(seen), recorded.same_serial(seen)] {
@@ -139,7 +143,7 @@ pub fn differs(recorded: &SystemIdentity, seen: &SystemIdentity) -> bool {
     }
 }
 
-/// The values of `seen`, and those of `recorded` that it lacks.
+/// Returns `seen`, with missing values filled in from `recorded`.
 #[must_use]
 pub fn completed(recorded: &SystemIdentity, mut seen: SystemIdentity) -> SystemIdentity {
     seen.uuid = seen.uuid.or_else(|| recorded.uuid.clone());
@@ -154,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn placeholders_count_as_absent() {
+    fn new_treats_placeholders_as_absent() {
         let uuids = [
             "",
             "00000000-0000-0000-0000-000000000000",
@@ -171,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn uuids_match_in_every_byte_order() {
+    fn same_uuid_matches_every_byte_order() {
         let of = |uuid| SystemIdentity::new::<&str>(uuid, []);
         let smbios = of("4C4C4544-0042-3510-8054-B4C04F4D3332");
         for same in [

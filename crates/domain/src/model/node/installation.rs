@@ -1,4 +1,4 @@
-//! Deploy interface `anaconda`: an installer that the machine boots over the network, and what it is told.
+//! Deploy interface `anaconda`: a network-booted installer and its configuration.
 
 use std::collections::BTreeMap;
 
@@ -11,18 +11,19 @@ use super::{
 };
 use crate::model::{Invalid, Timestamp};
 
-/// Most bytes of a kickstart template: history keeps them.
+/// Maximum size of a kickstart template, which is kept in history.
 pub const KS_TEMPLATE_BYTES_MAX: usize = 64 * 1024;
 
-/// Most characters that are kept of what an installer says of itself.
+/// Maximum number of characters kept from an installer's status message.
 pub const INSTALLER_MESSAGE_CHARACTERS_MAX: usize = 2000;
 
-/// Where an install tree has the installer's kernel and ramdisk, as `.treeinfo` of Fedora and its kin says.
+/// Paths of the installer's kernel and ramdisk in an install tree, as in the `.treeinfo` of Fedora
+/// and related distributions.
 const TREE_KERNEL: &str = "images/pxeboot/vmlinuz";
 const TREE_RAMDISK: &str = "images/pxeboot/initrd.img";
 
-/// Disks below this are none that a system is installed on, as for the agent.
-const LEAST_DISK_BYTES: u64 = 4 << 30;
+/// Smaller disks are not installation targets. The agent uses the same limit.
+const DISK_BYTES_MIN: u64 = 4 << 30;
 
 /// What is installed, and by which installer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,12 +31,12 @@ const LEAST_DISK_BYTES: u64 = 4 << 30;
 pub struct Installation {
     /// What is installed.
     pub source: InstallSource,
-    /// What the machine boots to install it.
+    /// The installer's kernel and ramdisk.
     pub boot: KernelAndRamdisk,
-    /// URL of the installer's second stage; unset, it is the install tree's.
+    /// URL of the installer's second stage. If unset, the install tree's is used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stage2: Option<String>,
-    /// What the kickstart is made from; unset, the conductor's own template.
+    /// The kickstart template. If unset, the conductor's own is used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ks_template: Option<KsTemplate>,
 }
@@ -45,14 +46,14 @@ pub struct Installation {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum InstallSource {
-    /// Packages.
+    /// An install tree of packages.
     Tree {
-        /// Of the directory with `.treeinfo`, with a `/` at its end.
+        /// URL of the directory that contains `.treeinfo`, with a trailing `/`.
         url: String,
     },
     /// A root file system, as a disk image or a tar archive.
     LiveImage {
-        /// Where it is.
+        /// URL of the image.
         url: String,
         /// Its SHA-256, which the installer checks. From feature level 6, also an MD5, a SHA-512
         /// or the URL of a checksum file, from which the conductor derives it; or empty.
@@ -60,34 +61,35 @@ pub enum InstallSource {
     },
 }
 
-/// A kickstart with Jinja in it.
+/// A Jinja template of a kickstart.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum KsTemplate {
     /// The template itself.
     Text(String),
-    /// Where a conductor finds it when the deployment begins.
+    /// The URL from which a conductor loads it when the deployment begins.
     Url(String),
 }
 
-/// How far an installer says that it is. The names of the last three are Ironic's `agent_status`, and stored.
+/// The progress that an installer reports. The names are stored; the last three are Ironic's
+/// `agent_status`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum InstallerStatus {
-    /// It has been given its kickstart, and with it the right to speak.
+    /// The installer has fetched its kickstart, which authorizes it to report.
     Fetched,
-    /// It begins.
+    /// The installation has started.
     Start,
     /// The system is installed.
     End,
-    /// It has given up.
+    /// The installation failed.
     Error,
 }
 
 impl InstallerStatus {
-    /// Its name.
+    /// The stored name.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -99,28 +101,28 @@ impl InstallerStatus {
     }
 }
 
-/// What an installer said last.
+/// An installer's latest report.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct InstallerReport {
-    /// How far it is.
+    /// The installer's progress.
     pub status: InstallerStatus,
-    /// In its own words.
+    /// The installer's message.
     pub message: String,
-    /// When it was heard.
+    /// When the report was received.
     pub at: Timestamp,
 }
 
-/// An installation as Ironic's `instance_info` keys give it, unchecked.
+/// An unvalidated installation, as given by Ironic's `instance_info` keys.
 #[derive(Debug, Clone, Default)]
 pub struct InstallationInput<'a> {
-    /// `image_source`, `image_checksum` and their like.
+    /// `image_source`, `image_checksum` and related keys.
     pub image: ImageInput<'a>,
     /// `kernel`.
     pub kernel: &'a str,
     /// `ramdisk`.
     pub ramdisk: &'a str,
-    /// Words for that kernel's command line.
+    /// Command-line arguments for `kernel`.
     pub arguments: KernelArguments,
     /// `stage2`.
     pub stage2: &'a str,
@@ -129,11 +131,12 @@ pub struct InstallationInput<'a> {
 }
 
 impl Installation {
-    /// Checks all that can be known without reading anything. What ends in `/` is an install tree, as in Ironic, and has
-    /// kernel and ramdisk; a live image brings no installer, so that has to be named.
+    /// Validates the input as far as possible without downloading anything. As in Ironic, a source
+    /// that ends in `/` is an install tree, which provides the kernel and ramdisk. A live image
+    /// contains no installer, so the input must name one.
     ///
     /// # Errors
-    /// [`Invalid`] with the field's path from the deployment.
+    /// [`Invalid`] with the field's path, relative to the deployment.
     pub fn try_new(input: &InstallationInput<'_>) -> Result<Self, Invalid> {
         let source = InstallSource::try_new(&input.image, !input.stage2.is_empty())
             .map_err(|it| it.under("image"))?;
@@ -168,7 +171,7 @@ impl Installation {
         Ok(Self { source, boot, stage2, ks_template })
     }
 
-    /// What the installer's kernel is told beside the words of the request.
+    /// Arguments for the installer's kernel, in addition to those in the request.
     #[must_use]
     pub fn installer_arguments(&self) -> String {
         match (&self.stage2, &self.source) {
@@ -177,13 +180,14 @@ impl Installation {
         }
     }
 
-    /// Whether the conductors of the releases would misread it.
+    /// Whether released conductors below feature level 6 would misread it.
     pub(super) fn needs_level_6(&self) -> bool {
         (matches!(self.source, InstallSource::LiveImage { .. }) && self.source.sha256().is_none())
             || matches!(&self.ks_template, Some(KsTemplate::Url(url)) if url.starts_with("file://"))
     }
 
-    /// Refuses a node with several disks where nothing says which is meant: the conductor's template would take them all.
+    /// Rejects a node with several disks if neither a hint nor a custom template selects one: the
+    /// conductor's template would use them all.
     pub(crate) fn check_disks(
         &self,
         root_device: &BTreeMap<String, String>,
@@ -194,7 +198,7 @@ impl Installation {
         }
         let disks = inventory.into_iter().flat_map(|it| &it.disks);
         let names: Vec<_> = disks
-            .filter(|disk| disk.size_bytes >= LEAST_DISK_BYTES)
+            .filter(|disk| disk.size_bytes >= DISK_BYTES_MIN)
             .map(|disk| disk.name.as_str())
             .collect();
         if names.len() < 2 {
@@ -245,7 +249,7 @@ impl InstallSource {
             Some(ImageChecksum::Digest { value, .. } | ImageChecksum::File { url: value }) => {
                 Self::LiveImage { url, sha256: value }
             }
-            // A live image cannot do without a second stage.
+            // A live image requires a second stage.
             None if !has_stage2 && !url.contains('?') && !names_image_file(&url) => {
                 Self::Tree { url: format!("{url}/") }
             }
@@ -255,7 +259,7 @@ impl InstallSource {
 }
 
 impl KsTemplate {
-    /// One line that begins as a URL does is one; the empty text is none.
+    /// A single line that contains `://` is a URL. Blank text means no template.
     fn read(text: &str) -> Result<Option<Self>, Invalid> {
         let field = "anaconda.ks_template";
         if text.len() > KS_TEMPLATE_BYTES_MAX {
@@ -275,10 +279,10 @@ impl KsTemplate {
     }
 }
 
-/// The disk that the hints mean, as a kickstart names it; none when there are no hints.
+/// The kickstart name of the disk that the hints select; `None` if there are no hints.
 ///
 /// # Errors
-/// [`Invalid`] when they say more than an installer understands: it knows a disk by a name alone.
+/// [`Invalid`] if an installer cannot apply the hints: it identifies a disk only by a name.
 pub fn kickstart_disk(root_device: &BTreeMap<String, String>) -> Result<Option<String>, Invalid> {
     let mut hints = root_device.iter();
     let Some((hint, value)) = hints.next() else { return Ok(None) };
@@ -288,7 +292,7 @@ pub fn kickstart_disk(root_device: &BTreeMap<String, String>) -> Result<Option<S
             "is one of several hints; an installer takes one: `name`, `wwn` or `by_path`",
         );
     }
-    // Equal to a text, which a plain value means here too.
+    // `s==` is string equality, which is the same as a plain value.
     let value = value.strip_prefix("s== ").unwrap_or(value);
     let is_plain = |it: char| it.is_ascii_alphanumeric() || "/._:-+".contains(it);
     if value.is_empty() || !value.chars().all(is_plain) {
@@ -296,7 +300,7 @@ pub fn kickstart_disk(root_device: &BTreeMap<String, String>) -> Result<Option<S
     }
     let disk = match hint.as_str() {
         "name" | "by_path" => value.trim_start_matches("/dev/").to_owned(),
-        // As udev names them: NVMe namespaces by their EUI-64 or their UUID.
+        // udev names NVMe namespaces by their EUI-64 or UUID.
         "wwn" if value.starts_with("eui.") || value.starts_with("uuid.") => {
             format!("disk/by-id/nvme-{value}")
         }

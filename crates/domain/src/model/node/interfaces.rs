@@ -1,4 +1,5 @@
-//! Ironic's hardware interfaces other than `deploy`, and the implementations that each hardware type accepts.
+//! Ironic's hardware interfaces other than `deploy`, and the implementations that each hardware
+//! type accepts.
 
 use super::{BootInterface, DeployInterface, HardwareType, NodeSpec};
 use crate::model::Invalid;
@@ -12,7 +13,7 @@ const BMCS: &[HardwareType] = &[HardwareType::Ipmi, HardwareType::Redfish, Hardw
 /// Every hardware type.
 const ALL: &[HardwareType] = &[];
 
-/// Kind, implementation and hardware types. The first row that fits is the default.
+/// Kind, implementation and hardware types. The first matching row is the default.
 const IMPLEMENTATIONS: &[(&str, &str, &[HardwareType])] = &[
     ("bios", "fake", FAKE),
     ("bios", "idrac-redfish", IDRAC),
@@ -61,7 +62,7 @@ const IMPLEMENTATIONS: &[(&str, &str, &[HardwareType])] = &[
     ("vendor", "ipmitool", IPMI),
 ];
 
-/// Ironic's further names for boot interfaces. A node keeps the name under the kind `boot`.
+/// Ironic's aliases for boot interfaces. A node stores the alias under the kind `boot`.
 pub const BOOT_ALIASES: &[(&str, BootInterface)] = &[
     ("idrac-redfish-virtual-media", BootInterface::RedfishVirtualMedia),
     // The same ISOs, which the firmware loads by UEFI HTTP boot.
@@ -85,14 +86,15 @@ pub fn implementations<'a>(
 }
 
 impl NodeSpec {
-    /// The implementation of an interface, such as `inspect`: the chosen one, or the hardware type's default.
+    /// The implementation of an interface, such as `inspect`: the chosen one, or the hardware
+    /// type's default.
     #[must_use]
     pub fn interface(&self, kind: &str) -> &str {
         let default = || implementations(&self.driver, kind).next().unwrap_or("noop");
         self.interfaces.get(kind).map_or_else(|| default(), String::as_str)
     }
 
-    /// The boot interface by the name that it was given.
+    /// The name of the boot interface, or the alias by which it was set.
     #[must_use]
     pub fn boot_interface_name(&self) -> &str {
         let boot = self.boot_interface();

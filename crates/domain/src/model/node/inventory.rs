@@ -1,4 +1,4 @@
-//! What a machine is made of, as its agent reports it.
+//! A machine's hardware, as its agent reports it.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Inventory {
-    /// Such as `x86_64`.
+    /// The processor architecture, such as `x86_64`.
     pub cpu_architecture: String,
-    /// As the processor names itself.
+    /// The model name that the processor reports.
     pub cpu_model: String,
     /// Logical processors.
     pub cpu_count: u32,
@@ -19,35 +19,35 @@ pub struct Inventory {
     pub disks: Vec<Disk>,
     /// Network interfaces.
     pub interfaces: Vec<NetworkInterface>,
-    /// Maker.
+    /// Manufacturer.
     pub system_vendor: String,
     /// Model.
     pub system_product: String,
     /// Serial number.
     pub system_serial: String,
-    /// Recorded from feature level 5.
+    /// Further details. Recorded from feature level 5.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub details: Option<Box<InventoryDetails>>,
 }
 
-/// Facts about a machine that no step depends on. An unknown one is empty or 0.
+/// Facts about a machine that no step depends on. Unknown values are empty or 0.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct InventoryDetails {
     /// The ramdisk's host name, usually from DHCP.
     pub hostname: String,
-    /// From SMBIOS.
+    /// The BIOS vendor, from SMBIOS.
     pub bios_vendor: String,
-    /// From SMBIOS.
+    /// The BIOS version, from SMBIOS.
     pub bios_version: String,
-    /// From SMBIOS.
+    /// The BIOS release date, from SMBIOS.
     pub bios_date: String,
-    /// As the kernel lists them.
+    /// Processor flags, as the kernel lists them.
     pub cpu_flags: Vec<String>,
     /// The highest clock rate.
     pub cpu_mhz: u32,
-    /// Of the network interfaces.
+    /// Details of the network interfaces.
     pub interfaces: Vec<InterfaceDetails>,
     /// PCI devices, without bridges and parts of the chipset.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -55,7 +55,7 @@ pub struct InventoryDetails {
     /// NUMA nodes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub numa_nodes: Vec<NumaNode>,
-    /// The inventory comes from the BMC, so its disks need not be those that an agent sees.
+    /// Whether the inventory comes from the BMC, whose disks may differ from those an agent sees.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_from_bmc: bool,
 }
@@ -65,7 +65,7 @@ pub struct InventoryDetails {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct PciDevice {
-    /// Such as `0000:3b:00.0`.
+    /// The PCI address, such as `0000:3b:00.0`.
     pub address: String,
     /// The vendor id.
     pub vendor: String,
@@ -75,7 +75,7 @@ pub struct PciDevice {
     pub class: String,
     /// `gpu`, `accelerator`, `network`, `storage` or `other`.
     pub kind: String,
-    /// Its NUMA node.
+    /// The device's NUMA node.
     pub numa_node: Option<u32>,
 }
 
@@ -84,11 +84,11 @@ pub struct PciDevice {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct NumaNode {
-    /// Its number.
+    /// The NUMA node's number.
     pub id: u32,
-    /// Its logical processors, such as `0-15,32-47`.
+    /// The logical processors, such as `0-15,32-47`.
     pub cpus: String,
-    /// Its memory.
+    /// The amount of memory.
     pub memory_bytes: u64,
 }
 
@@ -146,7 +146,8 @@ impl Inventory {
         if self.is_from_bmc() { &[] } else { &self.disks }
     }
 
-    /// Takes the neighbours that it lacks from an earlier inventory. Only an inspection waits for LLDP.
+    /// Copies missing neighbours from an earlier inventory, because only an inspection waits for
+    /// LLDP.
     pub fn keep_neighbours(&mut self, earlier: &Self) {
         let known = earlier.details.iter().flat_map(|details| &details.interfaces);
         for interface in self
@@ -162,7 +163,7 @@ impl Inventory {
         }
     }
 
-    /// Why an image of that size fits on none of its disks, if it does not.
+    /// An error message if an image of this size fits on none of the disks.
     #[must_use]
     pub fn too_small_for(&self, image_bytes: u64) -> Option<String> {
         let largest = self.seen_disks().iter().max_by_key(|disk| disk.size_bytes)?;
@@ -183,21 +184,21 @@ impl Inventory {
 pub struct Disk {
     /// Device path, such as `/dev/sda`.
     pub name: String,
-    /// Whole capacity.
+    /// Total capacity.
     pub size_bytes: u64,
-    /// 512 or 4096 as a rule.
+    /// The logical sector size, usually 512 or 4096.
     pub logical_sector_bytes: u32,
-    /// As the device names itself.
+    /// The model name that the device reports.
     pub model: String,
-    /// Maker.
+    /// Manufacturer.
     pub vendor: String,
     /// Serial number.
     pub serial: String,
     /// World Wide Name.
     pub wwn: String,
-    /// Whether it spins.
+    /// Whether it is a rotational disk.
     pub rotational: bool,
-    /// Stable path by its place in the machine.
+    /// Stable path based on the device's physical location.
     pub by_path: String,
     /// SCSI address, `host:channel:target:lun`.
     pub hctl: String,
@@ -214,6 +215,6 @@ pub struct NetworkInterface {
     pub mac_address: String,
     /// IP addresses.
     pub addresses: Vec<String>,
-    /// Whether a cable is in.
+    /// Whether the link has a carrier.
     pub has_carrier: bool,
 }

@@ -1,4 +1,4 @@
-//! Words for a kernel's command line, safe to be put into a boot script.
+//! Kernel command-line arguments that are safe to embed in a boot script.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,21 +7,22 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::Invalid;
 
-/// Longest command line that is taken. Linux on x86 has room for 2,048 bytes, with ours among them.
+/// Maximum length of the arguments. Linux on x86 allows 2,048 bytes, including our own arguments.
 const BYTES_MAX: usize = 1024;
 
-/// Words for a kernel's command line.
+/// Kernel command-line arguments.
 ///
-/// They end in an iPXE script, which knows no quotes: it splits a line at white space, expands `${…}` in every word, and ends
-/// a command at `;`, `||`, `&&` and before a word that begins with `#`. Words that would mean something there are refused, so
-/// that nobody can put commands of his own into the script (Ironic's CVE-2026-46447).
+/// They are embedded in an iPXE script, which has no quoting: iPXE splits a line at white space,
+/// expands `${…}` in every word, and ends a command at `;`, `||`, `&&` and before a word that
+/// begins with `#`. Words that iPXE would interpret are rejected, to prevent command injection
+/// (Ironic's CVE-2026-46447).
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(transparent)]
 pub struct KernelArguments(String);
 
 impl KernelArguments {
-    /// As one line, without white space at its ends.
+    /// The arguments as one line, without leading or trailing white space.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
@@ -66,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_are_kept_and_white_space_is_not() {
+    fn parse_keeps_words_and_normalizes_white_space() {
         let arguments: KernelArguments =
             "  console=ttyS0,115200   a=b;c x#y $HOME ".parse().unwrap();
         assert_eq!(arguments.as_str(), "console=ttyS0,115200 a=b;c x#y $HOME");
@@ -74,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_script_would_obey_is_refused_by_the_word() {
+    fn parse_rejects_ipxe_syntax_and_names_the_word() {
         let refused = [
             ("a ${net0/ip}", "${net0/ip}"),
             ("a=x${y", "a=x${y"),

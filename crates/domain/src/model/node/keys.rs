@@ -1,4 +1,5 @@
-//! The keys of `driver_info`, `instance_info` and `properties` that have a meaning here or in Ironic.
+//! The keys of `driver_info`, `instance_info` and `properties` that have a meaning here or in
+//! Ironic.
 //!
 //! The table is `keys.tsv`. `docs/node-keys.md` is generated from it.
 
@@ -12,7 +13,7 @@ use crate::model::network::is_network_key;
 /// A shorter key is too likely to resemble an unrelated one.
 const NEAR_MISS_CHARACTERS_MIN: usize = 8;
 
-/// Edits that turn a misspelt key into a known one.
+/// Maximum edit distance at which a key counts as a misspelling of a known one.
 const NEAR_MISS_EDITS_MAX: usize = 2;
 
 /// The level of support for a key.
@@ -187,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn misspelt_keys_are_reported_with_the_known_one() {
+    fn key_problems_suggests_known_key_for_misspelling() {
         let found = problems(&json!({"redfish_adress": "x"}), &json!({"skip_block_device": []}));
         assert_eq!(
             found,
@@ -199,14 +200,14 @@ mod tests {
     }
 
     #[test]
-    fn unsupported_keys_are_reported_without_their_values() {
+    fn key_problems_reports_unsupported_keys_without_values() {
         let found = problems(&json!({"agent_verify_ca": "c0ffee", "ilo_address": "x"}), &json!({}));
         assert_eq!(found.len(), 2, "{found:?}");
         assert!(found.iter().all(|it| it.contains("is not supported") && !it.contains("c0ffee")));
     }
 
     #[test]
-    fn defaults_and_free_form_keys_are_accepted() {
+    fn key_problems_accepts_defaults_and_free_form_keys() {
         let driver_info = json!({
             "ipmi_protocol_version": 2, "force_persistent_boot_device": "Default",
             "external_http_url": null, "ipmi_force_boot_device": "no", "rack": 7,

@@ -12,8 +12,8 @@ pub struct Machine {
     pub identity: SystemIdentity,
     /// SHA-256 of the token in the virtual media of the last agent boot, in hexadecimal.
     pub boot_token_digest: Option<String>,
-    /// The reason that an agent's lookup could not be resolved to this node. Cleared when an agent binds, a plan starts or the node is
-    /// updated.
+    /// The reason that an agent's lookup could not be resolved to this node. Cleared when an agent
+    /// binds, a plan starts or the node is updated.
     pub lookup_conflict: Option<String>,
     /// The boot mode, if it is known.
     pub boot_mode: Option<BootMode>,
@@ -41,7 +41,8 @@ pub struct Machine {
     pub staged: Option<Box<StagedImage>>,
 }
 
-/// An image on a machine's disk, without its partition tables. Only a record: a deployment verifies the disk itself.
+/// An image on a machine's disk, without its partition tables. Only a record: a deployment verifies
+/// the disk itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct StagedImage {
@@ -75,12 +76,12 @@ pub enum MachineHealth {
     Ok,
     /// Needs attention.
     Warning,
-    /// Needs attention now.
+    /// Needs immediate attention.
     Critical,
 }
 
 impl MachineHealth {
-    /// Its name.
+    /// The stored name.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -101,7 +102,7 @@ pub enum Architecture {
 }
 
 impl Architecture {
-    /// All of them.
+    /// All architectures.
     pub const ALL: [Self; 2] = [Self::Amd64, Self::Arm64];
 
     /// The architecture with this name in Linux, Debian or iPXE.
@@ -125,7 +126,8 @@ impl Architecture {
 }
 
 impl Node {
-    /// The machine's architecture: from `properties.cpu_arch`, else from its inventory, else from its BMC.
+    /// The machine's architecture: from `properties.cpu_arch`, else from its inventory, else from
+    /// its BMC.
     #[must_use]
     pub fn architecture(&self) -> Option<Architecture> {
         let names = [
@@ -168,7 +170,7 @@ pub enum MachineFact {
     SecureBoot(bool, BootChangeCause),
     /// The kind of machine.
     Model(MachineModel),
-    /// Its overall health.
+    /// The machine's overall health.
     Health(MachineHealth),
     /// The progress of booting the agent while the image is prepared.
     EarlyBoot(EarlyBoot),

@@ -1,5 +1,5 @@
-//! What is asked of a BMC beside power and outside of plans, of Ironic's interface `management`: the light by which a machine is
-//! found in its rack, an image in its virtual CD drive, its boot mode, and Secure Boot.
+//! BMC requests other than power and outside of plans (Ironic's `management` interface): the
+//! indicator light, virtual media, boot mode and Secure Boot.
 
 use std::fmt;
 use std::mem::discriminant;
@@ -11,27 +11,28 @@ use serde::{Deserialize, Serialize};
 use super::{BootMode, choice};
 use crate::model::{Invalid, Timestamp};
 
-/// How long a change is tried: a BMC may take a minute to let go of one medium, and another to show the next.
+/// Timeout of a change. A BMC may take a minute to eject one medium and another to attach the next.
 pub(crate) const MANAGEMENT_LIMIT: Duration = Duration::from_secs(300);
 
-/// What the light does by which a machine is found. Names are Ironic's, and stored.
+/// The state of the light that identifies a machine in its rack. The names are Ironic's, and are
+/// stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum IndicatorState {
-    /// It is lit.
+    /// Lit.
     On,
-    /// It is dark.
+    /// Not lit.
     Off,
-    /// It blinks, where it can; else it is lit.
+    /// Blinking if the hardware supports it, otherwise lit.
     Blinking,
 }
 
 impl IndicatorState {
-    /// All there are.
+    /// All states.
     pub const ALL: &'static [Self] = &[Self::On, Self::Off, Self::Blinking];
 
-    /// Its name.
+    /// The stored name.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -50,22 +51,24 @@ impl FromStr for IndicatorState {
     }
 }
 
-/// What can be asked for. Each is safe to repeat. Names are stored.
+/// A change that can be requested. Each is idempotent. The names are stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "type", content = "data", rename_all = "snake_case")]
 pub enum ManagementChange {
-    /// The light is to do this.
+    /// Set the indicator light.
     Indicator(IndicatorState),
-    /// The virtual CD drive is to hold the image at this URL, which the BMC fetches; or nothing.
+    /// Attach the image at this URL, which the BMC fetches, to the virtual CD drive; `None`
+    /// detaches it.
     VirtualMedia(Option<String>),
-    /// The machine is to boot in this mode.
+    /// Set the boot mode.
     BootMode(BootMode),
-    /// Secure Boot is to be enabled or disabled.
+    /// Enable or disable Secure Boot.
     SecureBoot(bool),
 }
 
-/// In Ironic's words, which its clients look for in errors; without the URL, whose query may be a secret.
+/// Uses Ironic's wording, which its clients match in errors. Omits the URL, whose query may be a
+/// secret.
 impl fmt::Display for ManagementChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -78,44 +81,45 @@ impl fmt::Display for ManagementChange {
     }
 }
 
-/// A change that is not made yet.
+/// A pending change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ManagementRequest {
-    /// Which.
+    /// The requested change.
     pub change: ManagementChange,
-    /// Since when.
+    /// When it was requested.
     pub since: Timestamp,
-    /// When it is given up.
+    /// When it times out.
     pub until: Timestamp,
 }
 
-/// What a node's BMC was told, and is still to be. What others tell it is not known here.
+/// The completed and pending changes to a node's BMC. Changes by other clients of the BMC are not
+/// tracked.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Management {
-    /// As it was set last; none when it never was.
+    /// The state that was last set; `None` if it was never set.
     pub indicator: Option<IndicatorState>,
     /// URL of the image that was attached, until it is detached.
     pub virtual_media: Option<String>,
-    /// The oldest first; one of each kind at most.
+    /// Pending requests, oldest first; at most one of each kind.
     pub requests: Vec<ManagementRequest>,
-    /// Why a change was not made, until anything else is asked.
+    /// Why the last change failed. Cleared by the next request.
     pub failure: Option<String>,
 }
 
 impl Management {
-    /// Whether nothing was ever asked, or nothing is left of it.
+    /// Whether there is no recorded state, request or failure.
     pub(crate) fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    /// Notes a request, in place of an earlier one of its kind.
+    /// Records a request, replacing any earlier one of the same kind.
     pub(crate) fn ask(&mut self, request: ManagementRequest) {
         self.forget(&request.change);
         self.failure = None;
         self.requests.push(request);
     }
 
-    /// Notes that a change was made.
+    /// Records that a change succeeded.
     pub(crate) fn made(&mut self, change: &ManagementChange) {
         self.forget(change);
         match change {
@@ -125,13 +129,14 @@ impl Management {
         }
     }
 
-    /// Notes that a change was given up.
+    /// Records that a change failed.
     pub(crate) fn failed(&mut self, change: &ManagementChange, message: &str) {
         self.forget(change);
         self.failure = Some(message.to_owned());
     }
 
-    /// Has what was attached, or is about to be, taken out: other work needs the drive, and the machine's next user is not to find it.
+    /// Requests a detach if media is attached or about to be: other work needs the drive, and the
+    /// machine's next user must not find the image.
     pub(crate) fn free_drive(&mut self, now: Timestamp) {
         let attaches =
             |it: &ManagementRequest| matches!(it.change, ManagementChange::VirtualMedia(Some(_)));

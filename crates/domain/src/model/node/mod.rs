@@ -1,4 +1,4 @@
-//! The node aggregate: a machine, what was asked of it and where it stands.
+//! The node aggregate: a machine, its requested configuration and its current state.
 
 mod bmc_target;
 mod boot;
@@ -113,52 +113,55 @@ pub use traits::{TRAITS_MAX, Trait};
 /// A managed machine.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Node {
-    /// Its identity.
+    /// The node's id.
     pub id: NodeId,
-    /// Its name, if it has one.
+    /// The node's name, if it has one.
     pub name: Option<NodeName>,
-    /// Count of its events.
+    /// The number of events recorded for the node.
     pub version: u64,
     /// When it was enrolled.
     pub created_at: Timestamp,
     /// When it last changed.
     pub updated_at: Timestamp,
-    /// The caller's part. Shared with the event that it is from.
+    /// The fields that the caller sets. Shared with the event that they come from.
     pub spec: Arc<NodeSpec>,
-    /// Where it stands in the table of provision states.
+    /// The provision state.
     pub provision: Provision,
-    /// Its power, as last seen and as asked for.
+    /// The last observed power state, and any pending change.
     pub power: Power,
-    /// Why conductors leave it alone, if they do.
+    /// Set while the node is in maintenance, during which conductors do not act on it.
     pub maintenance: Option<Maintenance>,
-    /// What went wrong last, until something goes right.
+    /// The most recent error, until a later operation succeeds.
     pub last_error: Option<String>,
-    /// Who drives it. Kept while nothing is to be done, so that the next work needs no new claim.
+    /// The conductor's claim on the node. Kept while the node is idle, so that the next operation
+    /// needs no new claim.
     pub claim: Option<Claim>,
-    /// The deployment it holds or is getting.
+    /// The current or in-progress deployment.
     pub deployment: Option<Box<Deployment>>,
-    /// The steps in progress, or the last ones.
+    /// The running plan, or else the most recent one.
     pub plan: Option<Plan>,
-    /// The agent that runs on it since its last boot.
+    /// The agent bound to the node since its last boot.
     pub agent: Option<AgentBinding>,
-    /// What it is made of, once an agent has said.
+    /// The hardware inventory, once it has been reported.
     pub inventory: Option<Box<Inventory>>,
-    /// The newest event that tells of its firmware, which is too much to keep here for every machine of a fleet.
+    /// The revision of the latest event that describes the firmware. The data itself is too large
+    /// to keep here for every machine of a fleet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub firmware: Option<Revision>,
-    /// Whose it is, while it is an allocation's.
+    /// The allocation that holds the node, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub allocation: Option<AllocationId>,
-    /// What is wrong with it that outlasts the work that met it; none once other work has begun.
+    /// A fault that persists after the operation that hit it. Cleared when another operation
+    /// starts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault: Option<Fault>,
-    /// The arrays that its disks form, as far as cleaning has made them.
+    /// The software RAID arrays that cleaning has created.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub raid: Vec<RaidArray>,
-    /// Of the rescue in progress, until the agent has it.
+    /// The password hash of the rescue in progress, until the agent has received it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rescue_password_hash: Option<String>,
-    /// Its indicator and its virtual CD drive.
+    /// The state of the indicator light and the virtual CD drive.
     #[serde(default, skip_serializing_if = "Management::is_empty")]
     pub management: Management,
     /// The machine's identity and boot settings.
@@ -166,26 +169,26 @@ pub struct Node {
     pub machine: Machine,
 }
 
-/// What is wrong with a machine. Names are Ironic's, and stored.
+/// A machine's fault. The names are Ironic's, and are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum Fault {
-    /// Its power could not be changed.
+    /// A power change failed.
     #[serde(rename = "power failure")]
     Power,
-    /// It could not be cleaned.
+    /// Cleaning failed.
     #[serde(rename = "clean failure")]
     Clean,
-    /// A rescue that failed could not be ended.
+    /// A failed rescue could not be torn down.
     #[serde(rename = "rescue abort failure")]
     RescueAbort,
-    /// It could not be serviced.
+    /// Servicing failed.
     #[serde(rename = "service failure")]
     Service,
 }
 
 impl Fault {
-    /// Its name.
+    /// The stored name.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -197,56 +200,58 @@ impl Fault {
     }
 }
 
-/// Where a node stands.
+/// A node's current and target provision state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Provision {
-    /// The state.
+    /// The current state.
     pub state: ProvisionState,
-    /// Since when.
+    /// When the node entered the state.
     pub since: Timestamp,
-    /// Where it is heading, if anywhere.
+    /// The target state, if any.
     pub target: Option<ProvisionState>,
 }
 
-/// Why conductors leave a node alone.
+/// Maintenance mode, in which conductors do not act on a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Maintenance {
-    /// In the operator's words, or what went wrong.
+    /// The operator's reason, or an error message.
     pub reason: String,
-    /// Since when.
+    /// When maintenance began.
     pub since: Timestamp,
-    /// What has to be over for it to end by itself; none while only a person ends it.
+    /// The fault whose resolution ends maintenance automatically; `None` if only an operator can
+    /// end it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault: Option<Fault>,
 }
 
-/// The right to drive a node. Whatever carries an older epoch is refused.
+/// A conductor's exclusive right to operate on a node. The epoch is a fencing token: anything that
+/// carries an older one is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
-    /// Who.
+    /// The conductor that made the claim.
     pub conductor: ConductorId,
-    /// Which life of it.
+    /// The incarnation of that conductor.
     pub incarnation: Incarnation,
-    /// Grows with every claim of the node, and with every release.
+    /// Increases with every claim and every release of the node.
     pub epoch: u64,
-    /// Since when.
+    /// When the claim was made.
     pub at: Timestamp,
-    /// Whether it was let go of.
+    /// Whether the claim was released.
     #[serde(default)]
     pub released: bool,
 }
 
-/// The agent that may speak for a node.
+/// The agent that is authorized to act for a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentBinding {
     /// SHA-256 of its token, hexadecimal.
     pub token_digest: String,
-    /// When it looked up.
+    /// When the agent performed its lookup.
     pub at: Timestamp,
 }
 
 impl Claim {
-    /// Whether this life of this conductor holds it.
+    /// Whether this incarnation of this conductor holds the claim.
     #[must_use]
     pub fn is_held_by(&self, conductor: &ConductorId, incarnation: Incarnation) -> bool {
         !self.released && self.conductor == *conductor && self.incarnation == incarnation
@@ -254,13 +259,13 @@ impl Claim {
 }
 
 impl Node {
-    /// The name if there is one, else the id: how people are told which node is meant.
+    /// The node's label in messages: its name, or else its id.
     #[must_use]
     pub fn label(&self) -> String {
         self.name.as_ref().map_or_else(|| self.id.to_string(), ToString::to_string)
     }
 
-    /// The step to be done or in progress, with its place in the plan. None when no plan is running.
+    /// The next or running step, with its plan and index. `None` if no plan is running.
     #[must_use]
     pub fn current_step(&self) -> Option<(&Plan, usize, &PlannedStep)> {
         if !self.provision.state.is_transient() {
@@ -303,21 +308,21 @@ impl Node {
         }) && self.current_step().is_some_and(is_started)
     }
 
-    /// Whether an installer is expected on the machine now, which is given its kickstart and heard.
+    /// Whether an installer is expected on the machine now, and may fetch its kickstart and report.
     #[must_use]
     pub fn expects_installer(&self) -> bool {
         self.current_step().is_some_and(|(.., planned)| planned.step == Step::RunInstaller)
     }
 
-    /// Whether the machine could have the deployment, whatever it is doing now.
+    /// Checks that the deployment is valid for this node, regardless of the node's current state.
     ///
     /// # Errors
-    /// [`Invalid`] with the field's path from the deployment.
+    /// [`Invalid`] with the field's path, relative to the deployment.
     pub fn check_deployment(&self, spec: &DeploymentSpec) -> Result<(), Invalid> {
         self.check_deployment_at(FeatureLevel::SUPPORTED, spec)
     }
 
-    /// The same by the rules of a feature level.
+    /// Like [`Self::check_deployment`], by the rules of the given feature level.
     pub(crate) fn check_deployment_at(
         &self,
         level: FeatureLevel,
@@ -327,7 +332,7 @@ impl Node {
         self.check_fit(level, spec)
     }
 
-    /// The same for a deployment that is right in itself.
+    /// Checks that an otherwise valid deployment fits this node's boot interface and disks.
     pub(crate) fn check_fit(
         &self,
         level: FeatureLevel,
@@ -348,7 +353,7 @@ impl Node {
         self.deployment.as_deref().filter(|_| plan.kind == PlanKind::Clean)
     }
 
-    /// Whether an allocation may have it.
+    /// Whether the node can be allocated.
     #[must_use]
     pub fn is_offered(&self) -> bool {
         self.provision.state == ProvisionState::Available
@@ -356,14 +361,14 @@ impl Node {
             && self.allocation.is_none()
     }
 
-    /// Its place among those that allocations may have, if it is one of them: those of a resource class together, who has
-    /// been offered longest first.
+    /// The node's sort key among allocatable nodes: by resource class, then longest available
+    /// first. `None` if it cannot be allocated.
     pub(crate) fn place_in_line(&self) -> Option<(String, Timestamp, NodeId)> {
         let place = || (self.spec.resource_class.clone(), self.provision.since, self.id);
         self.is_offered().then(place)
     }
 
-    /// The epoch of the last claim; 0 when there was none.
+    /// The epoch of the last claim; 0 if the node was never claimed.
     #[must_use]
     pub fn epoch(&self) -> u64 {
         self.claim.as_ref().map_or(0, |claim| claim.epoch)
@@ -371,7 +376,7 @@ impl Node {
 }
 
 impl Node {
-    /// Its name if everyone who may see `viewer` may also see this node, and else its id.
+    /// The node's name if everyone who may see `viewer` may also see this node, otherwise its id.
     pub(crate) fn label_for(&self, viewer: &Self) -> String {
         let sees = |own: &String, others: &String| own.is_empty() || own == others;
         let is_visible = sees(&viewer.spec.owner, &self.spec.owner)

@@ -34,7 +34,7 @@ impl NodeSpec {
         if self.lessee.is_empty() { &self.owner } else { &self.lessee }
     }
 
-    /// Separation needs a machine that can be powered off.
+    /// Tenant separation requires a machine that can be powered off.
     pub(crate) fn check_network_interface(&self) -> Result<(), Invalid> {
         let obstacle = if self.disable_power_off {
             "disable_power_off"

@@ -1,4 +1,4 @@
-//! Steps that an agent offers: what its plug-ins say of themselves, and whether it is what a plan asks for.
+//! The steps that an agent's plug-ins offer, and validation of a plan's steps against them.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,63 +9,63 @@ use serde_json::Value;
 use super::RequestedStep;
 use crate::model::{Problem, Reason};
 
-/// A step of an agent's plug-in, as it describes it.
+/// A step, as the agent's plug-in describes it.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct OfferedStep {
-    /// Its name.
+    /// The step's name.
     pub name: String,
-    /// Where among others it is meant to be. The request decides.
+    /// The suggested priority. The request's priority takes precedence.
     #[serde(default)]
     pub priority: u32,
-    /// For a person.
+    /// A human-readable description.
     #[serde(default)]
     pub description: String,
-    /// What it can be told.
+    /// The accepted arguments, by name.
     #[serde(default)]
     pub args: BTreeMap<String, Argument>,
-    /// Whether it may be done again after it was cut off half way.
+    /// Whether the step may be retried after an interruption.
     #[serde(default)]
     pub repeatable: bool,
 }
 
-/// What a step can be told.
+/// An argument of a step.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Argument {
-    /// Of what type it must be.
+    /// The required type.
     #[serde(rename = "type")]
     pub kind: ArgumentType,
-    /// Whether the step cannot do without.
+    /// Whether the argument is required.
     #[serde(default)]
     pub required: bool,
-    /// For a person.
+    /// A human-readable description.
     #[serde(default)]
     pub description: String,
 }
 
-/// JSON's types, and whole numbers.
+/// The type of an argument: a JSON type, or an integer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ArgumentType {
-    /// Text.
+    /// A string.
     String,
-    /// A whole number.
+    /// An integer.
     Integer,
     /// Any number.
     Number,
     /// `true` or `false`.
     Boolean,
-    /// Values by name.
+    /// A JSON object.
     Object,
-    /// Values in order.
+    /// A JSON array.
     Array,
-    /// Whatever it is: the agent does not say.
+    /// Any value: the agent specifies no type.
     Any,
 }
 
 impl ArgumentType {
-    /// All of them, by name.
+    /// All types, with their names.
     pub const ALL: &'static [(&'static str, Self)] = &[
         ("string", Self::String),
         ("integer", Self::Integer),
@@ -76,7 +76,7 @@ impl ArgumentType {
         ("any", Self::Any),
     ];
 
-    /// Its name.
+    /// The type's name.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         Self::ALL.iter().find(|(_, it)| *it == self).map_or("", |(name, _)| name)
@@ -96,7 +96,7 @@ impl ArgumentType {
 }
 
 impl fmt::Display for OfferedStep {
-    /// `flash_nic (version: string, force: boolean, optional)`.
+    /// For example `flash_nic (force: boolean, optional; version: string)`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.name)?;
         if self.args.is_empty() {
@@ -110,10 +110,10 @@ impl fmt::Display for OfferedStep {
     }
 }
 
-/// Whether the agent offers every step that is asked for, with the arguments given.
+/// Checks that the agent offers every requested step and accepts its arguments.
 ///
 /// # Errors
-/// [`Problem`] for the first that it does not.
+/// [`Problem`] for the first step that is not offered or has invalid arguments.
 pub fn check_offered<'a>(
     requested: impl IntoIterator<Item = &'a RequestedStep>,
     offered: &[OfferedStep],
@@ -134,7 +134,7 @@ pub fn check_offered<'a>(
     Ok(())
 }
 
-/// What a value is, without what it says: it may be a secret.
+/// Describes a value's type without its content, which may be a secret.
 const fn kind_of(value: &Value) -> &'static str {
     match value {
         Value::Null => "null",
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_offered_is_taken() {
+    fn check_offered_accepts_offered_steps() {
         let requests = [
             request("burn_in", json!({})),
             request("flash_nic", json!({"version": "1.2", "attempts": 3})),
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_offered_is_refused_with_what_is() {
+    fn check_offered_rejects_mismatch_and_lists_offered_steps() {
         let cases = [
             (request("flash", json!({})), "STEP_NOT_OFFERED", "no step `flash`"),
             (request("flash_nic", json!({})), "STEP_ARGUMENTS", "`version` is missing"),

@@ -1,4 +1,5 @@
-//! How the root device is divided for an image of type `partition`: one file system, which becomes the root partition.
+//! The layout of the root device for an image of type `partition`: a single file system, which
+//! becomes the root partition.
 
 use std::str::FromStr;
 
@@ -6,13 +7,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::Invalid;
 
-/// The partitions beside the EFI system partition. Sizes count as Ironic's keys do: its GB are GiB, its MB are MiB.
+/// The partitions other than the EFI system partition. As in Ironic's keys, GB means GiB and MB
+/// means MiB.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PartitionLayout {
-    /// Size of the root partition; none gives it all that the others leave.
+    /// Size of the root partition; `None` uses all remaining space.
     pub root_gib: Option<u32>,
-    /// Size of the swap partition; none makes none.
+    /// Size of the swap partition; `None` for no swap partition.
     pub swap_mib: Option<u32>,
     /// A file system for scratch data.
     pub ephemeral: Option<Ephemeral>,
@@ -22,28 +24,28 @@ pub struct PartitionLayout {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Ephemeral {
-    /// Its size.
+    /// The partition's size.
     pub size_gib: u32,
-    /// What is made on it.
+    /// The file system to create.
     pub format: EphemeralFormat,
-    /// Whether what an earlier deployment left there is kept.
+    /// Whether data from an earlier deployment is preserved.
     pub preserve: bool,
 }
 
-/// A file system that the agent can make.
+/// A file system that the agent can create.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum EphemeralFormat {
-    /// Linux' usual one.
+    /// The usual Linux file system.
     #[default]
     Ext4,
-    /// What every system reads.
+    /// FAT, which every operating system can read.
     Vfat,
 }
 
 impl EphemeralFormat {
-    /// Its name.
+    /// The stored name.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -65,7 +67,8 @@ impl FromStr for EphemeralFormat {
     }
 }
 
-/// The layout as Ironic's `instance_info` keys give it, unchecked. 0 and the empty text mean that a key is not set.
+/// An unvalidated layout, as given by Ironic's `instance_info` keys. 0 and the empty string mean
+/// that a key is not set.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct PartitionInput<'a> {
     /// `root_gb`.
@@ -84,7 +87,8 @@ impl PartitionLayout {
     /// Checks the keys against each other.
     ///
     /// # Errors
-    /// [`Invalid`] naming the key, when one says how an ephemeral partition is made that is not asked for.
+    /// [`Invalid`] naming the key, if the format is unknown or a key configures an ephemeral
+    /// partition that is not requested.
     pub fn try_new(input: &PartitionInput<'_>) -> Result<Self, Invalid> {
         let set = |size: u32| (size > 0).then_some(size);
         let format = match input.ephemeral_format {
@@ -114,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn zero_is_not_set_and_keys_of_a_missing_partition_are_refused() {
+    fn try_new_treats_zero_as_unset_and_rejects_invalid_ephemeral_keys() {
         let none = PartitionInput::default();
         assert_eq!(PartitionLayout::try_new(&none).unwrap(), PartitionLayout::default());
 

@@ -1,4 +1,4 @@
-//! Recorded plans: which steps a node goes through, and how far it is.
+//! Recorded plans: the steps that a node goes through, and their progress.
 
 use std::fmt;
 
@@ -15,32 +15,32 @@ use crate::model::ids::{PlanId, PortId};
 use crate::model::network::Network;
 use crate::model::port::MacAddress;
 
-/// Why the steps are done.
+/// The purpose of a plan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum PlanKind {
-    /// Try the machine's power control.
+    /// Verify the machine's power control.
     Verify,
-    /// Put a deployment on it.
+    /// Deploy the machine.
     Deploy,
-    /// Take the deployment off it.
+    /// Tear down the deployment.
     Undeploy,
-    /// Erase what the last user left.
+    /// Erase the previous user's data.
     Clean,
-    /// Do the steps of cleaning that an operator asked for.
+    /// Run the clean steps that an operator requested.
     ManualClean,
-    /// Find out what the machine is made of.
+    /// Discover the machine's hardware.
     Inspect,
-    /// Take over the machine with what runs on it.
+    /// Take over the machine with its existing workload.
     Adopt,
-    /// Boot the machine for a person to log in to.
+    /// Boot a rescue system that a user can log in to.
     Rescue,
-    /// Boot its own system again after a rescue.
+    /// Boot the deployed system again after a rescue.
     Unrescue,
-    /// Do the steps that an operator asked for on a machine that holds a deployment.
+    /// Run the steps that an operator requested on a deployed machine.
     Service,
-    /// Boot its own system again after a service that did not succeed.
+    /// Boot the deployed system again after failed servicing.
     AbortService,
     /// Write an image, except for its partition tables, ahead of a deployment.
     Stage,
@@ -65,54 +65,54 @@ impl fmt::Display for PlanKind {
     }
 }
 
-/// How far a step is.
+/// The progress of a step.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "state", rename_all = "snake_case")]
 pub enum StepStatus {
-    /// Not begun.
+    /// Not started.
     Pending,
-    /// Begun and not ended.
+    /// Started and not finished.
     Running {
-        /// How often it was begun.
+        /// The number of times it was started.
         attempt: u32,
-        /// When first.
+        /// When the first attempt started.
         started_at: Timestamp,
-        /// When it is given up; not moved by a new attempt.
+        /// The deadline. A new attempt does not extend it.
         until: Timestamp,
     },
-    /// Ended well.
+    /// Completed successfully.
     Done {
-        /// How often it was begun.
+        /// The number of times it was started.
         attempt: u32,
-        /// When first.
+        /// When the first attempt started.
         started_at: Timestamp,
         /// When it ended.
         finished_at: Timestamp,
     },
-    /// Ended the plan.
+    /// Failed, which ended the plan.
     Failed {
-        /// How often it was begun.
+        /// The number of times it was started.
         attempt: u32,
-        /// When first.
+        /// When the first attempt started.
         started_at: Timestamp,
         /// When it ended.
         finished_at: Timestamp,
-        /// Why, for a person.
+        /// A human-readable error message.
         error: String,
     },
 }
 
-/// A step and how far it is.
+/// A step and its progress.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PlannedStep {
-    /// What is done.
+    /// The step to run.
     pub step: Step,
-    /// Where an operator has put it; unset leaves it where it belongs.
+    /// The operator's override of the step's default priority.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub priority: Option<u32>,
-    /// How far it is.
+    /// The step's progress.
     pub status: StepStatus,
 }
 
@@ -121,28 +121,28 @@ impl PlannedStep {
         Self { step, priority: None, status: StepStatus::Pending }
     }
 
-    /// Higher comes first.
+    /// The effective priority. Higher priorities run first.
     #[must_use]
     pub fn priority(&self) -> u32 {
         self.priority.unwrap_or_else(|| self.step.priority())
     }
 
-    /// Whether firmware is being written, which is lost when the power is cut.
+    /// Whether firmware is being written, which a power cut would corrupt.
     pub(crate) fn writes_firmware(&self) -> bool {
         let is_update = self.step.asked().is_some_and(|asked| asked.step == "firmware.update");
         is_update && matches!(self.status, StepStatus::Running { .. })
     }
 }
 
-/// Steps in the order in which they are done.
+/// Steps in execution order.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Plan {
-    /// Named after the command that caused it.
+    /// Derived from the id of the command that created the plan.
     pub id: PlanId,
-    /// Why.
+    /// The plan's purpose.
     pub kind: PlanKind,
-    /// Highest priority first.
+    /// The steps, highest priority first.
     pub steps: Vec<PlannedStep>,
 }
 
@@ -151,24 +151,24 @@ impl Plan {
         Self::sorted(id, kind, steps.into_iter().map(PlannedStep::new).collect())
     }
 
-    /// Steps of one priority stay in the order in which they are given.
+    /// Sorts by descending priority. Steps of equal priority keep their order.
     fn sorted(id: PlanId, kind: PlanKind, mut steps: Vec<PlannedStep>) -> Self {
         steps.sort_by_key(|step| std::cmp::Reverse(step.priority()));
         Self { id, kind, steps }
     }
 
-    /// Tries the machine's power control.
+    /// Verifies the machine's power control.
     #[must_use]
     pub fn verify(id: PlanId) -> Self {
         Self::new(id, PlanKind::Verify, vec![Step::VerifyPower])
     }
 
-    /// Puts a deployment on the machine: the steps of its deploy interface, with those of the operator among them.
+    /// Deploys the machine: the steps of the deploy interface, merged with the operator's.
     #[must_use]
     pub fn deploy(id: PlanId, spec: &DeploymentSpec) -> Self {
         let own = own_steps(spec.deploy_interface);
         let is_out = |step: &Step| spec.request_for(step).is_some_and(|it| it.priority == 0);
-        // Prepared for nobody it would be in vain.
+        // Skip preparation when no step uses the image.
         let prepares = spec.image.is_some()
             && spec.image_download_source == ImageDownloadSource::Local
             && ![Step::WriteImage, Step::RunPlaybook].iter().any(is_out);
@@ -200,7 +200,7 @@ impl Plan {
         Self { id, kind: PlanKind::Stage, steps: steps.map(PlannedStep::new).into() }
     }
 
-    /// Stops what the last user ran, unless that `is_left_running`.
+    /// Stops the previous user's workload, unless `is_left_running`.
     #[must_use]
     pub fn undeploy(id: PlanId, is_left_running: bool) -> Self {
         let step = if is_left_running { Step::VerifyPower } else { Step::TearDown };
@@ -229,7 +229,7 @@ impl Plan {
         self.steps[started..].sort_by_key(|step| std::cmp::Reverse(step.priority()));
     }
 
-    /// Does these steps of cleaning, in the order of their priorities. The agent is booted if one of them needs it.
+    /// Runs these clean steps in priority order. The agent is booted if any of them needs it.
     #[must_use]
     pub fn clean_manually(id: PlanId, steps: &[Step]) -> Self {
         let mut all = steps.to_vec();
@@ -239,9 +239,9 @@ impl Plan {
         Self::new(id, PlanKind::ManualClean, all)
     }
 
-    /// Does these steps on a machine that holds a deployment, in the order of their priorities. The agent is booted if one of
-    /// them needs it; afterwards the machine is booted into its own system again. The others are done while that runs: it is
-    /// booted first, unless the machine `runs_instance`.
+    /// Runs these steps on a deployed machine, in priority order. If any step needs the agent, the
+    /// plan boots the agent first and the deployed system again afterwards. Otherwise the steps run
+    /// while the deployed system is up, and the plan boots it first unless `runs_instance`.
     #[must_use]
     pub fn service(
         id: PlanId,
@@ -261,42 +261,42 @@ impl Plan {
         plan
     }
 
-    /// Boots the machine into its own system again.
+    /// Boots the deployed system again after failed servicing.
     #[must_use]
     pub fn abort_service(id: PlanId, interface: DeployInterface) -> Self {
         Self::new(id, PlanKind::AbortService, back_to_instance(interface))
     }
 
-    /// Boots the machine for a person to log in to.
+    /// Boots a rescue system that a user can log in to.
     #[must_use]
     pub fn rescue(id: PlanId) -> Self {
         Self::new(id, PlanKind::Rescue, vec![Step::PrepareRescue, Step::Rescue])
     }
 
-    /// Boots the machine into its own system again.
+    /// Boots the deployed system again after a rescue.
     #[must_use]
     pub fn unrescue(id: PlanId, interface: DeployInterface) -> Self {
         Self::new(id, PlanKind::Unrescue, back_to_instance(interface))
     }
 
-    /// Finds out what the machine is made of.
+    /// Discovers the machine's hardware by booting the agent.
     #[must_use]
     pub fn inspect(id: PlanId) -> Self {
         Self::new(id, PlanKind::Inspect, vec![Step::PrepareInspection, Step::TearDownInspection])
     }
 
-    /// The same without a boot.
+    /// Discovers the machine's hardware through the BMC, without a boot.
     pub(crate) fn inspect_out_of_band(id: PlanId) -> Self {
         Self::new(id, PlanKind::Inspect, vec![Step::InspectOutOfBand])
     }
 
-    /// Takes over the machine: looks at its power, and touches nothing.
+    /// Takes over the machine: reads its power state and changes nothing.
     #[must_use]
     pub fn adopt(id: PlanId) -> Self {
         Self::new(id, PlanKind::Adopt, vec![Step::VerifyPower])
     }
 
-    /// The step to be done or in progress. None once all are done or one failed.
+    /// The next or running step, with its index. `None` once all steps are done or one has failed.
     #[must_use]
     pub fn current(&self) -> Option<(usize, &PlannedStep)> {
         let next = self
@@ -310,7 +310,7 @@ impl Plan {
         Some(next)
     }
 
-    /// The steps that plug-ins of the agent do.
+    /// The steps that the agent's plug-ins run.
     pub fn plugin_steps(&self) -> impl Iterator<Item = &RequestedStep> {
         self.steps.iter().filter_map(|planned| planned.step.requested())
     }
@@ -321,8 +321,9 @@ impl Plan {
         self.steps.iter().any(|planned| planned.step.boots_agent())
     }
 
-    /// Whether something of the plan's may run on the machine, which is switched off when the plan ends before its time. One
-    /// that no step has touched yet is its user's, or at rest, as before; one that writes its firmware has to stay on.
+    /// Whether the plan may have started something on the machine, which is then powered off if the
+    /// plan ends early. A machine that no step has touched is still idle or running its user's
+    /// workload, and one that is writing firmware must stay on.
     #[must_use]
     pub fn holds_machine(&self) -> bool {
         let has_touched =
@@ -332,13 +333,13 @@ impl Plan {
             && !self.steps.iter().any(PlannedStep::writes_firmware)
     }
 
-    /// Whether any of its steps does something to the machine.
+    /// Whether any step acts on the machine.
     #[must_use]
     pub fn touches_machine(&self) -> bool {
         self.steps.iter().any(|planned| planned.step.touches_machine())
     }
 
-    /// Why it failed, if it did.
+    /// The error message of the failed step, if any.
     #[must_use]
     pub fn error(&self) -> Option<&str> {
         self.steps.iter().find_map(|planned| match &planned.status {
@@ -347,7 +348,7 @@ impl Plan {
         })
     }
 
-    /// Whether the machine is not its user's during the plan.
+    /// Whether the machine is unavailable to its user during the plan.
     fn occupies_machine(&self) -> bool {
         match self.kind {
             PlanKind::Deploy
@@ -372,7 +373,7 @@ fn back_to_instance(interface: DeployInterface) -> Vec<Step> {
     steps
 }
 
-/// Boots what was deployed, of which an ISO leaves nothing on the disk.
+/// The steps that boot the deployed system. A `ramdisk` deployment has nothing on disk to boot.
 fn boot_instance(interface: DeployInterface) -> Vec<Step> {
     match interface {
         DeployInterface::Ramdisk => vec![Step::BootRamdisk],
@@ -387,61 +388,61 @@ fn boot_instance(interface: DeployInterface) -> Vec<Step> {
     }
 }
 
-/// What a conductor says of a step.
+/// A conductor's report on a step.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "type", content = "data", rename_all = "snake_case")]
 pub enum StepReport {
-    /// It is being begun, or taken over.
+    /// The step is starting, or is being taken over.
     Started,
-    /// It ended well.
+    /// The step succeeded.
     Completed(Box<StepResult>),
-    /// It cannot be done.
+    /// The step failed.
     Failed {
-        /// Stable, such as `IMAGE_CHECKSUM_MISMATCH`.
+        /// A stable error code, such as `IMAGE_CHECKSUM_MISMATCH`.
         reason: String,
-        /// For a person: what was attempted, on what, with which values.
+        /// A human-readable message: what was attempted, on what, and with which values.
         message: String,
     },
 }
 
-/// What a step found out or did.
+/// The result of a successful step.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "type", content = "data", rename_all = "snake_case")]
 pub enum StepResult {
-    /// Nothing to tell.
+    /// The step has no result data.
     Done,
-    /// The machine's power state is now this.
+    /// The machine's current power state.
     Power(PowerState),
     /// The image is prepared.
     Image(ResolvedImage),
     /// The agent called back.
     Agent(Inventory),
-    /// The agent called back, and this is what was made of what it found.
+    /// The agent called back, and its inventory was processed with this result.
     Inspected(Box<Inspected>),
     /// The image is on the disk.
     Written(WriteReport),
-    /// The metadata of these devices is gone.
+    /// The metadata of these devices was erased.
     Erased(Vec<String>),
-    /// The content of these devices is gone.
+    /// The content of these devices was erased.
     ErasedDevices(Vec<ErasedDevice>),
-    /// The disks form these arrays now, and no others.
+    /// The complete list of the machine's software RAID arrays.
     Raid(Vec<RaidArray>),
     /// The RAID controllers have these volumes now.
     Volumes(super::Volumes),
-    /// A plug-in of the agent did its step, and had this to say.
+    /// The output of a step that an agent's plug-in ran.
     Plugin(JsonMap),
-    /// This container is meant, whatever its tag will mean.
+    /// The resolved container. Later changes of its tag have no effect.
     Pinned(PinnedContainer),
     /// The container has installed itself.
     Installed(InstallReport),
-    /// This is what the kickstart is made from, whatever its URL will have.
+    /// The kickstart template. Later changes at its URL have no effect.
     Kickstart(String),
-    /// The machine's firmware is now this, and it was started anew for that.
+    /// The firmware changed, and the machine was restarted to apply the change.
     Firmware {
-        /// As its BMC tells it.
+        /// The firmware, as the BMC reports it.
         firmware: Firmware,
-        /// Whether it is on.
+        /// The machine's power state.
         power: PowerState,
     },
     /// The machine was left on, with its agent running (fast track).
@@ -451,36 +452,37 @@ pub enum StepResult {
     },
 }
 
-/// What an inspection found, and what hooks and inspection rules made of it.
+/// The findings of an inspection, and the changes that hooks and inspection rules derived from
+/// them.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Inspected {
-    /// As the agent told it.
+    /// The inventory, as the agent reported it.
     pub inventory: Inventory,
-    /// Of the node's own fields.
+    /// Changes to the node's fields.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<FieldChange>,
-    /// Interfaces to become ports, unless somebody has their addresses by now.
+    /// Ports to create, unless their MAC addresses are in use by now.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<(PortId, MacAddress)>,
-    /// As the BMC tells it, if it does.
+    /// The firmware, if the BMC reports it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub firmware: Option<Firmware>,
 }
 
-/// A device whose content is gone, and how that is known.
+/// An erased device, and the evidence of its erasure.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ErasedDevice {
-    /// Which.
+    /// The device's name.
     pub device: String,
     /// Its serial number, if it has one.
     pub serial: String,
-    /// How: `overwrite`.
+    /// The erase method, such as `overwrite`.
     pub method: String,
-    /// How much of it was erased.
+    /// The number of bytes erased.
     pub erased_bytes: u64,
-    /// How much of that was read back and found gone.
+    /// The number of erased bytes that were read back and verified.
     pub verified_bytes: u64,
 }
 

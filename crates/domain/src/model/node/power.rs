@@ -1,4 +1,4 @@
-//! Power: as seen and as asked for.
+//! Observed and requested power state.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,22 +9,22 @@ use serde::{Deserialize, Serialize};
 use super::choice;
 use crate::model::{Invalid, Timestamp};
 
-/// How long a power change may take before it is given up; the slowest servers take minutes to shut down.
+/// Timeout of a power change. The slowest servers take minutes to shut down.
 pub(crate) const POWER_CHANGE_LIMIT: Duration = Duration::from_secs(600);
 
-/// What the hardware says.
+/// The power state that the hardware reports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum PowerState {
-    /// Running.
+    /// Powered on.
     On,
-    /// Not running.
+    /// Powered off.
     Off,
 }
 
 impl PowerState {
-    /// What is asked for to have a machine in it.
+    /// The target that puts a machine into this state.
     pub(crate) const fn target(self) -> PowerTarget {
         match self {
             Self::On => PowerTarget::On,
@@ -33,46 +33,46 @@ impl PowerState {
     }
 }
 
-/// Why a power state is another one than before. Names are stored.
+/// The cause of a change of power state. The names are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum PowerCause {
-    /// It was asked for.
+    /// The change was requested.
     #[default]
     Request,
-    /// Somebody pressed the button, the power failed, or what runs on the machine shut it down.
+    /// An external cause: the power button, a power failure, or a shutdown by the operating system.
     Outside,
 }
 
 impl PowerCause {
-    /// Whether it was asked for. Events of that kind were there first, and say nothing of it.
+    /// Whether the change was requested. Events omit this cause, because they predate the field.
     pub(crate) const fn is_request(&self) -> bool {
         matches!(self, Self::Request)
     }
 }
 
-/// What can be asked for.
+/// A power action that can be requested.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum PowerTarget {
-    /// Start it.
+    /// Power on.
     On,
-    /// Stop it, at once.
+    /// Power off immediately.
     Off,
-    /// Stop it and start it.
+    /// Power off, then on.
     Reboot,
-    /// Ask what runs on it to shut down.
+    /// Request a graceful shutdown.
     SoftOff,
-    /// Ask what runs on it to shut down, then start it.
+    /// Request a graceful shutdown, then power on.
     SoftReboot,
-    /// Send it a non-maskable interrupt: what runs on it writes a dump, if it is set up to.
+    /// Send a non-maskable interrupt. The operating system writes a dump, if configured to.
     Nmi,
 }
 
 impl PowerTarget {
-    /// The state it is in when that is done.
+    /// The power state after the action.
     #[must_use]
     pub const fn state(self) -> PowerState {
         match self {
@@ -95,24 +95,24 @@ impl fmt::Display for PowerTarget {
     }
 }
 
-/// What a machine boots when it is switched on, this once.
+/// The boot device for the next power-on only.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum BootOnce {
-    /// What the network has for it.
+    /// The network.
     Network,
-    /// Its disk.
+    /// The local disk.
     Disk,
-    /// The menus of its firmware.
+    /// The firmware's setup menu.
     Setup,
 }
 
 impl BootOnce {
-    /// All there are.
+    /// All boot devices.
     pub const ALL: &'static [Self] = &[Self::Network, Self::Disk, Self::Setup];
 
-    /// Its name.
+    /// The stored name.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -134,24 +134,25 @@ impl FromStr for BootOnce {
 /// A power change in progress.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PowerRequest {
-    /// To what.
+    /// The requested action.
     pub target: PowerTarget,
-    /// What it boots then; what it would anyway, when unset.
+    /// The one-time boot device; if unset, the machine boots as usual.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub boot_device: Option<BootOnce>,
-    /// Since when.
+    /// When it was requested.
     pub since: Timestamp,
-    /// When it is given up.
+    /// When it times out.
     pub until: Timestamp,
-    /// Whether it must not be carried out again: a conductor was about to do so, which nobody could see of the machine.
+    /// Whether the action must not be repeated: a conductor was about to send it, and the machine
+    /// does not show whether it arrived.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_begun: bool,
 }
 
-/// A node's power.
+/// A node's power state and pending change.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Power {
-    /// As last seen; none before the first look.
+    /// The last observed state; `None` before the first observation.
     pub state: Option<PowerState>,
     /// The change in progress, if any.
     pub request: Option<PowerRequest>,

@@ -1,6 +1,7 @@
-//! Ironic's provision states and the one table of how a node moves between them.
+//! Ironic's provision states and the table of transitions between them.
 //!
-//! `decide` consults [`TRANSITIONS`], and nothing else knows which move is legal. The strings are Ironic's.
+//! `decide` consults [`TRANSITIONS`], the only definition of the legal transitions. The strings are
+//! Ironic's.
 
 use std::fmt;
 use std::str::FromStr;
@@ -17,7 +18,7 @@ macro_rules! named {
         pub enum $name { $($(#[$vdoc])* #[cfg_attr(test, schemars(rename = $text))] $variant),+ }
 
         impl $name {
-            /// All of them, in the order of the table.
+            /// All variants, in declaration order.
             pub const ALL: &'static [Self] = &[$(Self::$variant),+];
 
             /// The name as it is stored and shown.
@@ -59,127 +60,130 @@ macro_rules! named {
 }
 
 named!(
-    /// Where a node stands in its life.
+    /// A node's state in the provisioning lifecycle.
     ProvisionState, "provision_state" {
-        /// Known, not yet reachable.
+        /// Registered, but not yet verified as reachable.
         Enroll = "enroll",
-        /// Its power control is being tried.
+        /// Power control is being verified.
         Verifying = "verifying",
-        /// Under management, not offered.
+        /// Managed, but not available for deployment.
         Manageable = "manageable",
-        /// Being looked at, a conductor at work.
+        /// Being inspected; a conductor is working.
         Inspecting = "inspecting",
-        /// Being looked at, the agent at work or awaited.
+        /// Being inspected; waiting for the agent.
         InspectWait = "inspect wait",
-        /// The inspection did not succeed.
+        /// Inspection failed.
         InspectFailed = "inspect failed",
-        /// Being taken over with what runs on it.
+        /// Being taken over with its existing workload.
         Adopting = "adopting",
-        /// Could not be taken over.
+        /// Adoption failed.
         AdoptFailed = "adopt failed",
-        /// Being cleaned, a conductor at work.
+        /// Being cleaned; a conductor is working.
         Cleaning = "cleaning",
-        /// Being cleaned, the agent at work.
+        /// Being cleaned; waiting for the agent.
         CleanWait = "clean wait",
-        /// Being cleaned, and held until a person says `unhold`.
+        /// Cleaning is paused until `unhold` is requested.
         CleanHold = "clean hold",
-        /// Cleaning did not succeed.
+        /// Cleaning failed.
         CleanFailed = "clean failed",
-        /// Clean and offered.
+        /// Clean and available for deployment.
         Available = "available",
-        /// Being deployed, a conductor at work.
+        /// Being deployed; a conductor is working.
         Deploying = "deploying",
-        /// Being deployed, the agent at work or awaited.
+        /// Being deployed; waiting for the agent.
         WaitCallBack = "wait call-back",
-        /// Being deployed, and held until a person says `unhold`.
+        /// Deployment is paused until `unhold` is requested.
         DeployHold = "deploy hold",
-        /// The deployment did not succeed.
+        /// Deployment failed.
         DeployFailed = "deploy failed",
-        /// Holds a deployment and runs.
+        /// Deployed and running.
         Active = "active",
-        /// Its deployment is being taken off.
+        /// The deployment is being torn down.
         Deleting = "deleting",
-        /// The deployment could not be taken off.
+        /// Tearing down the deployment failed.
         Error = "error",
-        /// Being booted into the rescue ramdisk, a conductor at work.
+        /// Booting the rescue ramdisk; a conductor is working.
         Rescuing = "rescuing",
-        /// Being booted into the rescue ramdisk, the agent at work or awaited.
+        /// Booting the rescue ramdisk; waiting for the agent.
         RescueWait = "rescue wait",
-        /// Runs the rescue ramdisk, for a person to log in.
+        /// Running the rescue ramdisk, which a user can log in to.
         Rescue = "rescue",
-        /// The rescue ramdisk could not be had.
+        /// Booting the rescue ramdisk failed.
         RescueFailed = "rescue failed",
-        /// Being booted into its own system again.
+        /// Booting the deployed system again.
         Unrescuing = "unrescuing",
-        /// Could not be booted into its own system again.
+        /// Booting the deployed system again failed.
         UnrescueFailed = "unrescue failed",
-        /// Being serviced, a conductor at work.
+        /// Being serviced; a conductor is working.
         Servicing = "servicing",
-        /// Being serviced, the agent at work or awaited.
+        /// Being serviced; waiting for the agent.
         ServiceWait = "service wait",
-        /// Being serviced, and held until a person says `unhold`.
+        /// Servicing is paused until `unhold` is requested.
         ServiceHold = "service hold",
-        /// The service did not succeed.
+        /// Servicing failed.
         ServiceFailed = "service failed",
     }
 );
 
 named!(
-    /// What a user can ask that moves the provision state.
+    /// A user request that changes the provision state.
     Verb, "verb" {
-        /// Take under management.
+        /// Make the node manageable.
         Manage = "manage",
-        /// Find out what it is made of.
+        /// Discover the machine's hardware.
         Inspect = "inspect",
-        /// Take it over with what runs on it.
+        /// Take over the machine with its existing workload.
         Adopt = "adopt",
-        /// Do these steps of cleaning.
+        /// Run the given clean steps.
         Clean = "clean",
-        /// Make available.
+        /// Make the node available.
         Provide = "provide",
-        /// Put an image on it.
+        /// Deploy an image.
         Deploy = "deploy",
-        /// Put an image on it again.
+        /// Deploy an image again.
         Rebuild = "rebuild",
-        /// Take the image off it.
+        /// Tear down the deployment.
         Undeploy = "undeploy",
-        /// Stop what is going on.
+        /// Stop the operation in progress.
         Abort = "abort",
-        /// Boot a ramdisk that a person can log in to.
+        /// Boot a ramdisk that a user can log in to.
         Rescue = "rescue",
-        /// Boot its own system again.
+        /// Boot the deployed system again.
         Unrescue = "unrescue",
-        /// Do steps on a machine that holds a deployment, which stays.
+        /// Run steps on a deployed machine, keeping the deployment.
         Service = "service",
-        /// Go on after a hold.
+        /// Resume after a hold.
         Unhold = "unhold",
     }
 );
 
-/// What moves a node: a verb, or how its work goes. Ironic's event names.
+/// The cause of a transition: a verb, or the progress of a plan. The names are Ironic's event
+/// names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Trigger {
-    /// A user asked.
+    /// A user request.
     Verb(Verb),
     /// The plan is done.
     Done,
     /// A step failed.
     Fail,
-    /// The agent's turn.
+    /// The plan waits for the agent.
     Wait,
-    /// The conductor's turn again.
+    /// The conductor resumes the plan.
     Resume,
-    /// A person's turn.
+    /// The plan waits for an operator.
     Hold,
-    /// The deployment is off; cleaning follows.
+    /// The deployment is torn down; cleaning follows.
     Clean,
-    /// The cleaning that was asked for is done; the node is not offered.
+    /// Manual cleaning is done; the node returns to `manageable`.
     Manage,
-    /// An image is staged. Not a verb: the list of a state's verbs is part of stored rejections.
+    /// Staging of an image starts. Not a verb, because the list of a state's verbs is part of
+    /// stored rejections.
     Stage,
-    /// Staging failed or was aborted, which leaves the node as usable as before.
+    /// Staging failed or was aborted, or a deployment was reverted. The node is as usable as
+    /// before.
     Revert,
 }
 
@@ -200,14 +204,14 @@ impl fmt::Display for Trigger {
     }
 }
 
-/// A row of the table.
+/// A row of [`TRANSITIONS`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Transition {
-    /// The state it leaves.
+    /// The source state.
     pub from: ProvisionState,
-    /// What moves it.
+    /// The cause of the transition.
     pub trigger: Trigger,
-    /// The state it enters.
+    /// The destination state.
     pub to: ProvisionState,
 }
 
@@ -215,10 +219,17 @@ const fn row(from: ProvisionState, trigger: Trigger, to: ProvisionState) -> Tran
     Transition { from, trigger, to }
 }
 
-/// Every legal move. Beyond Ironic's table: `abort` also stops `deploying`, `cleaning`, `inspecting`, `rescuing`, `unrescuing`
-/// and `servicing`, and leads out of `verifying` and `adopting`; `undeploy` leads out of every hold of a deployment; every hold
-/// can fail, for it has a deadline; `unhold` leads straight to the conductor's turn; `abort` of a failed service leads back to
-/// `active` by `servicing`, in which the machine is booted into its own system; staging passes through the states of cleaning.
+/// Every legal transition.
+///
+/// Additions to Ironic's table:
+/// - `abort` also stops `deploying`, `cleaning`, `inspecting`, `rescuing`, `unrescuing` and
+///   `servicing`, and leaves `verifying` and `adopting`.
+/// - `undeploy` leaves every hold state of a node with a deployment.
+/// - Every hold can fail, because it has a deadline.
+/// - `unhold` leads directly to the state in which the conductor works.
+/// - `abort` after failed servicing returns to `active` through `servicing`, which boots the
+///   deployed system.
+/// - Staging passes through the cleaning states.
 pub const TRANSITIONS: &[Transition] = {
     use ProvisionState::{
         Active, AdoptFailed, Adopting, Available, CleanFailed, CleanHold, CleanWait, Cleaning,
@@ -357,7 +368,7 @@ impl ProvisionState {
             .collect()
     }
 
-    /// Where a node in this state is heading; none when it rests.
+    /// The state that a node in this state is moving towards; `None` for a stable state.
     #[must_use]
     pub const fn target(self) -> Option<Self> {
         match self {
@@ -422,17 +433,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_has_no_row_twice() {
+    fn transitions_have_no_duplicates() {
         for (place, row) in TRANSITIONS.iter().enumerate() {
             let again = TRANSITIONS[place + 1..]
                 .iter()
                 .find(|other| other.from == row.from && other.trigger == row.trigger);
-            assert_eq!(again, None, "{} on {} is there twice", row.from, row.trigger);
+            assert_eq!(again, None, "{} on {} is duplicated", row.from, row.trigger);
         }
     }
 
     #[test]
-    fn every_state_has_a_way_on() {
+    fn transitions_enter_and_leave_every_state() {
         for state in ProvisionState::ALL {
             assert!(TRANSITIONS.iter().any(|row| row.from == *state), "{state} is a dead end");
             if *state != ProvisionState::Enroll {
@@ -445,7 +456,7 @@ mod tests {
     }
 
     #[test]
-    fn transient_states_can_fail_and_resting_ones_only_move_by_a_verb() {
+    fn transitions_fail_only_transient_states_and_leave_stable_ones_on_request() {
         for state in ProvisionState::ALL {
             assert_eq!(state.after(Trigger::Fail).is_some(), state.is_transient(), "{state}");
             if !state.is_transient() {
@@ -461,12 +472,12 @@ mod tests {
     }
 
     #[test]
-    fn there_are_as_many_states_as_in_ironic() {
+    fn state_count_matches_ironic() {
         assert_eq!(ProvisionState::ALL.len(), 30);
     }
 
     #[test]
-    fn names_are_read_back() {
+    fn parse_round_trips_state_names() {
         for state in ProvisionState::ALL {
             assert_eq!(state.as_str().parse(), Ok(*state));
         }

@@ -1,5 +1,5 @@
-//! Software RAID: the arrays that a machine's disks are to form, and those that they form. Ironic's `target_raid_config`
-//! and `raid_config` with controller `software`.
+//! Software RAID: a machine's requested and existing arrays. These are Ironic's
+//! `target_raid_config` and `raid_config` with controller `software`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,17 +9,18 @@ use super::controller_raid::names_controller;
 use super::{JsonMap, VolumeRequest};
 use crate::model::Invalid;
 
-/// Most arrays of one machine.
+/// Maximum number of arrays on one machine.
 const ARRAYS_MAX: usize = 16;
 
-/// What a machine's disks are to form. The first array is the root device of deployments that name none.
+/// The requested arrays. The first is the root device of deployments that name none.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RaidConfig {
-    /// In the order in which they are made.
+    /// The arrays, in creation order.
     pub logical_disks: Vec<LogicalDisk>,
-    /// The document that a client of the Ironic API sent. If it is not supported, there are no `logical_disks`.
+    /// The document that a client of the Ironic API sent. If it is not supported, there are no
+    /// `logical_disks`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requested: Option<JsonMap>,
 }
@@ -29,14 +30,15 @@ pub struct RaidConfig {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct LogicalDisk {
-    /// Its size.
+    /// The array's size.
     pub size_gb: RaidSize,
-    /// How it spreads data.
+    /// The RAID level.
     pub raid_level: RaidLevel,
-    /// Who runs it.
+    /// The RAID implementation.
     #[serde(default)]
     pub controller: RaidController,
-    /// Root device hints for each of its disks. Without them it gets all disks that no other array names.
+    /// Root device hints for each member disk. If empty, the array uses all disks that no other
+    /// array names.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub physical_disks: Vec<BTreeMap<String, String>>,
 }
@@ -48,7 +50,7 @@ pub struct LogicalDisk {
 pub enum RaidSize {
     /// In GiB.
     Gib(u32),
-    /// All that its disks have.
+    /// All available space on the member disks.
     Max(Max),
 }
 
@@ -61,7 +63,7 @@ pub enum Max {
     Max,
 }
 
-/// Who runs an array.
+/// The RAID implementation of an array.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
@@ -71,29 +73,29 @@ pub enum RaidController {
     Software,
 }
 
-/// How an array spreads data over its disks.
+/// A RAID level: how an array distributes data over its disks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum RaidLevel {
-    /// In stripes, without redundancy.
+    /// Striping without redundancy.
     #[serde(rename = "0")]
     Stripes,
-    /// The same on each.
+    /// Mirroring: every disk has the same data.
     #[serde(rename = "1")]
     Mirror,
-    /// In stripes; any one disk may be lost.
+    /// Striping with parity; tolerates the loss of any one disk.
     #[serde(rename = "5")]
     OneParity,
-    /// In stripes; any two disks may be lost.
+    /// Striping with double parity; tolerates the loss of any two disks.
     #[serde(rename = "6")]
     TwoParities,
-    /// In stripes of mirrors.
+    /// Striping across mirrors.
     #[serde(rename = "1+0")]
     StripedMirrors,
 }
 
 impl RaidLevel {
-    /// All of them, by Ironic's name, and the least number of disks.
+    /// Each level with its name in Ironic and its minimum number of disks.
     const ALL: [(&'static str, Self, usize); 5] = [
         ("0", Self::Stripes, 2),
         ("1", Self::Mirror, 2),
@@ -108,39 +110,39 @@ impl RaidLevel {
         Self::ALL.iter().find(|(_, level, _)| *level == self).map_or("", |(name, ..)| name)
     }
 
-    /// The one of that name, if there is one.
+    /// The level with this name, if any.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.iter().find(|(known, ..)| *known == name).map(|(_, level, _)| *level)
     }
 
-    /// Fewer disks do not make an array.
+    /// The minimum number of disks.
     #[must_use]
     pub fn disks_min(self) -> usize {
         Self::ALL.iter().find(|(_, level, _)| *level == self).map_or(0, |(.., disks)| *disks)
     }
 }
 
-/// An array that a machine's disks form.
+/// An existing software RAID array.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RaidArray {
-    /// As the agent names it: `/dev/md0`.
+    /// The device name that the agent reports, such as `/dev/md0`.
     pub device: String,
-    /// How it spreads data.
+    /// The RAID level.
     pub raid_level: RaidLevel,
-    /// What it holds.
+    /// The array's capacity.
     pub size_bytes: u64,
-    /// Names of its disks.
+    /// Names of the member disks.
     pub disks: Vec<String>,
 }
 
 impl RaidConfig {
-    /// Reads Ironic's form; an empty object asks for no arrays. Under the key `requested`, any document is accepted, and is
-    /// checked when the arrays are made.
+    /// Parses Ironic's format; an empty object requests no arrays. Any document is accepted under
+    /// the key `requested`, and is validated when the arrays are created.
     ///
     /// # Errors
-    /// [`Invalid`] for `target_raid_config`, with what is wrong in it.
+    /// [`Invalid`] for `target_raid_config`, describing the problem.
     pub fn read(object: JsonMap) -> Result<Option<Self>, Invalid> {
         if object.is_empty() {
             return Ok(None);
@@ -165,7 +167,7 @@ impl RaidConfig {
         Ok(Some(config))
     }
 
-    /// In Ironic's form.
+    /// The configuration in Ironic's format.
     #[must_use]
     pub fn to_json(&self) -> JsonMap {
         if let Some(requested) = &self.requested {
@@ -177,7 +179,7 @@ impl RaidConfig {
         }
     }
 
-    /// The software arrays that a document asks for.
+    /// Parses and validates a document as a software RAID configuration.
     fn supported(requested: &JsonMap) -> Result<Self, String> {
         let mut document = requested.clone();
         let disks = document.get_mut("logical_disks").and_then(serde_json::Value::as_array_mut);
@@ -199,7 +201,7 @@ impl RaidConfig {
     /// Checks that it is a software RAID configuration that can be built.
     ///
     /// # Errors
-    /// The reason, to follow the field's name.
+    /// The reason, worded to follow the field's name in a message.
     pub fn check_software(&self) -> Result<(), String> {
         self.requested.as_ref().map_or(Ok(()), |requested| Self::supported(requested).map(drop))
     }
@@ -261,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn what_ironic_documents_is_read_and_written_as_it_was() {
+    fn read_round_trips_ironic_documented_config() {
         let given = json!({"logical_disks": [
             {"size_gb": "MAX", "raid_level": "1", "controller": "software",
              "physical_disks": [{"serial": "A"}, {"serial": "B"}]},
@@ -274,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_is_refused_with_the_reason() {
+    fn read_rejects_invalid_config_with_reason() {
         let disk = |more: serde_json::Value| {
             let mut disk = json!({"size_gb": "MAX", "raid_level": "1"});
             disk.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());

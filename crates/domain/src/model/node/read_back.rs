@@ -1,5 +1,5 @@
-//! The evidence on which each step succeeds. `docs/reference/steps.md` is generated from the
-//! table `read_back.tsv`.
+//! The evidence that each step checks before it succeeds. `docs/reference/steps.md` is generated
+//! from the table `read_back.tsv`.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ impl Step {
         rows.find(|(steps, _)| steps.split(' ').any(|it| it == name)).map(|(_, check)| check)
     }
 
-    /// The time beyond [`Self::limit`] in which firmware applies the node's boot settings.
+    /// Time added to [`Self::limit`] for firmware to apply the node's boot settings.
     pub(crate) fn time_for_boot_settings(&self, node: &NodeSpec) -> Duration {
         let has_settings =
             || BootRequest::of(node).is_ok_and(|it| it.secure_boot.is_some() || it.mode.is_some());
@@ -33,7 +33,7 @@ impl Step {
 }
 
 impl NodeSpec {
-    /// The time in which the BMC must show a change, from `driver_info.bmc_apply_timeout`.
+    /// The timeout for the BMC to show a change, from `driver_info.bmc_apply_timeout`.
     ///
     /// # Errors
     /// [`Invalid`] if the value is not a number within the limit.

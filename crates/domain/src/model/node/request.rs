@@ -1,4 +1,5 @@
-//! What must be so of a request as a whole: its deploy interface has what it needs, and nothing that it would not look at.
+//! Validation of a deployment request as a whole: it has every field that its deploy interface
+//! needs, and none that the interface would ignore.
 
 use super::deployment::refuse_password;
 use super::{
@@ -10,11 +11,11 @@ use crate::model::Invalid;
 const FILE_SCHEME: &str = "file://";
 
 impl DeploymentSpec {
-    /// Checks what concerns several fields at once.
+    /// Checks the constraints that involve several fields.
     ///
     /// # Errors
-    /// [`Invalid`] when the deploy interface cannot do what is asked for, `http` is asked for an image that the agent
-    /// could not write as it arrives, or the config drive is too large.
+    /// [`Invalid`] if the deploy interface does not support the request, the agent cannot download
+    /// the image from the requested download source, or the config drive is too large.
     pub fn check(&self) -> Result<(), Invalid> {
         self.check_content()?;
         self.check_boot_timeout()?;
@@ -73,14 +74,14 @@ impl DeploymentSpec {
         files.chain(&self.boot_iso).any(|url| url.starts_with(FILE_SCHEME))
     }
 
-    /// The same request with the deploy interface that it means.
+    /// A copy of the request with `autodetect` resolved to a specific deploy interface.
     #[must_use]
     pub fn detected(&self) -> Self {
         Self { deploy_interface: self.detected_interface(), ..self.clone() }
     }
 
-    /// The same request as it is done on a node: [detected](Self::detected), and to the disk that the node's `properties` hint at
-    /// where the request hints at none.
+    /// The request as resolved for a node: [detected](Self::detected), and with the root device
+    /// hints of the node's `properties` if it has none of its own.
     pub(crate) fn on(&self, node: &NodeSpec) -> Result<Self, Invalid> {
         let mut spec = self.detected();
         let writes = !matches!(
@@ -100,8 +101,9 @@ impl DeploymentSpec {
         Ok(spec)
     }
 
-    /// The deploy interface that the request means: `autodetect` takes `ramdisk` for an ISO or a kernel, `bootc` for what only a
-    /// container is told, `direct` for an image, and `custom-agent` where the operator's steps are all there is.
+    /// The effective deploy interface. `autodetect` selects `ramdisk` for an ISO or a kernel,
+    /// `bootc` if there are `bootc` options, `custom-agent` if there are deploy steps but no image,
+    /// and otherwise `direct`.
     pub(super) fn detected_interface(&self) -> DeployInterface {
         if self.deploy_interface != DeployInterface::Autodetect {
             self.deploy_interface
@@ -116,7 +118,8 @@ impl DeploymentSpec {
         }
     }
 
-    /// Whether the deploy interface has what it needs, and nothing beside it that it would not look at.
+    /// Checks that the request has every field that its deploy interface needs, and none that the
+    /// interface would ignore.
     fn check_content(&self) -> Result<(), Invalid> {
         let takes_bootc = [DeployInterface::Bootc, DeployInterface::Autodetect];
         if !takes_bootc.contains(&self.deploy_interface) {
@@ -174,7 +177,7 @@ impl DeploymentSpec {
         }
     }
 
-    /// Whether there is one thing to run from, that the machine can read.
+    /// Checks that there is exactly one boot source, and that the machine can read it.
     fn check_ramdisk(&self) -> Result<(), Invalid> {
         match (&self.boot_iso, &self.network_boot) {
             (None, None) => {
@@ -195,10 +198,10 @@ impl DeploymentSpec {
         }
     }
 
-    /// Whether a machine with the boot interface can be made to run from what is asked for.
+    /// Checks that a machine with this boot interface can boot what is requested.
     ///
     /// # Errors
-    /// [`Invalid`] with the boot interface that would be needed.
+    /// [`Invalid`] naming the required boot interface.
     pub fn check_bootable_by(&self, boot: BootInterface) -> Result<(), Invalid> {
         const EITHER: &str = "`ipxe` or `redfish-virtual-media`";
         let is_ramdisk = self.boot_iso.is_some() || self.network_boot.is_some();
@@ -233,10 +236,10 @@ impl DeploymentSpec {
         }
     }
 
-    /// Whether it can be known which disks of the machine are meant.
+    /// Checks that the target disk is unambiguous.
     ///
     /// # Errors
-    /// [`Invalid`] when an installer would take several.
+    /// [`Invalid`] if an installer would use several disks.
     pub(crate) fn check_disks(&self, inventory: Option<&Inventory>) -> Result<(), Invalid> {
         match &self.installation {
             Some(installation) => installation.check_disks(&self.root_device, inventory),
@@ -244,13 +247,13 @@ impl DeploymentSpec {
         }
     }
 
-    /// Refuses what only `ramdisk` looks at.
+    /// Rejects the fields that only `ramdisk` uses.
     fn refuse_ramdisk(&self) -> Result<(), Invalid> {
         self.refuse("boot_iso", self.boot_iso.as_deref())?;
         self.refuse("kernel", self.network_boot.as_ref().map(|boot| boot.kernel.as_str()))
     }
 
-    /// Refuses a field that was given and would not be looked at.
+    /// Rejects a field that is set but would be ignored.
     fn refuse(&self, field: &str, given: Option<&str>) -> Result<(), Invalid> {
         let Some(value) = given else { return Ok(()) };
         let reason = format!("is not used by deploy_interface `{}`", self.deploy_interface);
@@ -294,14 +297,15 @@ fn is_on_share(url: &str) -> bool {
         .any(|scheme| url.strip_prefix(scheme).is_some_and(|rest| rest.contains('/')))
 }
 
-/// The URL is the BMC's or the firmware's to read.
+/// Validates a URL that the BMC or the firmware will fetch.
 pub(crate) fn check_boot_url(field: &'static str, url: &str) -> Result<(), Invalid> {
     let rest = ["http://", "https://"].iter().find_map(|scheme| url.strip_prefix(scheme));
     if rest.is_none_or(str::is_empty) {
         let reason = "is not a URL that begins with http:// or https://, by which machines read it";
         return Err(Invalid::new(field, url, reason));
     }
-    // It becomes a word of a boot script: what that would take for more is percent-encoded in a URL anyway (RFC 3986).
+    // The URL becomes one word of a boot script. Characters that the script would interpret must be
+    // percent-encoded in a URL anyway (RFC 3986).
     if url.contains("${") || !url.chars().all(|it| it.is_ascii_graphic()) {
         let reason = "holds a character that is percent-encoded in URLs, or `${`";
         return Err(Invalid::new(field, url, reason));
@@ -310,7 +314,7 @@ pub(crate) fn check_boot_url(field: &'static str, url: &str) -> Result<(), Inval
 }
 
 impl KernelAndRamdisk {
-    /// Whether both are URLs that a machine can read, and that can be words of a boot script.
+    /// Checks that a machine can fetch both URLs, and that they are safe in a boot script.
     ///
     /// # Errors
     /// [`Invalid`] naming `kernel` or `ramdisk`.
@@ -321,7 +325,7 @@ impl KernelAndRamdisk {
 }
 
 impl ImageSpec {
-    /// Whether the agent could read the image from its source.
+    /// Checks that the agent can download the image from `source`.
     fn check_download_source(&self, source: ImageDownloadSource) -> Result<(), Invalid> {
         if source.effective_for(Some(self)) != source {
             return Err(Invalid::new(

@@ -1,4 +1,5 @@
-//! Steps that an operator asks for, Ironic's `deploy_steps`: what a request may hold, before any agent was heard.
+//! Steps that an operator requests (Ironic's `deploy_steps`), and the validation that is possible
+//! before an agent has connected.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -9,51 +10,51 @@ use super::step::own_steps;
 use super::{DeployInterface, DeploymentSpec, FirmwareStep, JsonMap, Step};
 use crate::model::{FeatureLevel, Invalid};
 
-/// Most steps in one request.
+/// Maximum number of steps in one request.
 pub const REQUESTED_STEPS_MAX: usize = 64;
 
-/// Largest arguments of a step, as JSON.
+/// Maximum size of a step's arguments, as JSON.
 pub const STEP_ARGS_BYTES_MAX: usize = 64 * 1024;
 
-/// Longest name of a step.
+/// Maximum length of a step's name.
 const NAME_CHARACTERS_MAX: usize = 100;
 
 /// Priorities at which the agent runs: it is booted at 100 and torn down at 40.
 pub const AGENT_PRIORITIES: RangeInclusive<u32> = 41..=99;
 
-/// Priorities of the steps of a cleaning or a service.
+/// Priorities of clean and service steps.
 const PRIORITIES: RangeInclusive<u32> = 1..=99;
 
-/// How long a step of a plug-in may take unless the request says.
+/// Default timeout of a plug-in step.
 const LIMIT_DEFAULT_SECONDS: u64 = 30 * 60;
 
-/// Longest limit that may be asked for: burning in a machine takes days.
+/// Maximum timeout that can be requested. Burning in a machine takes days.
 pub const STEP_LIMIT_SECONDS_MAX: u64 = 7 * 24 * 60 * 60;
 
-/// How long an update of firmware may take unless the request says: some BMCs need an hour for each part.
+/// Default timeout of a firmware update. Some BMCs need an hour for each component.
 const FIRMWARE_LIMIT_DEFAULT_SECONDS: u64 = 2 * 60 * 60;
 
-/// How long a hold may last unless the request says: a day.
+/// Default timeout of a hold: one day.
 const HOLD_LIMIT_DEFAULT_SECONDS: u64 = 24 * 60 * 60;
 
-/// How long a change of power may take.
+/// Default timeout of a power change.
 const POWER_LIMIT_SECONDS: u64 = 10 * 60;
 
-/// What a wait may take beside the time that it is asked for.
+/// Margin added to the duration of a `wait` to get its timeout.
 const WAIT_MARGIN_SECONDS: u64 = 60;
 
 /// Ironic's universal steps: they belong to no interface, and can be in any list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum UniversalStep {
-    /// Switch the machine on.
+    /// Power on.
     PowerOn,
-    /// Switch it off, at once.
+    /// Power off immediately.
     PowerOff,
-    /// Switch it off and on.
+    /// Power off, then on.
     Reboot,
-    /// Wait for a person to say `unhold`.
+    /// Wait for an operator to request `unhold`.
     Hold,
-    /// Let `seconds` pass; without them, wait for the agent.
+    /// Wait for `seconds`, or for the agent if that argument is absent.
     Wait,
 }
 
@@ -66,32 +67,32 @@ impl UniversalStep {
         ("wait", Self::Wait),
     ];
 
-    /// The one of that name, if there is one.
+    /// The step with this name, if any.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.iter().find(|(known, _)| *known == name).map(|(_, step)| *step)
     }
 }
 
-/// A step that an operator asks for: a universal one, one that the BMC does ([`FirmwareStep`]), one of the agent's plug-ins, or
-/// one of the interface's own, to be moved or left out.
+/// A step that an operator requests: a universal step, a BMC step ([`FirmwareStep`]), a step of an
+/// agent's plug-in, or a built-in step of the interface to move or skip.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RequestedStep {
-    /// Its name within interface `deploy`; one of another interface has that before it, and a dot.
+    /// The step's name: bare for the `deploy` interface, otherwise `interface.step`.
     pub step: String,
-    /// What it is told.
+    /// The step's arguments.
     #[serde(default, skip_serializing_if = "JsonMap::is_empty")]
     pub args: JsonMap,
-    /// Higher comes first; 0 leaves a step of the interface out.
+    /// Higher priorities run first; 0 skips a built-in step.
     pub priority: u32,
-    /// How long it may take in all; when unset, it depends on the step, as [`Self::limit`] has it.
+    /// The total timeout. The default depends on the step; see [`Self::limit`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit_seconds: Option<u64>,
 }
 
 impl RequestedStep {
-    /// How long it may take.
+    /// The step's timeout.
     #[must_use]
     pub fn limit(&self) -> Duration {
         let default = match UniversalStep::named(&self.step) {
@@ -113,19 +114,19 @@ impl RequestedStep {
         FirmwareStep::LATER_NAMES.contains(&self.step.as_str())
     }
 
-    /// The interface that it belongs to, and its name there.
+    /// The step's interface, and its name within that interface.
     #[must_use]
     pub fn by_interface(&self) -> (&str, &str) {
         self.step.split_once('.').unwrap_or(("deploy", &self.step))
     }
 
-    /// How long a `wait` is to last; none when it waits for the agent.
+    /// The duration of a `wait`; `None` if it waits for the agent.
     #[must_use]
     pub fn wait_seconds(&self) -> Option<u64> {
         self.args.get("seconds").and_then(serde_json::Value::as_u64)
     }
 
-    /// What must be so of a universal step.
+    /// Validates the arguments and timeout of a universal step.
     fn check_universal(&self, step: UniversalStep) -> Result<(), Invalid> {
         for (name, value) in &self.args {
             if step != UniversalStep::Wait || name != "seconds" {
@@ -148,7 +149,7 @@ impl RequestedStep {
         Ok(())
     }
 
-    /// What must be so of any step, whoever does it.
+    /// Validates the name, argument size and timeout of any step.
     fn check_form(&self) -> Result<(), Invalid> {
         let starts_well = self.step.starts_with(|first: char| first.is_ascii_alphabetic());
         let is_name = self.step.chars().all(|it| it.is_ascii_alphanumeric() || "_-".contains(it));
@@ -173,7 +174,7 @@ impl RequestedStep {
         }
     }
 
-    /// What must be so of the arguments, as far as that is known without the agent.
+    /// Validates the arguments as far as possible without the agent.
     fn check_args(&self) -> Result<(), Invalid> {
         match UniversalStep::named(&self.step) {
             Some(step) => self.check_universal(step),
@@ -181,7 +182,7 @@ impl RequestedStep {
         }
     }
 
-    /// What must be so of a step that is none of the interface's own.
+    /// Validates the arguments and priority of a step that is not built into the interface.
     fn check_placed(&self, priorities: &RangeInclusive<u32>) -> Result<(), Invalid> {
         self.check_args()?;
         if priorities.contains(&self.priority) {
@@ -195,7 +196,7 @@ impl RequestedStep {
         Err(Invalid::new("priority", &self.priority.to_string(), reason))
     }
 
-    /// What must be so of one of the interface's own steps.
+    /// Validates an override of one of the interface's built-in steps.
     fn check_core(&self, step: &Step) -> Result<(), Invalid> {
         if !self.args.is_empty() {
             let reason = format!("are given, but {step} takes none");
@@ -228,14 +229,15 @@ impl RequestedStep {
     }
 }
 
-/// What an operator's steps do to the interface's own.
+/// How the operator's steps combine with the interface's built-in steps.
 impl DeploymentSpec {
-    /// The request for one of the interface's own steps, if there is one.
+    /// The override of a built-in step, if any.
     pub(super) fn request_for(&self, step: &Step) -> Option<&RequestedStep> {
         self.deploy_steps.iter().find(|it| it.step == step.name())
     }
 
-    /// The steps that are none of the interface's own: universal ones, and those that plug-ins of the agent do.
+    /// The requested steps that are not built into the interface, such as universal and plug-in
+    /// steps.
     pub(super) fn added_steps<'a>(
         &'a self,
         own: &'a [Step],
@@ -243,10 +245,10 @@ impl DeploymentSpec {
         self.deploy_steps.iter().filter(|it| !own.iter().any(|step| it.step == step.name()))
     }
 
-    /// Checks the operator's steps as far as they can be without the agent.
+    /// Validates the operator's steps as far as possible without the agent.
     ///
     /// # Errors
-    /// [`Invalid`] with the field's path from the request.
+    /// [`Invalid`] with the field's path, relative to the request.
     pub(super) fn check_steps(&self, interface: DeployInterface) -> Result<(), Invalid> {
         if !interface.runs_agent() && !self.deploy_steps.is_empty() {
             let reason =
@@ -263,7 +265,8 @@ impl DeploymentSpec {
         })
     }
 
-    /// Whether the agent's own steps write the disk: the interface is `custom-agent`, and the request names no plug-in step.
+    /// Whether the agent's own steps write the disk: the interface is `custom-agent`, and the
+    /// request names no plug-in step.
     #[must_use]
     pub fn runs_agent_steps(&self) -> bool {
         let interface = self.detected_interface();
@@ -274,10 +277,11 @@ impl DeploymentSpec {
             && !self.added_steps(own_steps(interface)).any(is_plugin)
     }
 
-    /// Below feature level 5, a plan cannot take steps from the agent, so the request must name one that writes the disk.
+    /// Below feature level 5, a plan cannot take steps from the agent, so the request must name one
+    /// that writes the disk.
     ///
     /// # Errors
-    /// [`Invalid`] with the field's path from the request.
+    /// [`Invalid`] with the field's path, relative to the request.
     pub(crate) fn check_writes(&self, level: FeatureLevel) -> Result<(), Invalid> {
         if level >= FeatureLevel::EXTENDS_DEPLOYMENTS || !self.runs_agent_steps() {
             return Ok(());
@@ -293,11 +297,11 @@ pub(crate) fn check_agent_steps(steps: &[RequestedStep]) -> Result<(), Invalid> 
     check_list("agent_steps", steps, |step| step.check_placed(&AGENT_PRIORITIES))
 }
 
-/// Checks the steps that a cleaning is asked for beside those of its own. They come between those that erase the disks'
-/// metadata, 99, and the end.
+/// Checks the steps requested in addition to the built-in clean steps. They run between the erasure
+/// of disk metadata (priority 99) and the end of cleaning.
 ///
 /// # Errors
-/// [`Invalid`] with the field's path from the request.
+/// [`Invalid`] with the field's path, relative to the request.
 pub fn check_clean_steps(field: &str, steps: &[RequestedStep]) -> Result<(), Invalid> {
     check_list(field, steps, |step| match Step::clean_step(&step.step) {
         Ok(_) => Err(Invalid::new(
@@ -309,10 +313,10 @@ pub fn check_clean_steps(field: &str, steps: &[RequestedStep]) -> Result<(), Inv
     })
 }
 
-/// Checks the steps that a service is asked for.
+/// Checks the steps of a service request.
 ///
 /// # Errors
-/// [`Invalid`] with the field's path from the request.
+/// [`Invalid`] with the field's path, relative to the request.
 pub fn check_service_steps(field: &str, steps: &[RequestedStep]) -> Result<(), Invalid> {
     if steps.is_empty() {
         return Err(Invalid::new(field, "", "is required: at least one step"));
@@ -320,10 +324,11 @@ pub fn check_service_steps(field: &str, steps: &[RequestedStep]) -> Result<(), I
     check_list(field, steps, |step| step.check_placed(&PRIORITIES))
 }
 
-/// Checks the steps of a named list as far as that can be without what it is used for: a runbook's may be of cleaning too.
+/// Checks the steps of a template or runbook as far as possible without knowing how it will be
+/// used. A runbook may also contain clean steps.
 ///
 /// # Errors
-/// [`Invalid`] with the field's path from the request.
+/// [`Invalid`] with the field's path, relative to the request.
 pub(crate) fn check_template_steps(
     field: &str,
     steps: &[RequestedStep],
@@ -351,7 +356,7 @@ fn check_list(
     for (place, step) in steps.iter().enumerate() {
         let here = format!("{field}[{place}]");
         step.check_form().and_then(|()| check(step)).map_err(|invalid| invalid.under(&here))?;
-        // A machine may be rebooted, and held, more than once.
+        // Universal steps, such as `reboot` and `hold`, may repeat.
         let is_universal = UniversalStep::named(&step.step).is_some();
         if !is_universal && steps.iter().take(place).any(|before| before.step == step.step) {
             let invalid = Invalid::new("step", &step.step, "is there twice");

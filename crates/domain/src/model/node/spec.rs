@@ -1,4 +1,4 @@
-//! The caller's part of a node.
+//! The fields of a node that the caller sets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use crate::model::json_limits::check_change;
 /// A JSON object.
 pub type JsonMap = serde_json::Map<String, Value>;
 
-/// What the caller says of a node. Ironic's fields.
+/// The fields of a node that the caller sets, as in Ironic.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
@@ -22,61 +22,64 @@ pub struct NodeSpec {
     pub driver: String,
     /// What the hardware type needs to reach the machine.
     pub driver_info: JsonMap,
-    /// What the next deployment is made of where the request itself does not say, in Ironic's keys: `image_source`,
-    /// `image_checksum`, ... Emptied when the deployment is taken off.
+    /// Defaults for the next deployment request, in Ironic's keys, such as `image_source` and
+    /// `image_checksum`. Cleared when the deployment is torn down.
     #[serde(skip_serializing_if = "JsonMap::is_empty")]
     pub instance_info: JsonMap,
-    /// What is known of the machine.
+    /// The machine's known properties.
     pub properties: JsonMap,
-    /// What kind of machine schedulers take it for.
+    /// The class of machine, as used by schedulers.
     pub resource_class: String,
-    /// Only conductors of this group drive it.
+    /// Only conductors in this group manage the node.
     pub conductor_group: String,
-    /// The default of its deployments; unset is `direct`.
+    /// The default deploy interface; `direct` if unset.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub deploy_interface: Option<DeployInterface>,
-    /// How the machine gets at the deploy ramdisk; unset is that of the hardware type.
+    /// How the machine loads the deploy ramdisk; the hardware type's default if unset.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub boot_interface: Option<BootInterface>,
-    /// Whether it is cleaned on its way to `available`; unset means yes.
+    /// Whether the node is cleaned before it becomes `available`; true if unset.
     pub automated_clean: Option<bool>,
-    /// Whether that cleaning erases the content of all disks, too, as Ironic's `[deploy] erase_devices_priority` has it do.
+    /// Whether automated cleaning also erases the content of all disks, like Ironic's
+    /// `[deploy] erase_devices_priority`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub erase_devices: bool,
-    /// In the caller's words.
+    /// A free-form description.
     pub description: String,
-    /// The project that owns it.
+    /// The project that owns the node.
     pub owner: String,
-    /// Free for the caller.
+    /// Free-form metadata for the caller.
     pub extra: JsonMap,
-    /// The project that it is lent to.
+    /// The project that leases the node.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub lessee: String,
-    /// The part of the fleet that it is in, for clients that share one among them.
+    /// The node's shard, for clients that divide a fleet among themselves.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub shard: String,
-    /// The machine that it is a part of, such as a server with a smart NIC.
+    /// The node that contains this one, such as the server of a smart NIC.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub parent_node: Option<NodeId>,
-    /// What it boots once, when it is next switched on or rebooted on request; none when what it would anyway.
+    /// The one-time boot device for the next requested power-on or reboot; if unset, the machine
+    /// boots as usual.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub boot_device: Option<BootOnce>,
-    /// The chassis that it is in.
+    /// The chassis that contains the node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub chassis: Option<ChassisId>,
-    /// What it has.
+    /// The node's traits.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub traits: BTreeSet<Trait>,
-    /// The arrays that cleaning step `create_configuration` makes of its disks.
+    /// The arrays that the clean step `create_configuration` creates.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub target_raid_config: Option<RaidConfig>,
-    /// What its links are to have while it runs the deploy ramdisk, where there is no DHCP; see [`super::StaticNetwork`].
+    /// Network configuration for the deploy ramdisk where there is no DHCP; see
+    /// [`super::StaticNetwork`].
     #[serde(skip_serializing_if = "JsonMap::is_empty")]
     pub network_data: JsonMap,
-    /// Why it must be neither undeployed, nor rebuilt, nor deleted; none when it may.
+    /// Why the node must not be undeployed, rebuilt or deleted; `None` if it is not protected.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub protected: Option<String>,
-    /// Why it is offered to nobody any more; none when it may be.
+    /// Why the node is no longer made available; `None` if it is not retired.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retired: Option<String>,
     /// The chosen implementations of Ironic's other interfaces, by kind.
@@ -103,13 +106,13 @@ impl NodeSpec {
         self.deploy_interface.unwrap_or_default()
     }
 
-    /// How the machine gets at the deploy ramdisk.
+    /// How the machine loads the deploy ramdisk.
     #[must_use]
     pub fn boot_interface(&self) -> BootInterface {
         self.boot_interface.unwrap_or_else(|| BootInterface::default_of(&self.driver))
     }
 
-    /// The root device hints that its properties have, as in Ironic.
+    /// The root device hints in `properties`, as in Ironic.
     pub(crate) fn root_device(&self) -> Result<BTreeMap<String, String>, Invalid> {
         let invalid = |value: &Value, reason| {
             Invalid::new("properties.root_device", &value.to_string(), reason)
@@ -161,7 +164,7 @@ impl NodeSpec {
         }
     }
 
-    /// Whether `driver_info.force_persistent_boot_device` is `Always`. So it is for a node that
+    /// Whether `driver_info.force_persistent_boot_device` is `Always`. Also true for a node that
     /// separates tenants: a restart by its firmware must not boot the disk on a service network.
     #[must_use]
     pub fn boots_agent_persistently(&self) -> bool {
@@ -192,7 +195,8 @@ impl NodeSpec {
     }
 }
 
-/// One change to the caller's part. Changes of different fields and keys never undo one another.
+/// One change to a node's name or spec. Changes of different fields and keys never undo one
+/// another.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "field", content = "to", rename_all = "snake_case")]
@@ -221,9 +225,9 @@ pub enum FieldChange {
     DeployInterface(Option<DeployInterface>),
     /// Boot interface; `None` leaves it to the hardware type.
     BootInterface(Option<BootInterface>),
-    /// Whether it is cleaned.
+    /// Whether automated cleaning is enabled.
     AutomatedClean(Option<bool>),
-    /// Whether that erases the content of all disks.
+    /// Whether automated cleaning erases the content of all disks.
     EraseDevices(bool),
     /// Description.
     Description(String),
@@ -239,25 +243,25 @@ pub enum FieldChange {
     Shard(String),
     /// Parent node, or none.
     ParentNode(Option<NodeId>),
-    /// What it boots next, or none.
+    /// The next boot device, or none.
     BootDevice(Option<BootOnce>),
     /// The chassis, or none.
     Chassis(Option<ChassisId>),
     /// All traits.
     Traits(BTreeSet<Trait>),
-    /// One trait; whether it has it.
+    /// Adds (`true`) or removes (`false`) one trait.
     Trait(Trait, bool),
-    /// The arrays that its disks are to form.
+    /// The requested RAID configuration.
     TargetRaidConfig(Option<RaidConfig>),
     /// All of `network_data`.
     NetworkData(JsonMap),
-    /// Whether it is protected.
+    /// Whether the node is protected.
     Protected(bool),
-    /// Why it is; nothing to one that is not.
+    /// The reason for protection. Ignored unless the node is protected.
     ProtectedReason(String),
-    /// Whether it is retired.
+    /// Whether the node is retired.
     Retired(bool),
-    /// Why it is; nothing to one that is not.
+    /// The reason for retirement. Ignored unless the node is retired.
     RetiredReason(String),
     /// One chosen interface; `None` restores the default.
     Interface(String, Option<String>),
@@ -322,7 +326,7 @@ impl FieldChange {
     }
 }
 
-/// A mark keeps the reason that it has.
+/// Sets or clears a flag. A flag that is already set keeps its reason.
 fn mark(mark: &mut Option<String>, is_set: bool) {
     *mark = is_set.then(|| mark.take().unwrap_or_default());
 }
@@ -335,7 +339,7 @@ fn explain(mark: &mut Option<String>, reason: &str) {
 
 /// Sets one key of an object, or removes it.
 pub(crate) fn set_key(map: &mut JsonMap, key: &str, to: Option<&Value>) {
-    // The log stores null like a removal, and every member must apply what the log has.
+    // The log stores null and a removal identically, and every member must apply what is stored.
     match to.filter(|value| !value.is_null()) {
         Some(value) => {
             map.insert(key.to_owned(), value.clone());

@@ -1,5 +1,5 @@
-//! An agent that is booted before the step that needs it: kept from the last plan (fast track), or started while the image
-//! is prepared (early boot).
+//! An agent that is booted before the step that needs it: kept from the last plan (fast track), or
+//! started while the image is prepared (early boot).
 
 use serde::{Deserialize, Serialize};
 
@@ -27,7 +27,7 @@ impl IdleAgent {
 pub enum EarlyBoot {
     /// The plan started from `available`, so the machine runs no instance.
     Allowed,
-    /// The BMC may have been given orders.
+    /// Commands may have been sent to the BMC.
     Started,
     /// The machine is booting the agent.
     PoweredOn,
@@ -37,7 +37,7 @@ impl NodeSpec {
     /// The node's own fast track setting, which overrides the conductor's.
     ///
     /// # Errors
-    /// [`Invalid`] if `driver_info.fast_track` is not a truth value.
+    /// [`Invalid`] if `driver_info.fast_track` is not a boolean.
     pub fn fast_track(&self) -> Result<Option<bool>, Invalid> {
         let parse = |text: String| {
             boot::parse_bool(&text).ok_or_else(|| {
@@ -64,7 +64,8 @@ impl NodeSpec {
 }
 
 impl Plan {
-    /// Whether the agent can serve another plan after this one. Changes of firmware and of RAID controllers need a new boot.
+    /// Whether the agent can serve another plan after this one. Changes of firmware and of RAID
+    /// controllers need a new boot.
     #[must_use]
     pub fn can_keep_agent(&self) -> bool {
         let needs_boot = |step: &Step| {

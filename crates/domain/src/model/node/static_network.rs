@@ -1,5 +1,5 @@
-//! A network without DHCP: what a machine's own links are to have while it runs the deploy ramdisk. Ironic's `network_data`, in
-//! the form of OpenStack's `network_data.json`.
+//! Network configuration for the deploy ramdisk where there is no DHCP: Ironic's `network_data`, in
+//! the format of OpenStack's `network_data.json`.
 
 mod links;
 
@@ -13,10 +13,10 @@ use self::links::{GivenLink, Links};
 use super::JsonMap;
 use crate::model::Invalid;
 
-/// Links, addresses, routes and name servers, as the ramdisk takes them.
+/// Links, addresses, routes and name servers, in the ramdisk's format.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct StaticNetwork {
-    /// In the order in which they must be applied.
+    /// Configuration lines, in the order in which they must be applied.
     lines: Vec<String>,
 }
 
@@ -61,7 +61,7 @@ struct GivenService {
 }
 
 impl GivenNetwork {
-    /// The ramdisk's word for a network whose address is assigned automatically.
+    /// The ramdisk's keyword for a network whose address is assigned automatically.
     fn automatic(&self) -> Option<&'static str> {
         match self.kind.as_str() {
             "ipv4_dhcp" => Some("dhcp4"),
@@ -73,13 +73,13 @@ impl GivenNetwork {
 }
 
 impl StaticNetwork {
-    /// Room that the deploy ISO has for its lines.
+    /// The space that the deploy ISO reserves for the configuration.
     pub const BYTES_MAX: usize = 4096;
 
-    /// Reads the document; none when it is empty.
+    /// Parses the document; `None` if it is empty or only requests the ramdisk's default behaviour.
     ///
     /// # Errors
-    /// [`Invalid`] for `network_data`, with what the ramdisk cannot do or what is wrong.
+    /// [`Invalid`] for `network_data`, if it is malformed or the ramdisk does not support it.
     pub fn read(document: &JsonMap) -> Result<Option<Self>, Invalid> {
         if document.is_empty() {
             return Ok(None);
@@ -88,7 +88,7 @@ impl StaticNetwork {
         let wrong = |reason: String| Invalid::new("network_data", &text.to_string(), reason);
         let given: Given = serde_json::from_value(text.clone())
             .map_err(|error| wrong(format!("is not a valid network_data.json: {error}")))?;
-        // The ramdisk does this much by itself, however it is booted.
+        // The ramdisk does this by default, however it is booted.
         let is_default =
             |network: &GivenNetwork| network.automatic().is_some() && network.routes.is_empty();
         if !given.networks.is_empty()
@@ -155,7 +155,7 @@ impl StaticNetwork {
     }
 }
 
-/// `192.0.2.5/24`, or an address with a netmask, which may also be the length of a prefix.
+/// Parses `192.0.2.5/24`, or an address with a separate netmask or prefix length.
 fn subnet(address: &str, netmask: Option<&str>) -> Result<(IpAddr, u8), String> {
     let wrong =
         || format!("has address `{address}` with netmask {netmask:?}, which is not a valid subnet");
@@ -172,7 +172,7 @@ fn subnet(address: &str, netmask: Option<&str>) -> Result<(IpAddr, u8), String> 
     prefix.filter(|prefix| *prefix <= longest).map(|prefix| (address, prefix)).ok_or_else(wrong)
 }
 
-/// The length of the prefix that a mask stands for.
+/// The prefix length of a netmask.
 fn prefix_of(mask: IpAddr) -> Option<u8> {
     let (ones, total) = match mask {
         IpAddr::V4(mask) => (u128::from(mask.to_bits()) << 96, 32),
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn openstacks_form_becomes_lines_for_a_shell() {
+    fn read_converts_openstack_format_to_lines() {
         let network = json!({
             "id": "n", "type": "ipv4", "link": "port1", "network_id": "x",
             "ip_address": "192.0.2.5", "netmask": "255.255.255.0",
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_iso_has_no_room_for_is_refused_and_not_cut_off() {
+    fn read_rejects_config_too_large_for_iso() {
         let route = json!({"network": "10.0.0.0/8", "gateway": "192.0.2.1"});
         let network = json!({
             "type": "ipv4", "link": "port1", "ip_address": "192.0.2.5/24",
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_ramdisk_cannot_have_is_refused_with_the_reason() {
+    fn read_rejects_unsupported_config_with_reason() {
         let cases = [
             (json!({"type": "token_ring", "link": "port1", "ip_address": ""}), "token_ring"),
             (json!({"type": "ipv4", "link": "bond0", "ip_address": "10.0.0.1/8"}), "no bond_links"),
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn dhcp_needs_no_static_network() {
+    fn read_returns_none_for_plain_dhcp() {
         let card = json!({"id": "a", "type": "phy", "ethernet_mac_address": "52:54:00:00:00:01", "mtu": 1500});
         assert_eq!(
             read(&json!({"links": [card], "networks": [{"type": "ipv4_dhcp", "link": "a"}]})),
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vlan_on_a_bond_is_set_up_in_order() {
+    fn read_sets_up_bond_before_its_vlan() {
         let mut document = json!({
             "links": [
                 {"id": "v", "type": "vlan", "vlan_link": "b", "vlan_id": 101, "vlan_mac_address": "52:54:00:00:00:09"},

@@ -1,4 +1,4 @@
-//! Steps: names for work, with Ironic's priorities. How a step is done is the conductor's business.
+//! Steps: named units of work with Ironic's priorities. The conductor implements them.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,7 +11,7 @@ use crate::model::Invalid;
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Step {
-    /// Look at the power state with the credentials given.
+    /// Read the power state with the configured credentials.
     VerifyPower,
     /// Have the image cache prepare the image.
     PrepareImage,
@@ -19,19 +19,19 @@ pub enum Step {
     Deploy,
     /// Boot the agent for cleaning.
     PrepareCleaning,
-    /// Have the agent put the image on the disk.
+    /// Have the agent write the image to disk.
     WriteImage,
     /// Run the operator's playbook against the machine.
     RunPlaybook,
-    /// Look up which container is meant.
+    /// Resolve the container's tag to a digest.
     PinContainer,
     /// Have the agent run the container, which installs itself on the disk.
     ExecuteBootcInstall,
-    /// Read the template of the kickstart, and try it.
+    /// Load and validate the kickstart template.
     PrepareKickstart,
-    /// Boot the installer, and hear what becomes of it.
+    /// Boot the installer and wait for its result.
     RunInstaller,
-    /// Wait until the installer has switched the machine off.
+    /// Wait until the installer has powered the machine off.
     TearDownInstaller,
     /// Have the agent add the config drive.
     WriteConfigdrive,
@@ -41,49 +41,49 @@ pub enum Step {
     TearDownAgent,
     /// Power on into the deployed system.
     BootInstance,
-    /// Wait for at most so many seconds until the deployed system reports in.
+    /// Wait up to this many seconds for the deployed system to report in.
     WaitForBoot(u32),
-    /// Boot the machine from the ISO that it is to run from.
+    /// Boot the ISO or kernel that the machine runs from.
     BootRamdisk,
-    /// Power off what the last user ran.
+    /// Power off the previous user's workload.
     TearDown,
     /// Have the agent erase partition tables and signatures.
     EraseDevicesMetadata,
     /// Have the agent overwrite the disks.
     EraseDevices,
-    /// Have the agent dissolve the arrays that the disks form (Ironic's `raid.delete_configuration`).
+    /// Have the agent delete the software RAID arrays (Ironic's `raid.delete_configuration`).
     DeleteRaid,
-    /// Have the agent make arrays of the disks (Ironic's `raid.create_configuration`).
+    /// Have the agent create software RAID arrays (Ironic's `raid.create_configuration`).
     CreateRaid,
     /// Have the agent flush the disks, then power off, after cleaning.
     TearDownCleaning,
-    /// Boot the agent, which says what the machine is made of.
+    /// Boot the agent, which reports the hardware inventory.
     PrepareInspection,
     /// Power off after an inspection.
     TearDownInspection,
-    /// Have a plug-in of the agent do what an operator asked for.
+    /// Have a plug-in of the agent run a step that an operator requested.
     Plugin(Box<RequestedStep>),
-    /// Boot the agent for a person to log in to.
+    /// Boot the agent for a rescue.
     PrepareRescue,
-    /// Have the agent let a person log in with the password asked for.
+    /// Have the agent enable login with the requested password.
     Rescue,
-    /// Power off the rescue ramdisk, or whatever else runs.
+    /// Power off the rescue ramdisk, or anything else that is running.
     TearDownRescue,
-    /// Boot the agent for a service.
+    /// Boot the agent for servicing.
     PrepareService,
-    /// Have the agent flush the disks, then power off, after a service.
+    /// Have the agent flush the disks, then power off, after servicing.
     TearDownService,
-    /// Switch the machine on, as an operator asked for.
+    /// Power on at an operator's request.
     PowerOn(Box<RequestedStep>),
-    /// Switch the machine off, as an operator asked for, or to [move its ports](Self::switch_to).
+    /// Power off at an operator's request, or to [move the node's ports](Self::switch_to).
     PowerOff(Box<RequestedStep>),
-    /// Switch the machine off and on, as an operator asked for.
+    /// Power off and on at an operator's request.
     Reboot(Box<RequestedStep>),
-    /// Wait for a person to say `unhold`.
+    /// Wait for an operator to request `unhold`.
     Hold(Box<RequestedStep>),
-    /// Let time pass, or wait for the agent.
+    /// Wait for a fixed time, or for the agent.
     Wait(Box<RequestedStep>),
-    /// Have the BMC change the machine's firmware or its settings, as an operator asked for.
+    /// Have the BMC change the machine's firmware or its settings, at an operator's request.
     Firmware(Box<RequestedStep>),
     /// Have the BMC delete the volumes of the RAID controllers.
     DeleteVolumes,
@@ -94,7 +94,7 @@ pub enum Step {
 }
 
 impl Step {
-    /// Whether it does anything to the machine. The others look, wait, or work elsewhere.
+    /// Whether the step acts on the machine. Other steps only read, wait, or work elsewhere.
     #[must_use]
     pub const fn touches_machine(&self) -> bool {
         !matches!(
@@ -109,7 +109,7 @@ impl Step {
         )
     }
 
-    /// Whether an operator may put it elsewhere among what is done while the agent runs.
+    /// Whether an operator may change its priority within the range in which the agent runs.
     pub(super) const fn is_movable(&self) -> bool {
         matches!(
             self,
@@ -121,7 +121,7 @@ impl Step {
         )
     }
 
-    /// What an operator asked of a plug-in, when that is what it is.
+    /// The operator's request, if this is a plug-in step.
     #[must_use]
     pub fn requested(&self) -> Option<&RequestedStep> {
         if let Self::Plugin(step) = self { Some(step) } else { None }
@@ -140,7 +140,7 @@ impl Step {
         )
     }
 
-    /// Whether it ends what runs on the machine, and with that its agent.
+    /// Whether the step stops the software on the machine, including the agent.
     pub(crate) const fn tears_down(&self) -> bool {
         matches!(
             self,
@@ -154,7 +154,7 @@ impl Step {
         )
     }
 
-    /// Whether an agent has to run for it.
+    /// Whether the step needs a running agent.
     pub(super) fn needs_agent(&self) -> bool {
         let waits = matches!(self, Self::Wait(step) if step.wait_seconds().is_none());
         waits
@@ -165,7 +165,8 @@ impl Step {
                     | Self::EraseDevices
                     | Self::DeleteRaid
                     | Self::CreateRaid
-                    // Controllers take requests only while the machine runs, and it must not run its old system.
+                    // Controllers accept requests only while the machine is on, and it must not run
+                    // its old system.
                     | Self::DeleteVolumes
                     | Self::CreateVolumes
                     | Self::Plugin(_)
@@ -178,10 +179,10 @@ impl Step {
             || self.asked().is_some_and(RequestedStep::is_extended)
     }
 
-    /// The step of cleaning with this name, alone or behind its interface.
+    /// The clean step with this name, with or without its interface prefix.
     ///
     /// # Errors
-    /// [`Invalid`] when an operator cannot ask for it.
+    /// [`Invalid`] if it is not a clean step that an operator can request.
     pub fn clean_step(name: &str) -> Result<Self, Invalid> {
         let known =
             [Self::EraseDevices, Self::EraseDevicesMetadata, Self::CreateRaid, Self::DeleteRaid];
@@ -200,7 +201,7 @@ impl Step {
     }
 }
 
-/// The steps of a deploy interface, of which a deployment leaves out what it does not need.
+/// The built-in steps of a deploy interface. A deployment omits those that it does not need.
 pub(super) const fn own_steps(interface: DeployInterface) -> &'static [Step] {
     match interface {
         DeployInterface::Direct => &[
@@ -245,7 +246,7 @@ pub(super) const fn own_steps(interface: DeployInterface) -> &'static [Step] {
             Step::BootInstance,
         ],
         DeployInterface::Ramdisk => &[Step::BootRamdisk],
-        // It is seen that the machine can be reached; nothing is done to it.
+        // Only verify that the machine is reachable.
         DeployInterface::Noop | DeployInterface::Fake | DeployInterface::Autodetect => {
             &[Step::VerifyPower]
         }

@@ -1,4 +1,4 @@
-//! Traits: words for what a machine has, by which allocations and templates find it.
+//! Traits: labels for a machine's features, which allocations and templates match on.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,13 +7,14 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::model::Invalid;
 
-/// Most traits of a node, as in Ironic.
+/// Maximum number of traits of a node, as in Ironic.
 pub const TRAITS_MAX: usize = 50;
 
-/// Longest trait.
+/// Maximum length of a trait.
 const CHARACTERS_MAX: usize = 255;
 
-/// A trait: one of os-traits, such as `HW_CPU_X86_VMX`, or the site's own, which begin with `CUSTOM_`.
+/// A trait: a standard one from os-traits, such as `HW_CPU_X86_VMX`, or a site-specific one that
+/// begins with `CUSTOM_`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(transparent)]
@@ -36,7 +37,7 @@ impl Trait {
         ))
     }
 
-    /// The word.
+    /// The trait's name.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
@@ -79,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn traits_are_as_in_ironic() {
+    fn parse_follows_ironic_rules() {
         for good in ["CUSTOM_GPU", "HW_CPU_X86_VMX", "CUSTOM_A1"] {
             assert_eq!(good.parse::<Trait>().unwrap().as_str(), good);
         }

@@ -1,4 +1,4 @@
-//! The `links` of `network_data`: cards, bonds and VLANs.
+//! The `links` of `network_data`: network cards, bonds and VLANs.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +7,10 @@ use serde_json::Value;
 
 use crate::model::port::MacAddress;
 
-/// Types of links that are cards of the machine.
+/// Link types that denote a network card.
 const CARDS: [&str; 5] = ["phy", "physical", "ethernet", "vif", "tap"];
 
-/// The kernel's names, in the order of their numbers.
+/// The kernel's bonding modes, indexed by mode number.
 const BOND_MODES: [&str; 7] = [
     "balance-rr",
     "active-backup",
@@ -64,7 +64,7 @@ impl GivenLink {
             .transpose()
     }
 
-    /// One of `names`, given by name or number; that at `default` if it is absent.
+    /// Parses one of `names`, given by name or index. An absent value selects index `default`.
     fn choice(
         &self,
         key: &str,
@@ -107,7 +107,8 @@ impl<'a> Links<'a> {
         self.lines
     }
 
-    /// Sets up a link after those that it rests on. Returns its name in the ramdisk, which for a card is its MAC address.
+    /// Sets up a link after the links it depends on. Returns its name in the ramdisk, which for a
+    /// card is its MAC address.
     pub(super) fn set_up(&mut self, id: &str) -> Result<String, String> {
         let link = self
             .given
