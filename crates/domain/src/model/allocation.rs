@@ -1,4 +1,4 @@
-//! Allocations: a machine for somebody who says what it has to have, and not which it is. Ironic's resource.
+//! Allocations, as in Ironic: requests for any node that meets given requirements.
 
 use std::collections::BTreeSet;
 
@@ -8,29 +8,30 @@ use crate::model::ids::{AllocationId, NodeId, NodeName};
 use crate::model::node::{JsonMap, Trait};
 use crate::model::{Invalid, Timestamp};
 
-/// Most candidates in one request.
+/// The maximum number of candidate nodes in one request.
 pub const CANDIDATE_NODES_MAX: usize = 1000;
 
-/// What is asked for.
+/// The requirements of an allocation.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct AllocationSpec {
-    /// Unique among allocations. A node of that name comes first.
+    /// Unique among allocations. A node with the same name is preferred.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<NodeName>,
-    /// The node's must be the same.
+    /// The resource class that the node must have.
     pub resource_class: String,
-    /// The node must have them all.
+    /// The traits that the node must have.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub traits: BTreeSet<Trait>,
-    /// One of these, in this order; any when there are none.
+    /// The nodes to choose from, in order of preference. Empty means any node.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub candidate_nodes: Vec<NodeId>,
-    /// The project that it is for. A node that has an owner must have this one.
+    /// The project that the allocation is for. It must match the node's lessee or, without one, the
+    /// node's owner, if set.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub owner: String,
-    /// Free for the caller.
+    /// Arbitrary client metadata.
     #[serde(skip_serializing_if = "JsonMap::is_empty")]
     pub extra: JsonMap,
 }
@@ -38,28 +39,28 @@ pub struct AllocationSpec {
 /// An allocation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Allocation {
-    /// Its identity.
+    /// The allocation's id.
     pub id: AllocationId,
-    /// Count of its events.
+    /// The number of events of this allocation.
     pub version: u64,
-    /// What was asked for.
+    /// The requirements.
     pub spec: AllocationSpec,
-    /// What came of it.
+    /// The result.
     pub outcome: AllocationOutcome,
-    /// When it was asked for.
+    /// The time of the request.
     pub created_at: Timestamp,
-    /// When it last changed.
+    /// The time of the last change.
     pub updated_at: Timestamp,
 }
 
-/// What came of an allocation: known at once, for it is decided with the request.
+/// The result of an allocation. It is decided together with the request, so it is never pending.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "state", content = "data", rename_all = "snake_case")]
 pub enum AllocationOutcome {
-    /// It has this node.
+    /// This node is allocated.
     Active(NodeId),
-    /// There was none.
+    /// No node matched, for this reason.
     Error(String),
 }
 
@@ -73,7 +74,7 @@ impl AllocationOutcome {
         }
     }
 
-    /// The node that it has, if it has one.
+    /// The allocated node, if any.
     #[must_use]
     pub const fn node(&self) -> Option<NodeId> {
         match self {
@@ -84,7 +85,8 @@ impl AllocationOutcome {
 }
 
 impl AllocationSpec {
-    /// Checks what needs no state. `is_backfill` when the node is named.
+    /// Validates the fields that do not depend on the state. `is_backfill` is set when the request
+    /// names the node.
     ///
     /// # Errors
     /// [`Invalid`] with the field's path from `spec`.

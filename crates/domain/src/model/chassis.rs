@@ -1,4 +1,4 @@
-//! Chassis: what several machines are in.
+//! Chassis: enclosures that hold several machines.
 
 use std::convert::Infallible;
 use std::iter::empty;
@@ -9,21 +9,21 @@ use crate::model::ids::ChassisId;
 use crate::model::node::JsonMap;
 use crate::model::resource::{Resource, Spec};
 
-/// What the caller says of a chassis.
+/// The client-defined fields of a chassis.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ChassisSpec {
-    /// In the caller's words.
+    /// A free-form description.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub description: String,
-    /// Free for the caller.
+    /// Arbitrary client metadata.
     #[serde(default, skip_serializing_if = "JsonMap::is_empty")]
     pub extra: JsonMap,
 }
 
 impl Spec for ChassisSpec {
     type Id = ChassisId;
-    /// It has no name.
+    /// A chassis has no unique key besides its id.
     type Key = Infallible;
     const KIND: &'static str = "chassis";
 

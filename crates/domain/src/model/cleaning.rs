@@ -8,11 +8,13 @@ use crate::model::node::{Plan, PlanKind, PlannedStep, Step, StepStatus};
 /// The agent's step that clears the TPM.
 pub const CLEAR_TPM: &str = "clear_tpm";
 
-/// The priorities of the two erase steps, as Ironic's `[deploy]` options have them. Higher runs first, and 0 disables a step.
+/// The priorities of the two erase steps, as Ironic's `[deploy]` options have them. Higher runs
+/// first, and 0 disables a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct CleaningPolicy {
-    /// Above 0, all disks of all nodes are overwritten. Otherwise only those of nodes with `erase_devices` are.
+    /// Above 0, all disks of all nodes are overwritten. Otherwise only those of nodes with
+    /// `erase_devices` are.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub erase_devices_priority: Option<u32>,
     /// Unset, the step runs with its default priority.
@@ -50,13 +52,14 @@ impl CleaningPolicy {
 }
 
 impl Plan {
-    /// Erases what the last user left: the disks' metadata and, where the node is to `erase_devices`, their content.
+    /// A plan that erases the last user's data: the disks' metadata and, with `erase_devices`,
+    /// their content.
     #[must_use]
     pub fn clean(id: PlanId, erase_devices: bool) -> Self {
         Self::clean_by(id, CleaningPolicy::default(), erase_devices)
     }
 
-    /// The same with the site's priorities.
+    /// Like [`Self::clean`], with the site's priorities.
     pub(crate) fn clean_by(id: PlanId, policy: CleaningPolicy, erase_devices: bool) -> Self {
         let mut steps = vec![PlannedStep::new(Step::PrepareCleaning)];
         steps.extend(policy.steps(erase_devices));

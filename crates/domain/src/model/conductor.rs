@@ -1,4 +1,4 @@
-//! Conductors as the cluster knows them.
+//! The cluster's records of conductors.
 
 use std::collections::BTreeSet;
 
@@ -7,46 +7,47 @@ use serde::{Deserialize, Serialize};
 use crate::model::Timestamp;
 use crate::model::ids::{ConductorId, Incarnation};
 
-/// What a conductor says of itself when it starts.
+/// The data that a conductor registers when it starts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Registration {
-    /// Which life of it.
+    /// Identifies this run of the conductor process.
     pub incarnation: Incarnation,
-    /// It drives nodes of this group only; empty for the default group.
+    /// The conductor manages only nodes of this group. Empty means the default group.
     pub conductor_group: String,
-    /// The hardware types it has.
+    /// The hardware types that it supports.
     pub hardware_types: BTreeSet<String>,
     /// gRPC address at which agents open their session.
     pub address: String,
 }
 
-/// A conductor that has registered once.
+/// A conductor that has registered at least once.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Conductor {
-    /// Its name.
+    /// The conductor's name.
     pub id: ConductorId,
-    /// Count of its events.
+    /// The number of events of this conductor.
     pub version: u64,
-    /// What it said last.
+    /// The latest registration.
     pub registration: Registration,
-    /// Whether it holds a lease: only then is it on the ring.
+    /// Whether it holds a lease. Only online conductors are on the hash ring.
     pub online: bool,
-    /// Since when that is so.
+    /// The time at which it went online or offline.
     pub since: Timestamp,
-    /// Whether it hands its nodes over and gets no others, until an operator ends that: restarts do not.
+    /// Whether it hands over its nodes and receives no new ones. This persists across restarts
+    /// until an operator ends it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub draining: bool,
 }
 
 impl Conductor {
-    /// Whether it may be given nodes.
+    /// Whether nodes may be assigned to it.
     #[must_use]
     pub const fn takes_nodes(&self) -> bool {
         self.online && !self.draining
     }
 
-    /// Whether it has the hardware type in that conductor group.
+    /// Whether it belongs to this conductor group and supports this hardware type.
     #[must_use]
     pub fn drives(&self, group: &str, hardware_type: &str) -> bool {
         self.registration.conductor_group == group
@@ -60,8 +61,8 @@ impl Conductor {
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum PublishTarget {
-    /// Those of `[nats]` in its own file.
+    /// The servers in `[nats]` of the conductor's configuration file.
     File,
-    /// Those of the site.
+    /// The site's servers.
     Site,
 }

@@ -22,7 +22,8 @@ impl fmt::Display for Disk {
 }
 
 impl Disk {
-    /// Whether both are one disk, by WWN or else by serial number. `None` if they cannot tell.
+    /// Whether both are the same disk, by WWN or else by serial number. `None` if neither is
+    /// comparable.
     #[must_use]
     pub fn is_same(&self, other: &Self) -> Option<bool> {
         let mut ids = [(&self.wwn, &other.wwn), (&self.serial, &other.serial)].into_iter();
@@ -30,8 +31,8 @@ impl Disk {
         Some(own.eq_ignore_ascii_case(other))
     }
 
-    /// This disk in a later inventory. One without a WWN and a serial number goes by its size and
-    /// model, and among equals by its position.
+    /// Finds this disk in a later inventory. A disk without a WWN or serial number is matched by
+    /// size and model. Ties are broken by path, or else by name.
     #[must_use]
     pub fn find_in<'a>(&self, disks: &'a [Self]) -> Option<&'a Self> {
         let is_alike = |it: &Self| {
@@ -48,7 +49,7 @@ impl Disk {
         found.into_iter().find(is_in_place)
     }
 
-    /// The hint by its WWN, or else by its serial number.
+    /// A hint that selects the disk by WWN, or else by serial number.
     #[must_use]
     pub fn id_hint(&self) -> Option<(String, String)> {
         let has_extension = self.wwn.starts_with("0x") && self.wwn.len() > 18;
@@ -96,7 +97,7 @@ impl Node {
     }
 }
 
-/// Without hints, smaller disks are passed over where there are several. Ironic's figure.
+/// Without hints, smaller disks are skipped if there are several disks. The value is Ironic's.
 const ROOT_BYTES_MIN: u64 = 4 << 30;
 
 /// The disks that qualify equally as the root disk, of those that the hints, if any, select.

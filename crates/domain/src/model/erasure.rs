@@ -23,7 +23,7 @@ pub enum Level {
 }
 
 impl Level {
-    /// Its name.
+    /// The serialized name.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -52,7 +52,7 @@ impl FromStr for Level {
 pub enum Outcome {
     /// The technique was applied.
     Erased,
-    /// The medium was left alone, and keeps its data.
+    /// The medium was skipped and keeps its data.
     Skipped,
     /// The medium should have been erased, and may keep its data.
     #[default]
@@ -62,7 +62,7 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// Its name.
+    /// The serialized name.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -80,21 +80,21 @@ impl Outcome {
 #[serde(default)]
 #[non_exhaustive]
 pub struct Medium {
-    /// Its name on the machine.
+    /// The device name on the machine.
     pub device: String,
-    /// Its manufacturer.
+    /// The manufacturer.
     pub manufacturer: String,
-    /// Its model.
+    /// The model.
     pub model: String,
-    /// Its serial number.
+    /// The serial number.
     pub serial: String,
-    /// Its world wide name.
+    /// The World Wide Name.
     pub wwn: String,
-    /// The version of its firmware.
+    /// The firmware version.
     pub firmware_version: String,
     /// `magnetic`, `flash` or `software array`.
     pub media_type: String,
-    /// Its capacity.
+    /// The capacity.
     pub size_bytes: u64,
     /// The result.
     pub outcome: Outcome,
@@ -159,7 +159,7 @@ pub struct Erasure {
     pub media: Vec<Medium>,
 }
 
-/// An erasure with its circumstances, so that the event needs no other.
+/// An erasure with its context, so that the event is self-contained.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
@@ -180,13 +180,13 @@ pub struct EraseReport {
     pub conductor: String,
     /// The start of the step.
     pub started_at: Timestamp,
-    /// The revision of the node's report before this one.
+    /// The revision of the node's previous report.
     pub previous: Option<Revision>,
     /// The result.
     pub erasure: Erasure,
 }
 
-/// A report, and the place of its event in the hash chain.
+/// A report and the position of its event in the hash chain.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ChainedReport {
@@ -194,9 +194,9 @@ pub struct ChainedReport {
     pub report: Arc<EraseReport>,
     /// The time of the event.
     pub at: Timestamp,
-    /// Its revision.
+    /// The revision of the event.
     pub revision: Revision,
-    /// Its hash.
+    /// The hash of the event.
     pub hash: EventHash,
     /// Whether the disks may have been written since, or the machine replaced.
     pub is_outdated: bool,

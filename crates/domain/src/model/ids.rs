@@ -1,4 +1,5 @@
-//! Identities. One type for each kind, so that no two can be swapped; drawn outside the core.
+//! Identifiers. Each kind has its own type, so that they cannot be mixed up. They are generated
+//! outside the core.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -18,13 +19,13 @@ macro_rules! uuid_id {
         pub struct $name(Uuid);
 
         impl $name {
-            /// Wraps a UUID that was drawn outside the core.
+            /// Wraps a UUID that was generated outside the core.
             #[must_use]
             pub const fn new(uuid: Uuid) -> Self {
                 Self(uuid)
             }
 
-            /// The UUID itself.
+            /// The underlying UUID.
             #[must_use]
             pub const fn as_uuid(self) -> Uuid {
                 self.0
@@ -32,7 +33,7 @@ macro_rules! uuid_id {
         }
 
         impl Ord for $name {
-            /// The order of the bytes, without a call to compare them.
+            /// Byte order, computed without a call to `memcmp`.
             #[inline]
             fn cmp(&self, other: &Self) -> Ordering {
                 self.0.as_u128().cmp(&other.0.as_u128())
@@ -88,7 +89,7 @@ uuid_id!(
     "cluster_id"
 );
 uuid_id!(
-    /// A restoration of a cluster from a backup; tells apart what became of the same history.
+    /// A restore of a cluster from a backup. It distinguishes histories that diverged.
     RestorationId,
     "restoration"
 );
@@ -143,20 +144,21 @@ uuid_id!(
     "rollout"
 );
 uuid_id!(
-    /// A command. The same id has one outcome, however often it is sent.
+    /// A command. It is an idempotency key: retries with the same id get the same outcome.
     CommandId,
     "command_id"
 );
 uuid_id!(
-    /// One life of a process; tells a restarted conductor from its predecessor.
+    /// One run of a process. It distinguishes a restarted conductor from its predecessor.
     Incarnation,
     "incarnation"
 );
 
-/// A plan or a deployment is named after the command that caused it; in a rollout, after that and the node.
+/// The id of a plan or deployment: that of the command that created it. In a rollout, it is derived
+/// from the rollout's id and the node's.
 pub type PlanId = CommandId;
 
-/// A conductor's configured name, as Ironic uses the host name.
+/// A conductor's configured name. Ironic uses the host name for this.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(transparent)]
@@ -166,13 +168,13 @@ impl ConductorId {
     /// Accepts 1 to 255 characters of `A-Z a-z 0-9 . _ -`.
     ///
     /// # Errors
-    /// [`Invalid`] when the name is empty, longer, or holds another character.
+    /// [`Invalid`] if the name is empty, too long, or contains another character.
     pub fn try_new(name: &str) -> Result<Self, Invalid> {
         check_name("conductor_id", name, "._-")?;
         Ok(Self(name.to_owned()))
     }
 
-    /// The name itself.
+    /// The name as a string.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
@@ -185,7 +187,7 @@ impl fmt::Display for ConductorId {
     }
 }
 
-/// A node's name: what needs no escape in a URL, and never something that reads as a UUID.
+/// A node's name. It needs no escaping in a URL and never parses as a UUID.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(transparent)]
@@ -195,7 +197,7 @@ impl NodeName {
     /// Accepts 1 to 255 characters of `A-Z a-z 0-9 . _ - ~` that are not a UUID.
     ///
     /// # Errors
-    /// [`Invalid`] naming what is wrong with it.
+    /// [`Invalid`] with the rule that the name violates.
     pub fn try_new(name: &str) -> Result<Self, Invalid> {
         check_name("name", name, "._-~")?;
         if Uuid::parse_str(name).is_ok() {
@@ -204,7 +206,7 @@ impl NodeName {
         Ok(Self(name.to_owned()))
     }
 
-    /// The name itself.
+    /// The name as a string.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
@@ -225,10 +227,10 @@ impl fmt::Display for NodeName {
     }
 }
 
-/// Longest name of a node or conductor, as in Ironic.
+/// The maximum length of a node or conductor name, as in Ironic.
 const NAME_CHARACTERS_MAX: usize = 255;
 
-/// `marks` are allowed beside letters and digits.
+/// `marks` are the characters allowed besides letters and digits.
 fn check_name(field: &'static str, name: &str, marks: &str) -> Result<(), Invalid> {
     if name.is_empty() {
         return Err(Invalid::new(field, name, "is empty"));

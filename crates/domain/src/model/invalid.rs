@@ -1,8 +1,8 @@
-//! The one way to say that a value is not acceptable.
+//! The error type for all validation failures.
 
 use serde::{Deserialize, Serialize};
 
-/// Longest value that is repeated back in an error.
+/// The maximum length of a value that is quoted in an error.
 const SHOWN_CHARACTERS_MAX: usize = 120;
 
 /// Rejections are stored, so this text never changes.
@@ -14,9 +14,9 @@ pub(crate) const HAS_ALLOCATION: &str = "has allocation";
 pub struct Invalid {
     /// Path of the field as the caller wrote it, such as `deployment.image.checksum`.
     pub field: String,
-    /// The value, cut to what can be shown.
+    /// The value, truncated for display.
     pub value: String,
-    /// What is wrong and what would be right; reads on from the value.
+    /// The problem and its fix, worded to follow the value in a sentence.
     pub reason: String,
 }
 
@@ -26,7 +26,7 @@ fn quoted(value: &str) -> String {
 }
 
 impl Invalid {
-    /// Names the field, the value and the reason.
+    /// Creates an error for this field, truncating a long value.
     #[must_use]
     pub fn new(field: &str, value: &str, reason: impl Into<String>) -> Self {
         let mut shown: String = value.chars().take(SHOWN_CHARACTERS_MAX).collect();
@@ -42,7 +42,7 @@ impl Invalid {
         self.field == "node" && self.reason.starts_with(HAS_ALLOCATION)
     }
 
-    /// The same, with the field's path placed under `parent`.
+    /// Prefixes the field's path with `parent`.
     #[must_use]
     pub fn under(mut self, parent: &str) -> Self {
         self.field = format!("{parent}.{}", self.field);

@@ -5,15 +5,16 @@ use serde_json::Value;
 use crate::model::Invalid;
 use crate::model::node::JsonMap;
 
-/// Deepest nesting of objects and lists. Protocol buffer libraries decode 100 levels of messages; an object takes three of
-/// them, and the response around it up to seven.
+/// The maximum nesting depth of objects and lists. Protocol buffer libraries decode 100 levels of
+/// messages; an object takes three of them, and the enclosing response up to seven.
 pub const DEPTH_MAX: usize = 30;
 
-/// Largest object after a change. A request may carry 64 KiB, which sealing its secrets makes up to a third longer.
+/// The maximum size of an object after a change. A request may carry 64 KiB, and sealing its
+/// secrets adds up to a third.
 pub const STORED_BYTES_MAX: usize = 96 * 1024;
 
-/// Checks the result of a change. An object that is over a limit already may be changed as long as it does not grow, so
-/// that it can be repaired.
+/// Checks the result of a change. An object that is over a limit already may be changed as long as
+/// it does not grow, so that it can be repaired.
 ///
 /// # Errors
 /// [`Invalid`] naming the field and the limit.
@@ -37,7 +38,7 @@ fn measure_object(object: &JsonMap) -> (usize, usize) {
 }
 
 fn measure_items(items: &mut dyn Iterator<Item = (usize, &Value)>) -> (usize, usize) {
-    /// The encoding of a value around its content, at the least.
+    /// The minimum encoding overhead of a value.
     const VALUE_BYTES: usize = 4;
     items.fold((1, 0), |(deepest, total), (key_bytes, value)| {
         let (depth, bytes) = match value {
@@ -62,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn change_may_reach_a_limit_and_may_repair_what_is_over_it() {
+    fn check_change_enforces_limits_but_allows_shrinking() {
         check_change("extra", &nested(1), &nested(DEPTH_MAX)).unwrap();
         check_change("extra", &nested(1), &nested(DEPTH_MAX + 1)).unwrap_err();
         check_change("extra", &nested(41), &nested(40)).unwrap();

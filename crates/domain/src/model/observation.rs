@@ -1,4 +1,4 @@
-//! What conductors and lookups report of a machine.
+//! Observations of a machine, reported by conductors and agent lookups.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,7 +6,7 @@ use crate::model::erasure::Erasure;
 use crate::model::ids::{CommandId, PlanId};
 use crate::model::node::{Disk, ImageChecksum, SystemIdentity};
 
-/// What a conductor or a lookup has seen of a machine. The names are stored.
+/// An observation of a machine by a conductor or an agent lookup. The names are stored.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "type", content = "data", rename_all = "snake_case")]
 #[non_exhaustive]
@@ -17,7 +17,7 @@ pub enum Observation {
     AgentIdentity(SystemIdentity),
     /// The idle agent does not answer at its timeout, so the machine may run something else.
     IdleAgentLost,
-    /// A machine that a backup has as unused was off, and its disks are empty.
+    /// A machine that a backup records as unused was powered off, and its disks are empty.
     Vacant,
     /// The disk that the agent has chosen for the deployment.
     RootDisk(Disk),
@@ -29,13 +29,13 @@ pub enum Observation {
     Erased(PlanId, Erasure),
     /// The storage and network devices for which the agent has no driver.
     MissingDrivers(Vec<String>),
-    /// The BMC has accepted to disable Secure Boot, and still shows it as enabled.
+    /// The BMC accepted the request to disable Secure Boot, but still reports it as enabled.
     SecureBootDeferred,
     /// A step's finding about its result.
     StepNote {
         /// The step's plan.
         plan: PlanId,
-        /// Its position in the plan.
+        /// The step's index in the plan.
         index: usize,
         /// The finding.
         note: String,

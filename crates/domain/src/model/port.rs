@@ -66,48 +66,48 @@ impl<'de> Deserialize<'de> for MacAddress {
     }
 }
 
-/// What the caller says of a port.
+/// The client-defined fields of a port.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PortSpec {
-    /// The machine it is in.
+    /// The node that the port belongs to.
     pub node: NodeId,
-    /// Unique in the cluster.
+    /// The MAC address, unique in the cluster.
     pub address: MacAddress,
-    /// Whether the agent is booted from it.
+    /// Whether the agent is booted through this port.
     pub pxe_enabled: bool,
-    /// Name of the network it is plugged into; may be empty.
+    /// The name of the physical network that the port is connected to. May be empty.
     pub physical_network: String,
-    /// Free for the caller.
+    /// Arbitrary client metadata.
     pub extra: JsonMap,
-    /// Unique among ports, if it has one.
+    /// An optional name, unique among ports.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<NodeName>,
-    /// In the caller's words.
+    /// A free-form description.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub description: String,
-    /// The port group that it is a part of.
+    /// The port group that the port belongs to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub portgroup: Option<PortgroupId>,
-    /// Where it is plugged in, in Ironic's keys; see [`check_link`].
+    /// The switch port that it is connected to, with Ironic's keys; see [`check_link`].
     #[serde(default, skip_serializing_if = "JsonMap::is_empty")]
     pub local_link_connection: JsonMap,
-    /// Whether it is that of a smart NIC.
+    /// Whether the port belongs to a smart NIC.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_smartnic: bool,
-    /// Who made the card.
+    /// The vendor of the network card.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub vendor: String,
-    /// What kind of port the site takes it for.
+    /// A site-defined category.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub category: String,
-    /// Whether port groups may be made of it as networks need them; unset means yes.
+    /// Whether the port may be used in dynamically created port groups. Unset means yes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub available_for_dynamic_portgroup: Option<bool>,
 }
 
 impl PortSpec {
-    /// A port of which nothing else is known.
+    /// A port with defaults for all other fields.
     #[must_use]
     pub fn new(node: NodeId, address: MacAddress) -> Self {
         Self {
@@ -127,7 +127,7 @@ impl PortSpec {
         }
     }
 
-    /// Whether it tells more of the port than the first version of the software asked for.
+    /// Whether it sets a field that requires feature level 1.
     pub(crate) fn is_detailed(&self) -> bool {
         let plain = Self {
             pxe_enabled: self.pxe_enabled,
@@ -139,19 +139,20 @@ impl PortSpec {
     }
 }
 
-/// What a port, or a port group, is found by.
+/// A unique key of a port or port group.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LinkKey {
-    /// Its address.
+    /// The MAC address.
     Address(MacAddress),
-    /// Its name.
+    /// The name.
     Name(NodeName),
 }
 
 impl FromStr for LinkKey {
     type Err = Invalid;
 
-    /// Six pairs of digits are an address. The shorter forms of one are also valid names.
+    /// Parses six separated pairs of digits as an address. Shorter address forms are also valid
+    /// names, and are parsed as names.
     fn from_str(text: &str) -> Result<Self, Invalid> {
         match text.parse() {
             Ok(address) if text.len() == "52:54:00:12:34:56".len() => Ok(Self::Address(address)),
@@ -170,7 +171,7 @@ impl fmt::Display for LinkKey {
 }
 
 impl LinkKey {
-    /// The field that holds it, and its value.
+    /// The name of the key's field, and its value.
     pub(crate) fn told(&self) -> (&'static str, String) {
         let field = if matches!(self, Self::Address(_)) { "address" } else { "name" };
         (field, self.to_string())
@@ -203,10 +204,10 @@ impl Spec for PortSpec {
 /// A network interface.
 pub type Port = Resource<PortSpec>;
 
-/// Checks what is said of the other end of a port's cable, as Ironic does.
+/// Validates a port's `local_link_connection`, as Ironic does.
 ///
 /// # Errors
-/// [`Invalid`] when a key is not known, its value cannot be one, or it all does not say where the port is plugged in.
+/// [`Invalid`] if a key is unknown, a value is invalid, or the keys do not identify a switch port.
 pub fn check_link(link: &JsonMap) -> Result<(), Invalid> {
     let field = "spec.local_link_connection";
     for (key, value) in link {
@@ -235,45 +236,45 @@ pub fn check_link(link: &JsonMap) -> Result<(), Invalid> {
     Err(Invalid::new(field, &given.join(", "), reason))
 }
 
-/// Whether it is the id of an OpenFlow switch.
+/// Whether the text is the datapath id of an OpenFlow switch.
 fn is_datapath(text: &str) -> bool {
     text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// One change to what the caller says of a port. Changes of different fields and keys never undo one another.
+/// One change to a port's spec. Changes to different fields or keys never overwrite each other.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "field", content = "to", rename_all = "snake_case")]
 pub enum PortChange {
-    /// Its address.
+    /// The MAC address.
     Address(MacAddress),
-    /// Whether the agent is booted from it.
+    /// Whether the agent is booted through this port.
     PxeEnabled(bool),
-    /// The network that it is plugged into.
+    /// The physical network.
     PhysicalNetwork(String),
     /// All of `extra`.
     Extra(JsonMap),
     /// One key of `extra`; `None` removes it.
     ExtraKey(String, Option<Value>),
-    /// Its name, or none.
+    /// The name; `None` removes it.
     Name(Option<NodeName>),
-    /// Description.
+    /// The description.
     Description(String),
-    /// The port group that it is a part of, or none.
+    /// The port group; `None` removes the port from its group.
     Portgroup(Option<PortgroupId>),
     /// All of `local_link_connection`.
     LocalLinkConnection(JsonMap),
-    /// Whether it is that of a smart NIC.
+    /// Whether the port belongs to a smart NIC.
     IsSmartnic(bool),
-    /// Vendor.
+    /// The vendor.
     Vendor(String),
-    /// Category.
+    /// The category.
     Category(String),
-    /// Whether port groups may be made of it.
+    /// Whether the port may be used in dynamically created port groups.
     AvailableForDynamicPortgroup(Option<bool>),
 }
 
 impl PortChange {
-    /// Whether it is of what the first version of the software did not ask for.
+    /// Whether it changes a field that requires feature level 1.
     pub(crate) const fn is_detailed(&self) -> bool {
         match self {
             Self::Address(..)
@@ -292,7 +293,7 @@ impl PortChange {
         }
     }
 
-    /// What makes one port of another.
+    /// The changes that turn `from` into `to`.
     #[must_use]
     pub fn between(from: &PortSpec, to: PortSpec) -> Vec<Self> {
         let all = [
@@ -309,12 +310,12 @@ impl PortChange {
             Self::Category(to.category),
             Self::AvailableForDynamicPortgroup(to.available_for_dynamic_portgroup),
         ];
-        let is_one = |change: &Self| {
+        let has_effect = |change: &Self| {
             let mut changed = from.clone();
             change.apply(&mut changed);
             changed != *from
         };
-        all.into_iter().filter(is_one).collect()
+        all.into_iter().filter(has_effect).collect()
     }
 
     /// Applies the change.
@@ -337,10 +338,12 @@ impl PortChange {
     }
 }
 
-/// The addresses of the USB network interface that Supermicro BMCs present to the host. They are the same on every board.
+/// The addresses of the USB network interface that Supermicro BMCs present to the host. They are
+/// the same on every board.
 const SHARED_ADDRESSES: [&str; 2] = ["b0:3a:f2:b6:05:9f", "be:3a:f2:b6:05:9f"];
 
-/// Whether an address can identify a machine. Agents leave out USB interfaces; this catches those that do not.
+/// Whether an address can identify a machine. Agents leave out USB interfaces; this catches those
+/// that do not.
 #[must_use]
 pub fn identifies(address: &MacAddress) -> bool {
     !SHARED_ADDRESSES.contains(&address.to_string().as_str())
@@ -351,7 +354,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_read_as_switches_and_labels_print_them() {
+    fn parse_accepts_switch_and_label_notations() {
         for text in [
             "5254.00ab.0001",
             "525400AB0001",

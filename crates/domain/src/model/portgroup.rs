@@ -1,4 +1,4 @@
-//! Port groups: network interfaces of one machine that are one link.
+//! Port groups: network interfaces of one machine that are bonded into one link.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,32 +7,32 @@ use crate::model::node::JsonMap;
 use crate::model::port::{LinkKey, MacAddress};
 use crate::model::resource::{Resource, Spec};
 
-/// What the caller says of a port group.
+/// The client-defined fields of a port group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PortgroupSpec {
-    /// The machine that its ports are in.
+    /// The node that the port group belongs to.
     pub node: NodeId,
-    /// Unique among port groups, if it has one.
+    /// An optional MAC address, unique among port groups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<MacAddress>,
-    /// Unique among port groups, if it has one.
+    /// An optional name, unique among port groups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<NodeName>,
-    /// How its ports share the traffic, in the words of Linux's bonding driver, such as `802.3ad`.
+    /// The bonding mode, as Linux's bonding driver names it, such as `802.3ad`.
     pub mode: String,
-    /// Whether its ports also work alone, as the agent's boot needs it.
+    /// Whether the ports also work unbonded, which booting the agent requires.
     pub standalone_ports_supported: bool,
-    /// What else the bond is set up with, such as `xmit_hash_policy`.
+    /// Further bonding options, such as `xmit_hash_policy`.
     #[serde(default, skip_serializing_if = "JsonMap::is_empty")]
     pub properties: JsonMap,
-    /// Name of the network that its ports are plugged into; may be empty.
+    /// The name of the physical network that the ports are connected to. May be empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub physical_network: String,
-    /// What kind of port group the site takes it for.
+    /// A site-defined category.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub category: String,
-    /// Free for the caller.
+    /// Arbitrary client metadata.
     #[serde(default, skip_serializing_if = "JsonMap::is_empty")]
     pub extra: JsonMap,
 }

@@ -1,4 +1,4 @@
-//! What the ledger records of a node's plan besides the status of its steps.
+//! The progress of a node's plan that the ledger records besides the status of its steps.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Checkpoint {
-    /// Its name within the step, such as `restart`.
+    /// The checkpoint's name within the step, such as `restart`.
     pub name: String,
-    /// What the rest of the step needs, such as the paths of BMC tasks.
+    /// Data that the rest of the step needs, such as the paths of BMC tasks.
     pub values: Vec<String>,
 }
 

@@ -1,4 +1,5 @@
-//! Why a command was not accepted. Part of the replicated outcome, so every member words it alike.
+//! The reasons for rejecting a command. A rejection is part of the replicated outcome, so every
+//! member must word it identically.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,51 +7,51 @@ use crate::model::ids::{CommandId, ConductorId};
 use crate::model::node::{ProvisionState, Verb};
 use crate::model::{Invalid, Revision};
 
-/// A command that was understood and refused. Nothing has changed.
+/// The rejection of a well-formed command. The state is unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum Rejection {
-    /// A value that only the state can judge.
+    /// A value is invalid, given the current state.
     #[error("{0}")]
     Invalid(Invalid),
-    /// Nothing of that identity or name.
+    /// No resource has this id or name.
     #[error("no {kind} `{reference}`")]
     NotFound {
         /// `node`, `port`, `conductor`, ...
         kind: String,
-        /// What was asked for.
+        /// The requested id or name.
         reference: String,
     },
-    /// The identity, name or address is taken.
+    /// The id, name or address is already in use.
     #[error("{field} `{value}` is already used by {holder}")]
     AlreadyExists {
         /// The field that must be unique.
         field: String,
-        /// Its value.
+        /// The duplicate value.
         value: String,
-        /// What holds it.
+        /// The resource that uses the value.
         holder: String,
     },
-    /// The verb is not in the table for the node's state.
+    /// The transition table does not allow the verb in the node's state.
     #[error("node {node} is `{state}`, which does not allow `{verb}`; it allows {}", list(allowed))]
     IllegalTransition {
         /// Name or id of the node.
         node: String,
-        /// The state it is in.
+        /// The node's current state.
         state: ProvisionState,
-        /// What was asked.
+        /// The requested verb.
         verb: String,
-        /// What could be asked instead.
+        /// The verbs that the state allows.
         allowed: Vec<Verb>,
     },
-    /// The node, or another resource, moved on since the caller read it.
+    /// The node, or another resource, has changed since the caller read it.
     #[error("`{node}` has version {current}, not {expected}; read it again and repeat")]
     VersionConflict {
         /// Name or id of the node; kind and id of another resource.
         node: String,
-        /// The version the caller had.
+        /// The version that the caller expected.
         expected: u64,
-        /// The version it has.
+        /// The current version.
         current: u64,
     },
     /// Maintenance forbids the verb.
@@ -58,9 +59,9 @@ pub enum Rejection {
     InMaintenance {
         /// Name or id of the node.
         node: String,
-        /// Why it is in maintenance.
+        /// The maintenance reason.
         reason: String,
-        /// What was asked.
+        /// The requested verb.
         verb: String,
     },
     /// The node is protected, which forbids the verb.
@@ -70,9 +71,9 @@ pub enum Rejection {
     Protected {
         /// Name or id of the node.
         node: String,
-        /// Why it is protected.
+        /// The reason for the protection.
         reason: String,
-        /// What was asked.
+        /// The requested verb.
         verb: String,
     },
     /// The node is retired, which forbids the verb.
@@ -82,12 +83,12 @@ pub enum Rejection {
     Retired {
         /// Name or id of the node.
         node: String,
-        /// Why it is retired.
+        /// The reason for the retirement.
         reason: String,
-        /// What was asked.
+        /// The requested verb.
         verb: String,
     },
-    /// The node is working and cannot be asked that now.
+    /// The node has work in progress, which forbids the verb.
     #[error(
         "node {node} is busy: {work}; `{verb}` must wait for its end{}",
         if verb == "abort" { "" } else { ", or abort it first" }
@@ -95,25 +96,25 @@ pub enum Rejection {
     Busy {
         /// Name or id of the node.
         node: String,
-        /// What it is doing.
+        /// The work in progress.
         work: String,
-        /// What was asked.
+        /// The requested verb.
         verb: String,
     },
-    /// The same command id was used for something else.
+    /// The command id was already used for a different request.
     #[error(
         "command id {command_id} was already used for a different request; generate a new command id"
     )]
     CommandIdReused {
-        /// The id.
+        /// The reused id.
         command_id: CommandId,
     },
-    /// A repeat came so late that the first outcome, if there was one, is forgotten.
+    /// A retry arrived so late that the original outcome, if any, is no longer stored.
     #[error(
         "command {command_id} was repeated too late: its outcome is no longer known; check whether it took effect, and if not, retry with a new command id"
     )]
     OutcomeForgotten {
-        /// The id.
+        /// The id of the retried command.
         command_id: CommandId,
     },
     /// No registered conductor has the hardware type in that group.
@@ -125,25 +126,25 @@ pub enum Rejection {
     NoConductor {
         /// The conductor group of the node, empty for the default one.
         group: String,
-        /// The hardware type that was asked for.
+        /// The requested hardware type.
         driver: String,
         /// The hardware types that registered conductors have.
         known: Vec<String>,
     },
-    /// Nobody could take over what the conductor is to hand over.
+    /// No other conductor can take over some nodes of the conductor to be drained.
     #[error(
         "no other online conductor can take over {nodes} of the nodes of {conductor}, such as those of {} with \
          hardware type `{driver}`; start one, or drain it with force: the nodes then wait until there is one",
         describe_group(group)
     )]
     NoSuccessor {
-        /// Who was to be drained.
+        /// The conductor to be drained.
         conductor: ConductorId,
-        /// How many nodes would be left alone.
+        /// The number of nodes that would have no conductor.
         nodes: u64,
-        /// Conductor group of one of them.
+        /// The conductor group of one of those nodes.
         group: String,
-        /// Its hardware type.
+        /// The hardware type of that node.
         driver: String,
     },
     /// The claim was lost to another conductor.
@@ -154,26 +155,26 @@ pub enum Rejection {
         /// The epoch of the claim.
         held: u64,
     },
-    /// The ring gives the node to another conductor.
+    /// The hash ring assigns the node to another conductor.
     #[error("the ring gives the node to {owner}, not to {conductor}")]
     NotOwner {
-        /// Who asked.
+        /// The requesting conductor.
         conductor: ConductorId,
-        /// Who owns it, or `nobody`.
+        /// The conductor that owns the node, or `nobody`.
         owner: String,
     },
-    /// The conductor that held the node before has not let go of it.
+    /// The node's previous conductor has not released it.
     #[error("conductor {conductor} must wait until {holder} has released the node")]
     StillClaimed {
-        /// Who asked.
+        /// The requesting conductor.
         conductor: ConductorId,
-        /// Who holds it.
+        /// The conductor that holds the claim.
         holder: ConductorId,
     },
     /// The conductor is not registered, or another process registered under its name.
     #[error("conductor {conductor} is not registered with this incarnation")]
     NotRegistered {
-        /// Who asked.
+        /// The requesting conductor.
         conductor: ConductorId,
     },
     /// The report is about a step that is not in progress.
@@ -181,7 +182,7 @@ pub enum Rejection {
     StepNotInProgress {
         /// The plan of the report.
         plan: CommandId,
-        /// The step's place in it.
+        /// The step's index in the plan.
         index: usize,
     },
     /// The node expects no agent now.
@@ -189,20 +190,20 @@ pub enum Rejection {
     AgentNotExpected {
         /// Name or id of the node.
         node: String,
-        /// The state it is in.
+        /// The node's current state.
         state: ProvisionState,
     },
-    /// The rollout has ended, or has stopped by itself.
+    /// The rollout has ended, or has stopped automatically.
     #[error("rollout {rollout} is `{state}`, which does not allow `{verb}`")]
     RolloutNotRunning {
         /// Name or id of the rollout.
         rollout: String,
-        /// How it stands.
+        /// The rollout's current state.
         state: String,
-        /// What was asked.
+        /// The requested verb.
         verb: String,
     },
-    /// Whether the node is well is not waited for: not yet, no more, or never.
+    /// The rollout is not waiting for a health report of this node.
     #[error(
         "node {node} is `{stage}` in rollout {rollout}: its health can be reported only while it is `checking`"
     )]
@@ -211,7 +212,7 @@ pub enum Rejection {
         node: String,
         /// Name or id of the rollout.
         rollout: String,
-        /// How far the rollout is with the node.
+        /// The node's stage in the rollout.
         stage: String,
     },
     /// Another agent holds the node's token.
@@ -222,7 +223,7 @@ pub enum Rejection {
         /// Name or id of the node.
         node: String,
     },
-    /// The cluster was initialised before.
+    /// The cluster is already initialised.
     #[error("the cluster was initialised before (revision {revision})")]
     AlreadyInitialised {
         /// The newest revision.

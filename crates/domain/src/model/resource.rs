@@ -1,5 +1,5 @@
-//! Resources that are what their callers say of them, and nothing more: ports, port groups, templates, inspection rules. What is the
-//! same for all kinds stands here: versions, ids that are not used twice, and values that only one may have.
+//! Spec-only resources, such as ports, port groups, templates and inspection rules. This module has
+//! what all kinds share: versions, ids that are never reused, and unique keys.
 
 use std::fmt::Display;
 
@@ -9,27 +9,28 @@ use uuid::Uuid;
 use crate::model::Timestamp;
 use crate::model::ids::NodeId;
 
-/// What callers say of the resources of one kind.
+/// The client-defined fields of one kind of resource.
 pub trait Spec: Clone + PartialEq {
-    /// Names one of them.
+    /// The type of the resource's id.
     type Id: Copy + Ord + Display + From<Uuid> + Into<Uuid>;
-    /// What one of them can be found by: a value that no other one has.
+    /// A lookup key, unique among resources of this kind.
     type Key: Clone + Ord;
-    /// What messages call one of them.
+    /// The name of this kind in messages.
     const KIND: &'static str;
 
-    /// What this one can be found by.
+    /// The unique keys of this resource.
     fn keys(&self) -> impl Iterator<Item = Self::Key>;
 
     /// The field that holds a key, and the key as text.
     fn told(key: &Self::Key) -> (&'static str, String);
 
-    /// What a caller means who names one not by its id; nothing where ids are all there is.
+    /// Parses a reference other than an id into a key. Always `None` for kinds that are referenced
+    /// only by id.
     fn named(_reference: &str) -> Option<Self::Key> {
         None
     }
 
-    /// The machine that it is a part of, and goes with.
+    /// The node that the resource belongs to and is deleted with.
     fn node(&self) -> Option<NodeId> {
         None
     }
@@ -38,47 +39,47 @@ pub trait Spec: Clone + PartialEq {
 /// A resource.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resource<S: Spec> {
-    /// Its identity.
+    /// The resource's id.
     pub id: S::Id,
-    /// Count of its events.
+    /// The number of events of this resource.
     pub version: u64,
-    /// What its caller says of it.
+    /// The client-defined fields.
     pub spec: S,
-    /// When it was made.
+    /// The time of creation.
     pub created_at: Timestamp,
-    /// When it last changed.
+    /// The time of the last change.
     pub updated_at: Timestamp,
 }
 
-/// What can be asked of a resource. Names are stored: never rename or reuse one.
+/// An operation on a resource. The names are stored: never rename or reuse one.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Edit<S: Spec> {
-    /// Makes it.
+    /// Creates the resource.
     Create {
-        /// Its identity.
+        /// The id of the new resource.
         id: S::Id,
-        /// What its caller says of it.
+        /// The initial spec.
         spec: Box<S>,
     },
-    /// Replaces what its caller says of it.
+    /// Replaces the resource's spec.
     Update {
-        /// Which.
+        /// The resource to update.
         id: S::Id,
-        /// Only if it still has this version.
+        /// If set, the update is rejected unless the resource has this version.
         expected_version: Option<u64>,
-        /// What its caller says of it.
+        /// The new spec.
         spec: Box<S>,
     },
-    /// Forgets it.
+    /// Deletes the resource.
     Delete {
-        /// Which.
+        /// The resource to delete.
         id: S::Id,
     },
 }
 
 impl<S: Spec> Edit<S> {
-    /// Which resource is meant.
+    /// The id of the affected resource.
     pub const fn id(&self) -> S::Id {
         match self {
             Self::Create { id, .. } | Self::Update { id, .. } | Self::Delete { id } => *id,

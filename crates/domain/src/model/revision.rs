@@ -5,7 +5,8 @@ use std::fmt;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use sha2::{Digest, Sha256};
 
-/// Place of an event in the cluster's history: gapless, from 1. 0 is before the first.
+/// The position of an event in the cluster's history: consecutive, from 1. 0 precedes the first
+/// event.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
@@ -27,12 +28,13 @@ impl fmt::Display for Revision {
     }
 }
 
-/// SHA-256 over the hash of the event before and the record's bytes.
+/// SHA-256 over the previous event's hash and the record's bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Hash)]
 pub struct EventHash(pub [u8; 32]);
 
 impl EventHash {
-    /// The hash of an event whose encoded record is `record` and that follows an event with this hash.
+    /// The hash of an event whose encoded record is `record` and that follows an event with this
+    /// hash.
     #[must_use]
     pub fn chain(&self, record: &[u8]) -> Self {
         let mut hasher = Sha256::new();

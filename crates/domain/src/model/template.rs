@@ -1,5 +1,5 @@
-//! Named lists of steps: Ironic's deploy templates, which deployments take by their traits, and runbooks, which cleanings and
-//! services run.
+//! Named lists of steps: Ironic's deploy templates, which deployments select by trait, and
+//! runbooks, which cleaning and servicing run.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -13,19 +13,19 @@ use crate::model::ids::TemplateId;
 use crate::model::node::{JsonMap, RequestedStep, Trait, check_template_steps};
 use crate::model::resource::{Resource, Spec};
 
-/// What a list is for.
+/// The purpose of a template.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum TemplateKind {
-    /// Deployments with its trait do its steps, by their priorities.
+    /// Deployments with the template's trait run its steps, ordered by priority.
     DeployTemplate,
-    /// A cleaning or a service does its steps, in their order.
+    /// Cleaning or servicing runs the steps in the listed order.
     Runbook,
 }
 
 impl TemplateKind {
-    /// Its name.
+    /// The serialized name.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -52,27 +52,28 @@ impl FromStr for TemplateKind {
     }
 }
 
-/// What the caller says of a list of steps.
+/// The client-defined fields of a deploy template or runbook.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TemplateSpec {
-    /// What it is for.
+    /// Whether it is a deploy template or a runbook.
     pub kind: TemplateKind,
-    /// Unique among those of its kind.
+    /// Unique among templates of the same kind.
     #[serde(deserialize_with = "any_name")]
     pub name: Trait,
-    /// In the caller's words.
+    /// A free-form description.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub description: String,
     /// The steps.
     pub steps: Vec<RequestedStep>,
-    /// Of a runbook: a node must have one of them; its name, when there are none.
+    /// For a runbook: the node must have one of these traits. If empty, the name is the required
+    /// trait.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub traits: BTreeSet<Trait>,
-    /// The project that it belongs to.
+    /// The project that owns the template.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub owner: String,
-    /// Free for the caller.
+    /// Arbitrary client metadata.
     #[serde(default, skip_serializing_if = "JsonMap::is_empty")]
     pub extra: JsonMap,
     /// Whether every project may use the runbook; otherwise only its owner. Unset means yes.
@@ -104,11 +105,11 @@ impl Spec for TemplateSpec {
     }
 }
 
-/// A list of steps.
+/// A deploy template or a runbook.
 pub type Template = Resource<TemplateSpec>;
 
 impl TemplateSpec {
-    /// Checks what needs neither node nor agent.
+    /// Validates the fields that depend on neither a node nor an agent.
     ///
     /// # Errors
     /// [`Invalid`] with the field's path from `spec`.
@@ -126,7 +127,7 @@ impl TemplateSpec {
         check_template_steps("spec.steps", &self.steps, self.kind == TemplateKind::Runbook)
     }
 
-    /// Whether it uses anything that came with feature level 5.
+    /// Whether it uses anything that requires feature level 5.
     pub(crate) fn is_extended(&self) -> bool {
         self.public.is_some()
             || self.defer_checks
@@ -141,7 +142,7 @@ impl TemplateSpec {
         self.public != Some(false) || self.owner == project
     }
 
-    /// Whether it is meant for something with these traits.
+    /// Whether the template applies to a node or deployment with these traits.
     #[must_use]
     pub fn suits(&self, traits: &BTreeSet<Trait>) -> bool {
         if self.traits.is_empty() {
@@ -151,7 +152,8 @@ impl TemplateSpec {
     }
 }
 
-/// Adds the steps of templates to those that a request names itself, which win over those of the same name.
+/// Appends the templates' steps to a request's own. A step of the request overrides template steps
+/// of the same name.
 pub fn add_steps<'a>(
     asked: &mut Vec<RequestedStep>,
     templates: impl IntoIterator<Item = &'a TemplateSpec>,

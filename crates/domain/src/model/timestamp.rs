@@ -1,11 +1,11 @@
-//! Points in time as they stand in commands and events.
+//! Timestamps in commands and events.
 
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
-/// Microseconds since 1970-01-01T00:00:00Z. Always given from outside: the core never reads a clock.
+/// Microseconds since 1970-01-01T00:00:00Z. Always passed in: the core never reads a clock.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
@@ -26,7 +26,7 @@ impl Timestamp {
         self.0
     }
 
-    /// How long after `earlier` this is; zero when it is not after it.
+    /// The time elapsed since `earlier`, or zero if this is not later.
     #[must_use]
     pub const fn since(self, earlier: Self) -> Duration {
         Duration::from_micros(self.0.saturating_sub(earlier.0))
@@ -50,7 +50,7 @@ impl std::ops::Sub<Duration> for Timestamp {
 }
 
 impl From<SystemTime> for Timestamp {
-    /// A shell's clock reading; times before 1970 become 1970.
+    /// Converts a clock reading taken outside the core. Times before 1970 are clamped to 1970.
     fn from(time: SystemTime) -> Self {
         Self(0) + time.duration_since(UNIX_EPOCH).unwrap_or_default()
     }

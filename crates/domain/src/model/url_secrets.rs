@@ -1,8 +1,8 @@
 //! The secrets in the URLs from which a machine fetches its files, and at which it reports.
 //!
-//! A conductor draws each secret before a plan's first step. No node or event that the API shows
-//! with masked secrets contains one. Work that started below feature level 6 has none, and keeps
-//! the URLs that its machine already has.
+//! A conductor generates each secret before a plan's first step. No node or event that the API
+//! shows with masked secrets contains one. Work that started below feature level 6 has none, and
+//! keeps the URLs that its machine already has.
 
 use std::collections::BTreeMap;
 
@@ -30,10 +30,10 @@ pub enum Purpose {
 #[serde(default)]
 #[non_exhaustive]
 pub struct UrlSecrets {
-    /// Of the node's deployment, and of one to which it can revert.
+    /// The secrets of the node's deployment and of one to which it can revert.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     deployments: BTreeMap<CommandId, String>,
-    /// Of the node's own deploy ramdisk, for the latest plan.
+    /// The secret of the node's own deploy ramdisk, for the latest plan.
     #[serde(skip_serializing_if = "Option::is_none")]
     agent: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! Volumes that machines have over a network: by which connectors they reach them, and which ones they are.
+//! Network storage: a machine's volume connectors (initiators) and volume targets.
 
 use std::iter::once;
 
@@ -8,17 +8,17 @@ use crate::model::ids::{NodeId, VolumeConnectorId, VolumeTargetId};
 use crate::model::node::JsonMap;
 use crate::model::resource::{Resource, Spec};
 
-/// What the caller says of a volume connector.
+/// The client-defined fields of a volume connector.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct VolumeConnectorSpec {
-    /// The machine that it is in.
+    /// The node that the connector belongs to.
     pub node: NodeId,
-    /// What kind of identifier it has, such as `iqn` or `wwpn`.
+    /// The type of identifier, such as `iqn` or `wwpn`.
     pub connector_type: String,
-    /// By which storage knows it; unique among connectors of its type.
+    /// The connector's identifier in the storage system, unique among connectors of its type.
     pub connector_id: String,
-    /// Free for the caller.
+    /// Arbitrary client metadata.
     #[serde(default, skip_serializing_if = "JsonMap::is_empty")]
     pub extra: JsonMap,
 }
@@ -45,29 +45,29 @@ impl Spec for VolumeConnectorSpec {
 /// A volume connector.
 pub type VolumeConnector = Resource<VolumeConnectorSpec>;
 
-/// What the caller says of a volume target.
+/// The client-defined fields of a volume target.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct VolumeTargetSpec {
-    /// The machine that has it.
+    /// The node that uses the volume.
     pub node: NodeId,
-    /// How it is reached, such as `iscsi` or `fibre_channel`.
+    /// The protocol, such as `iscsi` or `fibre_channel`.
     pub volume_type: String,
-    /// Its place among the node's; 0 is what the machine boots from.
+    /// The index among the node's volumes. The machine boots from index 0.
     pub boot_index: u32,
-    /// By which storage knows the volume.
+    /// The volume's identifier in the storage system.
     pub volume_id: String,
-    /// What it takes to reach it, secrets among them.
+    /// The connection parameters, including secrets.
     #[serde(default, skip_serializing_if = "JsonMap::is_empty")]
     pub properties: JsonMap,
-    /// Free for the caller.
+    /// Arbitrary client metadata.
     #[serde(default, skip_serializing_if = "JsonMap::is_empty")]
     pub extra: JsonMap,
 }
 
 impl Spec for VolumeTargetSpec {
     type Id = VolumeTargetId;
-    /// Node and place.
+    /// Node and boot index.
     type Key = (NodeId, u32);
     const KIND: &'static str = "volume target";
 

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// What a warning is about. A node has at most one warning for each. The names are stored.
+/// The topic of a warning. A node has at most one warning per topic. The names are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
@@ -12,7 +12,7 @@ pub enum Topic {
     Machine,
     /// The idle timeout will not power the machine off.
     IdleTimeout,
-    /// Another disk than the root disk has a config drive.
+    /// A disk other than the root disk has a config drive.
     ConfigDrive,
     /// The deploy ramdisk has no driver for a device.
     Drivers,

@@ -1,8 +1,10 @@
-//! Whose turn it is: a conductor runs so many deployments and cleanings at once, and other nodes wait in line for theirs.
+//! Admission control: a conductor runs a limited number of deployments and cleanings at once, and
+//! other nodes queue for a slot.
 //!
-//! A turn lasts from a plan's first step to its end. Turns go round the owners of nodes, so that one who asks for a
-//! thousand machines does not hold up another who asks for one; an owner's own nodes get theirs as they came. A plan that
-//! was begun before, by whichever conductor, does not wait again. Nobody is turned away.
+//! A plan holds its slot from its first step to its end. Slots are granted round-robin among node
+//! owners, so that a request for a thousand machines does not delay another owner's request for
+//! one. Each owner's nodes are served in arrival order. A plan that any conductor has already
+//! started does not wait again. No request is rejected.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -12,63 +14,63 @@ use crate::model::node::PlanKind;
 /// How many plans of a kind a conductor runs at once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ConcurrencyLimits {
-    /// Deployments.
+    /// The limit for deployments and staging.
     pub deploys: usize,
-    /// Cleanings.
+    /// The limit for cleanings and inspections.
     pub cleans: usize,
 }
 
 impl ConcurrencyLimits {
-    /// As many as there are.
+    /// No limits.
     pub const UNBOUNDED: Self = Self { deploys: usize::MAX, cleans: usize::MAX };
 }
 
-/// A node that waits, and where.
+/// The position of a waiting node in its queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct QueuePosition {
-    /// Which.
+    /// The waiting node.
     pub node: NodeId,
-    /// What for.
+    /// The queue: `Deploy` or `Clean`.
     pub kind: PlanKind,
-    /// 1 is next.
+    /// The position, where 1 is next.
     pub position: usize,
-    /// How many wait for the same.
+    /// The number of nodes in this queue.
     pub waiting: usize,
-    /// How many do it at once.
+    /// The concurrency limit of this queue.
     pub at_once: usize,
 }
 
-/// A node's plan that takes its turn.
+/// A request for a slot for a node's plan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct SlotRequest<'a> {
     pub(crate) plan: PlanId,
     pub(crate) kind: PlanKind,
     pub(crate) owner: &'a str,
-    /// Some of its steps were begun.
+    /// Whether a step of the plan has already started.
     pub(crate) is_begun: bool,
 }
 
-/// The turns of one conductor's nodes.
+/// The slots and queues of one conductor's nodes.
 #[derive(Debug)]
 pub(crate) struct AdmissionQueue {
     deploys: FairQueue,
     cleans: FairQueue,
-    /// The plan with which each node has a turn or waits for one.
+    /// The plan for which each node holds or awaits a slot.
     plans: BTreeMap<NodeId, (PlanId, PlanKind)>,
 }
 
-/// Those who do the same, and those who wait to.
+/// The slot holders and waiting nodes for one kind of work.
 #[derive(Debug)]
 struct FairQueue {
     at_once: usize,
-    having: BTreeSet<NodeId>,
-    /// By owner, each one's as they came; never an empty queue.
+    holders: BTreeSet<NodeId>,
+    /// The waiting nodes by owner and arrival number. No inner map is empty.
     waiting: BTreeMap<String, BTreeMap<u64, NodeId>>,
-    /// Where each of them waits.
-    standing: BTreeMap<NodeId, (String, u64)>,
-    /// How many ever came to wait.
+    /// The owner and arrival number of each waiting node.
+    entries: BTreeMap<NodeId, (String, u64)>,
+    /// The total number of arrivals in the queue.
     arrivals: u64,
-    /// Whose node got the last turn; the owners after it come first.
+    /// The owner that was last served from the queue. The owners after it come first.
     last_owner: String,
 }
 
@@ -81,40 +83,40 @@ impl AdmissionQueue {
         }
     }
 
-    /// Whether the node may go on with what it wishes to do, if anything. The node that gets the turn which this one
-    /// gives up, if it does.
+    /// Updates the node's slot request; `None` withdraws it. Returns whether the node may proceed,
+    /// and the node that is granted the slot that this one released, if any.
     pub(crate) fn ask(
         &mut self,
         node: NodeId,
-        wish: Option<SlotRequest<'_>>,
+        request: Option<SlotRequest<'_>>,
     ) -> (bool, Option<NodeId>) {
         let next = match self.plans.get(&node) {
-            Some((plan, _)) if wish.is_some_and(|wish| wish.plan == *plan) => None,
+            Some((plan, _)) if request.is_some_and(|request| request.plan == *plan) => None,
             Some((_, kind)) => {
                 let kind = *kind;
                 self.plans.remove(&node);
-                self.line(kind).and_then(|line| line.leave(node))
+                self.queue(kind).and_then(|queue| queue.leave(node))
             }
             None => None,
         };
-        let Some(wish) = wish else { return (true, next) };
-        let Some(line) = self.line(wish.kind) else { return (true, next) };
-        let has_turn = line.join(node, wish.owner, wish.is_begun);
-        self.plans.insert(node, (wish.plan, wish.kind));
-        (has_turn, next)
+        let Some(request) = request else { return (true, next) };
+        let Some(queue) = self.queue(request.kind) else { return (true, next) };
+        let has_slot = queue.join(node, request.owner, request.is_begun);
+        self.plans.insert(node, (request.plan, request.kind));
+        (has_slot, next)
     }
 
-    /// Who has a turn or waits for one.
+    /// The nodes that hold or await a slot.
     pub(crate) fn nodes(&self) -> impl Iterator<Item = NodeId> {
         self.plans.keys().copied()
     }
 
-    /// The first `limit` of each line, in order.
+    /// The first `limit` nodes of each queue, in order.
     pub(crate) fn positions(&self, limit: usize) -> impl Iterator<Item = QueuePosition> {
         [(PlanKind::Deploy, &self.deploys), (PlanKind::Clean, &self.cleans)].into_iter().flat_map(
-            move |(kind, line)| {
-                let (waiting, at_once) = (line.standing.len(), line.at_once);
-                line.in_order().take(limit).enumerate().map(move |(index, node)| QueuePosition {
+            move |(kind, queue)| {
+                let (waiting, at_once) = (queue.entries.len(), queue.at_once);
+                queue.in_order().take(limit).enumerate().map(move |(index, node)| QueuePosition {
                     node,
                     kind,
                     position: index + 1,
@@ -125,8 +127,9 @@ impl AdmissionQueue {
         )
     }
 
-    /// Verifying and tearing down take seconds and no image, and a person waits for a rescue or a service: they need no turn.
-    const fn line(&mut self, kind: PlanKind) -> Option<&mut FairQueue> {
+    /// The queue for a kind of plan, if it needs a slot. Verification and teardown take seconds and
+    /// no image, and a person is waiting for a rescue or servicing, so these need none.
+    const fn queue(&mut self, kind: PlanKind) -> Option<&mut FairQueue> {
         match kind {
             PlanKind::Deploy | PlanKind::Stage => Some(&mut self.deploys),
             PlanKind::Clean | PlanKind::ManualClean | PlanKind::Inspect => Some(&mut self.cleans),
@@ -145,53 +148,53 @@ impl FairQueue {
     const fn new(at_once: usize) -> Self {
         Self {
             at_once,
-            having: BTreeSet::new(),
+            holders: BTreeSet::new(),
             waiting: BTreeMap::new(),
-            standing: BTreeMap::new(),
+            entries: BTreeMap::new(),
             arrivals: 0,
             last_owner: String::new(),
         }
     }
 
-    /// Whether the node has a turn; without one it waits.
+    /// Returns whether the node holds a slot. Otherwise it is queued.
     fn join(&mut self, node: NodeId, owner: &str, is_begun: bool) -> bool {
-        if self.having.contains(&node) {
+        if self.holders.contains(&node) {
             return true;
         }
-        let waits = self.standing.get(&node).is_some_and(|(of, _)| of == owner);
-        if is_begun || (!waits && self.waiting.is_empty() && self.having.len() < self.at_once) {
+        let waits = self.entries.get(&node).is_some_and(|(of, _)| of == owner);
+        if is_begun || (!waits && self.waiting.is_empty() && self.holders.len() < self.at_once) {
             self.stop_waiting(node);
-            return self.having.insert(node);
+            return self.holders.insert(node);
         }
         if !waits {
             // Its owner may have changed while it waited.
             self.stop_waiting(node);
             self.arrivals += 1;
             self.waiting.entry(owner.to_owned()).or_default().insert(self.arrivals, node);
-            self.standing.insert(node, (owner.to_owned(), self.arrivals));
+            self.entries.insert(node, (owner.to_owned(), self.arrivals));
         }
         false
     }
 
-    /// Who gets the turn that the node leaves.
+    /// Removes the node. Returns the node that is granted its slot, if any.
     fn leave(&mut self, node: NodeId) -> Option<NodeId> {
-        if !self.having.remove(&node) {
+        if !self.holders.remove(&node) {
             self.stop_waiting(node);
             return None;
         }
-        if self.having.len() >= self.at_once {
+        if self.holders.len() >= self.at_once {
             return None;
         }
         let owner = self.owners().next()?.clone();
         let next = *self.waiting.get(&owner)?.values().next()?;
         self.stop_waiting(next);
         self.last_owner = owner;
-        self.having.insert(next);
+        self.holders.insert(next);
         Some(next)
     }
 
     fn stop_waiting(&mut self, node: NodeId) {
-        let Some((owner, arrival)) = self.standing.remove(&node) else { return };
+        let Some((owner, arrival)) = self.entries.remove(&node) else { return };
         if let Some(queue) = self.waiting.get_mut(&owner) {
             queue.remove(&arrival);
             if queue.is_empty() {
@@ -200,7 +203,7 @@ impl FairQueue {
         }
     }
 
-    /// Those who wait, beginning with the owner whose turn it is.
+    /// The owners with waiting nodes, starting with the next to be served.
     fn owners(&self) -> impl Iterator<Item = &String> {
         use std::ops::Bound::{Excluded, Unbounded};
         let after = (Excluded(self.last_owner.clone()), Unbounded);
@@ -208,7 +211,7 @@ impl FairQueue {
         self.waiting.range(after).chain(rest).map(|(owner, _)| owner)
     }
 
-    /// Those who wait, in the order in which they get their turns.
+    /// The waiting nodes, in the order in which they are granted slots.
     fn in_order(&self) -> impl Iterator<Item = NodeId> {
         let mut queues: VecDeque<_> =
             self.owners().filter_map(|owner| Some(self.waiting.get(owner)?.values())).collect();
@@ -240,106 +243,110 @@ mod tests {
         SlotRequest { plan, kind: PlanKind::Deploy, owner, is_begun: false }
     }
 
-    fn turns(deploys: usize) -> AdmissionQueue {
+    fn admission(deploys: usize) -> AdmissionQueue {
         AdmissionQueue::new(ConcurrencyLimits { deploys, cleans: 1 })
     }
 
-    fn in_line(turns: &AdmissionQueue) -> Vec<NodeId> {
-        turns.positions(usize::MAX).map(|place| place.node).collect()
+    fn queued_nodes(admission: &AdmissionQueue) -> Vec<NodeId> {
+        admission.positions(usize::MAX).map(|place| place.node).collect()
     }
 
     #[test]
-    fn turns_are_given_in_the_order_of_asking_and_kept_until_the_plan_ends() {
-        let mut turns = turns(2);
-        assert_eq!(turns.ask(node(1), Some(deploy(1, ""))), (true, None));
-        assert_eq!(turns.ask(node(2), Some(deploy(2, ""))), (true, None));
+    fn slots_are_granted_in_request_order_and_held_until_plan_ends() {
+        let mut admission = admission(2);
+        assert_eq!(admission.ask(node(1), Some(deploy(1, ""))), (true, None));
+        assert_eq!(admission.ask(node(2), Some(deploy(2, ""))), (true, None));
         for n in [3, 4] {
-            assert_eq!(turns.ask(node(n), Some(deploy(n, ""))), (false, None));
-            assert_eq!(turns.ask(node(n), Some(deploy(n, ""))), (false, None), "asked again");
+            assert_eq!(admission.ask(node(n), Some(deploy(n, ""))), (false, None));
+            assert_eq!(
+                admission.ask(node(n), Some(deploy(n, ""))),
+                (false, None),
+                "repeated request"
+            );
         }
-        assert_eq!(turns.ask(node(1), Some(deploy(1, ""))), (true, None));
-        let places: Vec<_> = turns.positions(9).collect();
+        assert_eq!(admission.ask(node(1), Some(deploy(1, ""))), (true, None));
+        let places: Vec<_> = admission.positions(9).collect();
         let (kind, waiting, at_once) = (PlanKind::Deploy, 2, 2);
         let place = |n, position| QueuePosition { node: node(n), kind, position, waiting, at_once };
         assert_eq!(places, [place(3, 1), place(4, 2)]);
-        assert_eq!(turns.ask(node(1), None), (true, Some(node(3))));
-        assert_eq!(turns.ask(node(3), Some(deploy(3, ""))), (true, None));
-        assert_eq!(in_line(&turns), [node(4)]);
-        // Who waits no longer is passed over.
-        assert_eq!(turns.ask(node(4), None), (true, None));
-        assert_eq!(turns.ask(node(2), None), (true, None));
+        assert_eq!(admission.ask(node(1), None), (true, Some(node(3))));
+        assert_eq!(admission.ask(node(3), Some(deploy(3, ""))), (true, None));
+        assert_eq!(queued_nodes(&admission), [node(4)]);
+        // A node that withdrew its request is skipped.
+        assert_eq!(admission.ask(node(4), None), (true, None));
+        assert_eq!(admission.ask(node(2), None), (true, None));
     }
 
     #[test]
-    fn owners_take_turns() {
-        let mut turns = turns(1);
-        assert!(turns.ask(node(1), Some(deploy(1, "ada"))).0);
+    fn slots_are_granted_round_robin_among_owners() {
+        let mut admission = admission(1);
+        assert!(admission.ask(node(1), Some(deploy(1, "ada"))).0);
         for n in 2..=5 {
-            turns.ask(node(n), Some(deploy(n, "ada")));
+            admission.ask(node(n), Some(deploy(n, "ada")));
         }
         for n in 6..=7 {
-            turns.ask(node(n), Some(deploy(n, "bob")));
+            admission.ask(node(n), Some(deploy(n, "bob")));
         }
-        assert_eq!(in_line(&turns), [2, 6, 3, 7, 4, 5].map(node));
+        assert_eq!(queued_nodes(&admission), [2, 6, 3, 7, 4, 5].map(node));
         let mut served = vec![node(1)];
-        while let (_, Some(next)) = turns.ask(*served.last().unwrap(), None) {
+        while let (_, Some(next)) = admission.ask(*served.last().unwrap(), None) {
             served.push(next);
         }
         assert_eq!(served, [1, 2, 6, 3, 7, 4, 5].map(node));
     }
 
     #[test]
-    fn what_was_begun_does_not_wait_again_and_the_limit_is_kept_afterwards() {
-        let mut turns = turns(1);
+    fn started_plan_bypasses_queue_but_counts_towards_limit() {
+        let mut admission = admission(1);
         let begun = |n| Some(SlotRequest { is_begun: true, ..deploy(n, "") });
-        assert_eq!(turns.ask(node(1), begun(1)), (true, None));
-        assert_eq!(turns.ask(node(2), begun(2)), (true, None));
-        assert_eq!(turns.ask(node(3), Some(deploy(3, ""))), (false, None));
-        assert_eq!(turns.ask(node(1), None), (true, None), "still one too many");
-        assert_eq!(turns.ask(node(2), None), (true, Some(node(3))));
+        assert_eq!(admission.ask(node(1), begun(1)), (true, None));
+        assert_eq!(admission.ask(node(2), begun(2)), (true, None));
+        assert_eq!(admission.ask(node(3), Some(deploy(3, ""))), (false, None));
+        assert_eq!(admission.ask(node(1), None), (true, None), "still at the limit");
+        assert_eq!(admission.ask(node(2), None), (true, Some(node(3))));
     }
 
     #[test]
-    fn lines_are_apart_and_the_next_plan_of_a_node_asks_anew() {
-        let mut turns = turns(1);
+    fn queues_are_independent_and_each_plan_needs_its_own_slot() {
+        let mut admission = admission(1);
         let clean = |n: u128| SlotRequest {
             plan: PlanId::new(Uuid::from_u128(100 + n)),
             kind: PlanKind::Clean,
             ..deploy(n, "")
         };
         let verify = |n: u128| SlotRequest { kind: PlanKind::Verify, ..deploy(n, "") };
-        assert!(turns.ask(node(1), Some(deploy(1, ""))).0);
-        assert!(turns.ask(node(2), Some(clean(2))).0);
-        assert!(!turns.ask(node(3), Some(deploy(3, ""))).0);
-        assert!(turns.ask(node(4), Some(verify(4))).0);
-        // The cleaning's end is not a deployment's.
-        assert_eq!(turns.ask(node(2), Some(deploy(2, ""))), (false, None));
-        assert_eq!(turns.ask(node(1), Some(clean(1))), (true, Some(node(3))));
+        assert!(admission.ask(node(1), Some(deploy(1, ""))).0);
+        assert!(admission.ask(node(2), Some(clean(2))).0);
+        assert!(!admission.ask(node(3), Some(deploy(3, ""))).0);
+        assert!(admission.ask(node(4), Some(verify(4))).0);
+        // The end of a cleaning frees no deployment slot.
+        assert_eq!(admission.ask(node(2), Some(deploy(2, ""))), (false, None));
+        assert_eq!(admission.ask(node(1), Some(clean(1))), (true, Some(node(3))));
     }
 
     proptest! {
-        /// Whatever is asked in whatever order: no more than allowed have a turn, nobody is left over while there is
-        /// room, and who stands in line is told so.
+        /// For any sequence of requests: the limit is never exceeded, no node waits while a slot is
+        /// free, and every waiting node has a reported position.
         #[test]
-        fn no_turn_is_lost(
+        fn ask_never_leaks_or_overcommits_slots(
             at_once in 1_usize..4,
             asked in prop::collection::vec((0_u128..12, 0_u8..3, prop::bool::ANY), 0..200),
         ) {
-            let mut turns = turns(at_once);
-            let mut having = BTreeSet::new();
+            let mut admission = admission(at_once);
+            let mut holders = BTreeSet::new();
             for (n, owner, wants) in asked {
                 let owner = owner.to_string();
-                let (may, next) = turns.ask(node(n), wants.then(|| deploy(n, &owner)));
-                having.remove(&node(n));
-                having.extend((wants && may).then_some(node(n)));
-                having.extend(next);
-                prop_assert!(having.len() <= at_once);
-                let waiting = in_line(&turns);
-                prop_assert!(waiting.is_empty() || having.len() == at_once);
-                prop_assert_eq!(waiting.len(), turns.deploys.standing.len());
-                prop_assert!(waiting.iter().all(|node| !having.contains(node)));
-                let everyone: BTreeSet<_> = having.iter().chain(&waiting).copied().collect();
-                prop_assert!(everyone.iter().eq(turns.plans.keys()));
+                let (may, next) = admission.ask(node(n), wants.then(|| deploy(n, &owner)));
+                holders.remove(&node(n));
+                holders.extend((wants && may).then_some(node(n)));
+                holders.extend(next);
+                prop_assert!(holders.len() <= at_once);
+                let waiting = queued_nodes(&admission);
+                prop_assert!(waiting.is_empty() || holders.len() == at_once);
+                prop_assert_eq!(waiting.len(), admission.deploys.entries.len());
+                prop_assert!(waiting.iter().all(|node| !holders.contains(node)));
+                let everyone: BTreeSet<_> = holders.iter().chain(&waiting).copied().collect();
+                prop_assert!(everyone.iter().eq(admission.plans.keys()));
             }
         }
     }

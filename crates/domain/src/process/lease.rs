@@ -1,7 +1,9 @@
-//! Leases of conductors, from both ends: who is alive, and who may still act. Soft state, never in the log.
+//! Conductor leases: the leader's side detects dead conductors, and the conductor's side decides
+//! whether it may still act. This is soft state, never in the log.
 //!
-//! Time is given, never read: instants of a monotonic clock, which each process has to itself. What keeps two conductors
-//! from driving one node is that a conductor stops by itself before a leader, by whatever it heard, gives its nodes away.
+//! The caller passes in the time, as instants of its own process's monotonic clock. Two conductors
+//! never drive the same node, because a conductor stops itself before any leader can reassign its
+//! nodes, whichever heartbeats that leader received.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -9,23 +11,26 @@ use std::time::{Duration, Instant};
 use crate::machine::State;
 use crate::model::ids::{ConductorId, Incarnation};
 
-/// Share of the lease after which a conductor that is not heard stops: it must be before the leader gives its nodes away,
-/// however long ago the leader's clock says the last heartbeat was.
-const SURE_FOR_PERCENT: u32 = 80;
+/// The percentage of the lease after which a conductor without a renewal stops. It must stop before
+/// the leader reassigns its nodes, however the leader's clock measures the time since the last
+/// heartbeat.
+const SAFE_LEASE_PERCENT: u32 = 80;
 
-/// A leader looks this often in each lease: a silent conductor is found at most a quarter late.
+/// The number of expiry checks by the leader per lease period. An expired lease is detected at most
+/// a quarter of a period late.
 pub const CHECKS_PER_LEASE: u32 = 4;
 
-/// A member's side: when each online conductor was last heard of.
+/// The member's side: the last heartbeat of each online conductor.
 #[derive(Debug, Default)]
 pub struct Leases {
-    last_heard: BTreeMap<ConductorId, (Incarnation, Instant)>,
-    /// When this member last looked, if it led then.
-    looked: Option<Instant>,
+    last_heartbeat: BTreeMap<ConductorId, (Incarnation, Instant)>,
+    /// The time of this member's last expiry check, if it was the leader then.
+    last_check: Option<Instant>,
 }
 
 impl Leases {
-    /// Notes a heartbeat. False, and nothing noted, when the conductor must register first.
+    /// Records a heartbeat. Returns `false` and records nothing if the conductor must register
+    /// first.
     pub fn renew(
         &mut self,
         state: &State,
@@ -36,12 +41,13 @@ impl Leases {
         let registered =
             RegistrationStatus::of(state, conductor, incarnation) == RegistrationStatus::Registered;
         if registered {
-            self.last_heard.insert(conductor.clone(), (incarnation, now));
+            self.last_heartbeat.insert(conductor.clone(), (incarnation, now));
         }
         registered
     }
 
-    /// The conductors to be expired now, none unless this member leads. Looked for [`CHECKS_PER_LEASE`] times in a lease.
+    /// The conductors whose leases have expired; none unless this member is the leader. Call it
+    /// [`CHECKS_PER_LEASE`] times per lease period.
     pub fn expired(
         &mut self,
         leads: bool,
@@ -49,15 +55,17 @@ impl Leases {
         lease: Duration,
         now: Instant,
     ) -> Vec<(ConductorId, Incarnation)> {
-        // A new leader does not know what its predecessor heard; and who did not run could not hear.
-        if self.looked.is_none_or(|looked| now.duration_since(looked) > lease / 2) {
-            self.last_heard.clear();
+        // A new leader does not know which heartbeats its predecessor received, and a stalled one
+        // could not receive any.
+        if self.last_check.is_none_or(|last_check| now.duration_since(last_check) > lease / 2) {
+            self.last_heartbeat.clear();
         }
-        self.looked = leads.then_some(now);
+        self.last_check = leads.then_some(now);
         if leads { self.overdue(state, lease, now) } else { Vec::new() }
     }
 
-    /// The online conductors that were not heard of for a lease. One that is new here gets a whole lease first.
+    /// The online conductors without a heartbeat for a lease period. One that is not tracked yet
+    /// gets a full period first.
     fn overdue(
         &mut self,
         state: &State,
@@ -69,10 +77,10 @@ impl Leases {
             .filter(|conductor| conductor.online)
             .map(|conductor| (&conductor.id, conductor.registration.incarnation))
             .collect();
-        self.last_heard.retain(|id, (incarnation, _)| online.get(id) == Some(incarnation));
+        self.last_heartbeat.retain(|id, (incarnation, _)| online.get(id) == Some(incarnation));
         let mut overdue = Vec::new();
         for (id, incarnation) in online {
-            let (_, heard) = *self.last_heard.entry(id.clone()).or_insert((incarnation, now));
+            let (_, heard) = *self.last_heartbeat.entry(id.clone()).or_insert((incarnation, now));
             if now.duration_since(heard) >= lease {
                 overdue.push((id.clone(), incarnation));
             }
@@ -81,41 +89,42 @@ impl Leases {
     }
 }
 
-/// A conductor's side: until when it can be sure that its nodes are not given away.
+/// The conductor's side: the deadline until which its nodes cannot be reassigned.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct OwnLease {
-    sure_until: Option<Instant>,
+    valid_until: Option<Instant>,
 }
 
 impl OwnLease {
-    /// Notes a lease that the leader granted to a heartbeat sent at `sent`. Others who heard it grant none: what they
-    /// heard does not keep the leader from giving the nodes away. A leader grants one when it has heard the heartbeat,
-    /// and after that a majority has confirmed that it leads; whoever leads next waits a whole lease from then on.
+    /// Records a lease that the leader granted for a heartbeat sent at `sent`. Other members grant
+    /// none, because a heartbeat that they received does not keep the leader from reassigning the
+    /// nodes. The leader grants a lease once it has received the heartbeat and a quorum has then
+    /// confirmed its leadership; any later leader waits a full lease period from then on.
     pub fn granted(&mut self, sent: Instant, lease: Duration) {
-        self.sure_until = Some(sent + lease * SURE_FOR_PERCENT / 100);
+        self.valid_until = Some(sent + lease * SAFE_LEASE_PERCENT / 100);
     }
 
-    /// Whether it is held at this moment. By the clock, not by what was last said of it: a process that was stopped and
-    /// goes on finds out before it does anything else.
+    /// Whether the lease is held at `now`. This uses the clock rather than a cached status, so a
+    /// process that resumes after a suspension detects the expiry before it acts.
     #[must_use]
     pub fn is_held(&self, now: Instant) -> bool {
-        self.sure_until.is_some_and(|until| now < until)
+        self.valid_until.is_some_and(|until| now < until)
     }
 }
 
-/// What the cluster thinks of a conductor.
+/// The registration status of a conductor process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RegistrationStatus {
-    /// Online, as this process.
+    /// Online with this incarnation.
     Registered,
-    /// Online, as another process: an earlier life, or a twin.
+    /// Online with another incarnation: an earlier run, or a second process with the same name.
     Replaced,
     /// Not online.
     Unknown,
 }
 
 impl RegistrationStatus {
-    /// Of the process that is `incarnation` of `conductor`.
+    /// The status of this `incarnation` of `conductor`.
     #[must_use]
     pub fn of(state: &State, conductor: &ConductorId, incarnation: Incarnation) -> Self {
         match state.conductor(conductor).filter(|known| known.online) {
@@ -148,15 +157,15 @@ mod tests {
         Incarnation::new(Uuid::from_u128(number))
     }
 
-    fn registered(state: &mut State, name: &str, life: u128) {
+    fn registered(state: &mut State, name: &str, number: u128) {
         let registration = Registration {
-            incarnation: incarnation(life),
+            incarnation: incarnation(number),
             conductor_group: String::new(),
             hardware_types: BTreeSet::from(["fake".to_owned()]),
             address: "http://127.0.0.1:1".into(),
         };
         let command = Command::new(
-            CommandId::new(Uuid::from_u128(life)),
+            CommandId::new(Uuid::from_u128(number)),
             name,
             Timestamp::default(),
             CommandBody::RegisterConductor {
@@ -167,8 +176,9 @@ mod tests {
         state.apply(&command).0.unwrap();
     }
 
-    /// Looks as often as a leader does, from `from` for `lasting`; what the last look found.
-    fn look_on(
+    /// Runs expiry checks at a leader's rate, from `from` for `lasting`. Returns the result of the
+    /// last one.
+    fn run_checks(
         leases: &mut Leases,
         state: &State,
         from: Instant,
@@ -184,18 +194,18 @@ mod tests {
     }
 
     #[test]
-    fn only_the_one_that_is_silent_for_a_lease_is_overdue() {
+    fn expiry_affects_only_conductor_without_heartbeat() {
         let (mut state, mut leases, start) = (State::default(), Leases::default(), Instant::now());
         registered(&mut state, "a", 1);
         registered(&mut state, "b", 2);
-        look_on(&mut leases, &state, start, LEASE / 2);
+        run_checks(&mut leases, &state, start, LEASE / 2);
         assert!(leases.renew(&state, &conductor("a"), incarnation(1), start + LEASE / 2));
-        let overdue = look_on(&mut leases, &state, start + LEASE * 5 / 8, LEASE * 3 / 8);
+        let overdue = run_checks(&mut leases, &state, start + LEASE * 5 / 8, LEASE * 3 / 8);
         assert_eq!(overdue, [(conductor("b"), incarnation(2))]);
     }
 
     #[test]
-    fn who_is_not_registered_is_not_heard() {
+    fn renew_rejects_unregistered_conductor() {
         let (mut state, mut leases, start) = (State::default(), Leases::default(), Instant::now());
         registered(&mut state, "a", 1);
         assert!(!leases.renew(&state, &conductor("a"), incarnation(2), start));
@@ -203,27 +213,27 @@ mod tests {
     }
 
     #[test]
-    fn a_new_life_of_a_conductor_gets_a_lease_of_its_own() {
+    fn new_incarnation_gets_full_lease() {
         let (mut state, mut leases, start) = (State::default(), Leases::default(), Instant::now());
         registered(&mut state, "a", 1);
-        look_on(&mut leases, &state, start, LEASE * 3 / 4);
+        run_checks(&mut leases, &state, start, LEASE * 3 / 4);
         registered(&mut state, "a", 2);
-        let overdue = look_on(&mut leases, &state, start + LEASE, LEASE);
+        let overdue = run_checks(&mut leases, &state, start + LEASE, LEASE);
         assert_eq!(overdue, [(conductor("a"), incarnation(2))]);
     }
 
     #[test]
-    fn a_leader_that_is_new_or_was_deaf_gives_everyone_a_whole_lease() {
+    fn new_or_stalled_leader_restarts_all_leases() {
         let (mut state, mut leases, start) = (State::default(), Leases::default(), Instant::now());
         registered(&mut state, "a", 1);
-        look_on(&mut leases, &state, start, LEASE * 3 / 4);
-        assert_eq!(leases.expired(false, &state, LEASE, start + LEASE), [], "it does not lead");
-        assert_eq!(leases.expired(true, &state, LEASE, start + LEASE), [], "it is new");
-        assert_eq!(leases.expired(true, &state, LEASE, start + LEASE * 2), [], "it was deaf");
+        run_checks(&mut leases, &state, start, LEASE * 3 / 4);
+        assert_eq!(leases.expired(false, &state, LEASE, start + LEASE), [], "not the leader");
+        assert_eq!(leases.expired(true, &state, LEASE, start + LEASE), [], "new leader");
+        assert_eq!(leases.expired(true, &state, LEASE, start + LEASE * 2), [], "stalled leader");
     }
 
     #[test]
-    fn a_conductor_is_sure_for_less_than_its_lease() {
+    fn own_lease_expires_before_granted_period() {
         let (mut own, sent) = (OwnLease::default(), Instant::now());
         assert!(!own.is_held(sent));
         own.granted(sent, LEASE);

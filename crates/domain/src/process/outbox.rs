@@ -1,51 +1,55 @@
-//! Publishing events to a stream that holds each subject's history once and in order, whoever publishes.
+//! Publishes events to a stream that holds each subject's history exactly once and in order,
+//! whichever conductor publishes.
 //!
-//! How far a subject has come is read from the stream itself, never remembered. Two publishers that overlap while the
-//! ring moves are told apart by the place in the stream that each expects to be the subject's last. Decides only.
+//! A subject's position is read from the stream itself, never stored. Two publishers that overlap
+//! while the ring changes are fenced by the stream sequence that each expects as the subject's
+//! last. This module only decides; it does no I/O.
 
 use std::collections::BTreeMap;
 
 use crate::machine::{SealedEvent, State, Subject};
 use crate::model::ids::ConductorId;
 
-/// Events held in memory while the stream is slow or away: about 20 MB. Beyond it only the subjects are remembered, and
-/// the events are read back from the ledger.
+/// The maximum number of events buffered while the stream is slow or unavailable: about 20 MB.
+/// Beyond it only the subjects are recorded, and the events are read back from the ledger.
 const EVENTS_MAX: usize = 20_000;
 
-/// What is still to be published: subjects that are behind, with the events at hand for each.
+/// The unpublished work: the subjects that are behind, with the buffered events of each.
 #[derive(Debug, Default)]
 pub struct Backlog {
     by_subject: BTreeMap<Subject, Vec<SealedEvent>>,
     events: usize,
 }
 
-/// What a publisher is told.
+/// A notification to a publisher.
 #[derive(Debug)]
 pub enum Notice {
-    /// These were committed.
+    /// These events were committed.
     Committed(Vec<SealedEvent>),
-    /// The ring moved, and this was the state before: what the publishers of then left undone is their successors'.
+    /// The ring changed; this is the previous state. New publishers take over their predecessors'
+    /// unpublished events.
     Moved(Box<State>),
-    /// The copy of the state was made anew, a notice was missed, or the stream lost something: any subject may be behind.
+    /// The copy of the state was rebuilt, a notice was missed, or the stream lost messages: any
+    /// subject may be behind.
     Everything,
     /// These subjects changed while their events were not followed.
     Behind(Vec<Subject>),
 }
 
 impl Backlog {
-    /// Whether nothing is behind, as far as is known.
+    /// Whether no subject is known to be behind.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.by_subject.is_empty()
     }
 
-    /// How many subjects are behind, as far as is known.
+    /// The number of subjects known to be behind.
     #[must_use]
     pub fn len(&self) -> usize {
         self.by_subject.len()
     }
 
-    /// Notes what `conductor` has to publish.
+    /// Adds the subjects and events of a notice that `conductor` must publish.
     pub fn note(&mut self, state: &State, conductor: &ConductorId, notice: Notice) {
         let is_own = |subject: &Subject| state.publisher(subject) == Some(conductor);
         match notice {
@@ -66,7 +70,7 @@ impl Backlog {
         }
     }
 
-    /// Notes that a subject may be behind by an unknown number of events.
+    /// Records that a subject may be behind by an unknown number of events.
     pub fn retry(&mut self, subject: Subject) {
         self.by_subject.entry(subject).or_default();
     }
@@ -79,7 +83,7 @@ impl Backlog {
         }
     }
 
-    /// Takes some subjects out, with their events.
+    /// Removes and returns up to `count` subjects, with their buffered events.
     pub fn take(&mut self, count: usize) -> Vec<(Subject, Vec<SealedEvent>)> {
         let subjects: Vec<_> = self.by_subject.keys().take(count).cloned().collect();
         let taken: Vec<_> = subjects
@@ -94,36 +98,37 @@ impl Backlog {
 /// How far a subject has been published.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Cursor {
-    /// The newest event there, by its place in the subject's history; 0 when there is none.
+    /// The sequence number, within the subject, of the newest published event; 0 if there is none.
     pub event_sequence: u64,
-    /// Its place in the stream; 0 when there is none. The fence: the stream refuses a message that expects another one.
+    /// That event's stream sequence; 0 if there is none. It is the fencing token: the stream
+    /// rejects a message that expects another one.
     pub stream_sequence: u64,
 }
 
-/// What brings a subject nearer to its newest event.
+/// The next action in publishing a subject.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Next {
-    /// Nothing: all is there.
+    /// All events are published.
     UpToDate,
-    /// Read from the ledger what follows the cursor.
+    /// Read the events after the cursor from the ledger.
     Fetch,
-    /// Publish what is at hand, in order.
+    /// Publish the buffered events, in order.
     Publish,
 }
 
-/// Leaves in `at_hand` what follows the cursor without a gap, and says what comes next for a subject that has had
-/// `version` events. The rest is read from the ledger: what is at hand has gaps, before it and within, where another
-/// conductor was the publisher for a while.
+/// Keeps in `buffered` only the events that follow the cursor without a gap, and returns the next
+/// action for a subject with `version` events. The rest must be read from the ledger: the buffer
+/// has gaps, at its start or within, where another conductor was the publisher for a while.
 pub fn next<E>(
-    at_hand: &mut Vec<E>,
+    buffered: &mut Vec<E>,
     sequence: impl Fn(&E) -> u64,
     cursor: Cursor,
     version: u64,
 ) -> Next {
-    at_hand.retain(|event| sequence(event) > cursor.event_sequence);
-    let following = (cursor.event_sequence + 1..).zip(at_hand.iter());
+    buffered.retain(|event| sequence(event) > cursor.event_sequence);
+    let following = (cursor.event_sequence + 1..).zip(buffered.iter());
     let whole = following.take_while(|(expected, event)| sequence(event) == *expected).count();
-    at_hand.truncate(whole);
+    buffered.truncate(whole);
     if whole > 0 {
         Next::Publish
     } else if version <= cursor.event_sequence {
@@ -133,18 +138,19 @@ pub fn next<E>(
     }
 }
 
-/// The stream's word that it has a message.
+/// The stream's acknowledgement of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Acknowledgement {
-    /// Its place in the stream.
+    /// The message's stream sequence.
     pub stream_sequence: u64,
-    /// It was taken for a resend of a message that was stored before.
+    /// Whether the stream treated it as a duplicate of an earlier message.
     pub duplicate: bool,
 }
 
 impl Cursor {
-    /// The cursor after the stream acknowledged the event `event_sequence`, which was sent with this one. None when the
-    /// stream took it for a resend of a message that is no longer there, and dropped it.
+    /// The cursor after the stream acknowledged the event `event_sequence`, which was sent with
+    /// this cursor. `None` if the stream dropped it as a duplicate of a message that it no longer
+    /// has.
     #[must_use]
     pub const fn after(self, event_sequence: u64, acknowledged: Acknowledgement) -> Option<Self> {
         let Acknowledgement { stream_sequence, duplicate } = acknowledged;
@@ -184,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_backlog_still_knows_who_is_behind() {
+    fn full_backlog_still_tracks_subjects() {
         let mut backlog = Backlog::default();
         for revision in 1..=EVENTS_MAX as u64 + 5 {
             backlog.add(event(revision));
@@ -197,7 +203,7 @@ mod tests {
         assert_eq!(backlog.take(1), [(Subject::Cluster, Vec::new())]);
     }
 
-    /// A state with these conductors online, and a hundred nodes that were.
+    /// A state with these conductors online, and a hundred deleted nodes.
     fn state(conductors: &[&ConductorId]) -> State {
         let online = |id: &&ConductorId| Conductor {
             id: (*id).clone(),
@@ -222,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn when_the_ring_moves_what_moved_is_looked_at_by_its_new_publishers_and_nothing_else() {
+    fn ring_change_queues_only_moved_subjects() {
         let [a, b, c] = ["a", "b", "c"].map(|name| ConductorId::try_new(name).unwrap());
         let (before, now) = (state(&[&a, &b, &c]), state(&[&a, &b]));
         let mut backlog = Backlog::default();
@@ -236,11 +242,11 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_next_follows_from_the_cursor() {
+    fn next_action_depends_on_cursor() {
         let cursor = Cursor { event_sequence: 3, stream_sequence: 30 };
-        let next = |mut at_hand: Vec<u64>, version| {
-            let next = next(&mut at_hand, |sequence| *sequence, cursor, version);
-            (next, at_hand)
+        let next = |mut buffered: Vec<u64>, version| {
+            let next = next(&mut buffered, |sequence| *sequence, cursor, version);
+            (next, buffered)
         };
         assert_eq!(next(vec![], 3), (Next::UpToDate, vec![]));
         assert_eq!(next(vec![2, 3], 3), (Next::UpToDate, vec![]));
@@ -251,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_resend_of_what_is_there_counts_and_one_of_what_is_gone_does_not() {
+    fn duplicate_advances_cursor_only_if_original_is_stored() {
         let cursor = Cursor { event_sequence: 3, stream_sequence: 30 };
         let after = |stream_sequence, duplicate| {
             cursor.after(4, Acknowledgement { stream_sequence, duplicate })

@@ -1,23 +1,26 @@
-//! The tasks of an agent, as conductors see them: which are begun, which are answered, and which epochs are obeyed.
+//! Tracks the tasks that conductors give an agent: which are running, which have a result, and
+//! which epochs are accepted.
 //!
-//! One task runs at a time. It belongs to no session: a conductor that sends its id again attaches to it, or hears the
-//! answer once more. Decides only; the agent carries it out. What a task or an answer holds is the agent's business.
+//! One task runs at a time. A task is not tied to a session: a conductor that resends its id
+//! attaches to it, or receives the stored result. This module only decides; the agent executes the
+//! actions. Tasks and results are opaque here.
 
 use std::collections::VecDeque;
 
 use crate::model::ids::PlanId;
 use crate::model::node::{Node, PlanKind};
 
-/// How many answers are kept for repetition. A conductor asks again for the task at hand only; the others are a margin.
+/// The number of results kept for retries. A conductor retries only its current task; the others
+/// are a margin.
 const ANSWERS_KEPT: usize = 16;
 
-/// Names a step's task to the agent: the same for every conductor that drives it.
+/// The id of a step's task on the agent. It is the same for every conductor that runs the step.
 #[must_use]
 pub fn task_id(plan: PlanId, index: usize) -> String {
     format!("{plan}/{index}")
 }
 
-/// The plan that a task is a part of.
+/// The plan that a task belongs to.
 #[must_use]
 pub fn plan_of(task_id: &str) -> Option<PlanId> {
     task_id.split_once('/')?.0.parse().ok()
@@ -32,38 +35,38 @@ pub fn trace_id(node: &Node) -> Option<u128> {
     Some(deployment.map_or(plan.id, |it| it.id).as_uuid().as_u128())
 }
 
-/// A conductor wants a task done.
+/// A conductor's request to run a task.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Start<T> {
-    /// Its name.
+    /// The task's id.
     pub task_id: String,
     /// Epoch of the conductor's claim.
     pub epoch: u64,
-    /// Whether the task may have been half done before.
+    /// Whether an earlier attempt may have partly run the task.
     pub resume: bool,
-    /// What to do.
+    /// The task's payload.
     pub task: T,
 }
 
-/// What an agent says of a task.
+/// The result of a task, as the agent reports it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Answer<A> {
-    /// The task's name.
+    /// The task's id.
     pub task_id: String,
-    /// How it ended.
+    /// The result.
     pub answer: A,
 }
 
-/// What the session has to do.
+/// An action that the session must perform.
 #[derive(Debug, Clone, PartialEq)]
 pub enum TaskAction<T, A> {
-    /// Begin this task; none runs.
+    /// Start this task. No other is running.
     Begin(Start<T>),
-    /// Have the running task stop. Its end is reported to the desk as any other.
+    /// Stop the running task. Its end is reported to the tracker as usual.
     Stop,
-    /// Tell the conductor how far the running task is.
+    /// Report the running task's progress to the conductor.
     ReportProgress,
-    /// Send this.
+    /// Send this result to the conductor.
     Send(Answer<A>),
     /// End the session: its conductor no longer drives this machine.
     Leave,
@@ -72,9 +75,9 @@ pub enum TaskAction<T, A> {
 /// How a task ended.
 #[derive(Debug, Clone, PartialEq)]
 pub enum TaskEnd<A> {
-    /// It succeeded or failed; the same id gets the same answer from now on.
+    /// The task succeeded or failed. Retries with the same id get the same result.
     Final(A),
-    /// It was stopped half way; the same id takes it up again.
+    /// The task was interrupted. A request with the same id starts it again.
     Cancelled(A),
 }
 
@@ -89,13 +92,13 @@ struct Running {
 pub struct TaskTracker<T, A> {
     highest_epoch: u64,
     running: Option<Running>,
-    /// Begins when the running task has stopped.
+    /// The task to start once the running one has stopped.
     next: Option<Start<T>>,
     answers: VecDeque<Answer<A>>,
 }
 
 impl<T, A: Clone> TaskTracker<T, A> {
-    /// A desk that obeys no epoch below `highest_epoch`.
+    /// A tracker that rejects epochs below `highest_epoch`.
     #[must_use]
     pub const fn new(highest_epoch: u64) -> Self {
         Self { highest_epoch, running: None, next: None, answers: VecDeque::new() }
@@ -107,12 +110,12 @@ impl<T, A: Clone> TaskTracker<T, A> {
         self.highest_epoch
     }
 
-    /// A conductor introduces itself.
+    /// Handles a conductor's greeting. A stale epoch ends the session.
     pub fn welcome(&mut self, epoch: u64) -> Option<TaskAction<T, A>> {
         self.is_stale(epoch).then_some(TaskAction::Leave)
     }
 
-    /// A conductor wants a task done.
+    /// Handles a request to run a task.
     pub fn start(&mut self, start: Start<T>) -> Option<TaskAction<T, A>> {
         if self.is_stale(start.epoch) {
             return Some(TaskAction::Leave);
@@ -129,7 +132,7 @@ impl<T, A: Clone> TaskTracker<T, A> {
                 Some(TaskAction::ReportProgress)
             }
             Some(running) => {
-                // The last one asked for is the one wanted.
+                // The latest request wins.
                 self.next = Some(start);
                 let is_stopping = std::mem::replace(&mut running.is_stopping, true);
                 (!is_stopping).then_some(TaskAction::Stop)
@@ -137,7 +140,7 @@ impl<T, A: Clone> TaskTracker<T, A> {
         }
     }
 
-    /// A conductor no longer wants a task.
+    /// Handles a request to cancel a task.
     pub fn cancel(&mut self, task_id: &str, epoch: u64) -> Option<TaskAction<T, A>> {
         if self.is_stale(epoch) {
             return Some(TaskAction::Leave);
@@ -148,11 +151,11 @@ impl<T, A: Clone> TaskTracker<T, A> {
         (!is_stopping).then_some(TaskAction::Stop)
     }
 
-    /// The running task ended.
+    /// Handles the end of the running task.
     pub fn ended(&mut self, ending: TaskEnd<A>) -> Vec<TaskAction<T, A>> {
         let Some(Running { task_id, .. }) = self.running.take() else { return Vec::new() };
-        let (TaskEnd::Final(said) | TaskEnd::Cancelled(said)) = &ending;
-        let answer = Answer { task_id, answer: said.clone() };
+        let (TaskEnd::Final(result) | TaskEnd::Cancelled(result)) = &ending;
+        let answer = Answer { task_id, answer: result.clone() };
         let is_wanted_again = self.next.as_ref().is_some_and(|next| next.task_id == answer.task_id);
         if matches!(ending, TaskEnd::Final(_)) {
             if self.answers.len() == ANSWERS_KEPT {
@@ -161,19 +164,19 @@ impl<T, A: Clone> TaskTracker<T, A> {
             self.answers.push_back(answer.clone());
         }
 
-        let mut acts = Vec::new();
+        let mut actions = Vec::new();
         if !(is_wanted_again && matches!(ending, TaskEnd::Cancelled(_))) {
-            acts.push(TaskAction::Send(answer));
+            actions.push(TaskAction::Send(answer));
         }
         if let Some(next) = self.next.take() {
-            // What was stopped half way has left something to go on from.
+            // An interrupted task resumes from its partial work.
             let next = Start { resume: next.resume || is_wanted_again, ..next };
-            acts.extend(self.start(next));
+            actions.extend(self.start(next));
         }
-        acts
+        actions
     }
 
-    /// Notes `epoch`; whether a higher one has been seen.
+    /// Returns whether a higher epoch has been seen. Otherwise records `epoch` as the highest.
     fn is_stale(&mut self, epoch: u64) -> bool {
         if epoch < self.highest_epoch {
             return true;
@@ -203,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_task_begins_once_and_its_answer_is_repeated() {
+    fn start_is_idempotent_and_replays_result() {
         let mut tracker = tracker(0);
         assert_eq!(tracker.welcome(3), None);
         assert_eq!(tracker.start(task("a", 3)), Some(TaskAction::Begin(task("a", 3))));
@@ -217,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn lower_epochs_are_refused() {
+    fn stale_epochs_are_rejected() {
         let mut tracker = tracker(5);
         assert_eq!(tracker.welcome(4), Some(TaskAction::Leave));
         assert_eq!(tracker.start(task("a", 4)), Some(TaskAction::Leave));
@@ -227,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn another_task_begins_when_the_running_one_has_stopped() {
+    fn start_of_another_task_waits_for_running_task_to_stop() {
         let mut tracker = tracker(0);
         tracker.start(task("a", 1));
         assert_eq!(tracker.start(task("b", 2)), Some(TaskAction::Stop));
@@ -237,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn the_running_task_may_end_well_while_it_is_being_stopped() {
+    fn stopping_task_may_still_succeed() {
         let mut tracker = tracker(0);
         tracker.start(task("a", 1));
         tracker.start(task("b", 1));
@@ -247,35 +250,35 @@ mod tests {
     }
 
     #[test]
-    fn a_cancelled_task_is_taken_up_again_when_asked_for() {
+    fn start_restarts_cancelled_task() {
         let mut tracker = tracker(0);
         tracker.start(task("a", 1));
         assert_eq!(tracker.cancel("other", 1), None);
         assert_eq!(tracker.cancel("a", 1), Some(TaskAction::Stop));
         assert_eq!(tracker.cancel("a", 1), None);
-        // Wanted again before it has stopped: nobody waits for the word that it was cancelled.
+        // Requested again before it has stopped: the cancellation is not reported.
         assert_eq!(tracker.start(task("a", 2)), None);
         let resumed = Start { resume: true, ..task("a", 2) };
         assert_eq!(tracker.ended(TaskEnd::Cancelled(CANCELLED)), [TaskAction::Begin(resumed)]);
-        // And wanted again after.
+        // Requested again after it has stopped.
         tracker.cancel("a", 2);
-        let told = [answer("a", CANCELLED)];
-        assert_eq!(tracker.ended(TaskEnd::Cancelled(CANCELLED)), told);
+        let expected = [answer("a", CANCELLED)];
+        assert_eq!(tracker.ended(TaskEnd::Cancelled(CANCELLED)), expected);
         assert_eq!(tracker.start(task("a", 2)), Some(TaskAction::Begin(task("a", 2))));
     }
 
     #[test]
-    fn what_waits_can_be_cancelled() {
+    fn cancel_removes_queued_task() {
         let mut tracker = tracker(0);
         tracker.start(task("a", 1));
         tracker.start(task("b", 1));
         assert_eq!(tracker.cancel("b", 1), None);
-        let told = [answer("a", CANCELLED)];
-        assert_eq!(tracker.ended(TaskEnd::Cancelled(CANCELLED)), told);
+        let expected = [answer("a", CANCELLED)];
+        assert_eq!(tracker.ended(TaskEnd::Cancelled(CANCELLED)), expected);
     }
 
     #[test]
-    fn old_answers_are_forgotten() {
+    fn oldest_result_is_evicted() {
         let mut tracker = tracker(0);
         for number in 0..=ANSWERS_KEPT {
             tracker.start(task(&number.to_string(), 1));

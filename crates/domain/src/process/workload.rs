@@ -1,7 +1,7 @@
-//! What a conductor has in progress against what the state asks for.
+//! Reconciles a conductor's running work with the work that the state requires.
 //!
-//! Level-triggered: whenever a node, the ring or the lease changed, the two are compared, and the difference is started
-//! or stopped. Decides only; the conductor carries it out.
+//! Level-triggered: whenever a node, the ring or the lease changes, the two are compared, and the
+//! difference is started or stopped. This module only decides; the conductor executes the actions.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::model::node::{Node, Step, StepStatus};
 use crate::process::admission::{AdmissionQueue, ConcurrencyLimits, QueuePosition, SlotRequest};
 use crate::queries::effects::{Effect, effect};
 
-/// Tells two runs of work apart, also for the same effect.
+/// Identifies a run of work. Two runs of the same effect have different ids.
 pub type RunId = u64;
 
 /// The work in progress on a conductor's nodes.
@@ -20,40 +20,40 @@ pub struct Workload {
     conductor: ConductorId,
     incarnation: Incarnation,
     running: BTreeMap<NodeId, (RunId, Effect)>,
-    turns: AdmissionQueue,
+    admission: AdmissionQueue,
     next: RunId,
-    /// As of the last look at it.
+    /// The lease status at the last call of `note_lease`.
     holds_lease: bool,
 }
 
-/// What has to be done for a node, in this order.
+/// The actions to perform for a node, in this order.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Difference {
     /// Stop this run.
     pub stop: Option<RunId>,
-    /// Tell the agent that this task is no longer wanted by anybody.
+    /// Cancel this task on the agent: no conductor needs it any more.
     pub cancel: Option<UnwantedTask>,
     /// End the agent's session: another conductor drives the node.
     pub end_session: bool,
     /// Begin this run.
     pub begin: Option<(RunId, Effect)>,
-    /// Reconsider this node: its turn has come.
+    /// Reconsider this other node: it has been granted a slot.
     pub next: Option<NodeId>,
 }
 
-/// A step's task that its plan no longer asks for.
+/// The task of a step that the node's plan no longer requires.
 #[derive(Debug, PartialEq, Eq)]
 pub struct UnwantedTask {
-    /// Epoch of the claim under which it was given.
+    /// The epoch of the claim under which the task was started.
     pub epoch: u64,
     /// The plan.
     pub plan: PlanId,
-    /// The step's place in it.
+    /// The step's index in the plan.
     pub index: usize,
 }
 
 impl Workload {
-    /// Nothing in progress yet, for one life of a conductor.
+    /// An empty workload for one incarnation of a conductor.
     #[must_use]
     pub const fn new(
         conductor: ConductorId,
@@ -64,20 +64,20 @@ impl Workload {
             conductor,
             incarnation,
             running: BTreeMap::new(),
-            turns: AdmissionQueue::new(at_once),
+            admission: AdmissionQueue::new(at_once),
             next: 0,
             holds_lease: false,
         }
     }
 
-    /// The nodes that wait for their turn: the first `limit` of each line, in order.
+    /// The nodes that wait for a slot: the first `limit` of each queue, in order.
     pub fn positions(&self, limit: usize) -> impl Iterator<Item = QueuePosition> {
-        self.turns.positions(limit)
+        self.admission.positions(limit)
     }
 
-    /// The nodes on which work is in progress or waits for its turn; some twice.
+    /// The nodes with work in progress or waiting for a slot. A node may appear twice.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
-        self.running.keys().copied().chain(self.turns.nodes())
+        self.running.keys().copied().chain(self.admission.nodes())
     }
 
     /// The number of nodes with work in progress, without those whose agent is idle.
@@ -86,21 +86,23 @@ impl Workload {
         self.running.values().filter(|(_, effect)| !matches!(effect, Effect::Idle { .. })).count()
     }
 
-    /// Notes whether the lease is held now; to be called before nodes are reconsidered, whatever the reason. Whether all
-    /// of them must be: a lease that was lost and is back again between two beats has left its mark on some.
+    /// Records whether the lease is held. Call it before reconsidering nodes for any reason.
+    /// Returns whether all nodes must be reconsidered: a lease that was lost and regained between
+    /// two heartbeats may have affected some of them.
     pub fn note_lease(&mut self, is_held: bool) -> bool {
         std::mem::replace(&mut self.holds_lease, is_held) != is_held
     }
 
-    /// Compares what the state asks for with what is in progress, and takes the difference for done. While the lease is
-    /// not held, nothing may be in progress: another conductor may be at the same node.
+    /// Compares the required work with the running work, and returns the difference, which it
+    /// records as applied. Without the lease nothing may run, because another conductor may be
+    /// working on the same node.
     pub fn reconsider(&mut self, state: &State, id: NodeId) -> Difference {
         let node = state.node(id);
         let wanted = node
             .filter(|_| self.holds_lease)
             .and_then(|node| effect(state, node, &self.conductor, self.incarnation));
-        let (has_turn, next) = self.turns.ask(id, wish(node, wanted.as_ref()));
-        let wanted = wanted.filter(|effect| has_turn || !matches!(effect, Effect::RunStep { .. }));
+        let (has_slot, next) = self.admission.ask(id, slot_request(node, wanted.as_ref()));
+        let wanted = wanted.filter(|effect| has_slot || !matches!(effect, Effect::RunStep { .. }));
         let mut difference = Difference { next, ..Difference::default() };
         if self.running.get(&id).map(|(_, effect)| effect) == wanted.as_ref() {
             return difference;
@@ -122,8 +124,9 @@ impl Workload {
         difference
     }
 
-    /// Work ended by itself. Whether the node has to be reconsidered: its report is in the state by now, and if the
-    /// state still asks for the same, it failed to report and is begun again.
+    /// Records that a run ended on its own. Returns whether the node must be reconsidered. The
+    /// run's report is in the state by now, so if the state still requires the same work, the
+    /// report failed and the work is restarted.
     pub fn ended(&mut self, node: NodeId, run: RunId) -> bool {
         let is_current = self.running.get(&node).is_some_and(|(current, _)| *current == run);
         if is_current {
@@ -133,8 +136,9 @@ impl Workload {
     }
 }
 
-/// What the node needs a turn for. A change of power in the middle of a plan does not cost it its turn.
-fn wish<'a>(node: Option<&'a Node>, wanted: Option<&Effect>) -> Option<SlotRequest<'a>> {
+/// The node's slot request, if it needs one. A power change in the middle of a plan does not
+/// release the slot.
+fn slot_request<'a>(node: Option<&'a Node>, wanted: Option<&Effect>) -> Option<SlotRequest<'a>> {
     let node = node?;
     match wanted? {
         Effect::RunStep { .. } | Effect::SetPower { .. } | Effect::SetManagement { .. } => {}

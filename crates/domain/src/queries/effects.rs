@@ -1,5 +1,5 @@
-//! What must be happening in the world for a state. Level-triggered: derived from the state alone, so a conductor that
-//! takes over computes what its predecessor was doing.
+//! The side effects that a state requires. Level-triggered: they are derived from the state alone,
+//! so a conductor that takes over can compute what its predecessor was doing.
 
 use std::time::Duration;
 
@@ -14,25 +14,26 @@ use crate::model::node::{
 /// Work on a node that its owner must have in progress.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
-    /// Take the node before anything else.
+    /// Claim the node before any other work.
     Claim,
-    /// Let go of the node: the ring has given it to another conductor, which waits for that.
+    /// Release the node: the ring has assigned it to another conductor, which waits for the
+    /// release.
     Release {
         /// Epoch of the claim.
         epoch: u64,
     },
-    /// Run a step of its plan.
+    /// Run a step of the node's plan.
     RunStep {
         /// Epoch of the claim.
         epoch: u64,
         /// The plan.
         plan: PlanId,
-        /// Place of the step in it.
+        /// The step's index in the plan.
         index: usize,
         /// The step.
         step: Step,
     },
-    /// Move its ports while it has no plan.
+    /// Move the node's ports outside of a plan.
     MoveNetwork {
         /// The epoch of the claim.
         epoch: u64,
@@ -41,36 +42,37 @@ pub enum Effect {
         /// The target network.
         network: Network,
     },
-    /// Change its power.
+    /// Change the node's power state.
     SetPower {
         /// Epoch of the claim.
         epoch: u64,
-        /// To what.
+        /// The requested power action.
         target: PowerTarget,
-        /// When it was asked for; tells two requests apart.
+        /// The time of the request, which distinguishes two requests.
         requested_at: Timestamp,
-        /// When it is given up.
+        /// The deadline.
         until: Timestamp,
-        /// What the machine boots then; what it would anyway, when unset.
+        /// The device to boot from. If unset, the machine uses its normal boot order.
         boot_device: Option<BootOnce>,
     },
-    /// Set its indicator, or change what is in its virtual CD drive.
+    /// Set the node's indicator, or change the medium in its virtual CD drive.
     SetManagement {
         /// Epoch of the claim.
         epoch: u64,
-        /// What is asked.
+        /// The requested change.
         request: ManagementRequest,
     },
-    /// Hold the idle agent's session, and have the machine powered off at its limit.
+    /// Keep the idle agent's session open, and have the machine powered off at the idle timeout.
     Idle {
         /// Epoch of the claim.
         epoch: u64,
-        /// The limit.
+        /// The time at which the idle timeout expires.
         until: Timestamp,
     },
 }
 
-/// What `conductor` must be doing for `node` now; none when the node is at rest, or another's.
+/// The work that `conductor` must be doing for `node`. `None` if the node has no work, or it is
+/// another conductor's.
 #[must_use]
 pub fn effect(
     state: &State,
@@ -83,13 +85,14 @@ pub fn effect(
     let held = node.claim.as_ref().filter(|claim| claim.is_held_by(conductor, incarnation));
     match held {
         Some(_) if is_owner => Some(work),
-        // Nobody waits for a conductor that is not online.
+        // An offline conductor need not release the node.
         Some(claim) => state.claimant(node).map(|_| Effect::Release { epoch: claim.epoch }),
         None => (is_owner && state.claimant(node).is_none()).then_some(Effect::Claim),
     }
 }
 
-/// What must be happening for a node, whoever does it. In maintenance that is only what an operator asks of its BMC.
+/// The node's required work, regardless of the conductor. In maintenance, this is limited to an
+/// operator's BMC requests and a port move that precedes a power request.
 fn work(state: &State, node: &Node) -> Option<Effect> {
     let hold = state.hold(node.id);
     wanted(state, node)
@@ -103,8 +106,8 @@ fn is_held_up(node: &Node, work: &Effect) -> bool {
         && !matches!(work, Effect::SetPower { .. } | Effect::SetManagement { .. })
 }
 
-/// What is to be done for a node. What was asked of its BMC is done in that order, and before the plan's next step.
-/// The ports are moved after a request to power off, and before any other.
+/// The node's next work. BMC requests run in request order, and before the plan's next step. The
+/// ports are moved after a request to power off, and before any other power request.
 fn wanted(state: &State, node: &Node) -> Option<Effect> {
     let epoch = node.epoch();
     let power = node.power.request.as_ref();
@@ -139,25 +142,26 @@ pub(crate) fn has_work(state: &State, node: &Node) -> bool {
     wanted(state, node).is_some()
 }
 
-/// The conductor that has to let go of the node, because another one is to go on with its work, or nobody.
+/// The conductor, if any, that must release the node because the ring no longer assigns it the
+/// node's work.
 #[must_use]
 pub fn must_release<'a>(state: &'a State, node: &Node) -> Option<&'a ConductorId> {
     work(state, node)?;
     state.claimant(node).filter(|claimant| state.owner(node) != Some(claimant))
 }
 
-/// Why a node is not moving, in an operator's words.
+/// The reason why a node is not progressing, worded for an operator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WaitingOn {
-    /// What it waits for.
+    /// The awaited event.
     pub what: String,
-    /// Since when.
+    /// The start of the wait.
     pub since: Timestamp,
-    /// When the wait is given up; none when nothing bounds it.
+    /// The deadline; `None` if the wait is unbounded.
     pub until: Option<Timestamp>,
 }
 
-/// What a node waits for; none when it is at rest.
+/// The event that a node waits for; `None` if it has no work or only an idle agent.
 #[must_use]
 pub fn waiting_on(state: &State, node: &Node) -> Option<WaitingOn> {
     let work = wanted(state, node).filter(|work| !matches!(work, Effect::Idle { .. }))?;
@@ -224,16 +228,16 @@ fn waiting_on_step(node: &Node, owner: &ConductorId) -> Option<WaitingOn> {
     })
 }
 
-/// How a conductor that begins a step finds it.
+/// The status of a step that a conductor has just started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Begun {
-    /// It was begun before: work may be half done.
+    /// Whether an earlier attempt may have partly run the step.
     pub resume: bool,
-    /// How long it may still take.
+    /// The time left until the step's deadline.
     pub left: Duration,
 }
 
-/// The step in progress as a conductor finds it that has just begun it; none when it has not begun.
+/// The status of the node's running step; `None` if no step is running.
 #[must_use]
 pub fn begun(node: &Node, now: Timestamp) -> Option<Begun> {
     let (_, _, planned) = node.current_step()?;
@@ -245,7 +249,8 @@ pub fn begun(node: &Node, now: Timestamp) -> Option<Begun> {
     }
 }
 
-/// The nodes whose work or owner an event may have changed: its own, or all when the ring moved.
+/// The nodes whose work or owner an event may have changed: the event's node, or all nodes if the
+/// ring may have changed.
 #[must_use]
 pub fn touched(subject: &crate::machine::Subject) -> Touched {
     match subject {
@@ -264,14 +269,14 @@ pub fn touched(subject: &crate::machine::Subject) -> Touched {
     }
 }
 
-/// Which nodes' effects must be looked at again.
+/// The nodes whose effects must be recomputed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Touched {
-    /// No node's.
+    /// No node.
     None,
-    /// One node's.
+    /// One node.
     Node(NodeId),
-    /// Every node's.
+    /// All nodes.
     Every,
 }
 

@@ -1,7 +1,8 @@
 //! Decides which node a machine is, from the evidence that its agent presents.
 //!
-//! From strongest to weakest: the token in the machine's virtual media, the system UUID and serial numbers, MAC addresses.
-//! A serial number confirms or contradicts but never identifies by itself: the machines of one chassis can share it.
+//! From strongest to weakest: the token in the machine's virtual media, the system UUID and serial
+//! numbers, MAC addresses. A serial number confirms or contradicts but never identifies by itself:
+//! the machines of one chassis can share it.
 
 use std::collections::BTreeMap;
 
@@ -18,14 +19,14 @@ pub struct Evidence {
     pub boot_token: Option<(NodeId, String)>,
     /// The identity in its firmware.
     pub identity: SystemIdentity,
-    /// Its MAC addresses.
+    /// The machine's MAC addresses.
     pub addresses: Vec<MacAddress>,
 }
 
 /// The result of a lookup.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Lookup<'a> {
-    /// The machine is this node's.
+    /// The machine belongs to this node.
     Found(&'a Node),
     /// Nothing points to a node.
     Unknown,
@@ -93,7 +94,8 @@ fn by_hardware<'a>(state: &'a State, evidence: &Evidence) -> Lookup<'a> {
         // Addresses only decide between nodes with the same UUID.
         candidates.retain(|node| by_uuid.iter().any(|other| other.id == node.id));
         if candidates.is_empty() {
-            // Boards exist that share a UUID, so it is not enough against both the addresses and the serial number.
+            // Some boards share a UUID, so a UUID match does not outweigh a mismatch of both the
+            // addresses and the serial number.
             let is_plausible =
                 |node: &&Node| node.identity().same_serial(&evidence.identity) != Some(false);
             (candidates, contradicted) = by_uuid.into_iter().partition(is_plausible);
@@ -136,8 +138,8 @@ pub fn is_identifiable(state: &State, node: &Node) -> bool {
     has_port || (node.system_uuid().is_some() && node.spec.boot_interface() != BootInterface::Ipxe)
 }
 
-/// Whether the machine is certainly not the node's. Some BMCs report a UUID that the firmware does not have, so a matching
-/// serial number outweighs the BMC's UUID, though not the operator's.
+/// Whether the machine is certainly not the node's. Some BMCs report a UUID that the firmware does
+/// not have, so a matching serial number outweighs the BMC's UUID, though not the operator's.
 fn contradicts(node: &Node, machine: &SystemIdentity) -> bool {
     let known = node.identity();
     match (known.same_uuid(machine), known.same_serial(machine)) {
@@ -151,7 +153,8 @@ fn distinct<'a>(nodes: impl Iterator<Item = &'a Node>) -> Vec<&'a Node> {
     nodes.map(|node| (node.id, node)).collect::<BTreeMap<_, _>>().into_values().collect()
 }
 
-/// The node that has a port with one of the addresses, trying them in order. Text that is no MAC address is skipped.
+/// The node that has a port with one of the addresses, trying them in order. Text that is no MAC
+/// address is skipped.
 #[must_use]
 pub fn by_address<'a>(state: &'a State, addresses: &[String]) -> Option<&'a Node> {
     let addresses = addresses.iter().filter_map(|address| address.parse().ok()).filter(identifies);

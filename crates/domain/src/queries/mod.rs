@@ -1,4 +1,4 @@
-//! Questions about a state that change nothing. Imports the model and the state machine.
+//! Read-only queries on a state. Imports the model and the state machine.
 
 pub mod effects;
 pub mod lookup;

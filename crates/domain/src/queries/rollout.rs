@@ -1,5 +1,5 @@
-//! Which deployed machines are not known to be well yet, whose conductor sees to that and until when. Level-triggered: a conductor
-//! that takes a node over goes on, until the same time.
+//! The pending health checks of rollouts, with their conductors and deadlines. Level-triggered: a
+//! conductor that takes over a node continues its check with the same deadline.
 
 use crate::machine::State;
 use crate::machine::rules::rollout::{DueCheck, due_check};
@@ -7,7 +7,7 @@ use crate::model::ids::{ConductorId, NodeId};
 use crate::model::rollout::{Rollout, Standing};
 use crate::queries::effects::{self, WaitingOn};
 
-/// The machines that this conductor is to see to now.
+/// The health checks that this conductor is responsible for now.
 pub fn due_checks<'a>(
     state: &'a State,
     conductor: &'a ConductorId,
@@ -22,7 +22,7 @@ pub fn due_checks<'a>(
     )
 }
 
-/// What it waits for; none once it has ended.
+/// The event that the rollout waits for; `None` once it has ended.
 #[must_use]
 pub fn waiting_on(state: &State, rollout: &Rollout) -> Option<WaitingOn> {
     let Some(node) = rollout.in_flight.iter().find_map(|id| state.node(*id)) else {

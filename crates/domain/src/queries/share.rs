@@ -1,4 +1,5 @@
-//! A conductor's share of the state: the subjects that it needs, and the changes that keep a copy of them current.
+//! A conductor's share of the state: the subjects that it needs, and the changes that keep a copy
+//! of them current.
 //!
 //! A share is a [`State`] with subjects left out. See ADR 19.
 
@@ -12,7 +13,7 @@ use crate::queries::effects;
 /// A conductor that follows its share.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Follower {
-    /// Its name.
+    /// The conductor's name.
     pub conductor: ConductorId,
     /// Whether it publishes events, and so needs the subjects that the ring gives it for that.
     pub publishes: bool,
@@ -71,7 +72,8 @@ impl<'a> Followers<'a> {
     }
 }
 
-/// Each follower's delta from `before` to `after`. `subjects` are those of the events in between, in order.
+/// Each follower's delta from `before` to `after`. `subjects` are those of the events in between,
+/// in order.
 ///
 /// The cost grows with the events, not with the followers or the fleet, unless [`moves_ring`].
 #[must_use]
@@ -122,8 +124,8 @@ pub fn moves_ring(subjects: &[Subject]) -> bool {
     subjects.iter().any(|subject| matches!(subject, Subject::Conductor(_)))
 }
 
-/// The conductor whose reports about a node would still be accepted, even if it is offline. A step that lost sight of its node
-/// would report a failure.
+/// The conductor whose reports about a node would still be accepted, even if it is offline. A step
+/// would report a failure if its node left the share.
 fn busy_claimant<'a>(state: &State, node: &'a Node) -> Option<&'a ConductorId> {
     let claim = node.claim.as_ref().filter(|claim| !claim.released)?;
     effects::has_work(state, node).then_some(&claim.conductor)

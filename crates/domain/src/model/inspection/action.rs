@@ -10,34 +10,35 @@ use super::{OBJECTS, TEXTS};
 use crate::model::Invalid;
 use crate::model::node::{FieldChange, Trait};
 
-/// What a rule does.
+/// An action of an inspection rule.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Action {
-    /// What.
+    /// The operation.
     pub op: ActionOperation,
-    /// To which field of the node: `properties.KEY`, `extra.KEY`, `resource_class`, `description` or `shard`.
+    /// The node's field: `properties.KEY`, `extra.KEY`, `resource_class`, `description` or `shard`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub field: String,
-    /// The value, the trait or the message. `{inventory.…}` and `{node.…}` stand for what is there.
+    /// The value, trait or message. `{inventory.…}` and `{node.…}` are replaced by the values at
+    /// those paths.
     #[serde(default, skip_serializing_if = "Value::is_null")]
     pub value: Value,
 }
 
-/// What can be done.
+/// The operation of an action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum ActionOperation {
-    /// Give a field a value.
+    /// Set a field.
     Set,
-    /// Take a field's value away.
+    /// Clear a field.
     Unset,
     /// Add a trait.
     AddTrait,
     /// Remove a trait.
     RemoveTrait,
-    /// Refuse the machine: the inspection fails with the message.
+    /// Reject the machine: the inspection fails with the message.
     Fail,
 }
 
@@ -50,7 +51,7 @@ impl ActionOperation {
         ("fail", Self::Fail),
     ];
 
-    /// Its name.
+    /// The serialized name.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         Self::ALL.iter().find(|(_, it)| *it == self).map_or("", |(name, _)| name)
@@ -70,7 +71,7 @@ impl FromStr for ActionOperation {
 }
 
 impl Action {
-    /// Everything but what only an inspection shows.
+    /// Validates everything that does not depend on inspection data.
     pub(super) fn check(&self) -> Result<(), Invalid> {
         let has_field = matches!(self.op, ActionOperation::Set | ActionOperation::Unset);
         if !has_field && !self.field.is_empty() {
@@ -82,7 +83,7 @@ impl Action {
             let reason = if has_value { "is required" } else { "is given, and unset needs none" };
             return Err(Invalid::new("value", &self.value.to_string(), reason));
         }
-        // What a template comes to is seen when it is filled.
+        // The result of a template is validated when it is filled in.
         let is_template = self.value.as_str().is_some_and(|text| text.contains('{'));
         match (self.op, is_template) {
             (ActionOperation::Fail, _) => Ok(()),
@@ -92,10 +93,10 @@ impl Action {
         }
     }
 
-    /// What it changes.
+    /// Computes the action's change to the node.
     ///
     /// # Errors
-    /// For a person: why the machine is refused, or what cannot be done.
+    /// A user-facing message: why the machine is rejected, or why the action failed.
     pub(super) fn perform(&self, document: &Value) -> Result<FieldChange, String> {
         let value = filled(document, &self.value)?;
         if self.op == ActionOperation::Fail {

@@ -1,4 +1,4 @@
-//! Conditions of inspection rules, by Ironic's operators.
+//! Conditions of inspection rules, with Ironic's operators.
 
 use std::cmp::Ordering;
 use std::net::IpAddr;
@@ -11,72 +11,72 @@ use serde_json::Value;
 use super::path::{is_path, lookup, text};
 use crate::model::Invalid;
 
-/// Largest compiled pattern, in bytes.
+/// The maximum size of a compiled pattern, in bytes.
 const PATTERN_BYTES_MAX: usize = 1 << 20;
 
-/// What must be so.
+/// A condition of an inspection rule.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Condition {
-    /// Path of what is looked at: `inventory.…` or `node.…`.
+    /// The path of the value to test: `inventory.…` or `node.…`.
     pub field: String,
-    /// How it is compared.
+    /// The comparison operator.
     pub op: Operator,
-    /// Whether it must not be so.
+    /// Whether the result is negated.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub negated: bool,
-    /// With what.
+    /// The operand to compare with.
     #[serde(default, skip_serializing_if = "Value::is_null")]
     pub value: Value,
-    /// How many must be so where the path leads to several.
+    /// How many values must match if the path selects several.
     #[serde(default)]
     pub multiple: Multiple,
 }
 
-/// How many of several values must be so.
+/// How many of several values must match.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Multiple {
-    /// One at least.
+    /// At least one value.
     #[default]
     Any,
-    /// Each.
+    /// Every value.
     All,
 }
 
-/// How a value is compared.
+/// A comparison operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum Operator {
-    /// The same.
+    /// Equal.
     Eq,
-    /// Another one.
+    /// Not equal.
     Ne,
-    /// Below.
+    /// Less than.
     Lt,
-    /// Below, or the same.
+    /// Less than or equal.
     Le,
-    /// Above.
+    /// Greater than.
     Gt,
-    /// Above, or the same.
+    /// Greater than or equal.
     Ge,
-    /// One of a list.
+    /// Equal to an item of a list.
     OneOf,
-    /// The pattern is somewhere in the text.
+    /// The pattern matches part of the text.
     Contains,
-    /// The pattern is the whole text.
+    /// The pattern matches the whole text.
     Matches,
-    /// An address of the network.
+    /// An IP address in the given network.
     InNet,
-    /// Nothing is there.
+    /// The value is missing or null.
     IsNone,
-    /// Nothing is there, or nothing is in it.
+    /// The value is missing, null or empty.
     IsEmpty,
-    /// True.
+    /// The value is `true`.
     IsTrue,
-    /// False.
+    /// The value is `false`.
     IsFalse,
 }
 
@@ -98,7 +98,7 @@ impl Operator {
         ("is-false", Self::IsFalse),
     ];
 
-    /// Its name.
+    /// The serialized name.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         Self::ALL.iter().find(|(_, it)| *it == self).map_or("", |(name, _)| name)
@@ -151,20 +151,20 @@ impl Condition {
         }
     }
 
-    /// Whether it is so.
+    /// Evaluates the condition against `document`.
     pub(super) fn holds(&self, document: &Value) -> bool {
         let found = lookup(document, &self.field);
         let is_there = found.iter().any(|value| !value.is_null());
-        let is_so = match (self.op, self.multiple) {
+        let matches_value = match (self.op, self.multiple) {
             (Operator::IsNone, _) => !is_there,
             (Operator::IsEmpty, _) => found.iter().all(|value| is_empty(value)),
-            (_, Multiple::Any) => found.iter().any(|value| self.is_so(value)),
-            (_, Multiple::All) => is_there && found.iter().all(|value| self.is_so(value)),
+            (_, Multiple::Any) => found.iter().any(|value| self.matches_value(value)),
+            (_, Multiple::All) => is_there && found.iter().all(|value| self.matches_value(value)),
         };
-        is_so != self.negated
+        matches_value != self.negated
     }
 
-    fn is_so(&self, found: &Value) -> bool {
+    fn matches_value(&self, found: &Value) -> bool {
         let order = || order(found, &self.value);
         match self.op {
             Operator::Eq => is_same(found, &self.value),
@@ -198,12 +198,12 @@ fn is_empty(value: &Value) -> bool {
     }
 }
 
-/// 8 and 8.0 are the same.
+/// Equality that treats 8 and 8.0 as equal.
 fn is_same(one: &Value, other: &Value) -> bool {
     one == other || (one.is_number() && order(one, other) == Some(Ordering::Equal))
 }
 
-/// Numbers by size, texts by their letters; others have no order.
+/// Compares numbers numerically and strings lexicographically. Other values are unordered.
 fn order(one: &Value, other: &Value) -> Option<Ordering> {
     match (one, other) {
         (Value::Number(one), Value::Number(other)) => one.as_f64()?.partial_cmp(&other.as_f64()?),
@@ -219,7 +219,7 @@ pub(super) fn pattern(op: Operator, value: &Value) -> Result<Regex, String> {
     pattern.map_err(|error| format!("is not a valid regular expression: {error}"))
 }
 
-/// An address and how many of its bits count.
+/// Parses CIDR notation into an address and a prefix length.
 fn network(value: &Value) -> Option<(IpAddr, u32)> {
     let (address, bits) = value.as_str()?.split_once('/')?;
     let (address, bits) = (address.parse::<IpAddr>().ok()?, bits.parse().ok()?);
@@ -231,7 +231,7 @@ const fn width(address: IpAddr) -> u32 {
 }
 
 pub(super) fn is_in(found: &Value, value: &Value) -> bool {
-    // Interfaces have their addresses with the length of the network's prefix.
+    // Interface addresses include a prefix length.
     let found = found.as_str().map(|text| text.split('/').next().unwrap_or_default());
     let (Some(address), Some((network, bits))) =
         (found.and_then(|text| text.parse::<IpAddr>().ok()), network(value))
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn operators_are_ironics() {
+    fn operators_evaluate_as_in_ironic() {
         let document = json!({"inventory": {
             "cpu_count": 8, "system_vendor": "Dell Inc.", "empty": "", "is_new": true,
             "disks": [{"size_bytes": 100}, {"size_bytes": 900}], "address": "10.0.7.9/24",
@@ -284,7 +284,7 @@ mod tests {
             ("empty", "is-empty", Value::Null),
             ("is_new", "is-true", Value::Null),
             ("is_new", "!is-false", Value::Null),
-            // What is not there is neither this nor that.
+            // A missing value equals nothing.
             ("rack", "!eq", json!(1)),
         ];
         for (field, op, value) in holding {
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn what_could_never_hold_is_refused() {
+    fn check_rejects_malformed_conditions() {
         for (field, op, value, wrong) in [
             ("memory", "eq", json!(1), "field"),
             ("inventory.", "eq", json!(1), "field"),

@@ -1,26 +1,26 @@
-//! What every inspection does, beside rules.
+//! Hooks: built-in processing that runs on every inspection, in addition to rules.
 
 use serde::{Deserialize, Serialize};
 
 use crate::model::node::{FieldChange, Inventory};
 use crate::model::port::{MacAddress, identifies};
 
-/// What is taken from an inventory without a rule. Names are Ironic's.
+/// Data that is taken from an inventory without a rule. The names are Ironic's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Hook {
-    /// Interfaces that are no ports yet become ports.
+    /// Creates a port for each interface that has none.
     Ports,
-    /// `properties.cpu_arch`.
+    /// Sets `properties.cpu_arch`.
     Architecture,
-    /// `properties.cpus`.
+    /// Sets `properties.cpus`.
     Cpus,
-    /// `properties.memory_mb`.
+    /// Sets `properties.memory_mb`.
     Memory,
 }
 
 impl Hook {
-    /// Ironic's defaults, as far as there is such a thing here.
+    /// Those of Ironic's default hooks that exist here.
     pub const DEFAULT: &'static [Self] = &[Self::Ports, Self::Architecture];
 
     pub(super) fn changes(self, inventory: &Inventory) -> Option<FieldChange> {

@@ -1,7 +1,7 @@
-//! Inspection rules and hooks: what a node's own fields become by what an inspection found.
+//! Inspection rules and hooks, which update a node's fields from the results of an inspection.
 //!
-//! The conductor that inspected the machine asks [`findings`] and puts the answer into its report: members need not agree on
-//! what rules mean.
+//! The conductor that inspected the machine calls [`findings`] and includes the result in its
+//! report, so members need not agree on the semantics of rules.
 
 mod action;
 mod condition;
@@ -27,30 +27,30 @@ pub use condition::{Condition, Multiple, Operator};
 pub use hook::Hook;
 pub use ironic::{IronicRule, inventory_json};
 
-/// Highest priority that a rule may have, as in Ironic.
+/// The maximum priority of a rule, as in Ironic.
 pub const RULE_PRIORITY_MAX: u32 = 9999;
 
-/// Most conditions, and most actions, of a rule.
+/// The maximum number of conditions in a rule, and likewise of actions.
 const PARTS_MAX: usize = 64;
 
-/// What the caller says of an inspection rule.
+/// The client-defined fields of an inspection rule.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct InspectionRuleSpec {
     /// Unique among rules.
     pub name: NodeName,
-    /// In the caller's words.
+    /// A free-form description.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub description: String,
-    /// Higher comes first; at equal priorities by name.
+    /// Rules with a higher priority run first. Ties are ordered by name.
     #[serde(default)]
     pub priority: u32,
-    /// All must hold. Without any, the rule is for every node.
+    /// The conditions, all of which must hold. Without any, the rule applies to every node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,
-    /// What is done then, in order.
+    /// The actions, performed in order if the conditions hold.
     pub actions: Vec<Action>,
-    /// Takes the place of `conditions` and `actions`.
+    /// The rule in Ironic's syntax, instead of `conditions` and `actions`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ironic: Option<IronicRule>,
 }
@@ -77,13 +77,13 @@ impl Spec for InspectionRuleSpec {
 pub type InspectionRule = Resource<InspectionRuleSpec>;
 
 impl InspectionRuleSpec {
-    /// Which of two is applied first.
+    /// The order in which rules are applied.
     #[must_use]
     pub fn order(&self, other: &Self) -> Ordering {
         other.priority.cmp(&self.priority).then_with(|| self.name.cmp(&other.name))
     }
 
-    /// Checks what needs no node.
+    /// Validates the fields that do not depend on a node.
     ///
     /// # Errors
     /// [`Invalid`] with the field's path from `spec`.
@@ -120,21 +120,23 @@ impl InspectionRuleSpec {
     }
 }
 
-/// What an inspection changes.
+/// The changes that result from an inspection.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Findings {
-    /// Of the node's own fields, in order.
+    /// The changes to the node's fields, in order.
     pub changes: Vec<FieldChange>,
-    /// Interfaces that are no ports yet.
+    /// The addresses of the interfaces that should have ports, whether or not they already do.
     pub ports: Vec<MacAddress>,
     /// The messages of `log` actions.
     pub messages: Vec<String>,
 }
 
-/// What hooks and then rules make of what was found. Each rule sees what those before it have changed.
+/// Applies the hooks and then the rules to an inventory. Each rule sees the changes of the earlier
+/// ones.
 ///
 /// # Errors
-/// The name of the rule that refuses the machine, or that asks for what is not there, and why.
+/// A message with the reason and the name of the rule that rejected the machine or failed, for
+/// example on a missing value. Also fails if the node would have too many traits.
 pub fn findings<'a>(
     hooks: &[Hook],
     rules: impl IntoIterator<Item = &'a InspectionRuleSpec>,
@@ -170,7 +172,7 @@ pub fn findings<'a>(
                 .perform(&document)
                 .map_err(|reason| format!("inspection rule {}: {reason}", rule.name))?;
             change(&mut node, &mut findings, changed);
-            // At once: each action can double a value.
+            // Check after every action, because each can double a value's size.
             let checked = node.spec.check_limits(&before);
             checked.map_err(|invalid| format!("inspection rule {}: {invalid}", rule.name))?;
             document = self::document(&node, inventory);
@@ -183,7 +185,7 @@ pub fn findings<'a>(
     Ok(findings)
 }
 
-/// What paths lead into: `inventory` and `node`.
+/// The document that paths refer to, with the keys `inventory` and `node`.
 fn document(node: &Node, inventory: &Inventory) -> serde_json::Value {
     let spec = &node.spec;
     json!({
@@ -204,13 +206,13 @@ fn document(node: &Node, inventory: &Inventory) -> serde_json::Value {
     })
 }
 
-/// Fields that are objects, of which a rule changes one key at a time.
+/// Builds the change of one key of an object field.
 type KeyChange = fn(String, Option<serde_json::Value>) -> FieldChange;
 
 const OBJECTS: [(&str, KeyChange); 2] =
     [("properties", FieldChange::PropertiesKey), ("extra", FieldChange::ExtraKey)];
 
-/// Fields that are a text.
+/// Builds the change of a string field.
 type TextChange = fn(String) -> FieldChange;
 
 const TEXTS: [(&str, TextChange); 3] = [

@@ -1,8 +1,9 @@
-//! Paths into what rules look at, such as `inventory.disks.size_bytes`.
+//! Paths into the document that rules evaluate, such as `inventory.disks.size_bytes`.
 
 use serde_json::Value;
 
-/// All that the path leads to. Through a list it leads to every item, unless a number names one.
+/// All values at the path. In a list, a numeric key selects one item, and any other key is applied
+/// to every item.
 pub(super) fn lookup<'a>(document: &'a Value, path: &str) -> Vec<&'a Value> {
     path.split('.').fold(vec![document], |found, key| {
         found.into_iter().flat_map(|value| step(value, key)).collect()
@@ -20,21 +21,22 @@ fn step<'a>(value: &'a Value, key: &str) -> Vec<&'a Value> {
     }
 }
 
-/// A value within a text.
+/// Formats a value for interpolation into a string.
 pub(super) fn text(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
-/// Whether a path can lead anywhere.
+/// Whether a path is well-formed.
 pub(super) fn is_path(path: &str) -> bool {
     let begins = ["inventory.", "node."].iter().any(|root| path.starts_with(root));
     begins && path.split('.').all(|key| !key.is_empty())
 }
 
-/// The value with what its `{paths}` lead to. A text that is nothing but a path becomes what is there, a number for one.
+/// Substitutes the `{path}` placeholders in a string value. A string that is a single placeholder
+/// keeps the type of the referenced value, such as a number.
 ///
 /// # Errors
-/// The path that leads nowhere.
+/// A message naming a path that selects no value.
 pub(super) fn filled(document: &Value, value: &Value) -> Result<Value, String> {
     let Value::String(template) = value else { return Ok(value.clone()) };
     let alone = template.strip_prefix('{').and_then(|rest| rest.strip_suffix('}'));
@@ -73,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_lead_through_lists_and_into_texts() {
+    fn paths_traverse_lists_and_fill_templates() {
         let document =
             json!({"inventory": {"cpu_count": 8, "disks": [{"name": "a"}, {"name": "b"}]}});
         let names = |path| lookup(&document, path).into_iter().cloned().collect::<Vec<_>>();

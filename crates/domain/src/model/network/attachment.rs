@@ -108,7 +108,7 @@ pub struct Move {
     pub is_live: bool,
     /// Whether it replaces an unfinished move, whose calls may still be under way.
     pub supersedes: bool,
-    /// The first claim under which it can run. A later one has taken it over.
+    /// The first claim epoch under which the move can run. A later epoch means a takeover.
     pub first_epoch: u64,
 }
 

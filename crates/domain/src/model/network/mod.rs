@@ -23,7 +23,7 @@ pub use self::switchport::{Mode, SWITCHPORT, Switchport};
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Network {
-    /// For unused ports. It leads nowhere.
+    /// For unused ports. It has no connectivity.
     Idle,
     /// For the agent of an inspection.
     Inspection,
@@ -44,7 +44,7 @@ impl Network {
     pub const SERVICES: [Self; 5] =
         [Self::Inspection, Self::Cleaning, Self::Provisioning, Self::Rescuing, Self::Servicing];
 
-    /// Its name.
+    /// The serialized name.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -118,7 +118,7 @@ impl Backend {
         self != Self::SwitchService
     }
 
-    /// Whether the ports get to this network by their VIFs.
+    /// Whether the ports are attached to this network through their VIFs.
     #[must_use]
     pub fn uses_vifs_on(self, network: Network) -> bool {
         let has_tenant =

@@ -35,7 +35,7 @@ pub enum Mode {
 }
 
 impl Mode {
-    /// Its name.
+    /// The serialized name.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn parse_names_the_fault() {
+    fn parse_error_gives_reason() {
         for (text, reason) in [
             ("10", "needs the mode"),
             ("access", "needs a native_vlan"),

@@ -1,9 +1,10 @@
-//! Rollouts: one deployment for many machines, a few first, and never more at once than is allowed.
+//! Rollouts: one deployment applied to many machines, canaries first, with limited concurrency.
 //!
-//! A rollout has no driver. Whenever something happens to it or to one of its machines, the core decides in the same command
-//! what follows: that a machine is done, that the next ones begin, that the rollout stops. So no process can lose its place,
-//! and no two can begin a machine twice. Only a health check is somebody's work: that of the conductor which owns the node, or of
-//! whoever calls back.
+//! No process drives a rollout. Whenever a command affects the rollout or one of its machines, the
+//! core decides the consequences in that same command: a machine is done, the next ones start, or
+//! the rollout stops. So no process can lose track of the progress, and no machine is started
+//! twice. Only health checks run outside the core: on the conductor that owns the node, or in a
+//! client that calls back.
 
 mod spec;
 
@@ -18,34 +19,35 @@ use crate::model::ids::{NodeId, PlanId, RolloutId};
 
 pub use spec::{HealthCheck, HealthCheckKind, IN_FLIGHT_MAX, Limits, NODES_MAX, RolloutSpec};
 
-/// A rollout and how far it is.
+/// A rollout and its progress.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Rollout {
-    /// Its identity.
+    /// The rollout's id.
     pub id: RolloutId,
-    /// Count of its events.
+    /// The number of events of this rollout.
     pub version: u64,
-    /// As asked for.
+    /// The request.
     pub spec: Arc<RolloutSpec>,
-    /// Whom it is about.
+    /// The selected machines.
     pub plan: Arc<RolloutPlan>,
-    /// Who asked for it: what it does is done in that name.
+    /// The caller that created the rollout. The rollout acts on this caller's behalf.
     pub created_by: String,
-    /// When.
+    /// The time of creation.
     pub created_at: Timestamp,
-    /// When it last changed.
+    /// The time of the last change.
     pub updated_at: Timestamp,
-    /// Whether it goes on.
+    /// The current state.
     pub standing: Standing,
-    /// Since when that is so.
+    /// The time at which it entered this state.
     pub since: Timestamp,
-    /// How many machines of the plan have had their turn.
+    /// The number of machines of the plan that have been started.
     pub begun: usize,
-    /// Those of them that have not ended.
+    /// The started machines that have not finished.
     pub in_flight: OrdSet<NodeId>,
-    /// Those that failed, in order.
+    /// The machines that failed, in order.
     pub failures: Vector<NotDeployed>,
-    /// Failures from before somebody had it go on: they stop it no more.
+    /// The number of failures before the last resume. They no longer count towards stopping the
+    /// rollout.
     pub pardoned: usize,
 }
 
@@ -53,9 +55,9 @@ pub struct Rollout {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RolloutPlan {
-    /// Those that take part, in the order of their turns.
+    /// The participating machines, in the order in which they start.
     pub nodes: Vec<NodeId>,
-    /// Those that were named and are not touched.
+    /// The machines that were requested but are skipped.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub skipped: Vec<NotDeployed>,
 }
@@ -64,34 +66,34 @@ pub struct RolloutPlan {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct NotDeployed {
-    /// Which.
+    /// The node.
     pub node: NodeId,
-    /// Why.
+    /// The reason why it failed or was skipped.
     pub reason: String,
 }
 
-/// Whether a rollout goes on.
+/// The state of a rollout.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "state", content = "reason", rename_all = "snake_case")]
 pub enum Standing {
-    /// Machines begin as others end.
+    /// Machines start as others finish.
     Running,
-    /// Somebody holds it: what is in flight ends, and nothing begins.
+    /// Paused by a caller: machines in flight finish, and no others start.
     Paused,
-    /// Too much has failed: the same, by itself.
+    /// Like `Paused`, but entered automatically after too many failures.
     Stopped(String),
-    /// Somebody ended it: nothing will begin any more.
+    /// Aborted by a caller: no more machines will ever start.
     Aborted,
-    /// Every machine has ended.
+    /// Every machine has finished.
     Completed,
 }
 
 impl Standing {
-    /// All of their names.
+    /// The names of all states.
     pub const NAMES: [&'static str; 5] = ["running", "paused", "stopped", "aborted", "completed"];
 
-    /// Its name.
+    /// The serialized name.
     #[must_use]
     pub const fn as_str(&self) -> &'static str {
         let [running, paused, stopped, aborted, completed] = Self::NAMES;
@@ -104,27 +106,27 @@ impl Standing {
         }
     }
 
-    /// Whether nothing of it will ever begin again.
+    /// Whether the state is terminal: no more machines will ever start.
     #[must_use]
     pub const fn is_final(&self) -> bool {
         matches!(self, Self::Aborted | Self::Completed)
     }
 }
 
-/// What can be asked of a rollout. Names are stored.
+/// An operation on a rollout. The names are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RolloutVerb {
-    /// Let what is in flight end, and begin nothing.
+    /// Let the machines in flight finish, and start no others.
     Pause,
-    /// Go on, whatever has failed so far.
+    /// Continue, disregarding the failures so far.
     Resume,
-    /// Begin nothing ever again.
+    /// Never start another machine.
     Abort,
 }
 
 impl RolloutVerb {
-    /// Its name.
+    /// The serialized name.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -135,25 +137,25 @@ impl RolloutVerb {
     }
 }
 
-/// How far one machine is.
+/// The progress of one machine in a rollout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
-    /// Its turn is to come.
+    /// The machine has not been started yet.
     Pending,
-    /// Its deployment goes on.
+    /// The deployment is in progress.
     Deploying,
-    /// It is `active`, and has not passed its health check yet.
+    /// The machine is `active`, and has not passed its health check yet.
     Checking,
-    /// It is done.
+    /// The machine is deployed and has passed its health check, if any.
     Succeeded,
-    /// It is not.
+    /// The deployment or the health check failed.
     Failed,
-    /// It was named and is not touched.
+    /// The machine was requested but is skipped.
     Skipped,
 }
 
 impl Stage {
-    /// Its name.
+    /// The name in the API.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -200,25 +202,26 @@ impl Rollout {
         self.spec.name.as_ref().map_or_else(|| self.id.to_string(), ToString::to_string)
     }
 
-    /// How many machines are done.
+    /// The number of machines that have succeeded.
     #[must_use]
     pub fn succeeded(&self) -> usize {
         self.begun - self.in_flight.len() - self.failures.len()
     }
 
-    /// How many machines are still to have their turn.
+    /// The number of machines that have not been started.
     #[must_use]
     pub fn pending(&self) -> usize {
         self.plan.nodes.len() - self.begun
     }
 
-    /// The deployment that a machine gets from this rollout: a machine with another one was taken away from it.
+    /// The id of the deployment that this rollout gives a node. A node with another deployment is
+    /// no longer under the rollout's control.
     #[must_use]
     pub fn deployment_of(&self, node: NodeId) -> PlanId {
         PlanId::new(Uuid::new_v5(&self.id.as_uuid(), node.as_uuid().as_bytes()))
     }
 
-    /// Whether the node's turn is still to come.
+    /// Whether the rollout has yet to start this node.
     pub(crate) fn is_pending(&self, node: NodeId) -> bool {
         !self.standing.is_final() && self.plan.nodes[self.begun..].contains(&node)
     }

@@ -1,4 +1,4 @@
-//! What is asked of a rollout: the deployment, how many machines at once, and when it stops.
+//! The request for a rollout: the deployment, the concurrency, and the stop conditions.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,16 +6,16 @@ use crate::model::Invalid;
 use crate::model::ids::NodeName;
 use crate::model::node::{DeploymentSpec, Node, Verb, check_boot_url};
 
-/// Most machines of one rollout.
+/// The maximum number of machines in one rollout.
 pub const NODES_MAX: usize = 10_000;
 
-/// Most machines that a rollout may work on at once.
+/// The maximum number of machines that a rollout may work on at once.
 pub const IN_FLIGHT_MAX: u32 = 250;
 
-/// The longest that a machine may take until it is well.
+/// The maximum timeout of a health check.
 const HEALTH_LIMIT_SECONDS_MAX: u32 = 24 * 3600;
 
-/// A rollout as asked for. It stays as it is; the machines are chosen once, when it begins.
+/// The request for a rollout. It is immutable; the machines are selected once, at the start.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RolloutSpec {
@@ -24,24 +24,25 @@ pub struct RolloutSpec {
     pub name: Option<NodeName>,
     /// `deploy`, or `rebuild` for machines that hold a deployment.
     pub verb: Verb,
-    /// What every machine gets.
+    /// The deployment for every machine.
     pub deployment: DeploymentSpec,
-    /// How far it may go at once.
+    /// The concurrency and failure limits.
     pub limits: Limits,
-    /// What must be so before a machine counts as done; without it, `active` is enough.
+    /// The check that a machine must pass to count as done. Without one, `active` is enough.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health_check: Option<HealthCheck>,
 }
 
-/// How many machines a rollout may work on at once, and may lose.
+/// The concurrency and failure limits of a rollout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Limits {
-    /// So many must succeed before any other begins. One that fails stops the rollout.
+    /// The number of machines that must succeed before any other starts. A failure among them stops
+    /// the rollout.
     pub canary: u32,
-    /// Most machines in flight.
+    /// The maximum number of machines in flight.
     pub max_in_flight: u32,
-    /// The rollout stops once more than this part of its machines has failed, in percent.
+    /// The rollout stops once more than this percentage of its machines has failed.
     pub max_failed_percent: u32,
 }
 
@@ -51,32 +52,34 @@ impl Default for Limits {
     }
 }
 
-/// How it is known that a machine is well.
+/// The check that a deployed machine is healthy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct HealthCheck {
-    /// Who tells.
+    /// The kind of check.
     #[serde(flatten)]
     pub kind: HealthCheckKind,
-    /// How long a machine has for it, from when it became `active`.
+    /// The timeout, counted from when the machine became `active`.
     pub limit_seconds: u32,
 }
 
-/// Who tells that a machine is well. Names are stored: never rename or reuse one.
+/// The source of a machine's health status. The names are stored: never rename or reuse one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum HealthCheckKind {
-    /// A page of the deployed system, which the node's conductor asks for. `{name}` and `{id}` in it stand for those of the node.
+    /// A URL of the deployed system, which the node's conductor requests. `{name}` and `{id}` are
+    /// replaced by the node's name and id.
     Url(String),
-    /// A program that the node's conductor runs, by the name of its file in the conductor's own directory.
+    /// A program that the node's conductor runs, given as a file name in the conductor's own
+    /// directory.
     Command(String),
-    /// Whoever knows, unasked.
+    /// A client reports the result; the conductor does not poll.
     CallBack {},
 }
 
 impl RolloutSpec {
-    /// Checks what needs no state.
+    /// Validates the fields that do not depend on the state.
     ///
     /// # Errors
     /// [`Invalid`] with the field's path from `spec`.
@@ -110,13 +113,15 @@ impl Limits {
         }
     }
 
-    /// Failures among so many machines that do not stop the rollout. Those of the canary always do.
+    /// The number of failures that a rollout of `nodes` machines tolerates. A canary failure always
+    /// stops it.
     #[must_use]
     pub const fn failures_allowed(self, nodes: usize) -> usize {
         nodes * self.max_failed_percent as usize / 100
     }
 
-    /// How many of so many machines can fail at the most, before the rollout has stopped and what was in flight has ended.
+    /// The worst-case number of failures among `nodes` machines, by the time the rollout has
+    /// stopped and those in flight have finished.
     #[must_use]
     pub fn failures_max(self, nodes: usize) -> usize {
         nodes.min(self.failures_allowed(nodes) + self.max_in_flight as usize)
@@ -140,7 +145,8 @@ impl HealthCheck {
     }
 }
 
-/// Whoever begins a rollout chooses among the programs of who runs the conductor, and reaches no other.
+/// Accepts only a plain file name, so that a client can run only the programs that the conductor's
+/// operator provides.
 fn check_command(name: &str) -> Result<(), Invalid> {
     let is_plain = |it: char| it.is_ascii_alphanumeric() || ['.', '_', '-'].contains(&it);
     if name.is_empty() || name.starts_with('.') || !name.chars().all(is_plain) {
@@ -152,7 +158,7 @@ fn check_command(name: &str) -> Result<(), Invalid> {
 }
 
 impl HealthCheckKind {
-    /// The same for one node: a URL is that of its own system.
+    /// The check for one node, with the URL's placeholders filled in.
     pub(crate) fn of(&self, node: &Node) -> Self {
         match self {
             Self::Url(url) => {
@@ -163,7 +169,7 @@ impl HealthCheckKind {
         }
     }
 
-    /// What is waited for, as a sentence goes on.
+    /// The awaited event, worded to follow "waits for".
     pub(crate) fn awaited(&self) -> String {
         match self {
             Self::Url(url) => format!("{url} to answer"),

@@ -26,7 +26,7 @@ pub enum SiteCommand {
     ReportTokens { member: u64, tokens: BTreeMap<String, Grant>, members: BTreeSet<u64> },
     /// Adds a token with which one host can join.
     IssueJoinToken { sha256: String, expires_at: Timestamp },
-    /// Gives a new host its id. Without a token, the caller has authenticated it.
+    /// Assigns an id to a new host. Without a token, the caller has authenticated the host.
     AddHost { address: IpAddr, token_sha256: Option<String>, members: BTreeSet<u64> },
     /// Reports a host that has its id, and the services that it can run.
     ReportHost { id: u64, address: IpAddr, services: BTreeSet<Service>, is_upgraded: bool },

@@ -28,9 +28,9 @@ pub mod ports {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Host {
-    /// Its address.
+    /// The IP address.
     pub address: IpAddr,
-    /// Its state.
+    /// The lifecycle state.
     pub state: HostState,
     /// The optional services that it is able to run.
     pub services: BTreeSet<Service>,
@@ -73,7 +73,7 @@ pub enum Service {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct JoinToken {
-    /// The end of its validity.
+    /// The expiry time.
     pub expires_at: Timestamp,
     /// The host that has used it, and may retry with it until it starts.
     pub used_by: Option<u64>,
@@ -145,7 +145,7 @@ impl Host {
 }
 
 impl Credential {
-    /// Its name in the API.
+    /// The name in the API.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -178,7 +178,7 @@ impl std::fmt::Display for Rotation {
 }
 
 impl HostState {
-    /// Its name in the API.
+    /// The name in the API.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {

@@ -24,7 +24,7 @@ pub use self::images::ImageName;
 pub use self::settings::{Setting, Source};
 pub use self::tokens::{Grant, Token};
 
-/// The site, as the ledger has it. It holds no key or password.
+/// The site's data in the ledger. It holds no key or password.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]

@@ -1,4 +1,4 @@
-//! The forms of the site's settings for tenant networks.
+//! The value formats of the site's settings for tenant networks.
 
 use super::settings::is_url;
 use crate::model::network::{Backend, Mode, Switchport, parse_vlans};

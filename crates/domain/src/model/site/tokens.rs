@@ -21,7 +21,7 @@ pub struct Grant {
     pub role: String,
     /// The project to which the token is limited.
     pub project: Option<String>,
-    /// The end of its validity.
+    /// The expiry time.
     pub expires_at: Option<Timestamp>,
 }
 

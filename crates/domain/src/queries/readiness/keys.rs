@@ -1,4 +1,4 @@
-//! Refuses a plan that an unsupported key would change in Ironic.
+//! Rejects a plan if the node has an unsupported key that would affect that plan in Ironic.
 
 use crate::model::node::{BootInterface, DeploymentSpec, Node, Plan, PlanKind, Step, key_findings};
 use crate::model::{Problem, Reason};

@@ -1,6 +1,7 @@
 //! Finds what would make work on a node fail, without touching the machine.
 //!
-//! `validate` and `doctor` report these problems, and a conductor fails a plan with them before its first step.
+//! `validate` and `doctor` report these problems, and a conductor fails a plan with them before its
+//! first step.
 
 pub mod image;
 mod keys;
@@ -19,7 +20,7 @@ use crate::model::node::{
 use crate::model::{FeatureLevel, Problem, Reason};
 use crate::queries::lookup;
 
-/// The deploy ramdisks that a conductor has for nodes that name none.
+/// The deploy ramdisks that a conductor has for nodes that specify none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Ramdisks {
     /// An ISO for virtual media, configured or served.
@@ -40,15 +41,16 @@ pub struct Ramdisks {
     pub serves_files: bool,
 }
 
-/// Whether the node boots the ISO that its conductor builds for it, which carries a token that identifies it.
+/// Whether the node boots the ISO that its conductor builds for it, which carries a token that
+/// identifies it.
 #[must_use]
 pub fn boots_own_iso(node: &Node, ramdisks: Ramdisks) -> bool {
     node.spec.boot_interface() == BootInterface::RedfishVirtualMedia
         && (!node.spec.network_data.is_empty() || (ramdisks.own_iso && !names_iso(node)))
 }
 
-/// Checks that the machine has a deploy ramdisk to boot, and that its agent could be identified. `ramdisks` is `None` when
-/// the conductor has not reported them.
+/// Checks that the machine has a deploy ramdisk to boot, and that its agent could be identified.
+/// `ramdisks` is `None` when the conductor has not reported them.
 ///
 /// # Errors
 /// The first [`Problem`].
@@ -85,7 +87,7 @@ pub fn check_agent(state: &State, node: &Node, ramdisks: Option<Ramdisks>) -> Re
     Err(Problem { reason: Reason::NodeNotIdentifiable, message: message.to_owned() })
 }
 
-/// Checks the properties that tell an agent which disks it may touch.
+/// Checks the properties that control which disks an agent may modify.
 ///
 /// # Errors
 /// The first [`Problem`].
@@ -114,7 +116,8 @@ pub fn check_deployment(node: &Node, deployment: Option<&DeploymentSpec>) -> Res
     }
 }
 
-/// An installer or a playbook chooses disks by itself, so only hints that name another disk keep it off a protected one.
+/// An installer or a playbook chooses disks by itself, so only hints that name another disk keep it
+/// off a protected one.
 fn check_protected_disks(
     node: &Node,
     interface: DeployInterface,
@@ -262,7 +265,8 @@ fn check_work(
     }
 }
 
-/// Whether a plan is only pretended, as Ironic's `fake` interfaces do it: that of a simulated node that has no agent to boot.
+/// Whether a plan is only simulated, as by Ironic's `fake` interfaces. This applies to a fake node
+/// that has no agent to boot.
 #[must_use]
 pub fn is_simulated(state: &State, node: &Node, kind: PlanKind) -> bool {
     let is_fake = |kind| node.spec.interfaces.get(kind).is_some_and(|name| name == "fake");
@@ -308,7 +312,8 @@ fn check_steps(node: &Node, plan: &Plan) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Checks that the node can have its RAID configured and, if it `creates`, that `target_raid_config` can be built.
+/// Checks that the node can have its RAID configured and, if it `creates`, that
+/// `target_raid_config` can be built.
 ///
 /// # Errors
 /// The first [`Problem`].
@@ -341,7 +346,8 @@ fn has_text(node: &Node, key: &str) -> bool {
     node.spec.driver_info.get(key).and_then(|value| value.as_str()).is_some_and(|it| !it.is_empty())
 }
 
-/// The remedy, if the node has no ramdisk. With `http` the DHCP server names what the machine boots.
+/// The remedy, if the node has no ramdisk. With `http` the DHCP server names what the machine
+/// boots.
 fn missing_ramdisk(node: &Node, ramdisks: Ramdisks) -> Option<&'static str> {
     match node.spec.boot_interface() {
         BootInterface::Fake | BootInterface::Http => None,

@@ -120,7 +120,7 @@ fn edit(document: &mut Value, keys: &[&str], name: &str, args: &Value) -> Result
     Ok(())
 }
 
-/// The change that gives a node the field at `keys` of `node`.
+/// The change that copies the field at `keys` from the JSON document `node` to the node.
 fn change(node: &Value, keys: &[&str]) -> Result<FieldChange, String> {
     let objects = [
         ("driver_info", FieldChange::DriverInfoKey as KeyChange),

@@ -1,4 +1,5 @@
-//! Python's `str.format`, as far as rules use it: `{node.driver}`, `{inventory[cpu][count]}`, `{{` and `}}`.
+//! Python's `str.format`, as far as rules use it: `{node.driver}`, `{inventory[cpu][count]}`, `{{`
+//! and `}}`.
 
 use serde_json::Value;
 
@@ -29,7 +30,8 @@ fn lookup<'a>(scope: &'a Value, field: &str) -> Option<&'a Value> {
     Some(value).filter(|_| !field.is_empty())
 }
 
-/// The template with its fields filled in; `None` if one of them is missing. A template that is one field keeps its type.
+/// The template with its fields filled in; `None` if one of them is missing. A template that is one
+/// field keeps its type.
 pub(super) fn fill(scope: &Value, template: &str) -> Option<Value> {
     let only = template.strip_prefix('{').and_then(|rest| rest.strip_suffix('}'));
     if let Some(field) = only.filter(|field| !field.contains(['{', '}'])) {

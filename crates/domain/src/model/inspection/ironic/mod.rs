@@ -25,11 +25,11 @@ pub use self::inventory::inventory_json;
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct IronicRule {
-    /// All must hold.
+    /// The conditions, all of which must hold.
     pub conditions: Vec<Value>,
-    /// Performed in order.
+    /// The actions, performed in order.
     pub actions: Vec<Value>,
-    /// The APIs do not show the conditions and actions.
+    /// Whether the APIs hide the conditions and actions.
     pub sensitive: bool,
 }
 
