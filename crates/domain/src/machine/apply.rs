@@ -6,14 +6,16 @@ use crate::model::rollout::{RolloutPlan, RolloutSpec};
 use crate::model::{FeatureLevel, Rejection, Timestamp};
 
 impl State {
-    /// Decides a command once, and folds what it decided. A repeat answers with the first outcome and has no events.
+    /// Decides a command and folds its events. Idempotent: a retry returns the first outcome and no
+    /// events.
     ///
-    /// Deterministic: the same state and command give the same outcome and the same bytes on every member.
+    /// Deterministic: the same state and command give the same outcome and the same bytes on every
+    /// member.
     pub fn apply(&mut self, command: &Command) -> (Outcome, Vec<SealedEvent>) {
         if let Some(first) = self.first_outcome(command.id, command.fingerprint) {
             return (first, Vec::new());
         }
-        // Clocks of different senders differ; history's time never goes back.
+        // Senders' clocks differ, but event timestamps must never decrease.
         self.now = self.now.max(command.at);
         let decided = self.refuse_late_repeat(command).and_then(|()| decide::decide(self, command));
         let (outcome, events) = match decided {
@@ -36,7 +38,8 @@ impl State {
         (outcome, events)
     }
 
-    /// That a command has no outcome proves that it never happened only if none was forgotten since it was first sent.
+    /// A missing outcome proves that a command was never applied only if no outcome recorded since
+    /// its first send has been evicted.
     fn refuse_late_repeat(&self, command: &Command) -> Result<(), Rejection> {
         match command.first_sent_at.zip(self.outcomes_forgotten_upto) {
             Some((sent, forgotten)) if sent <= forgotten => {
@@ -46,16 +49,16 @@ impl State {
         }
     }
 
-    /// Decides a command, and changes nothing.
+    /// Decides a command without changing the state.
     ///
     /// # Errors
-    /// Why it would be rejected now.
+    /// The rejection that the command would get now.
     pub fn check(&self, command: &Command) -> Result<(), Rejection> {
         decide::decide(self, command).map(drop)
     }
 
-    /// Notes that the cluster goes on from this state, as a backup had it. No command leads here: it is done to the state
-    /// of a cluster that does not run.
+    /// Records that the cluster continues from this state, restored from a backup. This is not a
+    /// command: it is applied to the state of a stopped cluster.
     pub fn mark_restored(
         &mut self,
         restoration: RestorationId,
@@ -78,11 +81,11 @@ impl State {
         }
     }
 
-    /// Who would take part in a rollout that began now, and who would not and why. `image_bytes` is the size of the image when
-    /// written, if that is known.
+    /// Previews which nodes a rollout started now would include, and which it would skip and why.
+    /// `image_bytes` is the image's size on disk, if known.
     ///
     /// # Errors
-    /// What is wrong with the request, or the node that there is not.
+    /// If the request is invalid or names an unknown node.
     pub fn plan_rollout(
         &self,
         spec: &RolloutSpec,
@@ -109,7 +112,8 @@ impl State {
         events.map(|event| self.seal(actor, command, Subject::Cluster, event)).collect()
     }
 
-    /// Lets rollouts go on after what has happened to them or to their machines, until nothing follows any more.
+    /// Advances the rollouts that `events` affect, directly or through their nodes, until no
+    /// further events result.
     pub(crate) fn follow_rollouts(&mut self, command: CommandId, events: &mut Vec<SealedEvent>) {
         if self.rollouts.is_empty() {
             return;
@@ -137,7 +141,7 @@ impl State {
         }
     }
 
-    /// The rollouts that an event concerns, and the machine that it is about, if it is about one.
+    /// The subject's node, if it is one, and the rollouts that its events affect.
     fn concerned(&self, subject: &Subject) -> (Option<NodeId>, Vec<RolloutId>) {
         if let Subject::Rollout(id) = subject {
             return (None, vec![*id]);

@@ -1,79 +1,79 @@
-//! Checks that a history is whole: no event is missing, doubled, reordered or altered.
+//! Verifies the hash chain: no event is missing, duplicated, reordered or altered.
 
 use std::collections::HashMap;
 
 use crate::machine::{EventRecord, Subject, Tip};
 use crate::model::{EventHash, Revision};
 
-/// What is wrong with a history.
+/// A defect found in an event history.
 #[derive(Debug, thiserror::Error)]
 pub enum BrokenChain {
-    /// A revision is missing, doubled or out of order.
+    /// A revision is missing, duplicated or out of order.
     #[error("event {found} follows event {after}; {} was expected", after.next())]
     Revision {
-        /// The event before.
+        /// The previous event's revision.
         after: Revision,
-        /// What came.
+        /// The revision that followed it.
         found: Revision,
     },
-    /// An event was altered, or one before it was.
+    /// This event or an earlier one was altered.
     #[error("event {revision} has hash {found}; its record and the event before give {expected}")]
     Hash {
-        /// Which.
+        /// The event's revision.
         revision: Revision,
-        /// What the history gives.
+        /// The computed hash.
         expected: EventHash,
-        /// What stands there.
+        /// The stored hash.
         found: EventHash,
     },
-    /// A subject's own events are not gapless.
+    /// A subject's sequence numbers are not consecutive.
     #[error("event {revision} is number {found} of {subject}; {expected} was expected")]
     Sequence {
-        /// Which.
+        /// The event's revision.
         revision: Revision,
-        /// Whose event it is.
+        /// The event's subject.
         subject: Subject,
-        /// The number after its last event.
+        /// The subject's next sequence number.
         expected: u64,
-        /// What stands there.
+        /// The stored sequence number.
         found: u64,
     },
-    /// A record cannot be read.
+    /// A record cannot be decoded.
     #[error("the event after {after} cannot be read")]
     Record {
-        /// The event before.
+        /// The previous event's revision.
         after: Revision,
-        /// Why.
+        /// The decoding error.
         source: serde_json::Error,
     },
 }
 
-/// Takes a history's events one after the other, from the first that is kept.
+/// Verifies a history one event at a time, from the first retained event.
 #[derive(Debug, Default)]
 pub struct ChainVerifier {
-    /// Events up to here are not taken.
+    /// The last revision that is no longer retained.
     dropped: Revision,
     tip: Tip,
     sequences: HashMap<Subject, u64>,
 }
 
 impl ChainVerifier {
-    /// For a history that begins after `dropped`; the default has all of it.
+    /// A verifier for a history that starts after `dropped`. Use `default` for a complete one.
     #[must_use]
     pub fn after(dropped: Tip) -> Self {
         Self { dropped: dropped.revision, tip: dropped, sequences: HashMap::new() }
     }
 
-    /// The newest event that was taken, and so far found right.
+    /// The last verified event.
     #[must_use]
     pub const fn tip(&self) -> Tip {
         self.tip
     }
 
-    /// Takes the next event: its record's bytes and the hash that stands beside them.
+    /// Verifies the next event, given its record's bytes and its stored hash.
     ///
     /// # Errors
-    /// What does not fit what came before. The verifier stays at the event before.
+    /// If the event does not continue the chain. The verifier then does not advance.
     pub fn take(&mut self, record: &[u8], found: EventHash) -> Result<EventRecord, BrokenChain> {
         let after = self.tip.revision;
         let expected = self.tip.hash.chain(record);
@@ -89,7 +89,7 @@ impl ChainVerifier {
         let expected = match self.sequences.get(&decoded.subject) {
             Some(last) => last + 1,
             None if self.dropped == Revision(0) => 1,
-            // Those before it may be among the dropped ones.
+            // The subject's earlier events may have been dropped.
             None => decoded.sequence,
         };
         if decoded.sequence != expected {
@@ -148,13 +148,13 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_history_is_accepted() {
+    fn verify_accepts_intact_history() {
         let events = history(&[1, 2, 3]);
         assert_eq!(verify(&events).unwrap(), Tip { revision: Revision(3), hash: events[2].1 });
     }
 
     #[test]
-    fn a_history_that_begins_late_is_taken_after_the_event_before_it() {
+    fn verify_continues_from_last_dropped_event() {
         let events = history(&[1, 2, 3, 4, 6]);
         let mut verifier = ChainVerifier::after(Tip { revision: Revision(2), hash: events[1].1 });
         for (record, hash) in &events[2..4] {
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_doubled_or_swapped_event_is_found() {
+    fn verify_detects_missing_duplicated_or_reordered_event() {
         let events = history(&[1, 2, 3]);
         for wrong in [vec![0, 2], vec![0, 0, 1, 2], vec![1, 0, 2], vec![1]] {
             let broken = verify(wrong.iter().map(|at| &events[*at])).unwrap_err();
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn an_altered_event_is_found() {
+    fn verify_detects_altered_event() {
         let mut events = history(&[1, 2, 3]);
         let altered = String::from_utf8(events[1].0.clone()).unwrap().replace("test", "tess");
         events[1].0 = altered.into_bytes();
@@ -186,13 +186,13 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_in_a_subjects_events_is_found() {
+    fn verify_detects_gap_in_subject_sequence() {
         let broken = verify(&history(&[1, 3])).unwrap_err();
         assert!(matches!(broken, BrokenChain::Sequence { expected: 2, found: 3, .. }), "{broken}");
     }
 
     #[test]
-    fn a_record_that_cannot_be_read_is_found() {
+    fn verify_detects_undecodable_record() {
         let mut events = history(&[1, 2]);
         events[1].0.truncate(9);
         let broken = verify(&events).unwrap_err();

@@ -1,4 +1,4 @@
-//! What is derived from the state so that nobody has to look at every node: kept true event by event, and never stored.
+//! Indexes that avoid scanning all nodes. They are updated with each event and never stored.
 
 use std::sync::Arc;
 
@@ -9,23 +9,23 @@ use crate::model::Timestamp;
 use crate::model::ids::{AllocationId, NodeId, NodeName, RolloutId};
 use crate::model::node::{BmcTarget, Node, NodeSpec, ProvisionState};
 
-/// Derived from the rest; rebuilt when a state is read.
+/// Derived from the rest of the state, and rebuilt when a state is loaded.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Indexes {
     pub(crate) node_by_name: OrdMap<NodeName, NodeId>,
-    /// Without the states that no node is in.
+    /// Omits states with no nodes.
     pub(crate) count_by_provision_state: OrdMap<ProvisionState, u64>,
     /// Parent and child.
     pub(crate) nodes_by_parent: OrdSet<(NodeId, NodeId)>,
-    /// In small letters.
+    /// UUIDs are in lower case.
     pub(crate) nodes_by_system_uuid: OrdSet<(String, NodeId)>,
     pub(crate) nodes_by_bmc: OrdSet<(BmcTarget, NodeId)>,
     pub(crate) allocation_by_name: OrdMap<NodeName, AllocationId>,
-    /// Nodes that allocations may have: by resource class, who has been offered longest first.
+    /// Allocatable nodes by resource class, longest available first.
     pub(crate) offered: OrdSet<(String, Timestamp, NodeId)>,
-    /// Where each of them stands in that.
+    /// Each node's key in `offered`.
     pub(crate) places: OrdMap<NodeId, (String, Timestamp, NodeId)>,
-    /// Nodes that are in flight, and for which rollout.
+    /// In-flight nodes and their rollouts.
     pub(crate) rolling: OrdSet<(NodeId, RolloutId)>,
     pub(crate) rings: Arc<Rings>,
 }
@@ -49,7 +49,7 @@ impl Indexes {
         self.offer(node.id, None);
     }
 
-    /// Keeps the index of names true.
+    /// Updates the name index.
     pub(crate) fn rename(&mut self, id: NodeId, old: Option<&NodeName>, new: Option<&NodeName>) {
         if old == new {
             return;
@@ -62,7 +62,7 @@ impl Indexes {
         }
     }
 
-    /// Keeps the index of parents true.
+    /// Updates the parent index.
     pub(crate) fn adopt(&mut self, id: NodeId, old: Option<NodeId>, new: Option<NodeId>) {
         if old == new {
             return;
@@ -75,7 +75,7 @@ impl Indexes {
         }
     }
 
-    /// Keeps the index of system UUIDs true.
+    /// Updates the system UUID index.
     pub(crate) fn identify(&mut self, id: NodeId, old: Option<String>, new: Option<String>) {
         if old == new {
             return;
@@ -102,7 +102,7 @@ impl Indexes {
         }
     }
 
-    /// Keeps the counts by provision state true.
+    /// Updates the counts by provision state.
     pub(crate) fn recount(&mut self, old: Option<ProvisionState>, new: Option<ProvisionState>) {
         let counts = &mut self.count_by_provision_state;
         if let Some(old) = old
@@ -115,7 +115,7 @@ impl Indexes {
         }
     }
 
-    /// Keeps the index of offered nodes true.
+    /// Updates the index of allocatable nodes.
     pub(crate) fn offer(&mut self, id: NodeId, place: Option<(String, Timestamp, NodeId)>) {
         if self.places.get(&id) == place.as_ref() {
             return;

@@ -1,4 +1,4 @@
-//! What became of commands: the replicated memory that makes each of them happen once.
+//! Command outcomes: the replicated record that makes commands idempotent.
 
 use std::hash::BuildHasher;
 use std::sync::{Arc, OnceLock};
@@ -20,16 +20,17 @@ pub type Outcome = Result<Accepted, Rejection>;
 pub struct Accepted {
     /// Everything the command did is visible from this revision on.
     pub revision: Revision,
-    /// What the command was about.
+    /// The command's subject.
     pub subject: Option<Subject>,
     /// The subject's version right after the command.
     pub version: u64,
 }
 
-/// How long an outcome is remembered, by the log's own time: far longer than any client retries.
+/// How long an outcome is retained, in log time: far longer than any client retries.
 pub const RETENTION: Duration = Duration::from_secs(600);
 
-/// Bound on remembered outcomes, whatever their age: about 25 MB, and 13 s at 20,000 commands a second.
+/// Bound on remembered outcomes, whatever their age: about 25 MB, and 13 s at 20,000 commands a
+/// second.
 pub const OUTCOMES_MAX: usize = 262_144;
 
 /// One remembered outcome.
@@ -42,30 +43,31 @@ struct Remembered {
     outcome: Result<Accepted, Arc<Rejection>>,
 }
 
-/// Outcomes by command id, oldest first out.
+/// Outcomes by command id. The oldest is evicted first.
 #[derive(Debug, Default)]
 pub(crate) struct Outcomes {
     oldest_first: Vector<Remembered>,
-    /// Copies of a state are mostly there to be looked at: one that is asked for an outcome makes its own.
-    places: OnceLock<Places>,
+    /// Built on the first lookup and not cloned: most copies of a state never look up an outcome.
+    places: OnceLock<OutcomeIndex>,
 }
 
-/// Where outcomes are, by the hashes of their command ids: a table with linear probing. Every command asks it, and mostly needs
-/// one line of the processor's cache for that. Nothing is removed from it; when it is full, a new one is made.
+/// A hash table with linear probing, from command id to position. Every command queries it, usually
+/// touching one cache line. Entries are never removed; a full table is rebuilt.
 #[derive(Debug)]
-struct Places {
-    /// A power of two of them. Each is 0, or some bits of a hash above [`PLACE_MASK`] and a place within it, counted from 1 for
-    /// the outcome that was the oldest when the table was made.
+struct OutcomeIndex {
+    /// The length is a power of two. A slot is 0 (empty), or holds hash bits above
+    /// [`POSITION_MASK`] and a position within it. Position 1 is the outcome that was oldest when
+    /// the table was built.
     slots: Vec<u32>,
     taken: u32,
     hasher: DefaultHashBuilder,
-    /// Outcomes that were forgotten since.
+    /// The number of outcomes evicted since the table was built.
     forgotten: u32,
 }
 
-const PLACE_MASK: u32 = Places::slots_for(OUTCOMES_MAX) as u32 - 1;
+const POSITION_MASK: u32 = OutcomeIndex::slots_for(OUTCOMES_MAX) as u32 - 1;
 
-impl Places {
+impl OutcomeIndex {
     const fn slots_for(outcomes: usize) -> usize {
         (outcomes * 3 + 1).next_power_of_two()
     }
@@ -82,13 +84,13 @@ impl Places {
         self.taken as usize >= self.slots.len() * 3 / 4
     }
 
-    /// What marks a command's slot, and the slots that it may have, in order and without end.
+    /// A command's hash tag, and its infinite probe sequence.
     fn probe(&self, command_id: CommandId) -> (u32, impl Iterator<Item = usize> + use<>) {
         let (hash, last) = (self.hasher.hash_one(command_id), self.slots.len() - 1);
-        ((hash >> 32) as u32 & !PLACE_MASK, (hash as usize & last..).map(move |at| at & last))
+        ((hash >> 32) as u32 & !POSITION_MASK, (hash as usize & last..).map(move |at| at & last))
     }
 
-    /// Notes the newest outcome. There must be room.
+    /// Adds the newest outcome. The table must not be full.
     fn push(&mut self, command_id: CommandId) {
         let (mark, mut probed) = self.probe(command_id);
         let free = probed.find(|at| self.slots[*at] == 0).expect("probing has no end");
@@ -96,13 +98,13 @@ impl Places {
         self.slots[free] = mark | self.taken;
     }
 
-    /// Where among those that are remembered a command's outcome may be.
+    /// The positions among the retained outcomes that may hold this command's.
     fn candidates(&self, command_id: CommandId) -> impl Iterator<Item = usize> {
         let (mark, probed) = self.probe(command_id);
         let taken = probed.map(|at| self.slots[at]).take_while(|slot| *slot != 0);
-        taken
-            .filter(move |slot| slot & !PLACE_MASK == mark)
-            .filter_map(|slot| Some((slot & PLACE_MASK).checked_sub(self.forgotten + 1)? as usize))
+        taken.filter(move |slot| slot & !POSITION_MASK == mark).filter_map(|slot| {
+            Some((slot & POSITION_MASK).checked_sub(self.forgotten + 1)? as usize)
+        })
     }
 }
 
@@ -113,9 +115,10 @@ impl Clone for Outcomes {
 }
 
 impl Outcomes {
-    /// The first outcome of the command, if it was applied before; a rejection if its id was used for another one.
+    /// The command's first outcome, if it was already applied, or a rejection if a different
+    /// command used its id.
     pub(crate) fn first(&self, command_id: CommandId, fingerprint: u64) -> Option<Outcome> {
-        let places = self.places.get_or_init(|| Places::of(&self.oldest_first));
+        let places = self.places.get_or_init(|| OutcomeIndex::of(&self.oldest_first));
         let mut candidates = places.candidates(command_id).map(|place| &self.oldest_first[place]);
         let first = candidates.find(|candidate| candidate.command_id == command_id)?;
         if first.fingerprint != fingerprint {
@@ -124,8 +127,8 @@ impl Outcomes {
         Some(first.outcome.clone().map_err(Arc::unwrap_or_clone))
     }
 
-    /// Remembers the outcome of a command that has none yet, and forgets those that are too old or too many. Returns the
-    /// time of the newest of these.
+    /// Records a new command's outcome, and evicts outcomes beyond the age or count limit. Returns
+    /// the time of the newest evicted one.
     pub(crate) fn remember(
         &mut self,
         command: &Command,
@@ -192,7 +195,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn outcomes_are_found_as_a_plain_map_finds_them(
+        fn lookup_matches_reference_map(
             steps in prop::collection::vec((0..200_u64, 0..20_u64, prop::bool::weighted(0.01)), 0..1000),
         ) {
             let (mut outcomes, mut model) = (Outcomes::default(), BTreeMap::new());
@@ -215,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn of_too_many_the_newest_are_remembered() {
+    fn remember_evicts_oldest_beyond_limit() {
         let (mut outcomes, now) = (Outcomes::default(), Timestamp::default());
         let kept = OUTCOMES_MAX as u64;
         for number in 0..2 * kept {

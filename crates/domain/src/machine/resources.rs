@@ -12,7 +12,7 @@ use crate::model::{Invalid, Rejection};
 #[derive(Debug, Clone)]
 pub struct Resources<S: Spec> {
     pub(crate) known: OrdMap<S::Id, Resource<S>>,
-    /// Those that are no more, and their last sequence: an id is not used twice, or its history would be two.
+    /// The last sequence of each deleted resource. Ids are never reused, so each has one history.
     pub(crate) deleted: OrdMap<S::Id, u64>,
     by_key: OrdMap<S::Key, S::Id>,
     by_node: OrdSet<(NodeId, S::Id)>,
@@ -32,49 +32,49 @@ impl<S: Spec> Resources<S> {
         Self { known, deleted, by_key, by_node }
     }
 
-    /// One by its id.
+    /// A resource by id.
     #[must_use]
     pub fn get(&self, id: S::Id) -> Option<&Resource<S>> {
         self.known.get(&id)
     }
 
-    /// One by what only it has.
+    /// A resource by a unique key.
     #[must_use]
     pub fn find(&self, key: &S::Key) -> Option<&Resource<S>> {
         self.by_key.get(key).and_then(|id| self.get(*id))
     }
 
-    /// All, by id.
+    /// All resources, ordered by id.
     pub fn iter(&self) -> impl Iterator<Item = &Resource<S>> {
         self.known.values()
     }
 
-    /// Those with an id after `after`, by id.
+    /// The resources with an id after `after`, ordered by id.
     pub fn after(&self, after: Option<S::Id>) -> impl Iterator<Item = &Resource<S>> {
         use std::ops::Bound::{Excluded, Unbounded};
         let start = after.map_or(Unbounded, Excluded);
         self.known.range((start, Unbounded)).map(|(_, resource)| resource)
     }
 
-    /// Those of a node, by id.
+    /// A node's resources, ordered by id.
     pub fn of(&self, node: NodeId) -> impl Iterator<Item = &Resource<S>> {
         let first = (node, S::Id::from(Uuid::nil()));
         let last = (node, S::Id::from(Uuid::max()));
         self.by_node.range(first..=last).filter_map(|(_, id)| self.get(*id))
     }
 
-    /// How many events one has had, also one that is no more; 0 for one that never was.
+    /// A resource's event count, even if it was deleted; 0 if it never existed.
     pub(crate) fn version_of(&self, id: S::Id) -> u64 {
         let deleted = || self.deleted.get(&id).copied();
         self.get(id).map(|it| it.version).or_else(deleted).unwrap_or_default()
     }
 
-    /// The ids of all that ever were.
+    /// The ids of all resources, including deleted ones.
     pub(crate) fn ids(&self) -> impl Iterator<Item = S::Id> {
         self.known.keys().chain(self.deleted.keys()).copied()
     }
 
-    /// Folds an event after which one is as `spec` says, or is no more.
+    /// Folds an event that sets a resource's spec, or deletes the resource if `spec` is `None`.
     pub(crate) fn fold(&mut self, id: S::Id, spec: Option<&S>, record: &EventRecord) {
         let before = self.remove(id);
         let Some(spec) = spec else {
@@ -90,7 +90,7 @@ impl<S: Spec> Resources<S> {
         });
     }
 
-    /// Makes one resource as it is in `source`, where it may be absent.
+    /// Copies a resource from `source`, or removes it if `source` lacks it.
     pub(crate) fn copy(&mut self, source: &Self, id: S::Id) {
         self.remove(id);
         copy_entry(&mut self.deleted, &source.deleted, id);
@@ -120,7 +120,7 @@ impl<S: Spec> Resources<S> {
         self.known.insert(resource.id, resource);
     }
 
-    /// Whether an edit changes anything, by the rules that all kinds have.
+    /// Validates an edit by the rules common to all kinds, and returns whether it changes anything.
     pub(crate) fn check(&self, edit: &Edit<S>) -> Result<bool, Rejection> {
         match edit {
             Edit::Create { id, spec } => self.check_new(*id, spec).map(|()| true),
@@ -131,14 +131,14 @@ impl<S: Spec> Resources<S> {
         }
     }
 
-    /// The one of that id.
+    /// The resource with this id, or `NotFound`.
     pub(crate) fn existing(&self, id: S::Id) -> Result<&Resource<S>, Rejection> {
         let missing =
             || Rejection::NotFound { kind: S::KIND.to_owned(), reference: id.to_string() };
         self.get(id).ok_or_else(missing)
     }
 
-    /// Whether one of that id can be made.
+    /// Checks that a new resource's id and keys are unused.
     pub(crate) fn check_new(&self, id: S::Id, spec: &S) -> Result<(), Rejection> {
         if self.version_of(id) > 0 {
             let holder = format!("another {}; ids are not reused", S::KIND);
@@ -147,8 +147,8 @@ impl<S: Spec> Resources<S> {
         self.check_keys(id, spec)
     }
 
-    /// Whether a change of one changes anything. Refused when it moved on since the caller read it, or is to have what another
-    /// one has.
+    /// Returns whether an update changes anything. Rejects a version conflict, a move to another
+    /// node, and a key that another resource has.
     pub(crate) fn check_change(
         &self,
         id: S::Id,

@@ -1,6 +1,7 @@
-//! Which conductor drives which node: consistent hashing with virtual nodes.
+//! Assigns nodes to conductors by consistent hashing with virtual nodes.
 //!
-//! The ring is a contract between processes of every version: its hash, its points and its tie rule never change.
+//! Processes of all versions must agree on the ring, so its hash, points and tie-breaking rule
+//! never change.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +10,8 @@ use crate::machine::Subject;
 use crate::model::conductor::Conductor;
 use crate::model::ids::{ConductorId, NodeId};
 
-/// Points of each conductor on the circle. 128 keep the largest share of 10 conductors within about 25 % of the mean.
+/// Points of each conductor on the circle. 128 keep the largest share of 10 conductors within about
+/// 25 % of the mean.
 const POINTS_PER_CONDUCTOR: u32 = 128;
 
 /// The rings of all conductor groups and hardware types.
@@ -20,12 +22,12 @@ pub struct Rings {
     publishers: Arc<Ring>,
 }
 
-/// One circle: points in order, each with the conductor it belongs to.
+/// One hash ring: sorted points, each belonging to a conductor.
 #[derive(Debug, Clone, Default)]
 struct Ring {
     /// Sorted by name.
     conductors: Vec<ConductorId>,
-    /// A place on the circle and an index into `conductors`. Of two at the same place, the name that sorts first comes first.
+    /// A position on the ring and an index into `conductors`. Ties go to the name that sorts first.
     points: Vec<(u64, usize)>,
 }
 
@@ -35,7 +37,7 @@ impl Rings {
         Self::with_publishers(conductors, |_| true)
     }
 
-    /// Subjects go to the conductors that publish, or to all if none is known to.
+    /// Assigns subjects to the conductors that publish, or to all if none is known to publish.
     pub(crate) fn with_publishers<'a>(
         conductors: impl Iterator<Item = &'a Conductor>,
         publishes: impl Fn(&ConductorId) -> bool,
@@ -51,12 +53,13 @@ impl Rings {
                     .push(&conductor.id);
             }
         }
-        // Every process rebuilds the rings at each conductor's event, and most of them have the same conductors.
+        // Every process rebuilds the rings on each conductor event. Most rings have the same
+        // members, so they are shared.
         let mut built = BTreeMap::new();
         let mut ring_of = |names: Vec<&'a ConductorId>| {
             Arc::clone(built.entry(names).or_insert_with_key(|names| Arc::new(Ring::new(names))))
         };
-        // Publishing goes on while nodes are handed over.
+        // A draining conductor keeps publishing.
         if online.iter().any(|conductor| publishes(&conductor.id)) {
             online.retain(|conductor| publishes(&conductor.id));
         }
@@ -71,7 +74,8 @@ impl Rings {
         Self { by_domain, publishers }
     }
 
-    /// The conductor that owns a node of that group and hardware type; none when no online one can drive it.
+    /// The conductor that owns a node of that group and hardware type; none when no online one can
+    /// drive it.
     #[must_use]
     pub fn owner(&self, group: &str, hardware_type: &str, node: NodeId) -> Option<&ConductorId> {
         let ring = self.by_domain.get(group)?.get(hardware_type)?;
@@ -99,7 +103,7 @@ impl Rings {
 }
 
 impl Ring {
-    /// `conductors` are sorted.
+    /// `conductors` must be sorted.
     fn new(conductors: &[&ConductorId]) -> Self {
         let of_each = conductors.iter().enumerate().flat_map(|(index, conductor)| {
             (0..POINTS_PER_CONDUCTOR).map(move |point| (point_of(conductor, point), index))
@@ -109,7 +113,7 @@ impl Ring {
         Self { conductors: conductors.iter().copied().cloned().collect(), points }
     }
 
-    /// The conductor at the first point at or after `place`, going round.
+    /// The conductor at the first point at or after `place`, wrapping around.
     fn at(&self, place: u64) -> Option<&ConductorId> {
         let after = self.points.partition_point(|(point, _)| *point < place);
         self.points
@@ -169,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn the_ring_is_a_contract() {
+    fn owner_matches_frozen_assignment() {
         // Frozen: processes of different versions must agree on these.
         let conductors: Vec<_> = ["a", "b", "c"].map(conductor).into();
         let owners: String = owners(&conductors, 24).iter().map(ConductorId::as_str).collect();
@@ -179,7 +183,7 @@ mod tests {
     const FROZEN_OWNERS: &str = "aabbbbcaacacabcbbacbbcbc";
 
     #[test]
-    fn shares_are_even() {
+    fn owner_spreads_nodes_evenly() {
         let conductors: Vec<_> = (0..10).map(|n| conductor(&format!("c{n}"))).collect();
         let mut shares = BTreeMap::<_, u32>::new();
         for owner in owners(&conductors, 20_000) {
@@ -193,7 +197,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn only_the_nodes_of_a_lost_conductor_move(count in 2_usize..8, lost in 0_usize..8) {
+        fn removing_conductor_moves_only_its_nodes(count in 2_usize..8, lost in 0_usize..8) {
             let all: Vec<_> = (0..count).map(|n| conductor(&format!("c{n}"))).collect();
             let lost = &all[lost % count];
             let rest: Vec<_> = all.iter().filter(|c| c.id != lost.id).cloned().collect();

@@ -1,4 +1,4 @@
-//! Which agent may speak for a node.
+//! Binds agents to nodes.
 
 use super::Decision;
 use crate::machine::rules::identity::TOKEN_REVOKED;
@@ -6,8 +6,8 @@ use crate::machine::{Event, State, Subject};
 use crate::model::node::Node;
 use crate::model::{Invalid, Rejection, Timestamp};
 
-/// The first agent after a boot gets the node's token. A later one must show the token it replaces: whoever else is on
-/// the provisioning network gets nothing.
+/// The first agent after a boot gets the node's token. A later one must present the token that it
+/// replaces, so other hosts on the provisioning network cannot obtain one.
 pub(super) fn bind(
     state: &State,
     node: &Node,

@@ -1,4 +1,5 @@
-//! Which machine an allocation gets. The log orders requests, so none is given twice and nobody has to try again.
+//! Assigns nodes to allocations. The log serialises requests, so no node is assigned twice and no
+//! caller has to retry.
 
 use super::Decision;
 use super::guards::known;
@@ -8,8 +9,8 @@ use crate::model::ids::{AllocationId, NodeId, NodeName};
 use crate::model::node::{JsonMap, Node, ProvisionState};
 use crate::model::{HAS_ALLOCATION, Invalid, Rejection};
 
-/// Gives it a node that fits: the one of its name, else the one that has been offered longest. With `backfill` it gets that
-/// node, whatever runs on it.
+/// Allocates a matching node: the one with the allocation's name, else the one available longest.
+/// With `backfill`, allocates that node even if it is in use.
 pub(super) fn create(
     state: &State,
     id: AllocationId,
@@ -33,7 +34,7 @@ pub(super) fn create(
             (Subject::Node(node.id), Event::NodeAllocated { allocation: id }),
         ],
         None if own_nodes_only => {
-            // A count of the site's nodes would tell of other projects.
+            // A count of the site's nodes would leak information about other projects.
             let reason = format!(
                 "no node fits: the project has no node of resource class `{}` with these traits \
                  that is `available`, not in maintenance, not allocated and not leased to another",
@@ -41,11 +42,11 @@ pub(super) fn create(
             );
             vec![created(AllocationOutcome::Error(reason))]
         }
-        None => vec![created(AllocationOutcome::Error(why_none(state, spec)))],
+        None => vec![created(AllocationOutcome::Error(no_match_reason(state, spec)))],
     })
 }
 
-/// Changes what has no say in which node it has.
+/// Updates the fields that do not affect the choice of node.
 pub(super) fn update(
     state: &State,
     id: AllocationId,
@@ -73,7 +74,7 @@ fn existing(state: &State, id: AllocationId) -> Result<&Allocation, Rejection> {
     })
 }
 
-/// Gives the node back. One that holds a deployment is given back by `undeploy`.
+/// Deletes an allocation and releases its node. A deployed node is released by `undeploy`.
 pub(super) fn delete(state: &State, id: AllocationId) -> Decision {
     let node = existing(state, id)?.outcome.node().and_then(|node| state.node(node));
     let Some(node) = node.filter(|node| node.allocation == Some(id)) else {
@@ -90,7 +91,7 @@ pub(super) fn delete(state: &State, id: AllocationId) -> Decision {
     Ok(released(node))
 }
 
-/// What ends a node's allocation, if it has one.
+/// The events that end a node's allocation, if it has one.
 pub(super) fn released(node: &Node) -> Vec<(Subject, Event)> {
     let Some(id) = node.allocation else { return Vec::new() };
     vec![
@@ -99,7 +100,7 @@ pub(super) fn released(node: &Node) -> Vec<(Subject, Event)> {
     ]
 }
 
-/// Whether nothing of its user's is on a node in that state.
+/// Whether a node in this state holds no user workload.
 const fn is_idle(state: ProvisionState) -> bool {
     matches!(
         state,
@@ -113,7 +114,8 @@ const fn is_idle(state: ProvisionState) -> bool {
 }
 
 fn check_free(state: &State, id: AllocationId, spec: &AllocationSpec) -> Result<(), Rejection> {
-    // One that is gone does not count: who chooses machines by ids of its own, as Metal3 does, has one for all deployments of one.
+    // Ids of deleted allocations may be reused: a client that picks its own ids, as Metal3 does,
+    // uses the same one for every deployment of a machine.
     if state.allocation(id).is_some() {
         return Err(taken("id", id.to_string(), "an allocation".to_owned()));
     }
@@ -180,15 +182,16 @@ fn fits(state: &State, node: &Node, spec: &AllocationSpec) -> bool {
         && is_free_for(node, &spec.owner)
 }
 
-/// Whether the node is nobody's, or theirs: whom it is lent to has it, and not its owner.
+/// Whether the node has no tenant or belongs to `owner`. A lessee takes precedence over the node's
+/// owner.
 fn is_free_for(node: &Node, owner: &str) -> bool {
     let spec = &node.spec;
     let holder = if spec.lessee.is_empty() { &spec.owner } else { &spec.lessee };
     holder.is_empty() || holder == owner
 }
 
-/// What is missing, so that somebody can see to it.
-fn why_none(state: &State, spec: &AllocationSpec) -> String {
+/// Explains why no node matches, so that an operator can fix it.
+fn no_match_reason(state: &State, spec: &AllocationSpec) -> String {
     if state.offered(&spec.resource_class).any(|node| state.is_held(node.id)) {
         return "no node fits; some are held since a restore, see `bessemer cluster holds`"
             .to_owned();

@@ -16,7 +16,7 @@ pub(super) fn initialise(
     Ok(vec![(Subject::Cluster, Event::ClusterInitialised { cluster_id, feature_level })])
 }
 
-/// A level is never lowered: history may hold what needs it.
+/// The level is never lowered, because the history may hold events that need it.
 pub(super) fn raise(state: &State, to: FeatureLevel) -> Vec<(Subject, Event)> {
     let is_higher = to > state.feature_level;
     is_higher.then_some((Subject::Cluster, Event::FeatureLevelRaised { to })).into_iter().collect()

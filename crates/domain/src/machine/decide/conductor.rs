@@ -1,4 +1,4 @@
-//! Conductors coming and going, and their claims.
+//! Conductor registration, draining and claims.
 
 use super::Decision;
 use crate::machine::{Event, State, Subject};
@@ -70,7 +70,7 @@ pub(super) fn announce_publishing(
     Ok((state.publish_target(id) != target).then_some(event).into_iter().collect())
 }
 
-/// Each of its nodes must have somewhere to go.
+/// Checks that another conductor can take over each of this one's nodes.
 fn check_successors(state: &State, id: &ConductorId) -> Result<(), Rejection> {
     let has_successor = |node: &Node| {
         state.conductors().any(|other| {
@@ -92,8 +92,9 @@ fn check_successors(state: &State, id: &ConductorId) -> Result<(), Rejection> {
     })
 }
 
-/// The ring decides who may claim. Whoever held the node before is fenced by the higher epoch, except at the BMC, which
-/// knows no epochs: so a conductor that is online lets go of the node first, and one that is not has lost its lease.
+/// The ring decides which conductor may claim. The higher epoch fences the previous holder, but the
+/// BMC does not check epochs. So an online holder must release the node first; an offline one has
+/// lost its lease.
 pub(super) fn claim(
     state: &State,
     node: &Node,
@@ -113,7 +114,7 @@ pub(super) fn claim(
     Ok(vec![(Subject::Node(node.id), event)])
 }
 
-/// The conductor lives, and the ring gives it the node.
+/// Checks that this incarnation is online and that the ring assigns it the node.
 pub(super) fn check_owner(
     state: &State,
     node: &Node,
@@ -131,7 +132,7 @@ pub(super) fn check_owner(
     })
 }
 
-/// The epoch grows here too: what the conductor had under way when it let go must not be taken for new.
+/// A release also increments the epoch, to fence the conductor's in-flight requests.
 pub(super) fn release(node: &Node) -> Vec<(Subject, Event)> {
     vec![(Subject::Node(node.id), Event::NodeReleased { epoch: node.epoch() + 1 })]
 }

@@ -29,7 +29,7 @@ pub(super) fn versioned(
     }
 }
 
-/// Refuses an order to the BMC of a machine that a plan is at work on.
+/// Rejects a BMC request while a plan is running on the node.
 pub(super) fn check_idle(node: &Node, verb: impl Display) -> Result<(), Rejection> {
     let Some((plan, _, step)) = node.current_step() else { return Ok(()) };
     Err(Rejection::Busy {
@@ -39,7 +39,7 @@ pub(super) fn check_idle(node: &Node, verb: impl Display) -> Result<(), Rejectio
     })
 }
 
-/// The node, if it is the conductor's, and still as that has seen it.
+/// The node, if the conductor owns it and it still has the version that the conductor read.
 pub(super) fn owned<'a>(
     state: &'a State,
     id: NodeId,

@@ -10,8 +10,8 @@ use crate::model::ids::NodeId;
 use crate::model::node::{Node, ProvisionState, Trigger, Verb};
 use crate::model::{Invalid, Rejection};
 
-/// Refuses an order that would run among held work, or destroy data on the backup's word. The
-/// conductor lets a deployment of an unverified node proceed only if the machine is unused.
+/// Rejects an order that would interfere with held work, or destroy data based only on the backup.
+/// The conductor lets a deployment of an unverified node proceed only if the machine is unused.
 #[expect(clippy::wildcard_enum_match_arm, reason = "other commands do not act on a machine")]
 pub(super) fn check(state: &State, body: &Body) -> Result<(), Rejection> {
     use ProvisionVerb::{Abort, Adopt, Deploy, Manage, Rebuild};
@@ -71,7 +71,7 @@ pub(super) fn release(
     Ok(all)
 }
 
-/// As `abort`, but the machine is not powered off.
+/// Like `abort`, but does not power the machine off.
 fn cancel_plan(node: &Node) -> Vec<Event> {
     let Some((plan, ..)) = node.current_step() else { return Vec::new() };
     let message =

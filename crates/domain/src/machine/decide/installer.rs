@@ -1,12 +1,12 @@
-//! What installers say: those that a machine boots to be deployed by.
+//! Status reports from the installers that deploy machines.
 
 use super::Decision;
 use crate::machine::{Event, Subject};
 use crate::model::Rejection;
 use crate::model::node::{Deployment, InstallerStatus, Node};
 
-/// The first installer after a boot gets the node's token with its kickstart, and is heard by that alone. What it says twice,
-/// because an answer was lost, is taken once.
+/// The first installer after a boot gets the node's token with its kickstart, and only that token
+/// is accepted afterwards. A report that is retried after a lost response is recorded once.
 pub(super) fn report(
     node: &Node,
     token_digest: &str,
@@ -27,8 +27,8 @@ pub(super) fn report(
         }
         Some(_) | None => return Err(Rejection::AgentAlreadyBound { node: node.label() }),
     }
-    let said = node.deployment.as_deref().and_then(Deployment::installer_status);
-    if said.is_none_or(|said| said < status) {
+    let reported = node.deployment.as_deref().and_then(Deployment::installer_status);
+    if reported.is_none_or(|reported| reported < status) {
         events.push(Event::InstallerReported { status, message: message.to_owned() });
     }
     Ok(events.into_iter().map(|event| (Subject::Node(node.id), event)).collect())

@@ -37,7 +37,8 @@ pub(super) fn booted(
     node.expects_boot_report(deployment).then(event).into_iter().collect()
 }
 
-/// A node keeps its first conflict: lookups are unauthenticated, and must not be able to fill the history.
+/// A node keeps its first conflict: lookups are unauthenticated, and must not be able to fill the
+/// history.
 pub(super) fn lookup_conflict(
     state: &State,
     nodes: &[NodeId],

@@ -1,4 +1,4 @@
-//! The indicator and virtual media.
+//! Management requests: the indicator LED, virtual media and boot settings.
 
 use super::Decision;
 use crate::machine::{Event, State, Subject};
@@ -18,7 +18,7 @@ pub(super) fn request(state: &State, node: &Node, change: &ManagementChange) -> 
     Ok(vec![(Subject::Node(node.id), Event::ManagementRequested { change, until })])
 }
 
-/// Whether the machine has a virtual drive that it does not run from.
+/// Checks that the machine has a virtual drive and is not running from it.
 fn check_drive(node: &Node) -> Result<(), Rejection> {
     let refuse = |reason: String| Err(Invalid::new("node", &node.label(), reason).into());
     let driver = &node.spec.driver;
@@ -34,7 +34,7 @@ fn check_drive(node: &Node) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// What became of a request that another one has replaced leaves no trace: the other one is still to be carried out.
+/// Ignores the result of a superseded request, because its replacement is still pending.
 pub(super) fn report(
     node: &Node,
     request: &ManagementRequest,

@@ -1,4 +1,4 @@
-//! Enrolling, changing and forgetting machines, and maintenance.
+//! Creates, updates and deletes nodes, and sets maintenance.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -86,7 +86,7 @@ pub(super) fn update(state: &State, node: &Node, changes: &[FieldChange]) -> Dec
     if state.feature_level >= FeatureLevel::LIMITS_RESULTS {
         spec.check_limits(&node.spec)?;
     }
-    // As in Ironic: Metal3 names the deploy ramdisk anew while an inspection waits for it.
+    // As in Ironic: Metal3 sets the deploy ramdisk again while an inspection waits for it.
     let is_open = node.provision.state == ProvisionState::InspectWait;
     let moves = spec.driver != node.spec.driver
         || spec.conductor_group != node.spec.conductor_group
@@ -107,8 +107,8 @@ pub(super) fn update(state: &State, node: &Node, changes: &[FieldChange]) -> Dec
     Ok(events)
 }
 
-/// The next lessee would get the `instance_info` and allocation that this one has left. On a
-/// deployed node, the undeployment ends them.
+/// Whether the changes end the lease of an undeployed node. The next lessee must not inherit its
+/// `instance_info` and allocation. On a deployed node, undeploying clears them.
 fn ends_unused_lease(node: &Node, changes: &[FieldChange]) -> bool {
     let lessee = &node.spec.lessee;
     let is_changed =
@@ -116,7 +116,8 @@ fn ends_unused_lease(node: &Node, changes: &[FieldChange]) -> bool {
     is_changed && !lessee.is_empty() && node.deployment.is_none()
 }
 
-/// Ironic's rule: a node that rests without a deployment can go; any resting one in maintenance.
+/// Ironic's rule: a node in a stable state can be deleted if it has no deployment or is in
+/// maintenance.
 pub(super) fn delete(state: &State, node: &Node) -> Decision {
     refuse_protected(node, "delete")?;
     if let Some(child) = state.children_of(node.id).next() {
@@ -137,7 +138,7 @@ pub(super) fn delete(state: &State, node: &Node) -> Decision {
         return Err(Invalid::new("node", &node.label(), reason).into());
     }
     super::network::check_delete(state, node)?;
-    // First, so that the outcome speaks of the node.
+    // This event comes first, so that the node is the outcome's subject.
     let mut events = vec![(Subject::Node(node.id), Event::NodeDeleted {})];
     let ports = state.ports.of(node.id).map(|it| Subject::Port(it.id));
     events.extend(ports.map(|port| (port, Event::PortDeleted {})));
@@ -160,20 +161,20 @@ pub(super) fn maintenance(
     let event = match reason {
         _ if held == reason => return Vec::new(),
         Some(reason) => Event::MaintenanceSet { reason: reason.to_owned(), fault: None },
-        None => Event::MaintenanceCleared { until: moved_deadline(state, node) },
+        None => Event::MaintenanceCleared { until: extended_deadline(state, node) },
     };
     vec![(Subject::Node(node.id), event)]
 }
 
-/// The deadline of the step in progress, later by as long as the maintenance lasted.
-fn moved_deadline(state: &State, node: &Node) -> Option<Timestamp> {
+/// The running step's deadline, extended by the time spent in maintenance.
+fn extended_deadline(state: &State, node: &Node) -> Option<Timestamp> {
     let (_, _, planned) = node.current_step()?;
     let StepStatus::Running { started_at, until, .. } = planned.status else { return None };
     let idle_since = node.maintenance.as_ref()?.since.max(started_at);
     Some(until + state.now().since(idle_since))
 }
 
-/// What a node that must stay as it is cannot be asked.
+/// Rejects `verb` on a protected node.
 pub(super) fn refuse_protected(node: &Node, verb: &str) -> Result<(), Rejection> {
     match &node.spec.protected {
         Some(reason) => Err(Rejection::Protected {
@@ -195,8 +196,8 @@ fn check_name(state: &State, id: NodeId, name: Option<&NodeName>) -> Result<(), 
     }
 }
 
-/// The hardware type must be one that some conductor of the group has, or nothing could ever drive the node, and must
-/// have the boot interface.
+/// Checks that some conductor of the group has the hardware type, since otherwise none could drive
+/// the node, and that the type supports the boot interface.
 fn check_spec(state: &State, spec: &NodeSpec) -> Result<(), Rejection> {
     let known = || {
         state

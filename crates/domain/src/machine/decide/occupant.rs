@@ -1,4 +1,5 @@
-//! Cancels deferred orders, a rollout's turn and the idle timeout, when a node changes hands.
+//! Cancels deferred orders (a pending rollout deployment, the idle timeout) when a node's tenant or
+//! use changes.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Adding, changing and removing network interfaces.
+//! Creates, updates and deletes ports.
 
 use super::Decision;
 use super::guards::known;
@@ -47,7 +47,7 @@ pub(super) fn members(
     state.ports.of(node).filter(move |port| port.spec.portgroup == Some(group))
 }
 
-/// The ports of a group are one link: of one machine, into one network.
+/// The ports of a group form one link, so they must share a node and a physical network.
 fn check_group(state: &State, id: PortId, spec: &PortSpec) -> Result<(), Rejection> {
     let Some(group) = spec.portgroup else { return Ok(()) };
     let found = state.portgroups.get(group).filter(|found| found.spec.node == spec.node);

@@ -32,7 +32,7 @@ pub(super) fn decide(state: &State, edit: &Edit<PortgroupSpec>) -> Decision {
     Ok(events)
 }
 
-/// A group that is plugged into another network takes its ports along.
+/// Propagates a change of a group's physical network to its ports.
 fn moved_ports(state: &State, id: PortgroupId, to: &PortgroupSpec) -> Decision {
     let network = &to.physical_network;
     if state.portgroups.existing(id)?.spec.physical_network == *network {

@@ -13,7 +13,7 @@ use crate::model::node::{
 };
 use crate::model::{FeatureLevel, Invalid, Rejection, Timestamp};
 
-/// Longest limit of a power change that may be asked for: a day.
+/// The longest timeout allowed for a power change: one day.
 const LIMIT_SECONDS_MAX: u32 = 24 * 60 * 60;
 
 pub(super) fn request(
@@ -73,7 +73,7 @@ pub(super) fn request(
     Ok(events.into_iter().map(|event| (Subject::Node(node.id), event)).collect())
 }
 
-/// A machine boots something else only when it is switched on.
+/// A boot device applies only to a request that starts or restarts the machine.
 fn check_boots(node: &Node, target: PowerTarget, device: BootOnce) -> Result<(), Rejection> {
     let refuse = |reason: &str| Err(Invalid::new("boot_device", device.as_str(), reason).into());
     match target {
@@ -88,14 +88,16 @@ fn check_boots(node: &Node, target: PowerTarget, device: BootOnce) -> Result<(),
     }
 }
 
-/// Notes that the order is given now: whoever takes over has to know that the machine may have got it.
+/// Records that the request is being sent, so that a conductor that takes over knows that the
+/// machine may have received it.
 pub(super) fn begin(node: &Node, requested_at: Timestamp) -> Vec<(Subject, Event)> {
     let is_new = |it: &&PowerRequest| it.since == requested_at && !it.is_begun;
     let pending = node.power.request.as_ref().filter(is_new);
     pending.map(|_| (Subject::Node(node.id), Event::PowerBegun {})).into_iter().collect()
 }
 
-/// A failure ends the request; a look that shows nothing new leaves no trace, nor does what became of an earlier request.
+/// A failure ends the request. An unchanged reading, or the result of an earlier request, produces
+/// no event.
 pub(super) fn report(
     node: &Node,
     requested_at: Option<Timestamp>,
@@ -117,7 +119,8 @@ pub(super) fn report(
     vec![(Subject::Node(node.id), event)]
 }
 
-/// What was seen of a node at rest. A silent BMC puts it into maintenance, which ends when the BMC answers again.
+/// Records a power poll of an idle node. An unresponsive BMC puts the node into maintenance until
+/// the BMC responds again.
 pub(super) fn sync(
     state: &State,
     node: &Node,

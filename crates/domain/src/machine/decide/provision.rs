@@ -120,7 +120,7 @@ fn check_interfaces(node: &Node, verb: &ProvisionVerb) -> Result<(), Invalid> {
     }
 }
 
-/// The state that the verb leads to from where the node is.
+/// The state that the verb leads to from the node's current state.
 fn after(node: &Node, verb: Verb) -> Result<ProvisionState, Rejection> {
     let state = node.provision.state;
     state.after(Trigger::Verb(verb)).ok_or_else(|| Rejection::IllegalTransition {
@@ -131,7 +131,7 @@ fn after(node: &Node, verb: Verb) -> Result<ProvisionState, Rejection> {
     })
 }
 
-/// What would keep a node from getting a deployment that is right in itself, if a rollout came to it now.
+/// Checks that a rollout could deploy the node now. `spec` itself must already be validated.
 pub(super) fn check_turn(
     state: &State,
     node: &Node,
@@ -149,7 +149,7 @@ pub(super) fn check_turn(
     Ok(fits.map_err(|invalid| invalid.under("deployment"))?)
 }
 
-/// Gives a node its deployment now that a rollout has come to it, under an id that the rollout knows.
+/// Deploys a node for a rollout, with a deployment id that the rollout can recognise.
 pub(super) fn deploy_in_turn(
     state: &State,
     id: PlanId,
@@ -164,7 +164,7 @@ pub(super) fn deploy_in_turn(
     deploy(state, id, node, verb, id, spec)
 }
 
-/// A plan in the place of the one in progress, if there is one.
+/// Starts a plan, aborting any plan in progress.
 fn replaced(node: &Node, verb: Verb, to: ProvisionState, plan: Plan) -> Vec<Event> {
     let mut events = aborted(node, verb);
     events.extend([change(node, verb, to), started(plan)]);
@@ -190,19 +190,21 @@ fn rebuild(
     deploy(state, command.id, node, Verb::Rebuild, id, &spec)
 }
 
-/// The id of a deployment that is the one `held` again. Ids of version 8 are those of `bessemer apply`: the first half is a digest
-/// of what the manifest asks for, by which it is known to be what runs. So that half stays.
+/// The id for a repeat of the deployment `held`. Version 8 ids come from `bessemer apply`, which
+/// recognises the running deployment by their first half, a digest of the manifest's request. That
+/// half is preserved.
 fn repeated(held: PlanId, command: CommandId) -> PlanId {
     if held.as_uuid().get_version() != Some(Version::Custom) {
         return command;
     }
     let (digest, _) = held.as_uuid().as_u64_pair();
-    let (_, drawn) = command.as_uuid().as_u64_pair();
-    let bytes = Uuid::from_u64_pair(digest, drawn).into_bytes();
+    let (_, random) = command.as_uuid().as_u64_pair();
+    let bytes = Uuid::from_u64_pair(digest, random).into_bytes();
     PlanId::new(Builder::from_custom_bytes(bytes).into_uuid())
 }
 
-/// Ends the work in progress. Where that is over and its machine is not back in its own system, it is booted into that.
+/// Aborts the work in progress. If the work has ended without returning the machine to its deployed
+/// system, boots that system.
 fn abort(
     state: &State,
     command: &Command,
@@ -215,7 +217,8 @@ fn abort(
         let plan = Plan::abort_service(command.id, interface_of(node));
         return Ok(replaced(node, verb, to, plan));
     }
-    // Firmware is seen to its end. In maintenance nobody does that, and a node whose conductors are gone needs a way out.
+    // A firmware write must finish. The exception is maintenance: no conductor works on the node
+    // then, and a node whose conductors are gone must be recoverable.
     if node.maintenance.is_none()
         && let Some((.., planned)) = node.current_step()
         && planned.writes_firmware()
@@ -233,7 +236,7 @@ fn abort(
         events.push(change(node, verb, to));
     }
     events.extend(node.pending_deployment().map(|_| Event::DeploymentCleared {}));
-    // What runs on the machine must not go on without its plan.
+    // Software that the plan started on the machine must not outlive the plan.
     if node.current_step().is_some_and(|(plan, ..)| node.is_held_by(plan)) {
         events.push(power_off(state));
     }
@@ -286,25 +289,25 @@ fn provide(
     Ok(vec![into, started(state.cleaning_plan(command.id, node))])
 }
 
-/// Whether the machine runs what was deployed, as far as that is known: nothing else was booted there since. A service of nothing
-/// but what was asked for was done while that ran.
+/// Whether the machine is believed to run its deployed system: nothing else has been booted since.
+/// A service plan of only requested steps runs without leaving that system.
 fn runs_instance(node: &Node) -> bool {
     let has_booted_nothing = |plan: &Plan| {
-        let is_asked = |it: &PlannedStep| it.step.asked().is_some();
+        let is_requested = |it: &PlannedStep| it.step.asked().is_some();
         !plan.touches_machine()
-            || (plan.kind == PlanKind::Service && plan.steps.iter().all(is_asked))
+            || (plan.kind == PlanKind::Service && plan.steps.iter().all(is_requested))
     };
     node.provision.state == ProvisionState::Active
         || node.plan.as_ref().is_none_or(has_booted_nothing)
 }
 
-/// Whether the machine is left running when its deployment is taken off: what `noop` left to others is left to them, unless
-/// cleaning comes next.
+/// Whether the machine keeps running after an undeploy. A `noop` deployment is managed externally
+/// and is left running, unless cleaning follows.
 fn is_left_running(state: &State, node: &Node) -> bool {
     interface_of(node) == DeployInterface::Noop && runs_instance(node) && !is_cleaned(state, node)
 }
 
-/// Cleaning of the operator's choice: it leads back to where it began.
+/// Manual cleaning with the operator's steps. The node returns to `manageable`.
 fn clean(
     command: &Command,
     node: &Node,
@@ -406,7 +409,7 @@ fn refuse_in_maintenance(node: &Node, verb: Verb) -> Result<(), Rejection> {
     }
 }
 
-/// The node holds this deployment from now on.
+/// The event that makes this the node's deployment.
 fn requested(
     state: &State,
     id: PlanId,
@@ -423,13 +426,13 @@ pub(super) fn deployment_for(
     node: &Node,
     spec: &DeploymentSpec,
 ) -> Result<Box<Deployment>, Rejection> {
-    let hints_at_none = spec.root_device.is_empty();
+    let has_no_hints = spec.root_device.is_empty();
     let spec = spec.on(&node.spec)?;
     node.check_deployment_at(state.feature_level, &spec)
         .map_err(|invalid| invalid.under("deployment"))?;
     let deployment = Deployment {
         id,
-        hinted_by_node: hints_at_none && !spec.root_device.is_empty(),
+        hinted_by_node: has_no_hints && !spec.root_device.is_empty(),
         spec,
         requested_at: state.now(),
         image: None,
@@ -466,7 +469,7 @@ fn started(plan: Plan) -> Event {
     Event::PlanStarted { plan: Box::new(plan) }
 }
 
-/// Ends whatever runs on the machine.
+/// Requests a power-off, to stop whatever runs on the machine.
 pub(super) fn power_off(state: &State) -> Event {
     let until = state.now() + POWER_CHANGE_LIMIT;
     Event::PowerRequested { target: PowerTarget::Off, until, boot_device: None }

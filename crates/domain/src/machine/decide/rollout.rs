@@ -1,4 +1,4 @@
-//! Rollouts: who takes part, what people ask of them, and what follows for them from everything else.
+//! Rollouts: node selection, operator commands, and progress in response to other events.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use crate::model::rollout::{
 };
 use crate::model::{FeatureLevel, Invalid, Rejection};
 
-/// Rollouts that are kept after their end. History keeps all.
+/// The number of ended rollouts kept in the state. The event history keeps all.
 const ENDED_MAX: usize = 20;
 
 pub(super) fn create(
@@ -47,7 +47,7 @@ pub(super) fn create(
     Ok(events)
 }
 
-/// The oldest of those that have ended, when they are too many.
+/// The events that remove the oldest ended rollouts beyond [`ENDED_MAX`].
 fn forgotten(state: &State) -> impl Iterator<Item = (Subject, Event)> {
     let is_over = |it: &&Rollout| it.standing.is_final() && it.in_flight.is_empty();
     let mut ended: Vec<_> =
@@ -58,8 +58,8 @@ fn forgotten(state: &State) -> impl Iterator<Item = (Subject, Event)> {
     oldest.map(|(_, id)| (Subject::Rollout(id), Event::RolloutForgotten {}))
 }
 
-/// Who would take part in a rollout that began now, and who would not. `image_bytes` is the size of the image when written, if
-/// that is known.
+/// Computes which nodes a rollout started now would include and skip. `image_bytes` is the image's
+/// size on disk, if known.
 pub(crate) fn plan(
     state: &State,
     spec: &RolloutSpec,
@@ -78,7 +78,7 @@ pub(crate) fn plan(
             to_come.iter().chain(&other.in_flight).map(move |node| (*node, other))
         })
         .collect();
-    let judge = |node: &Node| -> Result<(), String> {
+    let check_eligible = |node: &Node| -> Result<(), String> {
         if let Some(other) = elsewhere.get(&node.id) {
             return Err(format!("is part of rollout {}, which has not ended", other.label()));
         }
@@ -98,7 +98,7 @@ pub(crate) fn plan(
     let mut seen = BTreeSet::new();
     let mut plan = RolloutPlan { nodes: Vec::new(), skipped: Vec::new() };
     for id in nodes.iter().filter(|id| seen.insert(**id)) {
-        match judge(known(state, *id)?) {
+        match check_eligible(known(state, *id)?) {
             Ok(()) => plan.nodes.push(*id),
             Err(reason) => plan.skipped.push(NotDeployed { node: *id, reason }),
         }
@@ -116,7 +116,7 @@ pub(super) fn steer(state: &State, id: RolloutId, verb: RolloutVerb) -> Decision
     if rollout.standing == standing {
         return Ok(Vec::new());
     }
-    // One that has stopped begins nothing: a pause would only hide why.
+    // A stopped rollout starts no nodes; pausing it would only hide the reason.
     let is_held = verb == RolloutVerb::Pause && matches!(rollout.standing, Standing::Stopped(_));
     if rollout.standing.is_final() || is_held {
         return Err(Rejection::RolloutNotRunning {
@@ -128,7 +128,7 @@ pub(super) fn steer(state: &State, id: RolloutId, verb: RolloutVerb) -> Decision
     Ok(vec![(Subject::Rollout(id), Event::RolloutStateChanged { standing })])
 }
 
-/// What the conductor found out about a machine: it is well, or its time is over.
+/// Records a conductor's health check of a node: passed or timed out.
 pub(super) fn report_health(
     state: &State,
     id: RolloutId,
@@ -146,8 +146,8 @@ pub(super) fn report_health(
     Ok(vec![(Subject::Rollout(id), Event::RolloutNodeEnded { node, failure })])
 }
 
-/// What somebody says of a machine, unasked. Said again, it changes nothing: a machine that speaks for itself may be cut off
-/// before it hears the answer.
+/// Records a health callback. Idempotent, because a machine that reports its own health may lose
+/// the response and retry.
 pub(super) fn call_back(
     state: &State,
     id: RolloutId,
@@ -178,8 +178,8 @@ pub(super) fn call_back(
     }
 }
 
-/// What follows for a rollout now that something has happened to it, or to `node`, which is in flight for it. Nothing, when all is as it
-/// has to be.
+/// The rollout's next events after a change to it or to its in-flight `node`. Empty if there is
+/// nothing to do.
 pub(crate) fn follow(
     state: &State,
     rollout: &Rollout,
@@ -200,7 +200,7 @@ pub(crate) fn follow(
     }
 }
 
-/// A machine's turn: it is asked for its deployment, by the rules that hold for everybody who asks for one.
+/// Starts a node's deployment, under the same rules as any other deployment request.
 fn begin(state: &State, rollout: &Rollout, id: NodeId) -> Vec<(Subject, Event)> {
     if state.feature_level >= FeatureLevel::BINDS_ORDERS
         && let Some(node) = state.node(id)
@@ -239,7 +239,7 @@ fn begin(state: &State, rollout: &Rollout, id: NodeId) -> Vec<(Subject, Event)> 
 
 /// The change that takes a node out of the rollout when its turn comes.
 fn reason_to_skip(rollout: &Rollout, node: &Node) -> Option<&'static str> {
-    // Below feature level 6, a change of hands did not take the node out of the rollout.
+    // Below feature level 6, a change of tenant did not remove the node from the rollout.
     let is_taken = !node.is_staging()
         && node.deployment.as_ref().is_some_and(|it| it.requested_at > rollout.created_at);
     if is_taken {
@@ -247,13 +247,14 @@ fn reason_to_skip(rollout: &Rollout, node: &Node) -> Option<&'static str> {
     } else if node.spec.protected.is_some() {
         Some("it was protected")
     } else {
-        // A fault is a failure, and may be the rollout's own doing.
+        // A fault counts as a failure, because the rollout may have caused it.
         let is_set_aside = node.maintenance.as_ref().is_some_and(|it| it.fault.is_none());
         is_set_aside.then_some("it was put into maintenance")
     }
 }
 
-/// The text of a rejection inside an event. It is a stored format, so it keeps the empty value that [`Invalid`]'s message omits.
+/// The text of a rejection inside an event. It is a stored format, so it keeps the empty value that
+/// [`Invalid`]'s message omits.
 fn stored_text(rejection: &Rejection) -> String {
     if let Rejection::Invalid(Invalid { field, value, reason }) = rejection {
         format!("{field} `{value}` {reason}")

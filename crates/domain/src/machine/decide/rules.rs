@@ -1,17 +1,17 @@
-//! What must be so of a node's fields beside one another, and of a change by the state that the node is in. The rules are
-//! Ironic's.
+//! Validates a node's fields against each other, and updates against its provision state. The rules
+//! are Ironic's.
 
 use crate::machine::State;
 use crate::model::ids::NodeId;
 use crate::model::node::{Node, NodeSpec, ProvisionState, TRAITS_MAX};
 use crate::model::{Invalid, Rejection};
 
-/// Most machines above one another.
+/// The maximum number of ancestors of a node.
 const DEPTH_MAX: usize = 8;
 
-/// What must be so of a new node.
+/// Validates a new node.
 pub(super) fn check_new(state: &State, id: NodeId, spec: &NodeSpec) -> Result<(), Rejection> {
-    check_together(state, id, spec)?;
+    check_fields(state, id, spec)?;
     if spec.protected.is_some() {
         let reason = "can only be set once the node is `active` or `rescue`";
         return Err(Invalid::new("spec.protected", "true", reason).into());
@@ -19,10 +19,10 @@ pub(super) fn check_new(state: &State, id: NodeId, spec: &NodeSpec) -> Result<()
     Ok(())
 }
 
-/// What must be so of a change.
+/// Validates an update.
 pub(super) fn check(state: &State, node: &Node, to: &NodeSpec) -> Result<(), Rejection> {
     use ProvisionState::{Active, Available, Enroll, InspectWait, Inspecting, Manageable, Rescue};
-    check_together(state, node.id, to)?;
+    check_fields(state, node.id, to)?;
     let (from, at) = (&node.spec, node.provision.state);
     let refuse = |field: &str, value: &str, reason: &str| {
         let reason = format!("{reason}; node {} is `{at}`", node.label());
@@ -35,16 +35,17 @@ pub(super) fn check(state: &State, node: &Node, to: &NodeSpec) -> Result<(), Rej
         let reason = "cannot be set while the node is offered; `manage` it first";
         return refuse("spec.retired", "true", reason);
     }
-    let is_loose = [Enroll, Inspecting, InspectWait, Manageable, Available].contains(&at);
+    let allows_class_change =
+        [Enroll, Inspecting, InspectWait, Manageable, Available].contains(&at);
     let changes_class = from.resource_class != to.resource_class && !from.resource_class.is_empty();
-    if changes_class && !is_loose && node.maintenance.is_none() {
+    if changes_class && !allows_class_change && node.maintenance.is_none() {
         let reason = "can only be changed while `enroll`, `inspecting`, `inspect wait`, `manageable`, `available`, or in maintenance";
         return refuse("spec.resource_class", &to.resource_class, reason);
     }
     Ok(())
 }
 
-fn check_together(state: &State, id: NodeId, spec: &NodeSpec) -> Result<(), Rejection> {
+fn check_fields(state: &State, id: NodeId, spec: &NodeSpec) -> Result<(), Rejection> {
     let count = spec.traits.len();
     if count > TRAITS_MAX {
         let reason = format!("are more than {TRAITS_MAX}");
@@ -61,7 +62,7 @@ fn check_together(state: &State, id: NodeId, spec: &NodeSpec) -> Result<(), Reje
     check_parents(state, id, spec.parent_node)
 }
 
-/// The machines above a node exist, and it is none of them.
+/// Checks that the node's ancestors exist and do not include the node itself.
 fn check_parents(state: &State, id: NodeId, parent: Option<NodeId>) -> Result<(), Rejection> {
     let refuse = |parent: NodeId, reason: &str| {
         Err(Invalid::new("spec.parent_node", &parent.to_string(), reason).into())

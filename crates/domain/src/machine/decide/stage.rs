@@ -1,6 +1,7 @@
 //! Staging: an image is written to an `available` machine ahead of its deployment.
 //!
-//! The node holds the request as its deployment while the plan runs, so that the steps are those of a deployment.
+//! The node holds the request as its deployment while the plan runs, so that the steps are those of
+//! a deployment.
 
 use super::Decision;
 use super::provision::deployment_for;
@@ -42,7 +43,7 @@ pub(super) fn request(
     Ok(events.into_iter().map(|event| (Subject::Node(node.id), event)).collect())
 }
 
-/// Only a `direct` deployment through the image cache looks at what the disk holds.
+/// Only a `direct` deployment through the image cache uses a staged image.
 fn check(node: &Node, spec: &DeploymentSpec) -> Result<(), Invalid> {
     let interface = node.spec.deploy_interface();
     if ![DeployInterface::Direct, DeployInterface::Autodetect].contains(&interface) {
@@ -81,7 +82,8 @@ pub(super) fn succeeded(node: &Node) -> Event {
     Event::StagingEnded { image }
 }
 
-/// Returns the node to `available` after a failure or an abort. Its disk holds at most a part of the image, and no table.
+/// Returns the node to `available` after a failure or an abort. Its disk holds at most part of the
+/// image, and no partition table.
 pub(super) fn reverted(node: &Node) -> [Event; 2] {
     let (from, to) = (node.provision.state, ProvisionState::Available);
     [

@@ -1,4 +1,4 @@
-//! How plans advance: what conductors report of steps.
+//! Advances plans from conductors' step reports.
 
 use std::sync::Arc;
 
@@ -31,22 +31,22 @@ pub(super) fn report(
     let Some((plan, _, step)) = current else {
         return Err(Rejection::StepNotInProgress { plan: plan_id, index });
     };
-    let place = Place { node, plan, index, step, site: state };
+    let reported = CurrentStep { node, plan, index, step, site: state };
     let events = match report {
-        StepReport::Started => place.started(state, command),
-        StepReport::Completed(result) => match place.refusal(state, result) {
-            Some((reason, message)) => place.failed(state, reason, &message),
-            None => place
+        StepReport::Started => reported.started(state, command),
+        StepReport::Completed(result) => match reported.refusal(state, result) {
+            Some((reason, message)) => reported.failed(state, reason, &message),
+            None => reported
                 .other_disks(result)
-                .or_else(|| place.other_cables(result))
-                .unwrap_or_else(|| place.completed(command, result)),
+                .or_else(|| reported.other_cables(result))
+                .unwrap_or_else(|| reported.completed(command, result)),
         },
-        StepReport::Failed { reason, message } => place.failed(state, reason, message),
+        StepReport::Failed { reason, message } => reported.failed(state, reason, message),
     };
-    let is_given_back = node.pending_deployment().is_none()
+    let ends_allocation = node.pending_deployment().is_none()
         && events.iter().any(|event| matches!(event, Event::DeploymentCleared {}));
     let mut all: Vec<_> = events.into_iter().map(|it| (Subject::Node(node.id), it)).collect();
-    if is_given_back {
+    if ends_allocation {
         all.extend(released(node));
     }
     if let StepReport::Completed(result) = report
@@ -69,7 +69,8 @@ pub(super) fn record_checkpoint(
     Ok(vec![(Subject::Node(node.id), Event::CheckpointReached { checkpoint: checkpoint.clone() })])
 }
 
-/// Adds the steps that the agent offers to a deployment that has just booted it. A repeat adds nothing.
+/// Adds the steps that the agent offers to a deployment that has just booted it. A repeat adds
+/// nothing.
 pub(super) fn extend_plan(
     state: &State,
     node: &Node,
@@ -105,7 +106,7 @@ fn extend_cleaning(node: &Node, plan: &Plan, steps: &[RequestedStep]) -> Decisio
     ))
 }
 
-/// A person ends a hold: the step is done, and the plan goes on.
+/// Handles `unhold`: completes the hold step, so that the plan continues.
 pub(super) fn unheld(
     state: &State,
     command: &Command,
@@ -116,11 +117,11 @@ pub(super) fn unheld(
         let plan = node.plan.as_ref().map_or(command.id, |plan| plan.id);
         return Err(Rejection::StepNotInProgress { plan, index: 0 });
     };
-    Ok(Place { node, plan, index, step, site: state }.completed(command, &StepResult::Done))
+    Ok(CurrentStep { node, plan, index, step, site: state }.completed(command, &StepResult::Done))
 }
 
 /// The step that a report is about.
-struct Place<'a> {
+struct CurrentStep<'a> {
     node: &'a Node,
     plan: &'a Plan,
     index: usize,
@@ -128,7 +129,7 @@ struct Place<'a> {
     site: &'a State,
 }
 
-impl Place<'_> {
+impl CurrentStep<'_> {
     fn started(&self, state: &State, command: &Command) -> Vec<Event> {
         // The other readiness checks are the conductor's, but it does not see every node.
         if state.feature_level >= FeatureLevel::REFUSES_SHARED_BMCS
@@ -218,7 +219,7 @@ impl Place<'_> {
         events
     }
 
-    /// The plan is done: what comes after depends on why it was made.
+    /// The events that follow a completed plan, depending on its kind.
     fn finished(&self, command: &Command, state: ProvisionState) -> Vec<Event> {
         match self.plan.kind {
             PlanKind::Verify
@@ -255,7 +256,7 @@ impl Place<'_> {
         }
     }
 
-    /// A node that is retired is not offered after its cleaning.
+    /// A retired node does not become `available` after cleaning.
     fn done(&self, state: ProvisionState) -> Vec<Event> {
         let is_kept = state == ProvisionState::Cleaning && self.node.spec.retired.is_some();
         let trigger = if is_kept { Trigger::Manage } else { Trigger::Done };
@@ -280,14 +281,14 @@ impl Place<'_> {
             events.extend(self.moved(Trigger::Fail));
         }
         events.extend(self.node.pending_deployment().map(|_| Event::DeploymentCleared {}));
-        // A machine that was touched is not left running half a deployment.
+        // Do not leave the machine running a partial deployment.
         if self.node.is_held_by(self.plan) {
             events.push(power_off(state));
         }
         events
     }
 
-    /// Why a result that a conductor calls a success is none.
+    /// The reason to fail a step that the conductor reported as successful, if any.
     fn refusal(&self, state: &State, result: &StepResult) -> Option<(&'static str, String)> {
         if state
             .rollout_of(self.node)
@@ -303,7 +304,7 @@ impl Place<'_> {
 
     fn moved(&self, trigger: Trigger) -> Option<Event> {
         let mut event = moved(self.node.provision.state, trigger)?;
-        // The state alone does not tell what a cleaning leads to.
+        // The state alone does not determine a cleaning's target.
         if let Event::ProvisionStateChanged { target: Some(target), .. } = &mut event {
             if self.plan.kind == PlanKind::ManualClean {
                 *target = ProvisionState::Manageable;
@@ -314,7 +315,7 @@ impl Place<'_> {
         Some(event)
     }
 
-    /// Fails a plan whose agent hears another switch port than the one that was moved.
+    /// Fails a plan whose agent sees, by LLDP, a different switch port than the one that was moved.
     fn other_cables(&self, result: &StepResult) -> Option<Vec<Event>> {
         let StepResult::Agent(inventory) = result else { return None };
         let problem = network::check_cables(self.site, self.node, inventory).err()?;
@@ -323,7 +324,7 @@ impl Place<'_> {
         Some(events)
     }
 
-    /// Fails a previewed order if the agent finds other disks than the preview has shown.
+    /// Fails a previewed order if the agent's disks differ from those in the preview.
     fn other_disks(&self, result: &StepResult) -> Option<Vec<Event>> {
         let StepResult::Agent(inventory) = result else { return None };
         let shown = Some(self.node.disks())
@@ -383,14 +384,14 @@ fn firmware_of(result: &StepResult) -> Option<&Firmware> {
     if let StepResult::Firmware { firmware, .. } = result { Some(firmware) } else { None }
 }
 
-/// The node's own fields as an inspection leaves them, if it changes any.
+/// The event that applies a step's changes to the node's spec, if they change it.
 fn changed(node: &Node, changes: &[FieldChange]) -> Option<Event> {
     let (mut name, mut spec) = (node.name.clone(), NodeSpec::clone(&node.spec));
     changes.iter().for_each(|change| change.apply(&mut name, &mut spec));
     (spec != *node.spec).then(|| Event::NodeUpdated { name, spec: Arc::new(spec) })
 }
 
-/// What was put on the machine is nothing that the next user should get.
+/// Clears `instance_info` and `instance_name`, so that the next user does not inherit them.
 fn instance_info_cleared(node: &Node) -> Option<Event> {
     if node.spec.instance_info.is_empty() && node.spec.instance_name.is_empty() {
         return None;
@@ -403,12 +404,12 @@ fn instance_info_cleared(node: &Node) -> Option<Event> {
     Some(Event::NodeUpdated { name: node.name.clone(), spec: Arc::new(spec) })
 }
 
-/// What a machine is made of has events of its own; it is not stored twice.
+/// The result to store. Inventory and firmware have their own events and are not stored twice.
 fn recorded(result: &StepResult) -> StepResult {
     if let StepResult::Firmware { power, .. } = result {
         return StepResult::Power(*power);
     }
-    // An agent that has called back runs on a machine that is on.
+    // An agent's callback implies that the machine is on.
     match inventory_of(result) {
         Some(inventory) if inventory.is_from_bmc() => StepResult::Done,
         Some(_) => StepResult::Power(PowerState::On),

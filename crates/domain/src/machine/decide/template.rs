@@ -1,4 +1,5 @@
-//! Deploy templates and runbooks. What runs already has its steps, whatever becomes of the list that they were from.
+//! Deploy templates and runbooks. A running plan has its own copy of the steps, so edits do not
+//! affect it.
 
 use super::Decision;
 use crate::machine::{Event, State, Subject};

@@ -1,4 +1,4 @@
-//! Facts: what is stored, watched and published.
+//! Events: the facts that are stored, watched and published.
 
 mod name;
 mod record;
@@ -39,7 +39,7 @@ use crate::model::{FeatureLevel, Revision, Timestamp, Topic};
 pub use self::record::{EventRecord, SealedEvent};
 pub use self::subject::Subject;
 
-/// What happened. Names are stored for ever: never rename or reuse one.
+/// An event's type and data. Names are stored permanently: never rename or reuse one.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "type", content = "data")]
@@ -47,16 +47,16 @@ pub enum Event {
     /// The first event of a cluster.
     #[serde(rename = "cluster.initialised")]
     ClusterInitialised {
-        /// Its identity.
+        /// The cluster's id.
         cluster_id: ClusterId,
-        /// What all of its first members supported.
+        /// The feature level that all initial members supported.
         #[serde(default, skip_serializing_if = "FeatureLevel::is_first")]
         feature_level: FeatureLevel,
     },
     /// All members support a higher feature level, which is now in effect.
     #[serde(rename = "cluster.feature_level_raised")]
     FeatureLevelRaised {
-        /// What the cluster uses from now on.
+        /// The new feature level.
         to: FeatureLevel,
     },
     /// The site's erase priorities changed.
@@ -68,13 +68,13 @@ pub enum Event {
     /// The agent's own steps were added to the plan in progress.
     #[serde(rename = "node.plan_extended")]
     PlanExtended {
-        /// Each goes among the pending steps by its priority.
+        /// The steps, each inserted among the pending ones by priority.
         steps: Vec<RequestedStep>,
     },
     /// The cluster was restored from a backup; events after the backup are lost.
     #[serde(rename = "cluster.restored")]
     ClusterRestored {
-        /// Identity of the restoration.
+        /// The restore's id.
         restoration: RestorationId,
         /// The newest event of the backup.
         from_revision: Revision,
@@ -82,17 +82,17 @@ pub enum Event {
     /// A machine was enrolled.
     #[serde(rename = "node.created")]
     NodeCreated {
-        /// Its name, if it has one.
+        /// The node's name, if any.
         name: Option<NodeName>,
-        /// As the caller gave it.
+        /// The spec that the caller supplied.
         spec: Arc<NodeSpec>,
     },
     /// A node's name or spec changed.
     #[serde(rename = "node.updated")]
     NodeUpdated {
-        /// The name from now on.
+        /// The new name.
         name: Option<NodeName>,
-        /// The spec from now on.
+        /// The new spec.
         spec: Arc<NodeSpec>,
     },
     /// A node was deleted.
@@ -101,9 +101,9 @@ pub enum Event {
     /// A conductor claimed the node; older epochs are refused from now on.
     #[serde(rename = "node.claimed")]
     NodeClaimed {
-        /// Who.
+        /// The conductor.
         conductor: ConductorId,
-        /// Which life of it.
+        /// The conductor's incarnation.
         incarnation: Incarnation,
         /// The fencing token.
         epoch: u64,
@@ -111,7 +111,7 @@ pub enum Event {
     /// A conductor released its claim, so another may claim the node.
     #[serde(rename = "node.released")]
     NodeReleased {
-        /// The fencing token: what was sent under the claim's own is refused from now on.
+        /// The new fencing token. Requests with the released claim's epoch are rejected.
         epoch: u64,
     },
     /// The node's provision state changed.
@@ -121,35 +121,35 @@ pub enum Event {
         from: ProvisionState,
         /// The state it entered.
         to: ProvisionState,
-        /// The row of the table.
+        /// The verb or internal trigger that caused the transition.
         trigger: Trigger,
-        /// Where it is heading, if anywhere.
+        /// The target state, if any.
         target: Option<ProvisionState>,
     },
     /// Maintenance mode was turned on, by a caller or because of a fault.
     #[serde(rename = "node.maintenance_set")]
     MaintenanceSet {
-        /// Why.
+        /// The reason for the maintenance.
         reason: String,
-        /// What has to be over for it to end by itself; none while only a person ends it.
+        /// The fault whose recovery ends the maintenance. Absent if it must be cleared manually.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         fault: Option<Fault>,
     },
     /// Maintenance mode was turned off.
     #[serde(rename = "node.maintenance_cleared")]
     MaintenanceCleared {
-        /// When the step in progress is given up now; nobody worked on it meanwhile. None when there is none.
+        /// The running step's deadline, extended by the pause. Absent if no step is running.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         until: Option<Timestamp>,
     },
     /// A power change was requested.
     #[serde(rename = "node.power_requested")]
     PowerRequested {
-        /// To what.
+        /// The requested power action.
         target: PowerTarget,
-        /// When it is given up.
+        /// The request's deadline.
         until: Timestamp,
-        /// What the machine boots then; what it would anyway, when unset.
+        /// A one-time boot device. Absent if there is no override.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         boot_device: Option<BootOnce>,
     },
@@ -159,38 +159,38 @@ pub enum Event {
     /// The power state changed; `cause` gives the origin of the change.
     #[serde(rename = "node.power_changed")]
     PowerChanged {
-        /// Which.
+        /// The new power state.
         state: PowerState,
-        /// Why it is another one than before.
+        /// The cause of the change.
         #[serde(default, skip_serializing_if = "PowerCause::is_request")]
         cause: PowerCause,
     },
     /// A power change failed.
     #[serde(rename = "node.power_failed")]
     PowerFailed {
-        /// What the hardware said.
+        /// The hardware's error message.
         message: String,
     },
     /// A change of the indicator LED, virtual media or a boot setting was requested.
     #[serde(rename = "node.management_requested")]
     ManagementRequested {
-        /// To what.
+        /// The requested change.
         change: ManagementChange,
-        /// When it is given up.
+        /// The request's deadline.
         until: Timestamp,
     },
     /// The BMC applied the requested management change.
     #[serde(rename = "node.management_changed")]
     ManagementChanged {
-        /// What.
+        /// The applied change.
         change: ManagementChange,
     },
     /// The requested management change failed.
     #[serde(rename = "node.management_failed")]
     ManagementFailed {
-        /// What.
+        /// The change that failed.
         change: ManagementChange,
-        /// What the hardware said.
+        /// The hardware's error message.
         message: String,
     },
     /// The BMC reported a new system UUID or serial numbers.
@@ -223,7 +223,7 @@ pub enum Event {
         /// The image that is on the disk; null if staging failed or was aborted.
         image: Option<Box<StagedImage>>,
     },
-    /// The deployed system reported in.
+    /// The deployed system reported its first boot.
     #[serde(rename = "node.instance_booted")]
     InstanceBooted {
         /// Its IP addresses.
@@ -232,7 +232,7 @@ pub enum Event {
     /// The BMC reported a new overall health: `OK`, `Warning` or `Critical`.
     #[serde(rename = "node.health_changed")]
     HealthChanged {
-        /// The new one.
+        /// The new health.
         health: MachineHealth,
     },
     /// A conductor put a token into the virtual media from which the machine boots its agent.
@@ -247,10 +247,10 @@ pub enum Event {
         /// The conflict and its remedy.
         message: String,
     },
-    /// The machine's boot mode was changed for a deployment, or found to differ from the recorded one.
+    /// The boot mode was changed for a deployment, or found to differ from the recorded one.
     #[serde(rename = "node.boot_mode_changed")]
     BootModeChanged {
-        /// The mode from now on.
+        /// The new boot mode.
         mode: BootMode,
         /// The cause of the change.
         cause: BootChangeCause,
@@ -258,7 +258,7 @@ pub enum Event {
     /// Secure Boot was changed for a deployment, or found to differ from the recorded state.
     #[serde(rename = "node.secure_boot_changed")]
     SecureBootChanged {
-        /// Whether it is enabled from now on.
+        /// Whether Secure Boot is now enabled.
         enabled: bool,
         /// The cause of the change.
         cause: BootChangeCause,
@@ -266,13 +266,13 @@ pub enum Event {
     /// A deployment was accepted.
     #[serde(rename = "node.deployment_requested")]
     DeploymentRequested {
-        /// The request, as it stays.
+        /// The accepted request.
         deployment: Box<Deployment>,
     },
     /// A rescue was accepted.
     #[serde(rename = "node.rescue_requested")]
     RescueRequested {
-        /// Of user `rescue`, as crypt(3) has it.
+        /// The crypt(3) hash of the password for user `rescue`.
         password_hash: String,
     },
     /// The node's deployment was removed.
@@ -287,41 +287,41 @@ pub enum Event {
     /// A provision verb aborted the plan.
     #[serde(rename = "node.plan_aborted")]
     PlanAborted {
-        /// What was said about it.
+        /// The reason for the abort.
         message: String,
     },
     /// A conductor began a step, or took it over.
     #[serde(rename = "node.step_started")]
     StepStarted {
-        /// Place in the plan.
+        /// The step's index in the plan.
         index: usize,
         /// Full name, `interface.step`.
         step: String,
-        /// 1 the first time.
+        /// The attempt number, from 1.
         attempt: u32,
-        /// When it is given up.
+        /// The step's deadline.
         until: Timestamp,
     },
     /// A step succeeded.
     #[serde(rename = "node.step_completed")]
     StepCompleted {
-        /// Place in the plan.
+        /// The step's index in the plan.
         index: usize,
         /// Full name, `interface.step`.
         step: String,
-        /// What it found out or did.
+        /// The step's result.
         result: Box<StepResult>,
     },
     /// A step failed, which ends the plan.
     #[serde(rename = "node.step_failed")]
     StepFailed {
-        /// Place in the plan.
+        /// The step's index in the plan.
         index: usize,
         /// Full name, `interface.step`.
         step: String,
         /// Stable reason, such as `IMAGE_CHECKSUM_MISMATCH`.
         reason: String,
-        /// For a person.
+        /// A human-readable error message.
         message: String,
     },
     /// An agent looked the node up and holds its token.
@@ -336,33 +336,33 @@ pub enum Event {
     /// The installer on the machine reported its status.
     #[serde(rename = "node.installer_reported")]
     InstallerReported {
-        /// How far.
+        /// The installer's progress.
         status: InstallerStatus,
-        /// In its own words.
+        /// The installer's message.
         message: String,
     },
     /// The hardware inventory was recorded.
     #[serde(rename = "node.inventory_recorded")]
     InventoryRecorded {
-        /// As the agent reported it.
+        /// The inventory that the agent reported.
         inventory: Box<Inventory>,
     },
     /// Firmware versions and BIOS settings were recorded.
     #[serde(rename = "node.firmware_recorded")]
     FirmwareRecorded {
-        /// As the BMC told it.
+        /// The versions and settings that the BMC reported.
         firmware: Box<Firmware>,
     },
     /// A port was created.
     #[serde(rename = "port.created")]
     PortCreated {
-        /// As the caller gave it.
+        /// The spec that the caller supplied.
         spec: Box<PortSpec>,
     },
     /// A port was updated.
     #[serde(rename = "port.updated")]
     PortUpdated {
-        /// The spec from now on.
+        /// The new spec.
         spec: Box<PortSpec>,
     },
     /// A port was deleted.
@@ -371,13 +371,13 @@ pub enum Event {
     /// A port group was created.
     #[serde(rename = "portgroup.created")]
     PortgroupCreated {
-        /// As the caller gave it.
+        /// The spec that the caller supplied.
         spec: Box<PortgroupSpec>,
     },
     /// A port group was updated.
     #[serde(rename = "portgroup.updated")]
     PortgroupUpdated {
-        /// The spec from now on.
+        /// The new spec.
         spec: Box<PortgroupSpec>,
     },
     /// A port group was deleted.
@@ -386,13 +386,13 @@ pub enum Event {
     /// A volume target was created.
     #[serde(rename = "volume_target.created")]
     VolumeTargetCreated {
-        /// As the caller gave it.
+        /// The spec that the caller supplied.
         spec: Box<VolumeTargetSpec>,
     },
     /// A volume target was updated.
     #[serde(rename = "volume_target.updated")]
     VolumeTargetUpdated {
-        /// The spec from now on.
+        /// The new spec.
         spec: Box<VolumeTargetSpec>,
     },
     /// A volume target was deleted.
@@ -401,13 +401,13 @@ pub enum Event {
     /// A volume connector was created.
     #[serde(rename = "volume_connector.created")]
     VolumeConnectorCreated {
-        /// As the caller gave it.
+        /// The spec that the caller supplied.
         spec: Box<VolumeConnectorSpec>,
     },
     /// A volume connector was updated.
     #[serde(rename = "volume_connector.updated")]
     VolumeConnectorUpdated {
-        /// The spec from now on.
+        /// The new spec.
         spec: Box<VolumeConnectorSpec>,
     },
     /// A volume connector was deleted.
@@ -416,13 +416,13 @@ pub enum Event {
     /// A chassis was created.
     #[serde(rename = "chassis.created")]
     ChassisCreated {
-        /// As the caller gave it.
+        /// The spec that the caller supplied.
         spec: Box<ChassisSpec>,
     },
     /// A chassis was updated.
     #[serde(rename = "chassis.updated")]
     ChassisUpdated {
-        /// The spec from now on.
+        /// The new spec.
         spec: Box<ChassisSpec>,
     },
     /// A chassis was deleted.
@@ -431,15 +431,15 @@ pub enum Event {
     /// An allocation was created; `outcome` holds its node or its error.
     #[serde(rename = "allocation.created")]
     AllocationCreated {
-        /// As the caller gave it.
+        /// The spec that the caller supplied.
         spec: Box<AllocationSpec>,
-        /// What came of it.
+        /// The allocated node, or the error.
         outcome: AllocationOutcome,
     },
     /// An allocation's name or `extra` changed.
     #[serde(rename = "allocation.updated")]
     AllocationUpdated {
-        /// The spec from now on.
+        /// The new spec.
         spec: Box<AllocationSpec>,
     },
     /// An allocation was deleted.
@@ -448,13 +448,13 @@ pub enum Event {
     /// A deploy template or a runbook was created.
     #[serde(rename = "template.created")]
     TemplateCreated {
-        /// As the caller gave it.
+        /// The spec that the caller supplied.
         spec: Box<TemplateSpec>,
     },
     /// A deploy template or a runbook changed.
     #[serde(rename = "template.updated")]
     TemplateUpdated {
-        /// The spec from now on.
+        /// The new spec.
         spec: Box<TemplateSpec>,
     },
     /// A deploy template or a runbook was deleted.
@@ -463,13 +463,13 @@ pub enum Event {
     /// An inspection rule was created.
     #[serde(rename = "inspection_rule.created")]
     InspectionRuleCreated {
-        /// As the caller gave it.
+        /// The spec that the caller supplied.
         spec: Box<InspectionRuleSpec>,
     },
     /// An inspection rule changed.
     #[serde(rename = "inspection_rule.updated")]
     InspectionRuleUpdated {
-        /// The spec from now on.
+        /// The new spec.
         spec: Box<InspectionRuleSpec>,
     },
     /// An inspection rule was deleted.
@@ -478,30 +478,30 @@ pub enum Event {
     /// A rollout was created and its nodes were selected.
     #[serde(rename = "rollout.created")]
     RolloutCreated {
-        /// As the caller gave it.
+        /// The spec that the caller supplied.
         spec: Box<RolloutSpec>,
-        /// Who takes part.
+        /// The selected and the skipped nodes.
         plan: Box<RolloutPlan>,
     },
     /// A rollout started to deploy a node.
     #[serde(rename = "rollout.node_begun")]
     RolloutNodeBegun {
-        /// Which.
+        /// The node.
         node: NodeId,
     },
     /// A rollout's deployment of a node succeeded or failed.
     #[serde(rename = "rollout.node_ended")]
     RolloutNodeEnded {
-        /// Which.
+        /// The node.
         node: NodeId,
-        /// Why it is not done, if it is not.
+        /// The reason for the failure. Absent on success.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         failure: Option<String>,
     },
     /// A rollout was resumed, paused, stopped, aborted or completed.
     #[serde(rename = "rollout.state_changed")]
     RolloutStateChanged {
-        /// How it stands from now on.
+        /// The rollout's new state.
         #[serde(flatten)]
         standing: Standing,
     },
@@ -511,7 +511,7 @@ pub enum Event {
     /// The node was assigned to an allocation.
     #[serde(rename = "node.allocated")]
     NodeAllocated {
-        /// Whose.
+        /// The allocation.
         allocation: AllocationId,
     },
     /// The node was released from its allocation.
@@ -520,7 +520,7 @@ pub enum Event {
     /// A conductor started.
     #[serde(rename = "conductor.registered")]
     ConductorRegistered {
-        /// What it said of itself.
+        /// The conductor's incarnation, group, hardware types and address.
         registration: Box<Registration>,
     },
     /// A conductor's lease expired.
@@ -581,7 +581,7 @@ pub enum Event {
         /// The reason for the cancellation.
         reason: String,
     },
-    /// A machine that a backup has as unused was found off, with empty disks.
+    /// A machine that is unused according to the backup was found off, with empty disks.
     #[serde(rename = "node.vacancy_confirmed")]
     VacancyConfirmed {},
     /// An operator released the node after a restore.
@@ -590,7 +590,7 @@ pub enum Event {
         /// Whether its pending work continues. Otherwise that is cancelled.
         resume: bool,
     },
-    /// A node changed hands before its turn, and is not deployed.
+    /// A rollout skipped a node whose tenant or use changed before its deployment began.
     #[serde(rename = "rollout.node_skipped")]
     RolloutNodeSkipped {
         /// The node.
@@ -662,7 +662,7 @@ pub enum Event {
         /// The facts.
         facts: String,
     },
-    /// A conductor has drawn the secret for a machine's URLs.
+    /// A conductor generated the secret for a machine's URLs.
     #[serde(rename = "node.url_secret_chosen")]
     UrlSecretChosen {
         /// The deployment. Without one, the URLs are those of the node's own deploy ramdisk.

@@ -1,4 +1,5 @@
-//! An event's record: its place in history, its bytes, and the hash chain that makes that history tamper-evident.
+//! Event records: their position in the history, their encoding, and the hash chain that makes the
+//! history tamper-evident.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -11,23 +12,23 @@ use crate::model::erasure::ChainedReport;
 use crate::model::ids::CommandId;
 use crate::model::{EventHash, Revision, Timestamp};
 
-/// A fact with everything that says where it came from.
+/// An event with its metadata.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct EventRecord {
-    /// Its place in the cluster's history.
+    /// The event's position in the cluster's history.
     pub revision: Revision,
-    /// What it is about.
+    /// The resource that the event is about.
     pub subject: Subject,
-    /// Its place in the subject's history: gapless, from 1. The subject's version from then on.
+    /// The position in the subject's history, gapless from 1. It is the subject's new version.
     pub sequence: u64,
-    /// When the command that caused it was taken.
+    /// When the command that caused the event was received.
     pub at: Timestamp,
-    /// Who sent that command. What a rollout does then is done in the name of who asked for the rollout.
+    /// The sender of that command. A rollout's actions are attributed to its creator.
     pub actor: String,
-    /// That command.
+    /// The id of that command.
     pub command_id: CommandId,
-    /// What happened.
+    /// The event's type and data.
     pub event: Event,
 }
 
@@ -43,7 +44,8 @@ impl EventRecord {
         bytes
     }
 
-    /// What `Serialize` writes, without looking through names and ids for what has to be escaped: they are half of a record.
+    /// Writes the same bytes as `Serialize`, but skips the escaping scan for names and ids, which
+    /// are half of a record.
     fn write(&self, out: &mut Vec<u8>) -> io::Result<()> {
         let Self { revision, subject, sequence, at, actor, command_id, event } = self;
         out.write_all(br#"{"revision":"#)?;
@@ -76,7 +78,7 @@ impl EventRecord {
     /// # Errors
     /// As [`Self::decode`].
     pub fn subject_of(bytes: &[u8]) -> Result<Subject, serde_json::Error> {
-        // `{"revision":1,"subject":"node/…"`, as `write` has it.
+        // `write` starts a record with `{"revision":1,"subject":"node/…"`.
         let text = bytes.split(|byte| *byte == b'"').nth(5).filter(|text| !text.contains(&b'\\'));
         match text.and_then(|text| std::str::from_utf8(text).ok()?.parse().ok()) {
             Some(subject) => Ok(subject),
@@ -84,10 +86,11 @@ impl EventRecord {
         }
     }
 
-    /// Reads stored bytes.
+    /// Decodes stored bytes.
     ///
     /// # Errors
-    /// When they are not a record this version knows: a newer version wrote them, or the disk is damaged.
+    /// If the bytes are not a record that this version knows: a newer version wrote them, or the
+    /// disk is damaged.
     pub fn decode(bytes: &[u8]) -> Result<Self, serde_json::Error> {
         serde_json::from_slice(bytes)
     }
@@ -97,14 +100,14 @@ fn put_uuid(out: &mut Vec<u8>, id: Uuid) {
     out.extend_from_slice(id.hyphenated().encode_lower(&mut Uuid::encode_buffer()).as_bytes());
 }
 
-/// A record, its bytes and its place in the hash chain.
+/// A record with its encoding and its hash in the chain.
 #[derive(Debug, Clone, PartialEq)]
 pub struct SealedEvent {
-    /// The fact.
+    /// The decoded record.
     pub record: EventRecord,
-    /// Its encoding; what `hash` covers.
+    /// The encoded record, which `hash` covers.
     pub bytes: Vec<u8>,
-    /// Chained over the event before.
+    /// The hash of `bytes`, chained to the previous event's hash.
     pub hash: EventHash,
 }
 
@@ -131,7 +134,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_record_is_encoded_as_serde_would(
+        fn encode_matches_serde(
             subject in "cluster|conductor/[a-z.]{1,9}|(node|port|rollout)/[0-9a-f]{32}",
             actor in "(?s).*",
             (revision, sequence, micros, id) in any::<(u64, u64, u64, u128)>(),

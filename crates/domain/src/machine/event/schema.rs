@@ -89,10 +89,11 @@ fn every_frozen_event_matches_the_schema() {
     compiler.add_resource("urn:bessemer:events:1", schema()).unwrap();
     let index = compiler.compile("urn:bessemer:events:1", &mut schemas).unwrap();
     let mut count = 0;
-    for life in Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/core/frozen").read_dir().unwrap()
+    for scenario in
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/core/frozen").read_dir().unwrap()
     {
         for line in
-            std::fs::read_to_string(life.unwrap().path().join("events.jsonl")).unwrap().lines()
+            std::fs::read_to_string(scenario.unwrap().path().join("events.jsonl")).unwrap().lines()
         {
             let mut record: Value = serde_json::from_str(line).unwrap();
             if let Err(error) = schemas.validate(&record, index) {

@@ -1,4 +1,4 @@
-//! What events are about, and how that is written: `KIND/ID`.
+//! Event subjects and their text form, `KIND/ID`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -12,7 +12,7 @@ use crate::model::ids::{
     TemplateId, VolumeConnectorId, VolumeTargetId,
 };
 
-/// What an event is about. Each subject counts its own events.
+/// The resource that an event is about. Each subject has its own sequence of events.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Subject {
     /// The cluster itself.
@@ -25,7 +25,7 @@ pub enum Subject {
     Portgroup(PortgroupId),
     /// A conductor.
     Conductor(ConductorId),
-    /// A volume of a node.
+    /// A volume target of a node.
     VolumeTarget(VolumeTargetId),
     /// A volume connector of a node.
     VolumeConnector(VolumeConnectorId),
@@ -42,7 +42,7 @@ pub enum Subject {
 }
 
 impl Subject {
-    /// The `KIND` that it is written with.
+    /// The `KIND` in the text form.
     pub(super) const fn kind(&self) -> &'static str {
         match self {
             Self::Cluster => "cluster",
@@ -60,7 +60,7 @@ impl Subject {
         }
     }
 
-    /// The identity of what has a UUID.
+    /// The subject's UUID, if it has one.
     #[must_use]
     pub fn uuid(&self) -> Option<Uuid> {
         match self {

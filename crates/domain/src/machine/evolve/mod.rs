@@ -1,4 +1,4 @@
-//! Folding events into the state. Holds no rules: what an event says, is so.
+//! Folds events into the state. Events are facts, so nothing is validated here.
 
 mod rollout;
 
@@ -11,8 +11,8 @@ use crate::model::conductor::{Conductor, Registration};
 use crate::model::ids::{AllocationId, CommandId, ConductorId, NodeId};
 use crate::model::{EventHash, FeatureLevel};
 
-/// What a resource is after an event; none when it is no more.
-macro_rules! described {
+/// A resource's spec after an event; `None` if the event deletes it.
+macro_rules! spec_after {
     ($record:ident, $created:ident, $updated:ident) => {
         if let Event::$created { spec } | Event::$updated { spec } = &$record.event {
             Some(&**spec)
@@ -23,10 +23,10 @@ macro_rules! described {
 }
 
 impl State {
-    /// Folds a stored event: how replicas follow, and how history is replayed.
+    /// Folds a stored event. Used by replicas and to replay the history.
     ///
     /// # Panics
-    /// When the event does not follow the newest one, which is a defect of whoever delivered it.
+    /// If the event does not follow the tip, which is a bug in the caller.
     pub fn evolve(&mut self, sealed: &SealedEvent) {
         assert_eq!(
             sealed.record.revision,
@@ -61,8 +61,8 @@ impl State {
         sealed
     }
 
-    /// What some subjects were like after these records, which hold each one's from its first, in order. Knows nothing of
-    /// any other subject and has no tip: it is there to be looked at.
+    /// Builds a read-only state of some subjects. `records` must hold each subject's events in
+    /// order, from its first. The result has no other subjects and no tip.
     pub fn of_subjects<'a>(records: impl IntoIterator<Item = &'a EventRecord>) -> Self {
         let mut state = Self::default();
         for record in records {
@@ -79,33 +79,33 @@ impl State {
             Subject::Conductor(id) => self.fold_conductor(id, record),
             Subject::Allocation(id) => self.fold_allocation(*id, record),
             Subject::Port(id) => {
-                self.ports.fold(*id, described!(record, PortCreated, PortUpdated), record);
+                self.ports.fold(*id, spec_after!(record, PortCreated, PortUpdated), record);
             }
             Subject::Portgroup(id) => {
-                let spec = described!(record, PortgroupCreated, PortgroupUpdated);
+                let spec = spec_after!(record, PortgroupCreated, PortgroupUpdated);
                 self.portgroups.fold(*id, spec, record);
             }
             Subject::VolumeTarget(id) => {
-                let spec = described!(record, VolumeTargetCreated, VolumeTargetUpdated);
+                let spec = spec_after!(record, VolumeTargetCreated, VolumeTargetUpdated);
                 self.volume_targets.fold(*id, spec, record);
             }
             Subject::VolumeConnector(id) => {
-                let spec = described!(record, VolumeConnectorCreated, VolumeConnectorUpdated);
+                let spec = spec_after!(record, VolumeConnectorCreated, VolumeConnectorUpdated);
                 self.volume_connectors.fold(*id, spec, record);
             }
             Subject::Chassis(id) => {
-                let spec = described!(record, ChassisCreated, ChassisUpdated);
+                let spec = spec_after!(record, ChassisCreated, ChassisUpdated);
                 self.chassis.fold(*id, spec, record);
             }
             Subject::Template(id) => {
                 self.templates.fold(
                     *id,
-                    described!(record, TemplateCreated, TemplateUpdated),
+                    spec_after!(record, TemplateCreated, TemplateUpdated),
                     record,
                 );
             }
             Subject::InspectionRule(id) => {
-                let spec = described!(record, InspectionRuleCreated, InspectionRuleUpdated);
+                let spec = spec_after!(record, InspectionRuleCreated, InspectionRuleUpdated);
                 self.inspection_rules.fold(*id, spec, record);
             }
             Subject::Rollout(id) => self.fold_rollout(*id, record),

@@ -1,4 +1,4 @@
-//! Folding the events of rollouts. Holds no rules.
+//! Folds rollout events. Nothing is validated here.
 
 use std::sync::Arc;
 

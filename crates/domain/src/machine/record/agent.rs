@@ -16,7 +16,7 @@ const REVOKED_TOKENS_MAX: usize = 4;
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Agent {
-    /// SHA-256 of the tokens of the last agents that were given up, the latest first.
+    /// SHA-256 of the most recently revoked agent tokens, newest first.
     pub(crate) revoked_tokens: Vec<String>,
     /// Whether the node's boot settings have changed since its idle agent was booted. No plan
     /// reuses such an agent, but the idle timeout needs it to respond.

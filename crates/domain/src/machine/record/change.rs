@@ -69,7 +69,7 @@ impl<'a> NodeChange<'a> {
         }
     }
 
-    /// Whether the disk that was chosen for the system is no longer meant, or no longer exists.
+    /// Whether the disk chosen for the system no longer applies, or no longer exists.
     pub(super) fn ends_root_disk(&self, node: &Node) -> bool {
         matches!(
             self.event(),

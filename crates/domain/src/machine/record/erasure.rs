@@ -7,7 +7,7 @@ use crate::model::node::{PlanKind, Trigger, Verb};
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Erasures {
-    /// The last report. It is kept in the state, where event retention does not reach it.
+    /// The last report. It is kept in the state, so that it outlives event retention.
     pub(crate) last: Option<ChainedReport>,
     /// The caller whose order has led to the cleaning in progress.
     pub(crate) ordered_by: Option<String>,

@@ -1,4 +1,4 @@
-//! What is wrong with the node. Writes `maintenance`, `fault` and `last_error`.
+//! The node's faults and errors. Writes `maintenance`, `fault` and `last_error`.
 
 use super::NodeChange;
 use crate::machine::Event;

@@ -7,7 +7,7 @@ use crate::machine::Event;
 use crate::model::Timestamp;
 use crate::model::node::{Node, ProvisionState};
 
-/// What is held of a node.
+/// The hold on a node after a restore.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Hold {
@@ -15,7 +15,7 @@ pub struct Hold {
     pub has_work: bool,
     /// The idle timeout in the backup.
     pub idle_until: Option<Timestamp>,
-    /// Whether only the backup says that the machine is unused.
+    /// Whether the backup is the only evidence that the machine is unused.
     pub is_unverified: bool,
 }
 

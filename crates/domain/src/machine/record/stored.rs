@@ -23,10 +23,10 @@ pub struct StoredParts {
     /// The identity in the machine's firmware, which can differ from the one that its BMC reports.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub agent_identity: Option<SystemIdentity>,
-    /// SHA-256 of the tokens of the last agents that were given up.
+    /// SHA-256 of the most recently revoked agent tokens.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) revoked_tokens: Vec<String>,
-    /// What an operator should know.
+    /// Warnings for the operator, by topic.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub warnings: BTreeMap<Topic, String>,
     /// Set by a restore, until an operator releases the node.

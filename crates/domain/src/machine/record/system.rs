@@ -99,7 +99,7 @@ impl System {
         } else if started.is_some_and(|step| *step == Step::Deploy || step.network().is_some()) {
             self.previous.iter_mut().for_each(|it| it.was_stopped = true);
         } else if started.is_some_and(Step::touches_machine) || is_unknown || has_ended {
-            // From here on, the system's place is the disk that the rebuild has chosen.
+            // From here on, the system's disk is the one that the rebuild has chosen.
             self.keeps_root_disk |= self.previous.take().is_some() && self.root_disk.is_some();
         } else if let Some(previous) =
             self.previous.take_if(|_| matches!(event, Event::DeploymentReverted {}))

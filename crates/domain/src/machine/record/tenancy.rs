@@ -89,8 +89,8 @@ impl Tenancy {
     }
 }
 
-/// Whether a rebuild is for the user of the old deployment. A config drive that is entirely new
-/// admits somebody else, whatever the image.
+/// Whether a rebuild is for the user of the old deployment. An entirely new config drive gives
+/// access to a different user, regardless of the image.
 fn continues(old: &Deployment, new: &Deployment) -> bool {
     if drive_contents(new).is_empty() {
         new.source() == old.source()

@@ -17,12 +17,12 @@ pub(crate) struct Work {
     pub(crate) inspected_at: Option<Timestamp>,
 }
 
-/// What is known of the last step besides its status. The names are stored.
+/// The last step's checkpoints or failure reason. The names are stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum StepProgress {
     Running(Vec<Checkpoint>),
-    /// With the name of the reason.
+    /// Holds the name of the failure reason.
     Failed(String),
 }
 

@@ -158,18 +158,18 @@ impl State {
     }
 }
 
-/// Whether a node is cleaned on its way to `available`. A node whose disks are left to others is left to them; a tenant who
-/// deploys with `noop` on another one hides nothing from cleaning.
+/// Whether a node is cleaned on its way to `available`. A node whose disks are managed externally
+/// (`noop`) is not, but a tenant cannot avoid cleaning by deploying another node with `noop`.
 pub(crate) fn is_cleaned(state: &State, node: &Node) -> bool {
-    let is_left_to_others = [interface_of(node), node.spec.deploy_interface()]
+    let is_managed_externally = [interface_of(node), node.spec.deploy_interface()]
         .iter()
         .all(|interface| *interface == DeployInterface::Noop);
     node.spec.automated_clean.unwrap_or_else(|| state.automated_clean())
-        && !is_left_to_others
+        && !is_managed_externally
         && state.has_cleaning_steps(node)
 }
 
-/// How what the node holds got onto it.
+/// The deploy interface of the node's deployment, or else of the node.
 pub(crate) fn interface_of(node: &Node) -> DeployInterface {
     let held = node.deployment.as_ref().map(|deployment| deployment.spec.deploy_interface);
     held.unwrap_or_else(|| node.spec.deploy_interface())

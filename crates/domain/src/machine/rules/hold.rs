@@ -15,7 +15,7 @@ impl State {
         self.hold(node).is_some()
     }
 
-    /// Whether only a backup says that the node's machine is unused.
+    /// Whether a backup is the only evidence that the node's machine is unused.
     #[must_use]
     pub fn is_unverified(&self, node: NodeId) -> bool {
         self.hold(node).is_some_and(|hold| hold.is_unverified)

@@ -4,7 +4,7 @@ use crate::machine::State;
 use crate::model::node::{Node, Plan, ProvisionState, SystemIdentity};
 use crate::model::{Problem, Reason};
 
-/// The reason in the refusal of a token whose agent was given up. The agent exits when it gets it.
+/// The rejection reason for a revoked agent token. An agent that receives it exits.
 pub const TOKEN_REVOKED: &str = "belongs to an agent that was given up";
 
 /// The nodes other than `node` that have this identity.
@@ -18,7 +18,7 @@ pub(crate) fn other_nodes<'a>(
     found.filter(|it| it.id != node.id && it.identity().same_serial(seen) != Some(false)).collect()
 }
 
-/// Says so if a node that was enrolled earlier has the same UUID and serial number.
+/// An error message, if a node that was enrolled earlier has the same UUID and serial number.
 pub(crate) fn duplicate(state: &State, node: &Node) -> Option<String> {
     let identity = node.identity();
     let other = other_nodes(state, node, &identity).into_iter().find(|other| {

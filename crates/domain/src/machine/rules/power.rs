@@ -2,8 +2,8 @@
 
 use crate::model::node::{Fault, Node, PowerState, ProvisionState};
 
-/// Whether the node's owner looks at its power. Whoever works on a machine knows its power better; one in maintenance is left
-/// alone, unless that is because its BMC was silent.
+/// Whether the owning conductor polls the node's power. It skips a node with work in progress,
+/// which tracks the power itself, and one in maintenance, unless an unresponsive BMC caused that.
 #[must_use]
 pub fn needs_power_sync(node: &Node) -> bool {
     if node.power.request.is_some() {
@@ -12,13 +12,13 @@ pub fn needs_power_sync(node: &Node) -> bool {
     if let Some(maintenance) = &node.maintenance {
         return maintenance.fault == Some(Fault::Power);
     }
-    // Nobody has vouched for the BMC's address and password yet.
+    // The BMC's address and credentials have not been verified yet.
     let is_known =
         !matches!(node.provision.state, ProvisionState::Enroll | ProvisionState::AdoptFailed);
     is_known && node.current_step().is_none()
 }
 
-/// Whether a look at a watched node tells what is not recorded: only then is it a command.
+/// Whether a poll's result differs from the record. Only then does the conductor send a command.
 #[must_use]
 pub fn is_power_change(node: &Node, seen: &Result<PowerState, String>) -> bool {
     match seen {

@@ -1,4 +1,4 @@
-//! Decides a rollout's next move, and how far each of its nodes is.
+//! Decides a rollout's next action, and the stage of each of its nodes.
 
 use std::collections::BTreeMap;
 
@@ -8,33 +8,33 @@ use crate::model::ids::{NodeId, RolloutId};
 use crate::model::node::ProvisionState;
 use crate::model::rollout::{HealthCheckKind, Rollout, Stage, Standing};
 
-/// What must happen next for a rollout.
+/// A rollout's next action.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Next {
-    /// This machine's turn has come.
+    /// Start deploying this node.
     Begin(NodeId),
-    /// It must go no further, for this reason.
+    /// Stop the rollout for this reason.
     Stop(String),
-    /// It has ended.
+    /// Mark the rollout as completed.
     Complete,
-    /// Nothing, until something happens.
+    /// Wait for another event.
     Wait,
 }
 
-/// A machine that is not known to be well yet.
+/// A pending health check of a deployed node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DueCheck {
-    /// For which rollout.
+    /// The rollout.
     pub rollout: RolloutId,
-    /// Which.
+    /// The node.
     pub node: NodeId,
-    /// Who tells; a URL is that of the machine's own system.
+    /// The kind of check. A URL has the node's name and id filled in.
     pub kind: HealthCheckKind,
-    /// When it has failed.
+    /// The deadline, after which the check fails.
     pub until: Timestamp,
 }
 
-/// What must happen next, once all that has ended is noted.
+/// The rollout's next action. The results of all finished nodes must already be recorded.
 pub(crate) fn next_move(state: &State, rollout: &Rollout) -> Next {
     match (&rollout.standing, rollout.plan.nodes.get(rollout.begun)) {
         (Standing::Running | Standing::Paused, None) if rollout.in_flight.is_empty() => {
@@ -49,8 +49,8 @@ pub(crate) fn next_move(state: &State, rollout: &Rollout) -> Next {
     }
 }
 
-/// How many more may begin now. The canary comes alone; then no more are in flight than one above those that have succeeded:
-/// each wave may be twice the one before, up to the limit.
+/// How many more nodes may start now. The canary runs alone. After it, the number in flight is at
+/// most one more than the number that have succeeded, so each wave can double, up to the limit.
 fn free_slots(rollout: &Rollout) -> usize {
     let limits = rollout.spec.limits;
     let (canary, succeeded) = (limits.canary as usize, rollout.succeeded());
@@ -75,7 +75,7 @@ fn reason_to_stop(state: &State, rollout: &Rollout) -> Option<String> {
     Some(format!("{why}; the last one, {node}: {}", newest.reason))
 }
 
-/// How the turn of a machine in flight has ended; none while it goes on.
+/// The result of an in-flight node; `None` while it is still in progress.
 pub(crate) fn node_result(
     state: &State,
     rollout: &Rollout,
@@ -97,14 +97,14 @@ pub(crate) fn node_result(
     }
 }
 
-/// How far each machine is, and why it is not done where there is a reason.
+/// Each node's stage, with the reason if it failed or was skipped.
 pub fn stages<'a>(
     state: &'a State,
     rollout: &'a Rollout,
 ) -> impl Iterator<Item = (NodeId, Stage, &'a str)> {
     let failures: BTreeMap<_, _> =
         rollout.failures.iter().map(|failure| (failure.node, failure.reason.as_str())).collect();
-    let taking_part = rollout.plan.nodes.iter().enumerate().map(move |(place, node)| {
+    let included = rollout.plan.nodes.iter().enumerate().map(move |(place, node)| {
         let (stage, reason) = match failures.get(node) {
             Some(reason) => (Stage::Failed, *reason),
             None if place >= rollout.begun => (Stage::Pending, ""),
@@ -115,10 +115,11 @@ pub fn stages<'a>(
         (*node, stage, reason)
     });
     let skipped = rollout.plan.skipped.iter();
-    taking_part.chain(skipped.map(|it| (it.node, Stage::Skipped, it.reason.as_str())))
+    included.chain(skipped.map(|it| (it.node, Stage::Skipped, it.reason.as_str())))
 }
 
-/// The check that a machine in flight is to pass; none before it is `active`, or without one.
+/// The health check that an in-flight node must pass; `None` until the node is `active`, or if the
+/// rollout has no check.
 pub(crate) fn due_check(state: &State, rollout: &Rollout, id: NodeId) -> Option<DueCheck> {
     let check = rollout.spec.health_check.as_ref()?;
     let node = state.node(id).filter(|_| rollout.in_flight.contains(&id))?;

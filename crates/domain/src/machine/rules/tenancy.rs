@@ -58,7 +58,7 @@ impl State {
         earlier.filter(|it| !it.is_empty()).map_or_else(|| node.spec.tenant(), String::as_str)
     }
 
-    /// The node without what it held before its lessee had it.
+    /// The node with the data from before its current lease removed.
     #[must_use]
     pub fn since_handover(&self, node: &Node) -> Node {
         let handover = &self.parts(node.id).tenancy;

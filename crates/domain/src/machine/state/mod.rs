@@ -33,7 +33,7 @@ use crate::model::template::TemplateSpec;
 use crate::model::volume::{VolumeConnectorSpec, VolumeTargetSpec};
 use crate::model::{EventHash, FeatureLevel, Revision, Timestamp};
 
-/// The newest event's place and hash.
+/// The newest event's revision and hash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Tip {
     /// Its revision; 0 before the first.
@@ -45,13 +45,13 @@ pub struct Tip {
 /// The newest restoration of the cluster from a backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restored {
-    /// Its identity.
+    /// The restore's id.
     pub id: RestorationId,
-    /// The newest event of the backup; what came after it is lost.
+    /// The newest event of the backup; later events are lost.
     pub from_revision: Revision,
 }
 
-/// Everything the cluster knows. Cloning is cheap: maps are persistent and shared.
+/// The cluster's replicated state. Cloning is cheap: maps are persistent and shared.
 #[derive(Debug, Clone, Default)]
 pub struct State {
     pub(crate) cluster_id: Option<ClusterId>,
@@ -62,7 +62,7 @@ pub struct State {
     pub(crate) tip: Tip,
     pub(crate) now: Timestamp,
     pub(crate) records: OrdMap<NodeId, NodeRecord>,
-    /// Nodes that are no more, and their last sequence: an id is not used twice, or its history would be two.
+    /// The last sequence of each deleted node. Ids are never reused, so each has one history.
     pub(crate) deleted_nodes: OrdMap<NodeId, u64>,
 
     /// The base URLs at which conductors accept boot reports.
@@ -89,13 +89,14 @@ pub struct State {
     pub(crate) rollouts: OrdMap<RolloutId, Rollout>,
     pub(crate) forgotten_rollouts: OrdMap<RolloutId, u64>,
     pub(crate) outcomes: Outcomes,
-    /// The time of the newest outcome that was forgotten.
+    /// The time of the newest evicted outcome.
     pub(crate) outcomes_forgotten_upto: Option<Timestamp>,
     pub(crate) indexes: Indexes,
 }
 
 impl State {
-    /// Reads a state's JSON. Unlike a call of serde, this is not compiled again in each crate.
+    /// Decodes a state from JSON. Unlike a direct serde call, this is compiled only once, not in
+    /// each calling crate.
     ///
     /// # Errors
     /// If the bytes are not a state that this version knows.
@@ -103,7 +104,7 @@ impl State {
         serde_json::from_slice(json)
     }
 
-    /// How many events a subject has had, also one that is no more; 0 for one that never was.
+    /// A subject's event count, even if it was deleted; 0 if it never existed.
     #[must_use]
     pub fn version_of(&self, subject: &Subject) -> u64 {
         match subject {
@@ -153,7 +154,7 @@ impl State {
         self.cluster_id
     }
 
-    /// What its members have all said to support.
+    /// The feature level in effect, which all members have announced support for.
     #[must_use]
     pub const fn feature_level(&self) -> FeatureLevel {
         self.feature_level
@@ -165,7 +166,7 @@ impl State {
         self.cleaning
     }
 
-    /// Its newest restoration from a backup, if there was one.
+    /// The latest restore from a backup, if any.
     #[must_use]
     pub const fn restored(&self) -> Option<Restored> {
         self.restored
@@ -183,7 +184,7 @@ impl State {
         self.now
     }
 
-    /// The outcome of a command that was applied before, as a repeat of it would get it.
+    /// The outcome that a retry of an already applied command would get.
     #[must_use]
     pub fn first_outcome(&self, command_id: CommandId, fingerprint: u64) -> Option<Outcome> {
         self.outcomes.first(command_id, fingerprint)
@@ -234,7 +235,7 @@ impl State {
         &self.portgroups
     }
 
-    /// Volumes of nodes.
+    /// Volume targets of nodes.
     #[must_use]
     pub const fn volume_targets(&self) -> &Resources<VolumeTargetSpec> {
         &self.volume_targets
@@ -264,7 +265,7 @@ impl State {
         &self.inspection_rules
     }
 
-    /// All conductors that ever registered, by id.
+    /// All registered conductors, online or not, by id.
     pub fn conductors(&self) -> impl Iterator<Item = &Conductor> {
         self.conductors.values()
     }
@@ -275,13 +276,14 @@ impl State {
         self.conductors.get(id)
     }
 
-    /// The conductor that the ring gives a node to; none when no online one can drive it.
+    /// The conductor that the ring assigns a node to; `None` if no online one can drive it.
     #[must_use]
     pub fn owner(&self, node: &Node) -> Option<&ConductorId> {
         self.indexes.rings.owner(&node.spec.conductor_group, &node.spec.driver, node.id)
     }
 
-    /// The conductor that holds a node's claim, and may be at the machine: online, in the life that claimed it.
+    /// The conductor that holds a node's claim and may be acting on the machine. It must be online,
+    /// in the incarnation that made the claim.
     #[must_use]
     pub fn claimant(&self, node: &Node) -> Option<&ConductorId> {
         let claim = node.claim.as_ref()?;
@@ -289,7 +291,7 @@ impl State {
         claim.is_held_by(&conductor.id, conductor.registration.incarnation).then_some(&conductor.id)
     }
 
-    /// Everything that has had an event, also what is no more.
+    /// Every subject that has had an event, including deleted ones.
     pub fn subjects(&self) -> impl Iterator<Item = Subject> {
         let nodes = self.records.keys().chain(self.deleted_nodes.keys());
         let allocations = self.allocations.keys().chain(self.deleted_allocations.keys());
@@ -317,13 +319,13 @@ impl State {
 }
 
 impl State {
-    /// The servers that a conductor has announced to publish to.
+    /// The servers that a conductor has announced it publishes to.
     #[must_use]
     pub fn publish_target(&self, conductor: &ConductorId) -> Option<PublishTarget> {
         self.publishers.get(conductor).copied()
     }
 
-    /// The conductors that have announced to publish, online or not.
+    /// The conductors that have announced that they publish, online or not.
     pub fn publishers(&self) -> impl Iterator<Item = (&Conductor, PublishTarget)> {
         self.conductors().filter_map(|it| Some((it, self.publish_target(&it.id)?)))
     }

@@ -35,7 +35,7 @@ impl State {
         self.records.values().map(|record| &*record.node)
     }
 
-    /// The same, for who keeps some of them longer than the state.
+    /// Like [`Self::nodes`], for callers that keep nodes longer than the state.
     pub fn shared_nodes(&self) -> impl Iterator<Item = &Arc<Node>> {
         self.records.values().map(|record| &record.node)
     }
@@ -47,14 +47,14 @@ impl State {
         self.records.range((start, Unbounded)).map(|(_, record)| &*record.node)
     }
 
-    /// The nodes that are parts of a node, by id.
+    /// A node's children, by id.
     pub fn children_of(&self, parent: NodeId) -> impl Iterator<Item = &Node> {
         let first = (parent, NodeId::new(Uuid::nil()));
         let last = (parent, NodeId::new(Uuid::max()));
         self.indexes.nodes_by_parent.range(first..=last).filter_map(|(_, child)| self.node(*child))
     }
 
-    /// The nodes whose properties have a system UUID, by id. Case does not matter.
+    /// The nodes with this system UUID, by id. The match is case-insensitive.
     pub fn nodes_by_system_uuid(&self, uuid: &str) -> impl Iterator<Item = &Node> {
         let uuid = uuid.to_ascii_lowercase();
         let first = (uuid.clone(), NodeId::new(Uuid::nil()));
@@ -83,18 +83,18 @@ impl State {
         found.into_iter().filter_map(|(_, id)| self.node(*id)).collect()
     }
 
-    /// How many nodes there are.
+    /// The number of nodes.
     #[must_use]
     pub fn node_count(&self) -> usize {
         self.records.len()
     }
 
-    /// The provision states that nodes are in, and how many in each. Looks at no node.
+    /// The number of nodes in each provision state that has any. Does not scan the nodes.
     pub fn provision_states(&self) -> impl Iterator<Item = (ProvisionState, u64)> {
         self.indexes.count_by_provision_state.iter().map(|(state, count)| (*state, *count))
     }
 
-    /// The nodes of a resource class that allocations may have, who has been offered longest first.
+    /// The allocatable nodes of a resource class, longest available first.
     pub fn offered<'a>(&'a self, resource_class: &'a str) -> impl Iterator<Item = &'a Node> {
         let first = (resource_class.to_owned(), Timestamp::default(), NodeId::new(Uuid::nil()));
         let places = self.indexes.offered.range(first..);

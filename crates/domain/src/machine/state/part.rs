@@ -1,4 +1,4 @@
-//! A state with only some subjects, and the changes that keep it current.
+//! Shares: partial states with only some subjects, and the changes that keep them current.
 
 use uuid::Uuid;
 
@@ -8,7 +8,7 @@ use crate::model::ids::CommandId;
 use crate::model::node::Node;
 use crate::model::{EventHash, Invalid};
 
-/// A [`Delta`] with its content.
+/// A [`Delta`](crate::queries::share::Delta) with its content.
 #[derive(Debug)]
 pub struct Change<'a, E> {
     /// Subjects that have left the share.
@@ -86,7 +86,7 @@ impl State {
         Ok(())
     }
 
-    /// Makes each subject as it is in `source`, where it may be absent.
+    /// Copies each subject from `source`, or removes it if `source` lacks it.
     fn copy_all(&mut self, source: &Self, subjects: impl IntoIterator<Item = Subject>) {
         let mut has_conductors = false;
         for subject in subjects {
@@ -98,7 +98,8 @@ impl State {
         }
     }
 
-    /// Of the derived indexes, only the rings and those of ports are kept: conductors read no others.
+    /// Of the derived indexes, only the rings and those of ports are kept: conductors read no
+    /// others.
     fn copy(&mut self, source: &Self, subject: Subject) {
         match subject {
             Subject::Cluster => {

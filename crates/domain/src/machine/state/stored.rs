@@ -1,4 +1,5 @@
-//! The stored form of the state, as snapshots have it: all but what can be derived. Names are stored: never rename or reuse one.
+//! The snapshot format of the state, without derived data. Names are stored: never rename or reuse
+//! one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +30,7 @@ use crate::model::template::Template;
 use crate::model::volume::{VolumeConnector, VolumeTarget};
 use crate::model::{FeatureLevel, Timestamp};
 
-/// The stored form. What is newer than the first version is left out while there is none of it.
+/// The stored form. Fields added after the first version are omitted while they are empty.
 #[derive(Serialize, Deserialize)]
 struct Stored {
     cluster_id: Option<ClusterId>,

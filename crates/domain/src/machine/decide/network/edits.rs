@@ -8,7 +8,7 @@ use crate::model::node::{Node, NodeSpec, PlanKind, ProvisionState};
 use crate::model::port::PortSpec;
 use crate::model::{Invalid, Rejection};
 
-/// Refuses the changes among `events` that a running plan or a tenant's system could not follow.
+/// Rejects the changes in `events` that would break a running plan or a tenant's system.
 pub(in crate::machine::decide) fn check_edits(
     state: &State,
     events: &[(Subject, Event)],
@@ -119,7 +119,7 @@ fn check_no_vif(state: &State, subject: &Subject) -> Result<(), Invalid> {
     })
 }
 
-/// Refuses to forget a node whose ports would stay on a service network.
+/// Rejects deleting a node whose ports would stay on a service network.
 pub(in crate::machine::decide) fn check_delete(
     state: &State,
     node: &Node,
@@ -134,7 +134,8 @@ pub(in crate::machine::decide) fn check_delete(
     Err(Invalid::new("node", &node.label(), reason).into())
 }
 
-/// The events that end VIFs and records with the deployment, tenant or back end that they were for.
+/// The events that detach VIFs and clear network records when their deployment, tenant or back end
+/// goes away.
 pub(in crate::machine::decide) fn detach_vifs(
     state: &State,
     events: &[(Subject, Event)],

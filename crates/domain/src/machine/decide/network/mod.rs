@@ -47,7 +47,7 @@ pub(super) fn step_started(
         check_new_system(state, node, backend)?;
     }
     let runs_agent = match (&attachment.applied, &attachment.pending) {
-        // The operator says that a system runs, whatever the backup has.
+        // The operator asserts that a system is running, regardless of the backup.
         _ if attachment.is_stale && plan.kind == PlanKind::Adopt => false,
         (Some(applied), _) => applied.network.is_service(),
         (None, Some(pending)) => !pending.is_live,
@@ -55,7 +55,7 @@ pub(super) fn step_started(
     };
     let only_moves =
         plan.steps.iter().all(|it| it.step.network().is_some() || !it.step.touches_machine());
-    // A rescue system, and one that is adopted or deployed by others, is the tenant's already.
+    // A rescue, adopted or externally deployed system already belongs to the tenant.
     let is_live = network == Network::Tenant
         && (plan.kind == PlanKind::Rescue || (only_moves && !runs_agent));
     let is_resumed =
@@ -133,7 +133,7 @@ fn start(
     Ok(Event::NetworkMoveStarted { change })
 }
 
-/// The network of a node without a plan. `None` if its ports are to be left alone.
+/// The network of a node without a plan. `None` if its ports must not be moved.
 fn resting_network(state: &State, node: &Node, has_request: bool) -> Option<Network> {
     let attachment = state.attachment(node.id);
     if [ProvisionState::Active, ProvisionState::Rescue].contains(&node.provision.state) {
@@ -177,7 +177,7 @@ fn correct(state: &State, command: CommandId, node: &Node, has_request: bool) ->
         }
         check_placement(state, node, backend, &target)?;
         if backend == Backend::SwitchService && attachment.latest().is_none() {
-            // Or the ports of an adopted system would go to the idle network.
+            // Otherwise the ports of an adopted system would move to the idle network.
             check_new_system(state, node, backend)?;
         }
         start(state, command, node, backend, target, true).map(Some)
@@ -214,7 +214,7 @@ impl State {
         }
     }
 
-    /// Starts the moves that follow from a command's events, as further events of it.
+    /// Starts the moves that a command's events require, and appends their events to `events`.
     pub(crate) fn place_nodes(
         &mut self,
         command: &crate::machine::Command,

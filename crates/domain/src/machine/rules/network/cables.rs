@@ -1,4 +1,4 @@
-//! Compares the ports' links with the switch ports that an agent has heard by LLDP.
+//! Compares the ports' links with the LLDP neighbours that an agent reports.
 
 use crate::machine::State;
 use crate::model::network::{Link, neighbour_of};
@@ -10,7 +10,7 @@ pub(crate) fn checked_link(port: &PortSpec) -> Option<Link> {
     Link::of(port).filter(|_| port.extra.get("check_lldp").is_none_or(|it| it != false))
 }
 
-/// Checks each port's link against the switch port that the agent has heard. Events store the text.
+/// Checks each port's link against the agent's LLDP neighbour. Events store the text.
 pub(crate) fn check_cables(
     state: &State,
     node: &Node,
@@ -24,7 +24,7 @@ pub(crate) fn check_cables(
             && let Some(heard) = neighbour_of(inventory, port.address)
             && !link.is_heard_as(heard)
         {
-            // The switch is not trusted with the text of a shell command.
+            // Text from the switch is untrusted, and goes into a suggested shell command.
             let quoted = |text: &str| format!("'{}'", text.replace('\'', ""));
             let message = format!(
                 "port {address} names {link}, but the agent heard {} of switch {}. Put the cable \

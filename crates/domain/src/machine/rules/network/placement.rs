@@ -111,7 +111,7 @@ fn vif_binding(
     Ok(Binding::Vif { id: vif.id.clone(), address, profile })
 }
 
-/// Checks that applying it harms no other node and no other tenant.
+/// Checks that applying `target` harms no other node and no other tenant.
 pub(crate) fn check_placement(
     state: &State,
     node: &Node,
@@ -150,7 +150,7 @@ pub(crate) fn check_placement(
     Ok(())
 }
 
-/// The further checks for the network of a new system.
+/// The additional network checks for a new system.
 pub(crate) fn check_new_system(
     state: &State,
     node: &Node,

@@ -74,7 +74,7 @@ fn tenant_settings(state: &State, node: &Node) -> BTreeMap<String, Switchport> {
     ports.filter_map(|port| Some((port.address.to_string(), Switchport::of(port).ok()??))).collect()
 }
 
-/// The tenant's settings. On another network: those of the last tenant that nobody has edited.
+/// The tenant's settings. On any other network, the last tenant's settings that are still unedited.
 pub(super) fn usage(state: &State, node: &Node, network: Network) -> Option<Usage> {
     let ports = tenant_settings(state, node);
     let usage = if network == Network::Tenant {
