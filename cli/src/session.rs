@@ -213,7 +213,7 @@ fn hint(refusal: &Refusal) -> Option<&'static str> {
             "authenticate with --token-file, BESSEMER_TOKEN, or --certificate-file and --key-file"
         }
         // No role lifts the rules for projects.
-        "PERMISSION_DENIED" if refusal.message.starts_with("project ") => return None,
+        "PERMISSION_DENIED" if refusal.metadata.contains_key("project") => return None,
         "PERMISSION_DENIED" => "`bessemer token issue` or `pki issue` give people other roles",
         "NODE_NOT_FOUND" => "`bessemer node list` shows what there is",
         "PORT_NOT_FOUND" => "`bessemer port list` shows what there is",

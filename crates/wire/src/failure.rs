@@ -15,6 +15,9 @@ pub use code::ErrorCode;
 /// The `domain` of every `google.rpc.ErrorInfo` of ours.
 pub const ERROR_DOMAIN: &str = "bessemer";
 
+/// The start of `caller` in a refusal by the rules for projects.
+const PROJECT_CALLER: &str = "project ";
+
 /// What went wrong with a request, in the terms of whoever answers it. Becomes a [`Status`] by `into`.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum Failure {
@@ -223,6 +226,14 @@ impl Failure {
         }
     }
 
+    /// A refusal by the rules for projects, which no role lifts. `details` follows "may not".
+    #[must_use]
+    pub fn denied_to_project(project: &str, action: &str, details: &str) -> Self {
+        let who = format!("{PROJECT_CALLER}{project}");
+        let message = format!("{who} may not {details}");
+        Self::PermissionDenied { who, what: action.to_owned(), message }
+    }
+
     /// The request field that is invalid, if that is the failure.
     #[must_use]
     pub fn field(&self) -> Option<String> {
@@ -265,7 +276,14 @@ impl Failure {
                 vec![("up", joined(up)), ("down", joined(down))]
             }
             Self::Unauthenticated { what, .. } => vec![("call", what.clone())],
-            Self::PermissionDenied { who, what, .. } | Self::RateLimited { who, what, .. } => {
+            Self::PermissionDenied { who, what, .. } => {
+                let project = who.strip_prefix(PROJECT_CALLER).map(|it| ("project", it.to_owned()));
+                [("caller", who.clone()), ("call", what.clone())]
+                    .into_iter()
+                    .chain(project)
+                    .collect()
+            }
+            Self::RateLimited { who, what, .. } => {
                 vec![("caller", who.clone()), ("call", what.clone())]
             }
             Self::EventsDropped { first, .. } => vec![("first_revision", first.to_string())],
@@ -293,6 +311,13 @@ impl From<Failure> for Status {
             details,
         )
     }
+}
+
+/// The request field that a server has refused as invalid.
+#[must_use]
+pub fn invalid_field(status: &Status) -> Option<String> {
+    let mut info = status.get_details_error_info()?;
+    info.metadata.remove("field").filter(|_| info.reason == ErrorCode::InvalidField.reason())
 }
 
 /// When a caller that asked too much may ask again, in whole seconds, as HTTP has it.

@@ -41,4 +41,6 @@ pub mod time;
 pub mod volume;
 pub mod words;
 
-pub use failure::{ERROR_DOMAIN, ErrorCode, Failure, http_status, retry_after_seconds};
+pub use failure::{
+    ERROR_DOMAIN, ErrorCode, Failure, http_status, invalid_field, retry_after_seconds,
+};

@@ -17,6 +17,7 @@ use crate::files::inventory::columns::Choice;
 use crate::files::inventory::{self, Machine, Options};
 use crate::output::{escaped, print};
 use crate::session::Session;
+use bessemer_wire::ErrorCode;
 
 /// `node import`.
 #[derive(Debug, clap::Args)]
@@ -98,7 +99,7 @@ impl Import {
             );
             checked
                 .iter_mut()
-                .filter(|it| it.error.starts_with("no conductor"))
+                .filter(|it| it.error_reason == ErrorCode::NoConductorForDriver.reason())
                 .for_each(|it| it.error.clear());
         }
         let refused = places.iter().zip(&checked).filter(|(_, it)| !it.error.is_empty());

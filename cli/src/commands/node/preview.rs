@@ -35,7 +35,10 @@ pub(super) async fn show(
             Err(Error::Refused(it))
                 if it.code == Code::Unimplemented
                     || (it.code == Code::PermissionDenied
-                        && it.message.contains("PreviewOrder")) =>
+                        && it
+                            .metadata
+                            .get("call")
+                            .is_some_and(|it| it.ends_with("/PreviewOrder"))) =>
             {
                 eprintln!("warning: no preview: {}", escaped(&it.message));
                 return session.format.list(nodes, &NODES);

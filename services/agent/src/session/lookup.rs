@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use bessemer_domain::machine::rules::identity::TOKEN_REVOKED;
 use bessemer_proto::v1::agent_lookup_service_client::AgentLookupServiceClient;
 use bessemer_proto::v1::{LookupRequest, LookupResponse};
 use bessemer_runtime::tls::{InvalidUrl, Transport};
 use bessemer_runtime::{Backoff, chain};
+use bessemer_wire::invalid_field;
 
 /// How long a member of the API may take to connect, and then to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
@@ -32,7 +32,10 @@ pub(super) async fn lookup(
         for (url, logged) in api_urls.iter().zip(&mut logged) {
             match ask(transport, url, request()).await {
                 Ok(found) => return Some(found),
-                Err(LookupError::Refused(status)) if status.message().contains(TOKEN_REVOKED) => {
+                // The cluster has revoked the token.
+                Err(LookupError::Refused(status))
+                    if invalid_field(&status).as_deref() == Some("token") =>
+                {
                     return None;
                 }
                 Err(error) => {

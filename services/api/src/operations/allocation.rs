@@ -189,9 +189,8 @@ fn check_for_project(
         return Err(Failure::NotYetSupported { message });
     }
     if !owner.is_empty() && owner != project {
-        let who = format!("project {project}");
-        let message = format!("{who} may not allocate for `{owner}`; omit `owner`");
-        return Err(Failure::PermissionDenied { who, what: "allocate".to_owned(), message });
+        let details = format!("allocate for `{owner}`; omit `owner`");
+        return Err(Failure::denied_to_project(project, "allocate", &details));
     }
     let Some(node) = backfill.and_then(|id| state.node(id)) else { return Ok(()) };
     project::check_released(Some(project), state, node)?;

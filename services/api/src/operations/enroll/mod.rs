@@ -129,6 +129,9 @@ impl Api {
             machine.node_id.clear();
         }
         machine.is_bmc_error = matches!(error, Some(NotEnrolled::Bmc(_)));
+        if let Some(NotEnrolled::Refused(failure)) = &error {
+            failure.code().reason().clone_into(&mut machine.error_reason);
+        }
         machine.error = error.map(|error| error.to_string()).unwrap_or_default();
         machine
     }

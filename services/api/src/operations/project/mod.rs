@@ -43,9 +43,8 @@ pub(crate) fn sees_allocation(
 
 /// A refusal of the form "project P may not ACTION node N: REASON".
 pub(crate) fn denied(project: Option<&str>, action: &str, node: &Node, reason: &str) -> Failure {
-    let who = format!("project {}", project.unwrap_or_default());
-    let message = format!("{who} may not {action} node {}: {reason}", node.label());
-    Failure::PermissionDenied { who, what: action.to_owned(), message }
+    let details = format!("{action} node {}: {reason}", node.label());
+    Failure::denied_to_project(project.unwrap_or_default(), action, &details)
 }
 
 /// Refuses a lessee.
