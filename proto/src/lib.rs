@@ -54,22 +54,56 @@ pub trait Mutation: prost::Message + Clone + 'static {
 
 include!(concat!(env!("OUT_DIR"), "/rpcs.rs"));
 
+/// Calls a macro with each action of a [`v1::NodeOrder`], and the client's method that sends the
+/// action by itself.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! with_orders {
+    ($callback:ident) => {
+        $callback! {
+            Deploy deploy_node,
+            ProvideAndDeploy provide_and_deploy_node,
+            Rebuild rebuild_node,
+            Stage stage_image,
+            Undeploy undeploy_node,
+            Provide provide_node,
+            Inspect inspect_node,
+            Clean clean_node,
+            Service service_node,
+            Rescue rescue_node,
+            Power set_node_power
+        }
+    };
+}
+
+macro_rules! common_fields {
+    ($($action:ident $method:ident),+) => {
+        impl v1::node_order::Action {
+            /// The fields that all actions have.
+            #[must_use]
+            pub fn header(&self) -> v1::NodeVerbRequest {
+                let (command_id, node, version) = match self {
+                    $(Self::$action(it) => (it.command_id.clone(), it.node.clone(), it.version),)+
+                };
+                v1::NodeVerbRequest { command_id, node, version }
+            }
+
+            const fn command_id(&mut self) -> &mut String {
+                match self {
+                    $(Self::$action(it) => &mut it.command_id,)+
+                }
+            }
+        }
+    };
+}
+
+with_orders!(common_fields);
+
 impl v1::NodeOrder {
     /// An order for the action, which gives it its command id.
     #[must_use]
     pub fn new(mut action: v1::node_order::Action, reset: &[String]) -> Self {
-        use v1::node_order::Action;
-        let command_id = std::mem::take(match &mut action {
-            Action::Deploy(it) | Action::ProvideAndDeploy(it) | Action::Rebuild(it) => {
-                &mut it.command_id
-            }
-            Action::Undeploy(it) | Action::Provide(it) | Action::Inspect(it) => &mut it.command_id,
-            Action::Stage(it) => &mut it.command_id,
-            Action::Clean(it) => &mut it.command_id,
-            Action::Service(it) => &mut it.command_id,
-            Action::Rescue(it) => &mut it.command_id,
-            Action::Power(it) => &mut it.command_id,
-        });
+        let command_id = std::mem::take(action.command_id());
         Self { command_id, reset: reset.to_vec(), action: Some(action), expected_facts: Vec::new() }
     }
 }

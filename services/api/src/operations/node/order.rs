@@ -68,7 +68,7 @@ impl Api {
         terms: Terms,
     ) -> Result<v1::Node, Failure> {
         let state = self.state(Freshness::Latest).await?;
-        let mut reference = header(&action).node;
+        let mut reference = action.header().node;
         let mut warnings = Vec::new();
         // An error counts only if the request is not a retry of one that has an outcome.
         let body = match Target::find(requester, &state, &reference) {
@@ -97,7 +97,7 @@ impl Api {
             terms.expected = Some(super::preview::own_facts(target, all)?);
             target.needs_digest = true;
         }
-        let expected_version = expected(header(&action).version);
+        let expected_version = expected(action.header().version);
         let verb = |verb| CommandBody::Provision { node, expected_version, verb };
         let body = match action {
             Action::Deploy(it) => {
@@ -142,29 +142,12 @@ impl Api {
 
 pub(super) fn parse(order: v1::NodeOrder) -> Result<(Action, Terms), Invalid> {
     let action = order.action.ok_or_else(|| Invalid::new("action", "", "is required"))?;
-    if !header(&action).command_id.is_empty() {
+    if !action.header().command_id.is_empty() {
         return Err(Invalid::new("action.command_id", "", "belongs in the order itself"));
     }
     let mut terms = reset_terms(&order.reset, matches!(action, Action::Rebuild(_)))?;
     terms.expected = (!order.expected_facts.is_empty()).then(|| order.expected_facts.join(","));
     Ok((action, terms))
-}
-
-/// The fields that all actions have.
-pub(super) fn header(action: &Action) -> v1::NodeVerbRequest {
-    let (command_id, node, version) = match action {
-        Action::Deploy(it) | Action::ProvideAndDeploy(it) | Action::Rebuild(it) => {
-            (&it.command_id, &it.node, it.version)
-        }
-        Action::Undeploy(it) | Action::Provide(it) | Action::Inspect(it) => return it.clone(),
-        Action::Stage(it) => (&it.command_id, &it.node, it.version),
-        Action::Clean(it) => (&it.command_id, &it.node, it.version),
-        Action::Service(it) => (&it.command_id, &it.node, it.version),
-        Action::Rescue(it) => (&it.command_id, &it.node, it.version),
-        Action::Power(it) => (&it.command_id, &it.node, it.version),
-        _ => return v1::NodeVerbRequest::default(),
-    };
-    v1::NodeVerbRequest { command_id: command_id.clone(), node: node.clone(), version }
 }
 
 fn staged(request: v1::StageImageRequest) -> v1::DeployNodeRequest {

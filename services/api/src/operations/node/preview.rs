@@ -10,7 +10,7 @@ use bessemer_domain::{CommandBody, FeatureLevel, Invalid, Reason};
 use bessemer_proto::v1;
 use bessemer_wire::Failure;
 
-use super::order::{Target, header, parse};
+use super::order::{Target, parse};
 use super::{Api, Caller, Freshness, Requester};
 use crate::operations::deployment::preflight::refusal;
 use crate::operations::lookup::conductor_address;
@@ -30,7 +30,7 @@ impl Api {
         let state = self.state(Freshness::Latest).await?;
         let target = Target {
             needs_digest: true,
-            ..Target::find(requester, &state, &header(&action).node)?
+            ..Target::find(requester, &state, &action.header().node)?
         };
         let node = target.node;
         let mut warnings = Vec::new();
