@@ -10,6 +10,7 @@ use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 
 use crate::quantity;
+use bessemer_domain::queries::access;
 pub use code::ErrorCode;
 
 /// The `domain` of every `google.rpc.ErrorInfo` of ours.
@@ -310,6 +311,20 @@ impl From<Failure> for Status {
             bessemer_text::mark_empty(&failure.to_string()),
             details,
         )
+    }
+}
+
+impl From<access::Refusal> for Failure {
+    fn from(refusal: access::Refusal) -> Self {
+        let message = refusal.to_string();
+        match refusal {
+            access::Refusal::Denied { project, action: what, .. } => {
+                Self::PermissionDenied { who: format!("{PROJECT_CALLER}{project}"), what, message }
+            }
+            access::Refusal::Rejected(Rejection::Invalid(invalid)) => invalid.into(),
+            access::Refusal::Rejected(rejection) => rejection.into(),
+            _ => Invalid::new("node", "", message).into(),
+        }
     }
 }
 

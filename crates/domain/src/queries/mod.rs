@@ -1,5 +1,6 @@
 //! Read-only queries on a state. Imports the model and the state machine.
 
+pub mod access;
 pub mod effects;
 pub mod lookup;
 pub mod network;

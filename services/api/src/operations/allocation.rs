@@ -194,7 +194,7 @@ fn check_for_project(
     }
     let Some(node) = backfill.and_then(|id| state.node(id)) else { return Ok(()) };
     project::check_released(Some(project), state, node)?;
-    project::check_owner(Some(project), "set the instance of", node)
+    Ok(project::check_owner(Some(project), "set the instance of", node)?)
 }
 
 /// An allocation by its id or name, if a caller with this project sees it.

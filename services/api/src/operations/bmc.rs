@@ -41,7 +41,12 @@ impl Api {
             let node = reference.find_for(project, state)?;
             if project.is_some() {
                 let reason = "that requires access to all nodes";
-                return Err(project::denied(project, "call vendor methods of", node, reason));
+                return Err(Failure::from(project::denied(
+                    project,
+                    "call vendor methods of",
+                    node,
+                    reason,
+                )));
             }
             let interface = node.spec.interface("vendor");
             if !interface.ends_with("redfish") {

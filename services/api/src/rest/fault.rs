@@ -12,6 +12,7 @@ use bessemer_wire::{ErrorCode, Failure};
 use serde_json::json;
 
 use crate::operations::instance_info::Malformed;
+use bessemer_domain::queries::access;
 
 /// Why a request was refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -129,6 +130,12 @@ impl From<Failure> for Fault {
 impl From<Malformed> for Fault {
     fn from(Malformed(message): Malformed) -> Self {
         Self::bad_request(message)
+    }
+}
+
+impl From<access::Refusal> for Fault {
+    fn from(refusal: access::Refusal) -> Self {
+        Failure::from(refusal).into()
     }
 }
 

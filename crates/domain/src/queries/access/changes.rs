@@ -1,18 +1,16 @@
 //! The commands that a project may give for its nodes.
 
-use bessemer_domain::machine::ProvisionVerb;
-use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::network::is_network_key;
-use bessemer_domain::model::node::{
+use super::{
+    Refusal, check_cleaned, check_own_deployment, check_own_system, check_owner, check_released,
+    denied, is_seen,
+};
+use crate::machine::{CommandBody, ProvisionVerb, State};
+use crate::model::Rejection;
+use crate::model::ids::NodeId;
+use crate::model::network::is_network_key;
+use crate::model::node::{
     DeployInterface, FieldChange, ManagementChange, Node, NodeSpec, PowerTarget,
 };
-use bessemer_domain::{CommandBody, State};
-use bessemer_wire::Failure;
-
-use super::{
-    check_cleaned, check_own_deployment, check_own_system, check_owner, check_released, denied,
-};
-use crate::operations::reference::NodeReference;
 
 const NEEDS_ALL_NODES: &str = "that requires access to all nodes";
 
@@ -21,16 +19,26 @@ const SITE_KEYS: [&str; 4] =
     ["ansible_key_file", "cleaning_runbook", "directory", "fail_on_binding_failure"];
 
 /// Refuses a command that a caller with this project may not give.
-pub(crate) fn check_change(
+///
+/// # Errors
+/// The [`Refusal`].
+#[expect(clippy::wildcard_enum_match_arm, reason = "a new command is denied to projects")]
+pub fn check_change(
     project: Option<&str>,
     state: &State,
     node: NodeId,
     body: &CommandBody,
-) -> Result<(), Failure> {
+) -> Result<(), Refusal> {
     if project.is_none() {
         return Ok(());
     }
-    let node = NodeReference::Id(node).find_for(project, state)?;
+    let missing = || {
+        Refusal::Rejected(Rejection::NotFound {
+            kind: "node".to_owned(),
+            reference: node.to_string(),
+        })
+    };
+    let node = state.node(node).filter(|node| is_seen(project, node)).ok_or_else(missing)?;
     check_released(project, state, node)?;
     if reaches_disks(body.order()) {
         check_cleaned(project, state, node)?;
@@ -85,7 +93,7 @@ fn check_update(
     state: &State,
     node: &Node,
     changes: &[FieldChange],
-) -> Result<(), Failure> {
+) -> Result<(), Refusal> {
     let mut spec = NodeSpec::clone(&node.spec);
     changes.iter().for_each(|change| change.apply(&mut None, &mut spec));
     if let Some(field) = changed_site_field(&node.spec, &spec) {

@@ -1,0 +1,124 @@
+//! The rules for a caller with a project, which are those of Ironic's default policy.
+//!
+//! The project's nodes are those that it owns or leases. All others are reported as missing.
+
+mod changes;
+
+pub use self::changes::check_change;
+use crate::machine::State;
+use crate::machine::rules::tenancy::Inherited;
+use crate::model::node::Node;
+use crate::model::{Invalid, Rejection};
+
+/// Why a project may not give a command.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Refusal {
+    /// The project's relation to the node does not allow the action.
+    #[error("project {project} may not {action} node {node}: {reason}")]
+    Denied {
+        /// The caller's project.
+        project: String,
+        /// The action, as a verb phrase that takes the node as its object.
+        action: String,
+        /// The node's name or id.
+        node: String,
+        /// The rule that applies.
+        reason: String,
+    },
+    /// The node does not exist for the project, or is not in a state that it may use.
+    #[error(transparent)]
+    Rejected(Rejection),
+}
+
+impl From<Invalid> for Refusal {
+    fn from(invalid: Invalid) -> Self {
+        Self::Rejected(invalid.into())
+    }
+}
+
+/// Whether a node is shown to a caller with this project, or with none.
+#[must_use]
+pub fn is_seen(project: Option<&str>, node: &Node) -> bool {
+    project.is_none_or(|project| node.spec.owner == project || node.spec.lessee == project)
+}
+
+/// Whether the caller has a project that is not the node's owner.
+#[must_use]
+pub fn is_lessee(project: Option<&str>, node: &Node) -> bool {
+    project.is_some_and(|project| node.spec.owner != project)
+}
+
+/// The refusal of an action on a node.
+#[must_use]
+pub fn denied(project: Option<&str>, action: &str, node: &Node, reason: &str) -> Refusal {
+    Refusal::Denied {
+        project: project.unwrap_or_default().to_owned(),
+        action: action.to_owned(),
+        node: node.label(),
+        reason: reason.to_owned(),
+    }
+}
+
+/// Refuses a lessee.
+///
+/// # Errors
+/// The [`Refusal`].
+pub fn check_owner(project: Option<&str>, action: &str, node: &Node) -> Result<(), Refusal> {
+    if is_lessee(project, node) {
+        return Err(denied(project, action, node, "it is its lessee, not its owner"));
+    }
+    Ok(())
+}
+
+/// Refuses a held node, which may have gone to another project since the backup.
+///
+/// # Errors
+/// The [`Refusal`].
+pub fn check_released(project: Option<&str>, state: &State, node: &Node) -> Result<(), Refusal> {
+    if project.is_some() && state.is_held(node.id) {
+        let reason = "an operator has not released it since a restore";
+        return Err(denied(project, "change", node, reason));
+    }
+    Ok(())
+}
+
+/// Refuses a lessee the disks of an earlier one whose cleaning has not succeeded.
+///
+/// # Errors
+/// The [`Refusal`].
+pub fn check_cleaned(project: Option<&str>, state: &State, node: &Node) -> Result<(), Refusal> {
+    if is_lessee(project, node) && state.awaits_cleaning_for_lessee(node) {
+        let reason = "has not been cleaned since an earlier tenant had it; provide it first";
+        return Err(Invalid::new("node", &node.label(), reason).into());
+    }
+    Ok(())
+}
+
+/// Refuses a lessee a deployment that would be completed from an inherited one.
+///
+/// # Errors
+/// The [`Refusal`].
+pub fn check_own_deployment(
+    project: Option<&str>,
+    state: &State,
+    node: &Node,
+) -> Result<(), Refusal> {
+    if is_lessee(project, node) && state.inherited(node).is_some() {
+        let reason = "has a deployment that is older than the lease; undeploy it first";
+        return Err(Invalid::new("node", &node.label(), reason).into());
+    }
+    Ok(())
+}
+
+/// Refuses a lessee the system and disks of another lessee.
+///
+/// # Errors
+/// The [`Refusal`].
+pub fn check_own_system(project: Option<&str>, state: &State, node: &Node) -> Result<(), Refusal> {
+    if is_lessee(project, node) && state.inherited(node) == Some(Inherited::FromLessee) {
+        let reason = "holds an earlier tenant's system; undeploy it first";
+        return Err(Invalid::new("node", &node.label(), reason).into());
+    }
+    Ok(())
+}
