@@ -28,12 +28,16 @@ pub(super) const PROJECTS: [&str; 3] = ["red", "green", "blue"];
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Role {
     Operator,
+    /// The project that owns the node.
+    Owner,
+    /// The project that leases the node.
+    Lessee,
     /// A conductor, a member or an agent.
     Service,
 }
 
 impl Role {
-    pub(super) const ALL: [Self; 2] = [Self::Operator, Self::Service];
+    pub(super) const ALL: [Self; 4] = [Self::Operator, Self::Owner, Self::Lessee, Self::Service];
 }
 
 /// The nodes before a command. A copy of the whole state would slow the search down.

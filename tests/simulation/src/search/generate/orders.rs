@@ -17,6 +17,7 @@ use super::deployments::{deployment, steps};
 use super::resources::allocation;
 use crate::search::fleet::SLOTS;
 use crate::search::run::{Role, Run};
+use bessemer_domain::queries::access::check_change;
 
 const PARTS: [Part; 7] = [
     Part::RootDisk,
@@ -29,9 +30,20 @@ const PARTS: [Part; 7] = [
 ];
 
 impl Run {
-    /// Sends a command for the slot's node. Returns whether it was accepted.
+    /// Sends a command for the slot's node, as an operator, its owner or its lessee. Returns whether
+    /// it was accepted.
     pub(super) fn order(&mut self, body: CommandBody) -> bool {
-        self.request(body)
+        let Some(node) = self.node() else { return self.request(body) };
+        let (role, project) = match self.rng.u32(..6) {
+            0 => (Role::Owner, &node.spec.owner),
+            1 => (Role::Lessee, &node.spec.lessee),
+            _ => return self.request(body),
+        };
+        if project.is_empty() {
+            return self.request(body);
+        }
+        // A member refuses such a command before it reaches the log.
+        check_change(Some(project), &self.state, node.id, &body).is_ok() && self.send(role, body)
     }
 }
 
