@@ -6,15 +6,15 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bessemer_domain::Invalid;
 use bessemer_domain::model::node::{
-    ConfigDrive, ConfigDriveFile, DeployInterface, Deployment, DeploymentSpec, DiskFormat,
-    EphemeralFormat, ImageChecksum, ImageDownloadSource, ImageInput, ImageSpec, ImageType, JsonMap,
-    KernelAndRamdisk, PartitionInput, PartitionLayout, ResolvedImage, WriteReport,
+    ConfigDrive, ConfigDriveFile, DeployInterface, Deployment, DeploymentSpec, ImageDownloadSource,
+    ImageInput, ImageSpec, ImageType, JsonMap, KernelAndRamdisk, PartitionInput, PartitionLayout,
+    ResolvedImage, WriteReport,
 };
 use bessemer_proto::v1;
 use prost_types::Struct;
 
 use crate::text::{SHORT_CHARACTERS_MAX, bounded};
-use crate::{container, installation, json, step, time};
+use crate::{container, installation, json, source_request, step, time};
 
 /// Longest URL of an image or checksum file; what servers and proxies take.
 const URL_CHARACTERS_MAX: usize = 8192;
@@ -42,46 +42,21 @@ pub fn to_proto(deployment: &Deployment) -> v1::Deployment {
 /// The request as a message.
 #[must_use]
 pub fn spec_to_proto(spec: &DeploymentSpec) -> v1::DeploymentSpec {
-    let image_type =
-        if spec.partitions.is_some() { ImageType::Partition } else { ImageType::WholeDisk };
-    let installed = spec.installation.as_ref();
-    let boot = spec.network_boot.as_ref().or_else(|| installed.map(|it| &it.boot));
-    let image = spec.image.as_ref().map(|image| v1::ImageSpec {
-        image_type: image_type.as_str().to_owned(),
-        ..image_spec_to_proto(image)
-    });
-    v1::DeploymentSpec {
-        image: image.or_else(|| installed.map(|it| installation::source_to_proto(&it.source))),
-        deploy_interface: spec.deploy_interface.as_str().to_owned(),
-        image_download_source: spec.image_download_source.as_str().to_owned(),
+    let rest = v1::DeploymentSpec {
         config_drive: spec.config_drive.as_ref().map(config_drive_to_proto),
         root_device: spec.root_device.clone().into_iter().collect(),
-        partitions: spec.partitions.as_ref().map(partitions_to_proto),
         deploy_steps: spec.deploy_steps.iter().map(step::masked_to_proto).collect(),
-        boot_iso: spec.boot_iso.clone().unwrap_or_default(),
-        kernel: boot.map_or_else(String::new, |boot| boot.kernel.clone()),
-        ramdisk: boot.map_or_else(String::new, |boot| boot.ramdisk.clone()),
-        kernel_arguments: boot.map_or_else(String::new, |boot| boot.arguments.to_string()),
-        traits: Vec::new(),
         boot_timeout_seconds: spec.boot_timeout_seconds.unwrap_or_default(),
         bootc: spec.bootc.as_ref().map(container::options_to_proto),
-        anaconda: installed.map(installation::options_to_proto),
-    }
+        ..Default::default()
+    };
+    source_request::to_proto(spec.into(), rest)
 }
 
 /// The layout as a message.
 #[must_use]
 pub fn partitions_to_proto(layout: &PartitionLayout) -> v1::PartitionLayout {
-    let ephemeral = layout.ephemeral.as_ref();
-    v1::PartitionLayout {
-        root_gb: layout.root_gib.unwrap_or_default(),
-        swap_mb: layout.swap_mib.unwrap_or_default(),
-        ephemeral_gb: ephemeral.map_or(0, |ephemeral| ephemeral.size_gib),
-        ephemeral_format: ephemeral
-            .map_or("", |ephemeral| EphemeralFormat::as_str(ephemeral.format))
-            .to_owned(),
-        preserve_ephemeral: ephemeral.is_some_and(|ephemeral| ephemeral.preserve),
-    }
+    source_request::partitions_to_proto(layout.into())
 }
 
 /// Checks a layout.
@@ -212,23 +187,7 @@ fn checked_partitions(
 /// The image as a message, whatever it is used for. A digest comes out as `os_hash_algo` and `os_hash_value`, whichever way it came in.
 #[must_use]
 pub fn image_spec_to_proto(image: &ImageSpec) -> v1::ImageSpec {
-    let (mut checksum, mut os_hash_algo, mut os_hash_value) = Default::default();
-    match &image.checksum {
-        Some(ImageChecksum::Digest { algorithm, value }) => {
-            algorithm.as_str().clone_into(&mut os_hash_algo);
-            os_hash_value = value.clone();
-        }
-        Some(ImageChecksum::File { url }) => checksum = url.clone(),
-        None => {}
-    }
-    v1::ImageSpec {
-        source: image.source.clone(),
-        checksum,
-        os_hash_algo,
-        os_hash_value,
-        disk_format: image.disk_format.map_or("", DiskFormat::as_str).to_owned(),
-        image_type: String::new(),
-    }
+    source_request::image_to_proto(image.into())
 }
 
 /// Checks an image by Ironic's rules.

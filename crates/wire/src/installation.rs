@@ -2,38 +2,23 @@
 
 use bessemer_domain::Invalid;
 use bessemer_domain::model::node::{
-    HashAlgorithm, InstallSource, Installation, InstallationInput, InstallerReport, KsTemplate,
+    InstallSource, Installation, InstallationInput, InstallerReport,
 };
 use bessemer_proto::v1;
 
 use crate::deployment::image_input;
-use crate::time;
+use crate::{source_request, time};
 
 /// What is installed, as the image of a request.
 #[must_use]
 pub fn source_to_proto(source: &InstallSource) -> v1::ImageSpec {
-    match source.clone() {
-        InstallSource::Tree { url } => v1::ImageSpec { source: url, ..Default::default() },
-        InstallSource::LiveImage { url, sha256: checksum } if source.sha256().is_none() => {
-            v1::ImageSpec { source: url, checksum, ..Default::default() }
-        }
-        InstallSource::LiveImage { url, sha256 } => v1::ImageSpec {
-            source: url,
-            os_hash_algo: HashAlgorithm::Sha256.to_string(),
-            os_hash_value: sha256,
-            ..Default::default()
-        },
-    }
+    source_request::image_to_proto(source.into())
 }
 
 /// What the installer is told beside that, as a message.
 #[must_use]
 pub fn options_to_proto(installation: &Installation) -> v1::AnacondaOptions {
-    let ks_template = match installation.ks_template.clone() {
-        Some(KsTemplate::Text(text) | KsTemplate::Url(text)) => text,
-        None => String::new(),
-    };
-    v1::AnacondaOptions { stage2: installation.stage2.clone().unwrap_or_default(), ks_template }
+    source_request::installer_to_proto(installation.into())
 }
 
 /// Checks what an installer is asked for.

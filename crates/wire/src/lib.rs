@@ -32,6 +32,7 @@ pub mod quantity;
 pub mod redact;
 mod resource;
 pub mod rollout;
+pub mod source_request;
 pub mod spec;
 pub mod ssh_key;
 pub mod step;

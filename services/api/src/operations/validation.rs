@@ -3,9 +3,11 @@
 
 use std::collections::HashSet;
 
+use bessemer_domain::machine::rules::identity::check_bmc;
 use bessemer_domain::model::node::{
     DeployInterface, DeploymentSpec, HardwareType, Node, NodeSpec, glance_image, key_problems,
 };
+use bessemer_domain::model::order::ImageRequest;
 use bessemer_domain::queries::readiness;
 use bessemer_domain::{Invalid, State};
 use bessemer_hardware::HardwareError;
@@ -14,9 +16,8 @@ use bessemer_wire::{deployment, redact};
 
 use crate::operations::api::Api;
 use crate::operations::caller::Requester;
-use crate::operations::deployment::resolve::is_image_name;
+
 use crate::operations::instance_info::{described_deployment, describes_deployment};
-use bessemer_domain::machine::rules::identity::check_bmc;
 
 /// An interface, and why it would not do its work.
 pub(crate) type Verdict = (&'static str, Result<(), String>);
@@ -78,10 +79,8 @@ impl Api {
         let deploy = described.map(|given| {
             let given = without_glance_layout(given?);
             // A list of all nodes does not query the caches.
-            let is_named = |it: &v1::ImageSpec| {
-                is_image_name(&it.source) && glance_image(&it.source).is_none()
-            };
-            if given.image.as_ref().is_some_and(is_named) {
+
+            if given.image.as_ref().is_some_and(|it| ImageRequest::is_prepared(&it.source)) {
                 return Ok(());
             }
             let spec = self.accepted(state, node, &given).map_err(|it| it.to_string())?;

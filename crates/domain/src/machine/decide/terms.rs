@@ -3,8 +3,8 @@
 use super::guards::known;
 use super::{Decision, level_6_preview};
 use crate::machine::{Event, State, Subject};
-use crate::model::node::{DeployInterface, Deployment, Disk, DiskHints, ImageDownloadSource, Node};
-use crate::model::order::{Content, Part, Terms};
+use crate::model::node::{DeployInterface, Deployment, ImageDownloadSource, Node};
+use crate::model::order::{Content, Terms};
 use crate::model::{Invalid, Topic};
 
 pub(super) fn apply(state: &State, terms: &Terms, mut events: Vec<(Subject, Event)>) -> Decision {
@@ -46,7 +46,9 @@ pub(super) fn apply(state: &State, terms: &Terms, mut events: Vec<(Subject, Even
                 let event = Event::WarningChanged { topic: Topic::Handover, message };
                 added.push((subject.clone(), event));
             }
-            if let Some(disk) = kept_disk(state, node, deployment, terms)? {
+            if let Some((disk, old)) = state.parts(node.id).system.system_disk(node)
+                && let Some(disk) = terms.kept_disk(disk, old, deployment)?
+            {
                 added.push((
                     subject.clone(),
                     Event::RootDiskChosen { disk: Box::new(disk), is_kept: true },
@@ -56,34 +58,6 @@ pub(super) fn apply(state: &State, terms: &Terms, mut events: Vec<(Subject, Even
     }
     events.extend(added);
     Ok(events)
-}
-
-/// The root disk of the node's deployment, unless the new one asks for another.
-fn kept_disk(
-    state: &State,
-    node: &Node,
-    new: &Deployment,
-    terms: &Terms,
-) -> Result<Option<Disk>, Invalid> {
-    let kept =
-        state.parts(node.id).system.system_disk(node).filter(|_| terms.keeps(Part::RootDisk));
-    let Some((disk, old)) = kept else { return Ok(None) };
-    let hints = &new.spec.root_device;
-    if hints.is_empty() || *hints == old.spec.root_device {
-        return Ok(Some(disk));
-    }
-    let hints = DiskHints::parse("root_device", hints)?;
-    if !new.hinted_by_node {
-        return Ok((hints.selects(&disk) && !hints.name_one_disk()).then_some(disk));
-    }
-    if hints.selects(&disk) {
-        return Ok(Some(disk));
-    }
-    let reason = format!(
-        "has changed, and does not match the disk that holds the system, {disk}; give root device \
-         hints with the request, or move the system with --reset root-disk"
-    );
-    Err(Invalid::new("properties.root_device", "", reason))
 }
 
 /// The content that the first node of a rollout resolves applies to all of its nodes.

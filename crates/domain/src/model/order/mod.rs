@@ -1,7 +1,10 @@
 //! What an order for a machine is bound to.
 
 mod content;
+mod rebuild;
+mod request;
 mod terms;
 
 pub use self::content::Content;
+pub use self::request::{ImageRequest, InstallerRequest, PartitionRequest, SourceRequest};
 pub use self::terms::{Part, Terms};

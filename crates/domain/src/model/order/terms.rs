@@ -1,4 +1,4 @@
-//! The terms of an order, and what a rebuild keeps of the deployment that it replaces.
+//! The terms of an order.
 
 use std::collections::BTreeSet;
 use std::str::FromStr;
@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 use super::Content;
 use crate::model::Invalid;
 use crate::model::ids::CommandId;
-use crate::model::node::{ConfigDrive, DeployInterface, DeploymentSpec, Node, PartitionLayout};
 
 /// What an order is bound to.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -70,74 +69,4 @@ impl Terms {
     pub fn keeps(&self, part: Part) -> bool {
         !self.reset.contains(&part)
     }
-
-    /// Completes a rebuild with what it keeps of the node's deployment. Idempotent.
-    ///
-    /// # Errors
-    /// [`Invalid`] if the config drives cannot be merged.
-    pub fn inherit(&self, node: &Node, mut new: DeploymentSpec) -> Result<DeploymentSpec, Invalid> {
-        use DeployInterface::{Fake, Noop, Ramdisk};
-        let Some(old) = node.deployment.as_ref().map(|it| it.asked()) else { return Ok(new) };
-        let interface = new.detected().deploy_interface;
-        let is_same_interface = interface == old.deploy_interface;
-        if !is_same_interface && [Fake, Noop, Ramdisk].contains(&interface) {
-            return Ok(new);
-        }
-        if self.keeps(Part::RootDisk) && new.root_device.is_empty() {
-            new.root_device = old.root_device;
-        }
-        if let Some(old) = old.config_drive.filter(|_| self.keeps(Part::ConfigDrive)) {
-            new.config_drive = Some(match new.config_drive {
-                Some(new) => merge_drives(old, new)?,
-                None => old,
-            });
-        }
-        if self.keeps(Part::BootWait) && old.boot_timeout_seconds.is_some() {
-            new.boot_timeout_seconds = new.boot_timeout_seconds.or(old.boot_timeout_seconds);
-            // The drive carries the report.
-            new.config_drive =
-                new.config_drive.or_else(|| (interface != Ramdisk).then(ConfigDrive::default));
-        }
-        if self.keeps(Part::DeploySteps) && is_same_interface && new.deploy_steps.is_empty() {
-            new.deploy_steps = old.deploy_steps;
-            // Once it has made the volumes, running it again would delete their data.
-            let is_written = node
-                .deployment
-                .as_ref()
-                .is_some_and(|it| it.write.is_some() || it.install.is_some());
-            new.deploy_steps.retain(|it| !is_written || it.step != "raid.apply_configuration");
-        }
-        let no_sizes = PartitionLayout { root_gib: None, swap_mib: None, ephemeral: None };
-        if self.keeps(Part::Partitions) && new.partitions == Some(no_sizes) {
-            new.partitions = old.partitions.or(new.partitions);
-        }
-        if let Some(old) = old.bootc.filter(|_| self.keeps(Part::Options) && is_same_interface) {
-            let new = new.bootc.get_or_insert_with(|| old.clone());
-            if new.authorized_keys.is_empty() {
-                new.authorized_keys = old.authorized_keys;
-            }
-            new.tpm2_luks |= old.tpm2_luks;
-            new.filesystem = new.filesystem.or(old.filesystem);
-        }
-        Ok(new)
-    }
-}
-
-/// Each document, and each key of the meta data, replaces the old one. Files replace everything.
-fn merge_drives(mut old: ConfigDrive, new: ConfigDrive) -> Result<ConfigDrive, Invalid> {
-    if !new.files.is_empty() {
-        return Ok(new);
-    }
-    let mut paths = old.files.iter().flat_map(|file| &file.paths);
-    if new != ConfigDrive::default() && paths.any(|path| path == "openstack/latest/meta_data.json")
-    {
-        let reason = "cannot be merged into the current one, which was given as a whole volume; \
-                      replace that with --reset config-drive";
-        return Err(Invalid::new("deployment.config_drive", "", reason));
-    }
-    old.meta_data.extend(new.meta_data);
-    old.network_data = new.network_data.or(old.network_data);
-    old.user_data = new.user_data.or(old.user_data);
-    old.vendor_data = new.vendor_data.or(old.vendor_data);
-    Ok(old)
 }

@@ -4,7 +4,7 @@ use bessemer_domain::model::node::{
     DeployInterface, DeploymentSpec, ImageChecksum, ImageDownloadSource, ImageSpec, ImageType,
     Node, glance_image,
 };
-use bessemer_domain::model::order::Content;
+use bessemer_domain::model::order::{Content, ImageRequest};
 use bessemer_domain::model::site::settings;
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
@@ -36,11 +36,6 @@ impl Resolved {
                 .map(deployment::resolved_image_from_proto),
         )
     }
-}
-
-/// Whether an image's `source` can be the name or id of a prepared image.
-pub(crate) fn is_image_name(source: &str) -> bool {
-    !source.is_empty() && !source.contains("://") && !source.starts_with('/')
 }
 
 impl Api {
@@ -82,7 +77,7 @@ impl Api {
     /// Replaces the name or id of a prepared image by its source and checksum.
     async fn replace_name(&self, image: &mut v1::ImageSpec) -> Result<Option<v1::Image>, Failure> {
         let name = &image.source;
-        if !is_image_name(name) {
+        if !ImageRequest::is_name(name) {
             return Ok(None);
         }
         let details =

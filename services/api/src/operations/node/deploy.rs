@@ -8,7 +8,7 @@ use bessemer_domain::model::order::{Content, Part, Terms};
 use bessemer_domain::{CommandBody, Invalid, Rejection, State};
 use bessemer_proto::v1;
 use bessemer_proto::v1::node_order::Action;
-use bessemer_wire::{Failure, deployment};
+use bessemer_wire::{Failure, deployment, source_request};
 
 use super::known;
 use super::order::Target;
@@ -104,8 +104,8 @@ impl Api {
         let old = node.deployment.as_deref().filter(|_| intent == Intent::Rebuild);
         let mut given = request.deployment;
         // Ironic's clients name the image in every request.
-        let may_repeat =
-            requester.expects_ironic || !given.as_ref().is_some_and(rebuild::names_source);
+        let may_repeat = requester.expects_ironic
+            || !given.as_ref().is_some_and(|it| source_request::from_proto(it).names_source());
         if let Some(old) = old {
             given = rebuild::complete(given, old, terms, requester.expects_ironic);
         }

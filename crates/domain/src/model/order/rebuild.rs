@@ -1,0 +1,226 @@
+//! What a rebuild keeps of the deployment that it replaces.
+//!
+//! [`Terms::kept`] decides it for every field. The result is merged into the request in two
+//! phases: [`Terms::complete`] before the request is checked, and [`Terms::inherit`] after.
+//! `decide` calls the second, so a change to it needs a feature level.
+
+use std::collections::BTreeMap;
+
+use super::{ImageRequest, Part, PartitionRequest, SourceRequest, Terms};
+use crate::model::Invalid;
+use crate::model::node::{
+    BootcOptions, ConfigDrive, DeployInterface, Deployment, DeploymentSpec, Disk, DiskHints,
+    ImageType, Node, PartitionLayout, RequestedStep,
+};
+
+/// The values of the previous deployment that the terms do not reset.
+struct Kept {
+    interface: DeployInterface,
+    source: SourceRequest,
+    root_device: BTreeMap<String, String>,
+    config_drive: Option<ConfigDrive>,
+    deploy_steps: Vec<RequestedStep>,
+    partitions: Option<PartitionLayout>,
+    bootc: Option<BootcOptions>,
+    boot_timeout_seconds: Option<u32>,
+}
+
+impl Terms {
+    /// The pattern names every field, so that a new one does not compile without a rule.
+    fn kept(&self, previous: &Deployment) -> Kept {
+        let spec = previous.asked();
+        let mut source = SourceRequest::from(&spec);
+        let DeploymentSpec {
+            // In `source`, and kept if the request names no source.
+            image: _,
+            boot_iso: _,
+            // In `source`. Their options are kept as `Part::Options`.
+            network_boot: _,
+            installation: _,
+            image_download_source: _,
+            deploy_interface,
+            root_device,
+            config_drive,
+            mut deploy_steps,
+            partitions,
+            bootc,
+            boot_timeout_seconds,
+        } = spec;
+        if !self.keeps(Part::Options) {
+            source.deploy_interface.clear();
+            source.download_source.clear();
+            source.kernel_arguments.clear();
+            source.installer = None;
+        }
+        source.partitions.take_if(|_| !self.keeps(Part::Partitions));
+        // Once the step has made the volumes, running it again would delete their data.
+        let is_written = previous.write.is_some() || previous.install.is_some();
+        deploy_steps.retain(|it| !is_written || it.step != "raid.apply_configuration");
+        Kept {
+            interface: deploy_interface,
+            source,
+            root_device: self.unless_reset(Part::RootDisk, root_device),
+            config_drive: self.unless_reset(Part::ConfigDrive, config_drive),
+            deploy_steps: self.unless_reset(Part::DeploySteps, deploy_steps),
+            partitions: self.unless_reset(Part::Partitions, partitions),
+            bootc: self.unless_reset(Part::Options, bootc),
+            boot_timeout_seconds: self.unless_reset(Part::BootWait, boot_timeout_seconds),
+        }
+    }
+
+    fn unless_reset<T: Default>(&self, part: Part, value: T) -> T {
+        if self.keeps(part) { value } else { T::default() }
+    }
+
+    /// Completes a request with the source and options of the previous deployment.
+    #[must_use]
+    pub fn complete(&self, previous: &Deployment, mut new: SourceRequest) -> SourceRequest {
+        let Kept { interface, source: old, .. } = self.kept(previous);
+        let repeats_source = !new.names_source();
+        // An adoption may have no source, and an ISO does not suit the interface of an image.
+        let is_same_kind = if new.deploy_interface.is_empty() {
+            repeats_source
+                || (old.names_source()
+                    && new.image.is_some() == old.image.is_some()
+                    && interface != DeployInterface::Noop)
+        } else {
+            new.deploy_interface == interface.as_str()
+        };
+        if !is_same_kind {
+            return new;
+        }
+        if repeats_source {
+            new.image = old.image;
+            new.boot_iso = old.boot_iso;
+        }
+        if new.boot_iso.is_empty() && (repeats_source || self.keeps(Part::Options)) {
+            fill(&mut new.kernel, old.kernel);
+            fill(&mut new.ramdisk, old.ramdisk);
+        }
+        fill(&mut new.deploy_interface, old.deploy_interface);
+        if !new.image.as_ref().is_some_and(|it| ImageRequest::is_prepared(&it.source)) {
+            fill(&mut new.download_source, old.download_source);
+        }
+        if !new.kernel.is_empty() {
+            fill(&mut new.kernel_arguments, old.kernel_arguments);
+        }
+        if let Some(old) = old.installer {
+            let new = new.installer.get_or_insert_default();
+            fill(&mut new.stage2, old.stage2);
+            fill(&mut new.ks_template, old.ks_template);
+        }
+        if let Some(old) = old.partitions {
+            fill_partitions(&mut new, old);
+        }
+        new
+    }
+
+    /// Completes a checked request with the rest of what it keeps of the node's deployment.
+    /// Idempotent.
+    ///
+    /// # Errors
+    /// [`Invalid`] if the config drives cannot be merged.
+    pub fn inherit(&self, node: &Node, mut new: DeploymentSpec) -> Result<DeploymentSpec, Invalid> {
+        use DeployInterface::{Fake, Noop, Ramdisk};
+        let Some(old) = node.deployment.as_deref().map(|it| self.kept(it)) else { return Ok(new) };
+        let interface = new.detected().deploy_interface;
+        let is_same_interface = interface == old.interface;
+        if !is_same_interface && [Fake, Noop, Ramdisk].contains(&interface) {
+            return Ok(new);
+        }
+        fill(&mut new.root_device, old.root_device);
+        if let Some(old) = old.config_drive {
+            new.config_drive = Some(match new.config_drive {
+                Some(new) => merge_drives(old, new)?,
+                None => old,
+            });
+        }
+        if old.boot_timeout_seconds.is_some() {
+            fill(&mut new.boot_timeout_seconds, old.boot_timeout_seconds);
+            // The drive carries the report.
+            fill(&mut new.config_drive, (interface != Ramdisk).then(ConfigDrive::default));
+        }
+        let no_sizes = PartitionLayout { root_gib: None, swap_mib: None, ephemeral: None };
+        if new.partitions == Some(no_sizes) {
+            new.partitions = old.partitions.or(new.partitions);
+        }
+        if !is_same_interface {
+            return Ok(new);
+        }
+        fill(&mut new.deploy_steps, old.deploy_steps);
+        if let Some(old) = old.bootc {
+            let new = new.bootc.get_or_insert_with(|| old.clone());
+            fill(&mut new.authorized_keys, old.authorized_keys);
+            fill(&mut new.tpm2_luks, old.tpm2_luks);
+            fill(&mut new.filesystem, old.filesystem);
+        }
+        Ok(new)
+    }
+
+    /// The disk that holds the system of `old`, unless `new` asks for another.
+    pub(crate) fn kept_disk(
+        &self,
+        disk: Disk,
+        old: &Deployment,
+        new: &Deployment,
+    ) -> Result<Option<Disk>, Invalid> {
+        if !self.keeps(Part::RootDisk) {
+            return Ok(None);
+        }
+        let hints = &new.spec.root_device;
+        if hints.is_empty() || *hints == old.spec.root_device {
+            return Ok(Some(disk));
+        }
+        let hints = DiskHints::parse("root_device", hints)?;
+        if !new.hinted_by_node {
+            return Ok((hints.selects(&disk) && !hints.name_one_disk()).then_some(disk));
+        }
+        if hints.selects(&disk) {
+            return Ok(Some(disk));
+        }
+        let reason = format!(
+            "has changed, and does not match the disk that holds the system, {disk}; give root device \
+         hints with the request, or move the system with --reset root-disk"
+        );
+        Err(Invalid::new("properties.root_device", "", reason))
+    }
+}
+
+/// Sets a field that is absent.
+fn fill<T: Default + PartialEq>(field: &mut T, old: T) {
+    if *field == T::default() {
+        *field = old;
+    }
+}
+
+fn fill_partitions(request: &mut SourceRequest, old: PartitionRequest) {
+    let Some(image) = &mut request.image else { return };
+    fill(&mut image.image_type, ImageType::Partition.as_str().to_owned());
+    if image.image_type == ImageType::Partition.as_str() {
+        let new = request.partitions.get_or_insert_default();
+        fill(&mut new.root_gb, old.root_gb);
+        fill(&mut new.swap_mb, old.swap_mb);
+        fill(&mut new.ephemeral_gb, old.ephemeral_gb);
+        fill(&mut new.ephemeral_format, old.ephemeral_format);
+        fill(&mut new.preserve_ephemeral, old.preserve_ephemeral);
+    }
+}
+
+/// Each document, and each key of the meta data, replaces the old one. Files replace everything.
+fn merge_drives(mut old: ConfigDrive, new: ConfigDrive) -> Result<ConfigDrive, Invalid> {
+    if !new.files.is_empty() {
+        return Ok(new);
+    }
+    let mut paths = old.files.iter().flat_map(|file| &file.paths);
+    if new != ConfigDrive::default() && paths.any(|path| path == "openstack/latest/meta_data.json")
+    {
+        let reason = "cannot be merged into the current one, which was given as a whole volume; \
+                      replace that with --reset config-drive";
+        return Err(Invalid::new("deployment.config_drive", "", reason));
+    }
+    old.meta_data.extend(new.meta_data);
+    old.network_data = new.network_data.or(old.network_data);
+    old.user_data = new.user_data.or(old.user_data);
+    old.vendor_data = new.vendor_data.or(old.vendor_data);
+    Ok(old)
+}
