@@ -2,7 +2,7 @@
 
 use bessemer_domain::machine::rules::rollout::stages;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{DeployInterface, Verb};
+use bessemer_domain::model::node::{DeployInterface, DeploymentSpec, Verb};
 use bessemer_domain::model::rollout::{
     HealthCheck, HealthCheckKind, Limits, Rollout, RolloutSpec, Stage, Standing,
 };
@@ -121,6 +121,17 @@ pub fn spec_from_proto(
     request: &v1::CreateRolloutRequest,
     default_interface: DeployInterface,
 ) -> Result<RolloutSpec, Invalid> {
+    spec_with_deployment(request, |given| deployment::spec_from_proto(given, default_interface))
+}
+
+/// [`spec_from_proto`] for a caller that checks the deployment itself.
+///
+/// # Errors
+/// [`Invalid`] with the field's path from the request.
+pub fn spec_with_deployment(
+    request: &v1::CreateRolloutRequest,
+    check: impl FnOnce(&v1::DeploymentSpec) -> Result<DeploymentSpec, Invalid>,
+) -> Result<RolloutSpec, Invalid> {
     let name = spec::name_from_proto(&request.name)?;
     let given = request.spec.as_ref().ok_or_else(|| Invalid::new("spec", "", "is required"))?;
     let asked = || {
@@ -130,7 +141,7 @@ pub fn spec_from_proto(
         let asked = RolloutSpec {
             name,
             verb: if given.verb.is_empty() { Verb::Deploy } else { given.verb.parse()? },
-            deployment: deployment::spec_from_proto(deployment, default_interface)?,
+            deployment: check(deployment)?,
             limits: Limits {
                 canary: or(given.canary, usual.canary),
                 max_in_flight: or(given.max_in_flight, usual.max_in_flight),

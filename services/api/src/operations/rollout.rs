@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use bessemer_domain::machine::rules::rollout::stages;
 use bessemer_domain::model::ids::{NodeId, NodeName, RolloutId};
-use bessemer_domain::model::node::{DeployInterface, ImageChecksum, Node, Verb};
-use bessemer_domain::model::order::{Content, Terms};
+use bessemer_domain::model::node::{DeployInterface, Node, Verb};
+use bessemer_domain::model::order::Terms;
 use bessemer_domain::model::rollout::{
     HealthCheckKind, NODES_MAX, Rollout, RolloutSpec, RolloutVerb,
 };
@@ -13,14 +13,14 @@ use bessemer_domain::{CommandBody, Invalid, State, Subject};
 use bessemer_proto::v1;
 use bessemer_wire::{Failure, rollout};
 
+use super::deployment::kept;
+use super::deployment::pipeline::{Checked, Pinned, Purpose};
 use super::deployment::rebuild::reset_terms;
-use super::deployment::{config_drive, kept};
 use crate::operations::api::{Api, Freshness, now};
 use crate::operations::caller::{Caller, Requester};
 use crate::operations::project;
 
 use crate::operations::reference::{NodeReference, new_id};
-use crate::operations::template::add_steps_of_traits;
 
 impl Api {
     pub(crate) async fn plan_rollout(
@@ -203,32 +203,18 @@ impl Api {
         let given = request.spec.as_ref().and_then(|spec| spec.deployment.as_ref());
         let is_named = given.is_none_or(|given| !given.deploy_interface.is_empty());
         let interface = if is_named { None } else { interface_of(state, &nodes)? };
-        let mut completed = request.clone();
-        let mut image = None;
-        let mut content = Content::default();
-        if let (Some(given), Some(spec)) = (given, &mut completed.spec) {
-            let first = nodes.first().and_then(|id| state.node(*id));
-            let resolved = Box::pin(self.resolve(requester, first, given.clone())).await?;
-            spec.deployment = Some(self.with_defaults(&resolved.spec, None));
-            content = resolved.content();
-            image = resolved.image;
-        }
-        let mut spec = rollout::spec_from_proto(&completed, interface.unwrap_or_default())?;
-        self.check_deployment_enabled(&spec.deployment).map_err(|invalid| invalid.under("spec"))?;
-        let traits = given.map(|given| given.traits.as_slice()).unwrap_or_default();
-        add_steps_of_traits(state, traits, &mut spec.deployment)
-            .map_err(|invalid| invalid.under("spec"))?;
+        let Some(given) = given else {
+            let field = if request.spec.is_some() { "spec.deployment" } else { "spec" };
+            return Err(Invalid::new(field, "", "is required").into());
+        };
+        let first = nodes.first().and_then(|id| state.node(*id));
+        let purpose = Purpose::Rollout { first, interface: interface.unwrap_or_default() };
+        let Checked { spec, content, mut image } =
+            self.check_request(requester, state, purpose, given.clone()).await?;
+        let spec = rollout::spec_with_deployment(request, |_| Ok(spec))?;
         let mut terms = reset_terms(&request.reset, spec.verb == Verb::Rebuild)?;
         terms.content = content;
-        terms.first_boot_warning = config_drive::warning(&spec.deployment).await;
-        if let Some(listed) = spec
-            .deployment
-            .image
-            .as_ref()
-            .filter(|it| matches!(it.checksum, Some(ImageChecksum::File { .. })))
-        {
-            terms.content.checksum = self.source_digest(listed).await?;
-        }
+        self.bind_deployment(&spec.deployment, Pinned::Listed, &mut terms).await?;
         if image.is_none() {
             image = self.find_prepared(&spec.deployment).await;
         }

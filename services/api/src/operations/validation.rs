@@ -9,13 +9,14 @@ use bessemer_domain::model::node::{
 };
 use bessemer_domain::model::order::ImageRequest;
 use bessemer_domain::queries::readiness;
-use bessemer_domain::{Invalid, State};
+use bessemer_domain::State;
 use bessemer_hardware::HardwareError;
 use bessemer_proto::v1;
 use bessemer_wire::{deployment, redact};
 
 use crate::operations::api::Api;
 use crate::operations::caller::Requester;
+use crate::operations::deployment::pipeline::{Checked, Purpose};
 
 use crate::operations::instance_info::{described_deployment, describes_deployment};
 
@@ -83,7 +84,10 @@ impl Api {
             if given.image.as_ref().is_some_and(|it| ImageRequest::is_prepared(&it.source)) {
                 return Ok(());
             }
-            let spec = self.accepted(state, node, &given).map_err(|it| it.to_string())?;
+            let spec = self
+                .check_resolved(state, Purpose::Deploy(node), &given)
+                .map_err(|it| it.to_string())?;
+            check_accepted(node, &spec)?;
             self.preflight(state, node, &spec, None).map_err(|problem| problem.message)
         });
         let results = [
@@ -108,10 +112,10 @@ impl Api {
         node: &Node,
         given: v1::DeploymentSpec,
     ) -> Result<(), String> {
-        let resolved =
-            self.resolve(requester, Some(node), given).await.map_err(|it| it.to_string())?;
-        let spec = self.accepted(state, node, &resolved.spec).map_err(|it| it.to_string())?;
-        let image = match resolved.image {
+        let checked = self.check_request(requester, state, Purpose::Deploy(node), given).await;
+        let Checked { spec, image, .. } = checked.map_err(|it| it.to_string())?;
+        check_accepted(node, &spec)?;
+        let image = match image {
             Some(image) => Some(image),
             None => self.find_prepared(&spec).await.filter(|image| image.boot.is_some()),
         };
@@ -122,24 +126,16 @@ impl Api {
         }
     }
 
-    /// The deployment as the ledger would accept it, were the node available.
-    fn accepted(
-        &self,
-        state: &State,
-        node: &Node,
-        given: &v1::DeploymentSpec,
-    ) -> Result<DeploymentSpec, Invalid> {
-        let spec = self.deployment_for(state, node, given)?;
-        self.check_deployment_enabled(&spec)?;
-        node.check_deployment(&spec).map_err(|invalid| invalid.under("deployment"))?;
-        Ok(spec)
-    }
-
     /// Whether the machine has a ramdisk to boot, and its agent could be identified.
     fn agent(&self, state: &State, node: &Node) -> Result<(), String> {
         readiness::check_agent(state, node, self.ramdisks(state, node))
             .map_err(|problem| problem.message)
     }
+}
+
+/// Whether the ledger would accept the deployment, were the node available.
+fn check_accepted(node: &Node, spec: &DeploymentSpec) -> Result<(), String> {
+    node.check_deployment(spec).map_err(|invalid| invalid.under("deployment").to_string())
 }
 
 /// The node's own boot settings, disk policy and root device hints, unless a given deployment has hints instead.

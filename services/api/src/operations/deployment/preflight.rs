@@ -34,11 +34,7 @@ impl Api {
             .filter(|_| state.feature_level() >= FeatureLevel::EXTENDS_DEPLOYMENTS);
         check_boot_report(state, node, spec, ramdisks)?;
         bessemer_domain::machine::rules::network::check_deployment(state, node, spec)?;
-        match readiness::check_request(state, node, spec, ramdisks) {
-            // The conductor first asks the BMC for a system UUID.
-            Err(problem) if problem.reason == Reason::NodeNotIdentifiable => Ok(()),
-            checked => checked,
-        }
+        unless_unidentified(readiness::check_request(state, node, spec, ramdisks))
     }
 
     /// [`Self::preflight`] as the refusal of a request.
@@ -98,6 +94,11 @@ fn check_boot_report(
     };
     let message = format!("the system cannot report in: {cause}; omit --wait-for-boot");
     Err(Problem::new(reason, message))
+}
+
+/// Accepts a node that cannot be identified yet: its conductor first asks the BMC for a system UUID.
+pub(crate) fn unless_unidentified(checked: Result<(), Problem>) -> Result<(), Problem> {
+    checked.or_else(|it| if it.reason == Reason::NodeNotIdentifiable { Ok(()) } else { Err(it) })
 }
 
 pub(crate) fn refusal(node: &Node, Problem { reason, message, .. }: &Problem) -> Invalid {

@@ -41,16 +41,15 @@ pub(crate) fn complete(
     Some(source_request::to_proto(source, new))
 }
 
-/// `spec` is `given` after it was checked.
+/// `names_steps` is whether the request has steps or traits of its own.
 pub(crate) fn inherit(
     node: &Node,
-    given: &v1::DeploymentSpec,
     mut spec: DeploymentSpec,
+    names_steps: bool,
     terms: &Terms,
 ) -> Result<DeploymentSpec, Invalid> {
     // The steps of the allocation's templates are not a request to replace the others.
-    let is_implied = given.deploy_steps.is_empty() && given.traits.is_empty();
-    let implied = if is_implied { std::mem::take(&mut spec.deploy_steps) } else { Vec::new() };
+    let implied = if names_steps { Vec::new() } else { std::mem::take(&mut spec.deploy_steps) };
     let mut spec = terms.inherit(node, spec)?;
     if spec.deploy_steps.is_empty() {
         spec.deploy_steps = implied;

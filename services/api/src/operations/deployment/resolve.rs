@@ -1,34 +1,34 @@
 //! Completes a requested deployment: image names, Glance's metadata, and the site's defaults.
 
+use bessemer_domain::Invalid;
 use bessemer_domain::model::node::{
     DeployInterface, DeploymentSpec, ImageChecksum, ImageDownloadSource, ImageSpec, ImageType,
     Node, glance_image,
 };
 use bessemer_domain::model::order::{Content, ImageRequest};
 use bessemer_domain::model::site::settings;
-use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
 use bessemer_wire::{Failure, deployment, ssh_key};
 
 use super::config_drive;
+use super::pipeline::Purpose;
 use crate::operations::api::Api;
 use crate::operations::caller::Requester;
-use crate::operations::template::add_template_steps;
 
 /// Digits of an MD5 in hexadecimal.
 const MD5_DIGITS: usize = 32;
 
 /// A request whose image is a source, and no longer a name.
 #[derive(Debug, Clone)]
-pub(crate) struct Resolved {
-    pub(crate) spec: v1::DeploymentSpec,
+pub(super) struct Resolved {
+    pub(super) spec: v1::DeploymentSpec,
     /// The prepared image, if it was looked up.
-    pub(crate) image: Option<v1::Image>,
+    pub(super) image: Option<v1::Image>,
 }
 
 impl Resolved {
     /// The bytes that a name or an id has chosen.
-    pub(crate) fn content(&self) -> Content {
+    pub(super) fn content(&self) -> Content {
         Content::of_image(
             self.image
                 .as_ref()
@@ -39,25 +39,26 @@ impl Resolved {
 }
 
 impl Api {
-    /// Resolves the image, and checks the config drive. With a node, also detects a container.
-    pub(crate) async fn resolve(
+    /// Detects a container, checks the config drive, and resolves the image.
+    pub(super) async fn resolve(
         &self,
         requester: &Requester,
-        node: Option<&Node>,
+        purpose: Purpose<'_>,
         mut given: v1::DeploymentSpec,
     ) -> Result<Resolved, Failure> {
-        if let Some(node) = node {
+        if let Purpose::Deploy(node) | Purpose::Rollout { first: Some(node), .. } = purpose {
             Box::pin(self.detect_container(requester, node, &mut given)).await;
         }
-        if let Some(drive) = given.config_drive.as_mut().filter(|_| !requester.expects_ironic) {
+        // An adoption writes no config drive.
+        let checks_drive = !requester.expects_ironic && !matches!(purpose, Purpose::Adopt(_));
+        if let Some(drive) = given.config_drive.as_mut().filter(|_| checks_drive) {
             config_drive::check(drive).await.map_err(|it| it.under("deployment.config_drive"))?;
             ssh_key::share_with_bootc(&mut given);
         }
         self.resolve_image(requester, given).await
     }
 
-    /// [`Self::resolve`] for a request whose config drive is not going to be written.
-    pub(crate) async fn resolve_image(
+    async fn resolve_image(
         &self,
         requester: &Requester,
         mut given: v1::DeploymentSpec,
@@ -153,21 +154,8 @@ impl Api {
         }
     }
 
-    /// Checks a resolved request for a node, and applies defaults and deploy templates.
-    pub(crate) fn deployment_for(
-        &self,
-        state: &State,
-        node: &Node,
-        given: &v1::DeploymentSpec,
-    ) -> Result<DeploymentSpec, Invalid> {
-        let given = self.with_defaults(given, Some(node));
-        let mut spec = deployment::spec_from_proto(&given, node.spec.instance_deploy_interface()?)?;
-        add_template_steps(state, node.id, &given.traits, &mut spec)?;
-        Ok(spec)
-    }
-
     /// The request with the defaults of the node, or else of the site.
-    pub(crate) fn with_defaults(
+    pub(super) fn with_defaults(
         &self,
         given: &v1::DeploymentSpec,
         node: Option<&Node>,
@@ -208,7 +196,7 @@ impl Api {
     }
 
     /// The digest that the image's checksum file lists now, or that its local file has.
-    pub(crate) async fn source_digest(
+    pub(super) async fn source_digest(
         &self,
         image: &ImageSpec,
     ) -> Result<Option<ImageChecksum>, Failure> {

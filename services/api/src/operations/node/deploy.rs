@@ -1,20 +1,18 @@
 //! The operations that give a node a deployment.
 
 use bessemer_domain::machine::ProvisionVerb;
-use bessemer_domain::model::node::{
-    DeployInterface, DeploymentSpec, ImageChecksum, Node, ProvisionState,
-};
+use bessemer_domain::model::node::{DeploymentSpec, Node, ProvisionState};
 use bessemer_domain::model::order::{Content, Part, Terms};
 use bessemer_domain::{CommandBody, Invalid, Rejection, State};
 use bessemer_proto::v1;
 use bessemer_proto::v1::node_order::Action;
-use bessemer_wire::{Failure, deployment, source_request};
+use bessemer_wire::{Failure, source_request};
 
-use super::known;
 use super::order::Target;
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::{Caller, Requester};
-use crate::operations::deployment::{config_drive, kept, rebuild};
+use crate::operations::deployment::pipeline::{Pinned, Purpose};
+use crate::operations::deployment::{kept, rebuild};
 use crate::operations::project;
 use crate::operations::resource::expected;
 
@@ -36,19 +34,25 @@ impl Api {
         let (caller, request) = requester.identify("adopt_node", request)?;
         let given =
             request.deployment.ok_or_else(|| Invalid::new("deployment", "", "is required"))?;
-        // Its error counts only if the request is not a retry of one that has an outcome.
-        let resolved = Box::pin(self.resolve_image(requester, given)).await;
-        let node = self.mutate(caller, &request.node, Freshness::Latest, |state, id| {
-            let node = known(state, id)?;
-
-            let resolved = resolved?;
-            let spec = self.deployment_for(state, node, &resolved.spec)?;
+        let state = self.state(Freshness::Latest).await?;
+        let target = Target::find(requester, &state, &request.node);
+        let body = async {
+            let node = target.clone()?.node;
+            let checked =
+                self.check_request(requester, &state, Purpose::Adopt(node), given).await?;
             let mut terms = Terms::default();
-            terms.content = resolved.content();
-            Ok(command(state, Intent::Adopt, node, expected(request.version), Some(spec))?
-                .with_terms(terms, state.feature_level()))
-        });
-        self.committed_node(requester, node.await?)
+            terms.content = checked.content;
+            let body = command(
+                &state,
+                Intent::Adopt,
+                node,
+                expected(request.version),
+                Some(checked.spec),
+            )?;
+            Ok(body.with_terms(terms, state.feature_level()))
+        };
+        let body = Box::pin(body).await;
+        self.commit_order(requester, caller, request.node, target.ok(), body).await
     }
 
     pub(crate) async fn deploy_node(
@@ -113,24 +117,20 @@ impl Api {
         let mut requested = None;
         let mut image = None;
         if let Some(given) = given {
-            let deployed = (intent != Intent::Stage).then_some(node);
-            let resolved = Box::pin(self.resolve(requester, deployed, given)).await?;
-            let checked = if intent == Intent::Stage {
-                deployment::spec_from_proto(
-                    &self.with_defaults(&resolved.spec, Some(node)),
-                    DeployInterface::Direct,
-                )?
-            } else {
-                self.deployment_for(state, node, &resolved.spec)?
-            };
+            let purpose =
+                if intent == Intent::Stage { Purpose::Stage(node) } else { Purpose::Deploy(node) };
+            let names_steps = !(given.deploy_steps.is_empty() && given.traits.is_empty());
+            let checked = self.check_request(requester, state, purpose, given).await?;
             spec = Some(if old.is_some() {
-                requested = Some(checked.clone());
-                rebuild::inherit(node, &resolved.spec, checked, terms)?
+                requested = Some(checked.spec.clone());
+                rebuild::inherit(node, checked.spec, names_steps, terms)?
             } else {
-                checked
+                checked.spec
             });
-            terms.content = resolved.content();
-            image = resolved.image;
+            terms.content = checked.content;
+            image = checked.image;
+        } else if let Some(old) = old {
+            self.check_deployment_enabled(&old.spec)?;
         }
         let has_same_source =
             old.is_some_and(|old| spec.as_ref().is_none_or(|it| it.image == old.spec.image));
@@ -142,41 +142,23 @@ impl Api {
             }
         }
         let body = command(state, intent, node, expected(request.version), spec.clone())?;
-        if let Some(spec) = spec.or_else(|| Some(old?.asked())) {
-            self.check_deployment_enabled(&spec)?;
-            if old.is_some() {
-                warnings.extend(kept::warnings(requested.as_ref(), &spec));
-            }
-            terms.first_boot_warning = config_drive::warning(&spec).await;
-            if needs_digest
-                && terms.content == Content::default()
-                && let Some(image) = &spec.image
-            {
-                match image.checksum {
-                    Some(ImageChecksum::File { .. }) => {
-                        terms.content.checksum = self.source_digest(image).await?
-                    }
-                    None if image.source.starts_with("file://") => {
-                        match self.source_digest(image).await {
-                            // A large file is not read in time.
-                            Err(Failure::NoImageCache { .. }) => {}
-                            digest => terms.content.checksum = digest?,
-                        }
-                    }
-                    _ => {}
-                }
-            }
-            // The ledger's own rejection, such as for a wrong state, comes first.
-            let trial = || {
-                Caller::once(String::new())
-                    .command(body.clone().with_terms(terms.clone(), state.feature_level()))
-            };
-            if !requester.expects_ironic
-                && let Err(refusal) = self.require_ready(state, node, &spec, image.as_ref())
-                && state.check(&trial()).is_ok()
-            {
-                return Err(refusal.into());
-            }
+        let Some(spec) = spec.or_else(|| Some(old?.asked())) else { return Ok(body) };
+        if old.is_some() {
+            warnings.extend(kept::warnings(requested.as_ref(), &spec));
+        }
+        let is_open = needs_digest && terms.content == Content::default();
+        let pinned = if is_open { Pinned::ListedAndLocal } else { Pinned::None };
+        self.bind_deployment(&spec, pinned, terms).await?;
+        // The ledger's own rejection, such as for a wrong state, comes first.
+        let trial = || {
+            Caller::once(String::new())
+                .command(body.clone().with_terms(terms.clone(), state.feature_level()))
+        };
+        if !requester.expects_ironic
+            && let Err(refusal) = self.require_ready(state, node, &spec, image.as_ref())
+            && state.check(&trial()).is_ok()
+        {
+            return Err(refusal.into());
         }
         Ok(body)
     }

@@ -68,20 +68,32 @@ impl Api {
         terms: Terms,
     ) -> Result<v1::Node, Failure> {
         let state = self.state(Freshness::Latest).await?;
-        let mut reference = action.header().node;
+        let reference = action.header().node;
+        let target = Target::find(requester, &state, &reference);
         let mut warnings = Vec::new();
-        // An error counts only if the request is not a retry of one that has an outcome.
-        let body = match Target::find(requester, &state, &reference) {
-            Ok(target) => {
-                reference = target.node.id.to_string();
-                Box::pin(self.command_for(target, action, terms, &mut warnings)).await
-            }
-            Err(failure) => Err(failure),
-        };
-        let id = self.mutate(caller, &reference, Freshness::Any, |_, _| body).await?;
-        let mut node = self.committed_node(requester, id)?;
+        let body = async {
+            Box::pin(self.command_for(target.clone()?, action, terms, &mut warnings)).await
+        }
+        .await;
+        let mut node = self.commit_order(requester, caller, reference, target.ok(), body).await?;
         node.status.get_or_insert_default().warnings.extend(warnings);
         Ok(node)
+    }
+
+    /// Submits the command that was made for `target`. An error in `body` counts only if the request
+    /// is not a retry of one that has an outcome.
+    pub(super) async fn commit_order(
+        &self,
+        requester: &Requester,
+        caller: Caller,
+        reference: String,
+        target: Option<Target<'_>>,
+        body: Result<CommandBody, Failure>,
+    ) -> Result<v1::Node, Failure> {
+        // The name may belong to another node by now.
+        let reference = target.map_or(reference, |it| it.node.id.to_string());
+        let id = self.mutate(caller, &reference, Freshness::Any, |_, _| body).await?;
+        self.committed_node(requester, id)
     }
 
     /// Adds to `warnings` what the caller should know about the order. They are not stored.

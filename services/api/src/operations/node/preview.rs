@@ -3,20 +3,20 @@
 use std::time::Duration;
 
 use bessemer_domain::machine::rules::identity::describe_change;
+use bessemer_domain::model::Problem;
 use bessemer_domain::model::node::differs;
 use bessemer_domain::queries::preview::{are_facts_of, preview};
 use bessemer_domain::queries::readiness;
-use bessemer_domain::{CommandBody, FeatureLevel, Invalid, Reason};
+use bessemer_domain::{FeatureLevel, Invalid, Reason};
 use bessemer_proto::v1;
 use bessemer_wire::Failure;
 
 use super::order::{Target, parse};
 use super::{Api, Caller, Freshness, Requester};
-use crate::operations::deployment::preflight::refusal;
+use crate::operations::deployment::preflight::{refusal, unless_unidentified};
 use crate::operations::lookup::conductor_address;
 use crate::operations::project;
 use crate::upstream::conductors;
-use bessemer_domain::model::Problem;
 
 const BMC_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -36,18 +36,12 @@ impl Api {
         let mut warnings = Vec::new();
         let body = Box::pin(self.command_for(target, action, terms, &mut warnings)).await?;
         project::check_change(requester.who.project(), &state, node.id, &body)?;
-        let warning = if let CommandBody::WithTerms { terms, .. } = &body {
-            terms.first_boot_warning.clone()
-        } else {
-            None
-        };
+        let warning = body.terms().and_then(|terms| terms.first_boot_warning.clone());
         let mut preview = preview(&state, &self.sealed(Caller::once(String::new()), body)?)?;
         for plan in &preview.plans {
-            match readiness::check_order(&state, &preview.node, plan, self.ramdisks(&state, node)) {
-                // The conductor first asks the BMC for a system UUID.
-                Err(problem) if problem.reason == Reason::NodeNotIdentifiable => {}
-                checked => checked.map_err(|problem| refusal(node, &problem))?,
-            }
+            let checked =
+                readiness::check_order(&state, &preview.node, plan, self.ramdisks(&state, node));
+            unless_unidentified(checked).map_err(|problem| refusal(node, &problem))?;
         }
         preview.notes.extend(warning.into_iter().chain(warnings));
         preview.notes.extend(self.confirm_machine(target).await?);

@@ -1,0 +1,117 @@
+//! Turns a requested deployment into a checked one, and binds it to its content.
+
+use bessemer_domain::model::node::{DeployInterface, DeploymentSpec, ImageChecksum, Node};
+use bessemer_domain::model::order::{Content, Terms};
+use bessemer_domain::{Invalid, State};
+use bessemer_proto::v1;
+use bessemer_wire::Failure;
+use bessemer_wire::deployment::spec_from_proto;
+
+use super::config_drive;
+use crate::operations::api::Api;
+use crate::operations::caller::Requester;
+use crate::operations::template::{add_steps_of_traits, add_template_steps};
+
+/// What a deployment is requested for.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Purpose<'a> {
+    /// A deployment or rebuild, its preview, or its validation.
+    Deploy(&'a Node),
+    Stage(&'a Node),
+    /// The description of a system that is already on the machine.
+    Adopt(&'a Node),
+    /// `interface` is the default that all nodes of the rollout share.
+    Rollout {
+        first: Option<&'a Node>,
+        interface: DeployInterface,
+    },
+}
+
+/// A request that is resolved and checked.
+#[derive(Debug, Clone)]
+pub(crate) struct Checked {
+    pub(crate) spec: DeploymentSpec,
+    /// The bytes that the name or id of a prepared image has chosen.
+    pub(crate) content: Content,
+    /// That image.
+    pub(crate) image: Option<v1::Image>,
+}
+
+/// The sources whose digest is read when the order is given, instead of when it runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Pinned {
+    None,
+    /// Those with a checksum file.
+    Listed,
+    /// Those with a checksum file, and local files.
+    ListedAndLocal,
+}
+
+impl Api {
+    /// Resolves a request with the image caches, and checks it.
+    pub(crate) async fn check_request(
+        &self,
+        requester: &Requester,
+        state: &State,
+        purpose: Purpose<'_>,
+        given: v1::DeploymentSpec,
+    ) -> Result<Checked, Failure> {
+        let resolved = Box::pin(self.resolve(requester, purpose, given)).await?;
+        let spec = self.check_resolved(state, purpose, &resolved.spec)?;
+        Ok(Checked { spec, content: resolved.content(), image: resolved.image })
+    }
+
+    /// The part of [`Self::check_request`] without I/O: defaults, checks and deploy templates.
+    pub(crate) fn check_resolved(
+        &self,
+        state: &State,
+        purpose: Purpose<'_>,
+        given: &v1::DeploymentSpec,
+    ) -> Result<DeploymentSpec, Invalid> {
+        let parse = |node, interface| spec_from_proto(&self.with_defaults(given, node), interface);
+        let for_node = |node: &Node| {
+            let mut spec = spec_from_proto(
+                &self.with_defaults(given, Some(node)),
+                node.spec.instance_deploy_interface()?,
+            )?;
+            add_template_steps(state, node.id, &given.traits, &mut spec)?;
+            Ok::<_, Invalid>(spec)
+        };
+        let enabled = |spec| self.check_deployment_enabled(&spec).map(|()| spec);
+        match purpose {
+            Purpose::Deploy(node) => enabled(for_node(node)?),
+            Purpose::Stage(node) => enabled(parse(Some(node), DeployInterface::Direct)?),
+            Purpose::Adopt(node) => for_node(node),
+            Purpose::Rollout { interface, .. } => parse(None, interface)
+                .and_then(enabled)
+                .and_then(|mut spec| {
+                    add_steps_of_traits(state, &given.traits, &mut spec).map(|()| spec)
+                })
+                .map_err(|invalid| invalid.under("spec")),
+        }
+    }
+
+    /// Adds to `terms` the warning about the first boot, and the digest of the source.
+    pub(crate) async fn bind_deployment(
+        &self,
+        spec: &DeploymentSpec,
+        pinned: Pinned,
+        terms: &mut Terms,
+    ) -> Result<(), Failure> {
+        terms.first_boot_warning = config_drive::warning(spec).await;
+        let Some(image) = spec.image.as_ref().filter(|_| pinned != Pinned::None) else {
+            return Ok(());
+        };
+        let is_local = image.checksum.is_none() && image.source.starts_with("file://");
+        if matches!(image.checksum, Some(ImageChecksum::File { .. })) {
+            terms.content.checksum = self.source_digest(image).await?;
+        } else if is_local && pinned == Pinned::ListedAndLocal {
+            match self.source_digest(image).await {
+                // A large file is not read in time.
+                Err(Failure::NoImageCache { .. }) => {}
+                digest => terms.content.checksum = digest?,
+            }
+        }
+        Ok(())
+    }
+}
