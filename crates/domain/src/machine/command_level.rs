@@ -94,10 +94,17 @@ impl CommandBody {
             Self::Observe { .. }
             | Self::AnnounceHttpUrl { .. }
             | Self::SetAutomatedClean { .. }
-            | Self::WithTerms { .. }
             | Self::ReleaseHolds { .. }
             | Self::AcceptMachine { .. } => {
                 return FeatureLevel::BINDS_ORDERS;
+            }
+            Self::WithTerms { order, terms } => {
+                let own = if terms.expectation.is_some() {
+                    FeatureLevel::COMPARES_VALUES
+                } else {
+                    FeatureLevel::BINDS_ORDERS
+                };
+                return own.max(order.decision_level());
             }
             Self::ChangeSite { .. }
             | Self::RecordImageDigest { .. }

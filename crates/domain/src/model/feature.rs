@@ -17,9 +17,9 @@ use serde::{Deserialize, Serialize};
 pub struct FeatureLevel(pub u32);
 
 impl FeatureLevel {
-    /// The highest level that this version supports. Levels 1 to 5 are released and closed: a new
+    /// The highest level that this version supports. Levels 1 to 6 are released and closed: a new
     /// command, field, rule or log encoding needs a higher one, even if it only accepts more.
-    pub const SUPPORTED: Self = Self(6);
+    pub const SUPPORTED: Self = Self(7);
 
     /// The first release decided every command that it knew at any level, and so must a replay.
     pub(crate) const FIRST_RELEASE: Self = Self(4);
@@ -71,6 +71,9 @@ impl FeatureLevel {
 
     /// From here on switch ports are moved, and inspections record them.
     pub const MOVES_PORTS: Self = Self(6);
+
+    /// From here on an order that follows a preview carries typed values for `decide` to compare.
+    pub const COMPARES_VALUES: Self = Self(7);
 
     /// Whether it is that of clusters from before there were levels.
     pub(crate) const fn is_first(&self) -> bool {

@@ -4,8 +4,7 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 
 use crate::machine::decide::{decide, level_6_preview};
-use crate::machine::rules::cleaning::is_cleaned;
-use crate::machine::rules::network::add_network_steps;
+use crate::machine::rules::expectation::{self, plans_of};
 use crate::machine::{Command, State};
 use crate::model::disks::{root_candidates, selected};
 use crate::model::ids::NodeId;
@@ -13,7 +12,8 @@ use crate::model::node::{
     DeployInterface, Deployment, Disk, DiskHints, ImageChecksum, Node, Plan, PlanKind, PowerState,
     PowerTarget, Step,
 };
-use crate::model::{Invalid, Rejection, Topic};
+use crate::model::order::{Expectation, ExpectedOccupant};
+use crate::model::{FeatureLevel, Invalid, Rejection, Topic};
 
 /// What an order would do.
 #[derive(Debug, Clone)]
@@ -35,7 +35,7 @@ pub struct Preview {
     pub notes: Vec<String>,
     /// Whether the order would be accepted, and then fail if the disks are as in the inventory.
     pub would_fail: bool,
-    /// Digests of what the order is bound to. The log stores them, so their form never changes.
+    /// Digests of what the order is bound to, for [`confirm`].
     pub facts: String,
 }
 
@@ -99,26 +99,62 @@ pub fn preview(state: &State, command: &Command) -> Result<Preview, Rejection> {
         plans,
         notes: Vec::new(),
         would_fail: false,
-        facts: level_6_preview::digests(state, before, &after, node)?,
+        facts: String::new(),
     };
     let handover = after.warnings(node.id).get(&Topic::Handover);
     preview.notes.extend(handover.filter(|_| deploys).cloned());
     preview.judge_disks(&after, deployment)?;
+    // Below level 7, `decide` compares the facts, and must get the same result in every version.
+    preview.facts = if state.feature_level() < FeatureLevel::COMPARES_VALUES {
+        level_6_preview::digests(state, before, &after, node)?
+    } else {
+        preview.digests(&expectation::read(state, &events, "")?, deployment)
+    };
     Ok(preview)
 }
 
-/// The running plan, and the one that follows it without another order.
-fn plans_of(state: &State, node: &Node) -> Vec<Plan> {
-    let Some((plan, ..)) = node.current_step() else { return Vec::new() };
-    let cleans = plan.kind == PlanKind::Undeploy && is_cleaned(state, node);
-    let cleaning = cleans.then(|| state.cleaning_plan(plan.id, node));
-    let pending = node.pending_deployment().map(|it| Plan::deploy(it.id, &it.spec));
-    let mut plans: Vec<_> = [plan.clone()].into_iter().chain(cleaning).chain(pending).collect();
-    plans.iter_mut().for_each(|plan| add_network_steps(state, node, plan));
-    plans
+/// Compares the `facts` of an earlier preview with a new one, from feature level 7. The result goes
+/// into the command's terms, and makes it fail if the node changes before it is applied.
+///
+/// # Errors
+/// The command's rejection, or the parts of the preview that have changed.
+pub fn confirm(state: &State, command: &Command, facts: &str) -> Result<Expectation, Rejection> {
+    let current = preview(state, command)?;
+    // The last digest may be omitted, so that the order may have another image or other steps.
+    if !(4..=5).contains(&facts.split('-').count()) {
+        return Err(Invalid::new("expected_facts", facts, "are not those of a preview").into());
+    }
+    let parts = facts.split('-').zip(current.facts.split('-')).map(|(old, new)| old == new);
+    expectation::check_unchanged(&current.node.label(), parts)?;
+    Ok(expectation::read(state, &decide(state, command)?, &current.facts)?)
 }
 
 impl Preview {
+    /// One digest for each part that [`expectation::check_unchanged`] names.
+    fn digests(&self, values: &Expectation, deployment: Option<&Deployment>) -> String {
+        let Expectation { node, machine, occupant, disks, plans, .. } = values;
+        let mut effects: Vec<_> = self
+            .disks
+            .iter()
+            .map(|(it, effect)| (&it.wwn, &it.serial, it.size_bytes, effect.as_str()))
+            .collect();
+        effects.sort_unstable();
+        let kinds: Vec<_> = plans.iter().map(|(kind, _)| kind).collect();
+        let steps: Vec<_> = plans.iter().flat_map(|(_, steps)| steps).collect();
+        let hints = deployment.map(|it| &it.spec.root_device);
+        let content = self.digest.as_ref().or(self.source.as_ref());
+        let power = self.node.power.request.as_ref().filter(|_| steps.is_empty());
+        let ExpectedOccupant { deployment, allocation, owner, lessee, since } = occupant;
+        let parts = [
+            json!(node),
+            json!([machine.identity.uuid, machine.identity.serials, machine.is_disputed]),
+            json!([deployment, allocation, owner, lessee, since]),
+            json!([effects, kinds, hints, disks.protected, disks.protected_volumes]),
+            json!([content, steps, power.map(|it| it.target)]),
+        ];
+        parts.each_ref().map(hash).join("-")
+    }
+
     fn has(&self, test: impl Fn(&Step) -> bool) -> bool {
         self.plans.iter().flat_map(|plan| &plan.steps).any(|planned| test(&planned.step))
     }

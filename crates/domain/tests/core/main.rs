@@ -32,6 +32,7 @@ mod plans;
 mod portgroups;
 mod ports;
 mod power_sync;
+mod previews;
 mod provide_and_deploy;
 mod provision_table;
 mod random_walks;

@@ -3,7 +3,7 @@
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::Topic;
 use bessemer_domain::model::disks::selected;
-use bessemer_domain::model::ids::{CommandId, ConductorId};
+use bessemer_domain::model::ids::ConductorId;
 use bessemer_domain::model::node::{
     ConfigDrive, DeploymentSpec, Disk, FieldChange, Inventory, MachineFact, Plan, ProvisionState,
     Step, StepReport, StepResult, SystemIdentity, differs,
@@ -11,12 +11,12 @@ use bessemer_domain::model::node::{
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::order::{Part, Terms};
 use bessemer_domain::queries::lookup::{self, Evidence, Lookup};
-use bessemer_domain::queries::preview::preview;
 use bessemer_domain::queries::readiness;
-use bessemer_domain::{Command, CommandBody, FeatureLevel, Outcome};
+use bessemer_domain::{CommandBody, FeatureLevel, Outcome};
 use serde_json::json;
 use uuid::Uuid;
 
+use crate::previews::previewed_rebuild;
 use crate::standby::{bind, deploy, fail, provided};
 use crate::world::{World, deployment, node_id};
 
@@ -28,11 +28,11 @@ pub(crate) fn observe(world: &mut World, observation: Observation) {
     });
 }
 
-fn board(number: u128) -> SystemIdentity {
+pub(crate) fn board(number: u128) -> SystemIdentity {
     SystemIdentity::new(&Uuid::from_u128(0xabc0 + number).to_string(), [format!("SN{number}")])
 }
 
-fn accept(world: &mut World, identity: SystemIdentity) -> Outcome {
+pub(crate) fn accept(world: &mut World, identity: SystemIdentity) -> Outcome {
     world.send(CommandBody::AcceptMachine {
         node: world.subject,
         expected_version: None,
@@ -52,7 +52,7 @@ fn disks(serials: &[&str]) -> Vec<Disk> {
     serials.iter().zip('a'..).map(disk).collect()
 }
 
-fn boot_with(world: &mut World, serials: &[&str]) {
+pub(crate) fn boot_with(world: &mut World, serials: &[&str]) {
     world.begin(Step::Deploy);
     let inventory = Inventory { disks: disks(serials), ..Inventory::default() };
     world.report(StepReport::Completed(Box::new(StepResult::Agent(inventory))));
@@ -60,16 +60,21 @@ fn boot_with(world: &mut World, serials: &[&str]) {
 
 /// Deployed by a release that recorded only the name of the disk.
 fn active() -> World {
+    active_at(FeatureLevel::SUPPORTED)
+}
+
+pub(crate) fn active_at(level: FeatureLevel) -> World {
     let drive = ConfigDrive { user_data: Some("dXNlcg==".to_owned()), ..ConfigDrive::default() };
     let root_device = [("name".to_owned(), "/dev/sda".to_owned())].into();
     let mut world =
         World::deploying(DeploymentSpec { config_drive: Some(drive), root_device, ..deployment() });
     boot_with(&mut world, &["ROOT", "DATA"]);
     world.settle();
-    world.upgraded()
+    world.expect(CommandBody::RaiseFeatureLevel { to: level });
+    world
 }
 
-fn rebuild(spec: DeploymentSpec, change: impl FnOnce(&mut Terms)) -> CommandBody {
+pub(crate) fn rebuild(spec: DeploymentSpec, change: impl FnOnce(&mut Terms)) -> CommandBody {
     let mut terms = Terms::default();
     change(&mut terms);
     let verb = ProvisionVerb::Rebuild(Some(Box::new(spec)));
@@ -77,22 +82,8 @@ fn rebuild(spec: DeploymentSpec, change: impl FnOnce(&mut Terms)) -> CommandBody
         .with_terms(terms, FeatureLevel::SUPPORTED)
 }
 
-fn previewed_rebuild(world: &World) -> CommandBody {
-    let command = Command::new(
-        CommandId::new(Uuid::nil()),
-        "",
-        world.state.now(),
-        rebuild(deployment(), |_| ()),
-    );
-    let preview = preview(&world.state, &command).unwrap();
-    let fates: Vec<_> =
-        preview.disks.iter().map(|(disk, fate)| (disk.serial.as_str(), fate.as_str())).collect();
-    assert_eq!((fates, preview.boots), (vec![("ROOT", "written"), ("DATA", "kept")], 2));
-    rebuild(deployment(), |terms| terms.expected = Some(preview.facts))
-}
-
 pub(crate) fn scenario() -> World {
-    let mut world = active();
+    let mut world = active_at(FeatureLevel::BINDS_ORDERS);
     world.expect(CommandBody::SetAutomatedClean { enabled: false });
     world.expect(CommandBody::AnnounceHttpUrl {
         conductor: ConductorId::try_new("c1").unwrap(),
@@ -223,33 +214,6 @@ fn abort_returns_to_active_only_if_nothing_was_written() {
         assert_eq!(world.node().provision.state == ProvisionState::Active, returns);
         assert_eq!(world.node().deployment == before, returns);
         assert_eq!(world.state.root_disk(world.node()).unwrap().serial, "ROOT");
-    }
-}
-
-#[test]
-fn previewed_order_is_refused_when_a_fact_has_changed() {
-    for part in ["machine", "occupant", "disks"] {
-        let mut world = active();
-        let order = previewed_rebuild(&world);
-        match part {
-            "machine" => drop(accept(&mut world, board(1)).unwrap()),
-            "occupant" => drop(world.update(FieldChange::Lessee("blue".to_owned())).unwrap()),
-            _ => world.set_property("skip_block_devices", json!([{"serial": "DATA"}])),
-        }
-        let refusal = world.send(order).unwrap_err().to_string();
-        assert!(refusal.contains(&format!("in: {part}")), "{refusal}");
-    }
-}
-
-#[test]
-fn previewed_order_fails_if_the_agent_finds_other_disks() {
-    for (found, reason) in
-        [(&["DATA", "ROOT"][..], None), (&["ROOT", "DATA", "MORE"], Some("DISKS_CHANGED"))]
-    {
-        let mut world = active();
-        world.expect(previewed_rebuild(&world));
-        boot_with(&mut world, found);
-        assert_eq!(world.state.failure_reason(node_id()), reason);
     }
 }
 

@@ -3,13 +3,13 @@
 
 use std::collections::HashSet;
 
+use bessemer_domain::State;
 use bessemer_domain::machine::rules::identity::check_bmc;
 use bessemer_domain::model::node::{
     DeployInterface, DeploymentSpec, HardwareType, Node, NodeSpec, glance_image, key_problems,
 };
 use bessemer_domain::model::order::ImageRequest;
 use bessemer_domain::queries::readiness;
-use bessemer_domain::State;
 use bessemer_hardware::HardwareError;
 use bessemer_proto::v1;
 use bessemer_wire::{deployment, redact};

@@ -2,6 +2,7 @@
 
 use super::guards::known;
 use super::{Decision, level_6_preview};
+use crate::machine::rules::expectation;
 use crate::machine::{Event, State, Subject};
 use crate::model::node::{DeployInterface, Deployment, ImageDownloadSource, Node};
 use crate::model::order::{Content, Terms};
@@ -105,6 +106,10 @@ pub(super) fn confirm_preview(
     terms: &Terms,
     events: &[(Subject, Event)],
 ) -> Result<Option<(Subject, Event)>, Invalid> {
+    if let Some(expected) = &terms.expectation {
+        return expectation::confirm(state, events, expected).map(Some);
+    }
+    // A member that has not seen level 7 yet still proposes digests.
     let confirm = |expected| level_6_preview::confirm(state, events, expected);
     terms.expected.as_deref().map(confirm).transpose()
 }

@@ -4,6 +4,7 @@ pub(crate) mod cleaning;
 mod content;
 mod disks;
 mod erasure;
+pub(crate) mod expectation;
 pub mod hold;
 pub mod identity;
 pub mod network;

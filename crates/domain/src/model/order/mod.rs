@@ -1,10 +1,13 @@
 //! What an order for a machine is bound to.
 
 mod content;
+mod expectation;
 mod rebuild;
 mod request;
 mod terms;
 
 pub use self::content::Content;
+pub use self::expectation::Expectation;
+pub(crate) use self::expectation::{ExpectedDisks, ExpectedMachine, ExpectedOccupant};
 pub use self::request::{ImageRequest, InstallerRequest, PartitionRequest, SourceRequest};
 pub use self::terms::{Part, Terms};

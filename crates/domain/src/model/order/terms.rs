@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use super::Content;
+use super::{Content, Expectation};
 use crate::model::Invalid;
 use crate::model::ids::CommandId;
 
@@ -23,6 +23,10 @@ pub struct Terms {
     pub content: Content,
     /// The facts of a preview, which must still hold.
     pub expected: Option<String>,
+    /// From feature level 7, the values that `decide` compares instead of `expected`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(skip))]
+    pub expectation: Option<Expectation>,
     /// Why the user data or SSH keys will have no effect. It becomes a warning of the node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub first_boot_warning: Option<String>,

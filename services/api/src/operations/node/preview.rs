@@ -5,9 +5,10 @@ use std::time::Duration;
 use bessemer_domain::machine::rules::identity::describe_change;
 use bessemer_domain::model::Problem;
 use bessemer_domain::model::node::differs;
-use bessemer_domain::queries::preview::{are_facts_of, preview};
+use bessemer_domain::model::order::Terms;
+use bessemer_domain::queries::preview::{are_facts_of, confirm, preview};
 use bessemer_domain::queries::readiness;
-use bessemer_domain::{FeatureLevel, Invalid, Reason};
+use bessemer_domain::{CommandBody, FeatureLevel, Invalid, Reason};
 use bessemer_proto::v1;
 use bessemer_wire::Failure;
 
@@ -49,6 +50,25 @@ impl Api {
             preview,
             self.node_message_for(requester.who.project(), &state, node),
         ))
+    }
+
+    /// Replaces the facts in `terms` by typed values, if the cluster's level has those.
+    pub(super) fn confirm_preview(
+        &self,
+        Target { requester, state, node, .. }: Target<'_>,
+        order: &CommandBody,
+        terms: &mut Terms,
+    ) -> Result<(), Failure> {
+        let level = state.feature_level();
+        let Some(facts) = terms.expected.take_if(|_| level >= FeatureLevel::COMPARES_VALUES) else {
+            return Ok(());
+        };
+        let body = order.clone().with_terms(terms.clone(), level);
+        // The comparison reveals changes of the node, so the caller's rights come first.
+        project::check_change(requester.who.project(), state, node.id, &body)?;
+        let command = self.sealed(Caller::once(String::new()), body)?;
+        terms.expectation = Some(confirm(state, &command, &facts)?);
+        Ok(())
     }
 
     /// Returns a note if the BMC cannot be asked.

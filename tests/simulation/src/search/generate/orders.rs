@@ -10,8 +10,8 @@ use bessemer_domain::model::order::{Content, Part, Terms};
 use bessemer_domain::model::rollout::{
     HealthCheck, HealthCheckKind, Limits, RolloutSpec, RolloutVerb,
 };
-use bessemer_domain::queries::preview::preview;
-use bessemer_domain::{CommandBody, Subject};
+use bessemer_domain::queries::preview::{confirm, preview};
+use bessemer_domain::{CommandBody, FeatureLevel, Subject};
 
 use super::deployments::{deployment, steps};
 use super::resources::allocation;
@@ -249,7 +249,12 @@ pub(super) fn with_terms(run: &mut Run) {
     };
     if run.chance(50) {
         let trial = run.command(Role::Operator, bound(&terms));
-        terms.expected = preview(&run.state, &trial).ok().map(|preview| preview.facts);
+        let facts = preview(&run.state, &trial).ok().map(|preview| preview.facts);
+        if run.state.feature_level() < FeatureLevel::COMPARES_VALUES {
+            terms.expected = facts;
+        } else {
+            terms.expectation = facts.and_then(|facts| confirm(&run.state, &trial, &facts).ok());
+        }
         if run.chance(30) {
             super::nodes::update(run);
         }

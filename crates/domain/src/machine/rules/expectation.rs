@@ -1,0 +1,97 @@
+//! Reads the values of an [`Expectation`] from the state, and compares them.
+
+use super::cleaning::is_cleaned;
+use super::network::add_network_steps;
+use crate::machine::{Event, State, Subject};
+use crate::model::node::{Node, Plan, PlanKind};
+use crate::model::order::{Expectation, ExpectedDisks, ExpectedMachine, ExpectedOccupant};
+use crate::model::{Invalid, Topic};
+
+/// The running plan, and the one that follows it without another order.
+pub(crate) fn plans_of(state: &State, node: &Node) -> Vec<Plan> {
+    let Some((plan, ..)) = node.current_step() else { return Vec::new() };
+    let cleans = plan.kind == PlanKind::Undeploy && is_cleaned(state, node);
+    let cleaning = cleans.then(|| state.cleaning_plan(plan.id, node));
+    let pending = node.pending_deployment().map(|it| Plan::deploy(it.id, &it.spec));
+    let mut plans: Vec<_> = [plan.clone()].into_iter().chain(cleaning).chain(pending).collect();
+    plans.iter_mut().for_each(|plan| add_network_steps(state, node, plan));
+    plans
+}
+
+/// The values for an order that has these events.
+pub(crate) fn read(
+    state: &State,
+    events: &[(Subject, Event)],
+    facts: &str,
+) -> Result<Expectation, Invalid> {
+    let (before, after) = state.try_out(events)?;
+    let node = after.node(before.id).unwrap_or(before);
+    let policy = after.disk_policy(node).unwrap_or_default();
+    let names = |plan: &Plan| plan.steps.iter().map(|it| it.step.name().to_owned()).collect();
+    Ok(Expectation {
+        facts: facts.to_owned(),
+        node: node.id,
+        machine: ExpectedMachine {
+            identity: before.identity(),
+            is_disputed: state.warnings(node.id).contains_key(&Topic::Machine),
+        },
+        occupant: ExpectedOccupant {
+            deployment: before.deployment.as_ref().map(|it| it.id),
+            allocation: before.allocation,
+            owner: before.spec.owner.clone(),
+            lessee: before.spec.lessee.clone(),
+            since: before.provision.since,
+        },
+        disks: ExpectedDisks {
+            inventory: node.inventory.as_ref().map(|it| it.disks.clone()).unwrap_or_default(),
+            root: after.root_disk(node),
+            root_hints: node.deployment.as_ref().map(|it| it.spec.root_device.clone()),
+            protected: policy.skip,
+            protected_volumes: policy.skip_volumes.into_iter().collect(),
+        },
+        plans: plans_of(&after, node).iter().map(|plan| (plan.kind, names(plan))).collect(),
+    })
+}
+
+/// The event for an order whose expectation holds.
+pub(crate) fn confirm(
+    state: &State,
+    events: &[(Subject, Event)],
+    expected: &Expectation,
+) -> Result<(Subject, Event), Invalid> {
+    let Expectation { facts, node, machine, occupant, disks, plans } =
+        read(state, events, &expected.facts)?;
+    let label = state.node(node).map(Node::label).unwrap_or_default();
+    check_unchanged(
+        &label,
+        [
+            node == expected.node,
+            machine == expected.machine,
+            occupant == expected.occupant,
+            disks == expected.disks,
+            plans == expected.plans,
+        ],
+    )?;
+    Ok((Subject::Node(node), Event::PreviewConfirmed { facts }))
+}
+
+/// Refuses an order unless each part of its preview is unchanged.
+pub(crate) fn check_unchanged(
+    node: &str,
+    parts: impl IntoIterator<Item = bool>,
+) -> Result<(), Invalid> {
+    let names = ["id", "machine", "occupant or state", "disks", "image or steps"];
+    let changed: Vec<_> = parts
+        .into_iter()
+        .zip(names)
+        .filter_map(|(is_same, name)| (!is_same).then_some(name))
+        .collect();
+    if changed.is_empty() {
+        return Ok(());
+    }
+    let reason = format!(
+        "differs from the preview in: {}. Nothing was done; preview it again",
+        changed.join(", ")
+    );
+    Err(Invalid::new("node", node, reason))
+}

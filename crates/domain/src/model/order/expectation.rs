@@ -1,0 +1,52 @@
+//! The values on which a preview depends, for an order that must not act if they have changed.
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::Timestamp;
+use crate::model::disks::Hints;
+use crate::model::ids::{AllocationId, CommandId, NodeId};
+use crate::model::node::{Disk, PlanKind, SystemIdentity};
+
+/// What a member read from its state when it confirmed a preview. This is stored format.
+///
+/// It holds the inputs of the preview and none of its conclusions, so a later version can correct
+/// or reword the preview. The image and the power target are part of the command itself.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Expectation {
+    /// The facts that the caller saw. They are recorded for audits, and not compared.
+    pub(crate) facts: String,
+    pub(crate) node: NodeId,
+    pub(crate) machine: ExpectedMachine,
+    pub(crate) occupant: ExpectedOccupant,
+    pub(crate) disks: ExpectedDisks,
+    /// The plans that would run, each with the stored names of its steps.
+    pub(crate) plans: Vec<(PlanKind, Vec<String>)>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ExpectedMachine {
+    pub(crate) identity: SystemIdentity,
+    /// Whether the BMC or an agent has reported another machine.
+    pub(crate) is_disputed: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ExpectedOccupant {
+    pub(crate) deployment: Option<CommandId>,
+    pub(crate) allocation: Option<AllocationId>,
+    pub(crate) owner: String,
+    pub(crate) lessee: String,
+    /// When the node entered its provision state.
+    pub(crate) since: Timestamp,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ExpectedDisks {
+    pub(crate) inventory: Vec<Disk>,
+    /// The root disk that the order keeps.
+    pub(crate) root: Option<Disk>,
+    pub(crate) root_hints: Option<Hints>,
+    pub(crate) protected: Vec<Hints>,
+    pub(crate) protected_volumes: Vec<String>,
+}

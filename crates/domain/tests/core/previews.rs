@@ -1,0 +1,136 @@
+//! Orders that follow a preview: digests at feature level 6, and typed values from level 7.
+
+use bessemer_domain::model::ids::CommandId;
+use bessemer_domain::model::node::{DeploymentSpec, FieldChange, ProvisionState};
+use bessemer_domain::queries::preview::{confirm, preview};
+use bessemer_domain::{Command, CommandBody, Event, FeatureLevel};
+use serde_json::json;
+use uuid::Uuid;
+
+use crate::node_record::{accept, active_at, board, boot_with, rebuild};
+use crate::world::{World, deployment, node_id};
+
+const LEVELS: [FeatureLevel; 2] = [FeatureLevel::BINDS_ORDERS, FeatureLevel::COMPARES_VALUES];
+
+const PARTS: [&str; 3] = ["machine", "occupant", "disks"];
+
+fn trial(world: &World, spec: DeploymentSpec) -> Command {
+    Command::new(CommandId::new(Uuid::nil()), "", world.state.now(), rebuild(spec, |_| ()))
+}
+
+fn facts(world: &World) -> String {
+    let preview = preview(&world.state, &trial(world, deployment())).unwrap();
+    let effects: Vec<_> = preview
+        .disks
+        .iter()
+        .map(|(disk, effect)| (disk.serial.as_str(), effect.as_str()))
+        .collect();
+    assert_eq!((effects, preview.boots), (vec![("ROOT", "written"), ("DATA", "kept")], 2));
+    preview.facts
+}
+
+/// The command that a member proposes at the cluster's level.
+pub(crate) fn previewed_rebuild(world: &World) -> CommandBody {
+    let facts = facts(world);
+    if world.state.feature_level() < FeatureLevel::COMPARES_VALUES {
+        return rebuild(deployment(), |terms| terms.expected = Some(facts));
+    }
+    let expectation = confirm(&world.state, &trial(world, deployment()), &facts).unwrap();
+    rebuild(deployment(), |terms| terms.expectation = Some(expectation))
+}
+
+fn change(world: &mut World, part: &str) {
+    match part {
+        "machine" => drop(accept(world, board(1)).unwrap()),
+        "occupant" => drop(world.update(FieldChange::Lessee("blue".to_owned())).unwrap()),
+        _ => world.set_property("skip_block_devices", json!([{"serial": "DATA"}])),
+    }
+}
+
+pub(crate) fn scenario() -> World {
+    let mut world = active_at(FeatureLevel::COMPARES_VALUES);
+    for part in ["machine", "occupant"] {
+        let outdated = previewed_rebuild(&world);
+        change(&mut world, part);
+        world.send(outdated).unwrap_err();
+    }
+    world.expect(previewed_rebuild(&world));
+    world
+}
+
+#[test]
+fn decide_refuses_an_order_whose_node_changed_after_the_member_checked_it() {
+    for (level, part) in LEVELS.into_iter().flat_map(|level| PARTS.map(|part| (level, part))) {
+        let mut world = active_at(level);
+        let order = previewed_rebuild(&world);
+        change(&mut world, part);
+        let refusal = world.send(order).unwrap_err().to_string();
+        assert!(refusal.contains(&format!("in: {part}")), "level {level}: {refusal}");
+    }
+}
+
+#[test]
+fn confirm_refuses_facts_that_have_changed() {
+    for part in PARTS {
+        let mut world = active_at(FeatureLevel::COMPARES_VALUES);
+        let facts = facts(&world);
+        change(&mut world, part);
+        let refusal = confirm(&world.state, &trial(&world, deployment()), &facts).unwrap_err();
+        assert!(refusal.to_string().contains(&format!("in: {part}")), "{refusal}");
+    }
+}
+
+#[test]
+fn confirm_refuses_another_image_and_malformed_facts() {
+    let world = active_at(FeatureLevel::COMPARES_VALUES);
+    let facts = facts(&world);
+    let other = serde_json::to_string(&deployment()).unwrap();
+    let digest = json!(deployment())["image"]["checksum"].to_string();
+    let digest = digest.split('"').find(|word| word.len() == 64).unwrap();
+    let other = serde_json::from_str(&other.replace(digest, &"0".repeat(64))).unwrap();
+    let refusal = confirm(&world.state, &trial(&world, other), &facts).unwrap_err();
+    assert!(refusal.to_string().contains("in: image or steps"), "{refusal}");
+
+    let refusal = confirm(&world.state, &trial(&world, deployment()), &facts[..12]).unwrap_err();
+    assert!(refusal.to_string().contains("are not those of a preview"), "{refusal}");
+}
+
+#[test]
+fn replay_does_not_depend_on_the_digests_of_a_preview() {
+    let mut world = active_at(FeatureLevel::COMPARES_VALUES);
+    let order = serde_json::to_string(&previewed_rebuild(&world)).unwrap();
+    let reworded = order.replace(&facts(&world), "from-another-version");
+    world.expect(serde_json::from_str(&reworded).unwrap());
+    let recorded = Event::PreviewConfirmed { facts: "from-another-version".to_owned() };
+    assert!(world.events().any(|event| *event == recorded));
+}
+
+#[test]
+fn upgrade_keeps_the_facts_and_commands_of_level_6_valid() {
+    let mut world = active_at(FeatureLevel::BINDS_ORDERS);
+    let facts = facts(&world);
+    let order = previewed_rebuild(&world);
+    world.expect(CommandBody::RaiseFeatureLevel { to: FeatureLevel::COMPARES_VALUES });
+    confirm(&world.state, &trial(&world, deployment()), &facts).unwrap();
+    world.expect(order);
+    assert_eq!(world.node().provision.state, ProvisionState::Deploying);
+}
+
+#[test]
+fn typed_values_need_level_7() {
+    let order = previewed_rebuild(&active_at(FeatureLevel::COMPARES_VALUES));
+    let refusal = active_at(FeatureLevel::BINDS_ORDERS).send(order).unwrap_err().to_string();
+    assert!(refusal.contains("needs feature level 7"), "{refusal}");
+}
+
+#[test]
+fn previewed_order_fails_if_the_agent_finds_other_disks() {
+    let cases = [(&["DATA", "ROOT"][..], None), (&["ROOT", "DATA", "MORE"], Some("DISKS_CHANGED"))];
+    for (level, (found, reason)) in LEVELS.into_iter().flat_map(|level| cases.map(|it| (level, it)))
+    {
+        let mut world = active_at(level);
+        world.expect(previewed_rebuild(&world));
+        boot_with(&mut world, found);
+        assert_eq!(world.state.failure_reason(node_id()), reason);
+    }
+}
