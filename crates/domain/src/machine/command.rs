@@ -11,9 +11,10 @@ use crate::model::ids::{
     NodeName, PlanId, PortId, RolloutId, TemplateId,
 };
 use crate::model::inspection::InspectionRuleSpec;
+use crate::model::json::JsonMap;
 use crate::model::network::Vif;
 use crate::model::node::{
-    BootOnce, DeploymentSpec, FieldChange, InstallerStatus, JsonMap, MachineFact, MachineHealth,
+    BootOnce, DeploymentSpec, FieldChange, InstallerStatus, MachineFact, MachineHealth,
     ManagementChange, ManagementRequest, NodeSpec, PowerState, PowerTarget, RequestedStep, Step,
     StepReport, SystemIdentity,
 };

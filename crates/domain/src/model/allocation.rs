@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::model::ids::{AllocationId, NodeId, NodeName};
-use crate::model::node::{JsonMap, Trait};
+use crate::model::json::JsonMap;
+use crate::model::node::Trait;
 use crate::model::{Invalid, Timestamp};
 
 /// The maximum number of candidate nodes in one request.

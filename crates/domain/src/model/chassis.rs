@@ -6,7 +6,7 @@ use std::iter::empty;
 use serde::{Deserialize, Serialize};
 
 use crate::model::ids::ChassisId;
-use crate::model::node::JsonMap;
+use crate::model::json::JsonMap;
 use crate::model::resource::{Resource, Spec};
 
 /// The client-defined fields of a chassis.

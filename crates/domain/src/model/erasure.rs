@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::model::ids::PlanId;
-use crate::model::node::{NodeSpec, SystemIdentity, parse_bool, text_of};
+use crate::model::json::{parse_bool, text_of};
+use crate::model::node::{NodeSpec, SystemIdentity};
 use crate::model::{EventHash, Invalid, Revision, Timestamp};
 
 /// The strength of an erasure.

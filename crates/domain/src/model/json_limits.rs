@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::model::Invalid;
-use crate::model::node::JsonMap;
+use crate::model::json::JsonMap;
 
 /// The maximum nesting depth of objects and lists. Protocol buffer libraries decode 100 levels of
 /// messages; an object takes three of them, and the enclosing response up to seven.

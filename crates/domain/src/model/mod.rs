@@ -10,6 +10,7 @@ mod feature;
 pub mod ids;
 pub mod inspection;
 mod invalid;
+pub(crate) mod json;
 pub mod json_limits;
 pub mod network;
 pub mod node;

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::model::Invalid;
 use crate::model::ids::{NodeId, NodeName, PortId, PortgroupId};
-use crate::model::node::{JsonMap, set_key};
+use crate::model::json::{JsonMap, set_key};
 use crate::model::resource::{Resource, Spec};
 
 /// An Ethernet address; shown in lower case with colons.

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::model::ids::{NodeId, NodeName, PortgroupId};
-use crate::model::node::JsonMap;
+use crate::model::json::JsonMap;
 use crate::model::port::{LinkKey, MacAddress};
 use crate::model::resource::{Resource, Spec};
 

@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::Invalid;
 use crate::model::ids::TemplateId;
-use crate::model::node::{JsonMap, RequestedStep, Trait, check_template_steps};
+use crate::model::json::JsonMap;
+use crate::model::node::{RequestedStep, Trait, check_template_steps};
 use crate::model::resource::{Resource, Spec};
 
 /// The purpose of a template.

@@ -5,7 +5,7 @@ use std::iter::once;
 use serde::{Deserialize, Serialize};
 
 use crate::model::ids::{NodeId, VolumeConnectorId, VolumeTargetId};
-use crate::model::node::JsonMap;
+use crate::model::json::JsonMap;
 use crate::model::resource::{Resource, Spec};
 
 /// The client-defined fields of a volume connector.

@@ -1,6 +1,6 @@
 //! Binds agents to nodes.
 
-use super::Decision;
+use super::decision::Decision;
 use crate::machine::rules::identity::TOKEN_REVOKED;
 use crate::machine::{Event, State, Subject};
 use crate::model::node::Node;

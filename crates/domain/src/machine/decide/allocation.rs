@@ -1,12 +1,13 @@
 //! Assigns nodes to allocations. The log serialises requests, so no node is assigned twice and no
 //! caller has to retry.
 
-use super::Decision;
+use super::decision::Decision;
 use super::guards::known;
 use crate::machine::{Event, State, Subject};
 use crate::model::allocation::{Allocation, AllocationOutcome, AllocationSpec};
 use crate::model::ids::{AllocationId, NodeId, NodeName};
-use crate::model::node::{JsonMap, Node, ProvisionState};
+use crate::model::json::JsonMap;
+use crate::model::node::{Node, ProvisionState};
 use crate::model::{HAS_ALLOCATION, Invalid, Rejection};
 
 /// Allocates a matching node: the one with the allocation's name, else the one available longest.

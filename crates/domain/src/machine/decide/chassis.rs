@@ -1,6 +1,6 @@
 //! Chassis.
 
-use super::Decision;
+use super::decision::Decision;
 use crate::machine::{Event, State, Subject};
 use crate::model::Invalid;
 use crate::model::chassis::ChassisSpec;

@@ -1,6 +1,6 @@
 //! Commands about the cluster as a whole.
 
-use super::Decision;
+use super::decision::Decision;
 use crate::machine::{Event, State, Subject};
 use crate::model::ids::ClusterId;
 use crate::model::{FeatureLevel, Rejection};

@@ -1,6 +1,6 @@
 //! Conductor registration, draining and claims.
 
-use super::Decision;
+use super::decision::Decision;
 use crate::machine::{Event, State, Subject};
 use crate::model::conductor::{Conductor, PublishTarget, Registration};
 use crate::model::ids::{ConductorId, Incarnation};

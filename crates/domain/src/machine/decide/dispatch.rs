@@ -1,10 +1,11 @@
 //! Routes each kind of command to the file of its subject.
 
+use super::decision::Decision;
 use super::guards::{claimed, known, owned, versioned};
 use super::{
-    Decision, agent, allocation, chassis, cluster, conductor, hold, inspection_rule, installer,
-    machine, management, network, node, observation, port, portgroup, power, provide_and_deploy,
-    provision, rollout, site, stage, step, template, volume,
+    agent, allocation, chassis, cluster, conductor, hold, inspection_rule, installer, machine,
+    management, network, node, observation, port, portgroup, power, provide_and_deploy, provision,
+    rollout, site, stage, step, template, volume,
 };
 use crate::machine::{Command, CommandBody as Body, Event, State, Subject};
 use crate::model::Invalid;

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use super::decision::Decision;
 use super::guards::known;
-use super::{Decision, stage};
+use super::stage;
 use crate::machine::rules::hold::WARNING;
 use crate::machine::{CommandBody as Body, Event, ProvisionVerb, State, Subject};
 use crate::model::ids::NodeId;

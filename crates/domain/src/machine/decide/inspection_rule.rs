@@ -1,6 +1,6 @@
 //! Inspection rules.
 
-use super::Decision;
+use super::decision::Decision;
 use crate::machine::{Event, State, Subject};
 use crate::model::ids::InspectionRuleId;
 use crate::model::inspection::InspectionRuleSpec;

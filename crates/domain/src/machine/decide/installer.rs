@@ -1,6 +1,6 @@
 //! Status reports from the installers that deploy machines.
 
-use super::Decision;
+use super::decision::Decision;
 use crate::machine::{Event, Subject};
 use crate::model::Rejection;
 use crate::model::node::{Deployment, InstallerStatus, Node};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use super::Decision;
+use super::decision::Decision;
 use crate::machine::rules::identity::other_nodes;
 use crate::machine::{Event, State, Subject};
 use crate::model::ids::{CommandId, NodeId, PortId};

@@ -1,6 +1,6 @@
 //! Management requests: the indicator LED, virtual media and boot settings.
 
-use super::Decision;
+use super::decision::Decision;
 use crate::machine::{Event, State, Subject};
 use crate::model::node::{
     BootInterface, DeployInterface, MANAGEMENT_LIMIT, ManagementChange, ManagementRequest, Node,

@@ -8,6 +8,7 @@ mod allocation;
 mod chassis;
 mod cluster;
 mod conductor;
+mod decision;
 mod dispatch;
 mod guards;
 mod hold;
@@ -35,12 +36,10 @@ mod template;
 mod terms;
 mod volume;
 
-use crate::machine::{Command, Event, State, Subject};
+use self::decision::Decision;
+use crate::machine::{Command, State};
+use crate::model::FeatureLevel;
 use crate::model::order::Terms;
-use crate::model::{FeatureLevel, Rejection};
-
-/// What a command leads to, in order.
-pub(crate) type Decision = Result<Vec<(Subject, Event)>, Rejection>;
 
 /// Decides a command without changing the state.
 ///

@@ -1,6 +1,6 @@
 //! Creates, updates and deletes ports.
 
-use super::Decision;
+use super::decision::Decision;
 use super::guards::known;
 use crate::machine::{Event, State, Subject};
 use crate::model::ids::{NodeId, PortId, PortgroupId};

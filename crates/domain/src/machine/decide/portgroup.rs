@@ -1,6 +1,6 @@
 //! Port groups.
 
-use super::Decision;
+use super::decision::Decision;
 use super::guards::known;
 use super::port::members;
 use crate::machine::{Event, State, Subject};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::Decision;
+use super::decision::Decision;
 use crate::machine::rules::identity::duplicate;
 use crate::machine::rules::power::{is_power_change, needs_power_sync};
 use crate::machine::{Event, State, Subject};

@@ -4,7 +4,7 @@
 //! that check the deployment's sources. The node passes `available` within one command, so no
 //! allocation can take it.
 
-use super::Decision;
+use super::decision::Decision;
 use super::provision::{self, deployment_started};
 use crate::machine::{Command, Event, ProvisionVerb, State, Subject};
 use crate::model::ids::PlanId;

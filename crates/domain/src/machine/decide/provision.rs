@@ -2,7 +2,7 @@
 
 use uuid::{Builder, Uuid, Version};
 
-use super::Decision;
+use super::decision::Decision;
 use super::node::refuse_protected;
 use crate::machine::rules::cleaning::{interface_of, is_cleaned};
 use crate::machine::{Command, Event, ProvisionVerb, State, Subject};

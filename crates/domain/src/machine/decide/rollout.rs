@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::decision::Decision;
 use super::guards::known;
-use super::{Decision, conductor, occupant, provision};
+use super::{conductor, occupant, provision};
 use crate::machine::rules::rollout::{Next, due_check, next_move, node_result, stages};
 use crate::machine::{Event, State, Subject};
 use crate::model::ids::{ConductorId, Incarnation, NodeId, RolloutId};

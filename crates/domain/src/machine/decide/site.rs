@@ -1,6 +1,6 @@
 //! Changes of the site.
 
-use super::Decision;
+use super::decision::Decision;
 use crate::machine::rules::network::check_site_vlan;
 use crate::machine::{Event, State, Subject};
 use crate::model::Timestamp;

@@ -3,7 +3,7 @@
 //! The node holds the request as its deployment while the plan runs, so that the steps are those of
 //! a deployment.
 
-use super::Decision;
+use super::decision::Decision;
 use super::provision::deployment_for;
 use crate::machine::{Command, Event, State, Subject};
 use crate::model::node::{

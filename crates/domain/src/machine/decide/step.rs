@@ -3,16 +3,18 @@
 use std::sync::Arc;
 
 use super::allocation::released;
+use super::decision::Decision;
+use super::provide_and_deploy;
 use super::provision::power_off;
-use super::{Decision, provide_and_deploy};
 use crate::machine::rules::cleaning::is_cleaned;
 use crate::machine::rules::identity::check_bmc_for;
 use crate::machine::rules::network;
 use crate::machine::{Command, Event, State, Subject};
 use crate::model::disks::selected;
 use crate::model::ids::PlanId;
+use crate::model::json::JsonMap;
 use crate::model::node::{
-    Disk, FieldChange, Firmware, Inventory, JsonMap, Node, NodeSpec, Plan, PlanKind, PlannedStep,
+    Disk, FieldChange, Firmware, Inventory, Node, NodeSpec, Plan, PlanKind, PlannedStep,
     PowerState, ProvisionState, RequestedStep, Step, StepReport, StepResult, StepStatus, Trigger,
     Verb, Volumes, check_agent_steps, check_template_steps,
 };

@@ -1,7 +1,7 @@
 //! Deploy templates and runbooks. A running plan has its own copy of the steps, so edits do not
 //! affect it.
 
-use super::Decision;
+use super::decision::Decision;
 use crate::machine::{Event, State, Subject};
 use crate::model::Invalid;
 use crate::model::ids::TemplateId;

@@ -1,7 +1,8 @@
 //! Binds the deployments that a command requests to their disks and content.
 
+use super::decision::Decision;
 use super::guards::known;
-use super::{Decision, level_6_preview};
+use super::level_6_preview;
 use crate::machine::rules::expectation;
 use crate::machine::{Event, State, Subject};
 use crate::model::node::{DeployInterface, Deployment, ImageDownloadSource, Node};

@@ -1,6 +1,6 @@
 //! Volume connectors and targets.
 
-use super::Decision;
+use super::decision::Decision;
 use super::guards::known;
 use crate::machine::{Event, State, Subject};
 use crate::model::resource::Edit;

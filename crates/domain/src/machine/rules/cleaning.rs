@@ -3,9 +3,10 @@
 use crate::machine::State;
 use crate::model::erasure::ErasePolicy;
 use crate::model::ids::PlanId;
+use crate::model::json::text_of;
 use crate::model::node::{
     DeployInterface, Node, NodeSpec, Plan, PlanKind, PlannedStep, Step, StepStatus, Trait,
-    check_template_steps, text_of,
+    check_template_steps,
 };
 use crate::model::site::settings::{OFF, RUNBOOK, RUNBOOK_BY_CLASS, RUNBOOK_TRAITS};
 use crate::model::template::TemplateKind;

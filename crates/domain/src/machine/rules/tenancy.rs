@@ -3,7 +3,8 @@
 
 use crate::machine::State;
 use crate::machine::record::keeps_drive;
-use crate::model::node::{Deployment, JsonMap, Node, NodeSpec, PlanKind, StepStatus};
+use crate::model::json::JsonMap;
+use crate::model::node::{Deployment, Node, NodeSpec, PlanKind, StepStatus};
 
 /// The origin of a deployment that is older than the node's lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -150,7 +150,7 @@ pub fn findings<'a>(
         change.apply(&mut node.name, Arc::make_mut(&mut node.spec));
         findings.changes.push(change);
     };
-    let mut plugin_data = crate::model::node::JsonMap::new();
+    let mut plugin_data = crate::model::json::JsonMap::new();
     for hook in hooks {
         hook.changes(inventory).into_iter().for_each(|it| change(&mut node, &mut findings, it));
     }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Link, Network, Switchport};
 use crate::model::ids::{CommandId, PortId, PortgroupId};
-use crate::model::node::JsonMap;
+use crate::model::json::JsonMap;
 use crate::model::port::MacAddress;
 
 /// The networks of a node.

@@ -5,7 +5,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::model::node::{Inventory, JsonMap, Neighbour};
+use crate::model::json::JsonMap;
+use crate::model::node::{Inventory, Neighbour};
 use crate::model::port::{MacAddress, PortSpec};
 
 /// A switch port.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::model::Invalid;
-use crate::model::node::JsonMap;
+use crate::model::json::JsonMap;
 use crate::model::port::PortSpec;
 
 /// The key of a port's `extra` that holds the tenant's VLANs.

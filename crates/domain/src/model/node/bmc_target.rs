@@ -4,7 +4,8 @@
 
 use std::net::IpAddr;
 
-use super::{NodeSpec, text_of};
+use super::NodeSpec;
+use crate::model::json::text_of;
 
 /// A system behind a BMC.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -7,7 +7,8 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Disk, JsonMap, NodeSpec, choice};
+use super::{Disk, NodeSpec, choice};
+use crate::model::json::{JsonMap, parse_bool, text_of};
 use crate::model::{Invalid, Problem, Reason};
 
 /// The key of `instance_info` or `properties` that disables the boot checks of an image.
@@ -131,26 +132,6 @@ pub fn capabilities(map: &JsonMap) -> Result<JsonMap, Invalid> {
             items.map(pair).collect()
         }
         Some(other) => Err(malformed(&other.to_string())),
-    }
-}
-
-/// A value as text; `None` for null and the empty string.
-pub(crate) fn text_of(value: &Value) -> Option<String> {
-    match value {
-        Value::Null => None,
-        Value::String(text) => Some(text.trim().to_owned()).filter(|text| !text.is_empty()),
-        Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_) => {
-            Some(value.to_string())
-        }
-    }
-}
-
-/// Parses a boolean in any spelling that Ironic accepts.
-pub(crate) fn parse_bool(text: &str) -> Option<bool> {
-    match text.trim().to_ascii_lowercase().as_str() {
-        "true" | "t" | "yes" | "y" | "on" | "1" => Some(true),
-        "false" | "f" | "no" | "n" | "off" | "0" => Some(false),
-        _ => None,
     }
 }
 

@@ -5,8 +5,9 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use super::{HardwareType, NodeSpec, choice, parse_bool, text_of};
+use super::{HardwareType, NodeSpec, choice};
 use crate::model::Invalid;
+use crate::model::json::{parse_bool, text_of};
 
 /// How a machine boots from something other than its disk. The names are Ironic's, and are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

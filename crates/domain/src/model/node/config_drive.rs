@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::JsonMap;
 use crate::model::Invalid;
+use crate::model::json::JsonMap;
 
 /// Maximum size of a config drive's documents in the ledger, and separately of its files. Larger
 /// user data should be served from a URL.

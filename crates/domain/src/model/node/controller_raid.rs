@@ -4,7 +4,8 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{JsonMap, Node, RaidSize};
+use super::{Node, RaidSize};
+use crate::model::json::JsonMap;
 
 const LEVELS: [&str; 7] = ["0", "1", "5", "6", "1+0", "5+0", "6+0"];
 const VOLUMES_MAX: usize = 64;

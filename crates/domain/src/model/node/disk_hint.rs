@@ -1,7 +1,8 @@
 //! Root device hints: Ironic's names, operators and comparisons.
 
-use super::{Disk, parse_bool};
+use super::Disk;
 use crate::model::Invalid;
+use crate::model::json::parse_bool;
 
 /// The unit of the hint `size`, in bytes.
 const GIB: u64 = 1 << 30;

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::{Disk, DiskHints, Node, NodeSpec, parse_bool, text_of};
+use super::{Disk, DiskHints, Node, NodeSpec};
 use crate::model::Invalid;
+use crate::model::json::{parse_bool, text_of};
 
 const SKIP: &str = "properties.skip_block_devices";
 

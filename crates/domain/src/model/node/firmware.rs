@@ -8,8 +8,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::firmware_expectation::split_expectations;
-use super::{ApplyRaid, JsonMap, RequestedStep};
+use super::{ApplyRaid, RequestedStep};
 use crate::model::Invalid;
+use crate::model::json::JsonMap;
 
 /// Maximum number of settings or components in one step.
 const SETTINGS_MAX: usize = 500;

@@ -7,7 +7,8 @@ use std::sync::LazyLock;
 
 use serde_json::Value;
 
-use super::{JsonMap, NodeSpec, capabilities, parse_bool, text_of};
+use super::{NodeSpec, capabilities};
+use crate::model::json::{JsonMap, parse_bool, text_of};
 use crate::model::network::is_network_key;
 
 /// A shorter key is too likely to resemble an unrelated one.

@@ -50,7 +50,8 @@ use crate::model::{FeatureLevel, Invalid, Revision, Timestamp};
 
 pub(crate) use bmc_target::BmcTarget;
 pub use boot::{BootMode, BootRequest, ImageBoot, SKIP_BOOT_CHECK, capabilities};
-pub(crate) use boot::{parse_bool, text_of};
+
+pub use super::json::JsonMap;
 pub use boot_interface::BootInterface;
 pub use config_drive::{CONFIG_DRIVE_BYTES_MAX, ConfigDrive, ConfigDriveFile};
 pub use container::{
@@ -102,8 +103,7 @@ pub use requested_step::{
     STEP_LIMIT_SECONDS_MAX, UniversalStep, check_clean_steps, check_service_steps,
 };
 pub(crate) use requested_step::{check_agent_steps, check_template_steps};
-pub(crate) use spec::set_key;
-pub use spec::{FieldChange, JsonMap, NodeSpec};
+pub use spec::{FieldChange, NodeSpec};
 pub use standby::{EarlyBoot, IdleAgent};
 pub use static_network::StaticNetwork;
 pub use step::Step;
@@ -279,7 +279,8 @@ impl Node {
     /// The machine's identity: the operator's values in `properties`, else the BMC's.
     #[must_use]
     pub fn identity(&self) -> SystemIdentity {
-        let serial = self.spec.properties.get("system_serial").and_then(boot::text_of);
+        let serial =
+            self.spec.properties.get("system_serial").and_then(crate::model::json::text_of);
         let given = SystemIdentity::new("", serial).serials;
         let serials = if given.is_empty() { self.machine.identity.serials.clone() } else { given };
         SystemIdentity { uuid: self.system_uuid(), serials }

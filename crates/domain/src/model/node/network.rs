@@ -1,7 +1,8 @@
 //! A node's network interface and tenant.
 
-use super::{HardwareType, NodeSpec, text_of};
+use super::{HardwareType, NodeSpec};
 use crate::model::Invalid;
+use crate::model::json::text_of;
 use crate::model::network::Backend;
 
 impl NodeSpec {

@@ -7,11 +7,12 @@ use serde::{Deserialize, Serialize};
 use super::step::own_steps;
 use super::{
     DeployInterface, DeploymentSpec, FieldChange, Firmware, ImageDownloadSource, InstallReport,
-    Inventory, JsonMap, PinnedContainer, PowerState, RaidArray, RequestedStep, ResolvedImage, Step,
+    Inventory, PinnedContainer, PowerState, RaidArray, RequestedStep, ResolvedImage, Step,
     WriteReport,
 };
 use crate::model::Timestamp;
 use crate::model::ids::{PlanId, PortId};
+use crate::model::json::JsonMap;
 use crate::model::network::Network;
 use crate::model::port::MacAddress;
 

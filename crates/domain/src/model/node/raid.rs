@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::VolumeRequest;
 use super::controller_raid::names_controller;
-use super::{JsonMap, VolumeRequest};
 use crate::model::Invalid;
+use crate::model::json::JsonMap;
 
 /// Maximum number of arrays on one machine.
 const ARRAYS_MAX: usize = 16;

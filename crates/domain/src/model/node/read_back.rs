@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
-use super::{BootRequest, NodeSpec, Step, text_of};
+use super::{BootRequest, NodeSpec, Step};
 use crate::model::Invalid;
+use crate::model::json::text_of;
 
 /// Enough for firmware that restarts twice to apply a setting.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(900);

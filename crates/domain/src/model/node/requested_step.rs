@@ -7,7 +7,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::step::own_steps;
-use super::{DeployInterface, DeploymentSpec, FirmwareStep, JsonMap, Step};
+use super::{DeployInterface, DeploymentSpec, FirmwareStep, Step};
+use crate::model::json::JsonMap;
 use crate::model::{FeatureLevel, Invalid};
 
 /// Maximum number of steps in one request.

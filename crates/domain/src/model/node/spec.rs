@@ -5,13 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{BootInterface, BootOnce, DeployInterface, RaidConfig, Trait, text_of};
+use super::{BootInterface, BootOnce, DeployInterface, RaidConfig, Trait};
 use crate::model::Invalid;
 use crate::model::ids::{ChassisId, NodeId, NodeName};
+use crate::model::json::{JsonMap, set_key, text_of};
 use crate::model::json_limits::check_change;
-
-/// A JSON object.
-pub type JsonMap = serde_json::Map<String, Value>;
 
 /// The fields of a node that the caller sets, as in Ironic.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -334,18 +332,5 @@ fn mark(mark: &mut Option<String>, is_set: bool) {
 fn explain(mark: &mut Option<String>, reason: &str) {
     if let Some(mark) = mark {
         reason.clone_into(mark);
-    }
-}
-
-/// Sets one key of an object, or removes it.
-pub(crate) fn set_key(map: &mut JsonMap, key: &str, to: Option<&Value>) {
-    // The log stores null and a removal identically, and every member must apply what is stored.
-    match to.filter(|value| !value.is_null()) {
-        Some(value) => {
-            map.insert(key.to_owned(), value.clone());
-        }
-        None => {
-            map.remove(key);
-        }
     }
 }

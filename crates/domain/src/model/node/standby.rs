@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{BmcTarget, Node, NodeSpec, Plan, PlanKind, Step, boot};
+use super::{BmcTarget, Node, NodeSpec, Plan, PlanKind, Step};
 use crate::model::{Invalid, Timestamp};
 
 /// A machine that a plan has left on, with its agent running.
@@ -40,11 +40,15 @@ impl NodeSpec {
     /// [`Invalid`] if `driver_info.fast_track` is not a boolean.
     pub fn fast_track(&self) -> Result<Option<bool>, Invalid> {
         let parse = |text: String| {
-            boot::parse_bool(&text).ok_or_else(|| {
+            crate::model::json::parse_bool(&text).ok_or_else(|| {
                 Invalid::new("driver_info.fast_track", &text, "must be true or false")
             })
         };
-        self.driver_info.get("fast_track").and_then(boot::text_of).map(parse).transpose()
+        self.driver_info
+            .get("fast_track")
+            .and_then(crate::model::json::text_of)
+            .map(parse)
+            .transpose()
     }
 
     /// Whether both specs reach the same machine.

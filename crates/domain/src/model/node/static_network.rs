@@ -10,8 +10,8 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use self::links::{GivenLink, Links};
-use super::JsonMap;
 use crate::model::Invalid;
+use crate::model::json::JsonMap;
 
 /// Links, addresses, routes and name servers, in the ramdisk's format.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

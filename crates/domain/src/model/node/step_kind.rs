@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-use super::{FirmwareStep, JsonMap, RequestedStep, Step, UniversalStep};
+use super::{FirmwareStep, RequestedStep, Step, UniversalStep};
+use crate::model::json::JsonMap;
 use crate::model::network::Network;
 
 /// Enough for a rack whose switch takes one call of three seconds at a time.

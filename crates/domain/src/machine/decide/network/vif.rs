@@ -1,7 +1,7 @@
 //! Attaches tenants' Neutron ports to a node's ports, and detaches them.
 
 use super::edits::check_no_plan;
-use crate::machine::decide::Decision;
+use crate::machine::decide::decision::Decision;
 use crate::machine::{Event, State, Subject};
 use crate::model::network::{Backend, Vif};
 use crate::model::node::Node;

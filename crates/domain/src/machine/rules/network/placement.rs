@@ -5,10 +5,11 @@ use serde_json::{Value, json};
 use super::settings::not_configured;
 use super::{check_cables, configured_network, service_url, vlans};
 use crate::machine::State;
+use crate::model::json::JsonMap;
 use crate::model::network::{
     Backend, Binding, Link, Network, Placement, Switchport, Vif, is_same_port_name, is_unmanaged,
 };
-use crate::model::node::{JsonMap, Node};
+use crate::model::node::Node;
 use crate::model::port::{Port, PortSpec};
 use crate::model::{Problem, Reason};
 

@@ -1,8 +1,9 @@
 //! The networks and service URLs that the site and a node configure.
 
 use crate::machine::State;
+use crate::model::json::text_of;
 use crate::model::network::{Backend, Network};
-use crate::model::node::{Node, text_of};
+use crate::model::node::Node;
 use crate::model::site::settings::{NEUTRON_URL, OFF, SWITCH_URL};
 use crate::model::{Problem, Reason};
 

@@ -15,8 +15,9 @@ use self::action::Effect;
 use self::operation::{Operation, Signatures};
 use super::{Findings, PARTS_MAX};
 use crate::model::Invalid;
+use crate::model::json::JsonMap;
 use crate::model::json_limits::check_change;
-use crate::model::node::{Inventory, JsonMap, Node};
+use crate::model::node::{Inventory, Node};
 
 pub use self::inventory::inventory_json;
 

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::format::{fill, interpolate};
-use crate::model::node::JsonMap;
+use crate::model::json::JsonMap;
 
 /// Names with their arguments in positional order, and the number of required ones.
 pub(super) type Signatures = &'static [(&'static [&'static str], &'static [&'static str], usize)];
