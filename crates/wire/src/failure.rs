@@ -477,6 +477,24 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn project_refusals_and_invalid_fields_are_in_the_metadata() {
+        let project = |failure: Failure| {
+            Status::from(failure).get_details_error_info().unwrap().metadata.remove("project")
+        };
+        let by_role = Failure::PermissionDenied {
+            who: "reader bob".into(),
+            what: "NodeService/DeleteNode".into(),
+            message: "m".into(),
+        };
+        assert_eq!(project(by_role), None);
+        assert_eq!(project(Failure::denied_to_project("blue", "a", "a")).unwrap(), "blue");
+
+        let revoked = Failure::from(Rejection::Invalid(Invalid::new("token", "", "is revoked")));
+        assert_eq!(invalid_field(&revoked.into()).unwrap(), "token");
+        assert_eq!(invalid_field(&Failure::NoLeader.into()), None);
+    }
+
     /// One of each. The test below fails when a code is missing here.
     fn one_of_each() -> Vec<Failure> {
         let node = || "node-7".to_owned();

@@ -62,3 +62,15 @@ async fn the_login_and_the_pin_are_replaced_and_other_differences_are_listed() {
     let other = v1::NodeSpec { owner: "x".into(), ..spec("right", "false") };
     assert_eq!(enroll(other).await, ["", "driver_info.redfish_verify_ca owner"]);
 }
+
+#[tokio::test]
+async fn refused_machine_has_the_reason_of_its_error() {
+    let dir = tempfile::tempdir().unwrap();
+    let api = Running::start_by(dir.path(), |_| ()).await;
+    let mut request = v1::EnrollMachinesRequest::default();
+    let spec = v1::NodeSpec { driver: "fake-hardware".into(), ..Default::default() };
+    request.machines =
+        vec![v1::CreateNodeRequest { name: "n".into(), spec: Some(spec), ..Default::default() }];
+    let machine = api.client.enroll_machines(request).await.unwrap().machines.remove(0);
+    assert_eq!(machine.error_reason, "NO_CONDUCTOR_FOR_DRIVER", "{}", machine.error);
+}
