@@ -3,6 +3,9 @@
 //!
 //! A caller is known by its certificate or by a token; what it says of itself counts for nothing. A call that the table does
 //! not hold is refused.
+//!
+//! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
+//! release; programs should use `bessemer-client` and `bessemer-proto`.
 
 mod guard;
 mod identity;

@@ -3,6 +3,9 @@
 //!
 //! [`ConfigDrive::build`] lays out what OpenStack clients expect, [`read_file`] takes one file out
 //! of a volume. Both work on memory alone; who writes the bytes to a disk is not decided here.
+//!
+//! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
+//! release; programs should use `bessemer-client` and `bessemer-proto`.
 
 mod build;
 mod read;

@@ -9,6 +9,9 @@
 //!
 //! Each layer imports only those above it in this table. The other modules are the paths of
 //! versions 0.1.0 and 0.2.0, and are kept for programs that were written against them.
+//!
+//! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
+//! release; programs should use `bessemer-client` and `bessemer-proto`.
 #![deny(clippy::wildcard_enum_match_arm, clippy::float_arithmetic)]
 
 pub mod machine;

@@ -3,6 +3,9 @@
 //!
 //! Every hardware type implements the contract of [`Bmc`]; `tests/hardware/conformance` holds each of them against it, with
 //! a peer that others wrote.
+//!
+//! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
+//! release; programs should use `bessemer-client` and `bessemer-proto`.
 
 mod address;
 mod bmc;

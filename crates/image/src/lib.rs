@@ -9,6 +9,9 @@
 //! their files ([`oci`], [`checksum_file`]).
 //!
 //! Nothing here knows where bytes come from or go to: no HTTP, no gRPC, no async.
+//!
+//! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
+//! release; programs should use `bessemer-client` and `bessemer-proto`.
 
 pub mod archive;
 pub mod boot;

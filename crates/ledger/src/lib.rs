@@ -3,6 +3,9 @@
 //! Owns how commands become durable and ordered, and how every member comes to the same events and the same state. A
 //! command goes into the Raft log ([`Ledger::propose`]); a committed entry is applied by the pure core of
 //! `bessemer-domain` on every member; its events are kept and can be read and watched. Knows nothing of what a node is.
+//!
+//! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
+//! release; programs should use `bessemer-client` and `bessemer-proto`.
 
 pub mod backup;
 mod catch_up;

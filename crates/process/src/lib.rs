@@ -1,6 +1,9 @@
 //! Programs that do not outlive their run: a process group of its own, heard line by line, gone when the run is over,
 //! however it ends. Used by the agent for its plug-ins, and by the conductor for playbooks and health
 //! commands.
+//!
+//! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
+//! release; programs should use `bessemer-client` and `bessemer-proto`.
 
 use std::collections::{HashSet, VecDeque};
 use std::io;

@@ -1,4 +1,7 @@
 //! What every Bessemer binary shares: configuration, telemetry, TLS provider, monitoring, shutdown. Nothing about machines.
+//!
+//! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
+//! release; programs should use `bessemer-client` and `bessemer-proto`.
 
 mod backoff;
 pub mod codec;

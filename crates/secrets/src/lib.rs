@@ -3,6 +3,9 @@
 //!
 //! What is a secret is told by its key, as everywhere ([`bessemer_wire::mask`]). What was stored in the clear before there were
 //! keys is read as it is, and sealed when it is written again.
+//!
+//! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
+//! release; programs should use `bessemer-client` and `bessemer-proto`.
 
 mod keys;
 mod registry;

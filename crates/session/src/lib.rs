@@ -3,6 +3,9 @@
 //!
 //! Who does the tasks is somebody else's business ([`Agent`]): the agent on the machine itself, or the conductor's adapter for
 //! ironic-python-agent.
+//!
+//! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
+//! release; programs should use `bessemer-client` and `bessemer-proto`.
 
 mod span;
 

@@ -2,6 +2,9 @@
 //!
 //! Each module owns one family of messages. What comes from outside becomes a domain value or an `Invalid` that names
 //! the field as the caller wrote it; what goes out has its secrets masked.
+//!
+//! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
+//! release; programs should use `bessemer-client` and `bessemer-proto`.
 
 pub mod allocation;
 pub mod boot_report;

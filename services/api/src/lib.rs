@@ -3,6 +3,9 @@
 //! The front ends `grpc`, `rest` and `dashboard` call `operations`, which turns a request into a command and reads the response
 //! from the state. Heartbeats and progress are kept in memory only. `upstream` relays to image caches and conductors; a member
 //! never connects to a machine.
+//!
+//! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
+//! release; programs should use `bessemer-client` and `bessemer-proto`.
 
 mod background;
 mod config;

@@ -3,6 +3,9 @@
 //! It holds nothing that must not be lost. It follows its share of the state, does what [`bessemer_domain::queries::effects`] says
 //! must be happening for the nodes that the ring gives it, and reports with commands. Another conductor that takes over
 //! computes the same effects from the same state.
+//!
+//! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
+//! release; programs should use `bessemer-client` and `bessemer-proto`.
 
 mod agent;
 mod bmc;

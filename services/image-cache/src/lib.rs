@@ -7,6 +7,9 @@
 //!
 //! [`start`] runs a cache within a process; `main` is a thin shell around it. A program that does so asks [`is_decoder`]
 //! before anything else.
+//!
+//! This crate is internal. Its items of version 0.2.0 stay, and newer ones may change in any
+//! release; programs should use `bessemer-client` and `bessemer-proto`.
 
 mod boot;
 mod cache;

@@ -14,7 +14,7 @@ const MOVE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 macro_rules! step_kinds {
     ($($plain:ident)+; $($requested:ident)+) => {
-        /// What a [`Step`] does.
+        /// What a [`Step`] does. Exhaustive, so that each service must handle a new kind.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub enum StepKind<'a> {
             $(#[doc = concat!("See [`Step::", stringify!($plain), "`].")] $plain,)+
