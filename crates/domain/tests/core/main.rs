@@ -37,6 +37,7 @@ mod provide_and_deploy;
 mod provision_table;
 mod random_walks;
 mod readiness;
+mod released;
 mod repeats;
 mod rescue_and_service;
 mod rollouts;

@@ -20,7 +20,7 @@ const DETACH: ManagementChange = ManagementChange::VirtualMedia(None);
 
 pub(crate) const BLINK: ManagementChange = ManagementChange::Indicator(IndicatorState::Blinking);
 
-pub(crate) fn ask(world: &mut World, change: ManagementChange) -> Outcome {
+pub(crate) fn set_management(world: &mut World, change: ManagementChange) -> Outcome {
     world.send(CommandBody::SetManagement { node: world.subject, expected_version: None, change })
 }
 
@@ -56,9 +56,9 @@ fn settled(world: &mut World) -> Vec<String> {
 #[test]
 fn requests_run_in_order() {
     let mut world = World::active(deployment());
-    ask(&mut world, attach()).unwrap();
+    set_management(&mut world, attach()).unwrap();
     reboot(&mut world, None);
-    ask(&mut world, BLINK).unwrap();
+    set_management(&mut world, BLINK).unwrap();
     let wait = waiting_on(&world.state, world.node()).unwrap();
     assert_eq!(wait.what, "the BMC to attach virtual media");
     assert_eq!(
@@ -73,9 +73,9 @@ fn requests_run_in_order() {
 #[test]
 fn request_replaces_one_of_same_kind_and_stale_report_is_ignored() {
     let mut world = World::active(deployment());
-    ask(&mut world, attach()).unwrap();
+    set_management(&mut world, attach()).unwrap();
     let first = world.node().management.requests[0].clone();
-    ask(&mut world, DETACH).unwrap();
+    set_management(&mut world, DETACH).unwrap();
     report(&mut world, first, None);
     assert_eq!(settled(&mut world), ["detach virtual media"]);
     assert_eq!(world.node().management.virtual_media, None);
@@ -84,13 +84,13 @@ fn request_replaces_one_of_same_kind_and_stale_report_is_ignored() {
 #[test]
 fn failure_is_kept_until_next_request() {
     let mut world = World::active(deployment());
-    ask(&mut world, attach()).unwrap();
+    set_management(&mut world, attach()).unwrap();
     let request = world.node().management.requests[0].clone();
     report(&mut world, request, Some("no such image"));
     assert_eq!(world.effect_of("c1", 1), None);
     assert_eq!(world.node().management.failure.as_deref(), Some("no such image"));
     assert_eq!(world.node().management.virtual_media, None);
-    ask(&mut world, BLINK).unwrap();
+    set_management(&mut world, BLINK).unwrap();
     assert_eq!(world.node().management.failure, None);
 }
 
@@ -98,7 +98,7 @@ fn failure_is_kept_until_next_request() {
 fn virtual_media_is_detached_before_plan_or_one_time_boot() {
     for is_attached in [true, false] {
         let mut world = World::active(deployment());
-        ask(&mut world, attach()).unwrap();
+        set_management(&mut world, attach()).unwrap();
         if is_attached {
             world.settle();
         }
@@ -107,7 +107,7 @@ fn virtual_media_is_detached_before_plan_or_one_time_boot() {
         assert_eq!(world.node().management.virtual_media, None);
     }
     let mut world = World::active(deployment());
-    ask(&mut world, attach()).unwrap();
+    set_management(&mut world, attach()).unwrap();
     world.settle();
     reboot(&mut world, Some(BootOnce::Setup));
     assert_eq!(settled(&mut world), ["detach virtual media", "power"]);
@@ -118,13 +118,13 @@ fn set_indicator_works_in_maintenance() {
     let mut world = World::active(deployment());
     let (node, reason) = (world.subject, Some("fan".to_owned()));
     world.expect(CommandBody::SetMaintenance { node, expected_version: None, reason });
-    ask(&mut world, BLINK).unwrap();
+    set_management(&mut world, BLINK).unwrap();
     assert!(matches!(world.effect_of("c1", 1), Some(Effect::SetManagement { .. })));
 }
 
 #[test]
 fn invalid_request_is_refused_with_a_reason() {
-    let refusal = |mut world: World, change| ask(&mut world, change).unwrap_err();
+    let refusal = |mut world: World, change| set_management(&mut world, change).unwrap_err();
     assert!(matches!(refusal(World::deploying(deployment()), BLINK), Rejection::Busy { .. }));
     let mut ipmi = World::with_ipmi();
     ipmi.subject = ipmi_node_id();

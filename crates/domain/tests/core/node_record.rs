@@ -3,7 +3,7 @@
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::Topic;
 use bessemer_domain::model::disks::selected;
-use bessemer_domain::model::ids::ConductorId;
+use bessemer_domain::model::ids::{CommandId, ConductorId};
 use bessemer_domain::model::node::{
     ConfigDrive, DeploymentSpec, Disk, FieldChange, Inventory, MachineFact, Plan, ProvisionState,
     Step, StepReport, StepResult, SystemIdentity, differs,

@@ -30,7 +30,7 @@ use uuid::Uuid;
 use crate::inspection::big;
 use crate::management::{self, BLINK, attach};
 use crate::portgroups::{group, group_id};
-use crate::repeats::overtaken;
+use crate::repeats::late_retry;
 use crate::rollouts::{self, fleet};
 use crate::volumes;
 use crate::world::{
@@ -54,7 +54,7 @@ pub(crate) const SCENARIOS: [Scenario; 36] = [
     ("shared_bmc", crate::shared_bmc::scenario),
     ("provide_and_deploy", crate::provide_and_deploy::scenario),
     ("checkpoints", crate::checkpoints::scenario),
-    ("standby", crate::standby::life),
+    ("standby", crate::standby::scenario),
     ("first", lifecycle),
     ("rescue", rescue_scenario),
     ("allocation", allocation_scenario),
@@ -554,7 +554,7 @@ fn nmi_scenario() -> World {
 
 /// Feature level 2: a late retry is rejected.
 fn late_repeat_scenario() -> World {
-    let (mut world, repeat) = overtaken(2, 1, RETENTION * 2);
+    let (mut world, repeat) = late_retry(2, 1, RETENTION * 2);
     world.apply(repeat).unwrap_err();
     world
 }
@@ -562,10 +562,10 @@ fn late_repeat_scenario() -> World {
 /// Feature level 4: the indicator, virtual media and allocation updates.
 fn management_scenario() -> World {
     let mut world = World::active(deployment());
-    management::ask(&mut world, BLINK).unwrap();
+    management::set_management(&mut world, BLINK).unwrap();
     let request = world.node().management.requests[0].clone();
     management::report(&mut world, request, Some("the BMC has no indicator"));
-    management::ask(&mut world, attach()).unwrap();
+    management::set_management(&mut world, attach()).unwrap();
     world.settle();
     let (allocation, spec) = (AllocationId::new(Uuid::from_u128(0x501)), Box::default());
     world.expect(CommandBody::CreateAllocation { allocation, spec, node: Some(node_id()) });
@@ -632,8 +632,8 @@ fn recorded_machine() -> World {
         MachineFact::BootMode(BootMode::Bios, BootChangeCause::Observed),
         MachineFact::SecureBoot(true, BootChangeCause::Deployment),
     ]);
-    management::ask(&mut world, ManagementChange::BootMode(BootMode::Uefi)).unwrap();
-    management::ask(&mut world, ManagementChange::SecureBoot(false)).unwrap();
+    management::set_management(&mut world, ManagementChange::BootMode(BootMode::Uefi)).unwrap();
+    management::set_management(&mut world, ManagementChange::SecureBoot(false)).unwrap();
     world.settle();
     world.expect(CommandBody::RecordLookupConflict {
         nodes: vec![node_id()],

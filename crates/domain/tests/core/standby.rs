@@ -90,7 +90,7 @@ fn is_powering_off(world: &World) -> bool {
 }
 
 /// The frozen scenario.
-pub(crate) fn life() -> World {
+pub(crate) fn scenario() -> World {
     let mut world = provided();
     let until = idle_until(&world);
     expire(&mut world, until);
@@ -220,7 +220,12 @@ fn changing_bmc_or_boot_mode_drops_idle_agent_but_keeps_timeout() {
                     .unwrap(),
             )
         },
-        |world| drop(management::ask(world, ManagementChange::BootMode(BootMode::Bios)).unwrap()),
+        |world| {
+            drop(
+                management::set_management(world, ManagementChange::BootMode(BootMode::Bios))
+                    .unwrap(),
+            )
+        },
     ];
     for change in changes {
         let mut world = provided();

@@ -1,0 +1,57 @@
+//! The released paths give the results that they gave, through their views and wrappers.
+
+use bessemer_domain::effects::{Effect, effect};
+use bessemer_domain::ids::ConductorId;
+use bessemer_domain::node::{BootMode, ImageBoot, check_offered};
+use bessemer_domain::site::{Site, settings};
+use bessemer_domain::{FeatureLevel, readiness};
+
+use crate::node_record::active_at;
+use crate::world::{World, deployment, node_id, requested};
+
+#[test]
+fn checks_report_their_reasons_as_text() {
+    let mut world = World::available();
+    world.set_property("skip_block_devices", "all".into());
+    let problem: readiness::Problem = readiness::check_disks(world.node()).unwrap_err();
+    assert_eq!(problem.reason, "INVALID_NODE");
+
+    let unbootable = ImageBoot::default().check_layout([]).unwrap_err();
+    assert_eq!(readiness::Problem::from(unbootable).reason, "IMAGE_NO_PARTITION_TABLE");
+    let uefi = ImageBoot { has_table: true, uefi: true, ..ImageBoot::default() };
+    assert_eq!(uefi.choose_mode(None, Some(BootMode::Bios), "x86_64"), Ok(BootMode::Uefi));
+    assert_eq!(uefi.check_mode(BootMode::Bios, "x86_64").unwrap_err().reason, "IMAGE_NOT_BOOTABLE");
+
+    let refused = check_offered([&requested("vendor_step", 50)], &[]).unwrap_err();
+    assert_eq!(refused.reason, "STEP_NOT_OFFERED");
+}
+
+#[test]
+fn settings_are_read_by_name() {
+    let key: &str = settings::IMAGE_COPIES;
+    let mut site = Site::default();
+    assert_eq!(
+        (key, site.get::<u8>(key), site.effective(key, Some("4"))),
+        ("image_copies", Some(2), "4")
+    );
+    site.set([(key.to_owned(), Some("3".to_owned()))].into());
+    assert_eq!(site.effective(key, Some("4")), "3");
+    assert_eq!(site.get::<String>(settings::BOOT_RANGE), None);
+}
+
+#[test]
+fn facts_follow_the_record() {
+    let mut world = active_at(FeatureLevel::SUPPORTED);
+    assert!(!world.state.facts(node_id()).expects_disks);
+    world.expect(crate::previews::previewed_rebuild(&world));
+    assert!(world.state.facts(node_id()).expects_disks);
+}
+
+#[test]
+fn effect_has_its_released_type() {
+    let world = World::deploying(deployment());
+    let conductor = world.state.conductor(&ConductorId::try_new("c1").unwrap()).unwrap();
+    let found =
+        effect(&world.state, world.node(), &conductor.id, conductor.registration.incarnation);
+    assert_eq!(found, Some(Effect::Claim));
+}
