@@ -120,7 +120,7 @@ impl Run {
     /// Starts the tenant's system, if the core allows that on the present network.
     pub(super) fn start_system(&mut self, node: &Node, machine: usize) -> Result<(), StepFailure> {
         check_start(&self.state, node)
-            .map_err(|message| StepFailure(Reason::NetworkFailed, message.to_string()))?;
+            .map_err(|message| StepFailure(Reason::NetworkFailed, message))?;
         self.machines[machine].boot_system();
         Ok(())
     }

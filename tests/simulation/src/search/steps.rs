@@ -19,6 +19,7 @@ use bessemer_domain::model::node::StepKind;
 
 impl Run {
     /// `None` while the step waits for something else.
+    #[expect(clippy::too_many_lines, reason = "one arm for each kind of step")]
     pub(super) fn perform_step(&mut self, job: &Job) -> Result<Option<StepResult>, StepFailure> {
         let node = &job.node;
         let machine = self.verified_machine(node)?;

@@ -55,9 +55,8 @@ pub fn check_layout(
 ) -> Result<(), Problem> {
     let hints = DiskHints::parse("root_device", &spec.root_device).ok();
     let disks = inventory.into_iter().flat_map(|inventory| &inventory.disks);
-    Ok(disk.check_partition_table(
-        disks.filter(|it| hints.as_ref().is_some_and(|hints| hints.matches(it))),
-    )?)
+    let is_allowed = |disk: &&_| hints.as_ref().is_some_and(|hints| hints.matches(disk));
+    disk.check_partition_table(disks.filter(is_allowed))
 }
 
 /// The boot mode for a deployment. `None` leaves the machine's mode as it is.
