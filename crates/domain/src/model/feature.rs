@@ -1,14 +1,14 @@
-//! What a cluster may use while its members run different versions.
+//! The features that a cluster may use while its members run different versions.
 //!
-//! A command that an older member does not know would stop it, and one that it decides differently would part its state from
-//! the others'. So the state holds a level that every member has said to support; what needs a higher one is refused until
-//! the last member is upgraded.
+//! An older member stops at a command that it does not know, and diverges if it decides one
+//! differently. The state therefore holds a level that every member supports, and a command that
+//! needs a higher one is rejected until the last member is upgraded.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// A set of commands, and of rules for them. Each one contains those below it.
+/// A set of commands and rules. Each level includes the lower ones.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
@@ -24,58 +24,62 @@ impl FeatureLevel {
     /// The first release decided every command that it knew at any level, and so must a replay.
     pub(crate) const FIRST_RELEASE: Self = Self(4);
 
-    /// From here on a repeat is refused when its first outcome may be forgotten.
+    /// From this level, a retry is rejected when its first outcome may be forgotten.
     pub(crate) const REFUSES_LATE_REPEATS: Self = Self(2);
 
-    /// From here on large entries of the log are compressed.
+    /// From this level, large entries of the log are compressed.
     pub const COMPRESSES_ENTRIES: Self = Self(3);
 
-    /// From here on indicators and virtual media can be set, and allocations changed.
+    /// From this level, indicators and virtual media can be set, and allocations changed.
     pub(crate) const MANAGES: Self = Self(4);
 
-    /// From here on a machine's identity and boot settings are recorded, and operators can change the latter.
+    /// From this level, a machine's identity and boot settings are recorded, and operators can
+    /// change the latter.
     pub const RECORDS_MACHINES: Self = Self(5);
 
-    /// From here on size and nesting limits apply to the result of a change.
+    /// From this level, size and nesting limits apply to the result of a change.
     pub(crate) const LIMITS_RESULTS: Self = Self(5);
 
-    /// From here on deployments can use Glance, config drive files, the agent's own steps, and every `ramdisk` source with
-    /// iPXE and virtual media.
+    /// From this level, deployments can use Glance, config drive files, the agent's own steps, and
+    /// every `ramdisk` source with iPXE and virtual media.
     pub const EXTENDS_DEPLOYMENTS: Self = Self(5);
 
-    /// From here on the state holds the site's settings, hosts, tokens and image names.
+    /// From this level, the state holds the site's settings, hosts, tokens and image names.
     pub const HOLDS_SITE: Self = Self(6);
 
-    /// From here on the site's erase priorities are part of the state.
+    /// From this level, the site's erase priorities are part of the state.
     pub const CONFIGURES_CLEANING: Self = Self(5);
 
-    /// From here on nodes, templates and inspection rules can have all the fields that Ironic's have.
+    /// From this level, nodes, templates and inspection rules can have all the fields that Ironic's
+    /// have.
     pub const MATCHES_IRONIC: Self = Self(5);
 
-    /// From here on agents can be kept between plans or booted early, and images can be staged.
+    /// From this level, agents can be kept between plans or booted early, and images can be staged.
     pub const SAVES_BOOTS: Self = Self(5);
 
-    /// From here on the state has the checkpoints of running steps, and the reasons of failed ones.
+    /// From this level, the state has the checkpoints of running steps, and the reasons of failed
+    /// ones.
     pub(crate) const RECORDS_PROGRESS: Self = Self(6);
 
-    /// From here on one command can clean a node and deploy it.
+    /// From this level, one command can clean a node and deploy it.
     pub(crate) const CHAINS_DEPLOYMENTS: Self = Self(6);
 
-    /// From here on a plan fails at its start if another node has the same BMC.
+    /// From this level, a plan fails at its start if another node has the same BMC.
     pub(crate) const REFUSES_SHARED_BMCS: Self = Self(6);
-    /// From here on orders are bound to their machine, occupant, disks and content.
+    /// From this level, orders are bound to their machine, occupant, disks and content.
     pub const BINDS_ORDERS: Self = Self(6);
 
-    /// From here on the results of steps and erasures are recorded, and cleaning runs runbooks.
+    /// From this level, the results of steps and erasures are recorded, and cleaning runs runbooks.
     pub const OBSERVES_RESULTS: Self = Self(6);
 
-    /// From here on switch ports are moved, and inspections record them.
+    /// From this level, switch ports are moved, and inspections record them.
     pub const MOVES_PORTS: Self = Self(6);
 
-    /// From here on an order that follows a preview carries typed values for `decide` to compare.
+    /// From this level, an order that follows a preview carries typed values for `decide` to
+    /// compare.
     pub const COMPARES_VALUES: Self = Self(7);
 
-    /// Whether it is that of clusters from before there were levels.
+    /// Whether this is the level of clusters that predate feature levels.
     pub(crate) const fn is_first(&self) -> bool {
         self.0 == 0
     }

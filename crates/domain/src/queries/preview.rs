@@ -56,7 +56,7 @@ pub enum DiskEffect {
 }
 
 impl DiskEffect {
-    /// Its name.
+    /// The word that a preview shows.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -82,7 +82,7 @@ pub fn are_facts_of(facts: &str, node: NodeId) -> bool {
 /// What the command would do.
 ///
 /// # Errors
-/// Its rejection.
+/// The command's rejection.
 pub fn preview(state: &State, command: &Command) -> Result<Preview, Rejection> {
     let events = decide(state, command)?;
     let (before, after) = state.try_out(&events)?;

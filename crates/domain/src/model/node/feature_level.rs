@@ -14,7 +14,8 @@ impl ManagementChange {
 }
 
 impl NodeSpec {
-    /// The level that creating such a node needs. It lists every field, so that a new one cannot be forgotten.
+    /// The level that creating such a node needs. It lists every field, so that a new one cannot be
+    /// forgotten.
     pub(crate) fn feature_level(&self) -> FeatureLevel {
         let Self {
             driver: _,
@@ -64,7 +65,8 @@ impl NodeSpec {
 }
 
 impl FieldChange {
-    /// Whether it sets a field to its default that no node can have yet at `level`, and can therefore be left out.
+    /// Whether it sets a field to its default that no node can have yet at `level`, and can
+    /// therefore be left out.
     #[must_use]
     pub fn is_void_at(&self, level: FeatureLevel) -> bool {
         let mut spec = NodeSpec::default();

@@ -20,9 +20,9 @@ use std::marker::PhantomData;
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Setting {
-    /// Its value.
+    /// The value, as text.
     pub value: String,
-    /// Its origin.
+    /// The command or file that set the value.
     pub source: Source,
 }
 
@@ -44,7 +44,7 @@ pub enum Source {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Definition {
-    /// Its key, which is also its key in a member's file if it has one there.
+    /// The key, which is the same in a member's file.
     pub key: &'static str,
     /// The value while none is recorded.
     pub default: &'static str,
