@@ -2,7 +2,7 @@
 
 use bessemer_domain::effects::{Effect, effect};
 use bessemer_domain::ids::ConductorId;
-use bessemer_domain::node::{BootMode, ImageBoot, check_offered};
+use bessemer_domain::node::{BootMode, ImageBoot, Step, check_offered};
 use bessemer_domain::site::{Site, settings};
 use bessemer_domain::{FeatureLevel, readiness};
 
@@ -53,5 +53,6 @@ fn effect_has_its_released_type() {
     let conductor = world.state.conductor(&ConductorId::try_new("c1").unwrap()).unwrap();
     let found =
         effect(&world.state, world.node(), &conductor.id, conductor.registration.incarnation);
-    assert_eq!(found, Some(Effect::Claim));
+    let plan = world.node().plan.as_ref().unwrap().id;
+    assert_eq!(found, Some(Effect::RunStep { epoch: 1, plan, index: 0, step: Step::PrepareImage }));
 }
