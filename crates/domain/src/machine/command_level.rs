@@ -99,7 +99,7 @@ impl CommandBody {
                 return FeatureLevel::BINDS_ORDERS;
             }
             Self::WithTerms { order, terms } => {
-                let own = if terms.expectation.is_some() {
+                let own = if terms.expectation.is_some() || terms.preview_refusal.is_some() {
                     FeatureLevel::COMPARES_VALUES
                 } else {
                     FeatureLevel::BINDS_ORDERS

@@ -12,6 +12,7 @@ use crate::model::node::{
     DeployInterface, Deployment, Disk, DiskHints, ImageChecksum, Node, Plan, PlanKind, PowerState,
     PowerTarget, Step,
 };
+use crate::model::order::Terms;
 use crate::model::order::{Expectation, ExpectedOccupant};
 use crate::model::{FeatureLevel, Invalid, Rejection, Topic};
 
@@ -113,12 +114,23 @@ pub fn preview(state: &State, command: &Command) -> Result<Preview, Rejection> {
     Ok(preview)
 }
 
-/// Compares the `facts` of an earlier preview with a new one, from feature level 7. The result goes
-/// into the command's terms, and makes it fail if the node changes before it is applied.
-///
-/// # Errors
-/// The command's rejection, or the parts of the preview that have changed.
-pub fn confirm(state: &State, command: &Command, facts: &str) -> Result<Expectation, Rejection> {
+/// Binds `terms` to the `facts` of an earlier preview of `command`, from feature level 7. `decide`
+/// then rejects the order if the facts have changed, or if the node changes before it is applied.
+pub fn bind(state: &State, command: &Command, facts: &str, terms: &mut Terms) {
+    match confirm(state, command, facts) {
+        Ok(expectation) => terms.expectation = Some(expectation),
+        Err(Rejection::Invalid(invalid)) => terms.preview_refusal = Some(invalid),
+        // `decide` normally repeats the rejection, before it looks at the terms.
+        Err(rejection) => {
+            let reason = format!(
+                "has changed since the order was refused ({rejection}). Nothing was done; preview it again"
+            );
+            terms.preview_refusal = Some(Invalid::new("node", "", reason));
+        }
+    }
+}
+
+fn confirm(state: &State, command: &Command, facts: &str) -> Result<Expectation, Rejection> {
     let current = preview(state, command)?;
     // The last digest may be omitted, so that the order may have another image or other steps.
     if !(4..=5).contains(&facts.split('-').count()) {

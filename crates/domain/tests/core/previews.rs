@@ -2,8 +2,8 @@
 
 use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::model::node::{DeploymentSpec, FieldChange, ProvisionState};
-use bessemer_domain::queries::preview::{confirm, preview};
-use bessemer_domain::{Command, CommandBody, Event, FeatureLevel};
+use bessemer_domain::queries::preview::{bind, preview};
+use bessemer_domain::{Command, CommandBody, Event, FeatureLevel, Rejection};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -35,8 +35,15 @@ pub(crate) fn previewed_rebuild(world: &World) -> CommandBody {
     if world.state.feature_level() < FeatureLevel::COMPARES_VALUES {
         return rebuild(deployment(), |terms| terms.expected = Some(facts));
     }
-    let expectation = confirm(&world.state, &trial(world, deployment()), &facts).unwrap();
-    rebuild(deployment(), |terms| terms.expectation = Some(expectation))
+    bound_rebuild(world, deployment(), &facts)
+}
+
+fn bound_rebuild(world: &World, spec: DeploymentSpec, facts: &str) -> CommandBody {
+    rebuild(spec.clone(), |terms| bind(&world.state, &trial(world, spec), facts, terms))
+}
+
+fn refusal(world: &mut World, spec: DeploymentSpec, facts: &str) -> String {
+    world.send(bound_rebuild(world, spec, facts)).unwrap_err().to_string()
 }
 
 fn change(world: &mut World, part: &str) {
@@ -58,6 +65,30 @@ pub(crate) fn scenario() -> World {
     world
 }
 
+pub(crate) fn refused_scenario() -> World {
+    let mut world = active_at(FeatureLevel::COMPARES_VALUES);
+    let facts = facts(&world);
+    change(&mut world, "occupant");
+    let order = bound_rebuild(&world, deployment(), &facts);
+    world.update(FieldChange::Lessee(String::new())).unwrap();
+    world.send(order).unwrap_err();
+    world
+}
+
+#[test]
+fn order_that_the_member_found_impossible_is_rejected_even_if_it_has_become_possible() {
+    let mut world = active_at(FeatureLevel::COMPARES_VALUES);
+    let facts = facts(&world);
+    let maintenance =
+        |reason| CommandBody::SetMaintenance { node: node_id(), expected_version: None, reason };
+    world.expect(maintenance(Some("repair".to_owned())));
+    let order = bound_rebuild(&world, deployment(), &facts);
+    assert!(matches!(world.send(order.clone()), Err(Rejection::InMaintenance { .. })));
+    world.expect(maintenance(None));
+    let refusal = world.send(order).unwrap_err().to_string();
+    assert!(refusal.contains("Nothing was done"), "{refusal}");
+}
+
 #[test]
 fn decide_refuses_an_order_whose_node_changed_after_the_member_checked_it() {
     for (level, part) in LEVELS.into_iter().flat_map(|level| PARTS.map(|part| (level, part))) {
@@ -70,29 +101,29 @@ fn decide_refuses_an_order_whose_node_changed_after_the_member_checked_it() {
 }
 
 #[test]
-fn confirm_refuses_facts_that_have_changed() {
+fn bind_refuses_facts_that_have_changed() {
     for part in PARTS {
         let mut world = active_at(FeatureLevel::COMPARES_VALUES);
         let facts = facts(&world);
         change(&mut world, part);
-        let refusal = confirm(&world.state, &trial(&world, deployment()), &facts).unwrap_err();
-        assert!(refusal.to_string().contains(&format!("in: {part}")), "{refusal}");
+        let refusal = refusal(&mut world, deployment(), &facts);
+        assert!(refusal.contains(&format!("in: {part}")), "{refusal}");
     }
 }
 
 #[test]
-fn confirm_refuses_another_image_and_malformed_facts() {
-    let world = active_at(FeatureLevel::COMPARES_VALUES);
+fn bind_refuses_another_image_and_malformed_facts() {
+    let mut world = active_at(FeatureLevel::COMPARES_VALUES);
     let facts = facts(&world);
     let other = serde_json::to_string(&deployment()).unwrap();
     let digest = json!(deployment())["image"]["checksum"].to_string();
     let digest = digest.split('"').find(|word| word.len() == 64).unwrap();
     let other = serde_json::from_str(&other.replace(digest, &"0".repeat(64))).unwrap();
-    let refusal = confirm(&world.state, &trial(&world, other), &facts).unwrap_err();
-    assert!(refusal.to_string().contains("in: image or steps"), "{refusal}");
+    let changed = refusal(&mut world, other, &facts);
+    assert!(changed.contains("in: image or steps"), "{changed}");
 
-    let refusal = confirm(&world.state, &trial(&world, deployment()), &facts[..12]).unwrap_err();
-    assert!(refusal.to_string().contains("are not those of a preview"), "{refusal}");
+    let refusal = refusal(&mut world, deployment(), &facts[..12]);
+    assert!(refusal.contains("are not those of a preview"), "{refusal}");
 }
 
 #[test]
@@ -111,7 +142,7 @@ fn upgrade_keeps_the_facts_and_commands_of_level_6_valid() {
     let facts = facts(&world);
     let order = previewed_rebuild(&world);
     world.expect(CommandBody::RaiseFeatureLevel { to: FeatureLevel::COMPARES_VALUES });
-    confirm(&world.state, &trial(&world, deployment()), &facts).unwrap();
+    assert_eq!(self::facts(&world), facts);
     world.expect(order);
     assert_eq!(world.node().provision.state, ProvisionState::Deploying);
 }

@@ -1,9 +1,10 @@
 //! The rules for projects across a change of lessee, and across a restore.
 
 use bessemer_client::Client;
+use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::v1::{
-    AllocationSpec, CreateAllocationRequest, DeployNodeRequest, DeploymentSpec, OpenConsole,
-    UpdateNodeRequest,
+    AllocationSpec, CreateAllocationRequest, DeployNodeRequest, DeploymentSpec, NodeOrder,
+    OpenConsole, UpdateNodeRequest,
 };
 use bessemer_testkit::{Cluster, Options, Process, verb};
 
@@ -66,6 +67,32 @@ async fn next_lessee_cannot_reach_the_disks_by_aborting_their_cleaning() {
         assert!(error.contains("has not been cleaned"), "{error}");
     }
     blue.provide_node(verb("n")).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retry_of_a_previewed_order_gets_the_first_outcome() {
+    let cluster = start().await;
+    admin(&cluster, "node set n --owner green");
+    let green = project(&cluster, "green");
+    let deployment = Some(deployment(&cluster));
+    let request = DeployNodeRequest { node: "n".into(), deployment, ..Default::default() };
+    let mut order = NodeOrder::new(Action::Deploy(request), &[]);
+    order.expected_facts = vec![green.preview_order(order.clone()).await.unwrap().facts];
+
+    order.command_id = "00000000-0000-4000-8000-000000000001".into();
+    for lessee in ["blue", ""] {
+        admin(&cluster, &format!("node set n --lessee={lessee}"));
+        let error = green.submit_order(order.clone()).await.unwrap_err().to_string();
+        assert!(error.contains("differs from the preview in: occupant"), "{error}");
+    }
+
+    order.command_id = "00000000-0000-4000-8000-000000000002".into();
+    let mut deployments = Vec::new();
+    for _ in 0..2 {
+        let node = green.submit_order(order.clone()).await.unwrap();
+        deployments.push(node.status.unwrap().deployment.unwrap().id);
+    }
+    assert_eq!(deployments[0], deployments[1]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

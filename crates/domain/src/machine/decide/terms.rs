@@ -107,6 +107,9 @@ pub(super) fn confirm_preview(
     terms: &Terms,
     events: &[(Subject, Event)],
 ) -> Result<Option<(Subject, Event)>, Invalid> {
+    if let Some(refusal) = &terms.preview_refusal {
+        return Err(refusal.clone());
+    }
     if let Some(expected) = &terms.expectation {
         return expectation::confirm(state, events, expected).map(Some);
     }

@@ -27,6 +27,11 @@ pub struct Terms {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(skip))]
     pub expectation: Option<Expectation>,
+    /// From feature level 7, the reason for which the member could not confirm the preview. Such an
+    /// order still goes to the log, so that a retry gets the outcome of the first attempt.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(skip))]
+    pub preview_refusal: Option<Invalid>,
     /// Why the user data or SSH keys will have no effect. It becomes a warning of the node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub first_boot_warning: Option<String>,

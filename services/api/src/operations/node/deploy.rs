@@ -150,13 +150,13 @@ impl Api {
         let pinned = if is_open { Pinned::ListedAndLocal } else { Pinned::None };
         self.bind_deployment(&spec, pinned, terms).await?;
         // The ledger's own rejection, such as for a wrong state, comes first.
-        let trial = || {
-            Caller::once(String::new())
-                .command(body.clone().with_terms(terms.clone(), state.feature_level()))
+        let is_accepted = || {
+            let trial = self.with_terms(state, body.clone(), terms.clone());
+            trial.is_ok_and(|it| state.check(&Caller::once(String::new()).command(it)).is_ok())
         };
         if !requester.expects_ironic
             && let Err(refusal) = self.require_ready(state, node, &spec, image.as_ref())
-            && state.check(&trial()).is_ok()
+            && is_accepted()
         {
             return Err(refusal.into());
         }

@@ -148,8 +148,7 @@ impl Api {
             Action::Power(it) => power(node, &it)?,
             _ => return Err(Invalid::new("action", "", "is not supported").into()),
         };
-        self.confirm_preview(target, &body, &mut terms)?;
-        Ok(body.with_terms(terms, target.state.feature_level()))
+        Ok(self.with_terms(target.state, body, terms)?)
     }
 }
 

@@ -6,9 +6,9 @@ use bessemer_domain::machine::rules::identity::describe_change;
 use bessemer_domain::model::Problem;
 use bessemer_domain::model::node::differs;
 use bessemer_domain::model::order::Terms;
-use bessemer_domain::queries::preview::{are_facts_of, confirm, preview};
+use bessemer_domain::queries::preview::{are_facts_of, bind, preview};
 use bessemer_domain::queries::readiness;
-use bessemer_domain::{CommandBody, FeatureLevel, Invalid, Reason};
+use bessemer_domain::{CommandBody, FeatureLevel, Invalid, Reason, State};
 use bessemer_proto::v1;
 use bessemer_wire::Failure;
 
@@ -52,23 +52,19 @@ impl Api {
         ))
     }
 
-    /// Replaces the facts in `terms` by typed values, if the cluster's level has those.
-    pub(super) fn confirm_preview(
+    /// The order with its terms. From level 7, the facts of a preview become typed values.
+    pub(super) fn with_terms(
         &self,
-        Target { requester, state, node, .. }: Target<'_>,
-        order: &CommandBody,
-        terms: &mut Terms,
-    ) -> Result<(), Failure> {
+        state: &State,
+        order: CommandBody,
+        mut terms: Terms,
+    ) -> Result<CommandBody, Invalid> {
         let level = state.feature_level();
-        let Some(facts) = terms.expected.take_if(|_| level >= FeatureLevel::COMPARES_VALUES) else {
-            return Ok(());
-        };
-        let body = order.clone().with_terms(terms.clone(), level);
-        // The comparison reveals changes of the node, so the caller's rights come first.
-        project::check_change(requester.who.project(), state, node.id, &body)?;
-        let command = self.sealed(Caller::once(String::new()), body)?;
-        terms.expectation = Some(confirm(state, &command, &facts)?);
-        Ok(())
+        if let Some(facts) = terms.expected.take_if(|_| level >= FeatureLevel::COMPARES_VALUES) {
+            let unbound = order.clone().with_terms(terms.clone(), level);
+            bind(state, &self.sealed(Caller::once(String::new()), unbound)?, &facts, &mut terms);
+        }
+        Ok(order.with_terms(terms, level))
     }
 
     /// Returns a note if the BMC cannot be asked.

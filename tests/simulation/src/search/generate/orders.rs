@@ -10,7 +10,7 @@ use bessemer_domain::model::order::{Content, Part, Terms};
 use bessemer_domain::model::rollout::{
     HealthCheck, HealthCheckKind, Limits, RolloutSpec, RolloutVerb,
 };
-use bessemer_domain::queries::preview::{confirm, preview};
+use bessemer_domain::queries::preview::{bind, preview};
 use bessemer_domain::{CommandBody, FeatureLevel, Subject};
 
 use super::deployments::{deployment, steps};
@@ -252,8 +252,11 @@ pub(super) fn with_terms(run: &mut Run) {
         let facts = preview(&run.state, &trial).ok().map(|preview| preview.facts);
         if run.state.feature_level() < FeatureLevel::COMPARES_VALUES {
             terms.expected = facts;
-        } else {
-            terms.expectation = facts.and_then(|facts| confirm(&run.state, &trial, &facts).ok());
+        } else if let Some(facts) = facts {
+            if run.chance(15) {
+                super::nodes::update(run);
+            }
+            bind(&run.state, &trial, &facts, &mut terms);
         }
         if run.chance(30) {
             super::nodes::update(run);
