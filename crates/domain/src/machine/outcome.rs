@@ -26,7 +26,7 @@ pub struct Accepted {
     pub version: u64,
 }
 
-/// How long an outcome is retained, in log time: far longer than any client retries.
+/// The retention of an outcome, in log time: far longer than any client retries.
 pub const RETENTION: Duration = Duration::from_secs(600);
 
 /// Bound on remembered outcomes, whatever their age: about 25 MB, and 13 s at 20,000 commands a

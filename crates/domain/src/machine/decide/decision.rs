@@ -3,5 +3,5 @@
 use crate::machine::{Event, Subject};
 use crate::model::Rejection;
 
-/// What a command leads to, in order.
+/// The events of a command, in order, or its rejection.
 pub(crate) type Decision = Result<Vec<(Subject, Event)>, Rejection>;

@@ -25,7 +25,7 @@ pub(crate) struct System {
     pub(crate) url_secrets: UrlSecrets,
 }
 
-/// What `abort` restores after a rebuild or an undeployment that has destroyed nothing. The names
+/// The state that `abort` restores if a rebuild or undeployment has destroyed nothing. The names
 /// are stored.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Previous {

@@ -10,7 +10,7 @@ use crate::machine::Event;
 use crate::model::ids::{CommandId, PlanId};
 use crate::model::node::{Deployment, Node, PlanKind, ProvisionState};
 
-/// What the node had when its lessee last changed. The new lessee must not see it. The names are
+/// The node's data when its lessee last changed. The new lessee must not see it. The names are
 /// stored.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]

@@ -26,7 +26,7 @@ impl State {
         self.parts(node.id).system.is_from_backup && !node.provision.state.is_transient()
     }
 
-    /// What would happen to the node's machine without its hold.
+    /// The actions that the hold keeps from the node's machine.
     #[must_use]
     pub fn held_actions(&self, node: &Node) -> Vec<String> {
         let Some(hold) = self.hold(node.id) else { return Vec::new() };

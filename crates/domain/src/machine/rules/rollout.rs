@@ -49,7 +49,7 @@ pub(crate) fn next_move(state: &State, rollout: &Rollout) -> Next {
     }
 }
 
-/// How many more nodes may start now. The canary runs alone. After it, the number in flight is at
+/// The number of nodes to start now. The canary runs alone. After it, the number in flight is at
 /// most one more than the number that have succeeded, so each wave can double, up to the limit.
 fn free_slots(rollout: &Rollout) -> usize {
     let limits = rollout.spec.limits;
