@@ -58,7 +58,7 @@ pub(crate) struct Shared {
     /// What permits to read may be signed with; without any, everybody may read.
     pub(crate) permit_keys: Vec<PermitKey>,
     pub(crate) metrics: Metrics,
-    jobs: Jobs,
+    pub(crate) jobs: Jobs,
     slots: Semaphore,
     prefetch_slots: Semaphore,
     slow_slots: Semaphore,
@@ -149,6 +149,7 @@ impl Shared {
     fn spawn(self: &Arc<Self>, preparation: Preparation) {
         let this = Arc::clone(self);
         let (key, request) = (preparation.key.clone(), preparation.request.clone());
+        let progress = preparation.progress.clone();
         self.tasks.spawn(async move {
             let begun = Instant::now();
             // In a task of its own, so that a panic is an outcome too.
@@ -162,7 +163,7 @@ impl Shared {
                 }
             }
             this.metrics.prepared(&outcome, begun);
-            this.jobs.finish(&key, outcome);
+            this.jobs.finish(&key, &progress, outcome);
         });
     }
 

@@ -1,7 +1,7 @@
 //! Preparations in progress: one for each key, whatever the number of callers.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
@@ -132,7 +132,7 @@ impl Jobs {
         is_awaited: bool,
         begin: impl FnOnce() -> Result<Begun, E>,
     ) -> Result<Joined, E> {
-        let mut jobs = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut jobs = self.lock();
         if let Some(progress) = jobs.get(key) {
             progress.0.send_modify(|state| state.is_awaited |= is_awaited);
             return Ok(Joined::Job(progress.0.subscribe()));
@@ -147,12 +147,36 @@ impl Jobs {
         }
     }
 
-    /// Ends the job of a key: its callers get the outcome, later ones begin anew.
-    pub(crate) fn finish(&self, key: &Key, outcome: Result<Entry, PrepareError>) {
-        let mut jobs = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(progress) = jobs.remove(key) {
-            progress.finish(Arc::new(outcome));
+    /// Runs `publish` and, if it succeeds, closes the job of `key` to new callers in the same
+    /// step. A caller that joined later could be given an image that was evicted before it asked.
+    pub(crate) fn close_with<E>(
+        &self,
+        key: &Key,
+        publish: impl FnOnce() -> Result<(), E>,
+    ) -> Result<(), E> {
+        let mut jobs = self.lock();
+        publish()?;
+        jobs.remove(key);
+        Ok(())
+    }
+
+    /// Gives the outcome to a job's callers, and closes the job if it is still open.
+    pub(crate) fn finish(
+        &self,
+        key: &Key,
+        progress: &Progress,
+        outcome: Result<Entry, PrepareError>,
+    ) {
+        let mut jobs = self.lock();
+        // After `close_with`, the key may belong to a newer job.
+        if jobs.get(key).is_some_and(|open| Arc::ptr_eq(&open.0, &progress.0)) {
+            jobs.remove(key);
         }
+        progress.finish(Arc::new(outcome));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<Key, Progress>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -167,4 +191,43 @@ pub(crate) enum Begun {
 pub(crate) enum Joined {
     Prepared(Box<Entry>),
     Job(Job),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the progress of the job that the call starts, or `None` if it joins one.
+    fn request(jobs: &Jobs, key: &Key) -> Option<Progress> {
+        let mut started = None;
+        let begin = || Ok::<_, ()>(Begun::Job(started.insert(Progress::new(true)).clone()));
+        jobs.join_or(key, true, begin).unwrap();
+        started
+    }
+
+    #[test]
+    fn request_after_publication_does_not_join_the_unfinished_job() {
+        let jobs = Jobs::default();
+        let key = Key::of(&["image"]);
+        let first = request(&jobs, &key).unwrap();
+        jobs.close_with(&key, || Ok::<_, ()>(())).unwrap();
+        let second = request(&jobs, &key).expect("a new job");
+
+        jobs.finish(&key, &first, Err(PrepareError::Lost));
+        assert!(first.0.borrow().outcome.is_some());
+        assert!(second.0.borrow().outcome.is_none());
+        assert!(request(&jobs, &key).is_none(), "the second job is still open");
+    }
+
+    #[test]
+    fn job_stays_open_after_a_failed_publication_until_it_finishes() {
+        let jobs = Jobs::default();
+        let key = Key::of(&["image"]);
+        let first = request(&jobs, &key).unwrap();
+        jobs.close_with(&key, || Err(())).unwrap_err();
+        assert!(request(&jobs, &key).is_none());
+
+        jobs.finish(&key, &first, Err(PrepareError::Lost));
+        assert!(request(&jobs, &key).is_some());
+    }
 }

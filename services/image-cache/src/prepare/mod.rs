@@ -307,7 +307,9 @@ impl Preparation {
                 crate::boot::examine(manifest, &staged.pack)
             },
         };
-        self.insert(self.key.clone(), &entry, &staged)?;
+        self.shared
+            .jobs
+            .close_with(&self.key, || self.insert(self.key.clone(), &entry, &staged))?;
         tracing::info!(
             image.id = %id, image.name = entry.name, raw_bytes = entry.raw_bytes,
             pack_bytes = entry.pack_bytes, "image prepared"
