@@ -7,10 +7,10 @@ use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt as _;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bessemer_image::digest::{Algorithm, Digest, Hasher};
-use bessemer_image::pack::{CHUNK_BYTES, ChunkDecoder, ManifestDigest};
+use bessemer_image::pack::{CHUNK_BYTES, Chunk, ChunkDecoder, ManifestDigest};
 use tokio::sync::oneshot;
 
 use crate::cache::Shared;
@@ -19,8 +19,11 @@ use crate::error::PrepareError;
 use crate::heal;
 use crate::prepare::{Job, Phase, Progress};
 
-/// The thread's niceness. Deployments that read the image at the same time come first.
+/// The niceness with which a computation starts, so that deployments of the image come first.
 const NICENESS: i32 = 10;
+
+/// The longest time at that niceness. On a busy host, such a thread gets almost no processor time.
+const LOW_PRIORITY_LIMIT: Duration = Duration::from_secs(15);
 
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
@@ -28,35 +31,45 @@ type Subject = (ManifestDigest, Algorithm);
 
 /// The computations in progress. Each channel closes when its computation ends.
 #[derive(Debug, Default)]
-pub(crate) struct Digests(Mutex<HashMap<Subject, Job>>);
+pub(crate) struct Digests(Mutex<HashMap<Subject, Progress>>);
 
 impl Digests {
-    fn lock(&self) -> MutexGuard<'_, HashMap<Subject, Job>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<Subject, Progress>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Starts or joins the computation of an entry's digest. `None` if the entry has its digest.
-pub(crate) fn compute(shared: &Arc<Shared>, entry: &Entry) -> Option<Job> {
+/// Starts the computation of an entry's digest in the background, unless the entry has it.
+pub(crate) fn start(shared: &Arc<Shared>, entry: &Entry) {
+    compute(shared, entry, false);
+}
+
+/// Starts or joins the computation for a caller that waits, which raises it to normal priority.
+/// Returns `None` if the entry has its digest.
+pub(crate) fn join(shared: &Arc<Shared>, entry: &Entry) -> Option<Job> {
+    compute(shared, entry, true)
+}
+
+fn compute(shared: &Arc<Shared>, entry: &Entry, is_awaited: bool) -> Option<Job> {
     if !entry.raw_hash_value.is_empty() {
         return None;
     }
     let subject = (entry.id.parse().ok()?, entry.raw_hash_algo.parse().ok()?);
     let mut running = shared.digests.lock();
-    if let Some(job) = running.get(&subject) {
-        return Some(job.clone());
+    if let Some(progress) = running.get(&subject) {
+        return Some(progress.join(is_awaited));
     }
     let progress = Progress::new(false);
     progress.report(Phase::Verifying, 0, entry.raw_bytes);
-    let job = progress.subscribe();
-    running.insert(subject, job.clone());
+    let job = progress.join(is_awaited);
+    running.insert(subject, progress.clone());
     let this = Arc::clone(shared);
     shared.spawn_task(async move {
         this.stopping().run_until_cancelled(until_recorded(&this, subject, &progress)).await;
         this.digests.lock().remove(&subject);
         // An entry of the same image may have been added after the digest was recorded.
         let entries = this.catalogue.list().into_iter().filter(|_| !this.stopping().is_cancelled());
-        entries.for_each(|entry| drop(compute(&this, &entry)));
+        entries.for_each(|entry| start(&this, &entry));
     });
     Some(job)
 }
@@ -76,10 +89,7 @@ async fn until_recorded(shared: &Arc<Shared>, subject: Subject, progress: &Progr
         let (sender, result) = oneshot::channel();
         let this = Arc::clone(shared);
         let progress = progress.clone();
-        // Not a thread of the pool, because a niceness cannot be lowered again.
         let thread = std::thread::Builder::new().spawn(move || {
-            // On Linux this applies to the calling thread alone.
-            rustix::process::nice(NICENESS).ok();
             let digest = hash(&this, subject, &progress, || sender.is_closed());
             sender.send(digest).ok();
         });
@@ -105,7 +115,7 @@ fn hash(
     shared: &Shared,
     (id, algorithm): Subject,
     progress: &Progress,
-    is_cancelled: impl Fn() -> bool,
+    is_cancelled: impl Fn() -> bool + Sync,
 ) -> io::Result<Digest> {
     let manifest = shared.manifests.get(id, &shared.layout.manifest(id))?;
     let pack = File::open(shared.layout.pack(id))?;
@@ -114,7 +124,7 @@ fn hash(
     let zeros = vec![0; CHUNK_BYTES];
     let mut raw = vec![0; CHUNK_BYTES];
     let mut frame = Vec::new();
-    for chunk in manifest.chunks() {
+    let hash_chunk = |chunk: Chunk| {
         if is_cancelled() {
             return Err(ErrorKind::Interrupted.into());
         }
@@ -127,6 +137,70 @@ fn hash(
             hasher.update(decoded.map_err(|it| io::Error::new(ErrorKind::InvalidData, it))?);
         }
         progress.report(Phase::Verifying, chunk.index.raw_offset_bytes(), manifest.raw_bytes());
-    }
+        Ok(())
+    };
+    let deadline = Instant::now() + LOW_PRIORITY_LIMIT;
+    let is_urgent = || progress.is_awaited() || Instant::now() >= deadline;
+    run_at_low_priority_until(is_urgent, manifest.chunks(), hash_chunk)?;
     Ok(hasher.finish())
+}
+
+/// Calls `work` for each item in order: at [`NICENESS`] until `is_urgent`, and then in the calling
+/// thread. That takes two threads, because an unprivileged one cannot lower its niceness again.
+fn run_at_low_priority_until<T>(
+    is_urgent: impl Fn() -> bool + Sync,
+    mut items: impl Iterator<Item = T> + Send,
+    mut work: impl FnMut(T) -> io::Result<()> + Send,
+) -> io::Result<()> {
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().spawn_scoped(scope, || {
+            // On Linux this applies to the calling thread alone.
+            rustix::process::nice(NICENESS).ok();
+            while !is_urgent()
+                && let Some(item) = items.next()
+            {
+                work(item)?;
+            }
+            Ok::<_, io::Error>(())
+        })?;
+        thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    })?;
+    items.try_for_each(work)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use super::*;
+
+    fn niceness() -> i32 {
+        rustix::process::getpriority_process(None).unwrap()
+    }
+
+    #[test]
+    fn urgent_work_continues_in_order_at_normal_priority() {
+        let is_urgent = AtomicBool::new(false);
+        let mut seen = Vec::new();
+        let work = |item| {
+            seen.push((item, niceness()));
+            is_urgent.store(item >= 1, Ordering::Relaxed);
+            Ok(())
+        };
+        run_at_low_priority_until(|| is_urgent.load(Ordering::Relaxed), 0..4, work).unwrap();
+        let normal = niceness();
+        let low = (normal + NICENESS).min(19);
+        assert_eq!(seen, [(0, low), (1, low), (2, normal), (3, normal)]);
+    }
+
+    #[test]
+    fn error_at_low_priority_ends_the_work() {
+        let mut calls = 0;
+        let work = |_| {
+            calls += 1;
+            Err(ErrorKind::InvalidData.into())
+        };
+        let error = run_at_low_priority_until(|| false, 0..4, work).unwrap_err();
+        assert_eq!((error.kind(), calls), (ErrorKind::InvalidData, 1));
+    }
 }

@@ -107,7 +107,13 @@ impl Progress {
         }
     }
 
-    pub(crate) fn subscribe(&self) -> Job {
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.0.borrow().is_awaited
+    }
+
+    /// Adds a caller, which may be the first one that waits for the result.
+    pub(crate) fn join(&self, is_awaited: bool) -> Job {
+        self.0.send_modify(|state| state.is_awaited |= is_awaited);
         self.0.subscribe()
     }
 
@@ -134,8 +140,7 @@ impl Jobs {
     ) -> Result<Joined, E> {
         let mut jobs = self.lock();
         if let Some(progress) = jobs.get(key) {
-            progress.0.send_modify(|state| state.is_awaited |= is_awaited);
-            return Ok(Joined::Job(progress.0.subscribe()));
+            return Ok(Joined::Job(progress.join(is_awaited)));
         }
         match begin()? {
             Begun::Prepared(entry) => Ok(Joined::Prepared(entry)),

@@ -249,7 +249,7 @@ impl Preparation {
         catalogue
             .insert(key, id, entry.clone(), &staged.pack, &staged.manifest_file)
             .map_err(refused)?;
-        digests::compute(&self.shared, entry);
+        digests::start(&self.shared, entry);
         Ok(())
     }
 

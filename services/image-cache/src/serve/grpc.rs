@@ -280,7 +280,7 @@ async fn follow(
         },
     };
     if !request.digest_optional
-        && let Some(job) = digests::compute(&shared, &entry)
+        && let Some(job) = digests::join(&shared, &entry)
     {
         until_ended(job, responses).await;
         entry = digests::completed(&shared, entry).map_err(|error| error.to_status())?;
