@@ -3,10 +3,9 @@
 use std::fmt;
 use std::str::FromStr;
 
-use md5::Md5;
+use md5::{Digest as _, Md5};
+use ring::digest::{Context, SHA256, SHA512};
 use serde::{Deserialize, Serialize};
-use sha2::digest::Digest as _;
-use sha2::{Sha256, Sha512};
 
 /// A digest algorithm, weakest first, so that `max` picks the strongest.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize)]
@@ -170,11 +169,21 @@ impl fmt::Debug for Digest {
 #[derive(Clone, Debug)]
 pub struct Hasher(State);
 
-#[derive(Clone, Debug)]
+/// SHA-2 is ring's: its SHA-256 is faster than the `sha2` crate's on processors without the SHA
+/// extensions, such as Xeons before Ice Lake.
+#[derive(Clone)]
 enum State {
     Md5(Md5),
-    Sha256(Sha256),
-    Sha512(Sha512),
+    Sha2(Algorithm, Context),
+}
+
+impl fmt::Debug for State {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Md5(_) => formatter.write_str(Algorithm::Md5.name()),
+            Self::Sha2(algorithm, _) => formatter.write_str(algorithm.name()),
+        }
+    }
 }
 
 impl Hasher {
@@ -182,8 +191,8 @@ impl Hasher {
     pub fn new(algorithm: Algorithm) -> Self {
         Self(match algorithm {
             Algorithm::Md5 => State::Md5(Md5::new()),
-            Algorithm::Sha256 => State::Sha256(Sha256::new()),
-            Algorithm::Sha512 => State::Sha512(Sha512::new()),
+            Algorithm::Sha256 => State::Sha2(algorithm, Context::new(&SHA256)),
+            Algorithm::Sha512 => State::Sha2(algorithm, Context::new(&SHA512)),
         })
     }
 
@@ -191,8 +200,7 @@ impl Hasher {
     pub fn update(&mut self, bytes: &[u8]) {
         match &mut self.0 {
             State::Md5(state) => state.update(bytes),
-            State::Sha256(state) => state.update(bytes),
-            State::Sha512(state) => state.update(bytes),
+            State::Sha2(_, state) => state.update(bytes),
         }
     }
 
@@ -200,8 +208,7 @@ impl Hasher {
     pub fn finish(self) -> Digest {
         match self.0 {
             State::Md5(state) => Digest::from_bytes(Algorithm::Md5, &state.finalize()),
-            State::Sha256(state) => Digest::from_bytes(Algorithm::Sha256, &state.finalize()),
-            State::Sha512(state) => Digest::from_bytes(Algorithm::Sha512, &state.finalize()),
+            State::Sha2(algorithm, state) => Digest::from_bytes(algorithm, state.finish().as_ref()),
         }
     }
 }
