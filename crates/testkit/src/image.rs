@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::Context;
-use sha2::{Digest, Sha256};
+use ring::digest::{self, SHA256};
 
 /// A qcow2 image of a disk with a GPT, an ESP-like first partition and an ext4 file system full of files.
 #[derive(Debug)]
@@ -172,12 +172,12 @@ pub fn empty_disk(path: &Path) -> std::io::Result<()> {
 pub fn digest_of_prefix(path: &Path, bytes: u64) -> anyhow::Result<String> {
     let file = File::open(path).with_context(|| format!("cannot open {}", path.display()))?;
     let mut reader = file.take(bytes);
-    let mut hasher = Sha256::new();
+    let mut hasher = digest::Context::new(&SHA256);
     let mut piece = vec![0; 1 << 20];
     loop {
         let count = reader.read(&mut piece)?;
         if count == 0 {
-            return Ok(hex::encode(hasher.finalize()));
+            return Ok(hex::encode(hasher.finish()));
         }
         hasher.update(&piece[..count]);
     }

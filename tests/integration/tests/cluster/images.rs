@@ -1,6 +1,7 @@
 //! The images that the tests deploy, and what a disk must hold afterwards.
 
 use std::fs;
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::LazyLock;
@@ -62,29 +63,27 @@ pub(crate) fn assert_holds_image(cluster: &Cluster, node: &Node) {
 }
 
 pub(crate) fn assert_disk_holds_image(disk: &Path) {
-    assert_eq!(content_digest(disk), content_digest(&IMAGE.raw), "{}", disk.display());
+    assert_same_content(disk);
     let original = partitions(&IMAGE.raw);
     let found = partitions(disk);
     assert_eq!(found[..original.len()], original, "{}", disk.display());
     assert_valid_table(disk);
 }
 
-/// SHA-256 of the image's length without the tables at its ends.
-fn content_digest(disk: &Path) -> String {
-    use sha2::{Digest, Sha256};
-    use std::os::unix::fs::FileExt;
-    let file = fs::File::open(disk).unwrap();
-    let mut hasher = Sha256::new();
-    let mut at = TABLE_BYTES;
+/// The disk has the image's bytes, except for the tables at the image's ends.
+fn assert_same_content(disk: &Path) {
+    const PIECE_BYTES: usize = 1 << 20;
+    let files = [disk, &IMAGE.raw].map(|path| fs::File::open(path).unwrap());
     let end = IMAGE_BYTES - TABLE_BYTES;
-    let mut piece = vec![0; 1 << 20];
-    while at < end {
-        let count = usize::try_from((end - at).min(1 << 20)).unwrap();
-        file.read_exact_at(&mut piece[..count], at).unwrap();
-        hasher.update(&piece[..count]);
-        at += count as u64;
+    for at in (TABLE_BYTES..end).step_by(PIECE_BYTES) {
+        let count = usize::try_from(end - at).unwrap().min(PIECE_BYTES);
+        let [found, expected] = files.each_ref().map(|file| {
+            let mut piece = vec![0; count];
+            file.read_exact_at(&mut piece, at).unwrap();
+            piece
+        });
+        assert!(found == expected, "{} differs in the {count} bytes at {at}", disk.display());
     }
-    hex::encode(hasher.finalize())
 }
 
 /// The partitions as `sfdisk` reads them: start, size, type, identity and name of each.

@@ -166,7 +166,12 @@ async fn write_to(disk: &Path, task: WriteImageTask) -> Result<WriteReport, Task
 
 fn assert_holds(disk: &Path, raw: &[u8]) {
     let content = std::fs::read(disk).unwrap();
-    let wrong = raw.iter().zip(&content).position(|(expected, found)| expected != found);
-    assert_eq!(wrong, None, "first wrong byte");
-    assert!(content.len() >= raw.len());
+    if !content.starts_with(raw) {
+        let wrong = raw.iter().zip(&content).position(|(expected, found)| expected != found);
+        panic!(
+            "first wrong byte: {wrong:?}; the disk has {} bytes of {}",
+            content.len(),
+            raw.len()
+        );
+    }
 }
