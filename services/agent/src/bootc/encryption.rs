@@ -25,6 +25,10 @@ const DIRECTORIES: [&str; 3] =
 /// The programs that bootc runs for encryption.
 const PROGRAMS: [&str; 2] = ["cryptsetup", "systemd-cryptenroll"];
 
+/// Before this version, `systemd-cryptenroll` binds the key to the present value of PCR 7. That is
+/// the value of the ramdisk's boot chain, and bootc leaves no passphrase.
+const SYSTEMD_VERSION_MIN: u32 = 258;
+
 const CONFIGURATION_BYTES_MAX: u64 = 16 << 10;
 
 /// Refuses a machine without a TPM, and a container that cannot or may not encrypt.
@@ -65,6 +69,8 @@ struct Contents {
     /// By file name and index in [`DIRECTORIES`], which is the order in which bootc merges them.
     configurations: BTreeMap<(String, usize), String>,
     programs: BTreeSet<&'static str>,
+    /// The highest version in the name of systemd's private library.
+    systemd_version: Option<u32>,
     /// Files that look like configurations. In an ostree image the real ones are hard links to objects with other names.
     candidates: HashMap<String, String>,
 }
@@ -83,6 +89,10 @@ impl Contents {
             if directory.ends_with("bin") {
                 self.programs.extend(PROGRAMS.into_iter().find(|program| *program == name));
             }
+            let version = name.strip_prefix("libsystemd-shared-").and_then(|rest| {
+                rest.split(|letter: char| !letter.is_ascii_digit()).next()?.parse().ok()
+            });
+            self.systemd_version = self.systemd_version.max(version);
             let text = match entry.link_name_bytes() {
                 Some(target) => self.candidates.get(&normalized(&target)).cloned(),
                 None if entry.size() <= CONFIGURATION_BYTES_MAX => {
@@ -135,8 +145,15 @@ impl Contents {
             let reason = "the container does not enable it; add \"tpm2-luks\" to `block` in its /usr/lib/bootc/install/*.toml";
             return Some(reason.to_owned());
         }
-        let missing = PROGRAMS.into_iter().find(|program| !self.programs.contains(program))?;
-        Some(format!("the container has no program {missing}"))
+        if let Some(missing) = PROGRAMS.into_iter().find(|it| !self.programs.contains(it)) {
+            return Some(format!("the container has no program {missing}"));
+        }
+        let version = self.systemd_version.filter(|version| *version < SYSTEMD_VERSION_MIN)?;
+        Some(format!(
+            "the container's systemd {version} would bind the only key to the deploy ramdisk's boot \
+             chain (PCR 7), so the installed system could not open its disk; use a container with \
+             systemd {SYSTEMD_VERSION_MIN} or later"
+        ))
     }
 }
 
@@ -236,6 +253,15 @@ mod tests {
                 "{lower:?} {upper:?}"
             );
         }
+    }
+
+    #[test]
+    fn encryption_needs_a_systemd_that_binds_no_pcr() {
+        let el9 = &[("usr/lib64/systemd/libsystemd-shared-252.so", "")];
+        let fedora = &[("usr/lib64/systemd/libsystemd-shared-258.2-1.fc43.so", "")];
+        assert!(obstacle(&[TOOLS, el9]).unwrap().contains("systemd 252"));
+        assert_eq!(obstacle(&[TOOLS, fedora]), None);
+        assert_eq!(obstacle(&[TOOLS, el9, fedora]), None);
     }
 
     #[test]
