@@ -8,6 +8,8 @@ use bessemer_runtime::tls::{InvalidUrl, Transport};
 use bessemer_runtime::{Backoff, chain};
 use bessemer_wire::invalid_field;
 
+use super::links::Links;
+
 /// How long a member of the API may take to connect, and then to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 
@@ -23,6 +25,7 @@ const PAUSE_LONGEST: Duration = Duration::from_secs(2);
 pub(super) async fn lookup(
     api_urls: &[String],
     transport: &Transport,
+    links: &mut Links,
     request: impl Fn() -> LookupRequest,
 ) -> Option<LookupResponse> {
     let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_LONGEST);
@@ -30,7 +33,11 @@ pub(super) async fn lookup(
     let mut logged = vec![String::new(); api_urls.len()];
     loop {
         for (url, logged) in api_urls.iter().zip(&mut logged) {
-            match ask(transport, url, request()).await {
+            let answer = ask(transport, url, request()).await;
+            if matches!(answer, Ok(_) | Err(LookupError::Refused(_))) {
+                links.keep().await;
+            }
+            match answer {
                 Ok(found) => return Some(found),
                 // The cluster has revoked the token.
                 Err(LookupError::Refused(status))
@@ -47,6 +54,7 @@ pub(super) async fn lookup(
                 }
             }
         }
+        links.try_next().await;
         backoff.wait().await;
     }
 }

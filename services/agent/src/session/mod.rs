@@ -1,6 +1,7 @@
 //! The agent's life: look up the node, serve its conductor for as long as the connection holds,
 //! look up again. The task at hand goes on meanwhile.
 
+mod links;
 mod lookup;
 
 use std::error::Error;
@@ -60,6 +61,7 @@ pub(crate) async fn serve(machine: Arc<Machine>, identity: Identity, api_urls: &
     let mut sessions =
         Sessions::new(OnMachine { machine: Arc::clone(&machine), identity, relay: None }, epoch);
     let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_LONGEST);
+    let mut links = links::Links::new(machine.is_simulated());
     loop {
         let request = || LookupRequest {
             mac_addresses: machine.mac_addresses(),
@@ -69,7 +71,8 @@ pub(crate) async fn serve(machine: Arc<Machine>, identity: Identity, api_urls: &
             token: sessions.agent().identity.token().to_owned(),
             agent_version: AGENT_VERSION.to_owned(),
         };
-        let Some(found) = lookup::lookup(api_urls, machine.transport(), request).await else {
+        let Some(found) = lookup::lookup(api_urls, machine.transport(), &mut links, request).await
+        else {
             tracing::warn!("the cluster has given this agent up; exiting");
             // Tells the ramdisk not to restart the agent, which would be refused again.
             std::fs::write(machine.state_dir().join("revoked"), "").ok();
