@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use crate::machine::State;
 use crate::machine::rules::identity::describe_change;
 use crate::model::ids::NodeId;
-use crate::model::node::{BootInterface, Node, SystemIdentity, differs};
+use crate::model::node::{BootInterface, Node, Step, SystemIdentity, differs};
 use crate::model::port::{LinkKey, MacAddress, identifies};
 
 /// The evidence of an agent.
@@ -160,4 +160,26 @@ pub fn by_address<'a>(state: &'a State, addresses: &[String]) -> Option<&'a Node
     let addresses = addresses.iter().filter_map(|address| address.parse().ok()).filter(identifies);
     let mut ports = addresses.filter_map(|address| state.ports().find(&LinkKey::Address(address)));
     ports.find_map(|port| state.node(port.spec.node))
+}
+
+/// Whether a machine that boots over the network gets the deploy ramdisk.
+#[must_use]
+pub fn awaits_ramdisk(node: &Node) -> bool {
+    // The plan that needed an agent ends only after the machine was started to boot its system.
+    let boots_instance = node.current_step().is_some_and(|(.., planned)| {
+        matches!(planned.step, Step::BootInstance | Step::BootRamdisk)
+    });
+    node.expects_agent() && !boots_instance
+}
+
+/// Whether a UEFI HTTP client that no port identifies may be the machine of a waiting node. If its
+/// MAC address is known, only a node without ports qualifies.
+#[must_use]
+pub fn awaits_http_client(state: &State, is_address_known: bool) -> bool {
+    state.nodes().any(|node| {
+        node.spec.boot_interface() == BootInterface::Http
+            && awaits_ramdisk(node)
+            && !state.has_held_work(node.id)
+            && !(is_address_known && state.ports().of(node.id).next().is_some())
+    })
 }

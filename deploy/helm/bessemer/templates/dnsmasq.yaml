@@ -31,7 +31,7 @@ dhcp-boot=tag:!ipxe,tag:arch{{ $architecture }},{{ $file }}
   {{- end }}
 dhcp-boot=tag:ipxe,{{ $conductor }}/boot.ipxe
 {{- end }}
-{{- range $architecture, $iso := dict "16" "site" "19" "site-arm64" }}
+{{- range $architecture, $iso := dict "16" "http-boot" "19" "http-boot-arm64" }}
 dhcp-match=set:arch{{ $architecture }},option:client-arch,{{ $architecture }}
 dhcp-boot=tag:!ipxe,tag:arch{{ $architecture }},{{ $conductor }}/deploy-isos/{{ $iso }}.iso
 dhcp-option-force=tag:arch{{ $architecture }},option:vendor-class,HTTPClient

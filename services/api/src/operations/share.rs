@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bessemer_domain::model::ids::{ConductorId, NodeId};
+use bessemer_domain::model::site::settings;
 use bessemer_domain::queries::lookup;
 use bessemer_domain::queries::share::{self, Delta, Follower};
 use bessemer_domain::{EventRecord, State};
@@ -93,6 +94,10 @@ impl Api {
             Some(id) => state.node(id),
             None => lookup::by_address(&state, &request.mac_addresses),
         };
+        let is_discovered = || node.is_none() && self.setting(settings::DISCOVERY_DRIVER).is_some();
+        let is_unexpected = request.is_http_boot
+            && !is_discovered()
+            && !lookup::awaits_http_client(&state, !request.mac_addresses.is_empty());
         let node = node.filter(|node| !state.has_held_work(node.id));
         let secrets = node.map(|node| serde_json::to_vec(state.url_secrets(node.id)));
         let secrets = secrets.transpose().map_err(|error| unencoded(&error))?;
@@ -101,6 +106,7 @@ impl Api {
             rest_url: self.rest_url().unwrap_or_default(),
             node: node.unwrap_or_default(),
             url_secrets: secrets.unwrap_or_default(),
+            is_unexpected,
         })
     }
 }

@@ -59,7 +59,7 @@ impl Directory {
     }
 
     pub(crate) async fn node(&self, id: NodeId) -> Result<Option<Found>, Unavailable> {
-        let request = FindNodeRequest { node_id: id.to_string(), mac_addresses: Vec::new() };
+        let request = FindNodeRequest { node_id: id.to_string(), ..Default::default() };
         self.find(|state| state.node(id).cloned(), request).await
     }
 
@@ -67,8 +67,21 @@ impl Directory {
         &self,
         addresses: Vec<String>,
     ) -> Result<Option<Found>, Unavailable> {
-        let request = FindNodeRequest { node_id: String::new(), mac_addresses: addresses.clone() };
+        let request = FindNodeRequest { mac_addresses: addresses.clone(), ..Default::default() };
         self.find(|state| lookup::by_address(state, &addresses).cloned(), request).await
+    }
+
+    /// Whether a UEFI HTTP client that no port identifies gets the deploy ramdisk. An older member
+    /// has no objection.
+    pub(crate) async fn expects_http_client(
+        &self,
+        mac_addresses: Vec<String>,
+    ) -> Result<bool, Unavailable> {
+        if self.is_whole.load(Ordering::Relaxed) {
+            return Ok(true);
+        }
+        let request = FindNodeRequest { mac_addresses, is_http_boot: true, ..Default::default() };
+        Ok(!self.ask(request).await?.is_unexpected)
     }
 
     /// The kernel parameters for a node's own ramdisk, which is usually ironic-python-agent.
@@ -79,7 +92,7 @@ impl Directory {
         if self.is_whole.load(Ordering::Relaxed) {
             return Ok(of_site);
         }
-        let request = FindNodeRequest { node_id: node.to_string(), mac_addresses: Vec::new() };
+        let request = FindNodeRequest { node_id: node.to_string(), ..Default::default() };
         Ok(match self.ask(request).await?.rest_url.as_str() {
             "" => of_site,
             url => format!("ipa-api-url={url} ipa-inspection-collectors=default {of_site}"),

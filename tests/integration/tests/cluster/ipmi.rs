@@ -163,7 +163,7 @@ async fn a_machine_is_deployed_over_ipmi_and_network_boot() {
     assert_eq!(before, format!("ramdisk/vmlinuz initrd=initrd {CMDLINE}"));
     assert_eq!(
         time.trim_start_matches(|it: char| it.is_ascii_digit()),
-        " console=ttyS1 || goto again"
+        " bessemer.served_for_boot=yes console=ttyS1 || goto again"
     );
 
     // One that comes by the network all the same, be it when it is switched on, and strangers, go on to their disks.

@@ -6,24 +6,27 @@
 use std::collections::HashMap;
 use std::fs::File;
 use std::io;
+use std::net::IpAddr;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::SystemTime;
 
+use axum::Extension;
 use axum::body::{Body, Bytes};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{Architecture, Node, StaticNetwork};
+use bessemer_runtime::tls::Peer;
 use futures::stream::try_unfold;
 use http::{HeaderMap, StatusCode};
 use sha2::{Digest, Sha256};
 use tokio::task::spawn_blocking;
 use uuid::Uuid;
 
-use super::DeployRamdisk;
+use super::{DeployRamdisk, http_client};
 use crate::cluster::{Directory, Unavailable};
 use crate::http::ranges;
 
@@ -32,7 +35,9 @@ pub(super) const NAME: &str = "bessemer-ramdisk.iso";
 
 /// In place of a node, for the ISO that has only the site's settings.
 pub(super) const SITE: &str = "site";
-const SITE_ARM64: &str = "site-arm64";
+
+/// The same ISO for UEFI HTTP boot, which only a machine that is expected gets.
+const HTTP_BOOT: &str = "http-boot";
 
 /// How the file begins that is replaced.
 const MARK: &[u8] = b"# bessemer: the network of this machine";
@@ -70,6 +75,13 @@ struct NodeFile {
     has_network: bool,
 }
 
+/// The sender of a request.
+#[derive(Debug, Clone, Copy)]
+struct Client {
+    address: Option<IpAddr>,
+    is_firmware: bool,
+}
+
 /// The time and length of an ISO, and where the file is in it that is replaced.
 type Place = (SystemTime, u64, Option<u64>);
 
@@ -86,12 +98,17 @@ impl Isos {
         Self { directory, ramdisk, places: Mutex::default() }
     }
 
-    async fn find(&self, name: &str) -> Result<Option<NodeFile>, Unavailable> {
+    async fn find(&self, name: &str, client: Client) -> Result<Option<NodeFile>, Unavailable> {
         let Some(name) = name.strip_suffix(".iso") else { return Ok(None) };
-        if name == SITE || name == SITE_ARM64 {
-            let prefix =
-                self.ramdisk.prefix_of((name == SITE_ARM64).then_some(Architecture::Arm64));
-            return Ok(prefix.map(|prefix| self.file(prefix, None, None)));
+        let arm64 = name.strip_suffix("-arm64");
+        if let kind @ (SITE | HTTP_BOOT) = arm64.unwrap_or(name) {
+            let is_boot = kind == HTTP_BOOT || client.is_firmware;
+            if is_boot && !self.serves(kind, client).await? {
+                return Ok(None);
+            }
+            let prefix = self.ramdisk.prefix_of(arm64.map(|_| Architecture::Arm64));
+            let mark = is_boot.then(|| ("served_for_boot", "yes".to_owned()));
+            return Ok(prefix.map(|prefix| self.file(prefix, None, mark)));
         }
         let (id, secret) =
             name.split_once('_').map_or((name, None), |(id, secret)| (id, Some(secret)));
@@ -102,10 +119,24 @@ impl Isos {
         Ok(node.filter(|it| is_served(it, secret)).and_then(|node| self.file_of(&node, secret)))
     }
 
+    /// A machine that gets no ISO goes on to its next boot option.
+    async fn serves(&self, kind: &str, client: Client) -> Result<bool, Unavailable> {
+        let mac = http_client::identify(client.address).await;
+        // Neutron and BMCs give this URL to single machines, on any network.
+        if kind == SITE && mac.is_none() {
+            return Ok(true);
+        }
+        let is_expected = http_client::is_expected(&self.directory, mac.clone()).await?;
+        if !is_expected {
+            tracing::info!(address = ?client.address, mac, "HTTP boot refused: no node waits for this machine");
+        }
+        Ok(is_expected)
+    }
+
     fn file_of(&self, node: &Node, secret: Option<Uuid>) -> Option<NodeFile> {
         let prefix = self.ramdisk.prefix_for(node, None).ok()?;
         let network = StaticNetwork::read(&node.spec.network_data).ok()?;
-        let token = secret.map(|secret| format!("{}.{}", node.id, secret.simple()));
+        let token = secret.map(|secret| ("token", format!("{}.{}", node.id, secret.simple())));
         Some(self.file(&prefix, network, token))
     }
 
@@ -113,13 +144,12 @@ impl Isos {
         &self,
         prefix: &str,
         network: Option<StaticNetwork>,
-        token: Option<String>,
+        own: Option<(&'static str, String)>,
     ) -> NodeFile {
-        let token = token.map(|token| ("token", token));
         let site = self.ramdisk.site_settings(prefix);
         let mut text = network.as_ref().map(ToString::to_string).unwrap_or_default();
         let time = ("time", super::unix_minute().to_string());
-        for (key, value) in site.into_iter().chain(token).chain([time]) {
+        for (key, value) in site.into_iter().chain(own).chain([time]) {
             let line = format!("{key} {value}\n");
             if text.len() + line.len() <= StaticNetwork::BYTES_MAX {
                 text.push_str(&line);
@@ -163,13 +193,19 @@ struct Iso {
 pub(super) async fn serve(
     State(isos): State<Arc<Isos>>,
     Path(name): Path<String>,
+    peer: Option<Extension<Peer>>,
     headers: HeaderMap,
 ) -> Response {
-    let NodeFile { path: file, content: network, has_network } = match isos.find(&name).await {
-        Ok(Some(file)) => file,
-        Ok(None) => return StatusCode::NOT_FOUND.into_response(),
-        Err(unavailable) => return unavailable.into_response(),
+    let client = Client {
+        address: peer.map(|it| it.address.ip()),
+        is_firmware: http_client::is_firmware(&headers),
     };
+    let NodeFile { path: file, content: network, has_network } =
+        match isos.find(&name, client).await {
+            Ok(Some(file)) => file,
+            Ok(None) => return StatusCode::NOT_FOUND.into_response(),
+            Err(unavailable) => return unavailable.into_response(),
+        };
     let path = file.display().to_string();
     let opened = spawn_blocking(move || isos.open(file, has_network)).await;
     match opened.unwrap_or_else(|lost| Err(lost.into())) {

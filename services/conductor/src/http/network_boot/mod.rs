@@ -6,6 +6,7 @@
 //! machine's script and the files that it names.
 
 pub(crate) mod dhcp;
+mod http_client;
 mod iso;
 mod ramdisk;
 mod script;
@@ -20,10 +21,9 @@ use axum::extract::{Query, State};
 use axum::response::IntoResponse;
 use axum::routing::get;
 use bessemer_domain::Invalid;
-use bessemer_domain::model::node::{
-    Architecture, BootInterface, JsonMap, KernelAndRamdisk, Node, Step,
-};
+use bessemer_domain::model::node::{Architecture, BootInterface, JsonMap, KernelAndRamdisk, Node};
 use bessemer_domain::model::url_secrets::UrlSecrets;
+use bessemer_domain::queries::lookup::awaits_ramdisk;
 use http::header;
 use tower_http::services::ServeDir;
 
@@ -117,9 +117,10 @@ fn unix_minute() -> u64 {
 }
 
 fn with_time(mut boot: KernelAndRamdisk) -> Result<KernelAndRamdisk, String> {
-    boot.arguments = format!("{} bessemer.time={}", boot.arguments, unix_minute())
-        .parse()
-        .map_err(|invalid: Invalid| invalid.to_string())?;
+    boot.arguments =
+        format!("{} bessemer.time={} bessemer.served_for_boot=yes", boot.arguments, unix_minute())
+            .parse()
+            .map_err(|invalid: Invalid| invalid.to_string())?;
     Ok(boot)
 }
 
@@ -144,11 +145,7 @@ fn script_of(
     defaults: &str,
 ) -> Script {
     let label = node.label();
-    // The plan that an agent was for is over only when the machine has been switched on to boot what was deployed.
-    let boots_instance = node.current_step().is_some_and(|(.., planned)| {
-        matches!(planned.step, Step::BootInstance | Step::BootRamdisk)
-    });
-    if node.expects_agent() && !boots_instance {
+    if awaits_ramdisk(node) {
         let mut info = with_served_files(node, secrets, url);
         let given = info.entry("kernel_append_params").or_insert(serde_json::Value::Null);
         *given = format!("{defaults} {}", given.as_str().unwrap_or_default()).into();

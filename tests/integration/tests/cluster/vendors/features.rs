@@ -141,6 +141,8 @@ async fn a_generic_iso_is_served_with_the_members_and_the_time() {
         iso.starts_with(&format!("api_urls {}\ntime 1", lab.site.cluster.api_urls()[0])),
         "{iso}"
     );
+    let url = format!("http://127.0.0.1:{}/v1/deploy-isos/http-boot.iso", lab.http_port);
+    assert_eq!(reqwest::get(url).await.unwrap().status(), 404, "no node waits for HTTP boot");
 }
 
 #[tokio::test(flavor = "multi_thread")]
