@@ -46,6 +46,9 @@ const NON_EXHAUSTIVE: &[&str] = &[
     "SiteSettings",
     "OrderPreview",
     "DiskFate",
+    "DiskHistory",
+    "SurveyDisksTask",
+    "SurveyedDisk",
     "Versions",
     "SiteSetting",
     "DiskSpace",
@@ -59,6 +62,7 @@ const NON_EXHAUSTIVE: &[&str] = &[
 /// The files of which all messages are newer than version 0.1.0.
 const NON_EXHAUSTIVE_FILES: &[&str] = &[
     "bessemer/v1/site.proto",
+    "bessemer/v1/survey.proto",
     "bessemer/v1/erasure.proto",
     "bessemer/v1/image_maintenance.proto",
     "bessemer/v1/image_relay.proto",

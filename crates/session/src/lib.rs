@@ -270,7 +270,9 @@ impl<A: Agent> Sessions<A> {
             match act {
                 TaskAction::Begin(start) => {
                     let step = match &start.task {
-                        Some(Task::WaitForDisks(_)) => "wait_for_disks".to_owned(),
+                        Some(Task::WaitForDisks(_) | Task::SurveyDisks(_)) => {
+                            "wait_for_disks".to_owned()
+                        }
                         Some(Task::FindRootDevice(_)) => "find_root_device".to_owned(),
                         task => step_of(task.as_ref()),
                     };
@@ -355,7 +357,9 @@ pub fn step_of(task: Option<&Task>) -> String {
         Some(Task::CreateRaid(_)) => "raid.create_configuration",
         Some(Task::DeleteRaid(_)) => "raid.delete_configuration",
         Some(Task::WriteConfigDrive(_)) => "deploy.write_configdrive",
-        Some(Task::WaitForDisks(_) | Task::FindRootDevice(_)) => "deploy.prepare_cleaning",
+        Some(Task::WaitForDisks(_) | Task::SurveyDisks(_) | Task::FindRootDevice(_)) => {
+            "deploy.prepare_cleaning"
+        }
         Some(Task::Sync(_)) => "deploy.tear_down_agent",
         Some(Task::PlaybookAccess(_)) => "deploy.run_playbook",
         Some(Task::Rescue(_)) => "rescue.rescue",

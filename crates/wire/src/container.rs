@@ -51,6 +51,7 @@ pub fn report_to_proto(report: &InstallReport) -> v1::InstallReport {
         device: report.device.clone(),
         duration: duration.try_into().ok(),
         log: report.log.clone(),
+        boot_warnings: Vec::new(),
     }
 }
 

@@ -316,6 +316,7 @@ pub fn write_report_to_proto(report: &WriteReport) -> v1::WriteReport {
         agent_peak_rss_bytes: report.agent_peak_rss_bytes,
         root_uuid: report.root_uuid.clone().unwrap_or_default(),
         boot: None,
+        boot_warnings: Vec::new(),
         disk_sector_bytes: 0,
     }
 }

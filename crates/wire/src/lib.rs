@@ -39,6 +39,7 @@ pub mod source_request;
 pub mod spec;
 pub mod ssh_key;
 pub mod step;
+pub mod survey;
 pub mod template;
 mod text;
 pub mod time;

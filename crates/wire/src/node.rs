@@ -140,6 +140,13 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
             .spec
             .network_backend()
             .map(|_| crate::network::to_proto(state.attachment(node.id))),
+        survey: state
+            .survey(node.id)
+            .iter()
+            .flat_map(|it| it.disks.clone())
+            .map(crate::survey::to_proto)
+            .collect(),
+        missing_disks: state.missing_disks(node.id).iter().map(inventory::disk_to_proto).collect(),
         root_disk: state.root_disk(node).as_ref().map(inventory::disk_to_proto),
         warnings: warnings(state, node),
         has_unsealed_secrets: false,

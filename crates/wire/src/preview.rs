@@ -13,10 +13,11 @@ pub const DISK_COLUMNS: [&str; 5] = ["Disk", "Will be", "Size", "Model", "Serial
 #[must_use]
 pub fn to_proto(preview: Preview, node: v1::Node) -> v1::OrderPreview {
     let mut message = v1::OrderPreview::default();
-    for (disk, fate) in &preview.disks {
+    for ((disk, fate), reason) in preview.disks.iter().zip(&preview.reasons) {
         let mut row = v1::DiskFate::default();
         row.disk = Some(inventory::disk_to_proto(disk));
         fate.as_str().clone_into(&mut row.fate);
+        row.reason.clone_from(reason);
         message.disks.push(row);
     }
     message.steps = preview
@@ -30,6 +31,7 @@ pub fn to_proto(preview: Preview, node: v1::Node) -> v1::OrderPreview {
     message.digest = preview.digest.unwrap_or_default();
     message.boots = u32::try_from(preview.boots).unwrap_or(u32::MAX);
     message.would_fail = preview.would_fail;
+    message.is_unverifiable = preview.is_unverifiable;
     message.notes = preview.notes;
     message.facts = preview.facts;
     message
@@ -64,6 +66,11 @@ pub fn summary(preview: &v1::OrderPreview) -> Vec<(&'static str, String)> {
     ];
     lines
         .extend(status.warnings.into_iter().chain(preview.notes.clone()).map(|it| ("Warning", it)));
+    for row in preview.disks.iter().filter(|row| !row.reason.is_empty() && row.fate != "protected")
+    {
+        let name = row.disk.as_ref().map_or("", |disk| &disk.name);
+        lines.push(("Note", format!("{name} is {}: {}", row.fate, row.reason)));
+    }
     lines.retain(|(_, value)| !value.is_empty());
     lines
 }

@@ -127,6 +127,8 @@ pub fn describe(kind: &str, data: &Value) -> String {
             format!("conductor {} serves HTTP at {}", text("conductor"), text("url"))
         }
         "node.preview_confirmed" => "the order matches its preview".to_owned(),
+        "node.disks_previewed" => "the order is held to the disks of its preview".to_owned(),
+        "node.disks_surveyed" => surveyed(data),
         "node.agent_bound" => "agent called in".to_owned(),
         "node.agent_reset" => "rebooting; the previous agent is no longer trusted".to_owned(),
         "node.installer_reported" => match text("status").as_str() {
@@ -186,6 +188,22 @@ pub fn describe(kind: &str, data: &Value) -> String {
             data => data.to_string(),
         }),
     }
+}
+
+/// The number of disks with each fate.
+fn surveyed(data: &Value) -> String {
+    let count = |list: &Value| list.as_array().map_or(0, Vec::len);
+    let mut parts = vec![format!("disks surveyed: {} found", count(&data["survey"]["disks"]))];
+    parts.extend(
+        Some(count(&data["missing"])).filter(|it| *it > 0).map(|it| format!("{it} missing")),
+    );
+    for (fate, words) in
+        [("written", "to write"), ("erased", "to erase"), ("protected", "protected")]
+    {
+        let disks = data["fates"].as_array().into_iter().flatten().filter(|it| it["fate"] == fate);
+        parts.extend(Some(disks.count()).filter(|it| *it > 0).map(|it| format!("{it} {words}")));
+    }
+    parts.join(", ")
 }
 
 fn site_change(change: &Value) -> String {

@@ -12,7 +12,7 @@ mod bootc;
 mod config;
 mod config_drive;
 mod disk;
-mod disk_policy;
+
 mod erase;
 mod filesystem;
 mod identity;
@@ -28,8 +28,9 @@ mod plugin;
 mod program;
 mod raid;
 mod rescue;
-mod root_device;
+
 mod session;
+mod survey;
 mod task;
 mod tpm;
 mod wait_for_disks;
@@ -90,6 +91,9 @@ pub async fn run_on_host(
             .with_neighbours(neighbours)
             .with_proxy(Proxy::new(host.proxy.as_deref(), &host.no_proxy)),
     );
+    // The greeting's inventory has an array in place of its disks.
+    let surveyed = Arc::clone(&machine);
+    tokio::task::spawn_blocking(move || raid::assemble::complete_arrays(&surveyed)).await.ok();
     stop.run_until_cancelled(session::serve(machine, identity, &config.api_urls)).await;
     Ok(())
 }

@@ -6,20 +6,26 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Instant;
 
-use bessemer_domain::model::node::{BootMode, DiskHints};
+use bessemer_domain::model::node::BootMode;
+use bessemer_domain::model::survey::{
+    Fate, Location, RootRequest, Survey, SurveyedDisk, Work, plan,
+};
 use bessemer_proto::v1::{Disk, DiskPolicy, Inventory, NetworkInterface};
 use bessemer_runtime::proxy::{InvalidProxy, Proxy};
 use bessemer_runtime::tls::Transport;
 use bessemer_wire::inventory::disk_from_proto;
+use bessemer_wire::survey::{previewed_from_proto, root_request_from_proto, rules_from_proto};
 
 use crate::boot_loader::Variables;
 use crate::config::Config;
 use crate::inventory::drivers::{Unbound, unbound};
-use crate::inventory::{self, Attachment, Neighbours};
+use crate::inventory::{self, Neighbours};
 use crate::plugin::Plugins;
+use crate::raid;
+use crate::survey::{self, Planned};
 use crate::task::TaskError;
-use crate::{disk_policy, raid};
 
 /// Where the kernel has the firmware's variables.
 const EFI_VARIABLES: &str = "/sys/firmware/efi/efivars";
@@ -32,13 +38,6 @@ const BOOT_TOKEN_FILE: &str = "boot-token";
 pub(crate) struct FoundDisk {
     pub(crate) path: PathBuf,
     pub(crate) disk: Disk,
-}
-
-impl FoundDisk {
-    /// Whether the hints match it by any of its paths.
-    pub(crate) fn matches(&self, hints: &DiskHints) -> bool {
-        inventory::aliases(self).into_iter().any(|disk| hints.selects(&disk_from_proto(disk)))
-    }
 }
 
 /// The machine.
@@ -55,11 +54,13 @@ pub(crate) struct Machine {
     transport: Transport,
     neighbours: Neighbours,
     proxy: Result<Proxy, InvalidProxy>,
+    /// The time of the agent's start, and the number of disks then.
+    at_start: (Instant, u32),
 }
 
 impl Machine {
     pub(crate) fn new(config: &Config) -> Self {
-        Self {
+        let machine = Self {
             given_mac_addresses: config.mac_addresses.clone(),
             given_system_uuid: config.system_uuid.clone(),
             given_disks: config.disks.clone(),
@@ -71,7 +72,14 @@ impl Machine {
             transport: Transport::plain(),
             neighbours: Neighbours::listen(std::time::Duration::ZERO),
             proxy: Ok(Proxy::default()),
-        }
+            at_start: (Instant::now(), 0),
+        };
+        Self { at_start: (Instant::now(), machine.physical_disk_count()), ..machine }
+    }
+
+    /// The time since which the machine has had `count` disks, as far as that is known.
+    pub(crate) fn has_had_disks_since(&self, count: u32) -> Instant {
+        if count == self.at_start.1 { self.at_start.0 } else { Instant::now() }
     }
 
     pub(crate) fn with_proxy(self, proxy: Result<Proxy, InvalidProxy>) -> Self {
@@ -186,14 +194,51 @@ impl Machine {
         }
     }
 
-    /// The disks that the task may erase, test or make arrays of, in the kernel's order or in the order they were given.
-    pub(crate) fn disks(&self) -> Result<Vec<FoundDisk>, TaskError> {
-        disk_policy::erasable(&self.disk_policy, self.all_disks())
+    /// Every medium with its contents, in the kernel's order or in the order they were given.
+    pub(crate) fn survey(&self) -> Survey {
+        survey::take(&self.given_disks)
     }
 
-    /// Refuses to destroy a cluster file system, unless the task's policy allows it.
-    pub(crate) fn check_not_shared(&self, found: &FoundDisk) -> Result<(), TaskError> {
-        disk_policy::check_not_shared(&self.disk_policy, found)
+    fn plan_unchecked(&self, survey: Survey, work: &Work) -> Planned {
+        Planned { plan: plan(&survey, &rules_from_proto(&self.disk_policy), work), survey }
+    }
+
+    /// The fates of the disks in a task that does this to all that it may touch.
+    pub(crate) fn plan(&self, others: Fate) -> Result<Planned, TaskError> {
+        let Planned { survey, plan } = self.plan_unchecked(self.survey(), &Work::new(None, others));
+        Ok(Planned { survey, plan: plan.approved()? })
+    }
+
+    /// [`Self::plan`] for the report of a task that has ended, which nothing may refuse.
+    pub(crate) fn plan_for_report(&self) -> Planned {
+        self.plan_unchecked(self.survey(), &Work::new(None, Fate::Erased))
+    }
+
+    /// Refuses to erase unless the disks are those of the order's preview, if it has one.
+    pub(crate) fn check_previewed(&self) -> Result<(), TaskError> {
+        let Some(previewed) = previewed_from_proto(&self.disk_policy) else { return Ok(()) };
+        let Planned { survey, plan } = self.plan_for_report();
+        Ok(previewed.check(&survey, &plan)?)
+    }
+
+    /// Whether the task's policy excludes a drive that has no block device.
+    pub(crate) fn excludes(&self, drive: &FoundDisk) -> bool {
+        let mut survey = Survey::default();
+        survey.disks.push(SurveyedDisk::unexamined(disk_from_proto(drive.disk.clone())));
+        self.plan_unchecked(survey, &Work::default()).plan.excludes(0)
+    }
+
+    /// The disks that the task may test, make arrays of, or hand to a program.
+    pub(crate) fn disks(&self) -> Result<Vec<FoundDisk>, TaskError> {
+        Ok(self.plan(Fate::AtRisk)?.disks(Fate::AtRisk))
+    }
+
+    /// A request for the disk that the hints mean, with what the cluster knows from earlier boots.
+    pub(crate) fn root_request(&self, hints: &HashMap<String, String>) -> RootRequest {
+        let mut request = root_request_from_proto(&self.disk_policy);
+        request.hints = hints.clone().into_iter().collect();
+        request.is_own = true;
+        request
     }
 
     /// The disk that the hints mean, among those that the task may write to.
@@ -201,7 +246,17 @@ impl Machine {
         &self,
         hints: &HashMap<String, String>,
     ) -> Result<FoundDisk, TaskError> {
-        let root = disk_policy::root_device(&self.disk_policy, self.all_disks(), hints)?;
+        self.choose_root(self.root_request(hints))
+    }
+
+    /// The root disk, unless the task's policy or the order's preview forbids writing it.
+    pub(crate) fn choose_root(&self, request: RootRequest) -> Result<FoundDisk, TaskError> {
+        let work = Work::new(Some(request), Fate::Kept);
+        let Planned { survey, plan } = self.plan_unchecked(self.survey(), &work);
+        let plan = plan.approved()?;
+        previewed_from_proto(&self.disk_policy).map_or(Ok(()), |it| it.check(&survey, &plan))?;
+        let index = plan.root.expect("an approved plan has the root disk that it was asked for");
+        let root = survey::found(&survey.disks[index]);
         if self.boot_mode() == BootMode::Bios.as_str()
             && !raid::shared::disks_of(&root.path).is_empty()
         {
@@ -209,25 +264,6 @@ impl Machine {
             return Err(TaskError::invalid("root device", &root.disk.name, reason));
         }
         Ok(root)
-    }
-
-    /// The disks that the task may erase, and the boot partitions beside the arrays among them.
-    pub(crate) fn devices_to_erase(&self) -> Result<Vec<FoundDisk>, TaskError> {
-        let mut devices = self.disks()?;
-        let mut boot_partitions = std::collections::BTreeSet::new();
-        for found in &devices {
-            self.check_not_shared(found)?;
-            boot_partitions.extend(
-                raid::shared::boot_partitions(&found.path)?.into_iter().map(|(device, _)| device),
-            );
-        }
-        devices.extend(boot_partitions.iter().map(|device| inventory::disk_at(device)));
-        Ok(devices)
-    }
-
-    /// See [`disk_policy::exclusion`].
-    pub(crate) fn exclusion(&self, found: &FoundDisk) -> Option<&'static str> {
-        disk_policy::exclusion(&self.disk_policy, found)
     }
 
     /// The `storage` or `network` devices without a driver.
@@ -253,7 +289,12 @@ impl Machine {
 
     /// The disks of the inventory: all but the BMC's, which come and go.
     fn own_disks(&self) -> impl Iterator<Item = FoundDisk> {
-        self.all_disks().into_iter().filter(|found| inventory::attachment(found) != Attachment::Bmc)
+        self.all_disks().into_iter().filter(|found| inventory::location(found) != Location::Bmc)
+    }
+
+    /// The media and arrays, without a look at their contents.
+    pub(crate) fn media(&self) -> Vec<SurveyedDisk> {
+        survey::list(&self.given_disks)
     }
 
     /// The number of disks in the inventory, with those of an array counted one by one.

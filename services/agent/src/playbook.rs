@@ -5,9 +5,10 @@ use std::io;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use bessemer_domain::model::survey::Location;
 use bessemer_proto::v1::{PlaybookAccessReport, PlaybookAccessTask};
 
-use crate::inventory::{self, Attachment};
+use crate::inventory;
 use crate::machine::Machine;
 use crate::task::TaskError;
 
@@ -25,7 +26,7 @@ pub(crate) fn access(
 ) -> Result<PlaybookAccessReport, TaskError> {
     let mut report = PlaybookAccessReport::default();
     let mut disks = machine.disks()?;
-    disks.retain(|found| machine.check_not_shared(found).is_ok());
+
     if !task.root_device.is_empty() {
         let root = machine.root_device(&task.root_device)?;
         report.root_device.clone_from(&root.disk.name);
@@ -54,7 +55,7 @@ pub(crate) fn access(
             .extend(inventory::write_counter(&found).map(|count| (found.disk.name.clone(), count)));
         report.has_other_config_drive |= found.disk.name != report.root_device
             && crate::config_drive::is_on(&found.path).unwrap_or(true);
-        report.has_other_disks |= inventory::attachment(&found) != Attachment::Bmc
+        report.has_other_disks |= inventory::location(&found) != Location::Bmc
             && disks.iter().all(|it| it.path != found.path);
     }
     report.disks = disks.into_iter().map(|found| found.disk).collect();

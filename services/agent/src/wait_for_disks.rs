@@ -2,33 +2,69 @@
 
 use std::time::Duration;
 
-use bessemer_proto::v1::{DisksReport, WaitForDisksTask};
+use bessemer_domain::model::node::Disk;
+use bessemer_domain::model::survey::identity;
+use bessemer_proto::v1::{DisksReport, SurveyDisksTask, WaitForDisksTask};
+use bessemer_wire::inventory::disk_from_proto;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::disk::OpenDisk;
 use crate::machine::{FoundDisk, Machine};
 use crate::task::{Meter, TaskError, blocking};
-use crate::{filesystem, partition};
+use crate::{erase, filesystem, partition, raid};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The time for which the number of disks must stay the same on a real machine: there may be more than are known to exist.
 const SETTLE_TIME: Duration = Duration::from_secs(3);
 
-/// Returns when the machine has enough disks, or when the task's limit has passed.
+/// Waits as [`run`] does, and for the awaited disks. Then surveys every medium.
+pub(crate) async fn survey(
+    machine: &Machine,
+    task: &SurveyDisksTask,
+    meter: &Meter,
+    stop: &CancellationToken,
+) -> Result<DisksReport, TaskError> {
+    let awaited: Vec<_> = task.awaited.iter().cloned().map(disk_from_proto).collect();
+    let report = run(machine, task.wait.unwrap_or_default(), &awaited, meter, stop).await?;
+    let machine = machine.clone();
+    let survey = blocking(move || Ok(machine.survey().disks)).await?;
+    let survey = survey.into_iter().map(bessemer_wire::survey::to_proto).collect();
+    Ok(DisksReport { survey, ..report })
+}
+
+/// Returns when the machine has enough disks and the `awaited` ones, or after the task's limit.
 pub(crate) async fn run(
     machine: &Machine,
-    task: &WaitForDisksTask,
+    task: WaitForDisksTask,
+    awaited: &[Disk],
     meter: &Meter,
     stop: &CancellationToken,
 ) -> Result<DisksReport, TaskError> {
     let limit: Duration = task.limit.and_then(|limit| limit.try_into().ok()).unwrap_or_default();
     let settle_time = if machine.is_simulated() { Duration::ZERO } else { SETTLE_TIME };
     let started = Instant::now();
-    let (mut count, mut changed) = (machine.physical_disk_count(), started);
-    while (count < task.count || changed.elapsed() < settle_time) && started.elapsed() < limit {
-        meter.set_message(&format!("{count} of {} disks found", task.count));
+    let missing = || {
+        let present: Vec<_> = machine.media().into_iter().map(|it| it.disk).collect();
+        identity::missing(awaited, &present).into_iter().next()
+    };
+    let unlocked = machine.clone();
+    blocking(move || {
+        erase::unlock_drives(&unlocked);
+        Ok(())
+    })
+    .await?;
+    let mut count = machine.physical_disk_count();
+    let mut changed = Instant::from_std(machine.has_had_disks_since(count));
+    while started.elapsed() < limit {
+        match missing() {
+            Some(disk) => meter.set_message(&format!("waiting for disk {disk}")),
+            None if count < task.count || changed.elapsed() < settle_time => {
+                meter.set_message(&format!("{count} of {} disks found", task.count));
+            }
+            None => break,
+        }
         let pause = stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL));
         pause.await.ok_or(TaskError::Cancelled)?;
         let now = machine.physical_disk_count();
@@ -42,10 +78,21 @@ pub(crate) async fn run(
             .await
             .ok_or(TaskError::Cancelled)?;
     }
+    let machine = machine.clone();
+    blocking(move || Ok(report(&machine, task))).await
+}
+
+fn report(machine: &Machine, task: WaitForDisksTask) -> DisksReport {
+    raid::assemble::all_arrays(machine);
     let disks = if task.examines { machine.all_disks() } else { Vec::new() };
     let used = disks.into_iter().filter(|found| is_used(found).unwrap_or(true));
-    let used_disks = blocking(move || Ok(used.map(|found| found.disk.name).collect())).await?;
-    Ok(DisksReport { count, used_disks, inventory: Some(machine.inventory()) })
+
+    DisksReport {
+        count: machine.physical_disk_count(),
+        used_disks: used.map(|found| found.disk.name).collect(),
+        inventory: Some(machine.inventory()),
+        survey: Vec::new(),
+    }
 }
 
 fn is_used(found: &FoundDisk) -> Result<bool, TaskError> {
@@ -68,12 +115,11 @@ mod tests {
         let machine = Machine::new(&Config::parse_from(arguments));
         let wait = async |seconds| {
             let task = WaitForDisksTask {
-                examines: false,
                 count: 1,
                 limit: Duration::from_secs(seconds).try_into().ok(),
-                waits_for_neighbours: false,
+                ..WaitForDisksTask::default()
             };
-            run(&machine, &task, &Meter::default(), &CancellationToken::new()).await.unwrap()
+            run(&machine, task, &[], &Meter::default(), &CancellationToken::new()).await.unwrap()
         };
         assert_eq!(wait(0).await.count, 0);
         let (report, ()) =

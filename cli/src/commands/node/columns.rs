@@ -136,6 +136,7 @@ fn details(node: &Node, now: SystemTime) -> Vec<(&'static str, String)> {
         ("Serial numbers", status.serial_numbers.join(", ")),
         ("Lookup conflict", status.lookup_conflict.clone()),
         ("Root disk", root_disk.unwrap_or_default()),
+        ("Last disk survey", bessemer_wire::survey::lines(status).join("\n")),
         ("Warning", status.warnings.join("\n")),
         ("Indicator", management.indicator),
         ("Virtual CD", management.virtual_media_url),

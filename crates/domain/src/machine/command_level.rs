@@ -2,6 +2,7 @@
 
 use crate::machine::{CommandBody, ProvisionVerb};
 use crate::model::node::{FieldChange, HardwareType, RequestedStep, Step, StepReport, StepResult};
+use crate::model::observation::Observation;
 use crate::model::port::PortChange;
 use crate::model::{FeatureLevel, Invalid};
 
@@ -90,6 +91,14 @@ impl CommandBody {
                 if matches!(**result, StepResult::AgentKept { .. }) =>
             {
                 return FeatureLevel::SAVES_BOOTS;
+            }
+            Self::Observe { observation, .. }
+                if matches!(
+                    **observation,
+                    Observation::Surveyed { .. } | Observation::Warning(..)
+                ) =>
+            {
+                return FeatureLevel::SURVEYS_DISKS;
             }
             Self::Observe { .. }
             | Self::AnnounceHttpUrl { .. }

@@ -1,4 +1,7 @@
-//! Recognizes a disk again after the kernel has renamed it.
+//! Selects disks of an inventory by hints.
+//!
+//! `is_same` and `find_in` are the rules of feature level 6, by which `decide` replays its logs.
+//! Everything else recognizes disks by [`identity`](crate::model::survey::identity).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -60,26 +63,6 @@ impl Disk {
         let (name, value) = ids.into_iter().find(|(_, value)| !value.is_empty())?;
         Some((name.to_owned(), value.clone()))
     }
-
-    /// The most stable hints that select only this one of `disks`.
-    pub(crate) fn hints_among(&self, disks: &[Self]) -> Hints {
-        let others = [
-            ("by_path", self.by_path.clone()),
-            ("size", (self.size_bytes >> 30).to_string()),
-            ("name", self.name.clone()),
-        ];
-        let others = others.into_iter().filter(|(_, value)| !["", "0"].contains(&value.as_str()));
-        let mut hints = Hints::new();
-        for hint in
-            self.id_hint().into_iter().chain(others.map(|(name, value)| (name.to_owned(), value)))
-        {
-            hints.extend([hint]);
-            if selected(&hints, disks).iter().all(|it| *it == self) {
-                break;
-            }
-        }
-        hints
-    }
 }
 
 /// The disks that valid hints select.
@@ -98,7 +81,7 @@ impl Node {
 }
 
 /// Without hints, smaller disks are skipped if there are several disks. The value is Ironic's.
-const ROOT_BYTES_MIN: u64 = 4 << 30;
+pub(crate) const ROOT_BYTES_MIN: u64 = 4 << 30;
 
 /// The disks that qualify equally as the root disk, of those that the hints, if any, select.
 ///

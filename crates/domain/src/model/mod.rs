@@ -27,6 +27,7 @@ mod revision;
 pub mod rollout;
 pub mod secret;
 pub mod site;
+pub mod survey;
 pub mod template;
 mod timestamp;
 pub mod url_secrets;

@@ -2,9 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::Topic;
 use crate::model::erasure::Erasure;
 use crate::model::ids::{CommandId, PlanId};
 use crate::model::node::{Disk, ImageChecksum, SystemIdentity};
+use crate::model::survey::{Assignment, Survey};
 
 /// An observation of a machine by a conductor or an agent lookup. The names are stored.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -54,6 +56,17 @@ pub enum Observation {
         /// The cause, if it failed.
         failure: Option<String>,
     },
+    /// The machine's disks, as the agent of this boot has found them.
+    Surveyed {
+        /// The survey.
+        survey: Survey,
+        /// The disks of earlier surveys that it lacks, and that a cleaning must still find.
+        missing: Vec<Disk>,
+        /// The fate of each disk in the running order; empty if that changes none.
+        fates: Vec<Assignment>,
+    },
+    /// A warning about the node, or `None` if its cause is gone.
+    Warning(Topic, Option<String>),
 }
 
 /// The note of a step that has verified an update. The text is stored format.

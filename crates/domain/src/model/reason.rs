@@ -54,7 +54,7 @@ reasons! {
     /// The agent does not support a feature that the operation needs.
     AgentTooOld = "AGENT_TOO_OLD",
         "Build a current deploy ramdisk with `deploy/ramdisk/build`, and retry with it.";
-    /// Several disks qualify equally as the root device.
+    /// Several disks qualify equally as the root device, or those that do may hold other data.
     AmbiguousRootDevice = "AMBIGUOUS_ROOT_DEVICE",
         "Select one of the disks in the message with a `--root-device` hint such as `serial`.";
     /// The node has a key that starts with `__ansible_`, which Ansible reserves.
@@ -70,10 +70,10 @@ reasons! {
     /// The machine's BIOS has no setting with the requested name.
     BiosSettingUnknown = "BIOS_SETTING_UNKNOWN",
         "Correct the name. `bessemer node firmware` lists the settings.";
-    /// The firmware rejected the UEFI boot entry, and the image has no fallback loader.
+    /// The firmware rejected the UEFI boot entry, and would not boot the new system without it.
     BootEntry = "BOOT_ENTRY",
-        "Remove old entries with the clean step `clean_uefi_nvram`, or add a fallback loader \
-         (`EFI/BOOT/BOOT*.EFI`) to the image.";
+        "Free the firmware's variable store with the clean steps `erase_pstore` and \
+         `clean_uefi_nvram`, or remove old entries in the firmware's menus, and deploy again.";
     /// Another node reaches the same system of the same BMC.
     BmcShared = "BMC_SHARED",
         "Delete one of the two nodes, or correct its BMC address or `redfish_system_id`.";
@@ -114,10 +114,10 @@ reasons! {
     /// The agent found other disks than the order's preview has shown.
     DisksChanged = "DISKS_CHANGED",
         "Repeat the `--dry-run`, which now shows the current disks.";
-    /// Cleaning found fewer disks than expected.
+    /// Cleaning did not find a disk that the machine had.
     DisksMissing = "DISKS_MISSING",
-        "Check the disks and the ramdisk's drivers. If the machine is diskless or disks were \
-         removed, set `properties.expected_disks`.";
+        "Check the disks and the ramdisk's drivers. If disks were removed or replaced, inspect the \
+         node. If the machine is diskless, set `properties.expected_disks`.";
     /// A disk selected for a software RAID array is not empty.
     DiskInUse = "DISK_IN_USE",
         "If its data can be discarded, run the clean step `erase_devices_metadata` before \

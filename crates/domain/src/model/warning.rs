@@ -22,4 +22,8 @@ pub enum Topic {
     FirstBoot,
     /// Another lessee's system was overwritten without a cleaning.
     Handover,
+    /// A disk has appeared since the last cleaning.
+    UncleanedDisks,
+    /// The machine may boot another system than the deployed one.
+    Boot,
 }

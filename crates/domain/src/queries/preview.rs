@@ -3,18 +3,24 @@
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
+use super::disks::{self, Destination};
+use super::readiness::image::check_size;
 use crate::machine::decide::{decide, level_6_preview};
 use crate::machine::rules::expectation::{self, plans_of};
 use crate::machine::{Command, State};
-use crate::model::disks::{root_candidates, selected};
 use crate::model::ids::NodeId;
 use crate::model::node::{
-    DeployInterface, Deployment, Disk, DiskHints, ImageChecksum, Node, Plan, PlanKind, PowerState,
-    PowerTarget, Step,
+    Deployment, Disk, ImageChecksum, Node, Plan, PlanKind, PowerState, PowerTarget, ResolvedImage,
+    Step,
 };
-use crate::model::order::Terms;
-use crate::model::order::{Expectation, ExpectedOccupant};
-use crate::model::{FeatureLevel, Invalid, Rejection, Topic};
+use crate::model::order::{Expectation, ExpectedOccupant, Part, Terms};
+use crate::model::survey::{
+    DiskPlan, DiskRules, Fate, Location, PreviewedDisks, Source, Survey, Work, plan,
+};
+use crate::model::{FeatureLevel, Invalid, Problem, Reason, Rejection, Topic};
+
+/// The mark of [`without_fates`]. It is no hexadecimal digit.
+const UNVERIFIED: char = 'u';
 
 /// What an order would do.
 #[derive(Debug, Clone)]
@@ -24,8 +30,16 @@ pub struct Preview {
     pub node: Node,
     /// The plans that would run, in order.
     pub plans: Vec<Plan>,
-    /// The disks of the last inventory.
-    pub disks: Vec<(Disk, DiskEffect)>,
+    /// The disks of the last survey, with an array in place of its members.
+    pub disks: Vec<(Disk, Fate)>,
+    /// For each of `disks`, the reason for its fate, or an empty text.
+    pub reasons: Vec<String>,
+    /// The disk that the image goes to, for checks that must not refuse a valid order.
+    pub destination: Destination,
+    /// Whether the node may boot ironic-python-agent, which cannot be held to these fates.
+    pub is_unverifiable: bool,
+    /// The fates of all disks, if the order may change one.
+    previewed: Option<PreviewedDisks>,
     /// The source that would be deployed.
     pub source: Option<String>,
     /// The digest of its content, if that is known yet.
@@ -38,36 +52,6 @@ pub struct Preview {
     pub would_fail: bool,
     /// Digests of what the order is bound to, for [`confirm`].
     pub facts: String,
-}
-
-/// What an order does to a disk.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum DiskEffect {
-    /// It gets the system.
-    Written,
-    /// It is erased.
-    Erased,
-    /// A RAID step, a plug-in, a playbook or an installer may change it.
-    AtRisk,
-    /// No step writes to it.
-    Kept,
-    /// `skip_block_devices` protects it.
-    Protected,
-}
-
-impl DiskEffect {
-    /// The word that a preview shows.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Written => "written",
-            Self::Erased => "erased",
-            Self::AtRisk => "at risk",
-            Self::Kept => "kept",
-            Self::Protected => "protected",
-        }
-    }
 }
 
 fn hash(value: &serde_json::Value) -> String {
@@ -94,6 +78,10 @@ pub fn preview(state: &State, command: &Command) -> Result<Preview, Rejection> {
     let mut preview = Preview {
         node: node.clone(),
         disks: Vec::new(),
+        reasons: Vec::new(),
+        destination: disks::destination(&after, node),
+        is_unverifiable: false,
+        previewed: None,
         source: deployment.and_then(Deployment::source).map(str::to_owned),
         digest: deployment.and_then(|it| digest_of(it, after.source_checksum(node.id))),
         boots: boots(node, &plans, after.is_idle_agent_outdated(node.id)),
@@ -104,7 +92,8 @@ pub fn preview(state: &State, command: &Command) -> Result<Preview, Rejection> {
     };
     let handover = after.warnings(node.id).get(&Topic::Handover);
     preview.notes.extend(handover.filter(|_| deploys).cloned());
-    preview.judge_disks(&after, deployment)?;
+    let resets_root = command.body.terms().is_some_and(|it| !it.keeps(Part::RootDisk));
+    preview.judge_disks(&after, deployment, resets_root)?;
     // Below level 7, `decide` compares the facts, and must get the same result in every version.
     preview.facts = if state.feature_level() < FeatureLevel::COMPARES_VALUES {
         level_6_preview::digests(state, before, &after, node)?
@@ -136,9 +125,27 @@ fn confirm(state: &State, command: &Command, facts: &str) -> Result<Expectation,
     if !(4..=5).contains(&facts.split('-').count()) {
         return Err(Invalid::new("expected_facts", facts, "are not those of a preview").into());
     }
-    let parts = facts.split('-').zip(current.facts.split('-')).map(|(old, new)| old == new);
+    let digests = facts.replace(UNVERIFIED, "");
+    let parts = digests.split('-').zip(current.facts.split('-')).map(|(old, new)| old == new);
     expectation::check_unchanged(&current.node.label(), parts)?;
-    Ok(expectation::read(state, &decide(state, command)?, &current.facts)?)
+    let mut expectation = expectation::read(state, &decide(state, command)?, &current.facts)?;
+    if let Some(previewed) = current.previewed.filter(|_| !facts.contains(UNVERIFIED)) {
+        if previewed.source == Source::PythonAgent {
+            let refuse = |it: Problem| {
+                let reason = format!("would fail with {}: {}", it.reason.as_str(), it.message);
+                Invalid::new("node", &current.node.label(), reason)
+            };
+            previewed.check_for_python_agent().map_err(refuse)?;
+        }
+        expectation.previewed = Some(Box::new(previewed));
+    }
+    Ok(expectation)
+}
+
+/// The same facts, for an order that is not held to the fates of its disks on the machine.
+#[must_use]
+pub fn without_fates(facts: &str) -> String {
+    facts.replacen('-', &format!("{UNVERIFIED}-"), 1)
 }
 
 impl Preview {
@@ -167,96 +174,112 @@ impl Preview {
         parts.each_ref().map(hash).join("-")
     }
 
-    fn has(&self, test: impl Fn(&Step) -> bool) -> bool {
-        self.plans.iter().flat_map(|plan| &plan.steps).any(|planned| test(&planned.step))
-    }
-
     fn judge_disks(
         &mut self,
         state: &State,
         deployment: Option<&Deployment>,
+        resets_root: bool,
     ) -> Result<(), Invalid> {
-        use Step::{
-            CreateRaid, CreateVolumes, DeleteRaid, DeleteVolumes, Plugin, RunInstaller, RunPlaybook,
+        let survey = disks::last_survey(state, &self.node);
+        let work = disks::work(state, &self.node);
+        let rules = match work.is_destructive() {
+            true => disks::rules(state, &self.node)?,
+            false => DiskRules::default(),
         };
-        let writes = self.has(|it| {
-            matches!(it, Step::WriteImage | Step::ExecuteBootcInstall | RunPlaybook | RunInstaller)
-        });
-        let is_open = deployment
-            .is_some_and(|it| it.spec.deploy_interface == DeployInterface::CustomAgent)
-            || self.has(|it| {
-                it.interface() == "raid"
-                    || matches!(
-                        it,
-                        CreateRaid
-                            | DeleteRaid
-                            | CreateVolumes
-                            | DeleteVolumes
-                            | Plugin(_)
-                            | RunPlaybook
-                            | RunInstaller
-                    )
-            });
-        let others =
-            match self.has(|it| matches!(it, Step::EraseDevices | Step::EraseDevicesMetadata)) {
-                true => DiskEffect::Erased,
-                false if is_open => DiskEffect::AtRisk,
-                false => DiskEffect::Kept,
-            };
-        let disks = self.node.inventory.as_ref().map(|it| it.disks.clone()).unwrap_or_default();
-        if !writes && others == DiskEffect::Kept {
-            self.disks = disks.into_iter().map(|disk| (disk, DiskEffect::Kept)).collect();
-            return Ok(());
-        }
-        let policy = state.disk_policy(&self.node)?;
-        if disks.is_empty() {
-            let root = if writes { "the root disk is written, and " } else { "" };
+        let mut planned = plan(&survey, &rules, &work);
+        if survey.disks.is_empty() && work.is_destructive() {
+            let root = if work.root.is_some() { "the root disk is written, and " } else { "" };
             self.notes.push(format!(
                 "the node has no inventory: {root}unprotected disks are {}",
-                others.as_str()
+                work.others.as_str()
             ));
-            return Ok(());
+        } else if work.is_destructive() {
+            self.add_notes(&survey, &rules, &work, &mut planned, deployment);
+            // The disk may have been replaced since, and an `active` node cannot be inspected.
+            let is_unknown =
+                planned.refusal.as_ref().is_some_and(|it| it.reason == Reason::NoRootDevice);
+            self.would_fail &= !(resets_root && is_unknown);
+            self.bind_fates(state, &survey, &planned);
         }
-        let unmatched = policy.skip.iter().filter(|entry| {
-            selected(entry, &disks).is_empty()
-                && DiskHints::parse("", *entry).is_ok_and(|it| it.name_one_disk())
-        });
-        for entry in unmatched
-            .map(|it| json!(it))
-            .chain(policy.skip_volumes.iter().map(|it| json!({ "volume_name": it })))
-        {
-            self.notes.push(format!(
-                "the inventory does not show the protected {entry}: it is kept if the machine has \
-                 it, and otherwise the order stops before it writes"
-            ));
+        for (surveyed, own) in survey.disks.iter().zip(planned.fates) {
+            let is_hidden = surveyed.location == Location::Bmc && !own.fate.is_destructive();
+            if !is_hidden && !survey.is_member(&surveyed.disk) {
+                self.disks.push((surveyed.disk.clone(), own.fate));
+                self.reasons.push(own.reason);
+            }
         }
-        let free: Vec<_> = disks.iter().filter(|disk| !policy.skips(disk)).cloned().collect();
-        let root = deployment.filter(|_| writes).and_then(|it| self.root(state, it, &free));
-        self.would_fail = writes && root.is_none() && !is_open;
-        let fate = |disk: &Disk| match disk {
-            _ if policy.skips(disk) => DiskEffect::Protected,
-            _ if root.as_ref() == Some(disk) => DiskEffect::Written,
-            _ => others,
-        };
-        self.disks = disks.iter().map(|disk| (disk.clone(), fate(disk))).collect();
         Ok(())
     }
 
-    fn root(&mut self, state: &State, deployment: &Deployment, free: &[Disk]) -> Option<Disk> {
-        let hints = &deployment.spec.root_device;
-        let matching: Vec<_> = match state.root_disk(&self.node) {
-            Some(kept) => kept.find_in(free).into_iter().cloned().collect(),
-            None => selected(hints, free).into_iter().cloned().collect(),
-        };
-        let candidates = root_candidates(&matching, !hints.is_empty());
-        if let [root] = candidates[..] {
-            return Some(root.clone());
+    fn add_notes(
+        &mut self,
+        survey: &Survey,
+        rules: &DiskRules,
+        work: &Work,
+        planned: &mut DiskPlan,
+        deployment: Option<&Deployment>,
+    ) {
+        if survey.source == Source::Bmc {
+            let note = "these disks are the BMC's; the agent may see others, and other names";
+            self.notes.push(note.to_owned());
         }
-        let count = candidates.len();
+        let is_listed = |name: &&String| {
+            let mut arrays =
+                survey.disks.iter().flat_map(|it| &it.contents).flat_map(|it| &it.arrays);
+            arrays.any(|it| it.name == **name)
+        };
+        for name in rules.policy.skip_volumes.iter().filter(|name| !is_listed(name)) {
+            self.notes.push(format!(
+                "the inventory does not show the protected {}: it is kept if the machine has it, \
+                 and otherwise the order stops before it writes",
+                json!({ "volume_name": name })
+            ));
+        }
+        let size = deployment.zip(planned.root).map_or(Ok(()), |(deployment, root)| {
+            let image = deployment.image.as_ref().filter(|_| survey.source != Source::Bmc);
+            let fits = |it: &ResolvedImage| {
+                check_size(&deployment.spec, it.raw_size_bytes, &survey.disks[root].disk)
+            };
+            image.map_or(Ok(()), fits)
+        });
+        let Some(problem) = planned.refusal.clone().or_else(|| size.err()) else { return };
+        // Only an agent's survey has all names of a disk, and its contents.
+        let is_certain = match survey.source {
+            Source::Agent => true,
+            Source::Inventory | Source::PythonAgent => problem.reason != Reason::InvalidTask,
+            Source::Bmc => false,
+        };
+        // A plug-in or a playbook may not need a root disk, and a protected disk may be new.
+        self.would_fail = is_certain
+            && work.others != Fate::AtRisk
+            && problem.reason != Reason::ProtectedDiskMissing;
         self.notes.push(format!(
-            "{count} disks of the inventory qualify as the root disk; check the hints"
+            "if the disks are as listed, the order stops with {}: {}",
+            problem.reason.as_str(),
+            problem.message
         ));
-        None
+        if !is_certain && work.root.is_some() && planned.root.is_none() {
+            for own in planned.fates.iter_mut().filter(|it| it.fate == Fate::Kept) {
+                own.fate = Fate::AtRisk;
+                own.reason = "the agent may choose it as the root disk".to_owned();
+            }
+        }
+    }
+
+    fn bind_fates(&mut self, state: &State, survey: &Survey, planned: &DiskPlan) {
+        if state.feature_level() < FeatureLevel::SURVEYS_DISKS {
+            return;
+        }
+        let previewed = PreviewedDisks::new(survey, planned);
+        let info = &self.node.spec.driver_info;
+        let has_own_ramdisk =
+            ["deploy_iso", "deploy_ramdisk"].iter().any(|it| info.contains_key(*it));
+        let is_python = survey.source == Source::PythonAgent;
+        let refusal = previewed.check_for_python_agent().err();
+        self.is_unverifiable =
+            refusal.is_some() && (is_python || (has_own_ramdisk && survey.source != Source::Agent));
+        self.notes.extend(refusal.filter(|_| is_python).map(|it| it.message));
+        self.previewed = Some(previewed);
     }
 }
 

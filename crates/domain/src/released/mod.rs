@@ -83,7 +83,8 @@ pub mod facts {
     }
 
     pub mod preview {
-        pub use crate::queries::preview::{DiskEffect as Fate, Preview, are_facts_of};
+        pub use crate::model::survey::Fate;
+        pub use crate::queries::preview::{Preview, are_facts_of};
     }
 
     pub mod terms {

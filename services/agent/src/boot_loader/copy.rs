@@ -3,7 +3,9 @@
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
+use std::sync::Arc;
 
+use bessemer_image::ReadAt;
 use ext4_view::{Ext4, Ext4Error, PathBuf};
 
 use super::loader::{LOADERS, removable_loader};
@@ -24,30 +26,77 @@ const DEPTH_MAX: usize = 16;
 /// How much is copied at once, in bytes.
 const COPY_BYTES: usize = 1 << 20;
 
+/// Refuses an image of one file system from which [`install`] could not copy a loader.
+pub(crate) fn check_present(image: Arc<impl ReadAt + 'static>) -> Result<(), TaskError> {
+    let image = filesystem::ext4::open_image(image).map_err(unreadable)?;
+    Programs::of(&image).map(drop)
+}
+
 /// Makes `esp` an EFI system partition with the programs of the image on `root`.
 pub(crate) fn install(esp: OpenDisk, root: OpenDisk) -> Result<(), TaskError> {
-    let none = |reason: String| TaskError::NoBootLoader { reason };
     check_readable(filesystem::probe(&root)?.map(|found| found.name))?;
-    let unreadable =
-        |error: Ext4Error| none(format!("its {EFI_DIRECTORY} cannot be read: {error}"));
-    let device = esp.name();
-    let fault = |source| FileSystemError { action: "copy EFI programs", device, source };
-
     let image = filesystem::ext4::open(root).map_err(unreadable)?;
+    let programs = Programs::of(&image)?;
     fat::make(&esp, "ESP")?;
-    let mut copy =
-        EfiCopy { image, volume: Fat::on(&esp), files: Vec::new(), directories: BTreeSet::new() };
-    let is_bootable = copy.all().map_err(|error| match error {
+    let mut copy = EfiCopy { image, volume: Fat::on(&esp), directories: BTreeSet::new() };
+    copy.all(&programs).map_err(|error| match error {
         CopyError::Image(error) => unreadable(error),
-        CopyError::Volume(error) => fault(error).into(),
-    })?;
-    if is_bootable {
-        return Ok(());
+        CopyError::Volume(source) => {
+            FileSystemError { action: "copy EFI programs", device: esp.name(), source }.into()
+        }
+    })
+}
+
+fn unreadable(error: impl std::fmt::Display) -> TaskError {
+    TaskError::NoBootLoader { reason: format!("its {EFI_DIRECTORY} cannot be read: {error}") }
+}
+
+/// What an image has in [`EFI_DIRECTORY`], relative to that. A FAT has no links, so they are left out.
+#[derive(Default)]
+struct Programs {
+    /// Each after its parent.
+    directories: Vec<String>,
+    files: Vec<String>,
+    /// The copies that put a loader where firmware looks for one.
+    fallback: Vec<(String, String)>,
+}
+
+impl Programs {
+    fn of(image: &Ext4) -> Result<Self, TaskError> {
+        let mut programs = Self::default();
+        programs.add_directory(image, "", 0)?;
+        programs.fallback = removable_loader(&programs.files).ok_or_else(|| {
+            let reason = format!(
+                "its {EFI_DIRECTORY} has neither EFI/BOOT/BOOT*.EFI nor a loader known by its name ({}*.efi)",
+                LOADERS.join("*.efi, ")
+            );
+            TaskError::NoBootLoader { reason }
+        })?;
+        Ok(programs)
     }
-    Err(none(format!(
-        "its {EFI_DIRECTORY} has neither EFI/BOOT/BOOT*.EFI nor a loader known by its name ({}*.efi)",
-        LOADERS.join("*.efi, ")
-    )))
+
+    fn add_directory(&mut self, image: &Ext4, path: &str, depth: usize) -> Result<(), TaskError> {
+        if depth > DEPTH_MAX {
+            return Err(unreadable(format!("{path} is too deep")));
+        }
+        for entry in image.read_dir(&within(path)).map_err(unreadable)? {
+            let entry = entry.map_err(unreadable)?;
+            let file_name = entry.file_name();
+            let Ok(name) = file_name.as_str() else { continue };
+            if matches!(name, "." | "..") {
+                continue;
+            }
+            let path = if path.is_empty() { name.to_owned() } else { format!("{path}/{name}") };
+            let kind = entry.file_type().map_err(unreadable)?;
+            if kind.is_dir() {
+                self.directories.push(path.clone());
+                self.add_directory(image, &path, depth + 1)?;
+            } else if kind.is_regular_file() {
+                self.files.push(path);
+            }
+        }
+        Ok(())
+    }
 }
 
 enum CopyError {
@@ -73,47 +122,20 @@ impl From<io::Error> for CopyError {
 struct EfiCopy<'a> {
     image: Ext4,
     volume: Fat<'a>,
-    /// What was copied, relative to the directory.
-    files: Vec<String>,
+
     /// Directories that were made, as FAT compares them.
     directories: BTreeSet<String>,
 }
 
 impl EfiCopy<'_> {
-    /// Copies everything; whether a machine boots it then.
-    fn all(&mut self) -> Result<bool, CopyError> {
-        self.directory("", 0)?;
-        let Some(loader) = removable_loader(&self.files) else { return Ok(false) };
-        for (from, to) in loader {
+    fn all(&mut self, programs: &Programs) -> Result<(), CopyError> {
+        programs.directories.iter().try_for_each(|path| self.create_dir(path))?;
+        programs.files.iter().try_for_each(|path| self.file(path, path))?;
+        for (from, to) in &programs.fallback {
             for directory in REMOVABLE_DIRECTORIES {
                 self.create_dir(directory)?;
             }
-            self.file(&from, &to)?;
-        }
-        Ok(true)
-    }
-
-    /// Copies what a directory holds. Links are no part of a FAT and left out.
-    fn directory(&mut self, path: &str, depth: usize) -> Result<(), CopyError> {
-        if depth > DEPTH_MAX {
-            return Err(io::Error::other(format!("{path} is too deep")).into());
-        }
-        for entry in self.image.read_dir(&within(path))? {
-            let entry = entry?;
-            let file_name = entry.file_name();
-            let Ok(name) = file_name.as_str() else { continue };
-            if matches!(name, "." | "..") {
-                continue;
-            }
-            let path = if path.is_empty() { name.to_owned() } else { format!("{path}/{name}") };
-            let kind = entry.file_type()?;
-            if kind.is_dir() {
-                self.create_dir(&path)?;
-                self.directory(&path, depth + 1)?;
-            } else if kind.is_regular_file() {
-                self.file(&path, &path)?;
-                self.files.push(path);
-            }
+            self.file(from, to)?;
         }
         Ok(())
     }

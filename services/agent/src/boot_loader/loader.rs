@@ -18,6 +18,8 @@ const REMOVABLE: &str = "EFI/BOOT/";
 const WINDOWS_LOADER: &str = "EFI/Microsoft/Boot/bootmgfw.efi";
 const WINDOWS_LABEL: &str = "Windows Boot Manager";
 
+const FALLBACK_LABEL: &str = "Bessemer deployment";
+
 /// A loader that a system has installed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Loader {
@@ -65,6 +67,13 @@ pub(super) fn installed(
             .iter()
             .any(|it| find(paths, &format!("{REMOVABLE}BOOT{it}.EFI")).is_some()),
     }))
+}
+
+/// The loader that firmware finds by itself. Without an entry, it might find another disk's first.
+pub(super) fn fallback(paths: &[String]) -> Option<Loader> {
+    let path =
+        ARCHITECTURES.iter().find_map(|it| find(paths, &format!("{REMOVABLE}BOOT{it}.EFI")))?;
+    Some(Loader { path: path.clone(), label: FALLBACK_LABEL.to_owned(), has_substitute: true })
 }
 
 /// A path's directory, with the slash behind it, and its name.

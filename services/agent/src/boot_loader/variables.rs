@@ -5,8 +5,6 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::entry::label_of_partition;
-
 /// Whose variables they are, behind their names.
 const GLOBAL: &str = "-8be4df61-93ca-11d2-aa0d-00e098032b8c";
 
@@ -27,34 +25,59 @@ impl Variables {
         dir.is_dir().then(|| Self { dir: dir.to_owned() })
     }
 
-    /// Has firmware start `entry` before all others. It takes the place of those with the same label that lead to a
-    /// partition, so that they do not pile up. Answers its number.
+    /// Has firmware start `entry` before all others, and returns its number. An entry with the same
+    /// label stays, because it may belong to a system on another disk.
     pub(super) fn put_first(&self, entry: &[u8]) -> io::Result<u16> {
         let held = self.entries()?;
-        let label = label_of_partition(entry);
-        let is_same = |held: &[u8]| held == entry || label_of_partition(held) == label;
         let same: Vec<_> =
-            held.iter().filter(|(_, held)| is_same(held)).map(|(it, _)| *it).collect();
+            held.iter().filter(|(_, held)| *held == entry).map(|(it, _)| *it).collect();
         let free = || (0..=u16::MAX).find(|number| !held.contains_key(number));
         let number = same.first().copied().or_else(free);
         let number = number.ok_or_else(|| io::Error::other("all boot entries are taken"))?;
-        if held.get(&number).is_none_or(|held| held != entry) {
+        if same.is_empty() {
             self.write(&name_of(number), entry)?;
         }
-        let order = self.read(ORDER)?.unwrap_or_default();
-        let (order, _) = order.as_chunks();
-        let others = order.iter().map(|it| u16::from_le_bytes(*it)).filter(|it| !same.contains(it));
-        let wanted: Vec<_> =
-            std::iter::once(number).chain(others.filter(|it| *it != number)).collect();
-        let wanted: Vec<_> = wanted.into_iter().flat_map(u16::to_le_bytes).collect();
-        // What did not change is left alone: the memory that it is in wears out.
-        if order.as_flattened() != wanted {
-            self.write(ORDER, &wanted)?;
-        }
+        let others = self.order()?.into_iter().filter(|it| *it != number && !same.contains(it));
+        self.set_order(&std::iter::once(number).chain(others).collect::<Vec<_>>())?;
         for doubled in same.iter().filter(|it| **it != number) {
             std::fs::remove_file(self.path(&name_of(*doubled)))?;
         }
+        // Some firmware accepts a write, and keeps its own order.
+        if self.in_order()?.first().is_none_or(|first| first != entry) {
+            return Err(io::Error::other("the boot order does not read back as written"));
+        }
         Ok(number)
+    }
+
+    /// Removes the entries that pass the test.
+    pub(super) fn remove(&self, is_stale: impl Fn(&[u8]) -> bool) -> io::Result<()> {
+        let mut stale = self.entries()?;
+        stale.retain(|_, entry| is_stale(entry));
+        for number in stale.keys() {
+            std::fs::remove_file(self.path(&name_of(*number)))?;
+        }
+        let mut order = self.order()?;
+        order.retain(|number| !stale.contains_key(number));
+        self.set_order(&order)
+    }
+
+    /// The entries in the order in which firmware tries them.
+    pub(super) fn in_order(&self) -> io::Result<Vec<Vec<u8>>> {
+        let mut entries = self.entries()?;
+        Ok(self.order()?.iter().filter_map(|number| entries.remove(number)).collect())
+    }
+
+    fn order(&self) -> io::Result<Vec<u16>> {
+        let order = self.read(ORDER)?.unwrap_or_default();
+        Ok(order.as_chunks().0.iter().map(|it| u16::from_le_bytes(*it)).collect())
+    }
+
+    /// An unchanged order is not written, because the memory that it is in wears out.
+    fn set_order(&self, wanted: &[u16]) -> io::Result<()> {
+        if self.order()? == wanted {
+            return Ok(());
+        }
+        self.write(ORDER, &wanted.iter().flat_map(|it| it.to_le_bytes()).collect::<Vec<_>>())
     }
 
     /// All boot entries by their numbers.
@@ -116,16 +139,18 @@ mod tests {
         assert_eq!(variables.put_first(&entry(b'b', &partition)).unwrap(), 2);
         assert_eq!(order(), [2, 0, 1, 0, 0, 0]);
 
-        let moved = entry(b'a', &[4, 1, 42, 0, 7]);
-        assert_eq!(variables.put_first(&moved).unwrap(), 1);
-        assert_eq!(order(), [1, 0, 2, 0, 0, 0]);
-        assert_eq!(variables.read("Boot0001").unwrap().unwrap(), moved);
-
         // Somebody else has made a second one.
         variables.write("Boot0009", &entry(b'a', &partition)).unwrap();
-        variables.write(ORDER, &[9, 0, 1, 0, 2, 0, 0, 0]).unwrap();
-        assert_eq!(variables.put_first(&moved).unwrap(), 1);
+        variables.write(ORDER, &[9, 0, 2, 0, 1, 0, 0, 0]).unwrap();
+        assert_eq!(variables.put_first(&entry(b'a', &partition)).unwrap(), 1);
         assert_eq!(order(), [1, 0, 2, 0, 0, 0]);
-        assert_eq!(variables.entries().unwrap().len(), 3);
+
+        // The same distribution on another disk.
+        assert_eq!(variables.put_first(&entry(b'a', &[4, 1, 42, 0, 7])).unwrap(), 3);
+        assert_eq!(order(), [3, 0, 1, 0, 2, 0, 0, 0]);
+
+        variables.remove(|held| held.ends_with(&partition)).unwrap();
+        assert_eq!(order(), [3, 0, 0, 0]);
+        assert_eq!(variables.entries().unwrap().len(), 2);
     }
 }

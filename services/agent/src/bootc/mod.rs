@@ -50,6 +50,12 @@ pub(crate) async fn install(
             .await
             .ok_or(TaskError::Cancelled)??;
     }
+    if !machine.is_simulated() {
+        scratch::check(&OpenDisk::open_read_only(&root.path)?, blob_bytes(task))?;
+    }
+    if task.check_only {
+        return Ok(InstallReport::default());
+    }
     if machine.is_simulated() {
         installer
             .run(&Target::simulated(&root.path, task)?, &machine.state_dir().join("container"))
@@ -57,19 +63,24 @@ pub(crate) async fn install(
     } else {
         installer.run_with_scratch(root.path.clone()).await?;
     }
-    let variables = machine.efi_variables();
-    blocking(move || {
+    let machine = machine.clone();
+    let boot_warnings = blocking(move || {
         let disk = OpenDisk::open(&root.path)?;
         disk.flush()?;
         disk.reread_partition_table();
-        variables.map_or(Ok(()), |variables| boot_loader::enter(&variables, &disk))
+        boot_loader::make_first(&machine, &disk)
     })
     .await?;
     Ok(InstallReport {
         device: root.disk.name,
         duration: started.elapsed().try_into().ok(),
         log: installer.podman.log(),
+        boot_warnings,
     })
+}
+
+fn blob_bytes(task: &BootcInstallTask) -> u64 {
+    task.blobs.iter().map(|blob| blob.size_bytes).sum()
 }
 
 struct Installer<'a> {
@@ -83,7 +94,7 @@ struct Installer<'a> {
 impl Installer<'_> {
     /// Unpacks the container at the end of the disk, installs it on the rest, and then gives the end to the root file system.
     async fn run_with_scratch(&mut self, disk: PathBuf) -> Result<(), TaskError> {
-        let blob_bytes = self.task.blobs.iter().map(|blob| blob.size_bytes).sum();
+        let blob_bytes = blob_bytes(self.task);
         let path = disk.clone();
         let scratch = blocking(move || Scratch::create(&path, blob_bytes)).await?;
         let installed = self
@@ -161,7 +172,7 @@ impl Installer<'_> {
             message: format!("cannot store the container in {}: {error}", directory.display()),
         };
         self.meter.set_message("downloading the container");
-        self.meter.set_total(self.task.blobs.iter().map(|blob| blob.size_bytes).sum());
+        self.meter.set_total(blob_bytes(self.task));
         tokio::fs::create_dir_all(directory).await.map_err(failed)?;
         tokio::fs::write(directory.join("version"), "Directory Transport Version: 1.1\n")
             .await

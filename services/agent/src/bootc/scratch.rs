@@ -40,13 +40,7 @@ impl Scratch {
     pub(super) fn create(path: &Path, blob_bytes: u64) -> Result<Self, TaskError> {
         release(path)?;
         let disk = OpenDisk::open(path)?;
-        let boundary = boundary(disk.size_bytes(), blob_bytes).map_err(|needed_bytes| {
-            TaskError::DiskTooSmall {
-                disk: disk.name(),
-                disk_mib: disk.size_bytes() / MIB,
-                needed_mib: needed_bytes / MIB,
-            }
-        })?;
+        let boundary = check(&disk, blob_bytes)?;
         wipe_tables(&disk)?;
         let divide = || -> io::Result<PathBuf> {
             let tail = attach(&disk, boundary..disk.size_bytes(), false)?;
@@ -66,6 +60,15 @@ impl Scratch {
         let head = divide().map_err(|error| failed("prepare scratch space on", path, &error));
         head.map(|head| Self { head }).inspect_err(|_| drop(release(path)))
     }
+}
+
+/// Refuses a disk that is too small for the container. Returns the offset of the scratch space.
+pub(super) fn check(disk: &OpenDisk, blob_bytes: u64) -> Result<u64, TaskError> {
+    boundary(disk.size_bytes(), blob_bytes).map_err(|needed_bytes| TaskError::DiskTooSmall {
+        disk: disk.name(),
+        disk_mib: disk.size_bytes() / MIB,
+        needed_mib: needed_bytes / MIB,
+    })
 }
 
 /// The offset of the scratch space, or the least size of a disk for the container.

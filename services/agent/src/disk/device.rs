@@ -54,9 +54,18 @@ pub(crate) struct OpenDisk {
 impl OpenDisk {
     /// Opens the block device or regular file at `path`.
     pub(crate) fn open(path: &Path) -> Result<Self, DiskError> {
+        Self::open_with(path, true)
+    }
+
+    /// Opens a disk that must not be changed, or cannot be.
+    pub(crate) fn open_read_only(path: &Path) -> Result<Self, DiskError> {
+        Self::open_with(path, false)
+    }
+
+    fn open_with(path: &Path, is_writable: bool) -> Result<Self, DiskError> {
         let open = || -> io::Result<Self> {
             let mut options = OpenOptions::new();
-            options.read(true).write(true);
+            options.read(true).write(is_writable);
             let buffered = options.open(path)?;
             let flags = i32::try_from(OFlags::DIRECT.bits()).expect("O_DIRECT is one low bit");
             let direct = match options.custom_flags(flags).open(path) {
@@ -89,13 +98,6 @@ impl OpenDisk {
             offset_bytes: 0,
             source,
         })
-    }
-
-    /// Opens each, or none if one cannot be.
-    pub(crate) fn open_all<'a>(
-        paths: impl Iterator<Item = &'a Path>,
-    ) -> Result<Vec<Self>, DiskError> {
-        paths.map(Self::open).collect()
     }
 
     /// A range of the disk as a disk of its own: nothing outside of it can be reached by that.

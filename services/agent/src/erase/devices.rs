@@ -24,17 +24,19 @@ pub(crate) fn erase_devices(
         Some(&task.minimum_level).filter(|it| !it.is_empty()).map(|it| it.parse()).transpose();
     let minimum = minimum
         .map_err(|_| TaskError::invalid("minimum_level", &task.minimum_level, "is not known"))?;
+    machine.check_previewed()?;
+    raid::assemble::stop_foreign_arrays(machine)?;
     let namespaces = Attached::all(machine);
     let arrays = Stopped::all(machine)?;
-    let targets = machine.devices_to_erase()?;
+    let targets = media::targets(machine)?;
     meter.set_total(targets.iter().map(|it| it.disk.size_bytes).sum());
     let left = Left::of_task(machine.state_dir(), task_id);
-    let mut all = erase_all(&targets, minimum, &left, meter, stop);
+    let results = erase_all(&targets, minimum, &left, meter, stop);
     if stop.is_cancelled() {
         return Err(TaskError::Cancelled);
     }
     left.discard();
-    all.extend(media::others(machine, &targets, Some(task)));
+    let mut all = media::account(machine, results, Some(task));
     all.extend(namespaces.unreachable.iter().cloned());
     let restored = arrays.restore();
     match describe_failures(&all) {

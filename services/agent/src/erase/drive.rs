@@ -1,14 +1,15 @@
 //! Drives that erase themselves, including the spare blocks that cannot be written to.
 
 use bessemer_domain::model::erasure::Level;
+use bessemer_domain::model::survey::Access;
 
 use std::fs::File;
 use std::io;
 use std::path::Path;
 
 use super::ata;
-use crate::machine::FoundDisk;
-use crate::{inventory, nvme};
+use crate::machine::{FoundDisk, Machine};
+use crate::{inventory, nvme, survey};
 
 const HDPARM: &str = "hdparm";
 
@@ -44,6 +45,29 @@ impl Drive {
             }
         };
         Ok((technique, if purges { Level::Purge } else { Level::Clear }))
+    }
+}
+
+/// Unlocks the drives that an interrupted ATA erase has left locked. From Linux 6.18 on, such a
+/// drive has no capacity until it is scanned again.
+pub(crate) fn unlock_drives(machine: &Machine) {
+    let locked = machine.media().into_iter().filter(|it| it.access == Access::Locked);
+    for found in locked.map(|it| survey::found(&it)) {
+        recover(&found);
+        let Some(device) = inventory::sysfs_of(&found.path).map(|it| it.join("device")) else {
+            continue;
+        };
+        // The scan of its host has libata read the drive's state again.
+        let host = found.disk.hctl.split(':').next().unwrap_or_default();
+        let scans = [
+            (format!("/sys/class/scsi_host/host{host}/scan").into(), "- - -"),
+            (device.join("rescan"), "1"),
+        ];
+        for (file, request) in scans {
+            if let Err(error) = std::fs::write(&file, request) {
+                tracing::warn!(disk = found.disk.name, %error, "cannot scan a drive again");
+            }
+        }
     }
 }
 

@@ -1,12 +1,20 @@
-//! Describes the machine's media for an erase report.
+//! Finds the devices to erase, and accounts for every medium in the report.
 
 use bessemer_domain::model::erasure::{Medium, Outcome};
+use bessemer_domain::model::survey::{Access, Bus, Fate};
 use bessemer_proto::v1::{EraseDevicesTask, EraseReport};
 use bessemer_wire::erasure::medium_to_proto;
 use bessemer_wire::inventory::disk_from_proto;
 
+use crate::inventory;
 use crate::machine::{FoundDisk, Machine};
-use crate::{disk_policy, inventory};
+use crate::raid::assemble::is_held;
+use crate::survey::{self, Planned};
+use crate::task::TaskError;
+
+const APPEARED: &str = "it appeared during the erasure";
+
+const EXTENDED_BYTES_MAX: u64 = 4096;
 
 pub(super) fn describe(found: &FoundDisk) -> Medium {
     let mut medium = Medium::of(&disk_from_proto(found.disk.clone()));
@@ -17,45 +25,87 @@ pub(super) fn describe(found: &FoundDisk) -> Medium {
     medium
 }
 
-/// The media other than `targets`. They fail only the `full` erasure.
-pub(super) fn others(
+/// The disks and arrays to erase, and the partitions beside the members of those arrays.
+pub(super) fn targets(machine: &Machine) -> Result<Vec<FoundDisk>, TaskError> {
+    let planned = machine.plan(Fate::Erased)?;
+    let mut targets = planned.disks(Fate::Erased);
+    for member in planned.members(Fate::Erased).iter().filter(|it| !is_held(&it.path)) {
+        let partitions = inventory::partitions(&member.path).into_values();
+        // The device of an extended partition has only its first record.
+        let free = partitions.filter(|it| !is_held(it)).map(|it| inventory::disk_at(&it));
+        targets.extend(free.filter(|it| it.disk.size_bytes > EXTENDED_BYTES_MAX));
+    }
+    Ok(targets)
+}
+
+/// The entry of a disk on which arrays still run, from the results of those and of its partitions.
+fn of_member(medium: Medium, parts: &[Medium], is_full: bool) -> Medium {
+    let names: Vec<_> = parts.iter().map(|it| it.device.as_str()).collect();
+    let names = names.join(", ");
+    if parts.iter().any(|it| it.outcome == Outcome::Failed) {
+        let notes: Vec<_> = parts
+            .iter()
+            .filter(|it| it.outcome == Outcome::Failed)
+            .map(|it| it.note.as_str())
+            .collect();
+        return medium.with(Outcome::Failed, notes.join("; "));
+    }
+    if is_full {
+        return medium.with(
+            Outcome::Unknown,
+            format!("it is shared with a protected array; erased: {names}"),
+        );
+    }
+    let mut medium = medium.with(Outcome::Erased, format!("its arrays are kept; erased: {names}"));
+    for part in parts {
+        medium.technique.clone_from(&part.technique);
+        medium.verification.clone_from(&part.verification);
+    }
+    medium
+}
+
+/// The report's entries: each medium of the machine once. `results` are those of the [`targets`].
+/// Media that cannot be written fail only the `full` erasure.
+pub(super) fn account(
     machine: &Machine,
-    targets: &[FoundDisk],
+    mut results: Vec<Medium>,
     full: Option<&EraseDevicesTask>,
 ) -> Vec<Medium> {
     let outcome = |is_required| if is_required { Outcome::Failed } else { Outcome::Skipped };
-    let mut media = Vec::<Medium>::new();
-    let excluded = machine
-        .all_disks()
-        .into_iter()
-        .filter(|it| targets.iter().all(|target| target.path != it.path));
-    // A disk that has appeared since the task started is excluded by no rule.
-    let allowed = machine.disks().unwrap_or_default();
-    for found in excluded {
-        if allowed.iter().any(|it| it.path == found.path) {
-            media.push(
-                describe(&found).with(outcome(full.is_some()), "it appeared during the erasure"),
-            );
+    let Planned { survey, plan } = machine.plan_for_report();
+    for (index, surveyed) in survey.disks.iter().enumerate() {
+        let found = survey::found(surveyed);
+        let own = &plan.fates[index];
+        if surveyed.bus == Bus::Md || results.iter().any(|it| it.device == own.device) {
             continue;
         }
-        let reason = machine.exclusion(&found).unwrap_or(disk_policy::PROTECTED);
-        let members = inventory::members(&found);
-        for disk in if members.is_empty() { vec![found] } else { members } {
-            if media.iter().all(|it| it.device != disk.disk.name) {
-                media.push(describe(&disk).with(Outcome::Skipped, reason));
+        let medium = describe(&found);
+        let entry = match (own.fate, surveyed.access) {
+            (Fate::Erased, _) if survey.is_member(&surveyed.disk) => {
+                let partitions: Vec<_> = inventory::partitions(&found.path).into_values().collect();
+                let is_partition = |it: &mut Medium| partitions.contains(&it.device.clone().into());
+                let mut parts: Vec<_> = results.extract_if(.., is_partition).collect();
+                let is_array = |it: &&Medium| {
+                    survey.arrays_on(&surveyed.disk).any(|array| array.disk.name == it.device)
+                };
+                parts.extend(results.iter().filter(is_array).cloned());
+                if parts.is_empty() {
+                    medium.with(Outcome::Failed, APPEARED)
+                } else {
+                    of_member(medium, &parts, full.is_some())
+                }
             }
-        }
-    }
-    for found in if machine.is_simulated() { Vec::new() } else { inventory::unwritable() } {
-        let (is_required, reason) = match machine.exclusion(&found) {
-            Some(reason) => (false, reason),
-            None if found.disk.size_bytes == 0 => (full.is_some(), "it reports no capacity"),
-            None => (
-                full.is_some_and(|it| !it.skip_read_only),
-                "it is write-protected (see properties.erase_skip_read_only)",
+            (Fate::Erased, _) => medium.with(Outcome::Failed, APPEARED),
+            _ if plan.excludes(index) => medium.with(Outcome::Skipped, &own.reason),
+            (_, Access::ReadOnly) => medium.with(
+                outcome(full.is_some_and(|it| !it.skip_read_only)),
+                format!("{} (see properties.erase_skip_read_only)", own.reason),
             ),
+            (_, access) => {
+                medium.with(outcome(full.is_some() || access == Access::Locked), &own.reason)
+            }
         };
-        media.push(describe(&found).with(outcome(is_required), reason));
+        results.push(entry);
     }
     for controller in machine.without_driver("storage") {
         let names_it = |name: &String| {
@@ -66,9 +116,9 @@ pub(super) fn others(
                       properties.ignore_storage_controllers)";
         let mut medium = Medium::default().with(outcome(is_required), reason);
         medium.device = controller.to_string();
-        media.push(medium);
+        results.push(medium);
     }
-    media
+    results
 }
 
 pub(super) fn report(media: Vec<Medium>) -> EraseReport {

@@ -2,15 +2,18 @@
 //! and RAID members are recognised.
 
 use std::convert::Infallible;
+use std::path::Path;
 
-use bessemer_domain::model::erasure::Outcome;
+use bessemer_domain::model::erasure::{Medium, Outcome, describe_failures};
 use bessemer_image::partition::{Extent, Gpt, Table};
-use bessemer_proto::v1::EraseReport;
+use bessemer_proto::v1::{EraseDevicesMetadataTask, EraseReport};
+use bessemer_runtime::chain;
 use tokio_util::sync::CancellationToken;
 
-use super::{check, media};
+use super::{check, media, namespaces};
 use crate::disk::OpenDisk;
-use crate::machine::Machine;
+use crate::machine::{FoundDisk, Machine};
+use crate::raid;
 use crate::task::{Meter, TaskError};
 
 /// What is erased at the start of a disk and of each partition, in bytes. The farthest signature
@@ -39,38 +42,98 @@ const COPIES_AT_BYTES: [u64; 10] = [
 /// Length of such a copy, in bytes.
 const COPY_BYTES: u64 = 4096;
 
-/// Erases the metadata of the disks that the task may touch, and reads back that it is gone.
+/// Erases the metadata of the disks that the task may touch, and reads back that it is gone. A disk
+/// that fails does not stop the others, and one that appears meanwhile is erased too.
 pub(crate) fn erase_devices_metadata(
     machine: &Machine,
+    task: &EraseDevicesMetadataTask,
     meter: &Meter,
     stop: &CancellationToken,
 ) -> Result<EraseReport, TaskError> {
-    let found = machine.devices_to_erase()?;
-    found.iter().for_each(super::drive::recover);
-    let disks = OpenDisk::open_all(found.iter().map(|found| &*found.path))?;
-    let plans: Vec<_> = disks.iter().map(plan).collect();
-    meter.set_total(plans.iter().flatten().map(|extent| extent.size_bytes).sum());
-    let mut all = Vec::new();
-    for ((disk, extents), found) in disks.iter().zip(plans).zip(&found) {
-        let mut medium = media::describe(found).with(Outcome::Erased, "");
-        medium.technique = "overwrite of metadata".into();
-        medium.verification = "erased sectors".into();
-        medium.verified_bytes =
-            extents.iter().map(|it| it.size_bytes).sum::<u64>().min(disk.size_bytes());
-        all.push(medium);
-        for extent in extents {
-            if stop.is_cancelled() {
-                return Err(TaskError::Cancelled);
-            }
-            disk.zero(extent.offset_bytes, extent.size_bytes)?;
-            disk.flush()?;
-            check(disk, extent)?;
-            meter.add_done(extent.size_bytes);
+    raid::assemble::stop_foreign_arrays(machine)?;
+    let mut results = Vec::<Medium>::new();
+    let mut first_error = None;
+    let mut total_bytes = 0;
+    loop {
+        machine.check_previewed()?;
+        let mut targets = media::targets(machine)?;
+        targets.retain(|found| results.iter().all(|it| it.device != found.disk.name));
+        if targets.is_empty() {
+            break;
         }
-        disk.reread_partition_table();
+        targets.iter().for_each(super::drive::recover);
+        let open = |found: &FoundDisk| OpenDisk::open(&found.path).map(|disk| (plan(&disk), disk));
+        let opened: Vec<_> = targets.iter().map(open).collect();
+        total_bytes +=
+            opened.iter().flatten().map(|(extents, _)| size_of_all(extents)).sum::<u64>();
+        meter.set_total(total_bytes);
+        for (found, opened) in targets.iter().zip(opened) {
+            let erased = opened.map_err(TaskError::from).and_then(|(extents, disk)| {
+                erase(&disk, &extents, meter, stop)
+                    .map(|()| size_of_all(&extents).min(disk.size_bytes()))
+            });
+            let mut medium = media::describe(found).with(Outcome::Erased, "");
+            match erased {
+                Ok(verified_bytes) => {
+                    medium.technique = "overwrite of metadata".into();
+                    medium.verification = "erased sectors".into();
+                    medium.verified_bytes = verified_bytes;
+                }
+                Err(TaskError::Cancelled) => return Err(TaskError::Cancelled),
+                Err(error) => {
+                    medium = medium.with(Outcome::Failed, with_obstacle(machine, found, &error));
+                    first_error.get_or_insert(error);
+                }
+            }
+            results.push(medium);
+        }
     }
-    all.extend(media::others(machine, &found, None));
-    Ok(media::report(all))
+    let erased = results.iter().filter(|it| it.outcome == Outcome::Erased);
+    let devices = erased.map(|it| it.device.clone()).collect();
+    let mut all = media::account(machine, results, None);
+    all.extend(namespaces::detached(machine));
+    match describe_failures(&all).filter(|_| !task.reports_failures) {
+        Some(message) => Err(first_error.unwrap_or(TaskError::EraseIncomplete { message })),
+        None => Ok(EraseReport { devices, ..media::report(all) }),
+    }
+}
+
+/// A locked drive fails like a faulty one, so the message names the lock.
+fn with_obstacle(machine: &Machine, found: &FoundDisk, error: &TaskError) -> String {
+    let medium = machine.media().into_iter().find(|it| it.disk.name == found.disk.name);
+    match medium.and_then(|it| it.access.obstacle()) {
+        Some(obstacle) => format!("{obstacle}: {}", chain(error)),
+        None => chain(error),
+    }
+}
+
+/// Erases the metadata of one disk or array.
+pub(crate) fn erase_metadata_of(path: &Path) -> Result<(), TaskError> {
+    let disk = OpenDisk::open(path)?;
+    erase(&disk, &plan(&disk), &Meter::default(), &CancellationToken::new())
+}
+
+fn size_of_all(extents: &[Extent]) -> u64 {
+    extents.iter().map(|extent| extent.size_bytes).sum()
+}
+
+fn erase(
+    disk: &OpenDisk,
+    extents: &[Extent],
+    meter: &Meter,
+    stop: &CancellationToken,
+) -> Result<(), TaskError> {
+    for extent in extents {
+        if stop.is_cancelled() {
+            return Err(TaskError::Cancelled);
+        }
+        disk.zero(extent.offset_bytes, extent.size_bytes)?;
+        disk.flush()?;
+        check(disk, *extent)?;
+        meter.add_done(extent.size_bytes);
+    }
+    disk.reread_partition_table();
+    Ok(())
 }
 
 /// What is erased on `disk`: the partitions' metadata first. A cut then leaves the table by which
@@ -121,7 +184,6 @@ fn metadata_of(area: Extent) -> Vec<Extent> {
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::FileExt;
-    use std::path::Path;
     use std::process::Command;
 
     use clap::Parser;
@@ -135,7 +197,12 @@ mod tests {
         let arguments =
             [Path::new("agent"), Path::new("--api-url=unused"), Path::new("--disk"), disk];
         let machine = Machine::new(&Config::parse_from(arguments));
-        erase_devices_metadata(&machine, &Meter::default(), stop)
+        erase_devices_metadata(
+            &machine,
+            &EraseDevicesMetadataTask::default(),
+            &Meter::default(),
+            stop,
+        )
     }
 
     /// What `wipefs` recognises on the disk, and in it from `offset_bytes` on.

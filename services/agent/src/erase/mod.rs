@@ -14,7 +14,8 @@ use crate::disk::OpenDisk;
 use crate::task::TaskError;
 
 pub(crate) use devices::erase_devices;
-pub(crate) use metadata::erase_devices_metadata;
+pub(crate) use drive::unlock_drives;
+pub(crate) use metadata::{erase_devices_metadata, erase_metadata_of};
 
 /// Reads back that nothing is left in a range.
 fn check(disk: &OpenDisk, extent: Extent) -> Result<(), TaskError> {

@@ -1,5 +1,6 @@
 //! Attaches detached NVMe namespaces for an erasure. They hold data, but have no block device.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -43,6 +44,12 @@ impl Controller {
         FoundDisk { path: self.path(), disk }
     }
 
+    /// The namespaces that this machine has attached to any controller of the drive.
+    fn visible_namespaces(&self, local: &[Self]) -> Vec<u32> {
+        let siblings = local.iter().filter(|it| it.read("subsysnqn") == self.read("subsysnqn"));
+        siblings.filter_map(|it| nvme::active(&it.open().ok()?).ok()).flatten().collect()
+    }
+
     fn has_block_device(&self, namespace: u32) -> bool {
         entries(Path::new("/sys/block")).iter().any(|disk| {
             attribute(&disk.join("nsid")) == namespace.to_string()
@@ -69,6 +76,28 @@ impl Controller {
     }
 }
 
+fn local_controllers(machine: &Machine) -> Vec<Controller> {
+    let all =
+        if machine.is_simulated() { Vec::new() } else { entries(Path::new("/sys/class/nvme")) };
+    all.into_iter().map(Controller).filter(|it| it.read("transport") == "pcie").collect()
+}
+
+/// The detached namespaces, for the report of an erasure that does not attach them.
+pub(super) fn detached(machine: &Machine) -> Vec<Medium> {
+    let local = local_controllers(machine);
+    let mut found = BTreeMap::new();
+    for controller in &local {
+        let visible = controller.visible_namespaces(&local);
+        let inactive = controller.open().and_then(|it| nvme::inactive(&it)).unwrap_or_default();
+        for id in inactive.into_iter().filter(|id| !visible.contains(id)) {
+            let note = format!("namespace {id} is detached, and only erase_devices attaches it");
+            let medium = media::describe(&controller.as_disk()).with(Outcome::Skipped, note);
+            found.insert((controller.read("subsysnqn"), id), medium);
+        }
+    }
+    found.into_values().collect()
+}
+
 /// Dropping it detaches the namespaces again, so that the machine keeps its set of disks.
 #[derive(Default)]
 pub(super) struct Attached {
@@ -80,18 +109,10 @@ pub(super) struct Attached {
 impl Attached {
     pub(super) fn all(machine: &Machine) -> Self {
         let mut attached = Self::default();
-        if machine.is_simulated() {
-            return attached;
-        }
-        let all = entries(Path::new("/sys/class/nvme")).into_iter().map(Controller);
-        let local: Vec<_> = all.filter(|it| it.read("transport") == "pcie").collect();
+        let local = local_controllers(machine);
         for controller in &local {
             let drive = controller.as_disk();
-            let outcome = if machine.exclusion(&drive).is_some() {
-                Outcome::Skipped
-            } else {
-                Outcome::Failed
-            };
+            let outcome = if machine.excludes(&drive) { Outcome::Skipped } else { Outcome::Failed };
             for note in attached.attach(controller, &local) {
                 attached.unreachable.push(media::describe(&drive).with(outcome, note));
             }
@@ -105,10 +126,7 @@ impl Attached {
             Ok(inactive) => inactive,
             Err(error) => return vec![format!("its namespaces cannot be listed: {error}")],
         };
-        let siblings =
-            local.iter().filter(|it| it.read("subsysnqn") == controller.read("subsysnqn"));
-        let visible: Vec<_> =
-            siblings.filter_map(|it| nvme::active(&it.open().ok()?).ok()).flatten().collect();
+        let visible = controller.visible_namespaces(local);
         if inactive.is_empty() && visible.is_empty() {
             return vec!["it has no namespace, but deleted ones may keep data; create one".into()];
         }

@@ -1,7 +1,9 @@
 //! ext4: made by `mke2fs`, and read without the kernel, which trusts what it mounts.
 
 use std::process::Command;
+use std::sync::Arc;
 
+use bessemer_image::ReadAt;
 use ext4_view::{Ext4, Ext4Read};
 
 use super::FileSystemError;
@@ -23,6 +25,23 @@ pub(crate) fn make(part: &OpenDisk, label: &str) -> Result<(), FileSystemError> 
 /// The ext4 (or ext2, ext3) of all of `part`, for reading.
 pub(crate) fn open(part: OpenDisk) -> Result<Ext4, ext4_view::Ext4Error> {
     Ext4::load(Box::new(Reader(part)))
+}
+
+/// The ext4 (or ext2, ext3) that an image is, for reading.
+pub(crate) fn open_image(image: Arc<impl ReadAt + 'static>) -> Result<Ext4, ext4_view::Ext4Error> {
+    Ext4::load(Box::new(ImageReader(image)))
+}
+
+struct ImageReader<R>(Arc<R>);
+
+impl<R: ReadAt> Ext4Read for ImageReader<R> {
+    fn read(
+        &mut self,
+        start_byte: u64,
+        dst: &mut [u8],
+    ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        Ok(self.0.read_exact_at(start_byte, dst)?)
+    }
 }
 
 struct Reader(OpenDisk);

@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::ranges::{RangedImage, survey};
 use super::raw::Download;
 use super::target::Target;
+use super::view::ImageView;
 use super::without_tables;
 use crate::disk::AlignedBuffer;
 use crate::task::{Meter, TaskError, blocking};
@@ -53,7 +54,7 @@ pub(super) async fn write(
             let mut first = AlignedBuffer::new(CHUNK_BYTES);
             let length = image.bytes().min(CHUNK_BYTES as u64) as usize;
             image.read(0, &mut first[..length])?;
-            target.check_start(&first[..length])?;
+            target.check_content(ImageView::of_start(image.bytes(), &first[..length]))?;
             Ok((image, first))
         })
         .await?

@@ -20,12 +20,13 @@ mod slots;
 mod source;
 mod supply;
 mod target;
+mod view;
 mod work;
 
 use std::sync::Arc;
 use std::time::Instant;
 
-use bessemer_image::pack::ManifestDigest;
+use bessemer_image::pack::{ChunkIndex, ManifestDigest};
 use bessemer_proto::v1::write_image_task::Source;
 use bessemer_proto::v1::{PackSource, WriteImageTask, WriteReport};
 use bessemer_runtime::chain;
@@ -45,6 +46,7 @@ use server::HttpClient;
 pub(crate) use server::http_client;
 use source::{MISSING_PACK_PATIENCE, Sources};
 use target::Target;
+use view::ImageView;
 
 /// The places from which a pack comes. They can change during a write.
 #[derive(Debug)]
@@ -63,8 +65,12 @@ pub(crate) async fn write(
     stop: &CancellationToken,
 ) -> Result<WriteReport, TaskError> {
     let began = Instant::now();
-    let root = machine.root_device(&task.root_device)?;
-    let target = Arc::new(target_of(&task, OpenDisk::open(&root.path)?)?.staging(task.stage));
+    let root = {
+        let machine = machine.clone();
+        let hints = task.root_device.clone();
+        blocking(move || machine.root_device(&hints)).await?
+    };
+    let target = Arc::new(target_of(&task, OpenDisk::open(&root.path)?)?.checked_as(&task));
     let report = match task.source {
         Some(Source::Pack(pack)) => {
             let client = HttpClient::new(machine.transport(), meter)?;
@@ -76,6 +82,9 @@ pub(crate) async fn write(
         Some(Source::Raw(source)) => {
             let client = HttpClient::with_proxy(machine.transport(), machine.proxy()?, meter)?;
             let report = raw::write(&target, &source, client, meter, stop).await?;
+            if task.check_only {
+                return Ok(report);
+            }
             // No image cache has examined it.
             let (target, image_bytes) = (Arc::clone(&target), report.image_bytes);
             let boot = blocking(move || target.examine(image_bytes)).await?;
@@ -83,11 +92,14 @@ pub(crate) async fn write(
         }
         None => return Err(TaskError::invalid("source", "", "is missing")),
     };
-    if let Some(variables) = machine.efi_variables().filter(|_| !task.stage) {
+    let mut boot_warnings = Vec::new();
+    if !task.stage && !task.check_only {
         let target = Arc::clone(&target);
-        blocking(move || target.enter_loader(&variables)).await?;
+        let machine = machine.clone();
+        boot_warnings = blocking(move || target.make_first(&machine)).await?;
     }
     Ok(WriteReport {
+        boot_warnings,
         device: target.device(),
         disk_sector_bytes: root.disk.logical_sector_bytes,
         wire_bytes: meter.wire_bytes(),
@@ -110,7 +122,7 @@ fn boot_to_proto(boot: bessemer_image::boot::Boot) -> bessemer_proto::v1::ImageB
 
 fn target_of(task: &WriteImageTask, disk: OpenDisk) -> Result<Target, TaskError> {
     let Some(layout) = &task.partitions else {
-        return Ok(Target::whole(disk).checked_as(task));
+        return Ok(Target::whole(disk));
     };
     let layout = partitions_from_proto(layout)
         .map_err(|invalid| TaskError::invalid("partitions", "", invalid.to_string()))?;
@@ -136,10 +148,13 @@ async fn write_pack(
         })?;
     let mut sources = Sources::new(urls.clone(), client.clone(), MISSING_PACK_PATIENCE)?;
     let fetch = pack::fetch_manifest(&mut sources, &digest, image_bytes);
-    let manifest = unless_stopped(stop, fetch).await?;
-    let start = pack::fetch_first_chunk(&mut sources, &manifest);
+    let manifest = Arc::new(unless_stopped(stop, fetch).await?);
+    let start = pack::fetch_chunk(&mut sources, &manifest, ChunkIndex(0));
     let start = unless_stopped(stop, start).await?;
-    target.check_start(&start)?;
+    let view =
+        ImageView::of_start(image_bytes, &start).with_pack(sources, Arc::clone(&manifest), stop);
+    let checked = Arc::clone(target);
+    blocking(move || checked.check_content(view)).await?;
     meter.set_total(image_bytes);
 
     let write = Box::pin(async {
@@ -164,11 +179,15 @@ async fn write_pack(
 }
 
 /// Writes an image to a disk that has no partition table to boot by before, and none after if it fails.
+/// Every check that can refuse the image comes before this.
 async fn without_tables(
     target: &Arc<Target>,
     image_bytes: u64,
     write: impl Future<Output = Result<WriteReport, TaskError>>,
 ) -> Result<WriteReport, TaskError> {
+    if target.is_check_only() {
+        return Ok(WriteReport { image_bytes, ..WriteReport::default() });
+    }
     let wipe = || {
         let target = Arc::clone(target);
         blocking(move || target.wipe_tables(image_bytes))

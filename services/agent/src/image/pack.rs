@@ -114,12 +114,13 @@ pub(super) async fn fetch_manifest(
     fetch_checked(sources, "/manifest", None, length, check).await
 }
 
-/// Fetches an image's first chunk alone and checks it: what is to be known before a disk is touched.
-pub(super) async fn fetch_first_chunk(
+/// Fetches and verifies one chunk, for the checks that come before a disk is touched.
+pub(super) async fn fetch_chunk(
     sources: &mut Sources,
     manifest: &Manifest,
+    index: ChunkIndex,
 ) -> Result<AlignedBuffer, TaskError> {
-    let Some(chunk) = manifest.chunk(ChunkIndex(0)) else { return Ok(AlignedBuffer::new(0)) };
+    let Some(chunk) = manifest.chunk(index) else { return Ok(AlignedBuffer::new(0)) };
     let mut decoder = ChunkDecoder::new()
         .map_err(|error| TaskError::Internal { message: format!("no decoder: {error}") })?;
     let start = chunk.frame_offset_bytes;
@@ -167,13 +168,12 @@ impl PackWriter {
     /// `start` is the image's first chunk, which was looked at before.
     pub(super) fn new(
         disk: Arc<OpenDisk>,
-        manifest: Manifest,
+        manifest: Arc<Manifest>,
         start: AlignedBuffer,
         client: HttpClient,
         urls: watch::Receiver<Vec<String>>,
         meter: Arc<Meter>,
     ) -> Self {
-        let manifest = Arc::new(manifest);
         let mut present = ChunkSet::new(manifest.chunk_count());
         let mut held = BTreeMap::new();
         // One that is zero is zeroed like all others.

@@ -1,7 +1,8 @@
-//! Finds the place for an image without opening or changing a disk.
+//! Finds the place for an image without changing a disk.
 
 use bessemer_proto::v1::{FindRootDeviceReport, FindRootDeviceTask};
 use bessemer_wire::deployment::partitions_from_proto;
+use bessemer_wire::inventory::disk_from_proto;
 
 use super::target::plan_layout;
 use crate::config_drive;
@@ -12,10 +13,10 @@ pub(crate) fn find_root_device(
     machine: &Machine,
     task: &FindRootDeviceTask,
 ) -> Result<FindRootDeviceReport, TaskError> {
-    let root = machine.root_device(&task.root_device)?;
-    if !task.is_own {
-        machine.check_not_shared(&root)?;
-    }
+    let mut request = machine.root_request(&task.root_device);
+    request.kept = task.kept.clone().map(disk_from_proto);
+    request.is_own = task.is_own;
+    let root = machine.choose_root(request)?;
     let disk = root.disk;
     if let Some(requested) = &task.partitions {
         let requested = partitions_from_proto(requested)

@@ -22,6 +22,7 @@ use super::server::HttpClient;
 use super::server::{Body, Trouble};
 use super::source::{ORIGIN_OUTAGE_TIMEOUT, REFUSAL_PATIENCE, Sources};
 use super::target::Target;
+use super::view::ImageView;
 use super::{decoded, unless_stopped, without_tables};
 use crate::disk::{AlignedBuffer, OpenDisk};
 use crate::task::{Meter, TaskError, blocking};
@@ -52,7 +53,7 @@ pub(super) async fn write(
         return Box::pin(decoded::write(target, image, meter, stop)).await;
     }
     target.check_size(image_bytes)?;
-    target.check_start(&start)?;
+    target.check_content(ImageView::of_start(image_bytes, &start))?;
     meter.set_total(image_bytes);
 
     without_tables(target, image_bytes, async {

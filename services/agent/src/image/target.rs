@@ -12,12 +12,14 @@ use bessemer_proto::v1::WriteImageTask;
 use bessemer_runtime::chain;
 use uuid::Uuid;
 
-use crate::boot_loader::{self, Variables};
+use super::view::{Gap, ImageView};
 use crate::disk::OpenDisk;
 use crate::filesystem;
+use crate::machine::Machine;
 use crate::partition::layout::Layout;
 use crate::partition::{self, write_gpt};
 use crate::task::TaskError;
+use crate::{boot_loader, config_drive};
 
 /// Label by which systems know the partition for scratch data: cloud-init's and Ironic's.
 const EPHEMERAL_LABEL: &str = "ephemeral0";
@@ -32,6 +34,9 @@ pub(super) struct Target {
     skips_boot_check: bool,
     needs_table: bool,
     is_staging: bool,
+    is_check_only: bool,
+    /// The size of the config drive that follows, or 0.
+    config_drive_bytes: u64,
 }
 
 #[derive(Debug)]
@@ -52,21 +57,25 @@ impl Target {
             skips_boot_check: false,
             needs_table: false,
             is_staging: false,
+            is_check_only: false,
+            config_drive_bytes: 0,
         }
     }
 
-    /// The same target, with the checks of a whole-disk image that the task asks for.
+    /// The same target, with the checks and the mode that the task asks for.
     pub(super) fn checked_as(self, task: &WriteImageTask) -> Self {
         Self {
             skips_boot_check: task.skip_boot_check,
             needs_table: task.needs_partition_table,
+            is_staging: task.stage,
+            is_check_only: task.check_only,
+            config_drive_bytes: task.config_drive_bytes,
             ..self
         }
     }
 
-    /// The same target, which gets no partition tables if `is_staging`.
-    pub(super) fn staging(self, is_staging: bool) -> Self {
-        Self { is_staging, ..self }
+    pub(super) const fn is_check_only(&self) -> bool {
+        self.is_check_only
     }
 
     pub(super) const fn is_staging(&self) -> bool {
@@ -97,6 +106,8 @@ impl Target {
             skips_boot_check: false,
             needs_table: false,
             is_staging: false,
+            is_check_only: false,
+            config_drive_bytes: 0,
         })
     }
 
@@ -123,8 +134,42 @@ impl Target {
         Ok(())
     }
 
+    /// Refuses an image that would not boot, or would leave no room for the config drive. What a
+    /// streamed image does not show at its start is found out after the write.
+    pub(super) fn check_content(&self, image: ImageView) -> Result<(), TaskError> {
+        self.check_start(image.start())?;
+        let image = Arc::new(image);
+        let checked = match self.division {
+            Some(_) => boot_loader::check_present(Arc::clone(&image)),
+            None => self.check_table(&image),
+        };
+        match image.take_gap() {
+            Some(Gap::NotSeekable) => Ok(()),
+            Some(Gap::Failed(error)) => Err(error),
+            None => checked,
+        }
+    }
+
+    fn check_table(&self, image: &ImageView) -> Result<(), TaskError> {
+        let read = |into: &mut [u8], offset_bytes| {
+            let failed = |error| TaskError::Internal { message: chain(&error) };
+            image.read_exact_at(offset_bytes, into).map_err(failed)
+        };
+        let geometry = self.disk.geometry();
+        let mut table = Table::read(geometry, read)?;
+        if let Some(Table::Gpt(gpt)) = &mut table {
+            gpt.stretch_to(geometry);
+        }
+        boot_loader::check_for_array(&self.disk, table.as_ref())?;
+        if self.config_drive_bytes == 0 {
+            return Ok(());
+        }
+        let disk = config_drive::DiskView { name: self.disk.name(), geometry, read: &read };
+        disk.check_room(table, self.config_drive_bytes)
+    }
+
     /// Refuses an image that begins with `start` if a machine would not find in it what it needs.
-    pub(super) fn check_start(&self, start: &[u8]) -> Result<(), TaskError> {
+    fn check_start(&self, start: &[u8]) -> Result<(), TaskError> {
         if self.division.is_some() {
             check_is_file_system(start, self.disk.sector_bytes())?;
             return boot_loader::check_readable(filesystem::name_in(start));
@@ -196,9 +241,9 @@ impl Target {
         Ok(root_uuid)
     }
 
-    /// Has the firmware start what is on the disk now.
-    pub(super) fn enter_loader(&self, variables: &Variables) -> Result<(), TaskError> {
-        boot_loader::enter(variables, &self.disk)
+    /// See [`boot_loader::make_first`].
+    pub(super) fn make_first(&self, machine: &Machine) -> Result<Vec<String>, TaskError> {
+        boot_loader::make_first(machine, &self.disk)
     }
 
     /// Makes the tables of the image those of the disk: the backup GPT is moved to the disk's end.

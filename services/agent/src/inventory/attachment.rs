@@ -1,7 +1,8 @@
-//! The attachment of a disk: inside the machine, over a storage network, or by the BMC.
+//! The bus of a disk, and its location: inside the machine, over a storage network, or by the BMC.
 
 use std::path::Path;
 
+use bessemer_domain::model::survey::{Bus, Location};
 use bessemer_proto::v1::Disk;
 
 use super::attribute;
@@ -12,36 +13,59 @@ const BMC_WORDS: [&str; 11] = [
     "xcc",
 ];
 
-/// The attachment of a disk.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Attachment {
-    /// A disk of this machine.
-    Local,
-    /// A Fibre Channel, iSCSI or NVMe-oF volume, which other machines may use.
-    Remote,
-    /// Virtual media, or the BMC's own storage.
-    Bmc,
-}
+/// The vendors and models of cards that hold the host's system, although the BMC's chip is their
+/// reader.
+const INTERNAL_CARDS: [(&str, &str); 1] = [("hp ilo", "internal sd-card")];
 
-/// The attachment of the disk with this directory in sysfs.
-pub(super) fn of(sysfs: &Path, disk: &Disk) -> Attachment {
+/// Directories in a device's path, and the bus that each shows. The first match applies.
+const BUSES: [(&str, Bus); 7] = [
+    ("usb", Bus::Usb),
+    ("mmc_host", Bus::Mmc),
+    ("ndbus", Bus::Pmem),
+    ("nvme", Bus::Nvme),
+    ("ata", Bus::Ata),
+    ("target", Bus::Scsi),
+    ("virtio", Bus::Virtio),
+];
+
+/// The version descriptors with which a target claims iSCSI (SPC-4, 6.6.2).
+const ISCSI_VERSIONS: std::ops::RangeInclusive<u16> = 0x0960..=0x097f;
+
+/// The bus and location of the disk with this directory in sysfs.
+pub(super) fn of(sysfs: &Path, disk: &Disk) -> (Bus, Location) {
     let device = std::fs::canonicalize(sysfs).unwrap_or_default();
-    let has_component =
-        |prefix: &str| device.iter().any(|it| it.to_string_lossy().starts_with(prefix));
+    let has = |prefix: &str| device.iter().any(|it| it.to_string_lossy().starts_with(prefix));
     // The parent of an NVMe namespace is its controller, or a subsystem that links to several.
     let parent = sysfs.join("device");
     let linked = std::fs::read_dir(&parent).into_iter().flatten().flatten().map(|it| it.path());
     let mut transports = linked.chain([parent]).map(|it| attribute(&it.join("transport")));
-    if has_component("rport-")
-        || has_component("session")
-        || transports.any(|transport| ["fc", "rdma", "tcp"].contains(&transport.as_str()))
-    {
-        return Attachment::Remote;
+    if transports.any(|transport| ["fc", "rdma", "tcp"].contains(&transport.as_str())) {
+        return (Bus::Nvme, Location::Remote);
     }
-    let name = format!("{} {}", disk.vendor, disk.model).to_ascii_lowercase();
+    if has("rport-") {
+        return (Bus::Fc, Location::Remote);
+    }
+    if has("session") || claims_iscsi(sysfs) {
+        return (Bus::Iscsi, Location::Remote);
+    }
+    let bus = BUSES.iter().find(|(prefix, _)| has(prefix)).map_or(Bus::Unknown, |(_, bus)| *bus);
+    let bus = if sysfs.join("md").exists() { Bus::Md } else { bus };
+    (bus, if bus == Bus::Usb && is_of_bmc(disk) { Location::Bmc } else { Location::Local })
+}
+
+/// An adapter that hides the network from the kernel still passes the target's inquiry data on.
+fn claims_iscsi(sysfs: &Path) -> bool {
+    let inquiry = std::fs::read(sysfs.join("device/inquiry")).unwrap_or_default();
+    let (versions, _) = inquiry.get(58..inquiry.len().min(74)).unwrap_or_default().as_chunks();
+    versions.iter().any(|version| ISCSI_VERSIONS.contains(&u16::from_be_bytes(*version)))
+}
+
+fn is_of_bmc(disk: &Disk) -> bool {
+    let vendor = disk.vendor.to_ascii_lowercase();
+    let model = disk.model.to_ascii_lowercase();
+    let name = format!("{vendor} {model}");
     let mut words = name.split(|letter: char| !letter.is_ascii_alphabetic());
-    let is_bmc = has_component("usb") && words.any(|word| BMC_WORDS.contains(&word));
-    if is_bmc { Attachment::Bmc } else { Attachment::Local }
+    !INTERNAL_CARDS.contains(&(&vendor, &model)) && words.any(|word| BMC_WORDS.contains(&word))
 }
 
 #[cfg(test)]
@@ -57,35 +81,50 @@ mod tests {
                 "ATA",
                 "Samsung SSD",
                 "",
-                Attachment::Local,
+                (Bus::Ata, Location::Local),
             ),
             (
                 "0000:18:00.0/host0/target0:2:0/0:2:0:0/block/sda",
                 "DELL",
                 "Virtual Disk",
                 "",
-                Attachment::Local,
+                (Bus::Scsi, Location::Local),
             ),
             (
                 "0000:3b:00.0/host7/rport-7:0-2/target7:0:0/7:0:0:1/block/sdb",
                 "PURE",
                 "",
                 "",
-                Attachment::Remote,
+                (Bus::Fc, Location::Remote),
             ),
             (
                 "platform/host8/session1/target8:0:0/8:0:0:0/block/sdb",
                 "LIO-ORG",
                 "",
                 "",
-                Attachment::Remote,
+                (Bus::Iscsi, Location::Remote),
             ),
-            ("0000:5e:00.0/nvme/nvme0/nvme0n1", "", "", "pcie", Attachment::Local),
-            ("virtual/nvme-subsystem/nvme-subsys1/nvme1n1", "", "", "tcp", Attachment::Remote),
-            (USB, "AMI", "Virtual HDisk0", "", Attachment::Bmc),
-            (USB, "iDRAC", "MAS001", "", Attachment::Bmc),
-            (USB, "Linux", "File-Stor Gadget", "", Attachment::Bmc),
-            (USB, "Silicon", "Pilot", "", Attachment::Local),
+            ("0000:5e:00.0/nvme/nvme0/nvme0n1", "", "", "pcie", (Bus::Nvme, Location::Local)),
+            (
+                "virtual/nvme-subsystem/nvme-subsys1/nvme1n1",
+                "",
+                "",
+                "tcp",
+                (Bus::Nvme, Location::Remote),
+            ),
+            (USB, "AMI", "Virtual HDisk0", "", (Bus::Usb, Location::Bmc)),
+            (USB, "iDRAC", "MAS001", "", (Bus::Usb, Location::Bmc)),
+            (USB, "Linux", "File-Stor Gadget", "", (Bus::Usb, Location::Bmc)),
+            (USB, "HP iLO", "LUN 00 Media 0", "", (Bus::Usb, Location::Bmc)),
+            (USB, "HP iLO", "Internal SD-CARD", "", (Bus::Usb, Location::Local)),
+            (
+                "0000:00:05.0/mmc_host/mmc0/mmc0:4567/block/mmcblk0",
+                "",
+                "",
+                "",
+                (Bus::Mmc, Location::Local),
+            ),
+            (USB, "Silicon", "Pilot", "", (Bus::Usb, Location::Local)),
         ];
         for (place, vendor, model, transport, expected) in cases {
             let root = tempfile::tempdir().unwrap();

@@ -5,10 +5,10 @@ use std::ffi::OsStr;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
+use bessemer_domain::model::survey::Location;
 use bessemer_proto::v1::Disk;
 
-use super::attachment::{self, Attachment};
-use super::{attribute, by_path, entries, multipath};
+use super::{attachment, attribute, by_path, entries, multipath};
 use crate::machine::FoundDisk;
 
 const BLOCK_DIR: &str = "/sys/block";
@@ -25,7 +25,7 @@ const NOT_DISKS: [&str; 7] = ["loop", "ram", "zram", "sr", "fd", "nbd", "dm-"];
 
 /// The disks that the kernel knows and lets us write, by name. An array is one; the disks that it is made of are none.
 pub(crate) fn disks() -> Vec<FoundDisk> {
-    let mut disks: Vec<_> = multipath::group(entries(Path::new(BLOCK_DIR)))
+    let mut disks: Vec<_> = paths()
         .into_iter()
         .filter(|paths| {
             is_disk(&paths[0])
@@ -37,6 +37,16 @@ pub(crate) fn disks() -> Vec<FoundDisk> {
         .collect();
     disks.sort_by(|one, other| one.path.cmp(&other.path));
     disks
+}
+
+/// The directories of each block device in sysfs, one for each of its paths and the best first.
+pub(super) fn paths() -> Vec<Vec<PathBuf>> {
+    multipath::group(entries(Path::new(BLOCK_DIR)))
+}
+
+/// The udev record of a regular file that acts as a disk.
+pub(super) fn file_properties(path: &Path) -> BTreeMap<String, String> {
+    properties(&attribute(Path::new(&format!("{}.udev", path.display()))))
 }
 
 /// The disk at `path`: a block device or a regular file. A file takes its model, serial number and
@@ -51,7 +61,7 @@ pub(crate) fn disk_at(path: &Path) -> FoundDisk {
         let found = block_device(&sysfs);
         return FoundDisk { path: path.to_owned(), disk: Disk { name, ..found.disk } };
     }
-    let mut udev = properties(&attribute(Path::new(&format!("{name}.udev"))));
+    let mut udev = file_properties(path);
     let disk = Disk {
         name,
         size_bytes: metadata.len(),
@@ -64,9 +74,9 @@ pub(crate) fn disk_at(path: &Path) -> FoundDisk {
     FoundDisk { path: path.to_owned(), disk }
 }
 
-/// The disk's attachment.
-pub(crate) fn attachment(found: &FoundDisk) -> Attachment {
-    sysfs_of(&found.path).map_or(Attachment::Local, |sysfs| attachment::of(&sysfs, &found.disk))
+/// The disk's location.
+pub(crate) fn location(found: &FoundDisk) -> Location {
+    sysfs_of(&found.path).map_or(Location::Local, |sysfs| attachment::of(&sysfs, &found.disk).1)
 }
 
 /// The disks that an array is made of; none for other disks.
@@ -92,32 +102,12 @@ pub(crate) fn partitioned_members(array: &Path) -> Vec<FoundDisk> {
 pub(crate) fn is_whole_local_disk(found: &FoundDisk) -> bool {
     sysfs_of(&found.path).is_some_and(|sysfs| {
         !sysfs.join("partition").exists()
-            && attachment::of(&sysfs, &found.disk) == Attachment::Local
+            && attachment::of(&sysfs, &found.disk).1 == Location::Local
     })
 }
 
-/// The disk under each name that a hint may use: for each of its paths, with each of udev's links to it.
-pub(crate) fn aliases(found: &FoundDisk) -> Vec<Disk> {
-    let mut aliases = vec![found.disk.clone()];
-    let own = sysfs_of(&found.path).and_then(|sysfs| std::fs::canonicalize(sysfs).ok());
-    let Some(own) = own else { return aliases };
-    let is_own = |path: &PathBuf| std::fs::canonicalize(path).is_ok_and(|path| path == own);
-    for path in multipath::group(entries(Path::new(BLOCK_DIR)))
-        .into_iter()
-        .find(|paths| paths.iter().any(is_own))
-        .unwrap_or_default()
-    {
-        let disk = block_device(&path).disk;
-        aliases.extend(
-            by_path::names(&path).into_iter().map(|by_path| Disk { by_path, ..disk.clone() }),
-        );
-        aliases.push(disk);
-    }
-    aliases
-}
-
 /// The directory of a block device in sysfs.
-fn sysfs_of(path: &Path) -> Option<PathBuf> {
+pub(crate) fn sysfs_of(path: &Path) -> Option<PathBuf> {
     let device = std::fs::metadata(path).ok().filter(|it| it.file_type().is_block_device())?.rdev();
     Some(
         format!("/sys/dev/block/{}:{}", rustix::fs::major(device), rustix::fs::minor(device))
@@ -125,7 +115,7 @@ fn sysfs_of(path: &Path) -> Option<PathBuf> {
     )
 }
 
-fn is_disk(sysfs: &Path) -> bool {
+pub(super) fn is_disk(sysfs: &Path) -> bool {
     let name = sysfs.file_name().map(OsStr::to_string_lossy).unwrap_or_default();
     !NOT_DISKS.iter().any(|prefix| name.starts_with(prefix))
         && attribute(&sysfs.join("hidden")) != "1"
@@ -140,7 +130,7 @@ fn is_in_array(sysfs: &Path) -> bool {
         .any(|holder| holder.join("md").exists() && attribute(&holder.join("size")) != "0")
 }
 
-fn block_device(sysfs: &Path) -> FoundDisk {
+pub(super) fn block_device(sysfs: &Path) -> FoundDisk {
     let read = |name: &str| attribute(&sysfs.join(name));
     let number = |name: &str| read(name).parse::<u64>().unwrap_or_default();
     let resolved = std::fs::canonicalize(sysfs).unwrap_or_else(|_| sysfs.to_owned());
@@ -158,6 +148,7 @@ fn block_device(sysfs: &Path) -> FoundDisk {
             ata_model(&std::fs::read(sysfs.join("device/vpd_pg89")).unwrap_or_default()),
             read("device/model"),
             known("ID_MODEL"),
+            read("device/name"),
         ]),
         vendor: first_of([read("device/vendor"), known("ID_VENDOR")]),
         serial: first_of([
@@ -165,6 +156,7 @@ fn block_device(sysfs: &Path) -> FoundDisk {
             read("device/serial"),
             read("serial"),
             scsi_serial(&std::fs::read(sysfs.join("device/vpd_pg80")).unwrap_or_default()),
+            usb_serial(&resolved),
         ]),
         wwn: first_of([
             known("ID_WWN_WITH_EXTENSION"),
@@ -181,6 +173,13 @@ fn block_device(sysfs: &Path) -> FoundDisk {
         hctl: hctl(&sysfs.join("device")),
     };
     FoundDisk { path, disk }
+}
+
+/// The serial number in the descriptor of the USB device that has this disk. That of a hub further
+/// up would be the same for all of its disks.
+fn usb_serial(sysfs: &Path) -> String {
+    let device = sysfs.ancestors().find(|directory| directory.join("idVendor").exists());
+    device.map(|device| attribute(&device.join("serial"))).unwrap_or_default()
 }
 
 /// The first that is not empty.
@@ -238,21 +237,6 @@ fn hctl(device: &Path) -> String {
 
 fn is_read_only(sysfs: &Path) -> bool {
     attribute(&sysfs.join("ro")) == "1"
-}
-
-/// The drives that [`disks`] omits: those that are write-protected, or report no capacity.
-pub(crate) fn unwritable() -> Vec<FoundDisk> {
-    let is_unwritable = |sysfs: &Path| match attribute(&sysfs.join("size")).as_str() {
-        // An empty card reader holds no data.
-        "0" => attribute(&sysfs.join("removable")) != "1" && sysfs.join("device").exists(),
-        // The kernel itself protects the boot areas of an eMMC.
-        _ => is_read_only(sysfs) && !sysfs.join("ro_lock_until_next_power_on").exists(),
-    };
-    let groups = multipath::group(entries(Path::new(BLOCK_DIR))).into_iter();
-    groups
-        .filter(|paths| is_disk(&paths[0]) && is_unwritable(&paths[0]))
-        .map(|paths| block_device(&paths[0]))
-        .collect()
 }
 
 /// Empty if the disk reports none.

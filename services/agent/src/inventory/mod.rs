@@ -9,6 +9,7 @@ mod disks;
 pub(crate) mod drivers;
 mod interfaces;
 mod lldp;
+pub(crate) mod media;
 mod multipath;
 mod partitions;
 mod system;
@@ -18,10 +19,9 @@ use std::path::Path;
 
 use bessemer_proto::v1::{Disk, Inventory, NetworkInterface};
 
-pub(crate) use attachment::Attachment;
 pub(crate) use disks::{
-    aliases, attachment, disk_at, disks, firmware_version, is_whole_local_disk, members,
-    partitioned_members, unwritable, write_counter,
+    disk_at, disks, firmware_version, is_whole_local_disk, location, members, partitioned_members,
+    sysfs_of, write_counter,
 };
 pub(crate) use interfaces::network_interfaces;
 pub(crate) use lldp::Neighbours;

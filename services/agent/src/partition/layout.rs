@@ -3,15 +3,15 @@
 //! It follows from the disk's size and the layout asked for alone: whoever goes on with a deployment finds the root
 //! partition at the same place, long before there is a table that says so.
 
-use bessemer_configdrive::MAX_SIZE_BYTES as CONFIG_DRIVE_BYTES;
 use bessemer_domain::model::node::PartitionLayout;
 use bessemer_image::partition::{Extent, PARTITION_ALIGNMENT_BYTES};
 
 const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;
 
-/// Size of the EFI system partition, as Ironic has it.
-const ESP_BYTES: u64 = 550 * MIB;
+const _: () = assert!(
+    PartitionLayout::TAIL_BYTES == bessemer_configdrive::MAX_SIZE_BYTES + PARTITION_ALIGNMENT_BYTES
+);
 
 /// Where the partitions are, in the order of the table. Root is the last one, so that it can grow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,29 +32,19 @@ pub(crate) struct NoRoom {
 impl Layout {
     /// Places the partitions on a disk of `disk_bytes`. Behind root there is always room for a config drive.
     pub(crate) fn plan(disk_bytes: u64, asked: &PartitionLayout) -> Result<Self, NoRoom> {
-        let align = PARTITION_ALIGNMENT_BYTES;
-        // The first and the last unit hold the two copies of the table.
-        let end = (disk_bytes / align * align).saturating_sub(align + CONFIG_DRIVE_BYTES);
-        let mut next = align;
+        let root_bytes =
+            asked.root_bytes(disk_bytes).map_err(|needed_bytes| NoRoom { needed_bytes })?;
+        let mut next = PARTITION_ALIGNMENT_BYTES;
         let mut place = |size_bytes: u64| {
             let extent = Extent { offset_bytes: next, size_bytes };
             next += size_bytes;
             extent
         };
-        let esp = place(ESP_BYTES);
+        let esp = place(PartitionLayout::ESP_BYTES);
         let ephemeral =
             asked.ephemeral.as_ref().map(|ephemeral| place(u64::from(ephemeral.size_gib) * GIB));
         let swap = asked.swap_mib.map(|mebibytes| place(u64::from(mebibytes) * MIB));
-        let root_bytes = asked.root_gib.map_or_else(
-            || end.saturating_sub(next).max(align),
-            |gibibytes| u64::from(gibibytes) * GIB,
-        );
-        let root = Extent { offset_bytes: next, size_bytes: root_bytes };
-        if root.end_bytes() > end {
-            let needed_bytes = root.end_bytes() + align + CONFIG_DRIVE_BYTES;
-            return Err(NoRoom { needed_bytes });
-        }
-        Ok(Self { esp, ephemeral, swap, root })
+        Ok(Self { esp, ephemeral, swap, root: place(root_bytes) })
     }
 }
 

@@ -154,8 +154,7 @@ fn input(machine: &Machine, task: &PluginTask, begun: bool) -> Result<Input, Tas
     let parsed = serde_json::from_str(&task.input);
     let mut input: Map<String, Value> =
         parsed.map_err(|error| TaskError::invalid("input", "", error.to_string()))?;
-    let mut disks = machine.disks()?;
-    disks.retain(|found| machine.check_not_shared(found).is_ok());
+    let disks = machine.disks()?;
     let described = disks.iter().map(|found| {
         json!({
             "path": found.path,

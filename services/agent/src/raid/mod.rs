@@ -1,26 +1,27 @@
 //! Software RAID by mdadm: creating and deleting arrays. An array has whole disks, unless it shares them with others.
 //!
-//! The ramdisk assembles none but those that were made here (its `mdadm.conf`): what a tenant made of the disks is erased
-//! with them. A mirror has its superblock at the end, so that firmware finds on each of its disks what it boots from.
+//! A mirror has its superblock at the end, so that firmware finds on each of its disks what it boots from.
 
+pub(crate) mod assemble;
 pub(crate) mod restore;
 pub(crate) mod shared;
 
+use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use bessemer_domain::model::survey::{DiskRules, Fate, RootRequest, Survey, Work, plan};
 use bessemer_proto::v1::{RaidArray, RaidReport, WantedArray};
 
 use crate::disk::OpenDisk;
-use crate::inventory;
 use crate::machine::{FoundDisk, Machine};
 use crate::program::ran;
-use crate::root_device;
 use crate::task::TaskError;
+use crate::{erase, inventory, survey};
 
 /// By which arrays that were made here are known; the ramdisk's `mdadm.conf` has it too.
-const HOME_HOST: &str = "--homehost=bessemer";
+const HOME_HOST: &str = "bessemer";
 
 /// What has to be empty at the start of a disk, in bytes: partition tables and superblocks are there.
 const EMPTY_BYTES: u64 = 1 << 20;
@@ -57,8 +58,10 @@ pub(crate) fn create(
         let reason = "exists already; dissolve it first, by clean step delete_configuration";
         return Err(TaskError::invalid("array", &*array.device, reason));
     }
-    let mut free = machine.disks()?;
-    free.retain(|found| machine.check_not_shared(found).is_ok());
+    let planned = machine.plan(Fate::AtRisk)?;
+    let allowed = planned.disks(Fate::AtRisk);
+    let mut free = planned.survey;
+    free.disks.retain(|it| allowed.iter().any(|found| found.disk.name == it.disk.name));
     let chosen = choose(free, wanted)?;
     chosen.iter().flatten().try_for_each(|found| check_empty(&found.path))?;
     let protected = arrays();
@@ -106,8 +109,7 @@ fn sharing(wanted: &[WantedArray], index: usize) -> Vec<usize> {
 
 /// The arrays that the task may touch.
 fn own_arrays(machine: &Machine) -> Result<Vec<RaidArray>, TaskError> {
-    let allowed = machine.disks()?;
-    allowed.iter().try_for_each(|found| machine.check_not_shared(found))?;
+    let allowed = machine.plan(Fate::Erased)?.disks(Fate::Erased);
     let is_allowed = |array: &RaidArray| allowed.iter().any(|it| it.disk.name == array.device);
     Ok(arrays().into_iter().filter(is_allowed).collect())
 }
@@ -120,12 +122,14 @@ fn check_empty(path: &Path) -> Result<(), TaskError> {
     }
 }
 
-/// Dissolves the arrays that the task may touch. Their disks are disks again, and hold what the arrays held. With `resume`, also one that an agent
-/// before this one had stopped: it is seen no more, but would be there again after the next boot.
+/// Dissolves the arrays that the task may touch. Their metadata is erased first, or it would show on the disks of a
+/// mirror, and in the next array. With `resume`, also one that an agent before this one had stopped:
+/// it is seen no more, but would be there again after the next boot.
 pub(crate) fn delete(machine: &Machine, resume: bool) -> Result<RaidReport, TaskError> {
     let mut divided = Vec::new();
     for RaidArray { device, disks, .. } in own_arrays(machine)? {
         divided.extend(shared::disks_of(Path::new(&device)));
+        erase::erase_metadata_of(Path::new(&device))?;
         mdadm("stop", &device, Command::new("mdadm").arg("--stop").arg(&device))?;
         let mut forget = Command::new("mdadm");
         mdadm("dissolve", &device, forget.arg("--zero-superblock").args(disks))?;
@@ -180,26 +184,40 @@ pub(crate) fn arrays() -> Vec<RaidArray> {
 }
 
 /// The disks of each array: first those that are named, then the rest for the one that names none.
-fn choose(
-    mut free: Vec<FoundDisk>,
-    wanted: &[WantedArray],
-) -> Result<Vec<Vec<FoundDisk>>, TaskError> {
+fn choose(mut free: Survey, wanted: &[WantedArray]) -> Result<Vec<Vec<FoundDisk>>, TaskError> {
     let mut chosen: Vec<Vec<FoundDisk>> = Vec::new();
     for (index, array) in wanted.iter().enumerate() {
         let mut disks = chosen.get(sharing(wanted, index)[0]).cloned().unwrap_or_default();
         for asked in array.disks.iter().skip(disks.len()) {
-            let disk = root_device::choose(&free, &asked.hints)?;
-            free.retain(|other| other.path != disk.path);
-            disks.push(disk);
+            disks.push(take(&mut free, &asked.hints)?);
         }
         chosen.push(disks);
     }
     for (array, disks) in wanted.iter().zip(&mut chosen) {
         if array.disks.is_empty() {
-            disks.clone_from(&free);
+            *disks = rest(&free);
         }
     }
     Ok(chosen)
+}
+
+/// The disks for an array that names none. Sticks, cards and persistent memory count only if there
+/// is nothing else.
+fn rest(free: &Survey) -> Vec<FoundDisk> {
+    let best = free.disks.iter().map(|it| it.bus.rank()).min();
+    free.disks.iter().filter(|it| Some(it.bus.rank()) == best).map(survey::found).collect()
+}
+
+/// Removes the disk that the hints mean from the `free` ones, to which the task's policy was applied.
+fn take(free: &mut Survey, hints: &HashMap<String, String>) -> Result<FoundDisk, TaskError> {
+    let mut request = RootRequest::default();
+    request.hints = hints.clone().into_iter().collect();
+    request.is_own = true;
+    let mut rules = DiskRules::default();
+    rules.policy.erase_remote_devices = true;
+    let planned = plan(free, &rules, &Work::new(Some(request), Fate::Kept)).approved()?;
+    let index = planned.root.expect("an approved plan has the root disk that it was asked for");
+    Ok(survey::found(&free.disks.remove(index)))
 }
 
 fn level_of(wanted: &WantedArray) -> Result<&'static Level, TaskError> {
@@ -225,7 +243,7 @@ fn make(
     let number = device.trim_start_matches("/dev/md");
     let mut command = Command::new("mdadm");
     command
-        .args(["--create", device, "--run", HOME_HOST])
+        .args(["--create", device, "--run", "--homehost", HOME_HOST])
         .arg(format!("--name={number}"))
         .arg(format!("--level={}", level.kernel_name))
         .arg(format!("--metadata={}", if level.name == "1" && !is_shared { "1.0" } else { "1.2" }))
@@ -236,7 +254,8 @@ fn make(
     }
     mdadm("make", device, command.args(members))?;
     if arrays().iter().any(|it| it.device == device && it.raid_level == level.name) {
-        return Ok(());
+        // Its data begins beyond the part of its members that cleaning erases.
+        return erase::erase_metadata_of(Path::new(device));
     }
     let source = io::Error::other("the kernel does not run it");
     Err(TaskError::Raid { action: "make", device: device.to_owned(), source })
@@ -252,15 +271,18 @@ fn mdadm(action: &'static str, device: &str, command: &mut Command) -> Result<()
 
 #[cfg(test)]
 mod tests {
-    use std::collections::HashMap;
-
-    use bessemer_proto::v1::{Disk, DiskHints};
+    use bessemer_domain::model::node::Disk;
+    use bessemer_domain::model::survey::SurveyedDisk;
+    use bessemer_proto::v1::DiskHints;
 
     use super::*;
 
-    fn found(name: &str) -> FoundDisk {
-        let disk = Disk { name: name.to_owned(), size_bytes: 8 << 30, ..Disk::default() };
-        FoundDisk { path: name.into(), disk }
+    fn found(name: &str) -> SurveyedDisk {
+        SurveyedDisk::unexamined(Disk {
+            name: name.to_owned(),
+            size_bytes: 8 << 30,
+            ..Disk::default()
+        })
     }
 
     fn wanted(names: &[&str]) -> WantedArray {
@@ -270,7 +292,8 @@ mod tests {
     }
 
     fn chosen(wanted: &[WantedArray]) -> Result<Vec<Vec<String>>, TaskError> {
-        let free = ["a", "b", "c", "d"].map(found).to_vec();
+        let mut free = Survey::default();
+        free.disks = ["a", "b", "c", "d", "/dev/mmcblk0"].map(found).to_vec();
         let names = |disks: Vec<FoundDisk>| disks.into_iter().map(|it| it.disk.name).collect();
         Ok(choose(free, wanted)?.into_iter().map(names).collect())
     }

@@ -108,6 +108,7 @@ fn hello(machine: &Machine, found: LookupResponse) -> AgentHello {
         can_stage: true,
         can_relay: true,
         examines_disks: true,
+        surveys_disks: true,
         supports_playbooks: true,
         has_ssh_login: crate::playbook::has_login(machine),
         reports_media: true,

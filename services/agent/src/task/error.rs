@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use bessemer_domain::Reason;
+use bessemer_domain::model::Problem;
 use bessemer_image::digest::Digest;
 use bessemer_image::format::FormatRefused;
 use bessemer_image::pack::ChunkRefused;
@@ -20,14 +21,9 @@ pub(crate) enum TaskError {
     Invalid { field: &'static str, value: String, reason: String },
     #[error("the agent's setting --proxy (kernel argument bessemer.proxy) {0}")]
     Proxy(InvalidProxy),
-    #[error("no disk matches root device hints {hints}; found: {found}")]
-    NoRootDevice { hints: String, found: String },
-    #[error("several disks match: {candidates}; name one with a root_device hint such as serial")]
-    AmbiguousRootDevice { candidates: String },
-    #[error("properties.skip_block_devices protects {entry}, which matches no disk of: {found}")]
-    ProtectedDiskMissing { entry: String, found: String },
-    #[error("disk {disk} has the cluster file system {name}, which other machines may be using")]
-    SharedFileSystem { disk: String, name: &'static str },
+    /// The plan for the disks forbids the task.
+    #[error("{}", .0.message)]
+    Refused(Problem),
     #[error("image of {image_bytes} bytes is larger than {place} of {place_bytes} bytes")]
     ImageLargerThanDisk { image_bytes: u64, place: String, place_bytes: u64 },
     #[error(
@@ -43,9 +39,12 @@ pub(crate) enum TaskError {
     ImageType { content: String, image_type: &'static str },
     #[error("the image brings no boot loader: {reason}")]
     NoBootLoader { reason: String },
-    #[error("the firmware accepts no boot entry for {loader}, and would not find it by itself")]
+    #[error(
+        "the image is written, but the firmware accepts no boot entry for {loader}, and {consequence}"
+    )]
     BootEntry {
         loader: String,
+        consequence: String,
         #[source]
         source: std::io::Error,
     },
@@ -128,17 +127,21 @@ pub(crate) enum TaskError {
     Internal { message: String },
 }
 
+impl From<Problem> for TaskError {
+    fn from(problem: Problem) -> Self {
+        Self::Refused(problem)
+    }
+}
+
 impl TaskError {
     /// What programs tell it by; never changes.
     pub(crate) fn reason(&self) -> &'static str {
         let reason = match self {
             Self::Cancelled => Reason::Cancelled,
-            Self::ProtectedDiskMissing { .. } => Reason::ProtectedDiskMissing,
-            Self::SharedFileSystem { .. } => Reason::SharedFileSystem,
+            Self::Refused(problem) => problem.reason,
             Self::NoEncryption { .. } => Reason::Tpm2LuksUnavailable,
             Self::Invalid { .. } | Self::Proxy(_) => Reason::InvalidTask,
-            Self::NoRootDevice { .. } => Reason::NoRootDevice,
-            Self::AmbiguousRootDevice { .. } => Reason::AmbiguousRootDevice,
+
             Self::ImageLargerThanDisk { .. } => Reason::ImageLargerThanDisk,
             Self::NoPartitionTable => Reason::ImageNoPartitionTable,
             Self::SectorSize { .. } => Reason::ImageSectorSize,

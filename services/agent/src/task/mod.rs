@@ -154,22 +154,34 @@ async fn perform(
 ) -> Result<TaskResult, TaskError> {
     let Start { task_id, resume, mut task, .. } = start;
     let policy = task.as_mut().and_then(disk_policy_of).and_then(Option::take);
+    let chooses_disks = task.as_mut().and_then(disk_policy_of).is_some();
     let machine = machine.with_disk_policy(policy.unwrap_or_default());
+    if chooses_disks && !machine.is_simulated() {
+        let machine = machine.clone();
+        blocking(move || {
+            raid::assemble::all_arrays(&machine);
+            Ok(())
+        })
+        .await?;
+    }
     match task {
         Some(Task::FindRootDevice(task)) => {
             blocking(move || crate::image::find_root_device(&machine, &task))
                 .await
                 .map(TaskResult::RootDevice)
         }
+        Some(Task::SurveyDisks(task)) => {
+            wait_for_disks::survey(&machine, &task, &meter, &stop).await.map(TaskResult::Disks)
+        }
         Some(Task::WaitForDisks(task)) => {
-            wait_for_disks::run(&machine, &task, &meter, &stop).await.map(TaskResult::Disks)
+            wait_for_disks::run(&machine, task, &[], &meter, &stop).await.map(TaskResult::Disks)
         }
         Some(Task::WriteImage(task)) => {
             let write = image::write(&machine, task, resume, locations, &meter, &stop);
             Box::pin(write).await.map(TaskResult::WriteImage)
         }
-        Some(Task::EraseDevicesMetadata(_)) => {
-            blocking(move || erase::erase_devices_metadata(&machine, &meter, &stop))
+        Some(Task::EraseDevicesMetadata(task)) => {
+            blocking(move || erase::erase_devices_metadata(&machine, &task, &meter, &stop))
                 .await
                 .map(TaskResult::Erase)
         }

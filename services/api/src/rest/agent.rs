@@ -6,6 +6,7 @@ use axum::response::Response;
 use bessemer_domain::Rejection;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{Node, Step};
+use bessemer_domain::queries::disks::for_python_agent;
 use bessemer_proto::v1;
 use bessemer_wire::Failure;
 use bessemer_wire::python_agent::node_json;
@@ -88,7 +89,7 @@ fn welcome(rest: &Shared, node: NodeId, token: &str) -> Value {
     let node = rest
         .api
         .ledger
-        .look(|state| state.node(node).map(|it| node_json(&state.with_root_disk(it))));
+        .look(|state| state.node(node).map(|it| node_json(&for_python_agent(state, it))));
     json!({ "node": node, "config": config })
 }
 

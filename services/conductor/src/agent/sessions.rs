@@ -39,6 +39,9 @@ use crate::cluster::Cluster;
 use crate::cluster::epoch::Epoch;
 use crate::traces::step_span;
 
+/// The version in the greeting of the adapter for ironic-python-agent.
+pub(crate) const PYTHON_AGENT: &str = "ironic-python-agent";
+
 /// How often agents say that they live.
 const HEARTBEAT: Duration = Duration::from_secs(2);
 
@@ -105,6 +108,9 @@ pub(crate) struct Session {
     pub(crate) can_stage: bool,
     pub(crate) can_relay: bool,
     pub(crate) examines_disks: bool,
+    pub(crate) surveys_disks: bool,
+    /// Except in an inspection, the inventory of such an agent is the recorded one.
+    pub(crate) is_python_agent: bool,
     pub(crate) supports_playbooks: bool,
     pub(crate) has_ssh_login: bool,
     pub(crate) reports_media: bool,
@@ -231,6 +237,8 @@ impl Sessions {
             can_stage: hello.can_stage,
             can_relay: hello.can_relay,
             examines_disks: hello.examines_disks,
+            surveys_disks: hello.surveys_disks,
+            is_python_agent: hello.agent_version == PYTHON_AGENT,
             supports_playbooks: hello.supports_playbooks,
             has_ssh_login: hello.has_ssh_login,
             reports_media: hello.reports_media,

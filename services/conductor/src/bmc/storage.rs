@@ -2,6 +2,12 @@
 
 use bessemer_domain::model::disks::{Hints, selected};
 use bessemer_domain::model::node::{Disk, DiskHints, DiskPolicy};
+use bessemer_domain::model::survey::identity::{
+    counterparts, has_similar_size, have_same_id, stable_hints,
+};
+use bessemer_domain::model::survey::{
+    Alias, ArrayId, DiskRules, Fate, Selector, Source, Survey, SurveyedDisk, Work, plan,
+};
 use bessemer_hardware::{self as hardware, Volume};
 use serde_json::json;
 
@@ -54,20 +60,37 @@ pub(crate) fn names_one_disk(entry: &Hints) -> bool {
     DiskHints::parse("", entry).is_ok_and(|hints| hints.name_one_disk())
 }
 
-/// BMCs round sizes.
-const fn has_same_size(one: &Disk, other: &Disk) -> bool {
-    one.size_bytes.abs_diff(other.size_bytes) <= other.size_bytes / 100
+pub(crate) fn matches_any(entry: &Hints, survey: &Survey) -> bool {
+    Selector::new("", entry, survey)
+        .is_ok_and(|it| survey.disks.iter().any(|disk| it.selects(disk)))
 }
 
-/// The disks on the other side that `disk` may be: that with its id, or else all of its size.
-fn counterparts<'a>(disk: &Disk, others: &'a [Disk]) -> Vec<&'a Disk> {
-    let same: Vec<_> = others.iter().filter(|it| it.is_same(disk) == Some(true)).collect();
+/// The disks of a survey that `policy` protects.
+fn protected_in<'a>(
+    survey: &'a Survey,
+    policy: &DiskPolicy,
+) -> impl Iterator<Item = &'a Disk> + use<'a> {
+    let mut rules = DiskRules::default();
+    rules.policy = policy.clone();
+    let fates = plan(survey, &rules, &Work::new(None, Fate::AtRisk)).fates;
+    let disks = survey.disks.iter().zip(fates);
+    disks.filter(|(_, own)| own.fate == Fate::Protected).map(|(it, _)| &it.disk)
+}
 
-    if same.is_empty() {
-        others.iter().filter(|it| has_same_size(it, disk)).collect()
-    } else {
-        same
-    }
+/// Ids are unique only within a controller, and within its drives or its volumes.
+fn surveyed(controller: &str, kind: &str, disk: &hardware::Disk) -> SurveyedDisk {
+    let name = format!("{controller}/{kind}/{}", disk.id);
+    let mut surveyed = SurveyedDisk::unexamined(Disk { name, ..disk_of(disk) });
+    let mut alias = Alias::default();
+    alias.name.clone_from(&disk.id);
+    surveyed.aliases.push(alias);
+    surveyed
+}
+
+fn add_volume_name(surveyed: &mut SurveyedDisk, name: &str) {
+    let mut array = ArrayId::default();
+    name.clone_into(&mut array.name);
+    surveyed.contents.get_or_insert_default().arrays.push(array);
 }
 
 impl Storage {
@@ -91,11 +114,29 @@ impl Storage {
         volumes.chain(self.single_drives().map(|it| &it.1)).map(disk_of).collect()
     }
 
-    /// `seen` are the disks of the agent's last inventory. `planned` volumes need not exist yet.
+    /// The volumes, as arrays of their drives, and then the drives.
+    fn survey(&self) -> Survey {
+        let drive =
+            |(controller, disk): &(String, hardware::Disk)| surveyed(controller, "drives", disk);
+        let volume = |volume: &Volume| {
+            let mut array = surveyed(&volume.controller, "volumes", &volume.disk);
+            let members = self.drives.iter().filter(|it| Self::is_in(volume, it));
+            array.members = members.map(|it| drive(it).disk.name).collect();
+            add_volume_name(&mut array, &volume.name);
+            array
+        };
+        let mut survey = Survey::default();
+        survey.source = Source::Bmc;
+        survey.disks =
+            self.volumes.iter().map(volume).chain(self.drives.iter().map(drive)).collect();
+        survey
+    }
+
+    /// `seen` is the agent's last survey. `planned` volumes need not exist yet.
     pub(crate) fn protected(
         &self,
         policy: &DiskPolicy,
-        seen: &[Disk],
+        seen: &Survey,
         planned: &[String],
     ) -> Result<Protected, Unresolved> {
         let exists = |name: &String| self.volumes.iter().any(|it| it.name == *name);
@@ -104,41 +145,65 @@ impl Storage {
         {
             return Err(Unresolved::Entry(json!({ "volume_name": name }).to_string()));
         }
-        let visible = self.visible();
-        let all: Vec<_> =
-            self.drives.iter().map(|it| disk_of(&it.1)).chain(visible.clone()).collect();
-        let mut kept = Vec::new();
-        for entry in &policy.skip {
-            let by_bmc = selected(entry, &all);
-            let by_agent = selected(entry, seen);
-            let is_resolved = if names_one_disk(entry) {
-                by_bmc.len() + by_agent.len() > 0
-            } else {
-                !seen.is_empty()
-            };
-            if !is_resolved {
-                return Err(Unresolved::Entry(json!(entry).to_string()));
-            }
-            kept.extend(by_bmc);
-            kept.extend(by_agent.into_iter().flat_map(|disk| counterparts(disk, &visible)));
+        let survey = self.survey();
+        let is_resolved = |entry: &&Hints| match names_one_disk(entry) {
+            true => matches_any(entry, &survey) || matches_any(entry, seen),
+            false => !seen.disks.is_empty(),
+        };
+        if let Some(entry) = policy.skip.iter().find(|it| !is_resolved(it)) {
+            return Err(Unresolved::Entry(json!(entry).to_string()));
         }
-        let volumes =
-            self.volumes.iter().filter(|it| self.parts(it).iter().any(|part| kept.contains(&part)));
-        Ok(Protected {
-            volumes: volumes.map(|it| &it.name).chain(&policy.skip_volumes).cloned().collect(),
-            drives: self
-                .single_drives()
-                .filter(|it| kept.contains(&&disk_of(&it.1)))
-                .cloned()
-                .collect(),
-        })
+        let mut visible = survey.plain_disks();
+        visible.retain(|disk| !survey.is_member(disk));
+        let by_hints = DiskPolicy { skip_volumes: Vec::new(), ..policy.clone() };
+        let by_agent = protected_in(seen, &by_hints).flat_map(|disk| counterparts(disk, &visible));
+        let mut policy = policy.clone();
+        policy
+            .skip
+            .extend(by_agent.map(|it| [("name".to_owned(), visible[it].name.clone())].into()));
+
+        let kept: Vec<_> = protected_in(&survey, &policy).map(|disk| &disk.name).collect();
+        let is_kept =
+            |controller, kind, disk| kept.contains(&&surveyed(controller, kind, disk).disk.name);
+        let volumes = self.volumes.iter().filter(|it| is_kept(&it.controller, "volumes", &it.disk));
+        let mut volumes: Vec<_> =
+            volumes.map(|it| &it.name).chain(&policy.skip_volumes).cloned().collect();
+        volumes.sort();
+        volumes.dedup();
+        let drives = self.single_drives().filter(|it| is_kept(&it.0, "drives", &it.1));
+        Ok(Protected { volumes, drives: drives.cloned().collect() })
+    }
+
+    /// The disk of `seen` that is this volume, if that is certain.
+    fn disk_of_volume(&self, volume: &Volume, seen: &Survey) -> Option<Disk> {
+        let own = disk_of(&volume.disk);
+        let is_size_unique =
+            self.visible().iter().filter(|it| has_similar_size(it, &own)).count() == 1;
+        let disks: Vec<_> = seen.physical().map(|it| it.disk.clone()).collect();
+        match counterparts(&own, &disks)[..] {
+            [index] if have_same_id(&disks[index], &own).unwrap_or(is_size_unique) => {
+                Some(disks[index].clone())
+            }
+            _ => None,
+        }
+    }
+
+    /// Adds the name of each volume to its disk, so that a preview can tell which is protected.
+    pub(crate) fn name_volumes(&self, seen: &mut Survey) {
+        for volume in &self.volumes {
+            let disk = self.disk_of_volume(volume, seen);
+            if let Some(surveyed) = seen.disks.iter_mut().find(|it| Some(&it.disk) == disk.as_ref())
+            {
+                add_volume_name(surveyed, &volume.name);
+            }
+        }
     }
 
     /// Replaces the entries that name a volume, or one of its drives, by that disk of `seen`.
     pub(crate) fn for_agent(
         &self,
         policy: &DiskPolicy,
-        seen: &[Disk],
+        seen: &Survey,
     ) -> Result<DiskPolicy, Unresolved> {
         let mut translated = policy.clone();
         for volume in &self.volumes {
@@ -148,18 +213,11 @@ impl Storage {
             if !policy.skip_volumes.contains(&volume.name) && !policy.skip.iter().any(names_it) {
                 continue;
             }
-            let own = disk_of(&volume.disk);
-            let is_size_unique =
-                self.visible().iter().filter(|it| has_same_size(it, &own)).count() == 1;
-            let disk = match counterparts(&own, seen)[..] {
-                [disk] if disk.is_same(&own).unwrap_or(is_size_unique) => disk,
-                _ => return Err(Unresolved::Volume(volume.name.clone())),
-            };
+            let disk = self.disk_of_volume(volume, seen);
+            let disk = disk.ok_or_else(|| Unresolved::Volume(volume.name.clone()))?;
             translated.skip_volumes.retain(|name| *name != volume.name);
-            translated.skip.retain(|entry| !names_it(entry) || !selected(entry, seen).is_empty());
-            translated.skip.push(
-                [disk.id_hint().unwrap_or_else(|| ("name".to_owned(), disk.name.clone()))].into(),
-            );
+            translated.skip.retain(|entry| !names_it(entry) || matches_any(entry, seen));
+            translated.skip.push(stable_hints(&disk, &seen.plain_disks()));
         }
         Ok(translated)
     }
@@ -192,6 +250,14 @@ mod tests {
         }
     }
 
+    fn seen(disks: &[(&str, u64)]) -> Survey {
+        let mut survey = Survey::default();
+        survey.disks.extend(
+            disks.iter().map(|(id, gib)| SurveyedDisk::unexamined(disk_of(&disk(id, *gib)))),
+        );
+        survey
+    }
+
     fn by_serial(serial: &str) -> DiskPolicy {
         DiskPolicy {
             skip: vec![[("serial".to_owned(), serial.to_owned())].into()],
@@ -205,7 +271,7 @@ mod tests {
 
     #[test]
     fn each_name_of_a_volume_protects_it_on_both_sides() {
-        let seen = [disk_of(&disk("sda", 8)), disk_of(&disk("sdb", 20))];
+        let seen = seen(&[("sda", 8), ("sdb", 20)]);
         for policy in [by_name("data"), by_serial("d1"), by_serial("sdb")] {
             assert_eq!(storage(20).protected(&policy, &seen, &[]).unwrap().volumes(), ["data"]);
             assert_eq!(storage(20).for_agent(&policy, &seen).unwrap(), by_serial("sdb"));
@@ -215,16 +281,16 @@ mod tests {
     #[test]
     fn a_single_drive_is_kept_out_of_new_volumes() {
         assert_eq!(
-            storage(20).protected(&by_serial("d2"), &[], &[]).unwrap().drives()[0].1.id,
+            storage(20).protected(&by_serial("d2"), &seen(&[]), &[]).unwrap().drives()[0].1.id,
             "d2"
         );
     }
 
     #[test]
     fn an_entry_that_cannot_be_tied_to_one_disk_is_refused() {
-        assert!(storage(20).protected(&by_serial("typo"), &[], &[]).is_err());
-        assert!(storage(20).protected(&by_name("typo"), &[], &[]).is_err());
+        assert!(storage(20).protected(&by_serial("typo"), &seen(&[]), &[]).is_err());
+        assert!(storage(20).protected(&by_name("typo"), &seen(&[]), &[]).is_err());
         // The one disk that the agent sees so far could be either volume.
-        assert!(storage(8).for_agent(&by_name("data"), &[disk_of(&disk("sda", 8))]).is_err());
+        assert!(storage(8).for_agent(&by_name("data"), &seen(&[("sda", 8)])).is_err());
     }
 }

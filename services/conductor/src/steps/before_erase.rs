@@ -1,15 +1,14 @@
 //! Checks a deployment that follows a cleaning against what the cleaning's agent has found.
 
 use bessemer_domain::model::node::{DeploymentSpec, Disk, Inventory, PlannedStep, Step};
-use bessemer_domain::queries::readiness;
+use bessemer_domain::queries::{disks, readiness};
 use bessemer_proto::v1::FindRootDeviceTask;
-use bessemer_proto::v1::start_task::Task;
-use bessemer_proto::v1::task_succeeded::Result as TaskResult;
+
 use bessemer_wire::deployment::partitions_to_proto;
 
-use super::context::{Context, deploy_plan, node_of};
+use super::context::{Context, deploy_plan, node_of, read};
 use super::job::{Failure, Job};
-use super::{agent_task, boot_check, plugin};
+use super::{boot_check, plugin, root_disk};
 use crate::agent::sessions::Session;
 
 pub(super) async fn check(
@@ -39,7 +38,12 @@ pub(super) async fn check(
         candidates.disks = vec![root_device(context, job, spec, size_bytes).await?];
         disk.iter().try_for_each(|disk| disk.check_partition_table(&candidates.disks))?;
     }
-    Ok(readiness::image::check(&node, Some(&candidates), spec, size_bytes, disk)?)
+    readiness::image::check(&node, Some(&candidates), spec, size_bytes, disk)?;
+    // The erasure does not change the disk's size, but a RAID step may replace the disk.
+    if read(context, job, disks::work)?.root.is_some() {
+        root_disk::check_write(context, job, session).await?;
+    }
+    Ok(())
 }
 
 async fn root_device(
@@ -48,19 +52,15 @@ async fn root_device(
     spec: &DeploymentSpec,
     image_bytes: u64,
 ) -> Result<Disk, Failure> {
-    let mut job = job.clone();
-    job.task_suffix = "-root-device".into();
     let mut task = FindRootDeviceTask::default();
     task.root_device.extend(spec.root_device.clone());
     task.partitions = spec.partitions.as_ref().map(partitions_to_proto);
     task.image_bytes = image_bytes;
-    match agent_task::perform(context, &job, false, Task::FindRootDevice(task)).await? {
-        Some(TaskResult::RootDevice(found)) => Ok(Disk {
-            name: found.device,
-            size_bytes: found.size_bytes,
-            logical_sector_bytes: found.logical_sector_bytes,
-            ..Disk::default()
-        }),
-        other => Err(agent_task::unexpected(&job, other.as_ref())),
-    }
+    let found = root_disk::find(context, job, task).await?;
+    Ok(Disk {
+        name: found.device,
+        size_bytes: found.size_bytes,
+        logical_sector_bytes: found.logical_sector_bytes,
+        ..Disk::default()
+    })
 }

@@ -17,7 +17,7 @@ use bessemer_wire::container::{
 use super::context::{Context, deployment_of, node_of};
 use super::image_request::{image_of, pull_secret};
 use super::job::{Failure, Job};
-use super::{agent_task, boot_agent};
+use super::{agent_task, boot_agent, survey};
 
 /// Looks up which container the deployment's tag means. A conductor that takes over before that was recorded looks anew.
 pub(super) async fn pin(context: &Context, job: &Job) -> Result<StepResult, Failure> {
@@ -40,6 +40,23 @@ pub(super) async fn install(
     job: &Job,
     resume: bool,
 ) -> Result<StepResult, Failure> {
+    let task = Task::BootcInstall(Box::pin(install_task(context, job)).await?);
+    match agent_task::perform(context, job, resume, task).await? {
+        Some(TaskResult::BootcInstall(report)) => {
+            survey::warn_of_boot(context, job, &report.boot_warnings).await?;
+            Ok(StepResult::Installed(report_from_proto(report)))
+        }
+        other => Err(agent_task::unexpected(job, other.as_ref())),
+    }
+}
+
+/// Has the agent check the container against the machine, and write nothing.
+pub(super) async fn check(context: &Context, job: &Job) -> Result<(), Failure> {
+    let task = BootcInstallTask { check_only: true, ..Box::pin(install_task(context, job)).await? };
+    agent_task::perform(context, job, false, Task::BootcInstall(task)).await.map(drop)
+}
+
+async fn install_task(context: &Context, job: &Job) -> Result<BootcInstallTask, Failure> {
     let (node, deployment) = (node_of(context, job)?, deployment_of(context, job)?);
     let Deployment { id, spec, container, .. } = deployment;
     let container = container.ok_or_else(|| {
@@ -72,12 +89,7 @@ pub(super) async fn install(
     } else {
         task.pull_secret = pull_secret;
     }
-    match agent_task::perform(context, job, resume, Task::BootcInstall(task)).await? {
-        Some(TaskResult::BootcInstall(report)) => {
-            Ok(StepResult::Installed(report_from_proto(report)))
-        }
-        other => Err(agent_task::unexpected(job, other.as_ref())),
-    }
+    Ok(task)
 }
 
 /// Returns the manifest, and where each blob is. The registry is asked for the manifest every time, which checks the pull secret,

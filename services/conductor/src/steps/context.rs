@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use bessemer_domain::Reason;
 use bessemer_domain::model::node::{Deployment, Node, Plan, PlanKind};
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::queries::effects::{Begun, begun};
 use bessemer_domain::queries::readiness::Ramdisks;
+use bessemer_domain::{Reason, State};
 use bessemer_runtime::chain;
 use bessemer_runtime::proxy::Proxy;
 use bessemer_runtime::tls::Transport;
@@ -57,10 +57,19 @@ pub(crate) struct Settings {
 
 /// The node as it is now. Its root device hints select only the root disk, once that is chosen.
 pub(super) fn node_of(context: &Context, job: &Job) -> Result<Node, Failure> {
+    read(context, job, State::with_root_disk)
+}
+
+/// Reads the state, with the node as it is recorded.
+pub(super) fn read<T>(
+    context: &Context,
+    job: &Job,
+    read: impl FnOnce(&State, &Node) -> T,
+) -> Result<T, Failure> {
     context
         .cluster
         .replica
-        .look(|state| Some(state.with_root_disk(state.node(job.node)?)))
+        .look(|state| Some(read(state, state.node(job.node)?)))
         .ok_or_else(|| Failure::new(Reason::NodeNotFound, format!("node {} is gone", job.node)))
 }
 

@@ -1,19 +1,23 @@
-//! The disks that cleaning must find.
+//! Waits for the disks of a machine whose agent has started.
 
 use std::time::Duration;
 
 use bessemer_domain::Reason;
 use bessemer_domain::model::Topic;
-use bessemer_domain::model::node::{DeployInterface, DiskPolicy, Inventory, Node, PlanKind, Step};
+use bessemer_domain::model::node::{DeployInterface, Disk, DiskPolicy, Inventory, Node, Step};
 use bessemer_domain::model::observation::Observation;
+use bessemer_domain::model::survey::Survey;
+use bessemer_domain::queries::disks;
 use bessemer_domain::queries::network::awaits_lldp;
-use bessemer_proto::v1::WaitForDisksTask;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
+use bessemer_proto::v1::{SurveyDisksTask, WaitForDisksTask};
+use bessemer_wire::inventory::disk_to_proto;
+use bessemer_wire::survey::survey_from_proto;
 
-use super::agent_task;
-use super::context::{Context, node_of, observe};
+use super::context::{Context, node_of, observe, read};
 use super::job::{Failure, Job};
+use super::{agent_task, survey};
 use crate::agent::sessions::{Session, recordable_inventory};
 
 /// The default timeout for disks to appear after the agent has started. Controllers that spin up
@@ -32,12 +36,34 @@ pub(super) async fn inventory(
 ) -> Result<Inventory, Failure> {
     let node = node_of(context, job)?;
     record_missing_drivers(context, job, &session).await?;
-    if job.step == Step::PrepareInspection && !super::machine::is_simulated(&node) {
-        return Ok(find_disks(context, job, &node, session, 0).await?.1);
+    let wanted = wanted(context, job, &node, &session)?;
+    let Found { count, mut inventory, survey } =
+        find(context, job, &node, &session, &wanted).await?;
+    let mut missing = Vec::new();
+    if session.is_python_agent {
+        survey::record_for_python_agent(context, job, &inventory).await?;
+    } else if inventory != Inventory::default() {
+        missing = Box::pin(survey::record(context, job, &session, survey)).await?;
     }
-    let can_wait = session.can_wait_for_disks;
-    let mut inventory = with_all_disks(context, job, &node, session).await?;
-    if can_wait && context.cluster.replica.look(|state| awaits_lldp(state, &node, &inventory)) {
+    if let Some(required) = wanted.required {
+        // The operator's number stands for the disks that the machine has now.
+        if DiskPolicy::of(&node.spec)?.expected_disks.is_some() {
+            missing.clear();
+        }
+        check_complete(count.unwrap_or(required), required, &missing)?;
+    } else if let Some(known) = &node.inventory
+        && count.is_some_and(|count| count < wanted.count)
+        && inventory.disks.len() < known.seen_disks().len()
+        && !read(context, job, |state, node| state.expects_disks(node.id))?
+    {
+        inventory = Inventory::clone(known);
+    }
+    if wanted.waits_for_neighbours {
+        return Ok(inventory);
+    }
+    if session.can_wait_for_disks
+        && context.cluster.replica.look(|state| awaits_lldp(state, &node, &inventory))
+    {
         inventory.keep_neighbours(&Box::pin(hear_switches(context, job)).await?);
     }
     if let Some(earlier) = &node.inventory {
@@ -48,8 +74,7 @@ pub(super) async fn inventory(
 
 /// An inventory with LLDP neighbours, so that a moved cable is found before anything is written.
 async fn hear_switches(context: &Context, job: &Job) -> Result<Inventory, Failure> {
-    let mut job = job.clone();
-    job.task_suffix = "-lldp".into();
+    let job = job.with_suffix("-lldp");
     let task = WaitForDisksTask { waits_for_neighbours: true, ..Default::default() };
     match agent_task::perform(context, &job, false, Task::WaitForDisks(task)).await? {
         Some(TaskResult::Disks(report)) => {
@@ -59,85 +84,108 @@ async fn hear_switches(context: &Context, job: &Job) -> Result<Inventory, Failur
     }
 }
 
-async fn with_all_disks(
-    context: &Context,
-    job: &Job,
-    node: &Node,
-    session: Session,
-) -> Result<Inventory, Failure> {
-    let Some(plan) = &node.plan else { return Ok(session.inventory) };
-    if plan
-        .steps
-        .iter()
-        .any(|planned| matches!(planned.step, Step::EraseDevicesMetadata | Step::EraseDevices))
-    {
-        let policy = DiskPolicy::of(&node.spec)?;
-        let mut expected = policy.disks_to_find(node);
-        let mut awaited = expected;
-        if policy.expected_disks.is_none() && may_be_diskless(context, node, &session) {
-            // The first boot still waits for a slow disk.
-            awaited = node.inventory.is_none().into();
-            expected = 0;
-        }
-        let (found, inventory) = find_disks(context, job, node, session, awaited).await?;
-        return check_count(found.unwrap_or(expected), expected).map(|()| inventory);
-    }
-    let shrinks = |known: &&Inventory| session.inventory.disks.len() < known.seen_disks().len();
-    let Some(known) =
-        node.inventory.as_deref().filter(shrinks).filter(|_| plan.kind != PlanKind::Inspect)
-    else {
-        return Ok(session.inventory);
-    };
-    let expected = DiskPolicy::of(&node.spec).unwrap_or_default().disks_to_find(node);
-    let (found, inventory) = find_disks(context, job, node, session, expected).await?;
-    let is_previewed = context.cluster.replica.look(|state| state.expects_disks(node.id));
-    Ok(if found.is_some_and(|found| found < expected) && !is_previewed {
-        known.clone()
-    } else {
-        inventory
-    })
+/// What a plan waits for.
+#[derive(Default)]
+struct Wanted {
+    count: u32,
+    disks: Vec<Disk>,
+    /// For a plan that erases, the number of disks without which it fails.
+    required: Option<u32>,
+    waits_for_neighbours: bool,
 }
 
-/// Waits for the expected number of disks. Returns the number found, if it can be told, and the inventory with them.
-async fn find_disks(
+struct Found {
+    /// The number of physical disks, if it can be told.
+    count: Option<u32>,
+    inventory: Inventory,
+    survey: Survey,
+}
+
+fn wanted(context: &Context, job: &Job, node: &Node, session: &Session) -> Result<Wanted, Failure> {
+    if job.step == Step::PrepareInspection {
+        let waits_for_neighbours = !super::machine::is_simulated(node);
+        return Ok(Wanted { waits_for_neighbours, ..Wanted::default() });
+    }
+    if survey::erases(node) {
+        let policy = DiskPolicy::of(&node.spec)?;
+        let count = policy.disks_to_find(node);
+        let mut wanted = Wanted { count, required: Some(count), ..Wanted::default() };
+        if policy.expected_disks.is_none() {
+            wanted.disks = read(context, job, survey::known)?;
+            if may_be_diskless(context, node, session) {
+                // The first boot still waits for a slow disk.
+                wanted.count = node.inventory.is_none().into();
+                wanted.required = Some(0);
+            }
+        }
+        return Ok(wanted);
+    }
+    let root = read(context, job, disks::work)?.root;
+    let mut count = u32::from(root.is_some() && session.surveys_disks);
+    if session.inventory.disks.len() < node.disks().len() {
+        count = DiskPolicy::of(&node.spec).unwrap_or_default().disks_to_find(node);
+    }
+    // An array starts only when the wait is over.
+    let kept = root.and_then(|it| it.kept).filter(|it| !it.name.starts_with("/dev/md"));
+    Ok(Wanted { count, disks: kept.into_iter().collect(), ..Wanted::default() })
+}
+
+async fn find(
     context: &Context,
     job: &Job,
     node: &Node,
-    session: Session,
-    count: u32,
-) -> Result<(Option<u32>, Inventory), Failure> {
-    if !session.can_wait_for_disks {
+    session: &Session,
+    wanted: &Wanted,
+) -> Result<Found, Failure> {
+    let has_cause = wanted.count > 0 || wanted.required.is_some() || wanted.waits_for_neighbours;
+    if !session.can_wait_for_disks || !(session.surveys_disks || has_cause) {
+        let inventory = session.inventory.clone();
         // Such an agent reports an array as one disk, or no inventory at all.
-        let is_countable = session.inventory != Inventory::default() && node.raid.is_empty();
-        let found = u32::try_from(session.inventory.disks.len()).ok().filter(|_| is_countable);
-        return Ok((found, session.inventory));
+        let is_countable = inventory != Inventory::default() && node.raid.is_empty();
+        let count = u32::try_from(inventory.disks.len()).ok().filter(|_| is_countable);
+        return Ok(Found { count, survey: Survey::from_inventory(&inventory), inventory });
     }
     let default =
         if super::machine::is_simulated(node) { SIMULATED_APPEAR_TIMEOUT } else { APPEAR_TIMEOUT };
-    let limit = node.spec.disk_wait()?.unwrap_or(default);
-    let waits_for_neighbours = job.step == Step::PrepareInspection;
-    let task = Task::WaitForDisks(WaitForDisksTask {
-        count,
-        limit: limit.try_into().ok(),
-        waits_for_neighbours,
+    let wait = WaitForDisksTask {
+        count: wanted.count,
+        limit: node.spec.disk_wait()?.unwrap_or(default).try_into().ok(),
+        waits_for_neighbours: wanted.waits_for_neighbours,
         examines: false,
-    });
-    match agent_task::perform(context, job, false, task).await? {
-        Some(TaskResult::Disks(report)) => {
-            Ok((Some(report.count), recordable_inventory(&context.cluster, report.inventory)))
-        }
-        other => Err(agent_task::unexpected(job, other.as_ref())),
-    }
+    };
+    let task = if session.surveys_disks {
+        let mut task = SurveyDisksTask::default();
+        task.wait = Some(wait);
+        task.awaited = wanted.disks.iter().map(disk_to_proto).collect();
+        Task::SurveyDisks(task)
+    } else {
+        Task::WaitForDisks(wait)
+    };
+    let report = match agent_task::perform(context, job, false, task).await? {
+        Some(TaskResult::Disks(report)) => report,
+        other => return Err(agent_task::unexpected(job, other.as_ref())),
+    };
+    let inventory = recordable_inventory(&context.cluster, report.inventory);
+    let survey = match session.surveys_disks {
+        true => survey_from_proto(report.survey),
+        false => Survey::from_inventory(&inventory),
+    };
+    Ok(Found { count: Some(report.count), inventory, survey })
 }
 
-fn check_count(found: u32, expected: u32) -> Result<(), Failure> {
-    if found >= expected {
+fn check_complete(found: u32, expected: u32, missing: &[Disk]) -> Result<(), Failure> {
+    let mut findings = Vec::new();
+    findings
+        .extend((found < expected).then(|| format!("found {found} of {expected} expected disks")));
+    findings.extend(missing.iter().map(|disk| format!("did not find {disk}")));
+    if findings.is_empty() {
         return Ok(());
     }
     let message = format!(
-        "cleaning found {found} of {expected} expected disks, and a missing disk would keep its data. Check the disks, and \
-         that the ramdisk has their driver. If the machine is diskless or disks were removed, set \
-         properties.expected_disks={found}"
+        "cleaning {}, and a missing disk would keep its data. Check the disks, and that the ramdisk \
+         has their driver. If the machine is diskless or disks were removed or replaced, inspect \
+         the node, or set properties.expected_disks={found}",
+        findings.join(", ")
     );
     Err(Failure::new(Reason::DisksMissing, message))
 }

@@ -5,17 +5,20 @@ use std::time::Duration;
 use bessemer_domain::Reason;
 use bessemer_domain::model::erasure::{Erasure, Level, Medium, Outcome, describe_failures};
 use bessemer_domain::model::node::{
-    Disk, DiskPolicy, ErasedDevice, HardwareType, Node, StepResult,
+    Disk, DiskPolicy, ErasedDevice, HardwareType, Node, Step, StepResult,
 };
 use bessemer_domain::model::observation::Observation;
+use bessemer_domain::model::survey::{Source, account_for, identity};
+use bessemer_hardware::HardwareError;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::{EraseDevicesMetadataTask, EraseDevicesTask, EraseReport};
 use bessemer_wire::erasure::medium_from_proto;
 
-use super::context::{Context, node_of, observe};
-use super::job::{Failure, Job};
-use super::{agent_task, protection, read_back};
+use super::context::{Context, bmc, node_of, observe, read};
+use super::job::{Failure, Job, Trouble};
+use super::{agent_task, protection, read_back, survey};
+
 use crate::bmc::storage::{Storage, disk_of};
 
 const STORAGE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -25,10 +28,17 @@ pub(super) async fn metadata(
     job: &Job,
     resume: bool,
 ) -> Result<StepResult, Failure> {
-    let task = Task::EraseDevicesMetadata(EraseDevicesMetadataTask::default());
-    let (report, erasure) = Box::pin(perform(context, job, resume, task)).await?;
+    let task = EraseDevicesMetadataTask { disk_policy: None, reports_failures: true };
+    let erased = Box::pin(perform(context, job, resume, Task::EraseDevicesMetadata(task)));
+    let (erased, storage) = tokio::join!(erased, Box::pin(storage(context, job, None)));
+    let (report, mut erasure) = erased?;
+    // The agent's own failures are errors of a read or a write.
+    let has_failed = describe_failures(&erasure.media).is_some();
+    complete(context, job, &report, &mut erasure, storage)?;
+    let failures = describe_failures(&erasure.media);
     observe(context, job, Observation::Erased(job.plan, erasure)).await?;
-    Ok(StepResult::Erased(report.devices))
+    let reason = if has_failed { Reason::DiskIo } else { Reason::EraseIncomplete };
+    failures.map_or(Ok(StepResult::Erased(report.devices)), |it| Err(Failure::new(reason, it)))
 }
 
 pub(super) async fn devices(
@@ -56,22 +66,9 @@ pub(super) async fn devices(
     {
         *medium = medium.clone().with(Outcome::Failed, "its technique is below the minimum level");
     }
-    if node.spec.hardware_type().is_some_and(HardwareType::is_redfish) {
-        match storage(context, job, policy.minimum_level).await {
-            Ok(storage) => erasure.media.extend(hidden_drives(
-                &storage,
-                &DiskPolicy::of(&node.spec)?,
-                &erasure,
-            )),
-            Err(failure) => {
-                let cause =
-                    format!("the drives of RAID controllers are unknown: {}", failure.message);
-                read_back::not_verified(context, job, &cause).await?;
-                let mut medium = Medium::default().with(Outcome::Unknown, cause);
-                medium.device = "RAID controllers".into();
-                erasure.media.push(medium);
-            }
-        }
+    let storage = Box::pin(storage(context, job, policy.minimum_level)).await;
+    if let Some(cause) = complete(context, job, &report, &mut erasure, storage)? {
+        read_back::not_verified(context, job, &cause).await?;
     }
     let failures = describe_failures(&erasure.media);
     let skipped = erasure.media.iter().filter(|it| it.outcome == Outcome::Skipped);
@@ -94,17 +91,79 @@ pub(super) async fn devices(
     Ok(StepResult::ErasedDevices(erased.collect()))
 }
 
-/// Some BMCs always answer this request with a server error. Without a minimum level the answer
-/// only completes the report, so the step does not wait for it until its deadline.
+/// The drives that a Redfish BMC lists. Some BMCs always answer this request with a server error.
+/// Without a minimum level the answer only completes the report, so the step does not wait for it
+/// until its deadline, and the erasure of metadata asks only once.
 async fn storage(context: &Context, job: &Job, minimum: Option<Level>) -> Result<Storage, Failure> {
-    let read = protection::storage(context, job);
+    if !node_of(context, job)?.spec.hardware_type().is_some_and(HardwareType::is_redfish) {
+        return Ok(Storage::default());
+    }
+    let read = async {
+        if job.step == Step::EraseDevices {
+            return protection::storage(context, job).await;
+        }
+        let bmc = bmc(context, job)?;
+        let failure = |error: HardwareError| {
+            Failure::new(Reason::Hardware, Trouble::from(error).into_message())
+        };
+        let drives = bmc.drives().await.map_err(failure)?;
+        let volumes =
+            if drives.is_empty() { Vec::new() } else { bmc.volumes().await.map_err(failure)? };
+        Ok(Storage { volumes, drives })
+    };
     if minimum.is_some() {
         return read.await;
     }
-    job.explain_timeout("the BMC did not list them in time".to_owned());
-    tokio::time::timeout(STORAGE_TIMEOUT, read)
-        .await
-        .map_err(|_| Failure::new(Reason::Hardware, job.trouble().unwrap_or_default()))?
+    tokio::time::timeout(STORAGE_TIMEOUT, read).await.map_err(|_| {
+        let cause = job.trouble().unwrap_or_else(|| "the BMC did not list them in time".to_owned());
+        Failure::new(Reason::Hardware, cause)
+    })?
+}
+
+/// Adds the disks of earlier surveys and of the BMC that the agent has not reported. Returns the
+/// cause if the BMC's are unknown.
+fn complete(
+    context: &Context,
+    job: &Job,
+    report: &EraseReport,
+    erasure: &mut Erasure,
+    storage: Result<Storage, Failure>,
+) -> Result<Option<String>, Failure> {
+    let (absent, policy) = read(context, job, |state, node| {
+        // An older agent reports an array in place of its disks.
+        let is_surveyed = state.survey(node.id).is_some_and(|it| it.source == Source::Agent);
+        let known = if is_surveyed && is_detailed(report) {
+            survey::known(state, node)
+        } else {
+            Vec::new()
+        };
+        (
+            account_for(&known, state.missing_disks(node.id), &erasure.media),
+            DiskPolicy::of(&node.spec),
+        )
+    })?;
+    erasure.media.extend(absent);
+    let cause = match storage {
+        // Without a list of the agent's, nothing shows which drives it has not seen.
+        Ok(_) if erasure.media.is_empty() && !is_detailed(report) => return Ok(None),
+        Ok(storage) => {
+            erasure.media.extend(hidden_drives(&storage, &policy?, erasure));
+            return Ok(None);
+        }
+        Err(failure) => format!("the drives of RAID controllers are unknown: {}", failure.message),
+    };
+    let mut medium = match erasure.minimum_level {
+        Some(_) => Medium::default().with(
+            Outcome::Failed,
+            format!(
+                "{cause}. A minimum level needs that list; let the BMC's account read the storage"
+            ),
+        ),
+        None => Medium::default().with(Outcome::Unknown, &cause),
+    };
+    medium.device = "RAID controllers".into();
+    erasure.media.push(medium);
+    Ok(Some(cause))
 }
 
 async fn perform(
@@ -144,18 +203,24 @@ fn is_detailed(report: &EraseReport) -> bool {
     report.tool.starts_with("bessemer-agent")
 }
 
+fn has_same_id(medium: &Medium, drive: &bessemer_hardware::Disk) -> bool {
+    let disk = Disk { serial: medium.serial.clone(), wwn: medium.wwn.clone(), ..Disk::default() };
+    // The agent's serial number may begin with the model.
+    identity::have_same_id(&disk, &disk_of(drive))
+        .unwrap_or_else(|| drive.serial.len() > 3 && medium.serial.ends_with(&drive.serial))
+}
+
 /// The drives and volumes that a RAID controller shows only to the BMC, such as hot spares.
 fn hidden_drives(storage: &Storage, policy: &DiskPolicy, erasure: &Erasure) -> Vec<Medium> {
     // Each disk of the agent stands for one volume or drive: by its serial number, or its size.
-    let mut seen: Vec<_> = erasure.media.iter().collect();
+    let mut seen: Vec<_> =
+        erasure.media.iter().filter(|it| it.media_type != "software array").collect();
     let mut take = |matches: &dyn Fn(&Medium) -> bool| {
         seen.iter().position(|it| matches(it)).map(|index| seen.remove(index)).is_some()
     };
     let has_size = |medium: &Medium, bytes: u64| medium.size_bytes.abs_diff(bytes) <= bytes / 100;
     let mut drives: Vec<_> = storage.single_drives().collect();
-    drives.retain(|(_, drive)| {
-        drive.serial.is_empty() || !take(&|it| it.serial.contains(&drive.serial))
-    });
+    drives.retain(|(_, drive)| !take(&|it| has_same_id(it, drive)));
     let hidden = |disk: &Disk, note: String| {
         let is_required = erasure.minimum_level.is_some() && !policy.skips(disk);
         Medium::of(disk).with(if is_required { Outcome::Failed } else { Outcome::Skipped }, note)
@@ -166,9 +231,18 @@ fn hidden_drives(storage: &Storage, policy: &DiskPolicy, erasure: &Erasure) -> V
             let note = format!("RAID controller `{}` hides this volume", volume.controller);
             media.push(hidden(&disk_of(&volume.disk), note));
         }
-        let note = format!("a drive of volume `{}`; its other space is not erased", volume.disk.id);
-        let members = storage.drives.iter().filter(|it| Storage::is_in(volume, it));
-        media.extend(members.map(|it| Medium::of(&disk_of(&it.1)).with(Outcome::Unknown, &note)));
+    }
+    // Several volumes may share a drive.
+    for drive in &storage.drives {
+        let volumes = storage.volumes.iter().filter(|it| Storage::is_in(it, drive));
+        let ids: Vec<_> = volumes.map(|it| it.disk.id.as_str()).collect();
+        // Some controllers present a passed-through drive as a volume too.
+        let is_reported = erasure.media.iter().any(|it| has_same_id(it, &drive.1));
+        if !ids.is_empty() && !is_reported {
+            let note =
+                format!("a drive of volume `{}`; its other space is not erased", ids.join("`, `"));
+            media.push(Medium::of(&disk_of(&drive.1)).with(Outcome::Unknown, note));
+        }
     }
     drives.retain(|(_, drive)| !take(&|it| has_size(it, drive.size_bytes)));
     media.extend(drives.into_iter().map(|(controller, drive)| {

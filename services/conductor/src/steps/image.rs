@@ -7,7 +7,7 @@ use bessemer_domain::model::node::{
     BootRequest, Deployment, DeploymentSpec, ImageChecksum, ImageDownloadSource, StepResult,
 };
 use bessemer_domain::model::observation::Observation;
-use bessemer_domain::queries::readiness;
+use bessemer_domain::queries::{disks, readiness};
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::write_image_task::Source;
@@ -24,11 +24,13 @@ use tokio::time::Instant;
 
 use tokio::sync::watch;
 
-use super::context::{Context, deployment_of, node_of, observe};
+use super::context::{Context, deployment_of, node_of, observe, read};
 use super::image_request::{image_of, prepare_request};
 use super::job::{Failure, Job, Trouble};
 use super::relay::{self, Relay};
-use super::{agent_task, boot_agent, boot_check, boot_settings, standby};
+use super::{
+    agent_task, boot_agent, boot_check, boot_settings, config_drive, python_agent, standby, survey,
+};
 use crate::images::PrepareError;
 
 /// How long an agent may write nothing and receive nothing before the caches are asked again where the image is. A slow
@@ -62,9 +64,9 @@ pub(super) async fn prepare(context: &Context, job: &Job) -> Result<StepResult, 
     let known = node.deployment.as_ref().and_then(|it| it.image.clone());
     let resolved = known.filter(|it| found.lacks_digest() && it.id == found.id).unwrap_or(found);
     let boot = image.boot.map(image_boot_from_proto);
-    readiness::image::check(
+    readiness::image::check_for(
         &node,
-        node.inventory.as_deref(),
+        &read(context, job, disks::destination)?,
         &deployment.spec,
         resolved.raw_size_bytes,
         boot,
@@ -84,15 +86,14 @@ fn note_progress(context: &Context, job: &Job, progress: PrepareProgress) {
     context.progress.note(job.node, progress);
 }
 
-pub(super) async fn write(
+async fn write_task(
     context: &Context,
     job: &Job,
-    resume: bool,
-) -> Result<StepResult, Failure> {
-    let deployment = deployment_of(context, job)?;
+    deployment: &Deployment,
+) -> Result<WriteImageTask, Failure> {
     let source = match deployment.spec.image_download_source {
         ImageDownloadSource::Local => {
-            Source::Pack(Box::pin(first_pack_source(context, job, &deployment)).await?)
+            Source::Pack(Box::pin(first_pack_source(context, job, deployment)).await?)
         }
         ImageDownloadSource::Http | ImageDownloadSource::Swift => {
             Source::Raw(raw_source(context, job, &deployment.spec).await?)
@@ -100,7 +101,9 @@ pub(super) async fn write(
     };
     let skip_boot_check = BootRequest::of(&node_of(context, job)?.spec)?.skips_check;
     let is_relayed = matches!(source, Source::Pack(_)) && relay::is_enabled(context);
-    let task = WriteImageTask {
+    Ok(WriteImageTask {
+        check_only: false,
+        config_drive_bytes: config_drive::size_bytes(context, &node_of(context, job)?)?,
         relay: is_relayed.then(RelayOrder::default),
         needs_partition_table: !skip_boot_check && matches!(source, Source::Raw(_)),
         source: Some(source),
@@ -109,8 +112,29 @@ pub(super) async fn write(
         disk_policy: None,
         skip_boot_check,
         stage: agent_task::stages(&node_of(context, job)?),
-    };
+    })
+}
+
+/// Has the agent check the image against the root disk, and write nothing.
+pub(super) async fn check(context: &Context, job: &Job) -> Result<(), Failure> {
+    let deployment = deployment_of(context, job)?;
+    let task = write_task(context, job, &deployment).await?;
+    let task = WriteImageTask { check_only: true, relay: None, ..task };
     let (newest, task) = watch::channel(Task::WriteImage(task));
+    tokio::select! {
+        checked = agent_task::perform_newest(context, job, false, task) => checked.map(drop),
+        failure = keep_supplied(context, job, &deployment, &newest) => Err(failure),
+    }
+}
+
+async fn transfer(
+    context: &Context,
+    job: &Job,
+    resume: bool,
+) -> Result<Option<TaskResult>, Failure> {
+    let deployment = deployment_of(context, job)?;
+    let (newest, task) =
+        watch::channel(Task::WriteImage(write_task(context, job, &deployment).await?));
     let mut relay = Relay::new(context, job, &newest);
     let written = tokio::select! {
         written = agent_task::perform_newest(context, job, resume, task) => written?,
@@ -118,10 +142,26 @@ pub(super) async fn write(
         never = Box::pin(relay.coordinate()) => match never {},
     };
     Box::pin(relay.finish()).await?;
-    match written {
+    Ok(written)
+}
+
+pub(super) async fn write(
+    context: &Context,
+    job: &Job,
+    resume: bool,
+) -> Result<StepResult, Failure> {
+    let mut written = Box::pin(transfer(context, job, resume)).await;
+    if let Err(failure) = &written
+        && Box::pin(python_agent::withdraw_suggestion(context, job, failure)).await?
+    {
+        written = Box::pin(transfer(context, &job.with_suffix("-again"), false)).await;
+    }
+    match written? {
         Some(TaskResult::WriteImage(report)) => {
+            python_agent::record_root(context, job).await?;
+            survey::warn_of_boot(context, job, &report.boot_warnings).await?;
             let node = node_of(context, job)?;
-            if deployment.image.is_none()
+            if deployment_of(context, job)?.image.is_none()
                 && let Some(mode) = boot_check::after_write(&node, &report)?
             {
                 boot_settings::set_mode(context, job, node.machine.boot_mode, mode).await?;

@@ -102,6 +102,11 @@ impl Job {
         task_id(self.plan, self.index) + &self.task_suffix
     }
 
+    /// The same job, for another task of its step.
+    pub(super) fn with_suffix(&self, suffix: &str) -> Self {
+        Self { task_suffix: suffix.to_owned(), ..self.clone() }
+    }
+
     /// Notes what went wrong and will be tried again.
     pub(super) fn note_trouble(&self, message: String) {
         let message = masked(&message);

@@ -31,6 +31,7 @@ mod preflight;
 mod prepare_agent;
 mod programs;
 mod protection;
+mod python_agent;
 mod raid;
 mod ramdisk;
 mod read_back;
@@ -40,6 +41,7 @@ mod restart;
 mod root_disk;
 mod run;
 mod standby;
+mod survey;
 #[cfg(test)]
 mod tests;
 mod universal;

@@ -1,16 +1,18 @@
 //! Resolves the node's disk policy for a task of the agent, or for a change of controller volumes.
 
 use bessemer_domain::Reason;
-use bessemer_domain::model::disks::{Hints, selected};
+use bessemer_domain::model::disks::Hints;
 use bessemer_domain::model::node::{DiskPolicy, HardwareType, Node};
+use bessemer_domain::model::survey::{DiskRules, Source, Survey};
+use bessemer_domain::queries::disks;
 use bessemer_proto::v1;
-use bessemer_wire::machine::disk_policy_to_proto;
+use bessemer_wire::survey::policy_to_proto;
 use serde_json::json;
 
-use super::context::{Context, bmc, node_of};
+use super::context::{Context, bmc, node_of, read};
 use super::job::{Failure, Job};
 use crate::agent::sessions::Session;
-use crate::bmc::storage::{Protected, Storage, Unresolved, names_one_disk};
+use crate::bmc::storage::{Protected, Storage, Unresolved, matches_any, names_one_disk};
 
 impl From<Unresolved> for Failure {
     fn from(error: Unresolved) -> Self {
@@ -44,7 +46,21 @@ pub(super) async fn for_controller(
     let storage =
         if policy.protects_disks() { storage(context, job).await? } else { Storage::default() };
     created.extend(planned_volumes(&node));
-    Ok(storage.protected(&policy, node.disks(), &created)?)
+    let seen = read(context, job, |state, node| disks::last_survey(state, node).into_owned())?;
+    let seen = if seen.source == Source::Bmc { Survey::default() } else { seen };
+    Ok(storage.protected(&policy, &seen, &created)?)
+}
+
+/// The rules for the disks of `survey`, which gets the names of the protected controller volumes.
+pub(super) async fn for_survey(
+    context: &Context,
+    job: &Job,
+    session: &Session,
+    survey: &mut Survey,
+) -> Result<DiskRules, Failure> {
+    let (rules, storage) = resolve(context, job, session, survey).await?;
+    storage.name_volumes(survey);
+    Ok(rules)
 }
 
 pub(super) async fn for_agent(
@@ -52,20 +68,42 @@ pub(super) async fn for_agent(
     job: &Job,
     session: &Session,
 ) -> Result<v1::DiskPolicy, Failure> {
+    let seen = read(context, job, |state, node| match state.survey(node.id) {
+        Some(survey) => survey.clone(),
+        // Disks that appeared after the agent's greeting are in the recorded inventory.
+        None if node.disks().len() > session.inventory.disks.len() => {
+            disks::last_survey(state, node).into_owned()
+        }
+        None => Survey::from_inventory(&session.inventory),
+    })?;
+    let (rules, _) = resolve(context, job, session, &seen).await?;
+    read(context, job, |state, node| {
+        policy_to_proto(rules, &disks::root_request(state, node), state.previewed_disks(node.id))
+    })
+}
+
+/// The node's rules, with each protected volume of a controller as the disk that the agent sees.
+async fn resolve(
+    context: &Context,
+    job: &Job,
+    session: &Session,
+    seen: &Survey,
+) -> Result<(DiskRules, Storage), Failure> {
     let node = node_of(context, job)?;
-    let given = context.cluster.replica.look(|state| state.disk_policy(&node))?;
-    // Disks that appeared after the agent's greeting are in the recorded inventory.
-    let seen = std::cmp::max_by_key(node.disks(), &session.inventory.disks, |disks| disks.len());
-    let is_unmatched = |entry: &&Hints| names_one_disk(entry) && selected(entry, seen).is_empty();
+    let mut rules = read(context, job, disks::rules)??;
+    let given = rules.policy.clone();
+    let is_unmatched = |entry: &&Hints| names_one_disk(entry) && !matches_any(entry, seen);
     let asks_bmc = node.spec.hardware_type().is_some_and(HardwareType::is_redfish)
         && (!given.skip_volumes.is_empty() || given.skip.iter().any(|it| is_unmatched(&it)));
     // Without the BMC's answer such an entry matches nothing, which stops the task.
     let storage =
         if asks_bmc { storage(context, job).await.unwrap_or_default() } else { Storage::default() };
-    let policy = storage.for_agent(&given, seen)?;
+    rules.policy = storage.for_agent(&given, seen)?;
     if !session.examines_disks {
-        check_other_agent(session, &given, &policy)?;
-        if let Some(entry) = policy.skip.iter().find(is_unmatched).filter(|_| !seen.is_empty()) {
+        check_other_agent(session, &given, &rules.policy)?;
+        if let Some(entry) =
+            rules.policy.skip.iter().find(is_unmatched).filter(|_| !seen.disks.is_empty())
+        {
             let message = format!(
                 "properties.skip_block_devices has {}, which matches no disk",
                 json!(entry)
@@ -73,15 +111,16 @@ pub(super) async fn for_agent(
             return Err(Failure::new(Reason::ProtectedDiskMissing, message));
         }
     }
-    let mut required_volumes = policy.skip_volumes.clone();
-    if !node.uses_raid_controller() || !storage.drives.is_empty() {
-        required_volumes.retain(|name| !planned_volumes(&node).contains(name));
+    if !rules.included.is_empty() && !session.surveys_disks {
+        let message = "this agent cannot honour properties.erase_block_devices; boot a current \
+                       Bessemer deploy ramdisk";
+        return Err(Failure::new(Reason::AgentTooOld, message));
     }
-    Ok(v1::DiskPolicy {
-        required_volumes,
-        erase_shared_file_systems: node.spec.erases_shared_file_systems()?,
-        ..disk_policy_to_proto(policy)
-    })
+    rules.required_volumes.clone_from(&rules.policy.skip_volumes);
+    if !node.uses_raid_controller() || !storage.drives.is_empty() {
+        rules.required_volumes.retain(|name| !planned_volumes(&node).contains(name));
+    }
+    Ok((rules, storage))
 }
 
 /// ironic-python-agent reads the node's properties, and not the policy of a task.

@@ -12,7 +12,7 @@ use super::job::{Failure, Job};
 use super::{
     agent_task, config_drive, container, erase, firmware, first_boot, hardware, image, inspection,
     installer, network, playbook, plugin, preflight, prepare_agent, raid, ramdisk, rescue,
-    root_disk, standby, universal, verify, volumes,
+    root_disk, standby, survey, universal, verify, volumes,
 };
 use crate::retry::RETRY_PAUSE;
 use bessemer_domain::model::node::StepKind;
@@ -145,6 +145,7 @@ async fn perform(context: &Context, job: &Job, resume: bool) -> Result<StepResul
         StepKind::InspectOutOfBand => inspection::out_of_band(context, job).await,
         StepKind::PrepareInstanceBoot => hardware::prepare_instance_boot(context, job).await,
         StepKind::TearDownCleaning => {
+            Box::pin(survey::after_cleaning(context, job, resume)).await?;
             agent_task::sync(context, job, resume).await?;
             standby::keep_or_power_off(context, job).await
         }

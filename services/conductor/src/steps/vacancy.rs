@@ -53,8 +53,7 @@ pub(super) async fn check_disks(
     if !session.examines_disks {
         return Err(refusal("this agent cannot check its disks"));
     }
-    let mut job = job.clone();
-    job.task_suffix = "-vacancy".into();
+    let job = job.with_suffix("-vacancy");
     let task = Task::WaitForDisks(WaitForDisksTask { examines: true, ..Default::default() });
     let report = match agent_task::perform(context, &job, false, task).await? {
         Some(TaskResult::Disks(report)) => report,

@@ -7,6 +7,7 @@ use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::model::node::{
     Disk, Inventory, NetworkInterface, Node, PowerState, SystemIdentity,
 };
+use bessemer_domain::model::survey::{Contents, Source, Survey, SurveyedDisk};
 use fastrand::Rng;
 use serde_json::Value;
 
@@ -123,6 +124,19 @@ impl Machine {
         let mut disks: Vec<_> = (0..DISKS).collect();
         disks.sort_by_key(|disk| self.order[*disk]);
         disks
+    }
+
+    pub(super) fn survey(&self) -> Survey {
+        let mut survey = Survey::default();
+        survey.source = Source::Agent;
+        for disk in self.kernel_order() {
+            let mut surveyed = SurveyedDisk::unexamined(self.describe(disk));
+            let contents = surveyed.contents.insert(Contents::default());
+            contents.is_blank = self.disks[disk] == Content::Empty;
+            contents.boots_by_uefi = matches!(self.disks[disk], Content::System(_));
+            survey.disks.push(surveyed);
+        }
+        survey
     }
 
     pub(super) fn inventory(&self) -> Inventory {

@@ -8,7 +8,7 @@ use bessemer_domain::model::node::{
     StepResult, Volumes, WriteReport,
 };
 use bessemer_domain::model::observation::{Observation, updated_note};
-use bessemer_domain::{CommandBody, Reason};
+use bessemer_domain::{CommandBody, FeatureLevel, Reason};
 
 use super::conductor::{Job, StepFailure};
 use super::fleet::{Content, DISKS, PORTS, Running, mac_address};
@@ -132,6 +132,11 @@ impl Run {
         self.machines[machine].boot_agent(&mut self.rng);
         let token_digest = self.uuid().to_string();
         self.report(CommandBody::BindAgent { node, token_digest, held_digest: None });
+        if self.state.feature_level() >= FeatureLevel::SURVEYS_DISKS {
+            let survey = self.machines[machine].survey();
+            let surveyed = Observation::Surveyed { survey, missing: Vec::new(), fates: Vec::new() };
+            self.observe(node, job.epoch, surveyed);
+        }
         if self.is_sabotaged(Sabotage::EveryAgentErases) {
             self.change_disk(&job.node, machine, 0, Content::Empty);
         }

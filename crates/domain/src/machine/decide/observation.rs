@@ -1,10 +1,12 @@
 //! Records what is new in an observation.
 
+use std::sync::Arc;
+
 use crate::machine::rules::identity::describe_change;
 use crate::machine::{Event, State, Subject};
-use crate::model::Topic;
-use crate::model::node::{Node, completed, differs};
+use crate::model::node::{Disk, Node, completed, differs};
 use crate::model::observation::Observation;
+use crate::model::{FeatureLevel, Topic};
 
 pub(super) fn record(
     state: &State,
@@ -33,11 +35,17 @@ pub(super) fn record(
             let reason = "its agent does not answer, so it may run another system".to_owned();
             events.extend(node.idle_timeout().map(|_| Event::IdleTimeoutCancelled { reason }));
         }
-        Observation::RootDisk(disk) => {
-            if parts.system.root_disk.is_none() && node.deployment.is_some() {
-                events.push(Event::RootDiskChosen { disk: Box::new(disk.clone()), is_kept: false });
-            }
+        Observation::RootDisk(disk) => events.extend(root_disk(state, node, disk)),
+        Observation::Surveyed { survey, missing, fates } => {
+            let is_known =
+                parts.disks.survey.as_deref() == Some(survey) && parts.disks.missing == *missing;
+            events.extend((!is_known || !fates.is_empty()).then(|| Event::DisksSurveyed {
+                survey: Arc::new(survey.clone()),
+                missing: missing.clone(),
+                fates: fates.clone(),
+            }));
         }
+        Observation::Warning(topic, message) => events.extend(warn(*topic, message.clone())),
         Observation::OtherConfigDrives(disks) => {
             let names = disks.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
             let message = format!(
@@ -91,4 +99,15 @@ pub(super) fn record(
         }
     }
     events.into_iter().map(|event| (Subject::Node(node.id), event)).collect()
+}
+
+/// From level 7, a root disk that an agent finds again is recorded as it is described now.
+fn root_disk(state: &State, node: &Node, disk: &Disk) -> Option<Event> {
+    let system = &state.parts(node.id).system;
+    let is_new = system.root_disk.as_ref().is_none_or(|recorded| {
+        recorded != disk && state.feature_level >= FeatureLevel::SURVEYS_DISKS
+    });
+    let is_kept = system.root_disk.is_some() && system.keeps_root_disk;
+    (is_new && node.deployment.is_some())
+        .then(|| Event::RootDiskChosen { disk: Box::new(disk.clone()), is_kept })
 }

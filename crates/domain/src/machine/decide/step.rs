@@ -299,7 +299,11 @@ impl CurrentStep<'_> {
             let message = "the source has changed since another node of the rollout resolved it";
             return Some((Reason::ImageChanged.as_str(), message.to_owned()));
         }
+        // From level 7 the conductor alone decides this, because the inventory may be outdated.
         let StepResult::Image(image) = result else { return None };
+        if state.feature_level >= FeatureLevel::SURVEYS_DISKS {
+            return None;
+        }
         let too_small = self.node.inventory.as_deref()?.too_small_for(image.raw_size_bytes);
         too_small.map(|reason| (Reason::ImageLargerThanDisk.as_str(), reason))
     }
@@ -329,6 +333,12 @@ impl CurrentStep<'_> {
     /// Fails a previewed order if the agent's disks differ from those in the preview.
     fn other_disks(&self, result: &StepResult) -> Option<Vec<Event>> {
         let StepResult::Agent(inventory) = result else { return None };
+        // The conductor has compared a survey with the fates of the preview.
+        if self.site.parts(self.node.id).disks.previewed.is_some()
+            && self.site.survey(self.node.id).is_some()
+        {
+            return None;
+        }
         let shown = Some(self.node.disks())
             .filter(|it| !it.is_empty() && self.site.expects_disks(self.node.id))?;
         let hints = self

@@ -5,9 +5,10 @@ use super::guards::known;
 use super::level_6_preview;
 use crate::machine::rules::expectation;
 use crate::machine::{Event, State, Subject};
-use crate::model::node::{DeployInterface, Deployment, ImageDownloadSource, Node};
+use crate::model::node::{DeployInterface, Deployment, Disk, DiskHints, ImageDownloadSource, Node};
 use crate::model::order::{Content, Terms};
-use crate::model::{Invalid, Topic};
+use crate::model::survey::identity::{Recognized, recognize};
+use crate::model::{FeatureLevel, Invalid, Topic};
 
 pub(super) fn apply(state: &State, terms: &Terms, mut events: Vec<(Subject, Event)>) -> Decision {
     let mut added = Vec::new();
@@ -48,7 +49,7 @@ pub(super) fn apply(state: &State, terms: &Terms, mut events: Vec<(Subject, Even
                 let event = Event::WarningChanged { topic: Topic::Handover, message };
                 added.push((subject.clone(), event));
             }
-            if let Some((disk, old)) = state.parts(node.id).system.system_disk(node)
+            if let Some((disk, old)) = system_disk(state, node)
                 && let Some(disk) = terms.kept_disk(disk, old, deployment)?
             {
                 added.push((
@@ -60,6 +61,32 @@ pub(super) fn apply(state: &State, terms: &Terms, mut events: Vec<(Subject, Even
     }
     events.extend(added);
     Ok(events)
+}
+
+/// The disk that holds the node's system, and the deployment that put it there. From level 7, the
+/// disk is described as in the last inventory, because new hints are written for that.
+fn system_disk<'a>(state: &'a State, node: &'a Node) -> Option<(Disk, &'a Deployment)> {
+    let (disk, old) = state.parts(node.id).system.system_disk(node, state.feature_level)?;
+    if state.feature_level < FeatureLevel::SURVEYS_DISKS {
+        return Some((disk, old));
+    }
+    // Version 0.2.0 may have recorded another disk than the one that the hints identify.
+    let hints =
+        DiskHints::parse("", &old.spec.root_device).ok().filter(DiskHints::identify_one_disk);
+    let hinted: Vec<_> = node
+        .disks()
+        .iter()
+        .filter(|it| hints.as_ref().is_some_and(|hints| hints.selects(it)))
+        .collect();
+    let is_by_id = !old.spec.root_device.contains_key("by_path");
+    let is_by_python_agent = old.write.as_ref().is_some_and(|it| it.agent_peak_rss_bytes == 0);
+    if let ([hinted], true) = (&hinted[..], is_by_id && is_by_python_agent) {
+        return Some((Disk::clone(hinted), old));
+    }
+    match recognize(&disk, &state.known_disks(node), node.disks()) {
+        Recognized::At(index) => Some((node.disks()[index].clone(), old)),
+        Recognized::AnyOf(_) | Recognized::Missing => Some((disk, old)),
+    }
 }
 
 /// The content that the first node of a rollout resolves applies to all of its nodes.
@@ -101,19 +128,19 @@ fn pin_content(content: &Content, node: &Node, deployment: &mut Deployment) -> O
     None
 }
 
-/// The event for an order that is bound to a preview, if the preview still holds.
+/// The events for an order that is bound to a preview, if the preview still holds.
 pub(super) fn confirm_preview(
     state: &State,
     terms: &Terms,
     events: &[(Subject, Event)],
-) -> Result<Option<(Subject, Event)>, Invalid> {
+) -> Result<Vec<(Subject, Event)>, Invalid> {
     if let Some(refusal) = &terms.preview_refusal {
         return Err(refusal.clone());
     }
     if let Some(expected) = &terms.expectation {
-        return expectation::confirm(state, events, expected).map(Some);
+        return expectation::confirm(state, events, expected);
     }
     // A member that has not seen level 7 yet still proposes digests.
     let confirm = |expected| level_6_preview::confirm(state, events, expected);
-    terms.expected.as_deref().map(confirm).transpose()
+    terms.expected.as_deref().into_iter().map(confirm).collect()
 }

@@ -606,6 +606,22 @@ pub enum Event {
         /// Whether it is that of the previous deployment.
         is_kept: bool,
     },
+    /// An agent has listed the machine's disks.
+    #[serde(rename = "node.disks_surveyed")]
+    DisksSurveyed {
+        /// The disks, and their contents.
+        survey: Arc<crate::model::survey::Survey>,
+        /// The disks of earlier surveys that are absent, and that a cleaning must still find.
+        missing: Vec<Disk>,
+        /// The fate of each disk in the running order; empty if that changes none.
+        fates: Vec<crate::model::survey::Assignment>,
+    },
+    /// The order may do no more to the disks than its preview has shown.
+    #[serde(rename = "node.disks_previewed")]
+    DisksPreviewed {
+        /// The disks, and their fates.
+        previewed: Box<crate::model::survey::PreviewedDisks>,
+    },
     /// The terms of all of the rollout's deployments were recorded.
     #[serde(rename = "rollout.terms_recorded")]
     RolloutTermsRecorded {

@@ -107,6 +107,8 @@ names! {
     HoldReleased => "node.hold_released",
     RolloutNodeSkipped => "rollout.node_skipped",
     RootDiskChosen => "node.root_disk_chosen",
+    DisksSurveyed => "node.disks_surveyed",
+    DisksPreviewed => "node.disks_previewed",
     RolloutTermsRecorded => "rollout.terms_recorded",
     SourceResolved => "node.source_resolved",
     ImageDigestRecorded => "node.image_digest_recorded",

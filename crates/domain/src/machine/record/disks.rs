@@ -1,10 +1,15 @@
 //! The machine's disks. Writes `inventory`, `raid` and `machine.volumes`.
 
+use std::sync::Arc;
+
 use super::NodeChange;
 use crate::machine::Event;
 use crate::model::FeatureLevel;
 use crate::model::disks::{Hints, selected};
-use crate::model::node::{Disk, DiskHints, DiskPolicy, Node, NodeSpec, Step, StepResult, Volumes};
+use crate::model::node::{
+    Disk, DiskHints, DiskPolicy, Node, NodeSpec, ProvisionState, Step, StepResult, Volumes,
+};
+use crate::model::survey::{PreviewedDisks, Survey};
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Disks {
@@ -13,6 +18,12 @@ pub(crate) struct Disks {
     pub(crate) protected: Vec<(Hints, Disk)>,
     /// Whether the running order came with a preview, whose disks no agent has confirmed yet.
     pub(crate) await_confirmation: bool,
+    /// The last survey, from feature level 7.
+    pub(crate) survey: Option<Arc<Survey>>,
+    /// The disks of earlier surveys that it lacks.
+    pub(crate) missing: Vec<Disk>,
+    /// The fates to which the running order is held.
+    pub(crate) previewed: Option<Box<PreviewedDisks>>,
 }
 
 impl Disks {
@@ -26,14 +37,34 @@ impl Disks {
             Event::NodeUpdated { spec, .. } => self.identify_protected(spec, node.disks()),
             Event::PlanStarted { .. } => self.identify_protected(&node.spec, node.disks()),
             Event::PreviewConfirmed { .. } => self.await_confirmation = !node.disks().is_empty(),
+            Event::DisksSurveyed { survey, missing, .. } => {
+                self.survey = Some(Arc::clone(survey));
+                self.missing.clone_from(missing);
+            }
+            Event::DisksPreviewed { previewed } => self.previewed = Some(previewed.clone()),
             _ => {}
         }
+        // After a RAID step, the machine has other disks than the preview could show.
         match change.result() {
-            Some(StepResult::Raid(arrays)) => node.raid.clone_from(arrays),
-            Some(StepResult::Volumes(result)) => fold_volumes(node, result, change.level),
+            Some(StepResult::Raid(arrays)) => {
+                node.raid.clone_from(arrays);
+                self.previewed = None;
+            }
+            Some(StepResult::Volumes(result)) => {
+                fold_volumes(node, result, change.level);
+                if result.has_changed {
+                    self.survey = None;
+                    self.missing.clear();
+                    self.previewed = None;
+                }
+            }
             _ => {}
         }
-        self.await_confirmation &= change.state_after(node).is_transient();
+        let state = change.state_after(node);
+        self.await_confirmation &= state.is_transient();
+        // A cleaning that leads into a deployment passes `available`.
+        let continues = state == ProvisionState::Available && node.deployment.is_some();
+        self.previewed.take_if(|_| !state.is_transient() && !continues);
     }
 
     fn identify_protected(&mut self, spec: &NodeSpec, disks: &[Disk]) {

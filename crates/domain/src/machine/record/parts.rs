@@ -69,7 +69,7 @@ impl Parts {
         let Self {
             identity: Identity { of_agent },
             agent: Agent { revoked_tokens, is_outdated },
-            disks: Disks { protected, await_confirmation },
+            disks: Disks { protected, await_confirmation, survey, missing, previewed },
             system:
                 System {
                     root_disk,
@@ -78,6 +78,7 @@ impl Parts {
                     previous,
                     is_from_backup,
                     url_secrets,
+                    replaced,
                 },
             firmware: FirmwareUpdates { may_be_running, installed },
             network,
@@ -110,6 +111,10 @@ impl Parts {
             network,
             handover: tenancy,
             url_secrets,
+            survey,
+            missing_disks: missing,
+            previewed_disks: previewed,
+            replaced,
         }
     }
 
@@ -123,6 +128,9 @@ impl Parts {
             disks: Disks {
                 protected: stored.protected_disks,
                 await_confirmation: stored.expects_disks,
+                survey: stored.survey,
+                missing: stored.missing_disks,
+                previewed: stored.previewed_disks,
             },
             system: System {
                 root_disk: stored.root_disk,
@@ -131,6 +139,7 @@ impl Parts {
                 previous: stored.previous,
                 is_from_backup: stored.has_restored_deployment,
                 url_secrets: stored.url_secrets,
+                replaced: stored.replaced,
             },
             firmware: FirmwareUpdates {
                 may_be_running: stored.may_be_flashing,

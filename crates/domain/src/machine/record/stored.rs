@@ -1,6 +1,7 @@
 //! The stored form of a node's private parts.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -11,6 +12,7 @@ use crate::model::disks::Hints;
 use crate::model::erasure::ChainedReport;
 use crate::model::network::Attachment;
 use crate::model::node::{Disk, ImageChecksum, SystemIdentity};
+use crate::model::survey::{PreviewedDisks, Replaced, Survey};
 use crate::model::url_secrets::UrlSecrets;
 use crate::model::{Timestamp, Topic};
 
@@ -84,4 +86,16 @@ pub struct StoredParts {
     /// The secrets of the machine's URLs.
     #[serde(skip_serializing_if = "UrlSecrets::is_empty")]
     pub url_secrets: UrlSecrets,
+    /// The last survey of the disks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) survey: Option<Arc<Survey>>,
+    /// The disks of earlier surveys that it lacks.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) missing_disks: Vec<Disk>,
+    /// The fates to which the running order is held.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) previewed_disks: Option<Box<PreviewedDisks>>,
+    /// The system that a rebuild replaces, once `previous` is gone.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) replaced: Option<Replaced>,
 }

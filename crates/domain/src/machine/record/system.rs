@@ -4,10 +4,12 @@ use serde::{Deserialize, Serialize};
 
 use super::NodeChange;
 use crate::machine::{Event, Hold};
+use crate::model::FeatureLevel;
 use crate::model::node::{
     Deployment, Disk, ImageChecksum, InstallerReport, Node, PlanKind, ProvisionState, Step,
     StepResult,
 };
+use crate::model::survey::Replaced;
 use crate::model::url_secrets::UrlSecrets;
 
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -23,6 +25,8 @@ pub(crate) struct System {
     /// Whether the deployment comes from a backup, so that the machine may run another system.
     pub(crate) is_from_backup: bool,
     pub(crate) url_secrets: UrlSecrets,
+    /// From feature level 7, what remains known of `previous` until the node is `active` again.
+    pub(crate) replaced: Option<Replaced>,
 }
 
 /// The state that `abort` restores if a rebuild or undeployment has destroyed nothing. The names
@@ -38,7 +42,9 @@ pub(crate) struct Previous {
 
 impl System {
     pub(super) fn fold(&mut self, node: &mut Node, hold: Option<&Hold>, change: &NodeChange<'_>) {
+        let replaced = self.replaced().filter(|_| change.level >= FeatureLevel::SURVEYS_DISKS);
         self.fold_previous(node, hold, change);
+        self.fold_replaced(node, replaced, change);
         self.fold_root_disk(node, change);
         match change.event() {
             Event::DeploymentRequested { deployment } => {
@@ -92,7 +98,7 @@ impl System {
         if leaves_active {
             self.previous = Some(Box::new(Previous {
                 deployment: node.deployment.clone(),
-                root_disk: self.written_disk(node),
+                root_disk: self.written_disk(node, change.level),
                 source_checksum: self.source_checksum.clone(),
                 was_stopped: false,
             }));
@@ -111,6 +117,33 @@ impl System {
         }
     }
 
+    /// `replaced` is the value from before the event.
+    fn fold_replaced(&mut self, node: &Node, replaced: Option<Replaced>, change: &NodeChange<'_>) {
+        let has_ended = matches!(
+            change.event(),
+            Event::DeploymentCleared {}
+                | Event::DeploymentReverted {}
+                | Event::ProvisionStateChanged { to: ProvisionState::Active, .. }
+        );
+        let mut replaced = replaced.filter(|_| self.previous.is_none() && !has_ended);
+        if let Some(replaced) = &mut replaced
+            && change.ends_root_disk(node)
+        {
+            let attempted = self.written_disk(node, change.level);
+            replaced.disks.extend(attempted.filter(|it| !replaced.disks.contains(it)));
+        }
+        self.replaced = replaced;
+    }
+
+    /// The system that the node's deployment replaces.
+    pub(crate) fn replaced(&self) -> Option<Replaced> {
+        let Some(previous) = &self.previous else { return self.replaced.clone() };
+        Some(Replaced {
+            disks: previous.root_disk.iter().cloned().collect(),
+            was_written: previous.deployment.as_ref().is_some_and(|it| it.write.is_some()),
+        })
+    }
+
     fn fold_root_disk(&mut self, node: &Node, change: &NodeChange<'_>) {
         match (change.event(), change.result()) {
             _ if change.ends_root_disk(node) => {
@@ -122,7 +155,7 @@ impl System {
                 self.keeps_root_disk = *is_kept;
             }
             (Event::PlanStarted { .. }, _) if self.root_disk.is_none() => {
-                self.root_disk = self.written_disk(node);
+                self.root_disk = self.written_disk(node, change.level);
                 self.keeps_root_disk = self.root_disk.is_some();
             }
             (Event::ProvisionStateChanged { to: ProvisionState::Active, .. }, _)
@@ -133,25 +166,34 @@ impl System {
         }
     }
 
-    /// The disk that the node's deployment was written to. Older agents report only its name, which
-    /// is valid for the inventory of the same boot.
-    pub(crate) fn written_disk(&self, node: &Node) -> Option<Disk> {
+    /// The disk that the node's deployment was written to. The agents of version 0.1.0 report only
+    /// its name, which is valid for the inventory of the same boot.
+    pub(crate) fn written_disk(&self, node: &Node, level: FeatureLevel) -> Option<Disk> {
         if self.root_disk.is_some() {
             return self.root_disk.clone().filter(|_| self.keeps_root_disk);
         }
         node.plan.as_ref().filter(|plan| plan.kind == PlanKind::Deploy)?;
         let deployment = node.deployment.as_ref()?;
-        let written = deployment.write.as_ref().map(|it| &it.device);
+        // ironic-python-agent reports no memory use, and its inventory is that of another boot.
+        let written = deployment
+            .write
+            .as_ref()
+            .filter(|it| it.agent_peak_rss_bytes > 0 || level < FeatureLevel::SURVEYS_DISKS);
+        let written = written.map(|it| &it.device);
         let name = written.or_else(|| deployment.install.as_ref().map(|it| &it.device))?;
         node.disks().iter().find(|disk| disk.name == *name).cloned()
     }
 
     /// The disk that holds the node's system, and the deployment that put it there.
-    pub(crate) fn system_disk<'a>(&'a self, node: &'a Node) -> Option<(Disk, &'a Deployment)> {
+    pub(crate) fn system_disk<'a>(
+        &'a self,
+        node: &'a Node,
+        level: FeatureLevel,
+    ) -> Option<(Disk, &'a Deployment)> {
         let previous = || {
             self.previous.as_ref().and_then(|it| it.root_disk.clone().zip(it.deployment.as_deref()))
         };
-        self.written_disk(node).zip(node.deployment.as_deref()).or_else(previous)
+        self.written_disk(node, level).zip(node.deployment.as_deref()).or_else(previous)
     }
 
     pub(crate) fn previous_deployment(&self) -> Option<&Deployment> {

@@ -28,6 +28,8 @@ fn is_ended_by(topic: Topic, node: &Node, change: &NodeChange<'_>) -> bool {
         Topic::ConfigDrive => change.ends_root_disk(node),
         Topic::FirstBoot => is_removed || matches!(event, Event::DeploymentRequested { .. }),
         Topic::Handover => is_removed,
+        Topic::Boot => matches!(event, Event::DeploymentCleared {}),
+        Topic::UncleanedDisks => matches!(event, Event::ErasureRecorded { .. }),
         Topic::IdleTimeout | Topic::Drivers => false,
     }
 }

@@ -1,8 +1,11 @@
 //! A node's root disk and protected disks.
 
 use crate::machine::State;
-use crate::model::Invalid;
+use crate::model::ids::NodeId;
 use crate::model::node::{Disk, DiskPolicy, Node, ProvisionState};
+use crate::model::survey::identity::{Recognized, id_hint, recognize, stable_hints};
+use crate::model::survey::{Location, PreviewedDisks, Replaced, Survey};
+use crate::model::{FeatureLevel, Invalid};
 
 impl State {
     /// Whether `abort` returns the node to `active`, with the deployment that it had there.
@@ -16,7 +19,7 @@ impl State {
     #[must_use]
     pub fn root_disk(&self, node: &Node) -> Option<Disk> {
         let system = &self.parts(node.id).system;
-        system.root_disk.clone().or_else(|| system.written_disk(node))
+        system.root_disk.clone().or_else(|| system.written_disk(node, self.feature_level))
     }
 
     /// The node with hints that select only its root disk, for whatever writes to the machine.
@@ -24,10 +27,47 @@ impl State {
     pub fn with_root_disk(&self, node: &Node) -> Node {
         let mut bound = node.clone();
         if let (Some(disk), Some(deployment)) = (self.root_disk(node), &mut bound.deployment) {
-            let disk = disk.find_in(node.disks()).unwrap_or(&disk);
-            deployment.spec.root_device = disk.hints_among(node.disks());
+            let listing = self.known_disks(node);
+            // An agent's survey, and the root disk that was recorded with it, are of the last boot.
+            let found = match recognize(&disk, &listing, &listing) {
+                Recognized::At(index) if !listing.contains(&disk) => &listing[index],
+                Recognized::At(_) | Recognized::AnyOf(_) | Recognized::Missing => &disk,
+            };
+            deployment.spec.root_device = stable_hints(found, &listing);
         }
         bound
+    }
+
+    /// The last survey of the node's disks, from feature level 7.
+    #[must_use]
+    pub fn survey(&self, node: NodeId) -> Option<&Survey> {
+        self.parts(node).disks.survey.as_deref()
+    }
+
+    /// The disks of earlier surveys that the last one lacks.
+    #[must_use]
+    pub fn missing_disks(&self, node: NodeId) -> &[Disk] {
+        &self.parts(node).disks.missing
+    }
+
+    /// The disks and arrays that agents have seen since the last inspection or cleaning.
+    #[must_use]
+    pub fn known_disks(&self, node: &Node) -> Vec<Disk> {
+        let Some(survey) = self.survey(node.id) else { return node.disks().to_vec() };
+        let own = survey.disks.iter().filter(|it| it.location != Location::Bmc).map(|it| &it.disk);
+        own.chain(self.missing_disks(node.id)).cloned().collect()
+    }
+
+    /// The fates to which the running order is held.
+    #[must_use]
+    pub fn previewed_disks(&self, node: NodeId) -> Option<&PreviewedDisks> {
+        self.parts(node).disks.previewed.as_deref()
+    }
+
+    /// The system that the node's deployment replaces.
+    #[must_use]
+    pub fn replaced_system(&self, node: NodeId) -> Option<Replaced> {
+        self.parts(node).system.replaced()
     }
 
     /// The node's disk policy. An entry that names a position also has the id of the disk that was
@@ -40,7 +80,13 @@ impl State {
         for hints in &mut policy.skip {
             let known =
                 self.parts(node.id).disks.protected.iter().find(|(entry, _)| entry == hints);
-            hints.extend(known.and_then(|(_, disk)| disk.id_hint()));
+            hints.extend(known.and_then(|(_, disk)| {
+                if self.feature_level < FeatureLevel::SURVEYS_DISKS {
+                    disk.id_hint()
+                } else {
+                    id_hint(disk, &self.known_disks(node))
+                }
+            }));
         }
         Ok(policy)
     }

@@ -50,16 +50,17 @@ pub(crate) fn read(
             protected_volumes: policy.skip_volumes.into_iter().collect(),
         },
         plans: plans_of(&after, node).iter().map(|plan| (plan.kind, names(plan))).collect(),
+        previewed: None,
     })
 }
 
-/// The event for an order whose expectation holds.
+/// The events for an order whose expectation holds.
 pub(crate) fn confirm(
     state: &State,
     events: &[(Subject, Event)],
     expected: &Expectation,
-) -> Result<(Subject, Event), Invalid> {
-    let Expectation { facts, node, machine, occupant, disks, plans } =
+) -> Result<Vec<(Subject, Event)>, Invalid> {
+    let Expectation { facts, node, machine, occupant, disks, plans, previewed: _ } =
         read(state, events, &expected.facts)?;
     let label = state.node(node).map(Node::label).unwrap_or_default();
     check_unchanged(
@@ -72,7 +73,9 @@ pub(crate) fn confirm(
             plans == expected.plans,
         ],
     )?;
-    Ok((Subject::Node(node), Event::PreviewConfirmed { facts }))
+    let previewed = expected.previewed.clone().map(|previewed| Event::DisksPreviewed { previewed });
+    let events = std::iter::once(Event::PreviewConfirmed { facts }).chain(previewed);
+    Ok(events.map(|event| (Subject::Node(node), event)).collect())
 }
 
 /// Refuses an order unless each part of its preview is unchanged.

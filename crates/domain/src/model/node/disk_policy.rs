@@ -10,6 +10,7 @@ use crate::model::Invalid;
 use crate::model::json::{parse_bool, text_of};
 
 const SKIP: &str = "properties.skip_block_devices";
+const INCLUDE: &str = "properties.erase_block_devices";
 
 /// Half of the timeout of the steps that boot the agent and wait for disks.
 const DISK_WAIT_SECONDS_MAX: u64 = 900;
@@ -40,6 +41,17 @@ impl NodeSpec {
         };
         let field = "properties.erase_shared_file_systems";
         parse_bool(&text).ok_or_else(|| Invalid::new(field, &text, "is neither true nor false"))
+    }
+
+    /// The hints of `properties.erase_block_devices`: remote disks, and disks of the BMC, that are
+    /// treated as local ones.
+    ///
+    /// # Errors
+    /// [`Invalid`] if it is not a list of root device hints.
+    pub fn included_disks(&self) -> Result<Vec<BTreeMap<String, String>>, Invalid> {
+        let entries = entries(INCLUDE, self.properties.get("erase_block_devices"))?;
+        entries.iter().try_for_each(|hints| DiskHints::parse(INCLUDE, hints).map(drop))?;
+        Ok(entries)
     }
 }
 
@@ -76,28 +88,14 @@ impl DiskPolicy {
                 |_| Invalid::new("properties.expected_disks", &text, "is not a whole number");
             policy.expected_disks = Some(text.parse().map_err(wrong)?);
         }
-        match spec.properties.get("skip_block_devices") {
-            None | Some(Value::Null) => {}
-            Some(Value::Array(entries)) => entries.iter().try_for_each(|it| policy.add_skip(it))?,
-            Some(other) => return Err(malformed(other)),
+        for mut hints in entries(SKIP, spec.properties.get("skip_block_devices"))? {
+            policy.skip_volumes.extend(hints.remove("volume_name"));
+            if !hints.is_empty() {
+                DiskHints::parse(SKIP, &hints)?;
+                policy.skip.push(hints);
+            }
         }
         Ok(policy)
-    }
-
-    fn add_skip(&mut self, entry: &Value) -> Result<(), Invalid> {
-        let object = entry.as_object().filter(|object| !object.is_empty());
-        let text = |(name, value): (&String, &Value)| {
-            let text = text_of(value).filter(|_| !value.is_array() && !value.is_object());
-            Ok((name.clone(), text.ok_or_else(|| malformed(entry))?))
-        };
-        let hints = object.ok_or_else(|| malformed(entry))?.iter().map(text);
-        let mut hints: BTreeMap<_, _> = hints.collect::<Result<_, Invalid>>()?;
-        self.skip_volumes.extend(hints.remove("volume_name"));
-        if !hints.is_empty() {
-            DiskHints::parse(SKIP, &hints)?;
-            self.skip.push(hints);
-        }
-        Ok(())
     }
 
     /// Whether any disk is protected.
@@ -127,9 +125,25 @@ impl DiskPolicy {
     }
 }
 
-fn malformed(value: &Value) -> Invalid {
-    let reason = r#"is not a list of root device hints, such as [{"serial": "S3Z1"}]"#;
-    Invalid::new(SKIP, &value.to_string(), reason)
+/// The entries of a property that is a list of hints.
+fn entries(field: &str, list: Option<&Value>) -> Result<Vec<BTreeMap<String, String>>, Invalid> {
+    let malformed = |value: &Value| {
+        let reason = r#"is not a list of root device hints, such as [{"serial": "S3Z1"}]"#;
+        Invalid::new(field, &value.to_string(), reason)
+    };
+    let parse = |entry: &Value| {
+        let object = entry.as_object().filter(|object| !object.is_empty());
+        let text = |(name, value): (&String, &Value)| {
+            let text = text_of(value).filter(|_| !value.is_array() && !value.is_object());
+            Ok((name.clone(), text.ok_or_else(|| malformed(entry))?))
+        };
+        object.ok_or_else(|| malformed(entry))?.iter().map(text).collect()
+    };
+    match list {
+        None | Some(Value::Null) => Ok(Vec::new()),
+        Some(Value::Array(entries)) => entries.iter().map(parse).collect(),
+        Some(other) => Err(malformed(other)),
+    }
 }
 
 #[cfg(test)]

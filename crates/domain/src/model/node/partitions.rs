@@ -84,6 +84,31 @@ pub struct PartitionInput<'a> {
 }
 
 impl PartitionLayout {
+    /// The size of the EFI system partition, as in Ironic.
+    pub const ESP_BYTES: u64 = 550 << 20;
+
+    /// The space that stays free after the root partition: a config drive, and the backup table.
+    pub const TAIL_BYTES: u64 = 65 << 20;
+
+    /// The offset of the root partition. The table, the EFI system partition, the ephemeral
+    /// partition and swap precede it, in this order.
+    #[must_use]
+    pub fn root_offset_bytes(&self) -> u64 {
+        let ephemeral = self.ephemeral.as_ref().map_or(0, |it| u64::from(it.size_gib) << 30);
+        (1 << 20) + Self::ESP_BYTES + ephemeral + (u64::from(self.swap_mib.unwrap_or(0)) << 20)
+    }
+
+    /// The size of the root partition on a disk.
+    ///
+    /// # Errors
+    /// The size that the disk would need.
+    pub fn root_bytes(&self, disk_bytes: u64) -> Result<u64, u64> {
+        let others = self.root_offset_bytes() + Self::TAIL_BYTES;
+        let left = (disk_bytes >> 20 << 20).saturating_sub(others);
+        let root = self.root_gib.map_or_else(|| left.max(1 << 20), |gib| u64::from(gib) << 30);
+        if root <= left { Ok(root) } else { Err(others + root) }
+    }
+
     /// Checks the keys against each other.
     ///
     /// # Errors

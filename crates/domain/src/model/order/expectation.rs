@@ -6,11 +6,12 @@ use crate::model::Timestamp;
 use crate::model::disks::Hints;
 use crate::model::ids::{AllocationId, CommandId, NodeId};
 use crate::model::node::{Disk, PlanKind, SystemIdentity};
+use crate::model::survey::PreviewedDisks;
 
 /// What a member read from its state when it confirmed a preview. This is stored format.
 ///
-/// It holds the inputs of the preview and none of its conclusions, so a later version can correct
-/// or reword the preview. The image and the power target are part of the command itself.
+/// `decide` compares the inputs of the preview and none of its conclusions, so a later version can
+/// correct or reword the preview. The image and the power target are part of the command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Expectation {
@@ -22,6 +23,10 @@ pub struct Expectation {
     pub(crate) disks: ExpectedDisks,
     /// The plans that would run, each with the stored names of its steps.
     pub(crate) plans: Vec<(PlanKind, Vec<String>)>,
+    /// The fates that the caller saw. `decide` records them, and the conductor compares them with
+    /// the machine.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) previewed: Option<Box<PreviewedDisks>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

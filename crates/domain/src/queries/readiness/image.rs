@@ -1,9 +1,11 @@
 //! Checks that a prepared image fits a machine and can boot on it.
 
 use crate::model::node::{
-    BootMode, BootRequest, DeployInterface, DeploymentSpec, DiskHints, ImageBoot, Inventory, Node,
+    BootMode, BootRequest, DeployInterface, DeploymentSpec, Disk, DiskHints, ImageBoot, Inventory,
+    Node,
 };
 use crate::model::{Problem, Reason};
+use crate::queries::disks::Destination;
 
 /// Checks an image of `size_bytes` against an inventory of the machine.
 ///
@@ -24,6 +26,58 @@ pub fn check(
         Some(message) => Err(Problem { reason: Reason::ImageLargerThanDisk, message }),
         None => Ok(()),
     }
+}
+
+/// [`check`] for the disks that the image may go to.
+///
+/// # Errors
+/// The first [`Problem`].
+pub fn check_for(
+    node: &Node,
+    destination: &Destination,
+    spec: &DeploymentSpec,
+    size_bytes: u64,
+    boot: Option<ImageBoot>,
+) -> Result<(), Problem> {
+    match destination {
+        Destination::Inventory => check(node, node.inventory.as_deref(), spec, size_bytes, boot),
+        Destination::Unknown => check(node, None, spec, size_bytes, boot),
+        Destination::Disk(disk) => {
+            if let Some(written) = written_disk(node, spec, boot.clone())? {
+                written.check_partition_table([&**disk])?;
+            }
+            check(node, None, spec, size_bytes, boot)?;
+            check_size(spec, size_bytes, disk)
+        }
+    }
+}
+
+/// Checks that an image, and the partitions around it, fit the root disk.
+///
+/// # Errors
+/// The [`Problem`] that the agent would report.
+pub fn check_size(spec: &DeploymentSpec, image_bytes: u64, disk: &Disk) -> Result<(), Problem> {
+    let (place, place_bytes) = match &spec.partitions {
+        Some(layout) => {
+            let root_bytes = layout.root_bytes(disk.size_bytes).map_err(|needed_bytes| {
+                let message = format!(
+                    "the requested partitions, with room for the tables and a config drive, need \
+                     {needed_bytes} bytes; the root disk is {disk}"
+                );
+                Problem::new(Reason::PartitionsLargerThanDisk, message)
+            })?;
+            (format!("the root partition of {root_bytes} bytes on"), root_bytes)
+        }
+        None => ("the root disk,".to_owned(), disk.size_bytes),
+    };
+    if image_bytes <= place_bytes {
+        return Ok(());
+    }
+    let message = format!(
+        "the image is {image_bytes} bytes, larger than {place} {disk}; choose a smaller image, or \
+         another disk with a root_device hint"
+    );
+    Err(Problem::new(Reason::ImageLargerThanDisk, message))
 }
 
 /// How the disk can boot once the image is written. `None` if that is unknown or not to be checked:

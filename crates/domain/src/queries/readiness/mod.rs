@@ -93,6 +93,7 @@ pub fn check_agent(state: &State, node: &Node, ramdisks: Option<Ramdisks>) -> Re
 /// The first [`Problem`].
 pub fn check_disks(node: &Node) -> Result<(), Problem> {
     node.spec.erases_shared_file_systems()?;
+    node.spec.included_disks()?;
     crate::model::erasure::ErasePolicy::of(&node.spec)?;
     DiskPolicy::of(&node.spec)?;
     Ok(())

@@ -139,7 +139,7 @@ async fn firmware_is_told_of_the_systems_own_loader() {
 
     let variables = tempfile::tempdir().unwrap();
     let firmware = Variables::open(variables.path()).unwrap();
-    boot_loader::enter(&firmware, &OpenDisk::open(disk.path()).unwrap()).unwrap();
+    assert_eq!(boot_loader::enter_alone(&firmware, &OpenDisk::open(disk.path()).unwrap()), None);
 
     let file = variables.path().join("Boot0000-8be4df61-93ca-11d2-aa0d-00e098032b8c");
     let entry = String::from_utf8_lossy(&std::fs::read(file).unwrap()).replace('\0', "");
@@ -153,7 +153,8 @@ fn a_system_partition_that_cannot_be_read_costs_no_more_than_the_entry() {
     run("sgdisk", &["--new=1:2048:0", "--typecode=1:ef00"], disk.path());
     let variables = tempfile::tempdir().unwrap();
     let firmware = Variables::open(variables.path()).unwrap();
-    boot_loader::enter(&firmware, &OpenDisk::open(disk.path()).unwrap()).unwrap();
+    let warning = boot_loader::enter_alone(&firmware, &OpenDisk::open(disk.path()).unwrap());
+    assert!(warning.unwrap().contains("has no boot entry"));
     assert_eq!(std::fs::read_dir(variables.path()).unwrap().count(), 0);
 }
 
@@ -178,10 +179,12 @@ async fn what_ephemeral_holds_is_kept_only_where_it_is() {
     run("fsck.fat", &["-n"], fresh.path());
     put(disk.path(), range.start + 100 * MIB_BYTES, b"a user's data");
 
-    // One that fails leaves it on record, and nothing else: the next one finds it.
+    // A write that fails leaves only that partition, for the next one to find. A streamed image's
+    // loader can be checked only after the write.
     let bare = Prepared::of(file_system(20, "ext4", None));
-    let without_loader = bare.serve().await;
-    let failing = task(&bare, &without_loader, keep.clone());
+    let without_loader = bare.serve_all().await;
+    let streamed = raw::task(&without_loader, raw::digest_of(&bare.raw, Algorithm::Sha256));
+    let failing = WriteImageTask { partitions: Some(keep.clone()), ..streamed };
     let error = write_to(disk.path(), failing).await.unwrap_err();
     assert_eq!(error.reason(), "NO_BOOT_LOADER");
     assert_eq!(partition(disk.path(), "ephemeral0"), range);
@@ -206,7 +209,7 @@ async fn what_cannot_work_is_refused_by_name() {
     let cases: [(&Prepared, u64, Option<PartitionLayout>, &str, bool); 6] = [
         (&whole, 1000, Some(PartitionLayout::default()), "IMAGE_TYPE_MISMATCH", true),
         (&bare, 1000, None, "IMAGE_TYPE_MISMATCH", false),
-        (&bare, 1000, Some(PartitionLayout::default()), "NO_BOOT_LOADER", false),
+        (&bare, 1000, Some(PartitionLayout::default()), "NO_BOOT_LOADER", true),
         (&root, 500, Some(PartitionLayout::default()), "PARTITIONS_LARGER_THAN_DISK", true),
         (&root, 640, Some(PartitionLayout::default()), "IMAGE_LARGER_THAN_DISK", true),
         (

@@ -91,6 +91,10 @@ async fn preview(
         preview.source.clear();
         preview.digest.clear();
     }
+    if preview.is_unverifiable {
+        // The page always sends the facts, and has no way to omit them.
+        preview.facts = bessemer_domain::queries::preview::without_fates(&preview.facts);
+    }
     if lacks_image || !fields.preview {
         // The last part binds the image, which is yet to be chosen.
         preview.facts.truncate(preview.facts.rfind('-').unwrap_or_default());

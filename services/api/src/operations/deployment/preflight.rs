@@ -4,6 +4,7 @@
 
 use bessemer_domain::model::Problem;
 use bessemer_domain::model::node::{DeploymentSpec, HardwareType, ImageChecksum, Node};
+use bessemer_domain::queries::disks::Destination;
 use bessemer_domain::queries::readiness::{self, Ramdisks};
 use bessemer_domain::{FeatureLevel, Invalid, Reason, State};
 use bessemer_proto::v1;
@@ -23,10 +24,21 @@ impl Api {
         spec: &DeploymentSpec,
         image: Option<&v1::Image>,
     ) -> Result<(), Problem> {
-        if let Some(image) = image {
+        self.preflight_for(state, node, spec, image.map(|it| (it, &Destination::Inventory)))
+    }
+
+    /// [`Self::preflight`], with the disk that the image goes to.
+    pub(crate) fn preflight_for(
+        &self,
+        state: &State,
+        node: &Node,
+        spec: &DeploymentSpec,
+        image: Option<(&v1::Image, &Destination)>,
+    ) -> Result<(), Problem> {
+        if let Some((image, destination)) = image {
             let size_bytes = image.resolved.as_ref().map_or(0, |it| it.raw_size_bytes);
             let boot = image.boot.clone().map(image_boot_from_proto);
-            readiness::image::check(node, node.inventory.as_deref(), spec, size_bytes, boot)?;
+            readiness::image::check_for(node, destination, spec, size_bytes, boot)?;
         }
         // Older conductors do not report all that they serve.
         let ramdisks = self

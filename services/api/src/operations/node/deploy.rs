@@ -3,6 +3,8 @@
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{DeploymentSpec, Node, ProvisionState};
 use bessemer_domain::model::order::{Content, Part, Terms};
+use bessemer_domain::queries::disks::Destination;
+use bessemer_domain::queries::preview::preview;
 use bessemer_domain::{CommandBody, Invalid, Rejection, State};
 use bessemer_proto::v1;
 use bessemer_proto::v1::node_order::Action;
@@ -12,6 +14,7 @@ use super::order::Target;
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::{Caller, Requester};
 use crate::operations::deployment::pipeline::{Pinned, Purpose};
+use crate::operations::deployment::preflight::refusal;
 use crate::operations::deployment::{kept, rebuild};
 use crate::operations::project;
 use crate::operations::resource::expected;
@@ -154,11 +157,19 @@ impl Api {
             let trial = self.with_terms(state, body.clone(), terms.clone());
             trial.is_ok_and(|it| state.check(&Caller::once(String::new()).command(it)).is_ok())
         };
+        let destination = image.as_ref().map(|_| {
+            let mut terms = terms.clone();
+            terms.expected = None;
+            let trial = Caller::once(String::new())
+                .command(body.clone().with_terms(terms, state.feature_level()));
+            preview(state, &trial).map_or(Destination::Inventory, |it| it.destination)
+        });
         if !requester.expects_ironic
-            && let Err(refusal) = self.require_ready(state, node, &spec, image.as_ref())
+            && let Err(problem) =
+                self.preflight_for(state, node, &spec, image.as_ref().zip(destination.as_ref()))
             && is_accepted()
         {
-            return Err(refusal.into());
+            return Err(refusal(node, &problem).into());
         }
         Ok(body)
     }

@@ -48,6 +48,8 @@ pub(crate) fn view<'a>(project: Option<&str>, state: &State, node: &'a Node) -> 
 
 /// Removes from a lessee's [`view`] what the status takes from other parts of the state.
 pub(crate) fn trim_status(state: &State, node: &Node, status: &mut v1::NodeStatus) {
+    status.survey.clear();
+    status.missing_disks.clear();
     if status.last_error.is_empty() {
         status.failure_reason.clear();
         status.failure_remedy.clear();

@@ -101,7 +101,10 @@ pub(in crate::rest) fn read(sent: &Value) -> Result<v1::Inventory, Fault> {
         model: text(&disk["model"]),
         vendor: text(&disk["vendor"]),
         serial: text(&disk["serial"]),
-        wwn: text(&disk["wwn"]),
+        // The volumes of one RAID controller differ only in the extension.
+        wwn: text(
+            Some(&disk["wwn_with_extension"]).filter(|it| it.is_string()).unwrap_or(&disk["wwn"]),
+        ),
         rotational: disk["rotational"] == true,
         by_path: text(&disk["by_path"]),
         hctl: text(&disk["hctl"]),

@@ -25,6 +25,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::commands::{CommandError, Commands};
 use super::work::{self, Refusal};
+use crate::agent::sessions::PYTHON_AGENT;
 use crate::cluster::replica::Replica;
 
 /// Pause before a session is opened again.
@@ -105,7 +106,7 @@ fn hello(node: NodeId, token: &str) -> AgentHello {
     AgentHello {
         node_id: node.to_string(),
         token: token.to_owned(),
-        agent_version: "ironic-python-agent".to_owned(),
+        agent_version: PYTHON_AGENT.to_owned(),
         // It reads `skip_block_devices` from the node's properties.
         honours_disk_policy: true,
         ..AgentHello::default()

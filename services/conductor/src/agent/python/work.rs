@@ -5,6 +5,7 @@ use std::time::Instant;
 use bessemer_domain::Reason;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::{Deployment, JsonMap, Node, PlanKind};
+use bessemer_domain::queries::disks::for_python_agent;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as Done;
 use bessemer_proto::v1::write_image_task::Source;
@@ -52,7 +53,7 @@ pub(super) fn node_and_ports(replica: &Replica, node: NodeId) -> Value {
         let ports: Vec<_> = ports
             .map(|port| json!({ "uuid": port.id, "address": port.spec.address.to_string() }))
             .collect();
-        let node = state.node(node).map(|it| node_json(&state.with_root_disk(it)));
+        let node = state.node(node).map(|it| node_json(&for_python_agent(state, it)));
         json!({ "node": node, "ports": ports })
     })
 }
@@ -69,6 +70,9 @@ pub(super) async fn perform(
         Some(Task::WriteImage(task)) => {
             let image = image_info(replica, node, &task)?;
             let params = json!({ "image_info": image, "configdrive": config_drive(replica, http_url, node)? });
+            // The agent takes the root device hints from the node that it has got last, which may
+            // have been for the cleaning before this deployment.
+            commands.run("deploy.get_deploy_steps", node_and_ports(replica, node)).await?;
             let began = Instant::now();
             let response = commands.run("standby.prepare_image", params).await?;
             Done::WriteImage(written(replica, node, &response, began))

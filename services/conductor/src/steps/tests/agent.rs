@@ -148,6 +148,7 @@ impl RunningTask for Running {
             Task::FindRootDevice(_) => {
                 let mut found = v1::FindRootDeviceReport::default();
                 found.size_bytes = 1 << 40;
+                found.disk = inventory().disks.pop();
                 Report::RootDevice(found)
             }
             Task::Sync(_) => Report::Sync(Default::default()),
@@ -155,8 +156,9 @@ impl RunningTask for Running {
             Task::Rescue(_) => Report::Rescue(Default::default()),
             Task::BootcInstall(_) => Report::BootcInstall(Default::default()),
             Task::Plugin(_) => Report::Plugin(v1::PluginReport { result: "{}".to_owned() }),
-            Task::WaitForDisks(_) => Report::Disks(v1::DisksReport {
+            Task::WaitForDisks(_) | Task::SurveyDisks(_) => Report::Disks(v1::DisksReport {
                 used_disks: Vec::new(),
+                survey: Vec::new(),
                 count: 1,
                 inventory: Some(inventory()),
             }),

@@ -4,12 +4,14 @@
 //! The content is written before the table that makes it a partition, so whoever finds the
 //! partition finds it whole. Repeated, it writes the same content to the same place.
 
+mod placement;
+
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::path::Path;
 
 use bessemer_configdrive::{LABEL, MAX_SIZE_BYTES, read_files};
-use bessemer_image::partition::{CannotAdd, Extent, LogicalPartition, Mbr, Table, is_protective};
+use bessemer_image::partition::{Extent, Table};
 use bessemer_proto::v1::{ConfigDriveReport, WriteConfigDriveTask};
 
 use crate::disk::OpenDisk;
@@ -18,15 +20,14 @@ use crate::filesystem::fat::{self, Fat};
 use crate::machine::Machine;
 use crate::partition;
 use crate::task::TaskError;
+pub(crate) use placement::DiskView;
+use placement::{Addition, TableChange};
 
 /// Where the primary volume descriptor of ISO 9660 is, in bytes.
 const DESCRIPTOR_OFFSET_BYTES: u64 = 32 * 1024;
 
 /// The largest sectors, in bytes, of a disk on which Linux mounts an ISO 9660: its own blocks.
 const ISO_SECTOR_BYTES_MAX: u64 = 2048;
-
-/// Room for the record of a logical partition, which keeps the partition aligned.
-const RECORD_BYTES: u64 = 1 << 20;
 
 /// Writes the task's volume.
 pub(crate) fn write(
@@ -42,37 +43,42 @@ pub(crate) fn write(
     write_to(&OpenDisk::open(&root.path)?, &task.iso)
 }
 
+/// Calls `inspect` with a view of the disk.
+fn viewing<T>(disk: &OpenDisk, inspect: impl FnOnce(&DiskView<'_>) -> T) -> T {
+    let read = |into: &mut [u8], offset_bytes| Ok(disk.read_at(into, offset_bytes)?);
+    inspect(&DiskView { name: disk.name(), geometry: disk.geometry(), read: &read })
+}
+
+fn existing(disk: &OpenDisk, table: &Table) -> Result<Vec<Extent>, TaskError> {
+    viewing(disk, |view| view.existing(table))
+}
+
 fn write_to(disk: &OpenDisk, iso: &[u8]) -> Result<ConfigDriveReport, TaskError> {
     let drive_bytes = iso.len() as u64;
-    let no_room = |reason: &str| TaskError::NoRoomForConfigDrive {
-        drive_bytes,
-        disk: disk.name(),
-        reason: reason.to_owned(),
-    };
-    let table = partition::read(disk)?.ok_or_else(|| no_room("it has no partition table"))?;
+    let no_table = || viewing(disk, |view| view.no_room(drive_bytes, "it has no partition table"));
+    let table = partition::read(disk)?.ok_or_else(no_table)?;
 
     let existing = existing(disk, &table)?;
-    let extent = if let Some(&extent) =
-        existing.iter().find(|extent| extent.size_bytes >= drive_bytes)
-    {
-        fill(disk, extent, iso)?;
-        extent
-    } else {
-        // A logical partition follows a record of its own.
-        let gap = if matches!(&table, Table::Mbr(mbr) if mbr.is_full()) { RECORD_BYTES } else { 0 };
-        let place = table
-            .place_at_end(disk.geometry(), MAX_SIZE_BYTES + gap, drive_bytes + gap)
-            .ok_or_else(|| no_room("too little is free behind its last partition"))?;
-        let extent =
-            Extent { offset_bytes: place.offset_bytes + gap, size_bytes: place.size_bytes - gap };
-        fill(disk, extent, iso)?;
-        add(disk, table, extent).map_err(|reason| match reason {
-            AddError::Table(reason) => no_room(&reason),
-            AddError::Task(error) => error,
-        })?;
-        disk.reread_partition_table();
-        extent
-    };
+    let extent =
+        if let Some(&extent) = existing.iter().find(|extent| extent.size_bytes >= drive_bytes) {
+            fill(disk, extent, iso)?;
+            extent
+        } else {
+            let Addition { extent, table } = viewing(disk, |view| view.add(table, drive_bytes))?;
+            fill(disk, extent, iso)?;
+            match table {
+                TableChange::Replace(Table::Gpt(gpt)) => partition::write_gpt(&gpt, disk)?,
+                TableChange::Replace(Table::Mbr(mbr)) => partition::write_mbr(&mbr, disk)?,
+                TableChange::Sectors(sectors) => {
+                    for (offset_bytes, sector) in sectors {
+                        disk.write_at(&sector, offset_bytes)?;
+                        disk.flush()?;
+                    }
+                }
+            }
+            disk.reread_partition_table();
+            extent
+        };
     // The image's own config drives would compete with this one.
     for stale in existing.into_iter().filter(|other| *other != extent) {
         disk.zero(stale.offset_bytes, stale.size_bytes.min(2 * DESCRIPTOR_OFFSET_BYTES))?;
@@ -89,18 +95,12 @@ fn write_to(disk: &OpenDisk, iso: &[u8]) -> Result<ConfigDriveReport, TaskError>
 /// Reads the table and the volume again.
 fn verify(disk: &OpenDisk, extent: Extent, iso: &[u8]) -> Result<(), TaskError> {
     let table = partition::read(disk)?;
-    let mut first_sector = [0; 512];
-    disk.read_at(&mut first_sector, 0)?;
-    if matches!(table, Some(Table::Gpt(_))) && !is_protective(&first_sector) {
-        let message = "the image's GPT has no protective MBR, so its system would not find the \
-                       config drive; repair the image with gdisk";
-        return Err(TaskError::StepFailed { message: message.to_owned() });
-    }
+    table.iter().try_for_each(|table| viewing(disk, |view| view.check_visible(table)))?;
     let listed = table.map(|table| existing(disk, &table)).transpose()?;
     let mut content = vec![0; iso.len()];
     disk.read_at(&mut content, extent.offset_bytes)?;
     let is_intact = if disk.sector_bytes() > ISO_SECTOR_BYTES_MAX {
-        holds_config_drive(disk, extent)?
+        viewing(disk, |view| view.holds_config_drive(extent))?
     } else {
         content == iso
     };
@@ -110,66 +110,6 @@ fn verify(disk: &OpenDisk, extent: Extent, iso: &[u8]) -> Result<(), TaskError> 
     Err(TaskError::StepFailed {
         message: format!("the config drive on {} does not read back as written", disk.name()),
     })
-}
-
-/// The partitions that are config drives already, by their name or by their volume's.
-fn existing(disk: &OpenDisk, table: &Table) -> Result<Vec<Extent>, TaskError> {
-    let (mut found, mut all) = (Vec::new(), table.partitions());
-    match table {
-        Table::Gpt(gpt) => {
-            found.extend(gpt.partitions().filter(|it| it.name == LABEL).map(|it| it.extent))
-        }
-        Table::Mbr(mbr) => all.extend(logical(disk, mbr)?.into_iter().map(|it| it.extent)),
-    }
-    let whole = Extent { offset_bytes: 0, size_bytes: disk.size_bytes() };
-    for extent in all.into_iter().filter_map(|extent| extent.clipped_to(whole)) {
-        if !found.contains(&extent) && holds_config_drive(disk, extent)? {
-            found.push(extent);
-        }
-    }
-    Ok(found)
-}
-
-fn logical(disk: &OpenDisk, mbr: &Mbr) -> Result<Vec<LogicalPartition>, TaskError> {
-    Ok(mbr.logical_partitions(disk.geometry(), |into, offset| disk.read_at(into, offset))?)
-}
-
-fn add_logical(
-    disk: &OpenDisk,
-    mbr: &mut Mbr,
-    extent: Extent,
-) -> Result<Result<(), CannotAdd>, TaskError> {
-    let mut last = logical(disk, mbr)?.last().map(|it| (it.record.offset_bytes, [0; 512]));
-    if let Some((offset, sector)) = &mut last {
-        disk.read_at(sector, *offset)?;
-    }
-    let writes = match mbr.add_logical(extent.offset_bytes - RECORD_BYTES, extent, last) {
-        Ok(writes) => writes,
-        Err(reason) => return Ok(Err(reason)),
-    };
-    for (offset, sector) in writes {
-        disk.write_at(&sector, offset)?;
-        disk.flush()?;
-    }
-    Ok(Ok(()))
-}
-
-/// Whether a partition has the volume of a config drive, which is known by its name.
-fn holds_config_drive(disk: &OpenDisk, extent: Extent) -> Result<bool, TaskError> {
-    let (mut boot_sector, mut descriptor) = ([0; 90], [0; 72]);
-    if extent.size_bytes < DESCRIPTOR_OFFSET_BYTES + descriptor.len() as u64 {
-        return Ok(false);
-    }
-    disk.read_at(&mut boot_sector, extent.offset_bytes)?;
-    disk.read_at(&mut descriptor, extent.offset_bytes + DESCRIPTOR_OFFSET_BYTES)?;
-    // Names are padded with spaces.
-    let is_named = |name: &[u8]| name.trim_ascii_end().eq_ignore_ascii_case(LABEL.as_bytes());
-    // ISO 9660: type 1, "CD001". A FAT states its kind behind its name.
-    let is_iso = descriptor.starts_with(b"\x01CD001") && is_named(&descriptor[40..72]);
-    let is_fat = [43, 71].into_iter().any(|at| {
-        boot_sector[at + 11..].starts_with(b"FAT") && is_named(&boot_sector[at..at + 11])
-    });
-    Ok(is_iso || is_fat)
 }
 
 /// Writes the volume; what else the place held is gone, so that nothing is recognised in it.
@@ -209,40 +149,14 @@ fn fill_with_fat(part: &OpenDisk, iso: &[u8]) -> Result<(), TaskError> {
     Ok(part.flush()?)
 }
 
-/// Why a partition was not added.
-enum AddError {
-    /// The table cannot take it.
-    Table(String),
-    Task(TaskError),
-}
-
-fn add(disk: &OpenDisk, table: Table, extent: Extent) -> Result<(), AddError> {
-    let full = |reason: &dyn std::error::Error| AddError::Table(reason.to_string());
-    match table {
-        Table::Gpt(mut gpt) => {
-            gpt.add(LABEL, extent).map_err(|reason| full(&reason))?;
-            partition::write_gpt(&gpt, disk)
-        }
-        Table::Mbr(mut mbr) if mbr.is_full() => {
-            return add_logical(disk, &mut mbr, extent)
-                .map_err(AddError::Task)?
-                .map_err(|reason| full(&reason));
-        }
-        Table::Mbr(mut mbr) => {
-            mbr.add(extent).map_err(|reason| full(&reason))?;
-            partition::write_mbr(&mbr, disk)
-        }
-    }
-    .map_err(|error| AddError::Task(error.into()))
-}
-
 /// Whether the disk is a config drive, or has one as a partition.
 pub(crate) fn is_on(path: &Path) -> Result<bool, TaskError> {
-    let disk = OpenDisk::open(path)?;
+    let disk = OpenDisk::open_read_only(path)?;
     match partition::read(&disk)? {
         Some(table) => Ok(!existing(&disk, &table)?.is_empty()),
         None => {
-            holds_config_drive(&disk, Extent { offset_bytes: 0, size_bytes: disk.size_bytes() })
+            let whole = Extent { offset_bytes: 0, size_bytes: disk.size_bytes() };
+            viewing(&disk, |view| view.holds_config_drive(whole))
         }
     }
 }

@@ -1,0 +1,219 @@
+//! Chooses the disk for a system.
+
+use serde::{Deserialize, Serialize};
+
+use super::identity::{Recognized, recognize};
+use super::plan::Standing;
+use super::{Location, Selector, Source, Survey, SurveyedDisk, list};
+use crate::model::disks::{Hints, ROOT_BYTES_MIN, root_candidates};
+use crate::model::node::Disk;
+use crate::model::{Problem, Reason};
+
+/// The inputs for the choice of the root disk.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct RootRequest {
+    /// The root device hints.
+    pub hints: Hints,
+    /// The disk that the deployment must stay on. The hints do not apply then.
+    pub kept: Option<Disk>,
+    /// The disks of earlier boots, which show the ids that several disks share.
+    pub earlier: Vec<Disk>,
+    /// The system that a rebuild replaces.
+    pub replaced: Option<Replaced>,
+    /// Whether the disk that the hints select was accepted before, whatever its contents are.
+    pub is_own: bool,
+}
+
+/// The system that a rebuild replaces. The names are stored.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Replaced {
+    /// Its disk, and those of failed attempts since. Empty if they are not known.
+    pub disks: Vec<Disk>,
+    /// Whether an agent wrote it. An adopted system may be on any disk.
+    pub was_written: bool,
+}
+
+impl Replaced {
+    /// The indexes of its disks in the survey. If they are not on record, a system is recognized by
+    /// being the only one on the machine.
+    #[must_use]
+    pub fn find(&self, earlier: &[Disk], survey: &Survey) -> Vec<usize> {
+        if !self.disks.is_empty() {
+            return self.disks.iter().filter_map(|it| find_kept(it, earlier, survey)).collect();
+        }
+        let local = usable(survey).filter(|it| survey.disks[*it].location == Location::Local);
+        let best = preferred(survey, local.collect());
+        let bootable: Vec<_> =
+            best.iter().copied().filter(|it| survey.disks[*it].is_bootable()).collect();
+        let has_file_systems = |index: usize| {
+            let contents = survey.disks[index].contents.as_ref();
+            contents.is_some_and(|it| !it.signatures.is_empty() || !it.arrays.is_empty())
+        };
+        match (&bootable[..], &best[..]) {
+            ([_], _) => bootable,
+            ([], [only]) if !has_file_systems(*only) => best,
+            _ => Vec::new(),
+        }
+    }
+}
+
+/// The disks that can be written, with an array in place of its members.
+fn usable(survey: &Survey) -> impl Iterator<Item = usize> {
+    (0..survey.disks.len()).filter(|index| {
+        let surveyed = &survey.disks[*index];
+        surveyed.is_usable() && !survey.is_member(&surveyed.disk)
+    })
+}
+
+/// Twins without an id or a position differ only by their contents.
+fn find_kept(disk: &Disk, earlier: &[Disk], survey: &Survey) -> Option<usize> {
+    let twins = match recognize(disk, earlier, &survey.plain_disks()) {
+        Recognized::At(index) => return Some(index),
+        Recognized::AnyOf(twins) => twins,
+        Recognized::Missing => return None,
+    };
+    let only = |test: fn(&SurveyedDisk) -> bool| {
+        let mut passed = twins.iter().filter(|index| test(&survey.disks[**index]));
+        passed.next().filter(|_| passed.next().is_none()).copied()
+    };
+    if twins.iter().all(|index| survey.disks[*index].is_blank()) {
+        return twins.iter().copied().min_by_key(|it| survey.disks[*it].disk.name != disk.name);
+    }
+    only(|it| !it.is_blank()).or_else(|| only(SurveyedDisk::is_bootable))
+}
+
+/// The disks whose bus has the best rank.
+fn preferred(survey: &Survey, mut indexes: Vec<usize>) -> Vec<usize> {
+    let rank = |index: &usize| survey.disks[*index].bus.rank();
+    let best = indexes.iter().map(rank).min();
+    indexes.retain(|index| Some(rank(index)) == best);
+    indexes
+}
+
+pub(super) fn choose(
+    survey: &Survey,
+    standing: &Standing,
+    request: &RootRequest,
+) -> Result<usize, Problem> {
+    if let Some(kept) = &request.kept {
+        return keep(survey, standing, kept, &request.earlier);
+    }
+    let selector = Selector::new("root_device", &request.hints, survey)?;
+    // An operator who identifies a remote volume has asked for it.
+    let allows_remote = selector.0.identify_one_disk();
+    let (allowed, left_out): (Vec<_>, Vec<_>) = usable(survey).partition(|index| {
+        !standing.is_protected[*index] && (allows_remote || !standing.is_remote[*index])
+    });
+    let matching = allowed.iter().copied().filter(|index| selector.selects(&survey.disks[*index]));
+    let matching: Vec<_> = matching.collect();
+    let has_hints = !request.hints.is_empty();
+    if let (true, [only]) = (has_hints, &matching[..]) {
+        return Ok(*only);
+    }
+    let mut candidates = preferred(survey, matching);
+    if !has_hints && candidates.len() > 1 {
+        candidates.retain(|index| {
+            let surveyed = &survey.disks[*index];
+            surveyed.disk.size_bytes >= ROOT_BYTES_MIN || surveyed.disk.name == "/dev/md0"
+        });
+    }
+    if let Some(replaced) = request.replaced.as_ref().filter(|_| !candidates.is_empty()) {
+        candidates = without_other_data(survey, candidates, replaced, &request.earlier)?;
+    }
+    let disks: Vec<_> = candidates.iter().map(|it| survey.disks[*it].disk.clone()).collect();
+    // ironic-python-agent takes the first of equal disks.
+    let takes_first = survey.source == Source::PythonAgent;
+    let best = root_candidates(&disks, has_hints);
+    candidates.retain(|it| (takes_first && has_hints) || best.contains(&&survey.disks[*it].disk));
+    match candidates[..] {
+        [] => Err(none_matches(survey, &request.hints, &allowed, &left_out)),
+        [first, ..] if takes_first || candidates.len() == 1 => Ok(first),
+        _ => Err(Problem::new(
+            Reason::AmbiguousRootDevice,
+            format!(
+                "several disks match: {}; name one with a root_device hint such as serial",
+                listed(survey, &candidates)
+            ),
+        )),
+    }
+}
+
+fn keep(
+    survey: &Survey,
+    standing: &Standing,
+    kept: &Disk,
+    earlier: &[Disk],
+) -> Result<usize, Problem> {
+    let detail = match find_kept(kept, earlier, survey) {
+        None => format!("it is not recognized among {}", list(&survey.disks)),
+        Some(index) if standing.is_protected[index] => {
+            "properties.skip_block_devices protects it".to_owned()
+        }
+        Some(index) if usable(survey).any(|it| it == index) => return Ok(index),
+        Some(index) => {
+            survey.disks[index].access.obstacle().unwrap_or("it is a member of an array").to_owned()
+        }
+    };
+    let message =
+        format!("the root disk {kept} is not available, and nothing was written: {detail}");
+    Err(Problem::new(Reason::RootDiskChanged, message))
+}
+
+fn without_other_data(
+    survey: &Survey,
+    candidates: Vec<usize>,
+    replaced: &Replaced,
+    earlier: &[Disk],
+) -> Result<Vec<usize>, Problem> {
+    // Without a record or a look at the disks, only the rule that chose before can find the system.
+    if survey.source != Source::Agent && replaced.disks.is_empty() && replaced.was_written {
+        return Ok(candidates);
+    }
+    let own = replaced.find(earlier, survey);
+    let (free, used): (Vec<_>, Vec<_>) =
+        candidates.into_iter().partition(|it| own.contains(it) || survey.disks[*it].is_blank());
+    if !free.is_empty() {
+        return Ok(free);
+    }
+    let describe = |index: &usize| match &survey.disks[*index] {
+        SurveyedDisk { disk, contents: Some(contents), .. } => format!("{disk} holds {contents}"),
+        SurveyedDisk { disk, .. } => format!("{disk} was not examined"),
+    };
+    let message = format!(
+        "a rebuild does not choose a disk that may hold other data than the system that it \
+         replaces, and nothing was written: {}; name the disk with a root_device hint such as serial",
+        used.iter().map(describe).collect::<Vec<_>>().join("; ")
+    );
+    Err(Problem::new(Reason::AmbiguousRootDevice, message))
+}
+
+fn listed(survey: &Survey, indexes: &[usize]) -> String {
+    list(indexes.iter().map(|index| &survey.disks[*index]))
+}
+
+fn none_matches(survey: &Survey, hints: &Hints, allowed: &[usize], left_out: &[usize]) -> Problem {
+    let given: Vec<_> = hints.iter().map(|(name, value)| format!("{name}: {value}")).collect();
+    let given = if given.is_empty() { "(none given)".to_owned() } else { given.join(", ") };
+    let mut parts = vec![
+        format!("no disk matches root device hints {given}"),
+        format!("found: {}", listed(survey, allowed)),
+    ];
+    if !left_out.is_empty() {
+        let names: Vec<_> =
+            left_out.iter().map(|it| survey.disks[*it].disk.name.as_str()).collect();
+        parts.push(format!(
+            "left out: {} (by properties.skip_block_devices, or remote and not named by wwn or serial)",
+            names.join(", ")
+        ));
+    }
+    for surveyed in survey.physical() {
+        let array = survey.arrays_on(&surveyed.disk).next();
+        let obstacle = array.map(|it| format!("it is a member of {}", it.disk.name));
+        let obstacle = obstacle.or_else(|| surveyed.access.obstacle().map(str::to_owned));
+        parts.extend(obstacle.map(|obstacle| format!("not {}: {obstacle}", surveyed.disk)));
+    }
+    Problem::new(Reason::NoRootDevice, parts.join("; "))
+}
