@@ -46,6 +46,7 @@ mod shared_bmc;
 mod shares;
 mod site;
 mod standby;
+mod surveys;
 mod templates;
 mod url_secrets;
 mod volumes;

@@ -41,7 +41,8 @@ use crate::world::{
 /// The directory of a scenario's frozen files, and the function that builds the scenario.
 type Scenario = (&'static str, fn() -> World);
 
-pub(crate) const SCENARIOS: [Scenario; 37] = [
+pub(crate) const SCENARIOS: [Scenario; 38] = [
+    ("surveys", crate::surveys::scenario),
     ("refused_previews", crate::previews::refused_scenario),
     ("previews", crate::previews::scenario),
     ("image_digests", crate::image_digests::scenario),

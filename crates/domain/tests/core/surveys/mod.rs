@@ -1,0 +1,105 @@
+//! The rules that decide what happens to each disk.
+
+mod accounting;
+mod fates;
+mod identity;
+mod orders;
+mod root_disk;
+
+use bessemer_domain::model::disks::Hints;
+use bessemer_domain::model::node::Disk;
+use bessemer_domain::model::survey::{
+    ArrayId, Bus, Contents, DiskPlan, DiskRules, Fate, RootRequest, Source, Survey, SurveyedDisk,
+    Work, plan,
+};
+
+pub(crate) use self::orders::scenario;
+
+fn disk(name: &str, gib: u64, serial: &str) -> Disk {
+    Disk {
+        name: format!("/dev/{name}"),
+        size_bytes: gib << 30,
+        serial: serial.to_owned(),
+        ..Disk::default()
+    }
+}
+
+fn holding(disk: Disk, change: impl FnOnce(&mut Contents)) -> SurveyedDisk {
+    let mut surveyed = SurveyedDisk::unexamined(disk);
+    change(surveyed.contents.insert(Contents::default()));
+    surveyed
+}
+
+fn blank(name: &str, gib: u64, serial: &str) -> SurveyedDisk {
+    holding(disk(name, gib, serial), |it| it.is_blank = true)
+}
+
+fn data(name: &str, gib: u64, serial: &str) -> SurveyedDisk {
+    holding(disk(name, gib, serial), |it| it.signatures = vec!["xfs".to_owned()])
+}
+
+fn system(name: &str, gib: u64, serial: &str) -> SurveyedDisk {
+    holding(disk(name, gib, serial), |it| it.boots_by_uefi = true)
+}
+
+/// A disk with the superblock of an array, which need not run.
+fn member(name: &str, serial: &str, array: &str) -> SurveyedDisk {
+    let mut id = ArrayId::default();
+    id.uuid = format!("uuid of {array}");
+    array.clone_into(&mut id.name);
+    holding(disk(name, 100, serial), |it| it.arrays = vec![id])
+}
+
+fn array(name: &str, members: &[&str]) -> SurveyedDisk {
+    let members = members.iter().map(|it| format!("/dev/{it}")).collect();
+    with(blank(name, 99, ""), |it| it.members = members)
+}
+
+fn with<T>(mut value: T, change: impl FnOnce(&mut T)) -> T {
+    change(&mut value);
+    value
+}
+
+fn on(bus: Bus, surveyed: SurveyedDisk) -> SurveyedDisk {
+    with(surveyed, |it| it.bus = bus)
+}
+
+fn survey(disks: impl IntoIterator<Item = SurveyedDisk>) -> Survey {
+    with(Survey::default(), |it| {
+        it.source = Source::Agent;
+        it.disks = disks.into_iter().collect();
+    })
+}
+
+fn hints(pairs: &[(&str, &str)]) -> Hints {
+    pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+}
+
+fn hinted(pairs: &[(&str, &str)]) -> RootRequest {
+    with(RootRequest::default(), |it| it.hints = hints(pairs))
+}
+
+fn protecting(name: &str, value: &str) -> DiskRules {
+    with(DiskRules::default(), |it| it.policy.skip = vec![hints(&[(name, value)])])
+}
+
+fn cleaning(survey: &Survey, rules: &DiskRules) -> DiskPlan {
+    plan(survey, rules, &Work::new(None, Fate::Erased))
+}
+
+fn deploying(survey: &Survey, rules: &DiskRules, request: RootRequest) -> DiskPlan {
+    plan(survey, rules, &Work::new(Some(request), Fate::Kept))
+}
+
+/// The fates of a plan, or its refusal with the reason.
+fn outcome(plan: DiskPlan) -> String {
+    match plan.approved() {
+        Ok(plan) => plan.fates.iter().map(|it| it.fate.as_str()).collect::<Vec<_>>().join(", "),
+        Err(problem) => format!("{}: {}", problem.reason.as_str(), problem.message),
+    }
+}
+
+#[track_caller]
+fn assert_has(text: &str, parts: &[&str]) {
+    assert!(parts.iter().all(|part| text.contains(part)), "expected {parts:?} in: {text}");
+}

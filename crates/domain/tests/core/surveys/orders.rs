@@ -1,0 +1,84 @@
+//! Surveys in the ledger.
+
+use bessemer_domain::model::Topic;
+use bessemer_domain::model::node::{DeploymentSpec, ProvisionState, Step};
+use bessemer_domain::model::observation::Observation;
+use bessemer_domain::model::order::Part;
+use bessemer_domain::queries::disks;
+use bessemer_domain::{CommandBody, FeatureLevel};
+
+use super::*;
+use crate::node_record::{active_at, observe, rebuild};
+use crate::previews::previewed_rebuild;
+use crate::world::{World, deployment};
+
+fn surveyed(disks: impl IntoIterator<Item = SurveyedDisk>, missing: &[Disk]) -> Observation {
+    Observation::Surveyed { survey: survey(disks), missing: missing.to_vec(), fates: Vec::new() }
+}
+
+fn both() -> [SurveyedDisk; 2] {
+    [system("sda", 8, "ROOT"), data("sdb", 8, "DATA")]
+}
+
+/// A previewed rebuild, whose agent finds other disks.
+pub(crate) fn scenario() -> World {
+    let mut world = active_at(FeatureLevel::SURVEYS_DISKS);
+    observe(&mut world, surveyed(both(), &[]));
+    world.expect(previewed_rebuild(&world));
+    world.begin(Step::Deploy);
+    let stick = with(on(Bus::Usb, member("sda", "STICK", "old")), |it| it.removable = true);
+    let survey = survey([stick, system("sdb", 8, "ROOT")]);
+    let work = disks::work(&world.state, world.node());
+    let fates = plan(&survey, &DiskRules::default(), &work).fates;
+    let missing = vec![disk("sdb", 8, "DATA")];
+    observe(&mut world, Observation::Surveyed { survey, missing, fates });
+    observe(&mut world, Observation::RootDisk(disk("sdb", 8, "ROOT")));
+    observe(&mut world, Observation::Warning(Topic::Boot, Some("another system".to_owned())));
+    observe(&mut world, Observation::Warning(Topic::UncleanedDisks, Some("a stick".to_owned())));
+    world
+}
+
+#[test]
+fn missing_disk_stays_known() {
+    let world = scenario();
+    let known = world.state.known_disks(world.node());
+    assert_eq!(known.iter().map(|it| &it.serial).collect::<Vec<_>>(), ["STICK", "ROOT", "DATA"]);
+}
+
+#[test]
+fn previewed_fates_last_as_long_as_their_order() {
+    let mut world = scenario();
+    let written = world.state.previewed_disks(world.subject).unwrap().written();
+    assert_eq!(written.unwrap().serial, "ROOT");
+    world.settle();
+    assert_eq!(world.node().provision.state, ProvisionState::Active);
+    assert_eq!(world.state.previewed_disks(world.subject), None);
+}
+
+#[test]
+fn unchanged_survey_adds_no_event() {
+    let mut world = active_at(FeatureLevel::SURVEYS_DISKS);
+    observe(&mut world, surveyed(both(), &[]));
+    let count = world.events().count();
+    observe(&mut world, surveyed(both(), &[]));
+    assert_eq!(world.events().count(), count);
+}
+
+#[test]
+fn survey_needs_level_7() {
+    let mut world = active_at(FeatureLevel::BINDS_ORDERS);
+    let observation = Box::new(surveyed(both(), &[]));
+    let epoch = world.node().epoch();
+    world.send(CommandBody::Observe { node: world.subject, epoch, observation }).unwrap_err();
+    assert_eq!(world.state.survey(world.subject), None);
+}
+
+#[test]
+fn rebuild_that_leaves_its_disk_still_knows_the_replaced_system() {
+    let mut world = active_at(FeatureLevel::SURVEYS_DISKS);
+    let spec = DeploymentSpec { root_device: Hints::new(), ..deployment() };
+    world.expect(rebuild(spec, |terms| terms.reset = [Part::RootDisk].into()));
+    let work = disks::work(&world.state, world.node());
+    let now = survey([data("sda", 8, "DATA"), system("sdb", 8, "ROOT")]);
+    assert_eq!(outcome(plan(&now, &DiskRules::default(), &work)), "kept, written");
+}

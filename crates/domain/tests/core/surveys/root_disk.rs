@@ -1,0 +1,148 @@
+//! The choice of the disk for a system.
+
+use bessemer_domain::model::survey::{Location, Replaced};
+
+use super::*;
+
+/// The name of the chosen disk, or the refusal.
+fn chosen(disks: &[SurveyedDisk], request: RootRequest) -> String {
+    let plan = deploying(&survey(disks.to_vec()), &DiskRules::default(), request);
+    match plan.root {
+        Some(index) => disks[index].disk.name.replace("/dev/", ""),
+        None => outcome(plan),
+    }
+}
+
+fn keeping(kept: &SurveyedDisk, earlier: &[SurveyedDisk]) -> RootRequest {
+    with(RootRequest::default(), |it| {
+        it.kept = Some(kept.disk.clone());
+        it.earlier = earlier.iter().map(|it| it.disk.clone()).collect();
+    })
+}
+
+fn replacing(disks: &[Disk], pairs: &[(&str, &str)]) -> RootRequest {
+    let replaced = with(Replaced::default(), |it| it.disks = disks.to_vec());
+    with(hinted(pairs), |it| it.replaced = Some(replaced))
+}
+
+#[test]
+fn hints_choose_and_the_default_is_the_smallest_disk_of_4_gib() {
+    let disks = [blank("sda", 100, "A"), blank("sdb", 50, "B"), blank("sdc", 2, "C")];
+    assert_eq!(chosen(&disks, hinted(&[])), "sdb");
+    assert_eq!(chosen(&disks[2..], hinted(&[])), "sdc");
+    assert_eq!(chosen(&[array("md0", &[]), blank("sda", 50, "A")], hinted(&[])), "md0");
+    assert_eq!(chosen(&disks, hinted(&[("serial", "a")])), "sda");
+    assert_eq!(chosen(&disks, hinted(&[("size", ">= 10")])), "sda");
+    assert_eq!(chosen(&disks, hinted(&[("size", ">= 10"), ("serial", "b")])), "sdb");
+}
+
+#[test]
+fn choice_among_matching_disks_survives_a_reordering() {
+    let request = || hinted(&[("rotational", "false")]);
+    for (serials, same) in [(["A", "B"], "nvme0n1"), (["B", "A"], "nvme1n1")] {
+        let disks = [blank("nvme0n1", 50, serials[0]), blank("nvme1n1", 50, serials[1])];
+        assert_eq!(chosen(&disks, request()), same);
+    }
+    assert_eq!(chosen(&[blank("sda", 32, ""), blank("sdb", 50, "B")], request()), "sdb");
+    assert_eq!(chosen(&[blank("sda", 50, "A"), array("md0", &[])], request()), "md0");
+}
+
+#[test]
+fn stick_or_card_is_chosen_only_by_a_hint_or_as_the_only_disk() {
+    for bus in [Bus::Usb, Bus::Mmc, Bus::Pmem] {
+        let disks =
+            [on(bus, blank("sda", 14, "STICK")), blank("sdb", 447, "B"), blank("sdc", 447, "C")];
+        assert_eq!(chosen(&disks[..1], hinted(&[])), "sda");
+        assert_eq!(chosen(&disks[..2], hinted(&[])), "sdb");
+        assert_eq!(chosen(&disks[..2], hinted(&[("rotational", "false")])), "sdb");
+        assert_eq!(chosen(&disks, hinted(&[("serial", "STICK")])), "sda");
+        assert_has(&chosen(&disks, hinted(&[])), &["AMBIGUOUS_ROOT_DEVICE"]);
+    }
+}
+
+#[test]
+fn hot_plug_bay_is_an_ordinary_disk() {
+    let bay = with(on(Bus::Ata, blank("sda", 50, "A")), |it| it.removable = true);
+    assert_eq!(chosen(&[bay, blank("sdb", 100, "B")], hinted(&[])), "sda");
+}
+
+#[test]
+fn remote_volume_is_chosen_only_by_its_id() {
+    let disks = [with(blank("sda", 50, "SAN"), |it| it.location = Location::Remote)];
+    assert_has(&chosen(&disks, hinted(&[])), &["NO_ROOT_DEVICE", "left out: /dev/sda"]);
+    assert_eq!(chosen(&disks, hinted(&[("serial", "SAN")])), "sda");
+}
+
+#[test]
+fn protected_disk_is_never_the_root_disk() {
+    let survey = survey([blank("a", 10, "A"), blank("b", 900, "B")]);
+    let plan = |request| outcome(deploying(&survey, &protecting("serial", "A"), request));
+    assert_eq!(plan(hinted(&[])), "protected, written");
+    assert_has(&plan(hinted(&[("serial", "A")])), &["left out: /dev/a (by properties.skip_block"]);
+    assert_has(&plan(keeping(&survey.disks[0], &[])), &["ROOT_DISK_CHANGED", "protects it"]);
+}
+
+#[test]
+fn path_is_refused_where_none_is_known() {
+    let mut disks = [blank("sda", 50, "A"), blank("sdb", 50, "B")];
+    let path = "/dev/disk/by-path/pci-0000:00:1f.2-ata-2";
+    assert_has(&chosen(&disks, hinted(&[("by_path", path)])), &["INVALID_TASK", "udev"]);
+    disks[1].disk.by_path = path.to_owned();
+    assert_eq!(chosen(&disks, hinted(&[("by_path", path)])), "sdb");
+}
+
+#[test]
+fn refusal_lists_the_disks() {
+    let disks = [blank("sda", 100, "A"), blank("sdb", 50, "")];
+    assert_eq!(
+        chosen(&disks, hinted(&[("serial", "X")])),
+        "NO_ROOT_DEVICE: no disk matches root device hints serial: X; \
+         found: /dev/sda (107374182400 bytes, serial A), /dev/sdb (53687091200 bytes)"
+    );
+    assert_has(&chosen(&[], hinted(&[])), &["NO_ROOT_DEVICE"]);
+
+    let disks = [blank("sda", 50, "A"), blank("sdb", 50, "B"), blank("sdc", 100, "C")];
+    let refusal = chosen(&disks, hinted(&[]));
+    assert_has(&refusal, &["AMBIGUOUS_ROOT_DEVICE", "sda", "sdb"]);
+    assert!(!refusal.contains("sdc"), "{refusal}");
+}
+
+#[test]
+fn rebuild_keeps_its_disk_or_stops() {
+    let zeros = |it| with(it, |it: &mut SurveyedDisk| it.disk.wwn = "0x0000000000000000".into());
+    let earlier = [system("sda", 8, "SYS"), data("sdb", 16, "DATA")].map(zeros);
+    let request = || keeping(&earlier[0], &earlier);
+    assert_eq!(
+        chosen(&[data("sda", 16, "DATA"), system("sdb", 8, "SYS")].map(zeros), request()),
+        "sdb"
+    );
+    let replaced = [data("sda", 16, "DATA"), blank("sdb", 8, "NEW")].map(zeros);
+    assert_has(&chosen(&replaced, request()), &["ROOT_DISK_CHANGED", "serial SYS"]);
+}
+
+#[test]
+fn twins_without_ids_are_told_apart_by_their_contents() {
+    let earlier = [blank("vda", 8, ""), blank("vdb", 8, "")];
+    let request = || keeping(&earlier[0], &earlier);
+    assert_eq!(chosen(&[data("vda", 8, ""), system("vdb", 8, "")], request()), "vdb");
+    let two_systems = [system("vda", 8, ""), system("vdb", 8, "")];
+    assert_has(&chosen(&two_systems, request()), &["ROOT_DISK_CHANGED"]);
+}
+
+#[test]
+fn no_default_rule_chooses_other_data_in_a_rebuild() {
+    let old = [disk("sda", 8, "SYS")];
+    let disks = [data("sda", 16, "DATA"), blank("sdb", 32, "NEW")];
+    for pairs in [&[][..], &[("size", ">= 8")]] {
+        assert_eq!(chosen(&disks, replacing(&old, pairs)), "sdb");
+    }
+    assert_has(&chosen(&disks[..1], replacing(&old, &[])), &["AMBIGUOUS", "holds xfs", "hint"]);
+    assert_eq!(chosen(&disks, replacing(&old, &[("serial", "DATA")])), "sda");
+}
+
+#[test]
+fn adopted_system_is_recognized_if_it_is_the_only_one() {
+    let disks = [data("sda", 8, "DATA"), system("sdb", 16, "SYS"), system("sdc", 32, "OTHER")];
+    assert_eq!(chosen(&disks[..2], replacing(&[], &[])), "sdb");
+    assert_has(&chosen(&disks, replacing(&[], &[])), &["AMBIGUOUS_ROOT_DEVICE"]);
+}
