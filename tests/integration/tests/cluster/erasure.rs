@@ -145,3 +145,18 @@ async fn a_bmc_that_cannot_list_its_drives_is_named_in_the_report() {
     assert_eq!(results(&report), ["SN-a erased clear full", "SN-b skipped", "unknown"]);
     assert!(report["media"][2].to_string().contains("500 Internal Server Error"), "{report}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bmc_that_will_not_list_its_drives_fails_an_erasure_with_a_minimum_level() {
+    let site = start().await;
+    site.succeeds("node set n --property erase_minimum_level=clear").await;
+    let link = json!({"@odata.id": "/redfish/v1/Systems/1/Storage"});
+    site.bmc(0).bend("/redfish/v1/Systems/1", "/Storage", link);
+    for _ in 0..1000 {
+        site.bmc(0).fail("GET /redfish/v1/Systems/1/Storage", 403, "");
+    }
+    let order = "node clean n --clean-step erase_devices --wait";
+    site.fails(order, &["RAID controllers", "A minimum level needs that list"]).await;
+    let report = report(&site, "n").await;
+    assert_eq!(results(&report), ["SN-a erased clear full", "SN-b skipped", "failed"]);
+}

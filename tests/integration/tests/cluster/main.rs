@@ -16,6 +16,7 @@ mod demo;
 mod deploy;
 mod deploy_methods;
 mod disaster;
+mod disk_changes;
 mod erasure;
 mod exit_codes;
 mod first_hour;

@@ -16,8 +16,10 @@ use tokio::sync::mpsc;
 use crate::baremetal::baremetal;
 use crate::config_drive::drive_file;
 use crate::image_digest::{DEFERRED_BYTES, large_deployment};
-use crate::images::{IMAGE_BYTES, assert_disk_holds_image, deployment};
+use crate::images::{IMAGE_BYTES, assert_disk_holds_image, deployment, placed};
 use crate::loop_device::LoopDevice;
+use crate::redfish_site::said;
+use crate::safety::has_data;
 
 const AGENT: &str = "ironic-python-agent==13.0.0";
 const ADDRESS: &str = "52:54:00:00:04:01";
@@ -31,9 +33,11 @@ from ironic_python_agent import hardware
 
 def loop_devices(*_, **__):
     disks = []
-    for number, name in enumerate(os.environ["MACHINE_DISKS"].split(":")):
+    with open(os.path.expanduser("~/serials")) as file:
+        serials = file.read().split()
+    for name, serial in zip(os.environ["MACHINE_DISKS"].split(":"), serials):
         with open(name, "rb") as device:
-            disks.append(hardware.BlockDevice(name, "loop", device.seek(0, os.SEEK_END), False, serial=f"SN{number}"))
+            disks.append(hardware.BlockDevice(name, "loop", device.seek(0, os.SEEK_END), False, serial=serial))
     return disks
 
 
@@ -178,6 +182,10 @@ struct Site {
 
 impl Site {
     async fn start(members: u64, large_bytes: u64) -> Self {
+        Self::with_disks(members, [SMALL_BYTES, large_bytes]).await
+    }
+
+    async fn with_disks(members: u64, [small_bytes, large_bytes]: [u64; 2]) -> Self {
         let cluster =
             Cluster::start(&Options { members, conductors: 1, nats: false, ..Options::default() })
                 .await
@@ -185,8 +193,9 @@ impl Site {
         let simulator = RedfishSimulator::start(1).unwrap();
         let home = cluster.home().join("python-agent");
         install_manager(&home);
+        fs::write(home.join("serials"), "SN0 SN1").unwrap();
         let files =
-            [("small.img", SMALL_BYTES), ("large.img", large_bytes)].map(|(name, bytes)| {
+            [("small.img", small_bytes), ("large.img", large_bytes)].map(|(name, bytes)| {
                 let mut file = fs::File::create(home.join(name)).unwrap();
                 file.write_all(&vec![0xa5; 2 << 20]).unwrap();
                 file.set_len(bytes).unwrap();
@@ -218,6 +227,28 @@ impl Site {
         };
         cluster.client.create_node(request).await.unwrap();
         Self { cluster, home, files, disks, machine, _simulator: simulator }
+    }
+
+    /// Gives the devices these serial numbers, in order. A device without one is absent.
+    fn plug(&self, serials: &str) {
+        fs::write(self.home.join("serials"), serials).unwrap();
+    }
+
+    /// Runs `bessemer node`, checks whether it succeeds, and returns its output.
+    async fn node(&self, arguments: &str, succeeds: bool) -> String {
+        let words: Vec<_> = std::iter::once("node").chain(arguments.split_whitespace()).collect();
+        let mut command =
+            tokio::process::Command::from(self.cluster.command(&[1], &words).unwrap());
+        let output = command.output().await.unwrap();
+        assert_eq!(output.status.success(), succeeds, "{arguments}: {}", said(&output));
+        said(&output)
+    }
+
+    async fn facts(&self, order: &str) -> String {
+        let preview = self.node(&format!("{order} --dry-run -o json"), true).await;
+        let preview = serde_json::Deserializer::from_str(&preview).into_iter().next();
+        let preview: serde_json::Value = preview.unwrap().unwrap();
+        preview["facts"].as_str().unwrap().to_owned()
     }
 
     async fn until(&self, state: &str) -> Node {
@@ -317,4 +348,51 @@ async fn ironic_python_agent_gets_the_digest_that_a_preparation_has_deferred() {
     // The agent fails without a digest, and with a wrong one.
     site.until("active").await;
     assert_disk_holds_image(&site.files[1]);
+}
+
+/// Writes through the device, whose cache would otherwise hide a change of its file.
+fn store_data(device: &LoopDevice) {
+    let mut device = fs::File::options().write(true).open(&device.0).unwrap();
+    device.write_all(crate::safety::DATA).unwrap();
+    device.sync_all().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ironic_python_agent_rebuilds_the_same_disk_after_a_reordering() {
+    let site = Site::with_disks(1, [LARGE_BYTES; 2]).await;
+    inspect(&site.cluster, site.disks.each_ref().map(|it| (&*it.0, LARGE_BYTES))).await;
+    site.plug("SN1 SN0");
+    let image = format!("--image file://{}", placed(&site.cluster).display());
+    site.node(&format!("deploy m --provide {image} --root-device serial=SN0 --wait"), true).await;
+    store_data(&site.disks[0]);
+    store_data(&site.disks[1]);
+
+    site.node("rebuild m --wait", true).await;
+    assert!(has_data(&site.files[0]) && !has_data(&site.files[1]));
+    assert_disk_holds_image(&site.files[1]);
+
+    site.plug("SN1");
+    site.node("rebuild m --wait", false).await;
+    assert!(has_data(&site.files[0]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ironic_python_agent_writes_only_the_previewed_disk_and_cannot_be_held_to_a_cleaning() {
+    // The agent's own rule would choose the second disk.
+    let site = Site::with_disks(1, [6 << 30, 5 << 30]).await;
+    site.plug("SN0");
+    site.node("manage m --wait", true).await;
+    site.node("inspect m --wait", true).await;
+    let facts = site.facts("provide m").await;
+    let refusal = site.node(&format!("provide m --expect {facts}"), false).await;
+    assert!(refusal.contains("cannot be verified with ironic-python-agent"), "{refusal}");
+    site.node("provide m --wait", true).await;
+
+    let order = format!("deploy m --image file://{}", placed(&site.cluster).display());
+    let facts = site.facts(&order).await;
+    site.plug("SN0 NEW");
+    store_data(&site.disks[1]);
+    site.node(&format!("{order} --expect {facts} --wait"), true).await;
+    assert_disk_holds_image(&site.files[0]);
+    assert!(has_data(&site.files[1]));
 }

@@ -9,7 +9,7 @@ use bessemer_testkit::redfish::SYSTEM;
 use crate::images::{LARGE_DISK_BYTES, placed};
 use crate::redfish_site::{Site, mac_address};
 
-const DATA: &[u8] = b"somebody's data";
+pub(crate) const DATA: &[u8] = b"somebody's data";
 const UUID: &str = "4c4c4544-0042-3510-8052-b4c04f564433";
 const OTHER_UUID: &str = "37383638-3330-4d32-3237-333530333536";
 

@@ -1,0 +1,100 @@
+//! Orders for a machine whose disks are no longer as recorded.
+
+use std::fs;
+use std::path::PathBuf;
+
+use bessemer_testkit::redfish::SYSTEM;
+
+use crate::images::{IMAGE_BYTES, assert_disk_holds_image, placed};
+use crate::redfish_site::{Site, mac_address};
+use crate::safety::{has_data, write_data};
+
+const SMALL_BYTES: u64 = 32 << 20;
+
+/// Adds a disk with data, or replaces one.
+fn plug(site: &Site, name: &str, serial: &str) -> PathBuf {
+    let disk = site.file(0, &format!("{name}.img"));
+    write_data(&disk);
+    let udev = format!("E:ID_SERIAL_SHORT={serial}\nE:ID_WWN=0x0000000000000000\n");
+    fs::write(site.file(0, &format!("{name}.img.udev")), udev).unwrap();
+    disk
+}
+
+/// An active node `n` with a small system on the disk `a`, which has this size, and data on `b`.
+async fn deployed(system_bytes: u64) -> (Site, PathBuf) {
+    let site = Site::start(1).await;
+    let system = fs::File::options().write(true).open(plug(&site, "a", "SYSTEM")).unwrap();
+    system.set_len(system_bytes).unwrap();
+    plug(&site, "b", "DATA");
+    site.enroll(0, "n", &format!("--port {} --property disk_wait_seconds=1", mac_address(0))).await;
+    let directory = site.cluster.home().join("small");
+    fs::create_dir(&directory).unwrap();
+    let image = bessemer_testkit::PartitionedImage::build(&directory, 24, 1).unwrap().raw;
+    let options = "--provide --root-device serial=SYSTEM --wait";
+    site.succeeds(&format!("node deploy n --image {} {options}", image.display())).await;
+    let data = plug(&site, "b", "DATA");
+    (site, data)
+}
+
+async fn facts(site: &Site, order: &str) -> String {
+    let preview = site.succeeds(&format!("{order} --dry-run")).await;
+    preview.split_whitespace().last().unwrap().to_owned()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn image_that_is_too_large_for_the_root_disk_leaves_the_way_back() {
+    let (site, data) = deployed(SMALL_BYTES).await;
+    let system = fs::read(site.file(0, "a.img")).unwrap();
+    let image = placed(&site.cluster);
+    let order = format!("node rebuild n --image file://{} --wait", image.display());
+    site.fails(&order, &["SYSTEM", "node abort n"]).await;
+    site.succeeds("node abort n --wait").await;
+    assert_eq!(site.bmc(0).shows(SYSTEM, "/PowerState"), "On");
+    assert!(has_data(&data) && fs::read(site.file(0, "a.img")).unwrap() == system);
+
+    site.succeeds(&format!("image prepare {} --name large", image.display())).await;
+    site.fails("node rebuild n --image large --dry-run", &["IMAGE_LARGER_THAN_DISK"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replaced_root_disk_is_written_only_when_it_is_named() {
+    let (site, data) = deployed(SMALL_BYTES).await;
+    let replacement = plug(&site, "a", "NEW");
+    site.fails("node rebuild n --wait", &["serial SYSTEM", "nothing was written"]).await;
+    assert!(has_data(&data) && has_data(&replacement));
+
+    let image = placed(&site.cluster);
+    let order =
+        format!("node rebuild n --image file://{} --reset root-disk --wait", image.display());
+    site.fails(&format!("{order} --root-device rotational=false"), &["other data"]).await;
+    assert!(has_data(&data) && has_data(&replacement));
+    site.succeeds(&format!("{order} --root-device serial=NEW")).await;
+    assert_disk_holds_image(&replacement);
+    assert!(has_data(&data));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn disk_that_a_previewed_order_has_missed_still_fails_the_cleaning() {
+    let (site, data) = deployed(IMAGE_BYTES).await;
+    let facts = facts(&site, "node rebuild n").await;
+    fs::remove_file(data).unwrap();
+    site.fails(&format!("node rebuild n --expect {facts} --wait"), &["serial DATA", "missing"])
+        .await;
+    site.fails("node undeploy n --wait", &["did not find", "serial DATA"]).await;
+    assert_eq!(site.status("n").await.provision_state, "clean failed");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn disk_that_appears_after_the_cleaning_is_named_in_a_warning() {
+    let site = Site::start(1).await;
+    plug(&site, "a", "SYSTEM");
+    site.enroll(0, "n", &format!("--port {}", mac_address(0))).await;
+    site.succeeds("node provide n --wait").await;
+    let late = plug(&site, "b", "LATE");
+    let image = placed(&site.cluster);
+    let order =
+        format!("node deploy n --image file://{} --root-device serial=SYSTEM", image.display());
+    let output = site.succeeds(&format!("{order} --wait")).await;
+    assert!(output.contains("did not erase") && output.contains("serial LATE"), "{output}");
+    assert!(has_data(&late));
+}
