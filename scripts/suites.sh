@@ -36,6 +36,7 @@ suite model ci programs "orders in a changing world: regressions and fixed seeds
 suite secrets ci programs "planted secrets in every response, page, log and bundle" tests/secrets/run
 suite sdk ci programs "the Python SDK, its example controller, and Go stubs" tests/sdk/run
 suite deploy ci programs "virtual machine: enroll, inspect, clean, deploy" "tests/e2e-vm/run deploy"
+suite old-raid ci programs "virtual machine: a tenant's software RAID" "tests/used-servers/run foreign-arrays"
 
 suite firmware slow programs "virtual machine: the deploy ISO by BIOS and UEFI" "tests/e2e-vm/run firmware"
 suite bios slow programs "virtual machine: an MBR image" "tests/e2e-vm/run bios"
@@ -46,6 +47,7 @@ suite raid slow programs "virtual machine: software RAID and erasure" "tests/e2e
 suite ephemeral slow programs "virtual machine: a system in memory" "tests/e2e-vm/run ephemeral"
 suite bootc slow programs "virtual machine: a bootable container" "tests/e2e-vm/run bootc"
 suite erasure slow programs "virtual machine: erasure of every medium, and the TPM" tests/erasure/run
+suite used-servers slow programs "virtual machines as untidy as second-hand servers" tests/used-servers/run
 suite browser slow programs "the dashboard in Chromium" tests/dashboard/run
 suite networks slow programs "tenant networks on Open vSwitch, with ironic-networking and Neutron" tests/networks/run
 suite package slow programs "from the Debian package to SSH on a virtual machine" tests/first-hour/run
@@ -73,9 +75,9 @@ suite fuzz release nothing "the parsers of untrusted bytes, a minute each" scrip
 
 list_suites() {
     local name
-    printf '%-11s %-8s %s\n' SUITE GROUP TESTS
+    printf '%-12s %-8s %s\n' SUITE GROUP TESTS
     for name in "${suites[@]}"; do
-        printf '%-11s %-8s %s\n' "$name" "${suite_group[$name]}" "${suite_summary[$name]}"
+        printf '%-12s %-8s %s\n' "$name" "${suite_group[$name]}" "${suite_summary[$name]}"
     done
 }
 

@@ -3,27 +3,18 @@
 QEMU has no ATA secure erase, NVMe Sanitize or cryptographic erase, so no medium reaches `purge`.
 """
 
-import argparse
 import json
 import os
 import re
-import shutil
-import subprocess
 import sys
-import tempfile
-import time
-from collections.abc import Callable
 from pathlib import Path
 
 from server import MARKER, NODE, Json, Medium, Server
-from testbed.checks import Failure, check, wait_until
-from testbed.cluster import BIN, REPOSITORY
-from testbed.processes import run
-from testbed.vm.lab import Lab
+from testbed.checks import check, wait_until
+from testbed.vm import suite
 from testbed.vm.qemu import BOOT_SECONDS
 from testbed.vm.tpm import Tpm
 
-BUILD_SECONDS = 1800
 HERE = Path(__file__).resolve().parent
 VIRTIO, SCSI, SATA = "virtio-blk-pci", "scsi-hd,bus=scsi.0", "ide-hd,bus=ide.0"
 NV_INDEX = "0x1500016"
@@ -285,50 +276,6 @@ def tpm(server: Server) -> None:
     check(has_index(), "the NV index is gone although clear_tpm failed")
 
 
-SCENARIOS: dict[str, Callable[[Server], None]] = {
-    it.__name__.replace("_", "-"): it for it in (media, unerasable, arrays, missing_driver, tpm)
-}
-
-
-def build_ramdisk(output: Path, cache: Path) -> None:
-    """Builds the default ramdisk, with one more plug-in."""
-    inputs: list[str | Path] = ["--agent", BIN / "bessemer-agent", "--step-plugin", HERE / "list-arrays"]
-    options: list[str | Path] = ["--cache", cache, "--compression", "1", "--output", output]
-    run(REPOSITORY / "deploy/ramdisk/build", *inputs, *options, seconds=BUILD_SECONDS)
-
-
-def main() -> int:
-    parser = argparse.ArgumentParser(
-        prog="tests/erasure/run",
-        description=__doc__,
-        epilog="scenarios:\n" + "\n".join(f"  {name}: {it.__doc__}" for name, it in SCENARIOS.items()),
-        formatter_class=argparse.RawDescriptionHelpFormatter,
-    )
-    parser.add_argument("scenarios", nargs="*", metavar="SCENARIO", help="default: all")
-    parser.add_argument("--cache", type=Path, default=REPOSITORY / "target/tmp/debian-packages", metavar="DIR")
-    parser.add_argument("--keep", type=Path, metavar="DIR", help="keep logs and disks here, and reuse the ramdisk")
-    arguments = parser.parse_args()
-    if unknown := set(arguments.scenarios) - set(SCENARIOS):
-        parser.error(f"unknown scenarios: {', '.join(unknown)}")
-
-    failed = False
-    with tempfile.TemporaryDirectory(prefix="bessemer-erasure-") as temporary:
-        directory = (arguments.keep or Path(temporary)).resolve()
-        ramdisk = directory / "ramdisk"
-        if not (ramdisk / "SHA256SUMS").exists():
-            build_ramdisk(ramdisk, arguments.cache.resolve())
-        for name in arguments.scenarios or SCENARIOS:
-            shutil.rmtree(directory / name, ignore_errors=True)
-            start, result = time.monotonic(), "ok"
-            try:
-                with Lab(directory / name) as lab:
-                    SCENARIOS[name](Server(lab, ramdisk))
-            except (Failure, subprocess.TimeoutExpired) as failure:
-                failed, result = True, "FAILED"
-                print(failure)
-            print(f"{name}: {result}, {time.monotonic() - start:.0f} s", flush=True)
-    return int(failed)
-
-
 if __name__ == "__main__":
-    sys.exit(main())
+    scenarios = [media, unerasable, arrays, missing_driver, tpm]
+    sys.exit(suite.main("erasure", __doc__, scenarios, ["--step-plugin", HERE / "list-arrays"], Server))

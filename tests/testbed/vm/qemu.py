@@ -14,6 +14,7 @@ BOOT_SECONDS = 600
 # The machine type, and the firmware's code and variables.
 FIRMWARE = {
     "bios": ("q35", "", ""),
+    "uefi": ("q35", "/usr/share/OVMF/OVMF_CODE_4M.fd", "/usr/share/OVMF/OVMF_VARS_4M.fd"),
     "secure-boot": ("q35,smm=on", "/usr/share/OVMF/OVMF_CODE_4M.ms.fd", "/usr/share/OVMF/OVMF_VARS_4M.ms.fd"),
     "arm64": ("virt", "/usr/share/AAVMF/AAVMF_CODE.fd", "/usr/share/AAVMF/AAVMF_VARS.fd"),
     "arm64-secure-boot": ("virt", "/usr/share/AAVMF/AAVMF_CODE.fd", "/usr/share/AAVMF/AAVMF_VARS.ms.fd"),
@@ -44,19 +45,23 @@ def usb_stick(image: Path) -> list[str]:
 
 
 class Machine:
-    """A virtual machine with one disk. Its console is cleared at each power-on."""
+    """A virtual machine, by default with one disk. Its console is cleared at each power-on."""
 
-    def __init__(self, lab: Lab, firmware: str, hardware: Sequence[str] = (), fds: Sequence[int] = ()) -> None:
+    def __init__(
+        self, lab: Lab, firmware: str, hardware: Sequence[str] = (), fds: Sequence[int] = (), *, has_disk: bool = True
+    ) -> None:
         self._lab, self._fds = lab, fds
         self._process: Process | None = None
         self._console = lab.dir / "console.log"
         self.disk = disk = lab.disk(1 << 30)
+        drive = f"if=none,id=disk,format=raw,cache=unsafe,file={disk}"
         machine, code, variables = FIRMWARE[firmware]
         self._command = [
             *(["qemu-system-aarch64", "-cpu", "cortex-a57"] if machine == "virt" else ["qemu-system-x86_64"]),
             *f"-nodefaults -display none -machine {machine},accel=tcg -m 1536 -device virtio-rng-pci".split(),
-            *["-serial", f"file:{self._console}", "-drive", f"if=none,id=disk,format=raw,cache=unsafe,file={disk}"],
-            *["-device", "virtio-blk-pci,drive=disk,bootindex=1", *hardware],
+            *["-serial", f"file:{self._console}"],
+            *(["-drive", drive, "-device", "virtio-blk-pci,drive=disk,bootindex=1"] if has_disk else []),
+            *hardware,
         ]
         if code:
             copy = shutil.copy(variables, lab.dir / "variables.fd")
