@@ -156,6 +156,11 @@ fn esp_to_copy(array: &OpenDisk, table: Option<&Table>) -> Result<Option<Esp>, T
     Ok(Some(esp))
 }
 
+/// Whether the disk is an array whose members each get a copy of the EFI system partition.
+pub(crate) fn needs_copies(disk: &OpenDisk) -> Result<bool, TaskError> {
+    Ok(!raid::shared::boot_partitions(disk.path())?.is_empty())
+}
+
 /// [`esp_to_copy`], before the image is written.
 pub(crate) fn check_for_array(array: &OpenDisk, table: Option<&Table>) -> Result<(), TaskError> {
     esp_to_copy(array, table).map(drop)

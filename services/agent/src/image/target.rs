@@ -151,6 +151,10 @@ impl Target {
     }
 
     fn check_table(&self, image: &ImageView) -> Result<(), TaskError> {
+        // Reading the table may cost the download of the image's last chunk.
+        if self.config_drive_bytes == 0 && !boot_loader::needs_copies(&self.disk)? {
+            return Ok(());
+        }
         let read = |into: &mut [u8], offset_bytes| {
             let failed = |error| TaskError::Internal { message: chain(&error) };
             image.read_exact_at(offset_bytes, into).map_err(failed)
