@@ -351,6 +351,8 @@ async fn end_of<R: RunningTask>(running: &mut Option<R>) -> TaskEnd<Update> {
 #[must_use]
 pub fn step_of(task: Option<&Task>) -> String {
     let name = match task {
+        Some(Task::WriteImage(task)) if task.check_only => "deploy.check_image",
+        Some(Task::BootcInstall(task)) if task.check_only => "deploy.check_container",
         Some(Task::WriteImage(_)) => "deploy.write_image",
         Some(Task::EraseDevicesMetadata(_)) => "deploy.erase_devices_metadata",
         Some(Task::EraseDevices(_)) => "deploy.erase_devices",
