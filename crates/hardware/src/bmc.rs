@@ -309,6 +309,11 @@ pub trait Bmc: Debug + Send + Sync {
         self.system_info()
     }
 
+    /// Every drive and RAID volume, on any controller. Fails if the BMC withholds a drive.
+    fn storage(&self) -> Outcome<'_, crate::StorageListing> {
+        unsupported("list drives")
+    }
+
     /// The drives of all RAID controllers, each with its controller's id.
     fn drives(&self) -> Outcome<'_, Vec<(String, Disk)>> {
         unsupported("configure RAID controllers")

@@ -33,5 +33,5 @@ pub use firmware::{
 };
 pub use health::{Health, HealthReport, LogEntry, Sensor};
 pub use inventory::{Disk, Interface, Inventory, Summary};
-pub use raid::{Volume, WantedVolume};
+pub use raid::{StorageListing, Volume, WantedVolume};
 pub use system::{BootMode, SystemInfo};

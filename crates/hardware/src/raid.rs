@@ -80,6 +80,16 @@ pub struct Volume {
     pub drives: Vec<String>,
 }
 
+/// The storage that a BMC knows of.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct StorageListing {
+    /// The RAID volumes.
+    pub volumes: Vec<Volume>,
+    /// The drives, each with its controller's id.
+    pub drives: Vec<(String, Disk)>,
+}
+
 /// A controller that can create volumes.
 #[derive(Debug, Default)]
 pub(crate) struct Controller {

@@ -15,6 +15,13 @@ const PAGES_MAX: usize = 100;
 /// Requests that are sent to one BMC at a time.
 const REQUESTS_AT_ONCE: usize = 4;
 
+/// The treatment of a resource that exists, and that the BMC refuses to serve.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Withheld {
+    Skipped,
+    Fails,
+}
+
 impl Service {
     /// The resource that a property links to, if the BMC serves it.
     pub(super) async fn linked(
@@ -93,11 +100,32 @@ impl Service {
 
     /// Those of the resources that the BMC serves.
     pub(super) async fn each(&self, paths: &[String]) -> Result<Vec<Resource>, HardwareError> {
+        self.each_of(paths, Withheld::Skipped).await
+    }
+
+    /// Those of the resources that exist.
+    pub(super) async fn each_of(
+        &self,
+        paths: &[String],
+        withheld: Withheld,
+    ) -> Result<Vec<Resource>, HardwareError> {
         let mut resources = Vec::new();
         for paths in paths.chunks(REQUESTS_AT_ONCE) {
-            let requests: Vec<_> = paths.iter().map(|path| self.optional(path)).collect();
+            let requests: Vec<_> = paths.iter().map(|path| self.one_of(path, withheld)).collect();
             resources.extend(try_join_all(requests).await?.into_iter().flatten());
         }
         Ok(resources)
+    }
+
+    /// The resource, if it exists.
+    pub(super) async fn one_of(
+        &self,
+        path: &str,
+        withheld: Withheld,
+    ) -> Result<Option<Resource>, HardwareError> {
+        match withheld {
+            Withheld::Skipped => self.optional(path).await,
+            Withheld::Fails => self.find(path).await,
+        }
     }
 }

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::collection::Withheld;
 use super::resource::{Resource, label};
 use super::service::Service;
 use super::{health, storage};
@@ -73,7 +74,7 @@ pub(super) async fn read(
         .pointer("/MemorySummary/TotalSystemMemoryGiB")
         .and_then(Value::as_f64)
         .unwrap_or_default();
-    let mut disks: Vec<_> = storage::read(service, system, profile)
+    let mut disks: Vec<_> = storage::read(service, system, profile, Withheld::Skipped)
         .await?
         .iter()
         .flat_map(storage::Storage::disks)

@@ -488,6 +488,10 @@ impl Bmc for Machine {
         async move { self.raid().await?.create(wanted, kept, entitled).await }.boxed()
     }
 
+    fn storage(&self) -> Outcome<'_, crate::StorageListing> {
+        async { self.raid().await?.listing().await }.boxed()
+    }
+
     fn drives(&self) -> Outcome<'_, Vec<(String, Disk)>> {
         async {
             let all = self.raid().await?.read().await?;

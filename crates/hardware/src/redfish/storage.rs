@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::collection::Withheld;
 use super::resource::{Resource, label, same_path};
 use super::service::Service;
 use crate::profile::Profile;
@@ -39,10 +40,13 @@ pub(super) async fn read(
     service: &Service,
     system: &Resource,
     profile: &Profile,
+    withheld: Withheld,
 ) -> Result<Vec<Storage>, HardwareError> {
     let mut all = Vec::new();
-    for storage in service.members(system, "/Storage").await? {
-        all.push(read_one(service, &storage).await?);
+    let Some(path) = system.link("/Storage")? else { return Ok(all) };
+    let Some(collection) = service.one_of(path, withheld).await? else { return Ok(all) };
+    for storage in service.each_of(&service.member_paths(collection).await?, withheld).await? {
+        all.push(read_one(service, &storage, withheld).await?);
     }
     for Storage { controller, .. } in all.iter_mut().filter(|_| profile.may_count_mib) {
         let drives = controller.drives.iter_mut().map(|it| &mut it.disk);
@@ -68,8 +72,12 @@ fn unusable(drive: &Resource) -> Option<&'static str> {
     }
 }
 
-async fn read_one(service: &Service, storage: &Resource) -> Result<Storage, HardwareError> {
-    let drives = service.each(&storage.links("/Drives")?).await?;
+async fn read_one(
+    service: &Service,
+    storage: &Resource,
+    withheld: Withheld,
+) -> Result<Storage, HardwareError> {
+    let drives = service.each_of(&storage.links("/Drives")?, withheld).await?;
     let drives =
         drives.iter().filter(|drive| !drive.is_absent() && drive.amount("/CapacityBytes") > 0);
     let drives = drives.map(|drive| Drive {

@@ -8,13 +8,14 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::answer::Answer;
+use super::collection::Withheld;
 use super::resource::Resource;
 use super::service::Service;
 use super::storage::{self, Storage};
 use super::{Machine, dell, task};
 use crate::profile::Profile;
 use crate::raid::{self, Controller, Placement};
-use crate::{Disk, Entitled, HardwareError, StagedTask, Volume, WantedVolume};
+use crate::{Disk, Entitled, HardwareError, StagedTask, StorageListing, Volume, WantedVolume};
 
 /// A task that has not started after this time waits for a restart of the machine.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
@@ -38,9 +39,21 @@ impl Machine {
 
 impl Raid<'_> {
     pub(super) async fn read(&self) -> Result<Vec<Storage>, HardwareError> {
-        let mut all = storage::read(self.service, &self.system, self.profile).await?;
+        let mut all =
+            storage::read(self.service, &self.system, self.profile, Withheld::Skipped).await?;
         all.retain(Storage::has_raid);
         Ok(all)
+    }
+
+    /// See [`crate::Bmc::storage`].
+    pub(super) async fn listing(&self) -> Result<StorageListing, HardwareError> {
+        let all = storage::read(self.service, &self.system, self.profile, Withheld::Fails).await?;
+        let mut listing = StorageListing::default();
+        for Storage { controller: Controller { id, drives, volumes, .. }, .. } in all {
+            listing.drives.extend(drives.into_iter().map(|drive| (id.clone(), drive.disk)));
+            listing.volumes.extend(volumes);
+        }
+        Ok(listing)
     }
 
     /// The controllers, of which there must be one, and their collections of volumes.

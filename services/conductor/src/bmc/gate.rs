@@ -298,6 +298,10 @@ impl Bmc<'_> {
         self.machine.fixed_controllers().await
     }
 
+    pub(crate) async fn storage(&self) -> Result<hardware::StorageListing, HardwareError> {
+        self.machine.storage().await
+    }
+
     pub(crate) async fn drives(&self) -> Result<Vec<(String, hardware::Disk)>, HardwareError> {
         self.machine.drives().await
     }

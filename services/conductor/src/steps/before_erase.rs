@@ -3,7 +3,6 @@
 use bessemer_domain::model::node::{DeploymentSpec, Disk, Inventory, PlannedStep, Step};
 use bessemer_domain::queries::{disks, readiness};
 use bessemer_proto::v1::FindRootDeviceTask;
-
 use bessemer_wire::deployment::partitions_to_proto;
 
 use super::context::{Context, deploy_plan, node_of, read};

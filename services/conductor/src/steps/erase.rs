@@ -9,7 +9,7 @@ use bessemer_domain::model::node::{
 };
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::survey::{Source, account_for, identity};
-use bessemer_hardware::HardwareError;
+
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
 use bessemer_proto::v1::{EraseDevicesMetadataTask, EraseDevicesTask, EraseReport};
@@ -17,8 +17,7 @@ use bessemer_wire::erasure::medium_from_proto;
 
 use super::context::{Context, bmc, node_of, observe, read};
 use super::job::{Failure, Job, Trouble};
-use super::{agent_task, protection, read_back, survey};
-
+use super::{agent_task, read_back, survey};
 use crate::bmc::storage::{Storage, disk_of};
 
 const STORAGE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -99,17 +98,15 @@ async fn storage(context: &Context, job: &Job, minimum: Option<Level>) -> Result
         return Ok(Storage::default());
     }
     let read = async {
-        if job.step == Step::EraseDevices {
-            return protection::storage(context, job).await;
-        }
         let bmc = bmc(context, job)?;
-        let failure = |error: HardwareError| {
-            Failure::new(Reason::Hardware, Trouble::from(error).into_message())
+        let listed = if job.step == Step::EraseDevices {
+            job.persist(|| bmc.storage()).await?
+        } else {
+            let failure =
+                |error| Failure::new(Reason::Hardware, Trouble::from(error).into_message());
+            bmc.storage().await.map_err(failure)?
         };
-        let drives = bmc.drives().await.map_err(failure)?;
-        let volumes =
-            if drives.is_empty() { Vec::new() } else { bmc.volumes().await.map_err(failure)? };
-        Ok(Storage { volumes, drives })
+        Ok(Storage { volumes: listed.volumes, drives: listed.drives })
     };
     if minimum.is_some() {
         return read.await;
@@ -247,7 +244,8 @@ fn hidden_drives(storage: &Storage, policy: &DiskPolicy, erasure: &Erasure) -> V
     drives.retain(|(_, drive)| !take(&|it| has_size(it, drive.size_bytes)));
     media.extend(drives.into_iter().map(|(controller, drive)| {
         let note = format!(
-            "RAID controller `{controller}` hides it; put it into a volume, or pass it through"
+            "the BMC lists it on controller `{controller}`, and the agent does not see it; put it \
+             into a volume, or pass it through, or check its connection"
         );
         hidden(&disk_of(drive), note)
     }));
