@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use bessemer_domain::model::disks::Hints;
 use bessemer_domain::model::node::Disk;
-use bessemer_domain::model::survey::identity;
+use bessemer_domain::model::survey::{Selector, Survey, identity};
 use bessemer_proto::v1::{DisksReport, SurveyDisksTask, WaitForDisksTask};
 use bessemer_wire::inventory::disk_from_proto;
 use tokio::time::Instant;
@@ -19,6 +20,27 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The time for which the number of disks must stay the same on a real machine: there may be more than are known to exist.
 const SETTLE_TIME: Duration = Duration::from_secs(3);
 
+/// The disks that are waited for, beside their number.
+#[derive(Debug, Default)]
+pub(crate) struct Awaited {
+    disks: Vec<Disk>,
+    root_device: Hints,
+}
+
+impl Awaited {
+    /// The first that the machine lacks, for a message.
+    fn missing(&self, machine: &Machine) -> Option<String> {
+        let mut present = Survey::default();
+        present.disks = machine.media();
+        let missing = identity::missing(&self.disks, &present.plain_disks());
+        let lacks_root = !self.root_device.is_empty()
+            && Selector::new("root_device", &self.root_device, &present)
+                .is_ok_and(|root| !present.disks.iter().any(|it| root.selects(it)));
+        let root = lacks_root.then(|| "the disk of the root device hints".to_owned());
+        missing.first().map(|disk| format!("disk {disk}")).or(root)
+    }
+}
+
 /// Waits as [`run`] does, and for the awaited disks. Then surveys every medium.
 pub(crate) async fn survey(
     machine: &Machine,
@@ -26,7 +48,10 @@ pub(crate) async fn survey(
     meter: &Meter,
     stop: &CancellationToken,
 ) -> Result<DisksReport, TaskError> {
-    let awaited: Vec<_> = task.awaited.iter().cloned().map(disk_from_proto).collect();
+    let awaited = Awaited {
+        disks: task.awaited.iter().cloned().map(disk_from_proto).collect(),
+        root_device: task.root_device.clone().into_iter().collect(),
+    };
     let report = run(machine, task.wait.unwrap_or_default(), &awaited, meter, stop).await?;
     let machine = machine.clone();
     let survey = blocking(move || Ok(machine.survey().disks)).await?;
@@ -38,17 +63,14 @@ pub(crate) async fn survey(
 pub(crate) async fn run(
     machine: &Machine,
     task: WaitForDisksTask,
-    awaited: &[Disk],
+    awaited: &Awaited,
     meter: &Meter,
     stop: &CancellationToken,
 ) -> Result<DisksReport, TaskError> {
     let limit: Duration = task.limit.and_then(|limit| limit.try_into().ok()).unwrap_or_default();
     let settle_time = if machine.is_simulated() { Duration::ZERO } else { SETTLE_TIME };
     let started = Instant::now();
-    let missing = || {
-        let present: Vec<_> = machine.media().into_iter().map(|it| it.disk).collect();
-        identity::missing(awaited, &present).into_iter().next()
-    };
+
     let unlocked = machine.clone();
     blocking(move || {
         erase::unlock_drives(&unlocked);
@@ -58,8 +80,8 @@ pub(crate) async fn run(
     let mut count = machine.physical_disk_count();
     let mut changed = Instant::from_std(machine.has_had_disks_since(count));
     while started.elapsed() < limit {
-        match missing() {
-            Some(disk) => meter.set_message(&format!("waiting for disk {disk}")),
+        match awaited.missing(machine) {
+            Some(disk) => meter.set_message(&format!("waiting for {disk}")),
             None if count < task.count || changed.elapsed() < settle_time => {
                 meter.set_message(&format!("{count} of {} disks found", task.count));
             }
@@ -119,11 +141,27 @@ mod tests {
                 limit: Duration::from_secs(seconds).try_into().ok(),
                 ..WaitForDisksTask::default()
             };
-            run(&machine, task, &[], &Meter::default(), &CancellationToken::new()).await.unwrap()
+            run(&machine, task, &Awaited::default(), &Meter::default(), &CancellationToken::new())
+                .await
+                .unwrap()
         };
         assert_eq!(wait(0).await.count, 0);
         let (report, ()) =
             tokio::join!(biased; wait(600), async { std::fs::write(&disk, [0; 512]).unwrap() });
         assert_eq!((report.count, report.inventory.unwrap().disks[0].size_bytes), (1, 512));
+    }
+
+    #[test]
+    fn disk_of_the_root_device_hints_is_awaited() {
+        let directory = tempfile::tempdir().unwrap();
+        let disk = directory.path().join("late");
+        let arguments = ["agent", "--api-url=unused", "--disk", disk.to_str().unwrap()];
+        let machine = Machine::new(&Config::parse_from(arguments));
+        let root_device = [("serial".to_owned(), "LATE".to_owned())].into();
+        let awaited = Awaited { root_device, ..Awaited::default() };
+        assert!(awaited.missing(&machine).is_some());
+        std::fs::write(&disk, [0; 512]).unwrap();
+        std::fs::write(disk.with_extension("udev"), "E:ID_SERIAL_SHORT=LATE\n").unwrap();
+        assert_eq!(awaited.missing(&machine), None);
     }
 }

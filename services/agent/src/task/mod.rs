@@ -174,7 +174,9 @@ async fn perform(
             wait_for_disks::survey(&machine, &task, &meter, &stop).await.map(TaskResult::Disks)
         }
         Some(Task::WaitForDisks(task)) => {
-            wait_for_disks::run(&machine, task, &[], &meter, &stop).await.map(TaskResult::Disks)
+            wait_for_disks::run(&machine, task, &wait_for_disks::Awaited::default(), &meter, &stop)
+                .await
+                .map(TaskResult::Disks)
         }
         Some(Task::WriteImage(task)) => {
             let write = image::write(&machine, task, resume, locations, &meter, &stop);

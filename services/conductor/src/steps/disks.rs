@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use bessemer_domain::Reason;
 use bessemer_domain::model::Topic;
-use bessemer_domain::model::node::{DeployInterface, Disk, DiskPolicy, Inventory, Node, Step};
+use bessemer_domain::model::disks::Hints;
+use bessemer_domain::model::node::{
+    DeployInterface, Disk, DiskHints, DiskPolicy, Inventory, Node, Step,
+};
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::survey::Survey;
 use bessemer_domain::queries::disks;
@@ -130,6 +133,13 @@ fn wanted(context: &Context, job: &Job, node: &Node, session: &Session) -> Resul
     Ok(Wanted { count, disks: kept.into_iter().collect(), ..Wanted::default() })
 }
 
+/// The hints of a root disk that is yet to be chosen, if they identify it.
+fn identifying_hints(context: &Context, job: &Job) -> Result<Hints, Failure> {
+    let root = read(context, job, disks::work)?.root.filter(|it| it.kept.is_none());
+    let identify = |it: &Hints| DiskHints::parse("", it).is_ok_and(|it| it.identify_one_disk());
+    Ok(root.map(|it| it.hints).filter(identify).unwrap_or_default())
+}
+
 async fn find(
     context: &Context,
     job: &Job,
@@ -157,6 +167,7 @@ async fn find(
         let mut task = SurveyDisksTask::default();
         task.wait = Some(wait);
         task.awaited = wanted.disks.iter().map(disk_to_proto).collect();
+        task.root_device.extend(identifying_hints(context, job)?);
         Task::SurveyDisks(task)
     } else {
         Task::WaitForDisks(wait)
@@ -184,7 +195,7 @@ fn check_complete(found: u32, expected: u32, missing: &[Disk]) -> Result<(), Fai
     let message = format!(
         "cleaning {}, and a missing disk would keep its data. Check the disks, and that the ramdisk \
          has their driver. If the machine is diskless or disks were removed or replaced, inspect \
-         the node, or set properties.expected_disks={found}",
+         the node with the agent, or set properties.expected_disks={found}",
         findings.join(", ")
     );
     Err(Failure::new(Reason::DisksMissing, message))
