@@ -1,5 +1,6 @@
 //! Recognizes what is on a disk, by its partition table and the signatures of its partitions.
 
+use std::ops::Range;
 use std::path::Path;
 
 use bessemer_domain::model::survey::{ArrayId, Contents};
@@ -38,9 +39,12 @@ const AT_START: [(&str, usize, &[u8]); 12] = [
     ("ISO 9660", 32_769, b"CD001"),
 ];
 
-/// The metadata of firmware RAID, by its distance from the end of the disk.
-const AT_END: [(&str, u64, &[u8]); 2] =
-    [("Intel RAID", 1024, b"Intel Raid ISM Cfg Sig. "), ("DDF RAID", 512, b"\xde\x11\xde\x11")];
+/// The metadata of firmware RAID: its name, its distance from the end of the disk, its signature,
+/// and the place of the id that all members have.
+const AT_END: [(&str, u64, &[u8], Range<usize>); 2] = [
+    ("Intel RAID", 1024, b"Intel Raid ISM Cfg Sig. ", 40..44),
+    ("DDF RAID", 512, b"\xde\x11\xde\x11", 8..32),
+];
 
 /// Stops at the first read that fails: each may take minutes on a faulty drive.
 pub(super) fn read(path: &Path) -> Contents {
@@ -88,10 +92,16 @@ fn examine(disk: &OpenDisk, contents: &mut Contents) -> Result<(), DiskError> {
     for area in partitions.into_iter().take(PARTITIONS_MAX).filter_map(|it| it.clipped_to(whole)) {
         add_area(disk, area, &start_of(disk, area, START_BYTES)?, contents)?;
     }
-    for (name, distance, signature) in AT_END {
+    for (name, distance, signature, id) in AT_END {
         let Some(offset_bytes) = whole.size_bytes.checked_sub(distance) else { continue };
         let end = start_of(disk, Extent { offset_bytes, size_bytes: distance }, distance)?;
-        contents.signatures.extend(end.starts_with(signature).then(|| name.to_owned()));
+        if end.starts_with(signature) {
+            contents.signatures.push(name.to_owned());
+            let mut array = ArrayId::default();
+            array.uuid =
+                end[id].iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat();
+            contents.arrays.push(array);
+        }
     }
     filesystem::shared::find(disk)?
         .unwrap_or_default()
@@ -188,6 +198,21 @@ mod tests {
             assert_eq!(contents.to_string(), format!("array `{name}`"), "at {at}");
             assert!(!contents.is_blank && !contents.arrays[0].uuid.is_empty(), "at {at}");
         }
+    }
+
+    #[test]
+    fn members_of_a_firmware_array_have_the_same_id() {
+        let member = |family: u8| {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            let mut anchor = [0; 1024];
+            anchor[..30].copy_from_slice(b"Intel Raid ISM Cfg Sig. 1.1.00");
+            anchor[40] = family;
+            file.as_file().write_all_at(&anchor, 8 << 20).unwrap();
+            read(file.path())
+        };
+        assert_eq!(member(1).to_string(), "Intel RAID");
+        assert_eq!(member(1).arrays, member(1).arrays);
+        assert_ne!(member(1).arrays, member(2).arrays);
     }
 
     #[test]

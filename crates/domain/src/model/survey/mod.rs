@@ -198,7 +198,7 @@ pub struct Contents {
 pub struct ArrayId {
     /// Empty for a controller's volume.
     pub uuid: String,
-    /// The name, without the home host.
+    /// The name, without the home host. Empty for firmware RAID.
     pub name: String,
 }
 
@@ -298,7 +298,8 @@ impl fmt::Display for Contents {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut parts = vec![self.partition_table.clone(), self.cluster_file_system.clone()];
         parts.extend(self.signatures.iter().cloned());
-        parts.extend(self.arrays.iter().map(|it| format!("array `{}`", it.name)));
+        let named = self.arrays.iter().filter(|it| !it.name.is_empty());
+        parts.extend(named.map(|it| format!("array `{}`", it.name)));
         parts.extend((self.boots_by_bios || self.boots_by_uefi).then(|| "a boot loader".into()));
         parts.extend(self.is_unreadable.then(|| "sectors that cannot be read".into()));
         parts.retain(|part| !part.is_empty());
