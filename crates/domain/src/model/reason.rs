@@ -117,7 +117,7 @@ reasons! {
     /// Cleaning did not find a disk that the machine had.
     DisksMissing = "DISKS_MISSING",
         "Check the disks and the ramdisk's drivers. If disks were removed or replaced, inspect the \
-         node. If the machine is diskless, set `properties.expected_disks`.";
+         node with the agent. If the machine is diskless, set `properties.expected_disks`.";
     /// A disk selected for a software RAID array is not empty.
     DiskInUse = "DISK_IN_USE",
         "If its data can be discarded, run the clean step `erase_devices_metadata` before \

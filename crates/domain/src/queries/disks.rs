@@ -1,6 +1,9 @@
 //! The inputs of a disk plan for a node's running order, and the disk that an image will go to.
 
 use std::borrow::Cow;
+use std::sync::Arc;
+
+use serde_json::{Value, json};
 
 use crate::machine::State;
 use crate::machine::rules::expectation::plans_of;
@@ -94,7 +97,9 @@ pub enum Destination {
 pub fn destination(state: &State, node: &Node) -> Destination {
     let Some(request) = work(state, node).root else { return Destination::Inventory };
     if let Some(kept) = request.kept {
-        return Destination::Disk(Box::new(kept));
+        // The WWNs of volumes, which can be expanded, have the format NAA 6.
+        let may_grow = kept.wwn.starts_with("0x6");
+        return if may_grow { Destination::Unknown } else { Destination::Disk(Box::new(kept)) };
     }
     let hints = DiskHints::parse("", &request.hints).ok();
     match selected(&request.hints, node.disks())[..] {
@@ -167,17 +172,29 @@ pub fn python_agent_root(state: &State, node: &Node) -> Result<PythonAgentRoot, 
                            rebuild replaces; name it with a root_device hint such as serial";
             return Err(Problem::new(Reason::AmbiguousRootDevice, message));
         }
-        None => {}
+        None => {
+            // Without an id, its size at least keeps the rebuild off a data disk.
+            let is_open = is_rebuild && !hints.name_one_disk() && survey.disks.len() > 1;
+            let gib = suggested.map(|it| it.size_bytes >> 30).filter(|it| is_open && *it > 0);
+            root.hints.extend(gib.map(|it| ("size".to_owned(), it.to_string())));
+        }
     }
     Ok(root)
 }
 
-/// The node as ironic-python-agent gets it, with the hints of [`python_agent_root`].
+/// The node as ironic-python-agent gets it, with the hints of [`python_agent_root`]. The disks that
+/// are protected by their position are also protected by their id, because it does not stop for an
+/// entry that matches no disk.
 #[must_use]
 pub fn for_python_agent(state: &State, node: &Node) -> Node {
     let mut bound = node.clone();
     if let (Ok(root), Some(deployment)) = (python_agent_root(state, node), &mut bound.deployment) {
         deployment.spec.root_device = root.hints;
+    }
+    let ids = state.protected_ids(node).into_iter().map(|(name, value)| json!({ name: value }));
+    let properties = &mut Arc::make_mut(&mut bound.spec).properties;
+    if let Some(Value::Array(entries)) = properties.get_mut("skip_block_devices") {
+        entries.extend(ids);
     }
     bound
 }

@@ -10,8 +10,8 @@ use crate::machine::rules::expectation::{self, plans_of};
 use crate::machine::{Command, State};
 use crate::model::ids::NodeId;
 use crate::model::node::{
-    Deployment, Disk, ImageChecksum, Node, Plan, PlanKind, PowerState, PowerTarget, ResolvedImage,
-    Step,
+    Deployment, Disk, DiskPolicy, ImageChecksum, Node, Plan, PlanKind, PowerState, PowerTarget,
+    ResolvedImage, Step,
 };
 use crate::model::order::{Expectation, ExpectedOccupant, Part, Terms};
 use crate::model::survey::{
@@ -199,6 +199,7 @@ impl Preview {
             let is_unknown =
                 planned.refusal.as_ref().is_some_and(|it| it.reason == Reason::NoRootDevice);
             self.would_fail &= !(resets_root && is_unknown);
+            self.note_earlier_failures(state, &survey, &work);
             self.bind_fates(state, &survey, &planned);
         }
         for (surveyed, own) in survey.disks.iter().zip(planned.fates) {
@@ -263,6 +264,24 @@ impl Preview {
                 own.fate = Fate::AtRisk;
                 own.reason = "the agent may choose it as the root disk".to_owned();
             }
+        }
+    }
+
+    /// The refusals that follow from what earlier boots have found, and not from the plan.
+    fn note_earlier_failures(&mut self, state: &State, survey: &Survey, work: &Work) {
+        let is_counted =
+            DiskPolicy::of(&self.node.spec).is_ok_and(|it| it.expected_disks.is_some());
+        if work.others == Fate::Erased && !is_counted {
+            self.notes.extend(state.missing_disks(self.node.id).iter().map(|disk| {
+                format!("{disk} was missing; unless it is back, the order stops with DISKS_MISSING")
+            }));
+        }
+        if survey.source == Source::PythonAgent
+            && !self.would_fail
+            && let Err(Problem { reason, message }) = disks::python_agent_root(state, &self.node)
+        {
+            self.would_fail = true;
+            self.notes.push(format!("the order stops with {}: {message}", reason.as_str()));
         }
     }
 

@@ -156,7 +156,7 @@ pub(super) async fn write(
     {
         written = Box::pin(transfer(context, &job.with_suffix("-again"), false)).await;
     }
-    match written? {
+    match written.map_err(|it| python_agent::explain(context, job, it))? {
         Some(TaskResult::WriteImage(report)) => {
             python_agent::record_root(context, job).await?;
             survey::warn_of_boot(context, job, &report.boot_warnings).await?;

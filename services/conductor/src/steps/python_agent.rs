@@ -3,6 +3,7 @@
 //! That agent reports only the kernel's name of the disk that it has written. It therefore gets the
 //! id of the disk that the last survey suggests, and a successful write confirms that disk.
 
+use bessemer_domain::Reason;
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::survey::Source;
 use bessemer_domain::queries::disks::{PythonAgentRoot, last_survey, python_agent_root};
@@ -52,4 +53,18 @@ pub(super) async fn withdraw_suggestion(
     );
     read_back::not_verified(context, job, &cause).await?;
     boot_agent::booted(context, job).await.map(|_| true)
+}
+
+/// The failure of a write, with the agent's message for a lost root disk in our terms.
+pub(super) fn explain(context: &Context, job: &Job, failure: Failure) -> Failure {
+    match read(context, job, |state, node| state.root_disk(node)) {
+        Ok(Some(kept)) if failure.message.contains(NO_DISK) => {
+            let message = format!(
+                "the root disk {kept} is not available, and nothing was written: {}",
+                failure.message
+            );
+            Failure::new(Reason::RootDiskChanged, message)
+        }
+        _ => failure,
+    }
 }

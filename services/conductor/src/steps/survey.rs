@@ -131,7 +131,7 @@ async fn warn_of_uncleaned(
     };
     let cleaning = plan(survey, rules, &Work::new(None, Fate::Erased));
     let describe = |SurveyedDisk { disk, contents, .. }: &SurveyedDisk| match contents {
-        Some(contents) if !contents.is_blank => format!("{disk}, which holds {contents}"),
+        Some(contents) if !contents.is_blank => format!("{disk}, which held {contents}"),
         Some(_) | None => disk.to_string(),
     };
     let disks: Vec<_> = uncleaned(survey, &cleaning, &last.report.erasure.media)
@@ -140,8 +140,9 @@ async fn warn_of_uncleaned(
         .collect();
     let message = (!disks.is_empty()).then(|| {
         format!(
-            "the last cleaning did not see, and did not erase: {}. Clean the node again; for a disk \
-             that is slow to appear, raise properties.disk_wait_seconds",
+            "the last cleaning did not erase: {}. Unless the system is deployed to it, such a disk \
+             keeps its data until the next cleaning; for one that is slow to appear, raise \
+             properties.disk_wait_seconds",
             disks.join("; ")
         )
     });

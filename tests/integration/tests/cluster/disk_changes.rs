@@ -82,6 +82,9 @@ async fn disk_that_a_previewed_order_has_missed_still_fails_the_cleaning() {
         .await;
     site.fails("node undeploy n --wait", &["did not find", "serial DATA"]).await;
     assert_eq!(site.status("n").await.provision_state, "clean failed");
+    site.succeeds("node manage n --wait").await;
+    let preview = site.succeeds("node provide n --dry-run").await;
+    assert!(preview.contains("serial DATA") && preview.contains("was missing"), "{preview}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

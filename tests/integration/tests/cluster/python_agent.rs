@@ -248,7 +248,7 @@ impl Site {
         let preview = self.node(&format!("{order} --dry-run -o json"), true).await;
         let preview = serde_json::Deserializer::from_str(&preview).into_iter().next();
         let preview: serde_json::Value = preview.unwrap().unwrap();
-        preview["facts"].as_str().unwrap().to_owned()
+        preview[0]["preview"]["facts"].as_str().unwrap().to_owned()
     }
 
     async fn until(&self, state: &str) -> Node {
@@ -372,7 +372,8 @@ async fn ironic_python_agent_rebuilds_the_same_disk_after_a_reordering() {
     assert_disk_holds_image(&site.files[1]);
 
     site.plug("SN1");
-    site.node("rebuild m --wait", false).await;
+    let failure = site.node("rebuild m --wait", false).await;
+    assert!(failure.contains("--reset root-disk"), "{failure}");
     assert!(has_data(&site.files[0]));
 }
 

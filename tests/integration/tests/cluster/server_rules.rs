@@ -142,6 +142,8 @@ async fn provide_and_deploy_erases_only_for_a_deployment_that_can_work() {
         assert!(!status.failure_remedy.is_empty() && has_data(&site.file(0, "a.img")), "{reason}");
     }
     fs::remove_file(second).unwrap();
+    // The agents of the failed orders have seen that disk.
+    site.succeeds("node set n --property expected_disks=1").await;
     let status = run(with_drive("#!/bin/sh\r\nid\r\n", KEY)).await.unwrap().status.unwrap();
     assert_eq!(status.failure_reason, "");
     assert!(!has_data(&site.file(0, "a.img")));

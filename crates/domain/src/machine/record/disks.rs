@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::NodeChange;
 use crate::machine::Event;
 use crate::model::FeatureLevel;
-use crate::model::disks::{Hints, selected};
+use crate::model::disks::{Hints, POSITIONS, has_operator, selected};
 use crate::model::node::{
     Disk, DiskHints, DiskPolicy, Node, NodeSpec, ProvisionState, Step, StepResult, Volumes,
 };
@@ -32,14 +32,15 @@ impl Disks {
             Event::InventoryRecorded { inventory } => {
                 node.inventory = Some(inventory.clone());
                 self.await_confirmation = false;
-                self.identify_protected(&node.spec, node.disks());
+                self.identify_protected(&node.spec, node, change.level);
             }
-            Event::NodeUpdated { spec, .. } => self.identify_protected(spec, node.disks()),
-            Event::PlanStarted { .. } => self.identify_protected(&node.spec, node.disks()),
+            Event::NodeUpdated { spec, .. } => self.identify_protected(spec, node, change.level),
+            Event::PlanStarted { .. } => self.identify_protected(&node.spec, node, change.level),
             Event::PreviewConfirmed { .. } => self.await_confirmation = !node.disks().is_empty(),
             Event::DisksSurveyed { survey, missing, .. } => {
                 self.survey = Some(Arc::clone(survey));
                 self.missing.clone_from(missing);
+                self.identify_protected(&node.spec, node, change.level);
             }
             Event::DisksPreviewed { previewed } => self.previewed = Some(previewed.clone()),
             _ => {}
@@ -67,20 +68,24 @@ impl Disks {
         self.previewed.take_if(|_| !state.is_transient() && !continues);
     }
 
-    fn identify_protected(&mut self, spec: &NodeSpec, disks: &[Disk]) {
+    fn identify_protected(&mut self, spec: &NodeSpec, node: &Node, level: FeatureLevel) {
         let Ok(policy) = DiskPolicy::of(spec) else { return };
+        let disks =
+            self.survey.as_ref().map_or_else(|| node.disks().to_vec(), |it| it.plain_disks());
         self.protected.retain(|(entry, _)| policy.skip.contains(entry));
         for entry in policy.skip {
-            let is_position =
-                ["name", "hctl", "by_path"].iter().any(|key| entry.contains_key(*key))
-                    && entry.values().all(|value| !value.contains('<'))
-                    && DiskHints::parse("", &entry).is_ok_and(|hints| hints.name_one_disk());
-            let is_new = self.protected.iter().all(|(known, _)| *known != entry);
-            if is_position
-                && is_new
-                && let [disk] = selected(&entry, disks)[..]
-            {
-                self.protected.push((entry, disk.clone()));
+            let is_position = POSITIONS.iter().any(|key| entry.contains_key(*key))
+                && DiskHints::parse("", &entry).is_ok_and(|hints| hints.name_one_disk());
+            if !is_position || self.protected.iter().any(|(known, _)| *known == entry) {
+                continue;
+            }
+            let found = selected(&entry, &disks);
+            let is_bound = match has_operator(&entry) {
+                true => level >= FeatureLevel::SURVEYS_DISKS,
+                false => found.len() == 1,
+            };
+            if is_bound {
+                self.protected.extend(found.into_iter().map(|disk| (entry.clone(), disk.clone())));
             }
         }
     }

@@ -1,9 +1,12 @@
 //! A node's root disk and protected disks.
 
 use crate::machine::State;
+use crate::model::disks::{Hints, has_operator};
 use crate::model::ids::NodeId;
 use crate::model::node::{Disk, DiskPolicy, Node, ProvisionState};
-use crate::model::survey::identity::{Recognized, id_hint, recognize, stable_hints};
+use crate::model::survey::identity::{
+    Recognized, describing_hints, id_hint, recognize, stable_hints,
+};
 use crate::model::survey::{Location, PreviewedDisks, Replaced, Survey};
 use crate::model::{FeatureLevel, Invalid};
 
@@ -70,24 +73,36 @@ impl State {
         self.parts(node).system.replaced()
     }
 
-    /// The node's disk policy. An entry that names a position also has the id of the disk that was
+    /// The node's disk policy. An entry that names a position also describes the disk that was
     /// first seen there, so it matches nothing, and stops the step, once the disks are reordered.
     ///
     /// # Errors
     /// Those of [`DiskPolicy::of`].
     pub fn disk_policy(&self, node: &Node) -> Result<DiskPolicy, Invalid> {
         let mut policy = DiskPolicy::of(&node.spec)?;
-        for hints in &mut policy.skip {
-            let known =
-                self.parts(node.id).disks.protected.iter().find(|(entry, _)| entry == hints);
-            hints.extend(known.and_then(|(_, disk)| {
+        for entry in std::mem::take(&mut policy.skip) {
+            let bound = self.parts(node.id).disks.protected.iter().filter(|it| it.0 == entry);
+            let describe = |(_, disk): &(Hints, Disk)| {
+                let mut hints = entry.clone();
                 if self.feature_level < FeatureLevel::SURVEYS_DISKS {
-                    disk.id_hint()
+                    hints.extend(disk.id_hint());
                 } else {
-                    id_hint(disk, &self.known_disks(node))
+                    hints.extend(describing_hints(disk, &self.known_disks(node)));
                 }
-            }));
+                hints
+            };
+            let bound: Vec<_> = bound.map(describe).collect();
+            // An alternative that had no disk still protects the one that appears there.
+            policy.skip.extend((bound.is_empty() || has_operator(&entry)).then_some(entry));
+            policy.skip.extend(bound);
         }
         Ok(policy)
+    }
+
+    /// The ids of the disks that are protected by their position.
+    pub(crate) fn protected_ids(&self, node: &Node) -> Vec<(String, String)> {
+        let known = self.known_disks(node);
+        let bound = self.parts(node.id).disks.protected.iter();
+        bound.filter_map(|(_, disk)| id_hint(disk, &known)).collect()
     }
 }

@@ -34,14 +34,15 @@ pub fn account_for(known: &[Disk], accepted: &[Disk], media: &[Medium]) -> Vec<M
     missing(&known, &disks_of(media)).iter().map(entry).collect()
 }
 
-/// The disks that a cleaning with this plan would erase, and that its report does not list.
+/// The disks that a cleaning with this plan would erase, and that its report does not list as erased.
 #[must_use]
 pub fn uncleaned<'a>(
     survey: &'a Survey,
     plan: &DiskPlan,
     media: &[Medium],
 ) -> Vec<&'a SurveyedDisk> {
-    let present = pair(&disks_of(media), &survey.plain_disks());
+    let erased: Vec<_> = media.iter().filter(|it| it.outcome == Outcome::Erased).cloned().collect();
+    let present = pair(&disks_of(&erased), &survey.plain_disks());
     let is_new = |(index, surveyed): &(usize, &SurveyedDisk)| {
         plan.fates[*index].fate == Fate::Erased
             && !present.contains(&Some(*index))

@@ -19,7 +19,8 @@ impl Selector {
             Problem::new(Reason::InvalidTask, format!("{field} has `{hint}`, which {reason}"))
         };
         let needs_udev = |name: &str, value: &str| {
-            let reason = "cannot be evaluated for this machine's disks without udev; use wwn, serial or hctl";
+            let reason = "matches no disk, as far as links can be derived without udev; if the disk \
+                          is present, use wwn, serial or hctl";
             invalid(&format!("{name}: {value}"), reason)
         };
         if let Some(path) = hints.get("by_path")
@@ -67,7 +68,9 @@ fn has_link(surveyed: &SurveyedDisk, link: &str) -> bool {
         format!("scsi-3{}", wwn.trim_start_matches("0x")),
     ];
     let serial = serial.replace(' ', "_");
+    let namespace = surveyed.disk.name.rsplit('n').next().unwrap_or_default();
     let by_serial = id.trim_end_matches("-0:0").ends_with(&format!("_{serial}"))
+        || (id.starts_with("nvme-") && id.ends_with(&format!("_{serial}_{namespace}")))
         || id == format!("virtio-{serial}");
     (!wwn.is_empty() && by_wwn.iter().any(|name| name == id)) || (!serial.is_empty() && by_serial)
 }

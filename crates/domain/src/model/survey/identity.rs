@@ -4,7 +4,7 @@
 //! a value that two disks of a listing share, is no id. Disks without an id are told apart by size,
 //! model and physical position, and never by their kernel name.
 //!
-//! `decide` calls [`recognize`] and [`id_hint`], so a change to them needs a feature level.
+//! `decide` calls [`recognize`] and [`describing_hints`], so a change to them needs a feature level.
 
 use crate::model::disks::{Hints, selected};
 use crate::model::node::Disk;
@@ -151,10 +151,23 @@ fn same_ids(one: &Disk, other: &Disk) -> bool {
     IDS.iter().all(|id| id(one) == id(other))
 }
 
+/// Agents differ in the ids that they can read, and in their spelling of models.
+fn may_be(earlier: &Disk, now: &Disk) -> bool {
+    let has_id = |disk: &Disk| IDS.iter().any(|id| id(disk).is_some());
+    let has_lost_id = has_id(earlier) && !has_id(now);
+    let has_model = !earlier.model.is_empty() && !now.model.is_empty();
+    let is_alike =
+        is_respelled(&letters(&earlier.model), &letters(&now.model)) && (has_model || !has_lost_id);
+    now.size_bytes == earlier.size_bytes
+        && is_array(now) == is_array(earlier)
+        && !has_other_ids(earlier, now)
+        && (is_alike || IDS.iter().any(|id| agrees(*id, earlier, now)))
+}
+
 /// For each of the `earlier` disks, its index in `now`. No index occurs twice.
 ///
-/// Disks that cannot be recognized are paired by size, unless their ids differ. That is enough to
-/// tell that none is missing, but not to choose one for writing.
+/// Disks that cannot be recognized are paired by size and model, unless their ids differ. That is
+/// enough to tell that none is missing, but not to choose one for writing.
 #[must_use]
 pub fn pair(earlier: &[Disk], now: &[Disk]) -> Vec<Option<usize>> {
     let mut pairs: Vec<Option<usize>> = Vec::new();
@@ -165,12 +178,7 @@ pub fn pair(earlier: &[Disk], now: &[Disk]) -> Vec<Option<usize>> {
         });
     }
     for (at, disk) in earlier.iter().enumerate() {
-        let fits = |index: &usize| {
-            !pairs.contains(&Some(*index))
-                && now[*index].size_bytes == disk.size_bytes
-                && is_array(&now[*index]) == is_array(disk)
-                && !has_other_ids(disk, &now[*index])
-        };
+        let fits = |index: &usize| !pairs.contains(&Some(*index)) && may_be(disk, &now[*index]);
         let found = pairs[at].or_else(|| (0..now.len()).find(fits));
         pairs[at] = found;
     }
@@ -218,6 +226,28 @@ pub fn id_hint(disk: &Disk, listing: &[Disk]) -> Option<(String, String)> {
         identified.serial.clear();
     }
     identified.id_hint()
+}
+
+/// Hints that hold for the disk in every boot: its id, or else its size and, if another disk of the
+/// listing has that too, its model and position.
+#[must_use]
+pub fn describing_hints(disk: &Disk, listing: &[Disk]) -> Hints {
+    if let Some(id) = id_hint(disk, listing) {
+        return [id].into();
+    }
+    let mut hints = Hints::new();
+    let others = [
+        ("size", (disk.size_bytes >> 30).to_string()),
+        ("by_path", disk.by_path.clone()),
+        ("model", disk.model.clone()),
+    ];
+    for (name, value) in others.into_iter().filter(|it| !["", "0"].contains(&it.1.as_str())) {
+        hints.insert(name.to_owned(), value);
+        if selected(&hints, listing).len() < 2 {
+            break;
+        }
+    }
+    hints
 }
 
 /// The most stable hints that select `disk`, and no other disk of the listing.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::identity::{Recognized, recognize};
+use super::identity::{Recognized, missing, recognize};
 use super::plan::Standing;
 use super::{Location, Selector, Source, Survey, SurveyedDisk, list};
 use crate::model::disks::{Hints, ROOT_BYTES_MIN, root_candidates};
@@ -44,20 +44,33 @@ impl Replaced {
         if !self.disks.is_empty() {
             return self.disks.iter().filter_map(|it| find_kept(it, earlier, survey)).collect();
         }
+        // The system may have been on a disk that is gone.
+        if !missing_disks(earlier, survey).is_empty() {
+            return Vec::new();
+        }
         let local = usable(survey).filter(|it| survey.disks[*it].location == Location::Local);
-        let best = preferred(survey, local.collect());
-        let bootable: Vec<_> =
-            best.iter().copied().filter(|it| survey.disks[*it].is_bootable()).collect();
+        let local: Vec<_> = local.collect();
+        let bootable = local.iter().copied().filter(|it| survey.disks[*it].is_bootable());
+        let bootable = preferred(survey, bootable.collect());
         let has_file_systems = |index: usize| {
             let contents = survey.disks[index].contents.as_ref();
             contents.is_some_and(|it| !it.signatures.is_empty() || !it.arrays.is_empty())
         };
-        match (&bootable[..], &best[..]) {
+        match (&bootable[..], &preferred(survey, local)[..]) {
             ([_], _) => bootable,
-            ([], [only]) if !has_file_systems(*only) => best,
+            ([], [only]) if !has_file_systems(*only) => vec![*only],
             _ => Vec::new(),
         }
     }
+}
+
+/// The `earlier` disks that the survey lacks, without sticks and cards, which come and go.
+fn missing_disks(earlier: &[Disk], survey: &Survey) -> Vec<Disk> {
+    let mut gone = missing(earlier, &survey.plain_disks());
+    gone.retain(|disk| {
+        disk.size_bytes > 0 && SurveyedDisk::unexamined(disk.clone()).bus.rank() == 0
+    });
+    gone
 }
 
 /// The disks that can be written, with an array in place of its members.
@@ -82,7 +95,9 @@ fn find_kept(disk: &Disk, earlier: &[Disk], survey: &Survey) -> Option<usize> {
     if twins.iter().all(|index| survey.disks[*index].is_blank()) {
         return twins.iter().copied().min_by_key(|it| survey.disks[*it].disk.name != disk.name);
     }
-    only(|it| !it.is_blank()).or_else(|| only(SurveyedDisk::is_bootable))
+    // A blank twin may have replaced the system's disk, so data alone proves nothing.
+    let is_in_place = |index: &usize| survey.disks[*index].disk.name == disk.name;
+    only(SurveyedDisk::is_bootable).or_else(|| only(|it| !it.is_blank()).filter(is_in_place))
 }
 
 /// The disks whose bus has the best rank.
@@ -110,18 +125,30 @@ pub(super) fn choose(
     let matching = allowed.iter().copied().filter(|index| selector.selects(&survey.disks[*index]));
     let matching: Vec<_> = matching.collect();
     let has_hints = !request.hints.is_empty();
-    if let (true, [only]) = (has_hints, &matching[..]) {
+    // Hints that describe several disks match only the data disk once the system's has failed.
+    let is_remainder = request.replaced.is_some()
+        && !selector.0.name_one_disk()
+        && missing_disks(&request.earlier, survey).iter().any(|it| selector.0.selects(it));
+    if let (true, [only]) = (has_hints && !is_remainder, &matching[..]) {
         return Ok(*only);
     }
-    let mut candidates = preferred(survey, matching);
+    let mut candidates = preferred(survey, matching.clone());
     if !has_hints && candidates.len() > 1 {
-        candidates.retain(|index| {
+        let is_large = |index: &usize| {
             let surveyed = &survey.disks[*index];
             surveyed.disk.size_bytes >= ROOT_BYTES_MIN || surveyed.disk.name == "/dev/md0"
-        });
+        };
+        if !candidates.iter().any(is_large) {
+            return Err(too_small(survey, &candidates));
+        }
+        candidates.retain(is_large);
     }
     if let Some(replaced) = request.replaced.as_ref().filter(|_| !candidates.is_empty()) {
-        candidates = without_other_data(survey, candidates, replaced, &request.earlier)?;
+        let own = replaced.find(&request.earlier, survey);
+        // The system may run from a card or a stick, beside disks with its data.
+        let on_card = matching.iter().filter(|it| own.contains(it) && !candidates.contains(it));
+        candidates.extend(on_card.copied().collect::<Vec<_>>());
+        candidates = preferred(survey, without_other_data(survey, candidates, replaced, &own)?);
     }
     let disks: Vec<_> = candidates.iter().map(|it| survey.disks[*it].disk.clone()).collect();
     // ironic-python-agent takes the first of equal disks.
@@ -166,13 +193,13 @@ fn without_other_data(
     survey: &Survey,
     candidates: Vec<usize>,
     replaced: &Replaced,
-    earlier: &[Disk],
+    own: &[usize],
 ) -> Result<Vec<usize>, Problem> {
     // Without a record or a look at the disks, only the rule that chose before can find the system.
     if survey.source != Source::Agent && replaced.disks.is_empty() && replaced.was_written {
         return Ok(candidates);
     }
-    let own = replaced.find(earlier, survey);
+
     let (free, used): (Vec<_>, Vec<_>) =
         candidates.into_iter().partition(|it| own.contains(it) || survey.disks[*it].is_blank());
     if !free.is_empty() {
@@ -192,6 +219,16 @@ fn without_other_data(
 
 fn listed(survey: &Survey, indexes: &[usize]) -> String {
     list(indexes.iter().map(|index| &survey.disks[*index]))
+}
+
+fn too_small(survey: &Survey, indexes: &[usize]) -> Problem {
+    let message = format!(
+        "no disk matches root device hints (none given): among several disks, the default is the \
+         smallest of at least 4 GiB, and these are all smaller: {}; name one with a root_device \
+         hint such as serial",
+        listed(survey, indexes)
+    );
+    Problem::new(Reason::NoRootDevice, message)
 }
 
 fn none_matches(survey: &Survey, hints: &Hints, allowed: &[usize], left_out: &[usize]) -> Problem {

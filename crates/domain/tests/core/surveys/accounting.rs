@@ -22,6 +22,9 @@ fn disk_that_appears_after_a_cleaning_is_found() {
     let survey = survey([system("sda", 8, "LATE"), blank("sdb", 8, "A"), data("sdc", 8, "KEEP")]);
     let plan = cleaning(&survey, &protecting("serial", "KEEP"));
     assert_eq!(uncleaned(&survey, &plan, &[erased(&disk("sda", 8, "A"))]), [&survey.disks[0]]);
+    let skipped = Medium::of(&disk("sdb", 8, "LATE")).with(Outcome::Skipped, "it is missing");
+    let media = [erased(&disk("sda", 8, "A")), skipped];
+    assert_eq!(uncleaned(&survey, &plan, &media), [&survey.disks[0]]);
 }
 
 fn check(shown: &PreviewedDisks, now: &Survey, rules: &DiskRules) -> String {

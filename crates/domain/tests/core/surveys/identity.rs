@@ -65,3 +65,20 @@ fn new_disk_does_not_stand_in_for_a_missing_one() {
         earlier[1..2]
     );
 }
+
+#[test]
+fn disk_of_the_same_size_does_not_stand_in_if_it_has_another_model_or_lacks_the_id() {
+    let of = |model: &str, serial| Disk { model: model.to_owned(), ..disk("sda", 8, serial) };
+    for (earlier, now, is_missing) in [
+        (of("Seagate", "A"), of("Backup", ""), true),
+        (of("Cheap", ""), of("Other", "NEW"), true),
+        (of("", "A"), of("", ""), true),
+        // Only one of two agents reads this id, or they spell the model differently.
+        (of("Stick", ""), of("Stick", "A"), false),
+        (of("Stick", "A"), of("Stick", ""), false),
+        (of("ATA Samsung SSD", "A"), of("Samsung SSD 860", "A"), false),
+    ] {
+        let context = format!("{earlier} and {now}");
+        assert_eq!(missing(&[earlier], &[now]).len(), usize::from(is_missing), "{context}");
+    }
+}

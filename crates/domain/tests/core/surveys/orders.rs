@@ -6,6 +6,7 @@ use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::order::Part;
 use bessemer_domain::queries::disks;
 use bessemer_domain::{CommandBody, FeatureLevel};
+use serde_json::json;
 
 use super::*;
 use crate::node_record::{active_at, observe, rebuild};
@@ -81,4 +82,38 @@ fn rebuild_that_leaves_its_disk_still_knows_the_replaced_system() {
     let work = disks::work(&world.state, world.node());
     let now = survey([data("sda", 8, "DATA"), system("sdb", 8, "ROOT")]);
     assert_eq!(outcome(plan(&now, &DiskRules::default(), &work)), "kept, written");
+}
+
+/// A node whose agent has found these disks, and that then protects some by this name.
+fn protected_by_name(name: &str, disks: &[SurveyedDisk]) -> World {
+    let mut world = active_at(FeatureLevel::SURVEYS_DISKS);
+    observe(&mut world, surveyed(disks.to_vec(), &[]));
+    world.set_property("skip_block_devices", json!([{ "name": name }]));
+    world
+}
+
+#[test]
+fn cleaning_stops_if_another_disk_has_the_name_of_a_protected_one() {
+    for (name, serials, fates) in [
+        ("/dev/sdc", ["A", "B", "C"], "erased, erased, protected"),
+        ("/dev/sdc", ["", "", ""], "erased, erased, protected"),
+        ("/dev/sdc", ["A", "B", "0123456789ABCDEF"], "erased, erased, protected"),
+        ("<or> /dev/sdb <or> /dev/sdc", ["A", "B", "C"], "erased, protected, protected"),
+    ] {
+        let [a, b, c] = serials;
+        let before = [data("sda", 8, a), data("sdb", 16, b), data("sdc", 32, c)];
+        let world = protected_by_name(name, &before);
+        let rules = disks::rules(&world.state, world.node()).unwrap();
+        assert_eq!(outcome(cleaning(&survey(before), &rules)), fates);
+        let reordered = survey([data("sda", 32, c), data("sdb", 16, b), data("sdc", 8, a)]);
+        assert_has(&outcome(cleaning(&reordered, &rules)), &["PROTECTED_DISK_MISSING"]);
+    }
+}
+
+#[test]
+fn python_agent_gets_the_id_of_a_disk_that_is_protected_by_name() {
+    let world = protected_by_name("/dev/sdb", &both());
+    let sent = disks::for_python_agent(&world.state, world.node());
+    let expected = json!([{"name": "/dev/sdb"}, {"serial": "DATA"}]);
+    assert_eq!(sent.spec.properties["skip_block_devices"], expected);
 }

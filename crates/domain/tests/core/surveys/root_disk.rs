@@ -100,6 +100,8 @@ fn refusal_lists_the_disks() {
          found: /dev/sda (107374182400 bytes, serial A), /dev/sdb (53687091200 bytes)"
     );
     assert_has(&chosen(&[], hinted(&[])), &["NO_ROOT_DEVICE"]);
+    let small = [blank("sda", 2, "A"), blank("sdb", 3, "B")];
+    assert_has(&chosen(&small, hinted(&[])), &["NO_ROOT_DEVICE", "4 GiB"]);
 
     let disks = [blank("sda", 50, "A"), blank("sdb", 50, "B"), blank("sdc", 100, "C")];
     let refusal = chosen(&disks, hinted(&[]));
@@ -127,6 +129,8 @@ fn twins_without_ids_are_told_apart_by_their_contents() {
     assert_eq!(chosen(&[data("vda", 8, ""), system("vdb", 8, "")], request()), "vdb");
     let two_systems = [system("vda", 8, ""), system("vdb", 8, "")];
     assert_has(&chosen(&two_systems, request()), &["ROOT_DISK_CHANGED"]);
+    let replaced = [blank("vda", 8, ""), data("vdb", 8, "")];
+    assert_has(&chosen(&replaced, request()), &["ROOT_DISK_CHANGED"]);
 }
 
 #[test]
@@ -145,4 +149,32 @@ fn adopted_system_is_recognized_if_it_is_the_only_one() {
     let disks = [data("sda", 8, "DATA"), system("sdb", 16, "SYS"), system("sdc", 32, "OTHER")];
     assert_eq!(chosen(&disks[..2], replacing(&[], &[])), "sdb");
     assert_has(&chosen(&disks, replacing(&[], &[])), &["AMBIGUOUS_ROOT_DEVICE"]);
+}
+
+#[test]
+fn adopted_system_on_a_stick_stays_there_unless_a_disk_is_blank() {
+    let stick = on(Bus::Usb, system("sda", 8, "STICK"));
+    let unrecognized = holding(disk("sdb", 16, "DATA"), |_| {});
+    assert_eq!(chosen(&[stick.clone(), unrecognized], replacing(&[], &[])), "sda");
+    assert_eq!(chosen(&[stick, blank("sdb", 16, "NEW")], replacing(&[], &[])), "sdb");
+}
+
+#[test]
+fn remaining_disk_is_not_taken_for_an_adopted_system_whose_disk_may_be_gone() {
+    let request = |pairs| {
+        let earlier = vec![disk("sda", 8, "SYS"), disk("sdb", 16, "DATA")];
+        with(replacing(&[], pairs), |it| it.earlier = earlier)
+    };
+    let disks = [system("sda", 16, "DATA")];
+    for pairs in [&[][..], &[("rotational", "false")]] {
+        assert_has(&chosen(&disks, request(pairs)), &["AMBIGUOUS_ROOT_DEVICE", "other data"]);
+    }
+    assert_eq!(chosen(&disks, request(&[("serial", "DATA")])), "sda");
+    assert_eq!(chosen(&disks, request(&[("size", "16")])), "sda");
+}
+
+#[test]
+fn link_of_an_nvme_namespace_is_understood() {
+    let disks = [blank("nvme0n1", 8, "A"), blank("nvme0n2", 8, "A")];
+    assert_eq!(chosen(&disks, hinted(&[("name", "/dev/disk/by-id/nvme-SSD_A_2")])), "nvme0n2");
 }
