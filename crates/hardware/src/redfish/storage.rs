@@ -19,6 +19,8 @@ pub(super) struct Storage {
     pub(super) collection: Option<Resource>,
     /// The paths of the controller's volumes.
     pub(super) volume_paths: Vec<String>,
+    /// The drives that are present but report no capacity, as locked and failed ones may.
+    pub(super) without_capacity: Vec<Disk>,
 }
 
 impl Storage {
@@ -78,9 +80,12 @@ async fn read_one(
     withheld: Withheld,
 ) -> Result<Storage, HardwareError> {
     let drives = service.each_of(&storage.links("/Drives")?, withheld).await?;
-    let drives =
-        drives.iter().filter(|drive| !drive.is_absent() && drive.amount("/CapacityBytes") > 0);
-    let drives = drives.map(|drive| Drive {
+    let present = drives.iter().filter(|drive| !drive.is_absent());
+    let (drives, others): (Vec<_>, Vec<_>) =
+        present.partition(|it| it.amount("/CapacityBytes") > 0);
+    // Some BMCs list empty bays, without a serial number or with one such as `N/A`.
+    let without_capacity = others.into_iter().map(disk).filter(|it| it.serial.len() > 4).collect();
+    let drives = drives.into_iter().map(|drive| Drive {
         disk: disk(drive),
         path: drive.path.clone(),
         protocol: drive.label("/Protocol"),
@@ -89,8 +94,17 @@ async fn read_one(
     });
     let mut controller =
         Controller { id: storage.id(), drives: drives.collect(), ..Controller::default() };
-    let Some(collection) = service.linked(storage, "/Volumes").await? else {
-        return Ok(Storage { controller, collection: None, volume_paths: Vec::new() });
+    let collection = match storage.link("/Volumes")? {
+        Some(path) => service.one_of(path, withheld).await?,
+        None => None,
+    };
+    let Some(collection) = collection else {
+        return Ok(Storage {
+            controller,
+            collection: None,
+            volume_paths: Vec::new(),
+            without_capacity,
+        });
     };
     let raid_types = raid_types(service, storage).await?;
     // Older BMCs list no types for any controller.
@@ -109,7 +123,7 @@ async fn read_one(
         && !controller.volumes.is_empty()
         && (is_read_only || storage.label("/Name").contains("NS204i"));
     let collection = Some(collection).filter(|_| has_raid && !controller.drives.is_empty());
-    Ok(Storage { controller, collection, volume_paths })
+    Ok(Storage { controller, collection, volume_paths, without_capacity })
 }
 
 /// `None` if the BMC does not say.

@@ -49,8 +49,10 @@ impl Raid<'_> {
     pub(super) async fn listing(&self) -> Result<StorageListing, HardwareError> {
         let all = storage::read(self.service, &self.system, self.profile, Withheld::Fails).await?;
         let mut listing = StorageListing::default();
-        for Storage { controller: Controller { id, drives, volumes, .. }, .. } in all {
-            listing.drives.extend(drives.into_iter().map(|drive| (id.clone(), drive.disk)));
+        for Storage { controller, without_capacity, .. } in all {
+            let Controller { id, drives, volumes, .. } = controller;
+            let disks = drives.into_iter().map(|drive| drive.disk).chain(without_capacity);
+            listing.drives.extend(disks.map(|disk| (id.clone(), disk)));
             listing.volumes.extend(volumes);
         }
         Ok(listing)

@@ -4,6 +4,7 @@ pub(crate) mod boot_source;
 pub(crate) mod consoles;
 pub(crate) mod drivers;
 pub(crate) mod gate;
+pub(crate) mod hidden;
 pub(crate) mod identity;
 pub(crate) mod management;
 pub(crate) mod power;

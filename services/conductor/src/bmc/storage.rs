@@ -49,6 +49,11 @@ pub(crate) enum Unresolved {
          replace its entry with the wwn or serial that the node's inventory shows"
     )]
     Volume(String),
+    #[error(
+        "the BMC does not say whether volume `{0}` is on a protected drive; add its volume_name to \
+         properties.skip_block_devices, or delete it by hand"
+    )]
+    Members(String),
 }
 
 pub(crate) fn disk_of(disk: &hardware::Disk) -> Disk {
@@ -96,6 +101,11 @@ fn add_volume_name(surveyed: &mut SurveyedDisk, name: &str) {
 impl Storage {
     pub(crate) fn is_in(volume: &Volume, (controller, drive): &(String, hardware::Disk)) -> bool {
         *controller == volume.controller && volume.drives.contains(&drive.id)
+    }
+
+    /// A volume of the controller for which the BMC names no drives.
+    pub(super) fn volume_without_drives(&self, controller: &str) -> Option<&Volume> {
+        self.volumes.iter().find(|it| it.controller == controller && it.drives.is_empty())
     }
 
     /// A volume and its drives.
@@ -171,7 +181,16 @@ impl Storage {
         volumes.sort();
         volumes.dedup();
         let drives = self.single_drives().filter(|it| is_kept(&it.0, "drives", &it.1));
-        Ok(Protected { volumes, drives: drives.cloned().collect() })
+        let drives: Vec<_> = drives.cloned().collect();
+        let is_in_doubt = |it: &&Volume| {
+            it.drives.is_empty()
+                && !volumes.contains(&it.name)
+                && drives.iter().any(|drive| drive.0 == it.controller)
+        };
+        if let Some(volume) = self.volumes.iter().find(is_in_doubt) {
+            return Err(Unresolved::Members(volume.name.clone()));
+        }
+        Ok(Protected { volumes, drives })
     }
 
     /// The disk of `seen` that is this volume, if that is certain.
@@ -284,6 +303,14 @@ mod tests {
             storage(20).protected(&by_serial("d2"), &seen(&[]), &[]).unwrap().drives()[0].1.id,
             "d2"
         );
+    }
+
+    #[test]
+    fn volume_that_may_be_on_a_protected_drive_is_not_deleted() {
+        let mut storage = storage(20);
+        storage.volumes[1].drives.clear();
+        let refusal = storage.protected(&by_serial("d1"), &seen(&[]), &[]).unwrap_err();
+        assert!(refusal.to_string().contains("volume `data`"), "{refusal}");
     }
 
     #[test]

@@ -5,10 +5,10 @@ use std::time::Duration;
 use bessemer_domain::Reason;
 use bessemer_domain::model::erasure::{Erasure, Level, Medium, Outcome, describe_failures};
 use bessemer_domain::model::node::{
-    Disk, DiskPolicy, ErasedDevice, HardwareType, Node, Step, StepResult,
+    DiskPolicy, ErasedDevice, HardwareType, Node, Step, StepResult,
 };
 use bessemer_domain::model::observation::Observation;
-use bessemer_domain::model::survey::{Source, account_for, identity};
+use bessemer_domain::model::survey::{Source, account_for};
 
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_succeeded::Result as TaskResult;
@@ -18,7 +18,8 @@ use bessemer_wire::erasure::medium_from_proto;
 use super::context::{Context, bmc, node_of, observe, read};
 use super::job::{Failure, Job, Trouble};
 use super::{agent_task, read_back, survey};
-use crate::bmc::storage::{Storage, disk_of};
+use crate::bmc::hidden::unreported;
+use crate::bmc::storage::Storage;
 
 const STORAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -139,12 +140,13 @@ fn complete(
             DiskPolicy::of(&node.spec),
         )
     })?;
+    let present = erasure.media.len();
     erasure.media.extend(absent);
     let cause = match storage {
         // Without a list of the agent's, nothing shows which drives it has not seen.
         Ok(_) if erasure.media.is_empty() && !is_detailed(report) => return Ok(None),
         Ok(storage) => {
-            erasure.media.extend(hidden_drives(&storage, &policy?, erasure));
+            erasure.media.extend(unreported(&storage, &policy?, erasure, present));
             return Ok(None);
         }
         Err(failure) => format!("the drives of RAID controllers are unknown: {}", failure.message),
@@ -200,58 +202,6 @@ fn is_detailed(report: &EraseReport) -> bool {
     report.tool.starts_with("bessemer-agent")
 }
 
-fn has_same_id(medium: &Medium, drive: &bessemer_hardware::Disk) -> bool {
-    let disk = Disk { serial: medium.serial.clone(), wwn: medium.wwn.clone(), ..Disk::default() };
-    // The agent's serial number may begin with the model.
-    identity::have_same_id(&disk, &disk_of(drive))
-        .unwrap_or_else(|| drive.serial.len() > 3 && medium.serial.ends_with(&drive.serial))
-}
-
-/// The drives and volumes that a RAID controller shows only to the BMC, such as hot spares.
-fn hidden_drives(storage: &Storage, policy: &DiskPolicy, erasure: &Erasure) -> Vec<Medium> {
-    // Each disk of the agent stands for one volume or drive: by its serial number, or its size.
-    let mut seen: Vec<_> =
-        erasure.media.iter().filter(|it| it.media_type != "software array").collect();
-    let mut take = |matches: &dyn Fn(&Medium) -> bool| {
-        seen.iter().position(|it| matches(it)).map(|index| seen.remove(index)).is_some()
-    };
-    let has_size = |medium: &Medium, bytes: u64| medium.size_bytes.abs_diff(bytes) <= bytes / 100;
-    let mut drives: Vec<_> = storage.single_drives().collect();
-    drives.retain(|(_, drive)| !take(&|it| has_same_id(it, drive)));
-    let hidden = |disk: &Disk, note: String| {
-        let is_required = erasure.minimum_level.is_some() && !policy.skips(disk);
-        Medium::of(disk).with(if is_required { Outcome::Failed } else { Outcome::Skipped }, note)
-    };
-    let mut media = Vec::new();
-    for volume in &storage.volumes {
-        if !take(&|it| has_size(it, volume.disk.size_bytes)) {
-            let note = format!("RAID controller `{}` hides this volume", volume.controller);
-            media.push(hidden(&disk_of(&volume.disk), note));
-        }
-    }
-    // Several volumes may share a drive.
-    for drive in &storage.drives {
-        let volumes = storage.volumes.iter().filter(|it| Storage::is_in(it, drive));
-        let ids: Vec<_> = volumes.map(|it| it.disk.id.as_str()).collect();
-        // Some controllers present a passed-through drive as a volume too.
-        let is_reported = erasure.media.iter().any(|it| has_same_id(it, &drive.1));
-        if !ids.is_empty() && !is_reported {
-            let note =
-                format!("a drive of volume `{}`; its other space is not erased", ids.join("`, `"));
-            media.push(Medium::of(&disk_of(&drive.1)).with(Outcome::Unknown, note));
-        }
-    }
-    drives.retain(|(_, drive)| !take(&|it| has_size(it, drive.size_bytes)));
-    media.extend(drives.into_iter().map(|(controller, drive)| {
-        let note = format!(
-            "the BMC lists it on controller `{controller}`, and the agent does not see it; put it \
-             into a volume, or pass it through, or check its connection"
-        );
-        hidden(&disk_of(drive), note)
-    }));
-    media
-}
-
 /// The agent creates arrays again after it has erased their disks, unless a reboot came between.
 fn check_arrays(node: &Node, report: &EraseReport) -> Result<(), Failure> {
     let expected = node.raid.iter().filter(|array| array.device.starts_with("/dev/md"));
@@ -261,41 +211,4 @@ fn check_arrays(node: &Node, report: &EraseReport) -> Result<(), Failure> {
     let message = "the disks are erased, but a software array was not restored; clean the node \
                    with delete_configuration and create_configuration";
     Err(Failure::new(Reason::RaidFailed, message))
-}
-
-#[cfg(test)]
-mod tests {
-    use bessemer_hardware::{Disk, Volume};
-
-    use super::*;
-
-    #[test]
-    fn a_spare_of_the_size_of_a_mirror_is_not_taken_for_it() {
-        let disk = |id: &str| Disk {
-            id: id.into(),
-            serial: id.into(),
-            size_bytes: 1 << 40,
-            ..Disk::default()
-        };
-        let mirror = Volume {
-            disk: disk("volume"),
-            controller: "C".into(),
-            drives: vec!["1".into(), "2".into()],
-            ..Volume::default()
-        };
-        let storage = Storage {
-            volumes: vec![mirror],
-            drives: ["1", "2", "spare", "direct"].map(|id| ("C".into(), disk(id))).into(),
-        };
-        let mut erasure = Erasure::default();
-        erasure.media = ["direct", "sda"].map(|id| Medium::of(&disk_of(&disk(id)))).into();
-        for (level, outcome) in [(None, Outcome::Skipped), (Some(Level::Clear), Outcome::Failed)] {
-            erasure.minimum_level = level;
-            let hidden = hidden_drives(&storage, &DiskPolicy::default(), &erasure);
-            assert_eq!(
-                hidden.iter().map(|it| (&*it.serial, it.outcome)).collect::<Vec<_>>(),
-                [("1", Outcome::Unknown), ("2", Outcome::Unknown), ("spare", outcome)]
-            );
-        }
-    }
 }

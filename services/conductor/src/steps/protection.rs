@@ -12,6 +12,7 @@ use serde_json::json;
 use super::context::{Context, bmc, node_of, read};
 use super::job::{Failure, Job};
 use crate::agent::sessions::Session;
+use crate::bmc::hidden;
 use crate::bmc::storage::{Protected, Storage, Unresolved, matches_any, names_one_disk};
 
 impl From<Unresolved> for Failure {
@@ -99,6 +100,7 @@ async fn resolve(
     let storage =
         if asks_bmc { storage(context, job).await.unwrap_or_default() } else { Storage::default() };
     rules.policy = storage.for_agent(&given, seen)?;
+    hidden::make_optional(&storage, &mut rules.policy, seen);
     if !session.examines_disks {
         check_other_agent(session, &given, &rules.policy)?;
         if let Some(entry) =
