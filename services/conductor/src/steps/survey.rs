@@ -30,6 +30,11 @@ pub(super) fn erases(node: &Node) -> bool {
     steps.any(|planned| matches!(planned.step, Step::EraseDevicesMetadata | Step::EraseDevices))
 }
 
+fn changes_volumes(node: &Node) -> bool {
+    let mut steps = node.plan.iter().flat_map(|plan| &plan.steps);
+    steps.any(|planned| matches!(planned.step, Step::DeleteVolumes | Step::CreateVolumes))
+}
+
 /// Records the survey of the agent that a plan has booted, and holds the order to its preview.
 /// Returns the known disks that the machine lacks.
 pub(super) async fn record(
@@ -96,7 +101,9 @@ pub(super) async fn after_cleaning(
     resume: bool,
 ) -> Result<(), Failure> {
     let node = node_of(context, job)?;
-    if resume || agent_task::follows_power_off(&node) {
+    // A change of controller volumes discards the survey. The kernel may still show the old ones.
+    let has_survey = read(context, job, |state, node| state.survey(node.id).is_some())?;
+    if resume || agent_task::follows_power_off(&node) || (!has_survey && changes_volumes(&node)) {
         return Ok(());
     }
     let session = boot_agent::connected(context, job, context.settings.limits.silence()).await?;

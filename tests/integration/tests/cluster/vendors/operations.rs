@@ -303,8 +303,11 @@ impl Machine<'_> {
             "{} has {volumes:?}",
             self.name
         );
+        let status = self.lab.site.status(&self.name).await;
+        // The agent's kernel may still show a deleted volume, which the next cleaning would miss.
+        assert!(!passed || status.survey.is_empty(), "{}: {:?}", self.name, status.survey);
         assert_eq!(
-            self.lab.site.status(&self.name).await.raid.len(),
+            status.raid.len(),
             // That recording's boot device has a mirror that cannot be deleted.
             usize::from(passed || self.name == "hpe-dl380a-gen12"),
             "{}",
