@@ -34,8 +34,8 @@ impl Awaited {
         present.disks = machine.media();
         let missing = identity::missing(&self.disks, &present.plain_disks());
         let lacks_root = !self.root_device.is_empty()
-            && Selector::new("root_device", &self.root_device, &present)
-                .is_ok_and(|root| !present.disks.iter().any(|it| root.selects(it)));
+            && !Selector::new("root_device", &self.root_device, &present)
+                .is_ok_and(|root| present.disks.iter().any(|it| root.selects(it)));
         let root = lacks_root.then(|| "the disk of the root device hints".to_owned());
         missing.first().map(|disk| format!("disk {disk}")).or(root)
     }
