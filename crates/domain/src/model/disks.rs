@@ -65,9 +65,6 @@ impl Disk {
     }
 }
 
-/// The hints that name a place, at which another boot may find another disk.
-pub(crate) const POSITIONS: [&str; 3] = ["name", "hctl", "by_path"];
-
 /// Whether a value has an operator such as `<or>`, with which it may select several disks.
 pub(crate) fn has_operator(hints: &Hints) -> bool {
     hints.values().any(|value| value.contains('<'))

@@ -9,7 +9,7 @@ use crate::machine::State;
 use crate::machine::rules::expectation::plans_of;
 use crate::model::disks::{Hints, selected};
 use crate::model::node::{DeployInterface, Disk, DiskHints, Node, Step, StepStatus};
-use crate::model::survey::identity::id_hint;
+use crate::model::survey::identity::{id_hint, is_volume};
 use crate::model::survey::{DiskRules, Fate, RootRequest, Source, Survey, Work, plan};
 use crate::model::{Invalid, Problem, Reason};
 
@@ -97,9 +97,12 @@ pub enum Destination {
 pub fn destination(state: &State, node: &Node) -> Destination {
     let Some(request) = work(state, node).root else { return Destination::Inventory };
     if let Some(kept) = request.kept {
-        // The WWNs of volumes, which can be expanded, have the format NAA 6.
-        let may_grow = kept.wwn.starts_with("0x6");
-        return if may_grow { Destination::Unknown } else { Destination::Disk(Box::new(kept)) };
+        // A volume may have been expanded.
+        return if is_volume(&kept) {
+            Destination::Unknown
+        } else {
+            Destination::Disk(Box::new(kept))
+        };
     }
     let hints = DiskHints::parse("", &request.hints).ok();
     match selected(&request.hints, node.disks())[..] {

@@ -6,6 +6,7 @@ use crate::machine::rules::identity::describe_change;
 use crate::machine::{Event, State, Subject};
 use crate::model::node::{Disk, Node, completed, differs};
 use crate::model::observation::Observation;
+use crate::model::survey::{Assignment, Survey};
 use crate::model::{FeatureLevel, Topic};
 
 pub(super) fn record(
@@ -37,13 +38,7 @@ pub(super) fn record(
         }
         Observation::RootDisk(disk) => events.extend(root_disk(state, node, disk)),
         Observation::Surveyed { survey, missing, fates } => {
-            let is_known =
-                parts.disks.survey.as_deref() == Some(survey) && parts.disks.missing == *missing;
-            events.extend((!is_known || !fates.is_empty()).then(|| Event::DisksSurveyed {
-                survey: Arc::new(survey.clone()),
-                missing: missing.clone(),
-                fates: fates.clone(),
-            }));
+            events.extend(surveyed(state, node, survey, missing, fates));
         }
         Observation::Warning(topic, message) => events.extend(warn(*topic, message.clone())),
         Observation::OtherConfigDrives(disks) => {
@@ -99,6 +94,22 @@ pub(super) fn record(
         }
     }
     events.into_iter().map(|event| (Subject::Node(node.id), event)).collect()
+}
+
+/// A survey that is on record is repeated only for the fates of an order.
+fn surveyed(
+    state: &State,
+    node: &Node,
+    survey: &Survey,
+    missing: &[Disk],
+    fates: &[Assignment],
+) -> Option<Event> {
+    let is_known = state.survey(node.id) == Some(survey) && state.missing_disks(node.id) == missing;
+    (!is_known || !fates.is_empty()).then(|| Event::DisksSurveyed {
+        survey: Arc::new(survey.clone()),
+        missing: missing.to_vec(),
+        fates: fates.to_vec(),
+    })
 }
 
 /// From level 7, a root disk that an agent finds again is recorded as it is described now.

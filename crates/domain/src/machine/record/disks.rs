@@ -5,10 +5,11 @@ use std::sync::Arc;
 use super::NodeChange;
 use crate::machine::Event;
 use crate::model::FeatureLevel;
-use crate::model::disks::{Hints, POSITIONS, has_operator, selected};
+use crate::model::disks::{Hints, has_operator, selected};
 use crate::model::node::{
     Disk, DiskHints, DiskPolicy, Node, NodeSpec, ProvisionState, Step, StepResult, Volumes,
 };
+use crate::model::survey::identity::is_volume;
 use crate::model::survey::{PreviewedDisks, Survey};
 
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -55,7 +56,7 @@ impl Disks {
                 fold_volumes(node, result, change.level);
                 if result.has_changed {
                     self.survey = None;
-                    self.missing.clear();
+                    self.missing.retain(|disk| !is_volume(disk));
                     self.previewed = None;
                 }
             }
@@ -74,29 +75,34 @@ impl Disks {
             self.survey.as_ref().map_or_else(|| node.disks().to_vec(), |it| it.plain_disks());
         self.protected.retain(|(entry, _)| policy.skip.contains(entry));
         for entry in policy.skip {
-            let is_position = POSITIONS.iter().any(|key| entry.contains_key(*key))
+            let is_position = !place(&entry, &Disk::default()).is_empty()
                 && DiskHints::parse("", &entry).is_ok_and(|hints| hints.name_one_disk());
-            if !is_position || self.protected.iter().any(|(known, _)| *known == entry) {
-                continue;
+            let mut found = if is_position { selected(&entry, &disks) } else { Vec::new() };
+            let bound = self.protected.iter().filter(|(known, _)| *known == entry);
+            let places: Vec<_> = bound.map(|(_, disk)| place(&entry, disk)).collect();
+            if has_operator(&entry) && level >= FeatureLevel::SURVEYS_DISKS {
+                found.retain(|disk| !places.contains(&place(&entry, disk)));
+            } else if has_operator(&entry) || found.len() > 1 || !places.is_empty() {
+                found.clear();
             }
-            let found = selected(&entry, &disks);
-            let is_bound = match has_operator(&entry) {
-                true => level >= FeatureLevel::SURVEYS_DISKS,
-                false => found.len() == 1,
-            };
-            if is_bound {
-                self.protected.extend(found.into_iter().map(|disk| (entry.clone(), disk.clone())));
-            }
+            self.protected.extend(found.into_iter().map(|disk| (entry.clone(), disk.clone())));
         }
     }
+}
+
+/// The disk's values for those hints of the entry that name a position.
+fn place(entry: &Hints, disk: &Disk) -> Vec<String> {
+    let all = [("name", &disk.name), ("hctl", &disk.hctl), ("by_path", &disk.by_path)];
+    all.into_iter().filter(|(key, _)| entry.contains_key(*key)).map(|it| it.1.clone()).collect()
 }
 
 /// After a change of volumes the machine has other disks, which the next agent reports. If volumes
 /// are created before that, the step needs the protected disks.
 fn fold_volumes(node: &mut Node, result: &Volumes, level: FeatureLevel) {
     node.machine.volumes.clone_from(&result.volumes);
+    let reach = if level >= FeatureLevel::SURVEYS_DISKS { usize::MAX } else { 1 };
     let creates_next = node.current_step().is_some_and(|(plan, index, _)| {
-        plan.steps.get(index + 1).is_some_and(|next| next.step == Step::CreateVolumes)
+        plan.steps.iter().skip(index + 1).take(reach).any(|next| next.step == Step::CreateVolumes)
     });
     let mut remaining = Vec::new();
     if creates_next && level >= FeatureLevel::BINDS_ORDERS {

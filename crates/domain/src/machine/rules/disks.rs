@@ -56,7 +56,9 @@ impl State {
     /// The disks and arrays that agents have seen since the last inspection or cleaning.
     #[must_use]
     pub fn known_disks(&self, node: &Node) -> Vec<Disk> {
-        let Some(survey) = self.survey(node.id) else { return node.disks().to_vec() };
+        let Some(survey) = self.survey(node.id) else {
+            return [node.disks(), self.missing_disks(node.id)].concat();
+        };
         let own = survey.disks.iter().filter(|it| it.location != Location::Bmc).map(|it| &it.disk);
         own.chain(self.missing_disks(node.id)).cloned().collect()
     }

@@ -34,7 +34,8 @@ pub fn account_for(known: &[Disk], accepted: &[Disk], media: &[Medium]) -> Vec<M
     missing(&known, &disks_of(media)).iter().map(entry).collect()
 }
 
-/// The disks that a cleaning with this plan would erase, and that its report does not list as erased.
+/// The disks that a cleaning with this plan would erase, and that its report does not list as
+/// erased.
 #[must_use]
 pub fn uncleaned<'a>(
     survey: &'a Survey,
@@ -42,13 +43,15 @@ pub fn uncleaned<'a>(
     media: &[Medium],
 ) -> Vec<&'a SurveyedDisk> {
     let erased: Vec<_> = media.iter().filter(|it| it.outcome == Outcome::Erased).cloned().collect();
-    let present = pair(&disks_of(&erased), &survey.plain_disks());
+    let disks = survey.disks.iter().zip(&plan.fates);
+    let due: Vec<_> = disks.filter(|(_, own)| own.fate == Fate::Erased).map(|it| it.0).collect();
+    let plain: Vec<_> = due.iter().map(|it| it.disk.clone()).collect();
+    let present = pair(&disks_of(&erased), &plain);
     let is_new = |(index, surveyed): &(usize, &SurveyedDisk)| {
-        plan.fates[*index].fate == Fate::Erased
-            && !present.contains(&Some(*index))
+        !present.contains(&Some(*index))
             // The report of an older agent has an array in place of its members.
             && surveyed.members.is_empty()
             && !survey.is_member(&surveyed.disk)
     };
-    survey.disks.iter().enumerate().filter(is_new).map(|(_, surveyed)| surveyed).collect()
+    due.into_iter().enumerate().filter(is_new).map(|(_, surveyed)| surveyed).collect()
 }

@@ -4,7 +4,8 @@
 //! a value that two disks of a listing share, is no id. Disks without an id are told apart by size,
 //! model and physical position, and never by their kernel name.
 //!
-//! `decide` calls [`recognize`] and [`describing_hints`], so a change to them needs a feature level.
+//! `decide` calls [`recognize`] and [`describing_hints`], so a change to them needs a feature
+//! level.
 
 use crate::model::disks::{Hints, selected};
 use crate::model::node::Disk;
@@ -71,15 +72,19 @@ fn own(id: Id, disk: &Disk, listing: &[Disk]) -> Option<String> {
     (listing.iter().filter(|it| id(it).as_ref() == Some(&value)).count() < 2).then_some(value)
 }
 
+/// Whether the WWN has the format NAA 6, which RAID controllers and SANs give to their volumes.
+pub(crate) fn is_volume(disk: &Disk) -> bool {
+    disk.wwn.starts_with("0x6")
+}
+
 pub(super) fn is_array(disk: &Disk) -> bool {
     disk.name.starts_with("/dev/md")
 }
 
 /// The name of an array is stored in it, and does not depend on the order of detection.
 fn position(disk: &Disk) -> Option<&str> {
-    Some(if is_array(disk) { &disk.name } else { &disk.by_path })
-        .map(String::as_str)
-        .filter(|it| !it.is_empty())
+    let position = if is_array(disk) { &disk.name } else { &disk.by_path };
+    (!position.is_empty()).then_some(position)
 }
 
 /// Tools truncate such values, or prefix them with the vendor or the model.

@@ -211,7 +211,8 @@ impl Survey {
         Self { source, disks, is_outdated: false }
     }
 
-    /// The media that a cleaning must account for: not arrays, and not the BMC's, which come and go.
+    /// The media that a cleaning must account for: not arrays, and not the BMC's, which come and
+    /// go.
     pub fn physical(&self) -> impl Iterator<Item = &SurveyedDisk> {
         self.disks.iter().filter(|it| it.bus != Bus::Md && it.location != Location::Bmc)
     }

@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use super::identity::{Recognized, missing, recognize};
 use super::plan::Standing;
-use super::{Location, Selector, Source, Survey, SurveyedDisk, list};
-use crate::model::disks::{Hints, ROOT_BYTES_MIN, root_candidates};
+use super::{Access, Location, Selector, Source, Survey, SurveyedDisk, list};
+use crate::model::disks::{Hints, ROOT_BYTES_MIN, has_operator, root_candidates};
 use crate::model::node::Disk;
 use crate::model::{Problem, Reason};
 
@@ -64,12 +64,17 @@ impl Replaced {
     }
 }
 
-/// The `earlier` disks that the survey lacks, without sticks and cards, which come and go.
+/// The `earlier` disks that the survey lacks, and its dead ones. Sticks and cards come and go.
 fn missing_disks(earlier: &[Disk], survey: &Survey) -> Vec<Disk> {
     let mut gone = missing(earlier, &survey.plain_disks());
-    gone.retain(|disk| {
-        disk.size_bytes > 0 && SurveyedDisk::unexamined(disk.clone()).bus.rank() == 0
-    });
+    gone.retain(|it| it.size_bytes > 0 && SurveyedDisk::unexamined(it.clone()).bus.rank() == 0);
+    let is_dead = |it: &&SurveyedDisk| {
+        it.disk.size_bytes == 0
+            && it.access != Access::NoBlockDevice
+            && it.location == Location::Local
+            && it.bus.rank() == 0
+    };
+    gone.extend(survey.physical().filter(is_dead).map(|it| it.disk.clone()));
     gone
 }
 
@@ -127,7 +132,7 @@ pub(super) fn choose(
     let has_hints = !request.hints.is_empty();
     // Hints that describe several disks match only the data disk once the system's has failed.
     let is_remainder = request.replaced.is_some()
-        && !selector.0.name_one_disk()
+        && (!selector.0.name_one_disk() || has_operator(&request.hints))
         && missing_disks(&request.earlier, survey).iter().any(|it| selector.0.selects(it));
     if let (true, [only]) = (has_hints && !is_remainder, &matching[..]) {
         return Ok(*only);
@@ -144,6 +149,7 @@ pub(super) fn choose(
         candidates.retain(is_large);
     }
     if let Some(replaced) = request.replaced.as_ref().filter(|_| !candidates.is_empty()) {
+        check_system_is_known(survey, replaced, &request.earlier)?;
         let own = replaced.find(&request.earlier, survey);
         // The system may run from a card or a stick, beside disks with its data.
         let on_card = matching.iter().filter(|it| own.contains(it) && !candidates.contains(it));
@@ -187,6 +193,27 @@ fn keep(
     let message =
         format!("the root disk {kept} is not available, and nothing was written: {detail}");
     Err(Problem::new(Reason::RootDiskChanged, message))
+}
+
+/// If a disk is missing, a system on another one may or may not be the one to replace.
+fn check_system_is_known(
+    survey: &Survey,
+    replaced: &Replaced,
+    earlier: &[Disk],
+) -> Result<(), Problem> {
+    let gone = missing_disks(earlier, survey);
+    let bootable = survey.physical().find(|it| it.is_bootable() && it.bus.rank() == 0);
+    let Some((gone, bootable)) = gone.first().zip(bootable).filter(|_| replaced.disks.is_empty())
+    else {
+        return Ok(());
+    };
+    let message = format!(
+        "the disk of the system that this rebuild replaces is not on record, and nothing was \
+         written: {gone} is missing or has failed, so {} may hold other data; name the disk with a \
+         root_device hint such as serial",
+        bootable.disk
+    );
+    Err(Problem::new(Reason::AmbiguousRootDevice, message))
 }
 
 fn without_other_data(

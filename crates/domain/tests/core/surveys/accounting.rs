@@ -27,6 +27,13 @@ fn disk_that_appears_after_a_cleaning_is_found() {
     assert_eq!(uncleaned(&survey, &plan, &media), [&survey.disks[0]]);
 }
 
+#[test]
+fn erased_twin_of_a_protected_disk_is_not_reported() {
+    let survey = survey([data("sda", 8, ""), blank("sdb", 8, "")]);
+    let plan = cleaning(&survey, &protecting("name", "/dev/sda"));
+    assert!(uncleaned(&survey, &plan, &[erased(&disk("sdb", 8, ""))]).is_empty());
+}
+
 fn check(shown: &PreviewedDisks, now: &Survey, rules: &DiskRules) -> String {
     let result = shown.check(now, &deploying(now, rules, hinted(&[])));
     result.err().map(|it| format!("{}: {}", it.reason.as_str(), it.message)).unwrap_or_default()

@@ -1,5 +1,6 @@
 //! Surveys in the ledger.
 
+use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::Topic;
 use bessemer_domain::model::node::{DeploymentSpec, ProvisionState, Step};
 use bessemer_domain::model::observation::Observation;
@@ -116,4 +117,27 @@ fn python_agent_gets_the_id_of_a_disk_that_is_protected_by_name() {
     let sent = disks::for_python_agent(&world.state, world.node());
     let expected = json!([{"name": "/dev/sdb"}, {"serial": "DATA"}]);
     assert_eq!(sent.spec.properties["skip_block_devices"], expected);
+}
+
+#[test]
+fn alternative_is_bound_when_its_disk_appears() {
+    let mut world = protected_by_name("<or> /dev/sdb <or> /dev/sdc", &both());
+    let [root, kept] = both();
+    observe(&mut world, surveyed([root, kept.clone(), data("sdc", 8, "LATE")], &[]));
+    let rules = disks::rules(&world.state, world.node()).unwrap();
+    let reordered = survey([data("sda", 8, "LATE"), kept, system("sdc", 8, "ROOT")]);
+    assert_has(&outcome(cleaning(&reordered, &rules)), &["PROTECTED_DISK_MISSING", "LATE"]);
+}
+
+#[test]
+fn change_of_volumes_forgets_a_missing_volume_and_no_other_disk() {
+    let mut world = World::available();
+    world.expect(CommandBody::RaiseFeatureLevel { to: FeatureLevel::SURVEYS_DISKS });
+    world.verb(ProvisionVerb::Manage).unwrap();
+    world.verb(ProvisionVerb::Clean(vec![Step::DeleteVolumes])).unwrap();
+    let volume = Disk { wwn: "0x600508b1001c0001".to_owned(), ..disk("sdc", 8, "") };
+    let drive = disk("nvme0n1", 8, "NVME");
+    observe(&mut world, surveyed(both(), &[volume, drive.clone()]));
+    world.settle();
+    assert_eq!(world.state.known_disks(world.node()), [drive]);
 }

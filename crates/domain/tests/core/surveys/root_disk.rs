@@ -1,6 +1,6 @@
 //! The choice of the disk for a system.
 
-use bessemer_domain::model::survey::{Location, Replaced};
+use bessemer_domain::model::survey::{Access, Location, Replaced};
 
 use super::*;
 
@@ -177,4 +177,27 @@ fn remaining_disk_is_not_taken_for_an_adopted_system_whose_disk_may_be_gone() {
 fn link_of_an_nvme_namespace_is_understood() {
     let disks = [blank("nvme0n1", 8, "A"), blank("nvme0n2", 8, "A")];
     assert_eq!(chosen(&disks, hinted(&[("name", "/dev/disk/by-id/nvme-SSD_A_2")])), "nvme0n2");
+}
+
+#[test]
+fn adopted_system_is_not_left_for_the_replacement_of_a_data_disk() {
+    let earlier = vec![disk("sda", 8, "SYS"), disk("sdb", 16, "DATA")];
+    let request = with(replacing(&[], &[]), |it| it.earlier = earlier);
+    let disks = [system("sda", 8, "SYS"), blank("sdb", 16, "NEW")];
+    assert_has(&chosen(&disks, request.clone()), &["AMBIGUOUS_ROOT_DEVICE", "serial DATA"]);
+    assert_eq!(chosen(&disks[1..], request), "sdb");
+}
+
+#[test]
+fn survivor_is_not_taken_for_a_dead_or_replaced_root_disk() {
+    let dead = with(blank("sda", 0, "SYS"), |it| it.access = Access::NoCapacity);
+    let disks = [dead, holding(disk("sdb", 16, "DATA"), |_| {})];
+    for pairs in [&[][..], &[("rotational", "false")]] {
+        assert_has(&chosen(&disks, replacing(&[], pairs)), &["AMBIGUOUS_ROOT_DEVICE"]);
+    }
+    let earlier = vec![disk("sda", 8, "A"), disk("sdb", 8, "B")];
+    let request = replacing(&earlier[..1], &[("serial", "<or> A <or> B")]);
+    let disks = [blank("sda", 8, "NEW"), data("sdb", 8, "B")];
+    let refusal = chosen(&disks, with(request, |it| it.earlier = earlier));
+    assert_has(&refusal, &["AMBIGUOUS_ROOT_DEVICE", "holds xfs"]);
 }
