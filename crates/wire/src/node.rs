@@ -84,6 +84,7 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
     let target = node.power.request.as_ref().map(|request| request.target.state());
     let identity = node.identity();
     let model = node.machine.model.clone().unwrap_or_default();
+    let survey = state.survey(node.id).map(|it| it.disks.clone()).unwrap_or_default();
     v1::NodeStatus {
         provision_state: node.provision.state.to_string(),
         provision_state_since: Some(time::to_proto(node.provision.since)),
@@ -140,12 +141,7 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
             .spec
             .network_backend()
             .map(|_| crate::network::to_proto(state.attachment(node.id))),
-        survey: state
-            .survey(node.id)
-            .iter()
-            .flat_map(|it| it.disks.clone())
-            .map(crate::survey::to_proto)
-            .collect(),
+        survey: survey.into_iter().map(crate::survey::to_proto).collect(),
         missing_disks: state.missing_disks(node.id).iter().map(inventory::disk_to_proto).collect(),
         root_disk: state.root_disk(node).as_ref().map(inventory::disk_to_proto),
         warnings: warnings(state, node),

@@ -26,8 +26,8 @@ const PXE_CLIENTS: [(u8, &str, &str); 4] = [
     (11, "ARM64_EFI", "ipxe-arm64.efi"),
 ];
 
-/// UEFI HTTP clients: the architecture's number, and its deploy ISO. The conductor serves that only to
-/// a machine that is expected.
+/// UEFI HTTP clients: the architecture's number, and its deploy ISO. The conductor serves that only
+/// to a machine that is expected.
 const HTTP_CLIENTS: [(u8, &str); 2] = [(16, "http-boot"), (19, "http-boot-arm64")];
 
 /// The beginnings of the lines that version 0.1.0 generated, without markers.

@@ -51,7 +51,8 @@ fn unreadable(error: impl std::fmt::Display) -> TaskError {
     TaskError::NoBootLoader { reason: format!("its {EFI_DIRECTORY} cannot be read: {error}") }
 }
 
-/// What an image has in [`EFI_DIRECTORY`], relative to that. A FAT has no links, so they are left out.
+/// What an image has in [`EFI_DIRECTORY`], relative to that. A FAT has no links, so they are left
+/// out.
 #[derive(Default)]
 struct Programs {
     /// Each after its parent.

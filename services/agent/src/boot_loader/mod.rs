@@ -166,7 +166,8 @@ pub(crate) fn check_for_array(array: &OpenDisk, table: Option<&Table>) -> Result
     esp_to_copy(array, table).map(drop)
 }
 
-/// Copies the EFI system partition of an array on shared disks to their boot partitions, and returns those.
+/// Copies the EFI system partition of an array on shared disks to their boot partitions, and
+/// returns those.
 fn copy_to_members(array: &OpenDisk) -> Result<Vec<Esp>, TaskError> {
     let Some(esp) = esp_to_copy(array, partition::read(array)?.as_ref())? else {
         return Ok(Vec::new());

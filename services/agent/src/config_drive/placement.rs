@@ -41,7 +41,8 @@ impl DiskView<'_> {
         }
     }
 
-    /// Refuses a table to which a config drive cannot be added, unless it has one that is large enough.
+    /// Refuses a table to which a config drive cannot be added, unless it has one that is large
+    /// enough.
     pub(crate) fn check_room(
         &self,
         table: Option<Table>,

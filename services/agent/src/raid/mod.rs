@@ -1,6 +1,7 @@
 //! Software RAID by mdadm: creating and deleting arrays. An array has whole disks, unless it shares them with others.
 //!
-//! A mirror has its superblock at the end, so that firmware finds on each of its disks what it boots from.
+//! A mirror has its superblock at the end, so that firmware finds on each of its disks what it
+//! boots from.
 
 pub(crate) mod assemble;
 pub(crate) mod restore;
@@ -122,9 +123,9 @@ fn check_empty(path: &Path) -> Result<(), TaskError> {
     }
 }
 
-/// Dissolves the arrays that the task may touch. Their metadata is erased first, or it would show on the disks of a
-/// mirror, and in the next array. With `resume`, also one that an agent before this one had stopped:
-/// it is seen no more, but would be there again after the next boot.
+/// Dissolves the arrays that the task may touch. Their metadata is erased first, or it would show
+/// on the disks of a mirror, and in the next array. With `resume`, also one that an agent before
+/// this one had stopped: it is seen no more, but would be there again after the next boot.
 pub(crate) fn delete(machine: &Machine, resume: bool) -> Result<RaidReport, TaskError> {
     let mut divided = Vec::new();
     for RaidArray { device, disks, .. } in own_arrays(machine)? {
@@ -208,7 +209,8 @@ fn rest(free: &Survey) -> Vec<FoundDisk> {
     free.disks.iter().filter(|it| Some(it.bus.rank()) == best).map(survey::found).collect()
 }
 
-/// Removes the disk that the hints mean from the `free` ones, to which the task's policy was applied.
+/// Removes the disk that the hints mean from the `free` ones, to which the task's policy was
+/// applied.
 fn take(free: &mut Survey, hints: &HashMap<String, String>) -> Result<FoundDisk, TaskError> {
     let mut request = RootRequest::default();
     request.hints = hints.clone().into_iter().collect();

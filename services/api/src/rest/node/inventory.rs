@@ -103,7 +103,8 @@ pub(in crate::rest) fn read(sent: &Value) -> Result<v1::Inventory, Fault> {
         serial: text(&disk["serial"]),
         // The volumes of one RAID controller differ only in the extension.
         wwn: text(
-            Some(&disk["wwn_with_extension"]).filter(|it| it.is_string()).unwrap_or(&disk["wwn"]),
+            &disk
+                [if disk["wwn_with_extension"].is_string() { "wwn_with_extension" } else { "wwn" }],
         ),
         rotational: disk["rotational"] == true,
         by_path: text(&disk["by_path"]),
