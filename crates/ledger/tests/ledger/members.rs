@@ -354,6 +354,12 @@ async fn the_leader_tells_any_member_who_is_up_and_how_far() {
     cluster.any().propose(vec![register_conductor()]).await.unwrap();
     let leader = cluster.leader().await;
     let (dead, asked) = (leader % 3 + 1, cluster.ledger((leader + 1) % 3 + 1));
+    // A write needs only a quorum, and a member that has never answered has no known lag.
+    until("all members to have caught up", || async {
+        let members = asked.members().await;
+        members.iter().all(|member| member.lag == Some(0)).then_some(()).ok_or(members)
+    })
+    .await;
     cluster.crash(dead).await;
     until("a member that is down", || async {
         let members = asked.members().await;
