@@ -20,7 +20,7 @@ FALLBACK = "EFI/BOOT/BOOTX64.EFI"
 DEBIAN = "EFI/debian/shimx64.efi"
 SOURCE = Path(__file__).resolve().with_name("announce.s")
 ESP_START, ESP_SIZE = MIB, 4 * MIB
-# What `Disk.partition` makes.
+# The layout that `Disk.partition` makes.
 PARTITION_SIZE = 64 * MIB
 PARTITIONS = [MIB, MIB + PARTITION_SIZE]
 

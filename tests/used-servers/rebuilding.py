@@ -9,7 +9,7 @@ SCSI = "scsi-hd,bus=controller.0,wwn=0x5000c500a1b2c3d4"
 
 
 def moved_disks(server: Server) -> None:
-    """Disks with one WWN swap their bays, an image is too large, and the root disk is replaced."""
+    """Disks with one WWN swap their bays, an image does not fit the sectors, and the root disk is replaced."""
     server.start()
     server.add("virtio-scsi-pci,id=controller")
     server.add_disk("SYSTEM", device=f"{SCSI},bootindex=1")

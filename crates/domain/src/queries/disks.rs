@@ -46,7 +46,7 @@ pub fn root_request(state: &State, node: &Node) -> RootRequest {
     }
 }
 
-/// What the remaining steps of the running order do to the disks.
+/// The changes that the running order's remaining steps make to the disks.
 #[must_use]
 pub fn work(state: &State, node: &Node) -> Work {
     let plans = plans_of(state, node);

@@ -103,7 +103,7 @@ impl Service {
         self.each_of(paths, Withheld::Skipped).await
     }
 
-    /// Those of the resources that exist.
+    /// The resources at these paths, without the absent ones.
     pub(super) async fn each_of(
         &self,
         paths: &[String],

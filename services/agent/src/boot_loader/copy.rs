@@ -51,8 +51,7 @@ fn unreadable(error: impl std::fmt::Display) -> TaskError {
     TaskError::NoBootLoader { reason: format!("its {EFI_DIRECTORY} cannot be read: {error}") }
 }
 
-/// What an image has in [`EFI_DIRECTORY`], relative to that. A FAT has no links, so they are left
-/// out.
+/// The paths in an image's [`EFI_DIRECTORY`], relative to it. Links are left out: FAT has none.
 #[derive(Default)]
 struct Programs {
     /// Each after its parent.

@@ -1,6 +1,6 @@
 //! Starts the arrays that were made in the ramdisk, and no others.
 //!
-//! What a tenant has made of the disks is data on them. To start it would hide the disks from
+//! A tenant's array counts as data on its disks. Starting it would hide the disks from
 //! cleaning, and could write to a protected one.
 
 use std::collections::BTreeMap;

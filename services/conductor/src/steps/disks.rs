@@ -87,7 +87,7 @@ async fn hear_switches(context: &Context, job: &Job) -> Result<Inventory, Failur
     }
 }
 
-/// What a plan waits for.
+/// The disks that a plan waits for.
 #[derive(Default)]
 struct Wanted {
     count: u32,

@@ -57,7 +57,7 @@ pub enum Source {
 #[serde(default)]
 #[non_exhaustive]
 pub struct SurveyedDisk {
-    /// Its name, size and ids.
+    /// The name, size and ids.
     pub disk: Disk,
     /// The bus that it is on.
     pub bus: Bus,
@@ -68,13 +68,13 @@ pub struct SurveyedDisk {
     pub location: Location,
     /// Whether it can be written.
     pub access: Access,
-    /// Its other paths and links.
+    /// The other paths and links.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub aliases: Vec<Alias>,
     /// For an array, the names of its disks.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub members: Vec<String>,
-    /// Its contents, if they were examined.
+    /// The contents, if they were examined.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub contents: Option<Contents>,
 }
@@ -131,16 +131,16 @@ pub enum Location {
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Access {
-    /// It accepts writes, as far as the kernel knows.
+    /// Writable, as far as the kernel knows.
     #[default]
     Writable,
-    /// It is write-protected.
+    /// Write-protected.
     ReadOnly,
-    /// It has an ATA password.
+    /// Locked by an ATA password.
     Locked,
-    /// It reports no capacity.
+    /// Present, with a capacity of zero.
     NoCapacity,
-    /// It has no block device, as persistent memory without a namespace.
+    /// Without a block device, as persistent memory without a namespace.
     NoBlockDevice,
 }
 

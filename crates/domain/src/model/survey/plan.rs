@@ -9,15 +9,15 @@ use crate::model::disks::Hints;
 use crate::model::node::DiskPolicy;
 use crate::model::{Problem, Reason};
 
-/// What an order does to a disk.
+/// The effect of an order on a disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Fate {
-    /// It gets the system.
+    /// The disk gets the system.
     Written,
-    /// It is erased.
+    /// The disk is erased.
     Erased,
     /// A RAID step, a plug-in, a playbook or an installer may change it.
     AtRisk,
@@ -58,7 +58,7 @@ impl Fate {
 pub struct DiskRules {
     /// The protected disks.
     pub policy: DiskPolicy,
-    /// Those of the protected volumes that must exist.
+    /// The protected volumes that must exist.
     pub required_volumes: Vec<String>,
     /// Hints for remote disks and disks of the BMC that are treated as local ones.
     pub included: Vec<Hints>,
@@ -97,7 +97,7 @@ impl Work {
 pub struct Assignment {
     /// The medium's name in the survey.
     pub device: String,
-    /// Its fate.
+    /// The fate.
     pub fate: Fate,
     /// The reason, unless the fate is simply that of the order.
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -258,7 +258,7 @@ impl DiskPlan {
     /// The plan, unless the work must not start.
     ///
     /// # Errors
-    /// Its refusal.
+    /// The plan's refusal.
     pub fn approved(self) -> Result<Self, Problem> {
         self.refusal.clone().map_or(Ok(self), Err)
     }

@@ -14,7 +14,7 @@ use crate::model::{Problem, Reason};
 pub struct PreviewedDisks {
     /// The origin of the survey on which the preview was made.
     pub source: Source,
-    /// Its disks, without those of the BMC that are left alone.
+    /// The survey's disks, without those of the BMC that are left alone.
     pub disks: Vec<ShownDisk>,
 }
 
@@ -25,7 +25,7 @@ pub struct PreviewedDisks {
 pub struct ShownDisk {
     /// The disk.
     pub disk: Disk,
-    /// Its fate.
+    /// The fate that the preview showed.
     pub fate: Fate,
 }
 

@@ -30,7 +30,7 @@ pub struct RootRequest {
 #[serde(default)]
 #[non_exhaustive]
 pub struct Replaced {
-    /// Its disk, and those of failed attempts since. Empty if they are not known.
+    /// The system's disk, and those of failed attempts since. Empty if they are not known.
     pub disks: Vec<Disk>,
     /// Whether an agent wrote it. An adopted system may be on any disk.
     pub was_written: bool,
