@@ -8,6 +8,9 @@ from cluster import RollingCluster
 from testbed.checks import check
 from writers import Writer
 
+# Below this feature level, the CLI completes requests for the members.
+MEMBERS_COMPLETE_REQUESTS = 6
+
 
 def verify_writes(cluster: RollingCluster, writers: Sequence[Writer]) -> None:
     """Fails unless every member returns every acknowledged write."""

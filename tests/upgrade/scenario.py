@@ -41,8 +41,9 @@ class Scenario:
             self._load.start()
             self._cluster.transfer_leader("api-3")
             self._stage("all old")
-            checks.verify_new_cli_with_old_members(self._cluster)
             old_level = self._cluster.feature_level()
+            if old_level < checks.MEMBERS_COMPLETE_REQUESTS:
+                checks.verify_new_cli_with_old_members(self._cluster)
             old_tip = checks.chain_tip(self._cluster, self._cluster.old)
             self._upgrade_members(old_level)
             self._upgrade_other_programs(old_level)
