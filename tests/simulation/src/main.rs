@@ -1,5 +1,6 @@
 //! Runs seeds of the simulation, and prints how to replay one that fails.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::fs::File;
 use std::io::Write;
@@ -34,7 +35,11 @@ struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Mode {
     /// Send every kind of command to the core alone, and check the machines.
-    Search,
+    Search {
+        /// Go on after a violation, and count the seeds that show each kind.
+        #[arg(long)]
+        keep_going: bool,
+    },
     /// Give the sequences of the search to this core and to a release's, and compare the bytes.
     Compare {
         /// The program that `scripts/compare-core` builds.
@@ -62,7 +67,8 @@ fn main() -> ExitCode {
             }
             Ok(())
         }),
-        Some(Mode::Search) => {
+        Some(Mode::Search { keep_going: true }) => count_violations(first, count),
+        Some(Mode::Search { keep_going: false }) => {
             let total = Mutex::new(Coverage::default());
             let passed = for_each_seed(first, count, |seed| {
                 let mut coverage = Coverage::default();
@@ -91,6 +97,20 @@ fn main() -> ExitCode {
     };
     println!("{count} seeds from {first} on: no invariant broken; {seconds:.1} s, {rate}");
     ExitCode::SUCCESS
+}
+
+/// Prints each kind of violation with its first seed. Returns whether there is none.
+fn count_violations(first: u64, count: u64) -> bool {
+    let mut kinds = BTreeMap::new();
+    for seed in first..first + count {
+        for violation in Sequence::new(seed).violations() {
+            kinds.entry(violation).or_insert((0, seed)).0 += 1;
+        }
+    }
+    for ((invariant, message), (seeds, seed)) in &kinds {
+        println!("{seeds:5} seeds, first {seed}: `{invariant}`: {message}");
+    }
+    kinds.is_empty()
 }
 
 /// Runs seeds on all processors until one fails, and prints the failure. Returns whether all pass.

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, PlanId};
 use bessemer_domain::model::network::Binding;
-use bessemer_domain::model::node::{Node, PowerState, PowerTarget, Step, StepReport, StepStatus};
+use bessemer_domain::model::node::{
+    ManagementChange, Node, PowerState, PowerTarget, Step, StepReport, StepStatus, completed,
+    differs,
+};
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::queries::effects::{Effect, effect};
 use bessemer_domain::queries::network::check_start;
@@ -59,6 +62,8 @@ impl Run {
                 self.set_power(&known, epoch, target, requested_at, failure)
             }
             Effect::SetManagement { epoch, request } => {
+                let failure =
+                    failure.or_else(|| self.manage(&known, &request.change).err().map(|it| it.1));
                 let request = Box::new(request);
                 self.report(CommandBody::ReportManagement { node, epoch, request, failure })
             }
@@ -84,7 +89,11 @@ impl Run {
     fn run_step(&mut self, job: &Job, failure: Option<String>) -> bool {
         let is_pending =
             job.node.current_step().is_some_and(|(.., it)| it.status == StepStatus::Pending);
-        let report = if is_pending {
+        let refusal =
+            (is_pending && job.step.touches_machine()).then(|| self.permit(&job.node).err());
+        let report = if let Some(StepFailure(reason, message)) = refusal.flatten() {
+            StepReport::Failed { reason: reason.as_str().to_owned(), message }
+        } else if is_pending {
             StepReport::Started
         } else if let Some(message) = failure {
             StepReport::Failed { reason: Reason::Hardware.as_str().to_owned(), message }
@@ -98,23 +107,49 @@ impl Run {
             }
         };
         let Job { epoch, plan, index, .. } = *job;
-        self.report(CommandBody::ReportStep { node: job.node.id, epoch, plan, index, report })
+        let is_accepted =
+            self.report(CommandBody::ReportStep { node: job.node.id, epoch, plan, index, report });
+        let is_running = self.node().is_some_and(|it| it.current_step().is_some());
+        if let Some(machine) = machine_of(&job.node).filter(|_| is_pending && is_running) {
+            self.oracle.step_starts(&job.node, machine, &job.step);
+        }
+        is_accepted
     }
 
     /// The node's machine, unless its BMC reports another one than the node has on record.
     pub(super) fn verified_machine(&mut self, node: &Node) -> Result<usize, StepFailure> {
         let missing = || StepFailure(Reason::Hardware, "the node has no BMC".to_owned());
         let machine = machine_of(node).ok_or_else(missing)?;
-        let seen = self.machines[machine].identity();
-        if node.machine.identity == seen {
-            return Ok(machine);
+        let seen = self.machines[machine].reported_identity();
+        let recorded = &node.machine.identity;
+        let is_other = differs(recorded, &seen);
+        if is_other || completed(recorded, seen.clone()) != *recorded {
+            self.observe(node.id, node.epoch(), Observation::BmcIdentity(seen));
         }
-        let is_new = node.machine.identity == Default::default();
-        self.observe(node.id, node.epoch(), Observation::BmcIdentity(seen));
-        if is_new {
-            return Ok(machine);
+        if is_other {
+            let message = "the BMC reports another machine".to_owned();
+            return Err(StepFailure(Reason::MachineChanged, message));
         }
-        Err(StepFailure(Reason::MachineChanged, "the BMC reports another machine".to_owned()))
+        Ok(machine)
+    }
+
+    /// The gate that each changing call passes.
+    pub(super) fn permit(&mut self, node: &Node) -> Result<usize, StepFailure> {
+        self.verified_machine(node)
+    }
+
+    fn manage(&mut self, node: &Node, change: &ManagementChange) -> Result<(), StepFailure> {
+        let machine = self.permit(node)?;
+        if let ManagementChange::BootMode(mode) = change {
+            self.machines[machine].boot_mode = *mode;
+            self.oracle.systems.boot_mode_requested(&self.machines[machine]);
+        }
+        Ok(())
+    }
+
+    pub(super) fn stop(&mut self, node: &Node, machine: usize, by_step: bool) {
+        self.oracle.machine_stops(node, &self.machines[machine], by_step);
+        self.machines[machine].running = Running::Off;
     }
 
     /// Starts the tenant's system, if the core allows that on the present network.
@@ -145,16 +180,16 @@ impl Run {
     }
 
     fn switch(&mut self, node: &Node, target: PowerTarget) -> Result<PowerState, StepFailure> {
-        let machine = self.verified_machine(node)?;
+        let machine = self.permit(node)?;
+        if ![PowerTarget::On, PowerTarget::Nmi].contains(&target) {
+            self.stop(node, machine, false);
+        }
         match target {
-            PowerTarget::Off | PowerTarget::SoftOff => {
-                self.machines[machine].running = Running::Off;
-            }
             PowerTarget::On if self.machines[machine].running != Running::Off => {}
             PowerTarget::On | PowerTarget::Reboot | PowerTarget::SoftReboot => {
                 self.start_system(node, machine)?;
             }
-            PowerTarget::Nmi => {}
+            PowerTarget::Off | PowerTarget::SoftOff | PowerTarget::Nmi => {}
         }
         Ok(self.machines[machine].power())
     }

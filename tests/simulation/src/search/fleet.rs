@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::model::node::{
-    Disk, Inventory, NetworkInterface, Node, PowerState, SystemIdentity,
+    BootMode, Disk, Inventory, NetworkInterface, Node, PowerState, SystemIdentity,
 };
 use bessemer_domain::model::survey::{Contents, Source, Survey, SurveyedDisk};
 use fastrand::Rng;
@@ -16,6 +16,8 @@ pub(super) const SLOTS: usize = 3;
 pub(super) const MACHINES: usize = SLOTS + 1;
 pub(super) const DISKS: usize = 3;
 pub(super) const PORTS: usize = 2;
+/// With this, a BMC's address has a second spelling.
+pub(super) const DOMAIN: &str = ".example";
 
 /// What a disk holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,12 +49,15 @@ pub(super) struct Machine {
     pub(super) running: Running,
     /// The untagged VLAN of each switch port.
     pub(super) vlans: [u16; PORTS],
+    pub(super) boot_mode: BootMode,
+    /// Whether the BMC was reset, and reports no identity until the machine has started.
+    pub(super) is_bmc_blank: bool,
 }
 
 /// The machine that a node's BMC address leads to.
 pub(super) fn machine_of(node: &Node) -> Option<usize> {
     let address = node.spec.driver_info.get("redfish_address").and_then(Value::as_str)?;
-    address.strip_prefix("https://bmc-")?.parse().ok()
+    address.strip_prefix("https://bmc-")?.trim_end_matches(DOMAIN).parse().ok()
 }
 
 pub(super) fn bmc_address(machine: usize) -> String {
@@ -80,12 +85,38 @@ impl Machine {
             order: std::array::from_fn(|disk| disk),
             running: Running::Off,
             vlans: [1; PORTS],
+            boot_mode: BootMode::Uefi,
+            is_bmc_blank: false,
         }
+    }
+
+    /// The last two machines are sleds of one chassis, and have no UUID.
+    pub(super) const fn has_uuid(&self) -> bool {
+        self.index + 2 < MACHINES
     }
 
     pub(super) fn identity(&self) -> SystemIdentity {
         let index = self.index;
+        if !self.has_uuid() {
+            return SystemIdentity::new("", [format!("M{index}"), "CHASSIS".to_owned()]);
+        }
         SystemIdentity::new(&format!("5e1f0000-1111-4222-8333-{index:012}"), [format!("M{index}")])
+    }
+
+    /// The identity that the BMC reports now.
+    pub(super) fn reported_identity(&self) -> SystemIdentity {
+        if self.is_bmc_blank { SystemIdentity::default() } else { self.identity() }
+    }
+
+    /// Whether the node has this machine's address or identity.
+    pub(super) fn is_claimed_by(&self, node: &Node) -> bool {
+        machine_of(node) == Some(self.index) || node.machine.identity == self.identity()
+    }
+
+    /// Whether the node's record identifies this machine. Serial numbers alone do not.
+    pub(super) fn is_known_to(&self, node: &Node) -> bool {
+        node.machine.identity == self.identity()
+            && (self.has_uuid() || machine_of(node) == Some(self.index))
     }
 
     pub(super) fn power(&self) -> PowerState {
@@ -95,11 +126,13 @@ impl Machine {
     pub(super) fn boot_agent(&mut self, rng: &mut Rng) {
         rng.shuffle(&mut self.order);
         self.running = Running::Agent;
+        self.is_bmc_blank = false;
     }
 
     /// Boots from the disks. A system stores data on every empty one.
     pub(super) fn boot_system(&mut self) {
         self.running = Running::System;
+        self.is_bmc_blank = false;
         if self.disks.iter().any(|disk| matches!(disk, Content::System(_))) {
             let empty = self.disks.iter_mut().filter(|disk| **disk == Content::Empty);
             empty.for_each(|disk| *disk = Content::Data);

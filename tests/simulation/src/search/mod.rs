@@ -13,6 +13,7 @@ mod run;
 mod shrink;
 mod steps;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -36,6 +37,8 @@ pub struct Sequence {
     pub level: FeatureLevel,
     /// The highest level to which the sequence may raise it.
     pub highest_level: FeatureLevel,
+    /// The level from which the invariants on orders must hold.
+    pub orders_level: FeatureLevel,
     /// A deliberate defect in the model.
     pub sabotage: Option<Sabotage>,
 }
@@ -57,14 +60,19 @@ pub struct Counterexample {
 }
 
 impl Sequence {
-    /// A sequence that starts at feature level 6. Lower levels lack the rules that the invariants
-    /// test.
+    /// A sequence that starts at feature level 6 or, for an odd seed, at the highest. Lower levels
+    /// lack the rules that the invariants test.
     #[must_use]
     pub const fn new(seed: u64) -> Self {
         Self {
             seed,
             actions: 2000,
-            level: FeatureLevel::BINDS_ORDERS,
+            level: if seed.is_multiple_of(2) {
+                FeatureLevel::BINDS_ORDERS
+            } else {
+                FeatureLevel::SUPPORTED
+            },
+            orders_level: FeatureLevel::SUPPORTED,
             highest_level: FeatureLevel::SUPPORTED,
             sabotage: None,
         }
@@ -83,7 +91,7 @@ impl Sequence {
 
         let breaks_it = |actions: &[Action]| {
             first_violation(&mut Run::new(self), actions)
-                .is_some_and(|(_, other)| other.invariant == violation.invariant)
+                .is_some_and(|(_, other)| other == violation)
         };
         let shortest = shrink::minimize(actions[..=last].to_vec(), breaks_it);
         let mut run = Run::new(self);
@@ -96,6 +104,20 @@ impl Sequence {
             actions: shortest.len(),
             trace: run.trace.unwrap_or_default(),
         })
+    }
+
+    /// The invariant and the observation of every violation, without shrinking. After the first,
+    /// the sequence goes on in a world that may be wrong already.
+    #[must_use]
+    pub fn violations(&self) -> BTreeSet<(&'static str, String)> {
+        let mut run = Run::new(self);
+        run.set_up();
+        let mut found = BTreeSet::new();
+        for action in generate::actions(self.seed, self.actions) {
+            run.perform(&action);
+            found.extend(run.oracle.violation.take().map(|it| (it.invariant, it.what)));
+        }
+        found
     }
 
     /// The inputs of the core in this sequence, as lines for a [`crate::transcript::Transcript`].

@@ -78,7 +78,7 @@ impl Run {
             sequence: *sequence,
             state: State::default(),
             machines: (0..MACHINES).map(Machine::new).collect(),
-            oracle: Oracle::default(),
+            oracle: Oracle::new(sequence.orders_level),
             coverage: Coverage::default(),
             rng: Rng::with_seed(sequence.seed),
             slot: 0,

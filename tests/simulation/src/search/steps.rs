@@ -3,15 +3,15 @@
 use bessemer_domain::model::erasure::{Erasure, Medium, Outcome};
 use bessemer_domain::model::ids::PortId;
 use bessemer_domain::model::node::{
-    Disk, FieldChange, Firmware, FirmwareComponent, Inspected, InstallReport, InventoryDetails,
-    JsonMap, Node, PinnedContainer, PlanKind, PowerState, RaidArray, RaidLevel, ResolvedImage,
-    StepResult, Volumes, WriteReport,
+    BootChangeCause, BootMode, Disk, FieldChange, Firmware, FirmwareComponent, Inspected,
+    InstallReport, InventoryDetails, JsonMap, MachineFact, Node, PinnedContainer, PlanKind,
+    PowerState, RaidArray, RaidLevel, ResolvedImage, Step, StepResult, Volumes, WriteReport,
 };
 use bessemer_domain::model::observation::{Observation, updated_note};
 use bessemer_domain::{CommandBody, FeatureLevel, Reason};
 
 use super::conductor::{Job, StepFailure};
-use super::fleet::{Content, DISKS, PORTS, Running, mac_address};
+use super::fleet::{Content, DISKS, PORTS, Running, disk_serial, mac_address};
 use super::generate::{report_boot, report_installer};
 use super::run::Run;
 use crate::Sabotage;
@@ -19,16 +19,30 @@ use bessemer_domain::model::node::StepKind;
 
 impl Run {
     /// `None` while the step waits for something else.
-    #[expect(clippy::too_many_lines, reason = "one arm for each kind of step")]
     pub(super) fn perform_step(&mut self, job: &Job) -> Result<Option<StepResult>, StepFailure> {
         let node = &job.node;
-        let machine = self.verified_machine(node)?;
+        if !job.step.touches_machine() {
+            let machine = self.verified_machine(node)?;
+            return self.act(job, machine);
+        }
+        let machine = self.permit(node)?;
+        let result = self.act(job, machine);
+        self.oracle.systems.disturbed(node);
+        result
+    }
+
+    #[expect(clippy::too_many_lines, reason = "one arm for each kind of step")]
+    fn act(&mut self, job: &Job, machine: usize) -> Result<Option<StepResult>, StepFailure> {
+        let node = &job.node;
         Ok(Some(match job.step.kind() {
             StepKind::MoveNetwork(_) => {
                 let is_live = self.move_ports(node.id);
-                if is_live { StepResult::Done } else { self.power_off(machine) }
+                if is_live { StepResult::Done } else { self.power_off(node, machine) }
             }
-            StepKind::VerifyPower => StepResult::Power(self.machines[machine].power()),
+            StepKind::VerifyPower => {
+                self.record_boot_mode(job, machine, BootChangeCause::Observed);
+                StepResult::Power(self.machines[machine].power())
+            }
             StepKind::PrepareImage => StepResult::Image(self.prepared_image()),
             StepKind::PinContainer => StepResult::Pinned(PinnedContainer {
                 reference: format!("registry/os@sha256:{:064}", u8::from(self.chance(10))),
@@ -55,6 +69,7 @@ impl Run {
             }),
             StepKind::RunPlaybook => self.write(job, machine).map(|_| StepResult::Done)?,
             StepKind::RunInstaller => {
+                self.stop(node, machine, true);
                 report_installer(self);
                 self.write(job, machine).map(|_| StepResult::Done)?
             }
@@ -91,7 +106,7 @@ impl Run {
             | StepKind::TearDownInspection
             | StepKind::TearDownRescue
             | StepKind::TearDownService
-            | StepKind::PowerOff(_) => self.power_off(machine),
+            | StepKind::PowerOff(_) => self.power_off(node, machine),
             StepKind::PowerOn(_) | StepKind::Reboot(_) if node.expects_agent() => {
                 self.boot_agent(job, machine);
                 StepResult::Power(PowerState::On)
@@ -100,13 +115,30 @@ impl Run {
             | StepKind::BootRamdisk
             | StepKind::PowerOn(_)
             | StepKind::Reboot(_) => {
+                if matches!(job.step, Step::BootRamdisk | Step::Reboot(_)) {
+                    self.stop(node, machine, true);
+                }
                 self.start_system(node, machine).map(|()| StepResult::Power(PowerState::On))?
             }
         }))
     }
 
-    fn power_off(&mut self, machine: usize) -> StepResult {
-        self.machines[machine].running = Running::Off;
+    fn record_boot_mode(&mut self, job: &Job, machine: usize, cause: BootChangeCause) {
+        let facts = vec![MachineFact::BootMode(self.machines[machine].boot_mode, cause)];
+        self.report(CommandBody::RecordMachine { node: job.node.id, epoch: job.epoch, facts });
+    }
+
+    /// One of the images boots only by BIOS, and the others only by UEFI.
+    fn set_boot_mode(&mut self, job: &Job, machine: usize) {
+        self.record_boot_mode(job, machine, BootChangeCause::Observed);
+        let image = job.node.deployment.as_ref().and_then(|it| it.spec.image.as_ref());
+        let is_legacy = image.is_some_and(|image| image.source.ends_with('0'));
+        self.machines[machine].boot_mode = if is_legacy { BootMode::Bios } else { BootMode::Uefi };
+        self.record_boot_mode(job, machine, BootChangeCause::Deployment);
+    }
+
+    fn power_off(&mut self, node: &Node, machine: usize) -> StepResult {
+        self.stop(node, machine, true);
         StepResult::Power(PowerState::Off)
     }
 
@@ -129,6 +161,10 @@ impl Run {
         }
         let node = job.node.id;
         self.report(CommandBody::ResetAgent { node, epoch: job.epoch });
+        self.stop(&job.node, machine, true);
+        if job.step == Step::Deploy {
+            self.set_boot_mode(job, machine);
+        }
         self.machines[machine].boot_agent(&mut self.rng);
         let token_digest = self.uuid().to_string();
         self.report(CommandBody::BindAgent { node, token_digest, held_digest: None });
@@ -174,6 +210,21 @@ impl Run {
         Ok(disks)
     }
 
+    /// The agent refuses a task that changes a disk against the fate that the core gives it.
+    fn check_previewed(
+        &self,
+        node: &Node,
+        machine: usize,
+        disks: &[usize],
+    ) -> Result<(), StepFailure> {
+        let shown = self.state.previewed_disks(node.id).into_iter().flat_map(|it| &it.disks);
+        let mut kept = shown.filter(|it| !it.fate.is_destructive()).map(|it| &it.disk.serial);
+        if kept.any(|serial| disks.iter().any(|disk| *serial == disk_serial(machine, *disk))) {
+            return Err(StepFailure(Reason::DisksChanged, "a disk was shown as kept".to_owned()));
+        }
+        Ok(())
+    }
+
     /// Writes the first disk that the core's hints allow.
     fn write(&mut self, job: &Job, machine: usize) -> Result<Disk, StepFailure> {
         let node = if self.is_sabotaged(Sabotage::AgentIgnoresRootDisk) {
@@ -186,7 +237,10 @@ impl Run {
             node.deployment.as_ref().ok_or_else(|| failure(Reason::DeploymentMissing))?;
         let mut candidates = self.unprotected(&node, machine)?;
         candidates.retain(|it| self.machines[machine].matches(*it, &deployment.spec.root_device));
+        let shown = self.state.previewed_disks(node.id).and_then(|it| it.written());
+        candidates.retain(|it| shown.is_none_or(|disk| disk.serial == disk_serial(machine, *it)));
         let disk = *candidates.first().ok_or_else(|| failure(Reason::NoRootDevice))?;
+        self.check_previewed(&node, machine, &[disk])?;
         let described = self.machines[machine].describe(disk);
         self.observe(node.id, job.epoch, Observation::RootDisk(described.clone()));
 
@@ -200,7 +254,9 @@ impl Run {
 
     fn erase(&mut self, job: &Job, machine: usize) -> Result<StepResult, StepFailure> {
         let mut erasure = Erasure::default();
-        for disk in self.unprotected(&job.node, machine)? {
+        let disks = self.unprotected(&job.node, machine)?;
+        self.check_previewed(&job.node, machine, &disks)?;
+        for disk in disks {
             if !(self.is_sabotaged(Sabotage::CleaningSkipsDisk) && disk == 0) {
                 self.change_disk(&job.node, machine, disk, Content::Empty);
             }

@@ -9,6 +9,7 @@ mod nodes;
 mod orders;
 mod reports;
 mod resources;
+mod valid;
 
 use bessemer_domain::CommandBody;
 use fastrand::Rng;
@@ -123,6 +124,10 @@ const OTHERS: &[(u32, Generator)] = &[
     (200, Run::finish),
     (60, orders::abort_step),
     (60, orders::fail_step),
+    (60, valid::recover),
+    (15, valid::power_on),
+    (15, valid::rebuild_after_digest),
+    (3, valid::move_board),
     (8, Run::retry),
     (8, Run::restart),
     (2, Run::restore),

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::resources::{name, wire_ports};
 use crate::search::fleet::{
-    DISKS, MACHINES, PORTS, bmc_address, disk_serial, mac_address, machine_of,
+    DISKS, DOMAIN, MACHINES, PORTS, bmc_address, disk_serial, mac_address, machine_of,
 };
 use crate::search::run::{PROJECTS, Run};
 
@@ -37,17 +37,30 @@ fn network_interface(run: &mut Run) -> Option<String> {
     name.filter(|_| run.state.feature_level() >= FeatureLevel::MOVES_PORTS || run.chance(10))
 }
 
-fn ports(run: &mut Run, machine: usize) -> Vec<(PortId, bessemer_domain::model::port::MacAddress)> {
+pub(super) fn ports(
+    run: &mut Run,
+    machine: usize,
+) -> Vec<(PortId, bessemer_domain::model::port::MacAddress)> {
     let port = |port| {
         (PortId::new(run.uuid()), mac_address(machine, port).parse().expect("it is a MAC address"))
     };
     (0..PORTS).map(port).collect()
 }
 
+/// The address of the slot's BMC or, with this chance, of any BMC in either spelling.
+fn address(run: &mut Run, percent: u32) -> String {
+    if !run.chance(percent) {
+        return bmc_address(run.slot);
+    }
+    let machine = run.rng.usize(..MACHINES);
+    let is_long = run.machines[machine].has_uuid() && run.chance(50);
+    bmc_address(machine) + if is_long { DOMAIN } else { "" }
+}
+
 pub(super) fn create(run: &mut Run) {
     let mut spec = NodeSpec {
         driver: "redfish".to_owned(),
-        driver_info: object(json!({ "redfish_address": bmc_address(run.slot) })),
+        driver_info: object(json!({ "redfish_address": address(run, 10) })),
         resource_class: "small".to_owned(),
         owner: project(run),
         lessee: project(run),
@@ -94,11 +107,7 @@ fn field_change(run: &mut Run) -> FieldChange {
         13 => driver_info("fast_track", true.into()),
         14 | 15 => driver_info("redfish_password", run.uuid().to_string().into()),
         16 => {
-            let machine = if run.chance(40) { run.rng.usize(..MACHINES) } else { run.slot };
-            FieldChange::DriverInfoKey(
-                "redfish_address".to_owned(),
-                Some(bmc_address(machine).into()),
-            )
+            FieldChange::DriverInfoKey("redfish_address".to_owned(), Some(address(run, 40).into()))
         }
         17 => FieldChange::Interface("network".to_owned(), network_interface(run)),
         18 => interface("inspect", "redfish"),
@@ -157,7 +166,7 @@ pub(super) fn accept_machine(run: &mut Run) {
     let body = CommandBody::AcceptMachine {
         node: run.node_id(),
         expected_version: None,
-        identity: run.machines[machine].identity(),
+        identity: run.machines[machine].reported_identity(),
         ports: if run.chance(30) { ports(run, machine) } else { Vec::new() },
         force: run.chance(20),
     };

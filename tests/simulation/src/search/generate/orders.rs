@@ -3,7 +3,7 @@
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::RolloutId;
 use bessemer_domain::model::node::{
-    BootMode, BootOnce, DeployInterface, HashAlgorithm, ImageChecksum, IndicatorState,
+    BootMode, BootOnce, DeployInterface, FieldChange, HashAlgorithm, ImageChecksum, IndicatorState,
     ManagementChange, PowerTarget, ProvisionState, Step, Verb,
 };
 use bessemer_domain::model::order::{Content, Part, Terms};
@@ -242,25 +242,65 @@ pub(super) fn with_terms(run: &mut Run) {
         3 => power_command(run),
         _ => provision_command(run),
     };
-    let mut terms = terms(run);
-    let bound = |terms: &Terms| CommandBody::WithTerms {
-        order: Box::new(order.clone()),
-        terms: Box::new(terms.clone()),
-    };
+    let terms = terms(run);
     if run.chance(50) {
-        let trial = run.command(Role::Operator, bound(&terms));
-        let facts = preview(&run.state, &trial).ok().map(|preview| preview.facts);
-        if run.state.feature_level() < FeatureLevel::COMPARES_VALUES {
-            terms.expected = facts;
-        } else if let Some(facts) = facts {
-            if run.chance(15) {
-                super::nodes::update(run);
-            }
-            bind(&run.state, &trial, &facts, &mut terms);
-        }
-        if run.chance(30) {
-            super::nodes::update(run);
+        run.order(bound(order, terms));
+        return;
+    }
+    let facts = show_preview(run, &order, &terms);
+    let mut order = order;
+    match run.rng.u32(..10) {
+        0 => super::nodes::update(run),
+        1 | 2 => change_arguments(&mut order),
+        _ => {}
+    }
+    let order = with_facts(run, order, terms, facts);
+    if run.chance(30) {
+        super::nodes::update(run);
+    }
+    if run.order(order) && run.chance(30) {
+        toggle_cleaning(run);
+    }
+}
+
+fn bound(order: CommandBody, terms: Terms) -> CommandBody {
+    CommandBody::WithTerms { order: Box::new(order), terms: Box::new(terms) }
+}
+
+/// Returns the facts, unless the order would be refused.
+pub(super) fn show_preview(run: &mut Run, order: &CommandBody, terms: &Terms) -> Option<String> {
+    let trial = run.command(Role::Operator, bound(order.clone(), terms.clone()));
+    let preview = preview(&run.state, &trial).ok()?;
+    run.oracle.previews.show(&preview);
+    Some(preview.facts)
+}
+
+/// The command that a member makes of an order with these facts.
+pub(super) fn with_facts(
+    run: &mut Run,
+    order: CommandBody,
+    mut terms: Terms,
+    facts: Option<String>,
+) -> CommandBody {
+    if run.state.feature_level() < FeatureLevel::COMPARES_VALUES {
+        terms.expected = facts;
+    } else if let Some(facts) = facts {
+        let trial = run.command(Role::Operator, bound(order.clone(), terms.clone()));
+        bind(&run.state, &trial, &facts, &mut terms);
+    }
+    bound(order, terms)
+}
+
+/// The runbook of the order was edited.
+fn change_arguments(order: &mut CommandBody) {
+    if let CommandBody::Provision { verb: ProvisionVerb::Service(steps), .. } = order {
+        for step in steps.iter_mut().filter(|step| step.step.starts_with("raid.")) {
+            step.args.insert("delete_existing".to_owned(), false.into());
         }
     }
-    run.order(bound(&terms));
+}
+
+fn toggle_cleaning(run: &mut Run) {
+    let changes = vec![FieldChange::AutomatedClean(Some(run.chance(50)))];
+    run.request(CommandBody::UpdateNode { node: run.node_id(), expected_version: None, changes });
 }

@@ -5,9 +5,9 @@ use std::net::IpAddr;
 use bessemer_domain::CommandBody;
 use bessemer_domain::model::ids::{CommandId, ConductorId, Incarnation, PlanId};
 use bessemer_domain::model::node::{
-    BootChangeCause, BootMode, EarlyBoot, HashAlgorithm, ImageChecksum, InstallerStatus,
-    MachineFact, MachineHealth, MachineModel, ManagementRequest, Node, PowerState, StepReport,
-    StepResult,
+    BootChangeCause, EarlyBoot, HashAlgorithm, ImageChecksum, InstallerStatus, MachineFact,
+    MachineHealth, MachineModel, ManagementRequest, Node, PowerState, StepReport, StepResult,
+    StepStatus,
 };
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::progress::Checkpoint;
@@ -52,7 +52,8 @@ pub(super) fn release(run: &mut Run) {
 pub(super) fn repeat_step(run: &mut Run) {
     let Some(node) = run.node() else { return };
     let (plan, index) = position(run, &node);
-    let (index, report) = if run.chance(70) {
+    let is_running = node.current_step().is_none_or(|(.., it)| it.status != StepStatus::Pending);
+    let (index, report) = if is_running && run.chance(70) {
         (index, StepReport::Started)
     } else {
         (index + 1, StepReport::Completed(Box::new(StepResult::Done)))
@@ -150,10 +151,13 @@ pub(super) fn record_machine(run: &mut Run) {
     let Some(node) = run.node() else { return };
     let Some(machine) = machine_of(&node) else { return };
     let cause = run.pick(&[BootChangeCause::Observed, BootChangeCause::Deployment]);
+    if run.verified_machine(&node).is_err() {
+        return;
+    }
     let fact = match run.rng.u32(..8) {
-        0 => MachineFact::Identity(run.machines[machine].identity()),
+        0 => MachineFact::Identity(run.machines[machine].reported_identity()),
         1 => MachineFact::BootToken(run.uuid().to_string()),
-        2 => MachineFact::BootMode(run.pick(&[BootMode::Uefi, BootMode::Bios]), cause),
+        2 => MachineFact::BootMode(run.machines[machine].boot_mode, BootChangeCause::Observed),
         3 => MachineFact::SecureBoot(run.chance(50), cause),
         4 => MachineFact::Model(MachineModel { vendor: "Acme".to_owned(), ..Default::default() }),
         _ => MachineFact::EarlyBoot(run.pick(&[EarlyBoot::Started, EarlyBoot::PoweredOn])),

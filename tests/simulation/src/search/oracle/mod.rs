@@ -4,6 +4,10 @@
 //! that the core shows to a client. It calls no function of the core that holds a rule, so a wrong
 //! rule cannot agree with itself.
 
+mod inheritance;
+mod previews;
+mod systems;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use bessemer_domain::machine::ProvisionVerb;
@@ -12,12 +16,15 @@ use bessemer_domain::model::node::{
     DeployInterface, DeploymentSpec, Node, PlanKind, ProvisionState, Step, Trigger,
 };
 use bessemer_domain::model::order::Part;
-use bessemer_domain::{CommandBody, Event, SealedEvent, State, Subject};
+use bessemer_domain::{CommandBody, Event, FeatureLevel, SealedEvent, State, Subject};
 
+use self::inheritance::Inheritance;
+use self::previews::Previews;
+use self::systems::{Systems, writes};
 use super::fleet::{Content, DISKS, Machine, PORTS, machine_of, switch_port};
 use super::run::Nodes;
-use crate::invariants::Violation;
 use crate::invariants::waiting_is_explained::WaitingIsExplained;
+use crate::invariants::{Verdict, Violation};
 
 #[derive(Debug, Default)]
 pub(super) struct Oracle {
@@ -32,9 +39,50 @@ pub(super) struct Oracle {
     last_writers: BTreeMap<usize, NodeId>,
     /// The disks that were protected at any time during each node's running plan.
     spared: BTreeSet<(NodeId, usize)>,
+    pub(super) systems: Systems,
+    pub(super) previews: Previews,
+    inheritance: Inheritance,
+    /// The level from which the invariants on orders must hold.
+    orders_level: FeatureLevel,
+    level: FeatureLevel,
 }
 
 impl Oracle {
+    pub(super) fn new(orders_level: FeatureLevel) -> Self {
+        Self { orders_level, ..Self::default() }
+    }
+
+    /// Counts a broken invariant on orders, if the cluster's level has their rules.
+    pub(super) fn judge_order(&mut self, verdict: Verdict) {
+        if let Some(violation) = verdict.err().filter(|_| self.level >= self.orders_level) {
+            self.fail(violation);
+        }
+    }
+
+    /// The machine is about to be powered off or reset, by a step or for a power request.
+    pub(super) fn machine_stops(&mut self, node: &Node, machine: &Machine, by_step: bool) {
+        self.judge_order(self.systems.stops(node, machine, by_step));
+    }
+
+    /// The ledger has recorded the start of a step, which may act from now on.
+    pub(super) fn step_starts(&mut self, node: &Node, machine: usize, step: &Step) {
+        if writes(step) {
+            let verdict = self.systems.endangers(node, machine, step);
+            let verdict = verdict.and(self.previews.step_runs(node, step));
+            self.judge_order(verdict);
+        }
+    }
+
+    /// Orders from below the level are not judged.
+    fn level_changed(&mut self, state: &State, machines: &[Machine]) {
+        if self.level < self.orders_level && state.feature_level() >= self.orders_level {
+            self.systems.forget_unsettled(state, machines);
+            self.previews = Previews::default();
+            self.inheritance = Inheritance::default();
+        }
+        self.level = state.feature_level();
+    }
+
     pub(super) fn fail(&mut self, violation: Violation) {
         self.violation.get_or_insert(violation);
     }
@@ -64,6 +112,10 @@ impl Oracle {
             self.written.insert(node.id, (machine.index, disk));
         }
         self.last_writers.insert(machine.index, node.id);
+        // Below level 7, no plan chooses the disks.
+        if self.level >= FeatureLevel::SURVEYS_DISKS {
+            self.judge_order(self.previews.disk_changes(node, &machine.describe(disk)));
+        }
     }
 
     /// A RAID controller has replaced the node's volumes, so its system has no known disk.
@@ -88,6 +140,11 @@ impl Oracle {
             self.node_changed(&event.record.event, old, new, after, machines);
         }
         self.note_order(body, before, after, machines);
+        self.systems.accepted(body, events, (before, after), machines);
+        let verdict = self.inheritance.accepted(body, events, (before, after));
+        let verdict = verdict.and(self.previews.accepted(events, after));
+        self.judge_order(verdict);
+        self.level_changed(after, machines);
         for event in events {
             if let Event::RolloutNodeBegun { node } = event.record.event {
                 self.ordered.insert(node);

@@ -1,0 +1,250 @@
+//! The systems that run on the machines, and the orders that may stop or destroy them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::ids::{CommandId, NodeId};
+use bessemer_domain::model::node::{
+    BootMode, DeploymentSpec, Node, PlanKind, ProvisionState, Step, StepKind, Trigger, Verb,
+};
+use bessemer_domain::{CommandBody, Event, SealedEvent, State, Subject};
+
+use crate::invariants::{Verdict, Violation};
+use crate::search::fleet::{Machine, Running, machine_of};
+use crate::search::run::Nodes;
+
+const ORDERED: &str = "systems_end_by_their_orders";
+const RESTORED: &str = "unwritten_systems_return";
+
+/// A system that no step has begun to overwrite.
+#[derive(Debug, Clone)]
+pub(in crate::search) struct System {
+    pub(in crate::search) node: NodeId,
+    pub(in crate::search) deployment: CommandId,
+    pub(in crate::search) boot_mode: BootMode,
+    /// Whether a step has acted on the machine since the node was last `active`.
+    is_disturbed: bool,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Order {
+    verb: Verb,
+    names_raid_step: bool,
+}
+
+#[derive(Debug, Default)]
+pub(in crate::search) struct Systems {
+    by_machine: BTreeMap<usize, System>,
+    /// Each node's last provision verb.
+    orders: BTreeMap<NodeId, Order>,
+    /// The nodes whose pending power request is a caller's, or that of forced power sync.
+    power_orders: BTreeSet<NodeId>,
+}
+
+/// Whether the step can change the contents of a disk.
+pub(in crate::search) fn writes(step: &Step) -> bool {
+    step.interface() == "raid"
+        || matches!(
+            step.kind(),
+            StepKind::WriteImage
+                | StepKind::RunPlaybook
+                | StepKind::ExecuteBootcInstall
+                | StepKind::RunInstaller
+                | StepKind::WriteConfigdrive
+                | StepKind::EraseDevices
+                | StepKind::EraseDevicesMetadata
+                | StepKind::Plugin(_)
+        )
+}
+
+fn names_raid_step(spec: &DeploymentSpec) -> bool {
+    spec.deploy_steps.iter().any(|step| step.step.starts_with("raid."))
+}
+
+impl Systems {
+    pub(in crate::search) fn on(&self, machine: usize) -> Option<&System> {
+        self.by_machine.get(&machine)
+    }
+
+    /// Keeps only the systems of `active` nodes that have their machine to themselves.
+    pub(super) fn forget_unsettled(&mut self, state: &State, machines: &[Machine]) {
+        self.by_machine.retain(|index, system| {
+            let is_settled = |it: &Node| {
+                it.provision.state == ProvisionState::Active && it.power.request.is_none()
+            };
+            let mut others = state.nodes().filter(|it| it.id != system.node);
+            state.node(system.node).is_some_and(is_settled)
+                && !others.any(|it| machines[*index].is_claimed_by(it))
+        });
+    }
+
+    pub(in crate::search) fn boot_mode_requested(&mut self, machine: &Machine) {
+        let system = self.by_machine.get_mut(&machine.index);
+        system.into_iter().for_each(|it| it.boot_mode = machine.boot_mode);
+    }
+
+    /// A step is about to act on the machine.
+    pub(in crate::search) fn disturbed(&mut self, node: &Node) {
+        let own = self.by_machine.values_mut().filter(|it| it.node == node.id);
+        own.for_each(|it| it.is_disturbed = true);
+    }
+
+    /// The machine is about to be powered off or reset, by a step or for a power request.
+    pub(super) fn stops(&self, node: &Node, machine: &Machine, by_step: bool) -> Verdict {
+        let Some(system) = self.on(machine.index).filter(|_| machine.running == Running::System)
+        else {
+            return Ok(());
+        };
+        let verb = self.orders.get(&node.id).map(|order| order.verb);
+        let cause = if by_step { "a step" } else { "a power request" };
+        match verb {
+            _ if system.node != node.id => {
+                let error = if node.machine.identity == machine.identity() { "" } else { "wrong " };
+                let problem = format!("{cause} stops another node's system on the {error}machine");
+                Err(Violation::new(ORDERED, problem))
+            }
+            _ if !by_step && (self.power_orders.contains(&node.id) || system.is_disturbed) => {
+                Ok(())
+            }
+            _ if !by_step => Err(Violation::new(
+                RESTORED,
+                "a failed order stops a system that it had not touched",
+            )),
+            Some(Verb::Rebuild | Verb::Undeploy | Verb::Service | Verb::Rescue) => Ok(()),
+            Some(Verb::Abort | Verb::Unrescue) if system.is_disturbed => Ok(()),
+            Some(Verb::Abort | Verb::Unrescue) => {
+                Err(Violation::new(RESTORED, "the way back resets a system that was not touched"))
+            }
+            verb => Err(Violation::new(ORDERED, format!("{} stops a system", describe(verb)))),
+        }
+    }
+
+    /// A step that can write is about to start on the machine.
+    pub(super) fn endangers(&mut self, node: &Node, machine: usize, step: &Step) -> Verdict {
+        let Some(system) = self.on(machine) else { return Ok(()) };
+        let order = self.orders.get(&node.id).copied();
+        let problem = match order {
+            _ if system.node != node.id => "a step overwrites another node's system".to_owned(),
+            Some(Order { verb: Verb::Service, .. }) => return Ok(()),
+            Some(Order { verb: Verb::Rebuild, names_raid_step: false })
+                if step.interface() == "raid" =>
+            {
+                "a rebuild deletes volumes, and its request has no such step".to_owned()
+            }
+            Some(Order { verb: Verb::Rebuild | Verb::Undeploy, .. }) => {
+                self.by_machine.remove(&machine);
+                return Ok(());
+            }
+            order => format!("{} overwrites a system", describe(order.map(|it| it.verb))),
+        };
+        Err(Violation::new(ORDERED, problem))
+    }
+
+    pub(super) fn accepted(
+        &mut self,
+        body: &CommandBody,
+        events: &[SealedEvent],
+        (before, after): (&Nodes, &State),
+        machines: &[Machine],
+    ) {
+        self.note_order(body.order(), events, after);
+        for event in events {
+            let Subject::Node(id) = event.record.subject else { continue };
+            let Some((old, new)) = before.node(id).zip(after.node(id)) else { continue };
+            match &event.record.event {
+                Event::DeploymentCleared {} => self.by_machine.retain(|_, it| it.node != id),
+                Event::StepStarted { index, .. } => self.step_started(old, *index),
+                Event::ProvisionStateChanged { to: ProvisionState::Adopting, .. } => {
+                    self.install(new, after, machines);
+                }
+                Event::ProvisionStateChanged {
+                    to: ProvisionState::Active,
+                    trigger: Trigger::Done,
+                    ..
+                } if old.plan.as_ref().is_some_and(|it| it.kind == PlanKind::Deploy) => {
+                    self.by_machine.retain(|_, it| it.node != id);
+                    self.install(old, after, machines);
+                }
+                Event::ProvisionStateChanged { to: ProvisionState::Active, trigger, .. }
+                    if *trigger == Trigger::Done =>
+                {
+                    let own = self.by_machine.values_mut().filter(|it| it.node == id);
+                    own.for_each(|it| it.is_disturbed = false);
+                }
+                _ => {}
+            }
+        }
+        self.power_orders.retain(|id| after.node(*id).is_some_and(|it| it.power.request.is_some()));
+        self.by_machine.retain(|index, system| {
+            after.node(system.node).is_some_and(|node| machines[*index].is_known_to(node))
+        });
+    }
+
+    /// A move of the ports can cut a system off, even if the step fails at once.
+    fn step_started(&mut self, node: &Node, index: usize) {
+        let step = node.plan.as_ref().and_then(|plan| plan.steps.get(index));
+        if step.is_some_and(|it| it.step.network().is_some()) {
+            self.disturbed(node);
+        }
+    }
+
+    /// The first node with a deployment on a machine keeps it.
+    fn install(&mut self, node: &Node, state: &State, machines: &[Machine]) {
+        let Some(machine) = machine_of(node).map(|index| &machines[index]) else { return };
+        let mut others = state.nodes().filter(|it| it.id != node.id);
+        let is_contested = others.any(|it| it.deployment.is_some() && machine.is_claimed_by(it));
+        if let Some(deployment) = node.deployment.as_ref().filter(|_| !is_contested) {
+            self.by_machine.entry(machine.index).or_insert(System {
+                node: node.id,
+                deployment: deployment.id,
+                boot_mode: machine.boot_mode,
+                is_disturbed: false,
+            });
+        }
+    }
+
+    fn note_order(&mut self, body: &CommandBody, events: &[SealedEvent], state: &State) {
+        let mut note = |node: NodeId, verb, spec: Option<&DeploymentSpec>| {
+            let names_raid_step = spec.is_some_and(names_raid_step);
+            self.orders.insert(node, Order { verb, names_raid_step });
+        };
+        for event in events {
+            if let (Subject::Rollout(id), Event::RolloutNodeBegun { node }) =
+                (&event.record.subject, &event.record.event)
+                && let Some(rollout) = state.rollout(*id)
+                && state.node(*node).and_then(|it| it.plan.as_ref()).map(|plan| plan.id)
+                    == Some(rollout.deployment_of(*node))
+            {
+                note(*node, rollout.spec.verb, Some(&rollout.spec.deployment));
+            }
+        }
+        match body {
+            CommandBody::Provision { node, verb, .. } => match verb {
+                ProvisionVerb::Rebuild(spec) => note(*node, Verb::Rebuild, spec.as_deref()),
+                ProvisionVerb::Undeploy => note(*node, Verb::Undeploy, None),
+                ProvisionVerb::Service(_) => note(*node, Verb::Service, None),
+                ProvisionVerb::Rescue { .. } => note(*node, Verb::Rescue, None),
+                ProvisionVerb::Unrescue => note(*node, Verb::Unrescue, None),
+                ProvisionVerb::Abort => note(*node, Verb::Abort, None),
+                ProvisionVerb::Deploy(_) => note(*node, Verb::Deploy, None),
+                ProvisionVerb::Unhold => {}
+                _ => note(*node, Verb::Manage, None),
+            },
+            CommandBody::ProvideAndDeploy { node, .. } | CommandBody::StageImage { node, .. } => {
+                note(*node, Verb::Deploy, None);
+            }
+            CommandBody::SetPower { node, .. } | CommandBody::SyncPower { node, .. } => {
+                self.power_orders.insert(*node);
+            }
+            CommandBody::AcceptMachine { node, force: true, .. } => {
+                let machine = state.node(*node).and_then(machine_of);
+                self.by_machine.retain(|index, it| it.node == *node || Some(*index) != machine);
+            }
+            _ => {}
+        }
+    }
+}
+
+const fn describe(verb: Option<Verb>) -> &'static str {
+    if matches!(verb, Some(Verb::Deploy)) { "`deploy`" } else { "an order for a free machine" }
+}
