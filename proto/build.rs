@@ -68,6 +68,7 @@ const NON_EXHAUSTIVE_FILES: &[&str] = &[
     "bessemer/v1/image_relay.proto",
     "bessemer/v1/network.proto",
     "bessemer/v1/node_watch.proto",
+    "bessemer/v1/operation.proto",
 ];
 
 fn main() -> Result<()> {
@@ -100,6 +101,7 @@ fn main() -> Result<()> {
     let mut config = tonic_prost_build::Config::new();
     // With its full name, a message's descriptor can be found.
     config.enable_type_names();
+    config.boxed(".bessemer.v1.NodeStatus.operation");
     config.enum_attribute(".bessemer.v1.NodeOrder.action", "#[non_exhaustive]");
     for message in NON_EXHAUSTIVE {
         config.message_attribute(format!(".bessemer.v1.{message}"), "#[non_exhaustive]");

@@ -17,6 +17,7 @@ use crate::commands::hosts::HostCommand;
 use crate::commands::image::ImageCommand;
 use crate::commands::inspection_rule::InspectionRuleCommand;
 use crate::commands::node::NodeCommand;
+use crate::commands::operation::OperationCommand;
 use crate::commands::port::PortCommand;
 use crate::commands::portgroup::PortgroupCommand;
 use crate::commands::rollout::RolloutCommand;
@@ -143,6 +144,9 @@ enum Command {
     /// List, add and retire hosts, and renew their certificates.
     #[command(subcommand)]
     Host(HostCommand),
+    /// List, show and wait for the operations that orders have started.
+    #[command(subcommand)]
+    Operation(OperationCommand),
     /// List, drain, resume and forget conductors.
     #[command(subcommand)]
     Conductor(ConductorCommand),
@@ -206,6 +210,7 @@ impl CommandLine {
             Command::Image(command) => command.run(&session()?).await,
             Command::Event(command) => command.run(&session()?).await,
             Command::Cluster(command) => command.run(&session()?).await,
+            Command::Operation(command) => command.run(&session()?).await,
             Command::Conductor(command) => command.run(&session()?).await,
             Command::Doctor(doctor) => doctor.run(&session()?).await,
             Command::Pki(command) => command.run(),

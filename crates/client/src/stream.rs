@@ -6,6 +6,7 @@ use bessemer_proto::v1::conductor_service_client::ConductorServiceClient;
 use bessemer_proto::v1::event_service_client::EventServiceClient;
 use bessemer_proto::v1::image_service_client::ImageServiceClient;
 use bessemer_proto::v1::node_watch_service_client::NodeWatchServiceClient;
+use bessemer_proto::v1::operation_service_client::OperationServiceClient;
 use futures::Stream;
 use futures::future::BoxFuture;
 use futures::stream::try_unfold;
@@ -130,6 +131,35 @@ impl Client {
                 let metadata = response.nodes.first().and_then(|node| node.metadata.as_ref());
                 if let Some(metadata) = metadata.filter(|_| !request.node.is_empty()) {
                     request.node.clone_from(&metadata.id);
+                }
+            },
+            endless: true,
+            stream: None,
+        })
+    }
+
+    /// Operations as they start and end, across the failure of a member.
+    pub fn watch_operations(
+        &self,
+        request: v1::WatchOperationsRequest,
+    ) -> impl Stream<Item = Result<v1::WatchOperationsResponse, Error>> + Send + Unpin + 'static
+    {
+        resuming(Resuming {
+            client: self.clone(),
+            attempts: Attempts::new("watch_operations"),
+            request,
+            open: |channel, request| {
+                Box::pin(async move {
+                    service!(OperationServiceClient on channel).watch_operations(request).await
+                })
+            },
+            advance: |request, response| {
+                request.after_revision = response.revision;
+                request.history_id.clone_from(&response.history_id);
+                // The name may mean another node by the time the stream is resumed.
+                let filter = request.filter.as_mut().filter(|it| !it.node.is_empty());
+                if let Some((filter, operation)) = filter.zip(response.operations.first()) {
+                    filter.node.clone_from(&operation.node_id);
                 }
             },
             endless: true,

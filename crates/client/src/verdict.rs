@@ -1,6 +1,6 @@
 //! Judges from a node's status whether a request has succeeded.
 
-use bessemer_proto::v1::{Node, NodeStatus, PowerState};
+use bessemer_proto::v1::{Node, NodeStatus, Operation, PowerState};
 
 /// What is waited for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,6 +22,9 @@ pub enum Goal {
 
 /// A power change that fails leaves one of these, one that succeeds clears them.
 const POWER_FAULTS: [&str; 2] = ["power failure", "rescue abort failure"];
+
+/// The states in which a cleaning ends that does not lead into its deployment.
+const UNCLEANED_STATES: [&str; 3] = ["clean failed", "manageable", "available"];
 
 /// Where the node stands towards a goal.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,11 +49,61 @@ impl Goal {
         }
     }
 
-    /// Judges a node that was read after the request was accepted.
+    /// The operation of the node's status, if this goal is about its result.
+    pub(crate) fn operation_in<'a>(&self, node: &'a Node) -> Option<&'a Operation> {
+        let operation = node.status.as_ref()?.operation.as_deref()?;
+        let is_power = operation.kind.starts_with("power ");
+        let is_setting = operation.kind.starts_with("set ");
+        let is_about_it = match self {
+            Self::State(_) | Self::Staged | Self::Cleaned => !is_power && !is_setting,
+            Self::Power(state) => {
+                is_power && operation.kind.ends_with(" off") == (*state == PowerState::Off)
+            }
+            Self::Managed => is_setting,
+            Self::Rest => false,
+        };
+        is_about_it.then_some(operation)
+    }
+
+    /// Judges the result of an operation that has ended.
+    fn judge_result(&self, operation: &Operation, status: &NodeStatus) -> Verdict {
+        let end = operation.provision_state.as_str();
+        let is_failure_wanted = match self {
+            Self::State(goal) => {
+                *goal == end && (end.ends_with(" failed") || ["error", "enroll"].contains(&end))
+            }
+            Self::Cleaned => !UNCLEANED_STATES.contains(&end),
+            _ => false,
+        };
+        let is_replaced = !operation.deployment_id.is_empty()
+            && status.deployment.as_ref().is_none_or(|it| it.id != operation.deployment_id);
+        match self {
+            _ if is_failure_wanted && operation.state != "superseded" => Verdict::Reached,
+            _ if operation.state != "succeeded" => Verdict::Failed(operation.message.clone()),
+            Self::State(goal) if *goal != end => {
+                Verdict::Failed(format!("it went to `{end}`, not to `{goal}`"))
+            }
+            Self::State(_) if is_replaced => Verdict::Failed(format!(
+                "operation {} succeeded, but its deployment has been replaced since",
+                operation.id
+            )),
+            _ => Verdict::Reached,
+        }
+    }
+
+    /// Judges a node that was read after the request was accepted: by the result of
+    /// `status.operation` if it has one, and otherwise by its state.
     #[must_use]
     pub fn verdict(&self, node: &Node) -> Verdict {
         let unknown = NodeStatus::default();
         let status = node.status.as_ref().unwrap_or(&unknown);
+        match self.operation_in(node) {
+            Some(operation) if operation.state != "running" => {
+                return self.judge_result(operation, status);
+            }
+            Some(_) if *self != Self::Cleaned => return Verdict::Pending,
+            Some(_) | None => {}
+        }
         match self {
             Self::State(_) | Self::Rest | Self::Staged
                 if !status.target_provision_state.is_empty() =>
@@ -81,7 +134,7 @@ impl Goal {
             },
             Self::Cleaned => match status.provision_state.as_str() {
                 "cleaning" | "clean wait" => Verdict::Pending,
-                state @ ("clean failed" | "manageable" | "available") => {
+                state if UNCLEANED_STATES.contains(&state) => {
                     failed(status, format!("it went to `{state}`, and is not deployed"))
                 }
                 _ => Verdict::Reached,

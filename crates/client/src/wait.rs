@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use bessemer_proto::v1::{GetNodeRequest, Node};
+use bessemer_proto::message;
+use bessemer_proto::v1::{GetNodeRequest, GetOperationRequest, Node};
 use tokio::time::{Instant, sleep};
 
 use crate::{Client, Error, Goal, Verdict};
@@ -47,6 +48,10 @@ impl Client {
     /// Polls a node until it reaches `goal`. `node` is the response to the request that started the
     /// work, and `observe` sees each reading.
     ///
+    /// The result is that of the request's own operation, whatever later orders have done. The node
+    /// is then as that operation left it. A cluster below feature level 7 has no operations, and
+    /// its node is judged by its state.
+    ///
     /// # Errors
     /// [`WaitError`] if the goal is not reached.
     pub async fn wait_for(
@@ -57,6 +62,11 @@ impl Client {
         mut observe: impl FnMut(&Node),
     ) -> Result<Node, WaitError> {
         let started = Instant::now();
+        let operation = goal.operation_in(&node).map(|it| it.id.clone()).unwrap_or_default();
+        // The response to a retry has the node as it is now.
+        if goal.operation_in(&node).is_some_and(|it| it.has_successor) {
+            node = self.read_again(node, &operation).await?;
+        }
         loop {
             observe(&node);
             match goal.verdict(&node) {
@@ -70,8 +80,16 @@ impl Client {
                 return Err(WaitError::TimedOut(Box::new(node)));
             }
             sleep(options.interval).await;
-            let id = node.metadata.unwrap_or_default().id;
-            node = self.get_node(GetNodeRequest { node: id, ..Default::default() }).await?;
+            node = self.read_again(node, &operation).await?;
         }
+    }
+
+    async fn read_again(&self, node: Node, operation: &str) -> Result<Node, Error> {
+        if !operation.is_empty() {
+            let request = message!(GetOperationRequest { operation: operation.to_owned() });
+            return self.get_node_of_operation(request).await;
+        }
+        let node = node.metadata.unwrap_or_default().id;
+        self.get_node(GetNodeRequest { node, ..Default::default() }).await
     }
 }

@@ -26,6 +26,7 @@ pub mod machine;
 pub mod mask;
 pub mod network;
 pub mod node;
+pub mod operation;
 pub mod plan;
 pub mod port;
 pub mod portgroup;

@@ -145,6 +145,12 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
         missing_disks: state.missing_disks(node.id).iter().map(inventory::disk_to_proto).collect(),
         root_disk: state.root_disk(node).as_ref().map(inventory::disk_to_proto),
         warnings: warnings(state, node),
+        running_operations: state
+            .operations()
+            .running_on(node.id)
+            .map(|it| it.order.id.to_string())
+            .collect(),
+        operation: None,
         has_unsealed_secrets: false,
         health: node.machine.health.map_or("", |health| health.as_str()).to_owned(),
         vendor: model.vendor,

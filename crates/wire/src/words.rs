@@ -129,6 +129,13 @@ pub fn describe(kind: &str, data: &Value) -> String {
         "node.preview_confirmed" => "the order matches its preview".to_owned(),
         "node.disks_previewed" => "the order is held to the disks of its preview".to_owned(),
         "node.disks_surveyed" => surveyed(data),
+        "node.operation_started" => {
+            format!("operation {} started", data["order"]["id"].as_str().unwrap_or("?"))
+        }
+        "node.operation_ended" => {
+            let state = data["result"]["state"].as_str().unwrap_or("ended");
+            format!("operation {} {state}", text("operation"))
+        }
         "node.agent_bound" => "agent called in".to_owned(),
         "node.agent_reset" => "rebooting; the previous agent is no longer trusted".to_owned(),
         "node.installer_reported" => match text("status").as_str() {

@@ -108,7 +108,8 @@ class Client(Services):
         """Watches a node until it is in a provision state, such as `active`.
 
         `node` is a UUID, a name, or the response to the request that started the operation.
-        Raises `NodeFailed` if the operation fails or, given a response, ends in any other state.
+        Raises `NodeFailed` if the operation fails or, given a response, is superseded or ends in any
+        other state. Later orders do not change the result of a response's operation.
         Raises `TimeoutError` after `limit_seconds`, or after `timeout` if that is given.
         """
         return run(wait.for_state(self._caller, node, state, limit_seconds, options))

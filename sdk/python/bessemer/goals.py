@@ -3,8 +3,9 @@
 from collections.abc import Callable
 from typing import TypeAlias
 
+from ._core import operations as _operations
 from .errors import NodeFailed
-from .v1.node_pb2 import STEP_STATE_DONE, STEP_STATE_FAILED, Node, PowerState
+from .v1.node_pb2 import POWER_STATE_OFF, STEP_STATE_DONE, STEP_STATE_FAILED, Node, PowerState
 
 Goal: TypeAlias = Callable[[Node], bool]
 """Returns whether the node has reached the goal. Raises `NodeFailed` if it no longer can."""
@@ -20,6 +21,7 @@ def state(name: str, *, is_requested: bool = True) -> Goal:
     state has failed only if it has an error.
     """
 
+    @_operations.follows(_operations.is_provisioning)
     def goal(node: Node) -> bool:
         status = node.status
         current = status.provision_state
@@ -41,6 +43,7 @@ def idle(node: Node) -> bool:
     return not node.status.target_provision_state
 
 
+@_operations.follows(_operations.is_provisioning)
 def staged(node: Node) -> bool:
     """`StageImage` has ended without an error."""
     if idle(node) and node.status.last_error:
@@ -51,6 +54,7 @@ def staged(node: Node) -> bool:
 def power(expected: PowerState) -> Goal:
     """`SetNodePower` has succeeded, and left the machine in this state."""
 
+    @_operations.follows(lambda it: _operations.is_power(it) and it.kind.endswith(" off") == (expected == POWER_STATE_OFF))
     def goal(node: Node) -> bool:
         status = node.status
         if status.target_power_state:
@@ -63,6 +67,7 @@ def power(expected: PowerState) -> Goal:
     return goal
 
 
+@_operations.follows(_operations.is_setting)
 def settings_applied(node: Node) -> bool:
     """The BMC has applied the requested indicator, virtual media, boot mode or Secure Boot."""
     management = node.status.management

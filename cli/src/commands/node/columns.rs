@@ -145,6 +145,7 @@ fn details(node: &Node, now: SystemTime) -> Vec<(&'static str, String)> {
         ("Failure reason", status.failure_reason.clone()),
         ("Remedy", status.failure_remedy.clone()),
         ("Fault", status.fault.clone()),
+        ("Operation", status.running_operations.join(", ")),
         ("Waiting for", waiting(status)),
         ("Maintenance", status.maintenance_reason.clone()),
         ("Conductor", status.conductor.clone()),

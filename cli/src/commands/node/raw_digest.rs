@@ -42,7 +42,8 @@ async fn poll(client: &Client, deployed: &Node, image: &str) -> Option<Node> {
         }
         tokio::time::sleep(POLL_INTERVAL).await;
         let request = GetNodeRequest { node: id.clone(), ..Default::default() };
-        let node = client.get_node(request).await.ok()?;
+        let mut node = client.get_node(request).await.ok()?;
+        node.status.as_mut()?.operation.clone_from(&deployed.status.as_ref()?.operation);
         if super::state(&node) != "active" || deployment(&node)?.id != deployment(deployed)?.id {
             return None;
         }

@@ -100,7 +100,8 @@ pub(crate) async fn follow(
                 error => Failure::failed(error.to_string()),
             }
         })?;
-    if *goal == Goal::State("active") {
+    let operation = node.status.as_ref().and_then(|status| status.operation.as_ref());
+    if *goal == Goal::State("active") && !operation.is_some_and(|it| it.has_successor) {
         return Ok(Box::pin(raw_digest::complete(&session.client, node, deadline)).await);
     }
     Ok(node)
@@ -108,6 +109,14 @@ pub(crate) async fn follow(
 
 fn failed(node: &Node, goal: &Goal, message: &str) -> Failure {
     let mut failure = Failure::failed(format!("node {}: {message}", super::label(node)));
+    let operation = node.status.as_ref().and_then(|status| status.operation.as_ref());
+    if operation
+        .is_some_and(|it| it.state == "superseded" || (it.has_successor && it.ended_by.is_empty()))
+    {
+        let name = super::label(node);
+        return failure
+            .hint(format!("`bessemer operation list --node {name}` shows the later orders"));
+    }
     if matches!(goal, Goal::Power(_) | Goal::Managed) {
         return failure.hint(history_hint(node));
     }

@@ -21,10 +21,8 @@ impl State {
         let (outcome, events) = match decided {
             Ok(events) => {
                 let misplaced = self.nodes_to_place(&events);
-                let mut sealed: Vec<_> = events
-                    .into_iter()
-                    .map(|(subject, event)| self.seal(&command.actor, command.id, subject, event))
-                    .collect();
+                let mut sealed = Vec::new();
+                self.seal_all(&command.actor, command.id, events, &mut sealed);
                 self.follow_rollouts(command.id, &mut sealed);
                 self.place_nodes(command, misplaced, &mut sealed);
                 (Ok(self.accepted(&sealed)), sealed)
@@ -36,6 +34,20 @@ impl State {
             self.outcomes_forgotten_upto = self.outcomes_forgotten_upto.max(forgotten_upto);
         }
         (outcome, events)
+    }
+
+    /// Seals the events of one decision, and the ends of the operations that follow from them.
+    fn seal_all(
+        &mut self,
+        actor: &str,
+        command: CommandId,
+        events: Vec<(Subject, Event)>,
+        sealed: &mut Vec<SealedEvent>,
+    ) {
+        let first = sealed.len();
+        sealed.extend(events.into_iter().map(|it| self.seal(actor, command, it.0, it.1)));
+        let ends = decide::operation::ends(self, &sealed[first..]);
+        sealed.extend(ends.into_iter().map(|it| self.seal(actor, command, it.0, it.1)));
     }
 
     /// A missing outcome proves that a command was never applied only if no outcome recorded since
@@ -133,9 +145,7 @@ impl State {
                         break;
                     }
                     let actor = rollout.created_by.clone();
-                    for (subject, event) in next {
-                        events.push(self.seal(&actor, command, subject, event));
-                    }
+                    self.seal_all(&actor, command, next, events);
                 }
             }
         }

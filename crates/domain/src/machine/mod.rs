@@ -9,6 +9,7 @@ mod event;
 mod evolve;
 
 mod indexes;
+mod operations;
 pub mod outcome;
 mod record;
 mod resources;
@@ -20,6 +21,7 @@ pub use self::chain::{BrokenChain, ChainVerifier};
 pub use self::command::{Command, CommandBody, ProvisionVerb};
 pub use self::event::{Event, EventRecord, SealedEvent, Subject};
 
+pub use self::operations::Operations;
 pub use self::outcome::{Accepted, Outcome};
 
 pub use self::record::{Hold, StoredParts};

@@ -82,6 +82,9 @@ impl FeatureLevel {
     /// From this level, agents' surveys are recorded, and an order is held to its preview's fates.
     pub const SURVEYS_DISKS: Self = Self(7);
 
+    /// From this level, each order is an operation with a result.
+    pub const RECORDS_OPERATIONS: Self = Self(7);
+
     /// Whether this is the level of clusters that predate feature levels.
     pub(crate) const fn is_first(&self) -> bool {
         self.0 == 0

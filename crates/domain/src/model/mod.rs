@@ -15,6 +15,7 @@ pub mod json_limits;
 pub mod network;
 pub mod node;
 pub mod observation;
+pub mod operation;
 pub mod order;
 pub mod port;
 pub mod portgroup;

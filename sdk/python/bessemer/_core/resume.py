@@ -8,6 +8,7 @@ from ..v1.event_pb2 import EventFilter, WatchRequest, WatchResponse
 from ..v1.image_pb2 import PrepareImageRequest, VerifyImageRequest
 from ..v1.node_pb2 import GetNodeRequest, Node
 from ..v1.node_watch_pb2 import WatchNodesRequest, WatchNodesResponse
+from ..v1.operation_pb2 import OperationFilter, WatchOperationsRequest, WatchOperationsResponse
 from .caller import Caller
 from .transport import Method
 
@@ -17,7 +18,7 @@ _GET_NODE = Method("/bessemer.v1.NodeService/GetNode", GetNodeRequest, Node)
 
 def is_watch(request: Message) -> bool:
     """A watch responds at once, and has no end."""
-    return isinstance(request, WatchRequest | WatchNodesRequest)
+    return isinstance(request, WatchRequest | WatchNodesRequest | WatchOperationsRequest)
 
 
 def can_reopen(request: Message) -> bool:
@@ -29,14 +30,18 @@ def advance(request: Message, response: Message) -> None:
     """Changes the request so that it asks for what follows the response."""
     if isinstance(request, WatchRequest) and isinstance(response, WatchResponse):
         request.after_revision = response.revision
-    elif isinstance(request, WatchNodesRequest) and isinstance(response, WatchNodesResponse):
+    elif isinstance(request, WatchNodesRequest | WatchOperationsRequest) and isinstance(
+        response, WatchNodesResponse | WatchOperationsResponse
+    ):
         request.after_revision, request.history_id = response.revision, response.history_id
 
 
 async def pin_node(caller: Caller, request: Message) -> None:
     """Replaces a node's name with its UUID: at a reconnection, another node may have the name."""
-    selector = request.filter if isinstance(request, WatchRequest) else request
-    if isinstance(selector, EventFilter | WatchNodesRequest) and selector.node and not is_uuid(selector.node):
+    selector = request.filter if isinstance(request, WatchRequest | WatchOperationsRequest) else request
+    if not isinstance(selector, EventFilter | OperationFilter | WatchNodesRequest):
+        return
+    if selector.node and not is_uuid(selector.node):
         selector.node = (await caller.call(_GET_NODE, GetNodeRequest(node=selector.node))).metadata.id
 
 

@@ -1,11 +1,15 @@
 """Waits until a node reaches a goal."""
 
+from functools import partial
+
 from .. import goals
 from ..errors import Refused, TimedOut
 from ..options import CallOptions
 from ..v1.async_stubs import AsyncNodeServiceStub, AsyncNodeWatchServiceStub
 from ..v1.node_pb2 import GetNodeRequest, Node
 from ..v1.node_watch_pb2 import WatchNodesRequest
+from ..v1.operation_pb2 import GetOperationRequest
+from . import operations
 from .caller import Caller
 from .status import may_be_unknown_rpc
 
@@ -31,7 +35,8 @@ async def for_goal(
         limit_seconds = timeout
     limited = caller.within(limit_seconds)
     # The node is read once even if `limit_seconds` is 0.
-    wait = _Wait(limited, await _get(caller, node if isinstance(node, str) else node.metadata.id), goal)
+    reference, operation = (node, "") if isinstance(node, str) else (node.metadata.id, operations.followed(goal, node))
+    wait = _Wait(limited, await _get(caller, reference, operation), goal)
     try:
         await wait.run()
     except TimedOut as error:
@@ -47,7 +52,8 @@ class _Wait:
         self.node = node
         self._id = node.metadata.id
         self._caller = caller
-        self._goal = goal
+        self._goal = partial(operations.is_reached, goal)
+        self._operation = node.status.operation.id
 
     async def run(self) -> None:
         if self._goal(self.node):
@@ -60,21 +66,27 @@ class _Wait:
                 raise
         while not self._goal(self.node):
             await self._caller.members.transport.sleep(min(POLL_SECONDS, self._caller.remaining_seconds()))
-            self.node = await _get(self._caller, self._id)
+            self.node = await _get(self._caller, self._id, self._operation)
+
+    def _is_current(self, node: Node) -> bool:
+        has_ended = self._operation and self._operation not in node.status.running_operations
+        return node.version >= self.node.version and not has_ended
 
     async def _watch(self) -> None:
         async with await AsyncNodeWatchServiceStub(self._caller).WatchNodes(WatchNodesRequest(node=self._id)) as stream:
             async for update in stream:
-                if update.nodes and update.nodes[0].version >= self.node.version:
+                if update.nodes and self._is_current(update.nodes[0]):
                     self.node = update.nodes[0]
                 elif update.nodes or update.removed_node_ids or update.reset:
-                    # The node is gone, which raises NODE_NOT_FOUND, or older than it was.
-                    self.node = await _get(self._caller, self._id)
+                    # The node is gone (NODE_NOT_FOUND), or older than it was, or its operation has ended.
+                    self.node = await _get(self._caller, self._id, self._operation)
                 else:
                     continue
                 if self._goal(self.node):
                     return
 
 
-async def _get(caller: Caller, node: str) -> Node:
+async def _get(caller: Caller, node: str, operation: str) -> Node:
+    if operation:
+        return await AsyncNodeServiceStub(caller).GetNodeOfOperation(GetOperationRequest(operation=operation))
     return await AsyncNodeServiceStub(caller).GetNode(GetNodeRequest(node=node))

@@ -24,6 +24,7 @@ pub(crate) mod instance_info;
 pub(crate) mod ledger_error;
 pub(crate) mod lookup;
 pub(crate) mod node;
+mod operation;
 pub(crate) mod page;
 pub(crate) mod port;
 pub(crate) mod portgroup;

@@ -13,7 +13,7 @@ mod vif;
 mod watch;
 
 use bessemer_domain::machine::ProvisionVerb;
-use bessemer_domain::model::ids::{NodeId, PortId};
+use bessemer_domain::model::ids::{CommandId, NodeId, PortId};
 use bessemer_domain::model::node::{FieldChange, ManagementChange, Node, NodeSpec};
 use bessemer_domain::model::order::Terms;
 use bessemer_domain::model::port::MacAddress;
@@ -24,6 +24,7 @@ use bessemer_proto::v1::node_order::Action;
 use bessemer_wire::{Failure, node, redact, spec};
 use uuid::Uuid;
 
+pub(super) use self::list::history_id;
 use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::{Caller, Requester};
 use crate::operations::reference::{NodeReference, new_id};
@@ -52,6 +53,7 @@ impl Api {
         let who = &requester.who;
         let reference: NodeReference = request.node.parse()?;
         let freshness = Freshness::unless_stale_ok(request.stale_ok);
+
         match request.at_revision {
             0 => {
                 let now = |state: &State| {
@@ -281,10 +283,7 @@ impl Api {
     ) -> Result<v1::Node, Failure> {
         let (caller, request) = requester.identify("set_node_power", request)?;
         let body = |_: &State, node| Ok(order::power(node, &request)?);
-        self.committed_node(
-            requester,
-            self.mutate(caller, &request.node, Freshness::Any, body).await?,
-        )
+        self.order_node(requester, caller, &request.node, body).await
     }
 
     pub(crate) async fn set_node_indicator(
@@ -415,12 +414,8 @@ impl Api {
         verb: ProvisionVerb,
     ) -> Result<v1::Node, Failure> {
         let expected_version = expected(version);
-        let node = self
-            .mutate(caller, node, Freshness::Any, |_, node| {
-                Ok(CommandBody::Provision { node, expected_version, verb })
-            })
-            .await?;
-        self.committed_node(requester, node)
+        let body = |_: &State, node| Ok(CommandBody::Provision { node, expected_version, verb });
+        self.order_node(requester, caller, node, body).await
     }
 
     async fn set_management(
@@ -434,8 +429,20 @@ impl Api {
         let expected_version = expected(version);
         let body =
             |_: &State, node| Ok(CommandBody::SetManagement { node, expected_version, change });
-        let node = self.mutate(caller, node, Freshness::Any, body).await?;
-        self.committed_node(requester, node)
+        self.order_node(requester, caller, node, body).await
+    }
+
+    /// Like [`Self::mutate`], for an order. The response has the order's operation.
+    async fn order_node(
+        &self,
+        requester: &Requester,
+        caller: Caller,
+        reference: &str,
+        body: impl FnOnce(&State, NodeId) -> Result<CommandBody, Failure>,
+    ) -> Result<v1::Node, Failure> {
+        let id = caller.command_id;
+        let node = self.mutate(caller, reference, Freshness::Any, body).await?;
+        self.node_with_operation(requester, node, Some(id))
     }
 
     /// Puts a command about the node that `reference` means to the ledger, once for each command id.
@@ -483,13 +490,24 @@ impl Api {
 
     /// The node after a command that this member has applied.
     fn committed_node(&self, requester: &Requester, node: NodeId) -> Result<v1::Node, Failure> {
+        self.node_with_operation(requester, node, None)
+    }
+
+    fn node_with_operation(
+        &self,
+        requester: &Requester,
+        node: NodeId,
+        operation: Option<CommandId>,
+    ) -> Result<v1::Node, Failure> {
         let project = requester.who.project();
         self.ledger.look(|state| {
-            Ok(self.node_message_for(
-                project,
-                state,
-                NodeReference::Id(node).find_for(project, state)?,
-            ))
+            let node = NodeReference::Id(node).find_for(project, state)?;
+            let mut message = self.node_message_for(project, state, node);
+            let operation = operation.and_then(|id| state.operations().get(id));
+            message.status.get_or_insert_default().operation = operation
+                .filter(|it| project::sees_operation(project, state, it))
+                .map(|it| Box::new(bessemer_wire::operation::to_proto(state, it)));
+            Ok(message)
         })
     }
 }

@@ -22,6 +22,7 @@ pub(crate) mod network;
 mod node;
 mod observation;
 mod occupant;
+pub(crate) mod operation;
 mod port;
 mod portgroup;
 mod power;
@@ -61,5 +62,6 @@ pub(crate) fn decide(state: &State, command: &Command) -> Decision {
     let mut events = terms::apply(state, terms, events)?;
     events.extend(terms::confirm_preview(state, terms, &events)?);
     events.extend(occupant::cancel_deferred_orders(state, &events));
+    operation::start_for_command(state, command, terms, &mut events);
     Ok(events)
 }

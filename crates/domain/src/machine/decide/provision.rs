@@ -243,7 +243,7 @@ fn abort(
     Ok(events)
 }
 
-const fn verb_of(verb: &ProvisionVerb) -> Verb {
+pub(super) const fn verb_of(verb: &ProvisionVerb) -> Verb {
     match verb {
         ProvisionVerb::Manage => Verb::Manage,
         ProvisionVerb::Inspect => Verb::Inspect,

@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::decision::Decision;
 use super::guards::known;
-use super::{conductor, occupant, provision};
+use super::{conductor, occupant, operation, provision};
 use crate::machine::rules::rollout::{Next, due_check, next_move, node_result, stages};
 use crate::machine::{Event, State, Subject};
 use crate::model::ids::{ConductorId, Incarnation, NodeId, RolloutId};
 use crate::model::node::{Node, Verb};
+use crate::model::operation::OperationKind;
 use crate::model::rollout::{
     HealthCheckKind, NODES_MAX, NotDeployed, Rollout, RolloutPlan, RolloutSpec, RolloutVerb, Stage,
     Standing,
@@ -225,7 +226,10 @@ fn begin(state: &State, rollout: &Rollout, id: NodeId) -> Vec<(Subject, Event)> 
         if state.feature_level < FeatureLevel::BINDS_ORDERS {
             return Ok(events);
         }
-        super::terms::apply(state, &terms, events)
+        let mut events = super::terms::apply(state, &terms, events)?;
+        let origin = (rollout.deployment_of(id), Some(rollout.id));
+        operation::start(state, id, origin, OperationKind::Provision(*verb), &terms, &mut events);
+        Ok(events)
     });
     match asked {
         Ok(asked) => events.extend(asked),

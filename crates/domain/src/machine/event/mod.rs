@@ -26,6 +26,7 @@ use crate::model::node::{
     NodeSpec, Plan, PowerCause, PowerState, PowerTarget, ProvisionState, RequestedStep,
     StagedImage, StepResult, SystemIdentity, Trigger,
 };
+use crate::model::operation::{OperationId, OperationResult, Order};
 use crate::model::order::Terms;
 use crate::model::port::PortSpec;
 use crate::model::portgroup::PortgroupSpec;
@@ -718,5 +719,19 @@ pub enum Event {
     VifDetached {
         /// The UUID of the Neutron port.
         id: String,
+    },
+    /// An order was accepted. Its deployment and its steps are in the events that follow.
+    #[serde(rename = "node.operation_started")]
+    OperationStarted {
+        /// The order.
+        order: Box<Order>,
+    },
+    /// An operation has ended.
+    #[serde(rename = "node.operation_ended")]
+    OperationEnded {
+        /// The operation's id.
+        operation: OperationId,
+        /// The result.
+        result: Box<OperationResult>,
     },
 }

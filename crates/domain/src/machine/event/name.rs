@@ -126,6 +126,8 @@ names! {
     NetworkForgotten => "node.network_forgotten",
     VifAttached => "node.vif_attached",
     VifDetached => "node.vif_detached",
+    OperationStarted => "node.operation_started",
+    OperationEnded => "node.operation_ended",
     ConductorLost => "conductor.lost",
     ConductorUnregistered => "conductor.unregistered",
     ConductorDrainStarted => "conductor.drain_started",

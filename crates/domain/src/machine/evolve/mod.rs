@@ -34,6 +34,7 @@ impl State {
             "events must be folded in order"
         );
         self.now = self.now.max(sealed.record.at);
+        self.fold_operations(&sealed.record);
         self.fold(&sealed.record, Some(sealed.hash));
         self.tip = Tip { revision: sealed.record.revision, hash: sealed.hash };
     }

@@ -14,7 +14,7 @@ use crate::machine::indexes::Indexes;
 use crate::machine::outcome::Outcomes;
 use crate::machine::record::NodeRecord;
 use crate::machine::ring::Rings;
-use crate::machine::{Outcome, Resources, Subject};
+use crate::machine::{Operations, Outcome, Resources, Subject};
 use crate::model::allocation::Allocation;
 use crate::model::chassis::ChassisSpec;
 use crate::model::cleaning::CleaningPolicy;
@@ -88,6 +88,7 @@ pub struct State {
     pub(crate) inspection_rules: Resources<InspectionRuleSpec>,
     pub(crate) rollouts: OrdMap<RolloutId, Rollout>,
     pub(crate) forgotten_rollouts: OrdMap<RolloutId, u64>,
+    pub(crate) operations: Operations,
     pub(crate) outcomes: Outcomes,
     /// The time of the newest evicted outcome.
     pub(crate) outcomes_forgotten_upto: Option<Timestamp>,

@@ -10,7 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::machine::indexes::Indexes;
 use crate::machine::outcome::Outcomes;
 use crate::machine::record::{NodeRecord, StepProgress};
-use crate::machine::{Resources, Restored, State, StoredParts, Tip};
+use crate::machine::{Operations, Resources, Restored, State, StoredParts, Tip};
 use crate::model::allocation::Allocation;
 use crate::model::chassis::Chassis;
 use crate::model::cleaning::CleaningPolicy;
@@ -99,6 +99,8 @@ struct Stored {
     outcomes: Outcomes,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     outcomes_forgotten_upto: Option<Timestamp>,
+    #[serde(default, skip_serializing_if = "Operations::is_empty")]
+    operations: Operations,
 }
 
 impl Serialize for State {
@@ -163,6 +165,7 @@ impl From<State> for Stored {
             deleted_chassis: state.chassis.deleted,
             rollouts: state.rollouts,
             forgotten_rollouts: state.forgotten_rollouts,
+            operations: state.operations,
             outcomes: state.outcomes,
             outcomes_forgotten_upto: state.outcomes_forgotten_upto,
         }
@@ -211,6 +214,7 @@ impl From<Stored> for State {
             ),
             rollouts: stored.rollouts,
             forgotten_rollouts: stored.forgotten_rollouts,
+            operations: stored.operations,
             outcomes: stored.outcomes,
             outcomes_forgotten_upto: stored.outcomes_forgotten_upto,
             indexes: Indexes::default(),

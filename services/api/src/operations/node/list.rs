@@ -109,7 +109,7 @@ impl Filter {
 }
 
 /// Identifies the history in which revisions count. A restore reuses revisions.
-pub(super) fn history_id(state: &State) -> String {
+pub(crate) fn history_id(state: &State) -> String {
     let restoration = state.restored().map(|it| it.id.to_string());
     restoration.or_else(|| state.cluster_id().map(|it| it.to_string())).unwrap_or_default()
 }

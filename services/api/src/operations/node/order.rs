@@ -92,8 +92,7 @@ impl Api {
     ) -> Result<v1::Node, Failure> {
         // The name may belong to another node by now.
         let reference = target.map_or(reference, |it| it.node.id.to_string());
-        let id = self.mutate(caller, &reference, Freshness::Any, |_, _| body).await?;
-        self.committed_node(requester, id)
+        self.order_node(requester, caller, &reference, |_, _| body).await
     }
 
     /// Adds to `warnings` what the caller should know about the order. They are not stored.

@@ -2,14 +2,15 @@
 
 use bessemer_access::Who;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::{EventRecord, Invalid, Revision, State, Subject};
+use bessemer_domain::{EventRecord, Invalid, Reason, Revision, State, Subject};
 use bessemer_proto::v1;
 use bessemer_wire::Failure;
 
-use crate::operations::api::Api;
+use crate::operations::api::{Api, Freshness};
+use crate::operations::caller::Requester;
 use crate::operations::event::{filter, reached};
-use crate::operations::ledger_error;
 use crate::operations::project::is_lessee;
+use crate::operations::{ledger_error, operation};
 
 use crate::operations::reference::NodeReference;
 
@@ -17,6 +18,57 @@ use crate::operations::reference::NodeReference;
 const BATCH: usize = 1000;
 
 impl Api {
+    /// The node with one of its operations. If later ones have changed the node, it is as that one
+    /// left it, unless the caller may not read its history or the events are dropped.
+    pub(crate) async fn get_node_of_operation(
+        &self,
+        requester: &Requester,
+        request: v1::GetOperationRequest,
+    ) -> Result<v1::Node, Failure> {
+        let who = &requester.who;
+        let state = &self.state(Freshness::Latest).await?;
+        let found = operation::find(who.project(), state, &request.operation)?;
+        let node = NodeReference::Id(found.node).find_for(who.project(), state)?;
+        let operation = bessemer_wire::operation::to_proto(state, found);
+        let mut message = self.node_message_for(who.project(), state, node);
+        if operation.has_successor && !is_lessee(who.project(), node) {
+            message = self.node_at_end(state, node.id, &operation)?.unwrap_or(message);
+        }
+        message.status.get_or_insert_default().operation = Some(Box::new(operation));
+        Ok(message)
+    }
+
+    fn node_at_end(
+        &self,
+        state: &State,
+        node: NodeId,
+        operation: &v1::Operation,
+    ) -> Result<Option<v1::Node>, Failure> {
+        let revision = Revision(operation.end_revision);
+        let mut records = Vec::new();
+        if !self.records_until(state, Subject::Node(node), revision, &mut records)? {
+            return Ok(None);
+        }
+        // The folds depend on the feature level of their time.
+        self.records_until(state, Subject::Cluster, revision, &mut records)?;
+        records.sort_by_key(|record| record.revision);
+        let past = State::of_subjects(&records);
+        let Some(node) = past.node(node) else { return Ok(None) };
+        let mut message = bessemer_wire::node::to_proto(&past, node);
+        let status = message.status.get_or_insert_default();
+        status.waiting_on = None;
+        status.can_revert = false;
+        status.failure_reason.clone_from(&operation.reason);
+        Reason::named(&operation.reason)
+            .map_or("", Reason::remedy)
+            .clone_into(&mut status.failure_remedy);
+        status.warnings = vec![format!(
+            "this is the node at the end of operation {}; later orders have changed it",
+            operation.id
+        )];
+        Ok(Some(message))
+    }
+
     /// The node as it was when history had come to `revision`, if it was a node of the caller's then. Where the conductors of that
     /// time are known too, it also says who drove the node and what it was waiting for.
     pub(super) fn past_node(

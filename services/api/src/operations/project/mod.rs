@@ -9,6 +9,7 @@ use bessemer_domain::State;
 use bessemer_domain::machine::rules::tenancy::Inherited;
 use bessemer_domain::model::allocation::Allocation;
 use bessemer_domain::model::node::{JsonMap, Node, NodeSpec};
+use bessemer_domain::model::operation::Operation;
 use bessemer_proto::v1;
 use bessemer_wire::redact;
 
@@ -30,6 +31,15 @@ pub(crate) fn sees_allocation(
         (owner, _) => owner,
     };
     project.is_none_or(|project| project == owner)
+}
+
+/// A project sees the operations of the nodes that it owns, and those of its own lease.
+pub(crate) fn sees_operation(project: Option<&str>, state: &State, operation: &Operation) -> bool {
+    project.is_none_or(|name| {
+        state.node(operation.node).is_some_and(|node| {
+            node.spec.owner == name || (node.spec.lessee == name && operation.lessee == name)
+        })
+    })
 }
 
 /// The node as the caller sees it. A lessee gets neither the owner's data nor an earlier tenant's.

@@ -1,0 +1,190 @@
+//! Reads, lists and watches operations.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bessemer_access::Who;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::operation::Operation;
+use bessemer_domain::{FeatureLevel, Invalid, Revision, State};
+use bessemer_proto::{message, v1};
+use bessemer_wire::Failure;
+use bessemer_wire::operation::{STATES, state_of, to_proto};
+use futures::StreamExt;
+use futures::stream::try_unfold;
+use tokio::time::{Instant, sleep, timeout_at};
+use uuid::Uuid;
+
+use crate::operations::api::{Answers, Api, Freshness, PERSONS_STREAM_LASTS};
+use crate::operations::caller::Requester;
+use crate::operations::node::history_id;
+use crate::operations::reference::NodeReference;
+use crate::operations::{page, project};
+
+/// The interval of responses while nothing changes.
+const KEEPALIVE: Duration = Duration::from_secs(4);
+/// The least time between two updates.
+const COALESCE: Duration = Duration::from_millis(20);
+/// The number of operations in one response of a watch.
+const BATCH: usize = 256;
+
+/// An operation that the caller may see.
+pub(super) fn find<'a>(
+    project: Option<&str>,
+    state: &'a State,
+    id: &str,
+) -> Result<&'a Operation, Failure> {
+    let parsed = id.parse().map_err(|it| Invalid { field: "operation".to_owned(), ..it })?;
+    let found = state.operations().get(parsed);
+    let found = found.filter(|it| project::sees_operation(project, state, it));
+    found.ok_or_else(|| Failure::not_found("operation", id))
+}
+
+struct Filter {
+    who: Who,
+    node: Option<NodeId>,
+    states: Vec<String>,
+}
+
+impl Filter {
+    fn try_new(who: &Who, state: &State, wanted: v1::OperationFilter) -> Result<Self, Failure> {
+        if state.feature_level() < FeatureLevel::RECORDS_OPERATIONS {
+            let reason = "are recorded once all members and conductors are upgraded";
+            return Err(Invalid::new("operations", "", reason).into());
+        }
+        if let Some(unknown) = wanted.states.iter().find(|it| !STATES.contains(&it.as_str())) {
+            let reason = format!("is not one of: {}", STATES.join(", "));
+            return Err(Invalid::new("filter.states", unknown, reason).into());
+        }
+        let reference = Some(&wanted.node).filter(|it| !it.is_empty()).map(|it| it.parse());
+        let node = match reference.transpose()? {
+            None => None,
+            // The operations of a deleted node are kept.
+            Some(NodeReference::Id(id)) => Some(id),
+            Some(name) => Some(name.find_for(who.project(), state)?.id),
+        };
+        Ok(Self { who: who.clone(), node, states: wanted.states })
+    }
+
+    fn matches(&self, state: &State, operation: &Operation) -> bool {
+        self.node.is_none_or(|node| node == operation.node)
+            && (self.states.is_empty() || self.states.iter().any(|it| it == state_of(operation)))
+            && project::sees_operation(self.who.project(), state, operation)
+    }
+}
+
+impl Api {
+    pub(crate) async fn get_operation(
+        &self,
+        requester: &Requester,
+        request: v1::GetOperationRequest,
+    ) -> Result<v1::Operation, Failure> {
+        let project = requester.who.project();
+        let read = |state: &State| Ok(to_proto(state, find(project, state, &request.operation)?));
+        self.look(Freshness::Latest, read).await?
+    }
+
+    pub(crate) async fn list_operations(
+        &self,
+        requester: &Requester,
+        request: v1::ListOperationsRequest,
+    ) -> Result<v1::ListOperationsResponse, Failure> {
+        let last = page::after(&request.page_token)?;
+        let end = Revision(last.map_or(u64::MAX, |key| key.as_u64_pair().1));
+        let state = self.state(Freshness::Latest).await?;
+        let filter = Filter::try_new(&requester.who, &state, request.filter.unwrap_or_default())?;
+        let newest_first: Box<dyn Iterator<Item = &Operation>> = match filter.node {
+            Some(node) => {
+                Box::new(state.operations().of(node).rev().filter(|it| it.revision < end))
+            }
+            None => Box::new(state.operations().before(end)),
+        };
+        let items = newest_first
+            .filter(|it| filter.matches(&state, it))
+            .map(|it| (Uuid::from_u64_pair(0, it.revision.0), to_proto(&state, it)));
+        let (operations, next_page_token, revision) =
+            page::fill_at(&state, &request.page_token, items, page::size(request.page_size));
+        let history_id = history_id(&state);
+        Ok(message!(v1::ListOperationsResponse {
+            operations,
+            next_page_token,
+            revision,
+            history_id
+        }))
+    }
+
+    pub(crate) async fn watch_operations(
+        self: &Arc<Self>,
+        requester: &Requester,
+        request: v1::WatchOperationsRequest,
+    ) -> Result<Answers<v1::WatchOperationsResponse>, Failure> {
+        let state = self.state(Freshness::Latest).await?;
+        let filter = Filter::try_new(&requester.who, &state, request.filter.unwrap_or_default())?;
+        let is_known = request.after_revision <= state.tip().revision.0
+            && (request.history_id.is_empty() || request.history_id == history_id(&state));
+        let mut watcher = Watcher {
+            api: Arc::clone(self),
+            filter,
+            read: Revision(if is_known { request.after_revision } else { 0 }),
+            history_id: history_id(&state),
+            pending: VecDeque::new(),
+        };
+        watcher.read_changes(&state);
+        let responses = try_unfold((watcher, true), |(mut watcher, is_first)| async move {
+            if !is_first && watcher.pending.is_empty() {
+                watcher.wait().await?;
+            }
+            Ok(Some((watcher.next_response(), (watcher, false))))
+        });
+        let responses = self.until_stopped(responses);
+        Ok(match requester.who {
+            // Such a client authenticates again with its next stream.
+            Who::Known(_) => responses.take_until(sleep(PERSONS_STREAM_LASTS)).boxed(),
+            _ => responses,
+        })
+    }
+}
+
+struct Watcher {
+    api: Arc<Api>,
+    filter: Filter,
+    /// The revision up to which the changes are sent or pending.
+    read: Revision,
+    history_id: String,
+    /// Each with the revision of its last change.
+    pending: VecDeque<(Revision, v1::Operation)>,
+}
+
+impl Watcher {
+    fn read_changes(&mut self, state: &State) {
+        let changed = state.operations().changed_after(self.read).into_iter();
+        let wanted = changed.filter(|it| self.filter.matches(state, it));
+        self.pending.extend(wanted.map(|it| (it.last_revision(), to_proto(state, it))));
+        self.read = state.tip().revision;
+    }
+
+    /// Returns when there is something to send, or a keepalive is due.
+    async fn wait(&mut self) -> Result<(), Failure> {
+        let due = Instant::now() + KEEPALIVE;
+        let mut tips = self.api.ledger.applied();
+        while self.pending.is_empty() && Instant::now() < due {
+            sleep(COALESCE).await;
+            let read = self.read;
+            let is_idle = timeout_at(due, tips.wait_for(|tip| tip.revision > read)).await.is_err();
+            // A member without a quorum fails here, so that the client moves to another.
+            let freshness = if is_idle { Freshness::Latest } else { Freshness::Any };
+            let state = self.api.state(freshness).await?;
+            self.read_changes(&state);
+        }
+        Ok(())
+    }
+
+    fn next_response(&mut self) -> v1::WatchOperationsResponse {
+        let count = self.pending.len().min(BATCH);
+        let operations = self.pending.drain(..count).map(|it| it.1).collect();
+        let revision = self.pending.front().map_or(self.read.0, |(next, _)| next.0 - 1);
+        let history_id = self.history_id.clone();
+        message!(v1::WatchOperationsResponse { operations, revision, history_id })
+    }
+}
