@@ -35,6 +35,7 @@ const NON_EXHAUSTIVE: &[&str] = &[
     "RotateSecretsResponse",
     "AcceptMachineRequest",
     "IdentifyRequest",
+    "InstalledSystem",
     "IdentifyResponse",
     "ListHoldsRequest",
     "ReleaseHoldsRequest",
@@ -102,6 +103,7 @@ fn main() -> Result<()> {
     // With its full name, a message's descriptor can be found.
     config.enable_type_names();
     config.boxed(".bessemer.v1.NodeStatus.operation");
+    config.boxed(".bessemer.v1.NodeStatus.system");
     config.enum_attribute(".bessemer.v1.NodeOrder.action", "#[non_exhaustive]");
     for message in NON_EXHAUSTIVE {
         config.message_attribute(format!(".bessemer.v1.{message}"), "#[non_exhaustive]");

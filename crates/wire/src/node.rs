@@ -1,6 +1,7 @@
 //! Nodes as callers see them.
 
 use bessemer_domain::machine::rules::hold;
+use bessemer_domain::machine::rules::system::System;
 use bessemer_domain::model::node::{
     BootMode, BootOnce, Claim, IndicatorState, Management, Node, NodeSpec, PowerState, PowerTarget,
     RaidArray, RaidVolume,
@@ -151,6 +152,8 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
             .map(|it| it.order.id.to_string())
             .collect(),
         operation: None,
+        system: state.system(node).map(|it| Box::new(system_to_proto(it))),
+        order_warnings: Vec::new(),
         has_unsealed_secrets: false,
         health: node.machine.health.map_or("", |health| health.as_str()).to_owned(),
         vendor: model.vendor,
@@ -166,6 +169,27 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
             device: staged.device.clone(),
         }),
     }
+}
+
+fn system_to_proto(system: System<'_>) -> v1::InstalledSystem {
+    let System { deployment, is_adopted, is_interrupted, .. } = system;
+    bessemer_proto::message!(v1::InstalledSystem {
+        deployment_id: deployment.id.to_string(),
+        source: deployment.source().unwrap_or_default().to_owned(),
+        requested_at: Some(time::to_proto(deployment.requested_at)),
+        is_adopted,
+        is_interrupted,
+    })
+}
+
+/// The system on the machine in words, if that is not simply the node's deployment.
+#[must_use]
+pub fn other_system(status: &v1::NodeStatus) -> Option<String> {
+    let held = status.deployment.as_ref().map(|it| &it.id);
+    let system = status.system.as_ref().filter(|it| Some(&it.deployment_id) != held)?;
+    let source = if system.source.is_empty() { "an adopted system" } else { &system.source };
+    let condition = if system.is_interrupted { "intact, but stopped" } else { "intact" };
+    Some(format!("{}, {condition}", crate::redact::text(source)))
 }
 
 fn warnings(state: &State, node: &Node) -> Vec<String> {

@@ -76,7 +76,9 @@ pub fn summary(preview: &v1::OrderPreview) -> Vec<(&'static str, String)> {
 }
 
 fn running(status: &v1::NodeStatus) -> String {
+    let other = crate::node::other_system(status);
     let what = match &status.deployment {
+        _ if other.is_some() => other.unwrap_or_default(),
         Some(_) if status.can_revert => "its previous deployment".to_owned(),
         Some(_) if status.provision_state == "deploy failed" => "unknown".to_owned(),
         Some(v1::Deployment { spec: Some(spec), requested_at, .. }) => {

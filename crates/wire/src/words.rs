@@ -136,6 +136,7 @@ pub fn describe(kind: &str, data: &Value) -> String {
             let state = data["result"]["state"].as_str().unwrap_or("ended");
             format!("operation {} {state}", text("operation"))
         }
+        "node.system_interrupted" => "stopping the deployed system".to_owned(),
         "node.agent_bound" => "agent called in".to_owned(),
         "node.agent_reset" => "rebooting; the previous agent is no longer trusted".to_owned(),
         "node.installer_reported" => match text("status").as_str() {

@@ -135,6 +135,7 @@ fn details(node: &Node, now: SystemTime) -> Vec<(&'static str, String)> {
         ("System UUID", status.system_uuid.clone()),
         ("Serial numbers", status.serial_numbers.join(", ")),
         ("Lookup conflict", status.lookup_conflict.clone()),
+        ("On the machine", bessemer_wire::node::other_system(status).unwrap_or_default()),
         ("Root disk", root_disk.unwrap_or_default()),
         ("Last disk survey", bessemer_wire::survey::lines(status).join("\n")),
         ("Warning", status.warnings.join("\n")),

@@ -22,14 +22,11 @@ pub(super) async fn settle(
     goal: &Goal,
     wait: &Wait,
 ) -> Result<(), Failure> {
-    // Those of any other request may be outdated by its end.
-    if is_deployment(goal) {
-        warn(&node, &[]);
-    }
+    let shown = request_warnings(&node, goal);
+    print_warnings(&node, shown.iter());
     if !is_awaited(&node, goal, wait) {
         return super::answer(session.format, &node, &progress(&node, goal));
     }
-    let shown = request_warnings(&node, goal);
     let began = Instant::now();
     let mut screen = Screen::stderr();
     let show = |node: &Node| {
@@ -163,8 +160,8 @@ fn next_commands(node: &Node) -> String {
              `bessemer node history {name}` shows what happened"
         ),
         "service failed" => format!(
-            "fix the cause, then `bessemer node service {name}` does other steps and `bessemer node abort {name}` boots its own \
-             system again"
+            "fix the cause, then `bessemer node service {name}` does other steps and `bessemer node abort {name}` returns to its own \
+             system"
         ),
         "rescue failed" | "unrescue failed" => format!(
             "`bessemer node unrescue {name}` boots its own system again; `bessemer node history {name}` shows what happened"
@@ -180,10 +177,11 @@ fn history_hint(node: &Node) -> String {
     format!("`bessemer node history {}` shows what happened", super::label(node))
 }
 
-/// The warnings in the response to a deployment. Those about a rebuild are in no later reading.
+/// The warnings in the response to an order. Those about the order are in no later reading. The
+/// node's own may be outdated by the end of any order but a deployment.
 pub(crate) fn request_warnings(response: &Node, goal: &Goal) -> Vec<String> {
-    let status = response.status.as_ref().filter(|_| is_deployment(goal));
-    status.map(|status| status.warnings.clone()).unwrap_or_default()
+    let Some(status) = &response.status else { return Vec::new() };
+    if is_deployment(goal) { status.warnings.clone() } else { status.order_warnings.clone() }
 }
 
 /// Adds the warnings of a request to its failure, because the work may continue.
@@ -201,9 +199,12 @@ pub(crate) fn with_warnings(mut node: Node, mut warnings: Vec<String>) -> Node {
 
 /// Prints the node's warnings, except those that were shown before.
 pub(super) fn warn(node: &Node, shown: &[String]) {
-    for warning in
-        node.status.iter().flat_map(|status| &status.warnings).filter(|it| !shown.contains(it))
-    {
+    let all = node.status.iter().flat_map(|status| &status.warnings);
+    print_warnings(node, all.filter(|it| !shown.contains(it)));
+}
+
+fn print_warnings<'a>(node: &Node, warnings: impl Iterator<Item = &'a String>) {
+    for warning in warnings {
         eprintln!("warning: {}: {}", super::label(node), escaped(warning));
     }
 }

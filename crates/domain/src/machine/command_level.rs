@@ -95,7 +95,9 @@ impl CommandBody {
             Self::Observe { observation, .. }
                 if matches!(
                     **observation,
-                    Observation::Surveyed { .. } | Observation::Warning(..)
+                    Observation::Surveyed { .. }
+                        | Observation::Warning(..)
+                        | Observation::Interrupting(_)
                 ) =>
             {
                 return FeatureLevel::SURVEYS_DISKS;

@@ -85,6 +85,9 @@ impl FeatureLevel {
     /// From this level, each order is an operation with a result.
     pub const RECORDS_OPERATIONS: Self = Self(7);
 
+    /// From this level, orders are decided by the system that is on the machine.
+    pub const RECORDS_SYSTEMS: Self = Self(7);
+
     /// Whether this is the level of clusters that predate feature levels.
     pub(crate) const fn is_first(&self) -> bool {
         self.0 == 0

@@ -67,6 +67,8 @@ pub enum Observation {
     },
     /// A warning about the node, or `None` if its cause is gone.
     Warning(Topic, Option<String>),
+    /// A step of this plan is about to change the power or the boot settings of the deployed system.
+    Interrupting(PlanId),
 }
 
 /// The note of a step that has verified an update. The text is stored format.

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use crate::machine::State;
 use crate::machine::rules::expectation::plans_of;
 use crate::model::disks::{Hints, selected};
-use crate::model::node::{DeployInterface, Disk, DiskHints, Node, Step, StepStatus};
-use crate::model::survey::identity::{id_hint, is_volume};
+use crate::model::node::{DeployInterface, Disk, DiskHints, Node, PlanKind, Step, StepStatus};
+use crate::model::survey::identity::{id_hint, is_volume, stable_hints};
 use crate::model::survey::{DiskRules, Fate, RootRequest, Source, Survey, Work, plan};
 use crate::model::{Invalid, Problem, Reason};
 
@@ -78,6 +78,37 @@ pub fn work(state: &State, node: &Node) -> Work {
     // The disk that a RAID step is yet to make cannot be chosen.
     let is_choosable = write.is_some_and(|write| !steps[..write].iter().any(is_raid));
     Work::new(is_choosable.then(|| root_request(state, node)), others)
+}
+
+/// Hints for the disks that a service must keep, because the node's system is or may be on them.
+/// Empty for any other plan.
+///
+/// # Errors
+/// If neither the record nor the last survey shows such a disk.
+pub fn system_disks(state: &State, node: &Node) -> Result<Vec<Hints>, Problem> {
+    let is_service = node.current_step().is_some_and(|(plan, ..)| plan.kind == PlanKind::Service);
+    let Some(deployment) = state.with_root_disk(node).deployment.filter(|_| is_service) else {
+        return Ok(Vec::new());
+    };
+    let survey = last_survey(state, node);
+    let listing = survey.plain_disks();
+    let hints = &deployment.spec.root_device;
+    let is_known = state.root_disk(node).is_some()
+        || DiskHints::parse("", hints).is_ok_and(|it| it.identify_one_disk());
+    if is_known && !selected(hints, &listing).is_empty() {
+        return Ok(vec![hints.clone()]);
+    }
+    let bootable = survey
+        .disks
+        .iter()
+        .filter(|it| it.contents.as_ref().is_some_and(|it| it.boots_by_bios || it.boots_by_uefi));
+    let found: Vec<_> = bootable.map(|it| stable_hints(&it.disk, &listing)).collect();
+    if found.is_empty() && deployment.spec.deploy_interface != DeployInterface::Ramdisk {
+        let message = "a service keeps the system's volume, and it is not known which one that \
+                       is; omit delete_existing, or replace the volumes in a rebuild";
+        return Err(Problem::new(Reason::ProtectedDiskAtRisk, message));
+    }
+    Ok(found)
 }
 
 /// The disk that a deployment's image goes to, as far as the inventory can tell.

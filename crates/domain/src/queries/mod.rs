@@ -9,3 +9,4 @@ pub mod preview;
 pub mod readiness;
 pub mod rollout;
 pub mod share;
+pub mod warnings;

@@ -18,6 +18,7 @@ use bessemer_domain::model::node::{FieldChange, ManagementChange, Node, NodeSpec
 use bessemer_domain::model::order::Terms;
 use bessemer_domain::model::port::MacAddress;
 use bessemer_domain::model::site::settings;
+use bessemer_domain::queries::warnings::of_order;
 use bessemer_domain::{CommandBody, Invalid, Rejection, State, Subject};
 use bessemer_proto::v1;
 use bessemer_proto::v1::node_order::Action;
@@ -414,8 +415,14 @@ impl Api {
         verb: ProvisionVerb,
     ) -> Result<v1::Node, Failure> {
         let expected_version = expected(version);
-        let body = |_: &State, node| Ok(CommandBody::Provision { node, expected_version, verb });
-        self.order_node(requester, caller, node, body).await
+        let mut warnings = Vec::new();
+        let body = |state: &State, node| {
+            let body = CommandBody::Provision { node, expected_version, verb };
+            warnings.extend(state.node(node).into_iter().flat_map(|it| of_order(state, it, &body)));
+            Ok(body)
+        };
+        let node = self.order_node(requester, caller, node, body).await?;
+        Ok(order::with_warnings(node, warnings))
     }
 
     async fn set_management(

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use bessemer_domain::State;
-use bessemer_domain::model::ids::{ConductorId, NodeId};
+use bessemer_domain::model::ids::{ConductorId, NodeId, PlanId};
 use bessemer_domain::model::node::{BootMode, JsonMap, Node, NodeSpec};
+use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::url_secrets::UrlSecrets;
 use bessemer_domain::queries::network::check_start;
 use bessemer_hardware::{
@@ -46,7 +47,7 @@ impl Gate {
         let cluster = &self.cluster;
         let machine =
             self.drivers.machine(&cluster.replica.state(), node, &cluster.own.id, epoch)?;
-        Ok(Bmc { cluster, node, epoch, machine })
+        Ok(Bmc { cluster, node, epoch, plan: None, machine })
     }
 }
 
@@ -56,10 +57,16 @@ pub(crate) struct Bmc<'a> {
     cluster: &'a Cluster,
     node: NodeId,
     epoch: Epoch,
+    /// The plan whose step makes the calls.
+    plan: Option<PlanId>,
     machine: Box<dyn bessemer_hardware::Bmc>,
 }
 
 impl Bmc<'_> {
+    pub(crate) fn for_plan(self, plan: PlanId) -> Self {
+        Self { plan: Some(plan), ..self }
+    }
+
     pub(super) fn node(&self) -> Option<Node> {
         self.cluster.replica.look(|state| state.node(self.node).cloned())
     }
@@ -84,6 +91,24 @@ impl Bmc<'_> {
         Box::pin(Permit::new(self.cluster, self.node, self.epoch, &*self.machine)).await
     }
 
+    /// For a call that stops the deployed system, or changes what it boots. The ledger learns of the
+    /// first one before it is sent, so that a plan that ends earlier leaves the system running.
+    async fn interrupting_permit(&self) -> Result<Permit<'_>, BmcError> {
+        let permit = self.permit().await?;
+        let Some(plan) = self.plan else { return Ok(permit) };
+        let has_ended = self.cluster.replica.look(|state| {
+            let step = state.node(self.node).and_then(Node::current_step);
+            step.is_none_or(|(running, ..)| running.id != plan)
+        });
+        let is_first = self.cluster.replica.look(|state| state.is_system_untouched(self.node));
+        let record = self.cluster.observe(self.node, self.epoch, Observation::Interrupting(plan));
+        if has_ended || (is_first && Box::pin(record).await.is_err()) {
+            // The step is about to be cancelled.
+            std::future::pending::<()>().await;
+        }
+        Ok(permit)
+    }
+
     /// A firmware update continues on the BMC after its step has failed or timed out.
     async fn power_permit(&self) -> Result<Permit<'_>, BmcError> {
         if self.cluster.replica.look(|state| state.may_be_flashing(self.node)) {
@@ -93,7 +118,7 @@ impl Bmc<'_> {
                 Ok(None) | Err(_) => {}
             }
         }
-        self.permit().await
+        self.interrupting_permit().await
     }
 
     /// Whether the operator has set the boot order. With virtual media, setting the boot device also attaches and ejects them.
@@ -130,7 +155,7 @@ impl Bmc<'_> {
         if self.leaves_boot_order() {
             return Ok(());
         }
-        let permit = self.permit().await?;
+        let permit = self.interrupting_permit().await?;
         Ok(self.machine.set_boot_device(device, &|| permit.entitled()).await?)
     }
 
@@ -140,7 +165,7 @@ impl Bmc<'_> {
     }
 
     pub(crate) async fn set_boot_mode(&self, mode: BootMode) -> Result<(), BmcError> {
-        let permit = self.permit().await?;
+        let permit = self.interrupting_permit().await?;
         Ok(self.machine.set_boot_mode(boot_mode_to_hardware(mode), &|| permit.entitled()).await?)
     }
 
@@ -150,7 +175,7 @@ impl Bmc<'_> {
         config_drive: Option<&str>,
         lasting: bool,
     ) -> Result<(), BmcError> {
-        let permit = self.permit().await?;
+        let permit = self.interrupting_permit().await?;
         Ok(self.machine.set_boot_iso(iso, config_drive, lasting, &|| permit.entitled()).await?)
     }
 
@@ -202,7 +227,10 @@ impl Bmc<'_> {
     }
 
     pub(crate) async fn change_firmware(&self, change: FirmwareChange<'_>) -> Result<(), BmcError> {
-        let permit = self.permit().await?;
+        let permit = match change {
+            FirmwareChange::SecureBoot(_) => self.interrupting_permit().await?,
+            _ => self.permit().await?,
+        };
         Ok(self.machine.change_firmware(change, &|| permit.entitled()).await?)
     }
 
@@ -220,7 +248,7 @@ impl Bmc<'_> {
         iso: &str,
         config_drive: Option<&str>,
     ) -> Result<(), BmcError> {
-        let permit = self.permit().await?;
+        let permit = self.interrupting_permit().await?;
         Ok(self.machine.renew_boot_iso(iso, config_drive, &|| permit.entitled()).await?)
     }
 

@@ -1,4 +1,5 @@
-//! Sets the boot mode and Secure Boot before a machine is powered on. Only a deployment changes the mode.
+//! Sets the boot mode and Secure Boot before a machine is powered on. Only a deployment, and the
+//! return from a failed one, changes the mode.
 
 use bessemer_domain::Reason;
 use bessemer_domain::model::Topic;
@@ -9,7 +10,7 @@ use bessemer_domain::model::observation::Observation;
 use bessemer_domain::queries::readiness::image::choose_mode;
 use bessemer_hardware::{FirmwareChange, SystemInfo};
 
-use super::context::{Context, bmc, node_of, observe};
+use super::context::{Context, bmc, node_of, observe, read};
 use super::job::{Failure, Job};
 use super::{boot_check, machine, read_back};
 use crate::bmc::gate::boot_mode_from_hardware;
@@ -31,7 +32,11 @@ pub(super) async fn apply(context: &Context, job: &Job, booting: Booting) -> Res
         Err(invalid) if deploys => return Err(invalid.into()),
         request => request.unwrap_or_default(),
     };
-    let is_asked = request.mode.is_some()
+    let restored = read(context, job, |state, node| state.boot_settings_to_restore(node.id))?;
+    let restored =
+        restored.filter(|_| booting == Booting::Instance && !deploys).unwrap_or_default();
+    let is_asked = restored.mode.is_some()
+        || request.mode.is_some()
         || request.secure_boot.is_some()
         || node.machine.secure_boot_by_deployment;
     if machine::is_simulated(&node) && !is_asked {
@@ -39,18 +44,18 @@ pub(super) async fn apply(context: &Context, job: &Job, booting: Booting) -> Res
     }
     let info = machine::observe(context, job).await?.unwrap_or_default();
     let secure_boot = match booting {
-        Booting::Instance => request.secure_boot,
+        Booting::Instance => restored.secure_boot.or(request.secure_boot),
         Booting::Agent => is_off_for_agent(&node).then_some(false),
     };
     // Firmware refuses legacy mode while Secure Boot is on, and Secure Boot in legacy mode.
     if secure_boot == Some(false) {
         disable_secure_boot(context, job, &info).await?;
     }
-    if deploys {
-        let current = info.boot_mode.map(boot_mode_from_hardware).or(node.machine.boot_mode);
-        if let Some(mode) = deployment_mode(context, job, &node, current).await? {
-            set_mode(context, job, current, mode).await?;
-        }
+    let current = info.boot_mode.map(boot_mode_from_hardware).or(node.machine.boot_mode);
+    let mode =
+        if deploys { deployment_mode(context, job, &node, current).await? } else { restored.mode };
+    if let Some(mode) = mode {
+        set_mode(context, job, current, mode).await?;
     }
     if secure_boot == Some(true) && info.secure_boot != Some(true) {
         enable_secure_boot(context, job).await?;

@@ -82,6 +82,7 @@ pub(super) fn bmc<'a>(context: &'a Context, job: &Job) -> Result<Bmc<'a>, Failur
     context
         .gate
         .bmc(job.node, job.epoch)
+        .map(|bmc| bmc.for_plan(job.plan))
         .map_err(|error| Failure::new(Reason::Hardware, chain(&error)))
 }
 

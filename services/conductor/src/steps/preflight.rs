@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::context::observe;
-use super::context::{Context, bmc, deploy_plan, node_of};
+use super::context::{Context, bmc, deploy_plan, node_of, read};
 use super::job::{Failure, Job};
 use super::{image, machine, playbook, ramdisk, vacancy};
 use crate::http::boot_media::Boot;
@@ -153,6 +153,11 @@ pub(super) async fn check_machine(context: &Context, job: &Job) -> Result<(), Fa
     let bmc = bmc(context, job)?;
     let confirmed = async {
         job.persist(|| bmc.confirm()).await?;
+        // The settings to return to, if the rebuild fails.
+        let is_untouched = read(context, job, |state, node| state.is_system_untouched(node.id))?;
+        if is_untouched && deploy_plan(&node).is_some() && !machine::is_simulated(&node) {
+            machine::observe(context, job).await?;
+        }
         // The update that this plan repeats may have outlived its step.
         if node.plan.iter().flat_map(|plan| &plan.steps).any(|it| it.step.interface() == "firmware")
         {

@@ -36,14 +36,16 @@ fn planned_volumes(node: &Node) -> Vec<String> {
     disks.filter_map(|disk| disk["volume_name"].as_str().map(str::to_owned)).collect()
 }
 
-/// `created` names the volumes that the step is about to create.
+/// `created` names the volumes that the step is about to create, and `also` has more disks to keep.
 pub(super) async fn for_controller(
     context: &Context,
     job: &Job,
     mut created: Vec<String>,
+    also: Vec<Hints>,
 ) -> Result<Protected, Failure> {
     let node = node_of(context, job)?;
-    let policy = context.cluster.replica.look(|state| state.disk_policy(&node))?;
+    let mut policy = context.cluster.replica.look(|state| state.disk_policy(&node))?;
+    policy.skip.extend(also);
     let storage =
         if policy.protects_disks() { storage(context, job).await? } else { Storage::default() };
     created.extend(planned_volumes(&node));

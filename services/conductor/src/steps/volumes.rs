@@ -4,6 +4,7 @@ use bessemer_domain::Reason;
 use bessemer_domain::model::node::{
     ApplyRaid, JsonMap, RaidSize, RaidVolume, StepResult, VolumeRequest, Volumes,
 };
+use bessemer_domain::queries::disks;
 use bessemer_hardware::{StagedTask, Volume, WantedVolume};
 use serde_json::json;
 
@@ -11,7 +12,6 @@ use super::context::{Context, bmc, node_of};
 use super::job::{Failure, Job, Trouble};
 use super::{boot_agent, checkpoint, protection, read_back, restart};
 use crate::bmc::identity::BmcError;
-use crate::bmc::storage::Protected;
 
 pub(super) async fn delete(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     configure(context, job, true, &[]).await
@@ -53,12 +53,13 @@ async fn configure(
     let before =
         checkpoint::remember(context, job, "before", async { Ok(describe(&read().await?)) })
             .await?;
-    let names = requests.iter().filter_map(|request| request.volume_name.clone()).collect();
-    let keep = Box::pin(protection::for_controller(context, job, names)).await?;
+    let names: Vec<_> = requests.iter().filter_map(|request| request.volume_name.clone()).collect();
+    let keep =
+        Box::pin(protection::for_controller(context, job, names.clone(), Vec::new())).await?;
     if !keep.volumes().is_empty() {
         check_root(requests, &read().await?, keep.volumes())?;
     }
-    let mut needs_restart = deletes && delete_unprotected(context, job, &keep).await?;
+    let mut needs_restart = deletes && Box::pin(delete_unprotected(context, job, names)).await?;
     let mut root_device = None;
     if !requests.is_empty() {
         let wanted: Vec<_> = requests.iter().map(wanted).collect();
@@ -114,12 +115,19 @@ async fn configure(
     }))
 }
 
-/// Returns the result of [`in_rounds`].
+/// Returns the result of [`in_rounds`]. `created` names the volumes that the step creates next.
 async fn delete_unprotected(
     context: &Context,
     job: &Job,
-    keep: &Protected,
+    created: Vec<String>,
 ) -> Result<bool, Failure> {
+    let of_system = super::context::read(context, job, disks::system_disks)??;
+    let keeps_system = !of_system.is_empty();
+    let keep = &protection::for_controller(context, job, created, of_system).await?;
+    if keeps_system {
+        let note = "a service keeps the volume that holds the system".to_owned();
+        read_back::note(context, job, note).await?;
+    }
     let bmc = bmc(context, job)?;
     let fixed = job.persist(|| bmc.fixed_controllers()).await?;
     let left = || async {

@@ -148,6 +148,11 @@ impl Run {
     }
 
     pub(super) fn stop(&mut self, node: &Node, machine: usize, by_step: bool) {
+        if let Some((plan, ..)) =
+            node.current_step().filter(|_| self.state.is_system_untouched(node.id))
+        {
+            self.observe(node.id, node.epoch(), Observation::Interrupting(plan.id));
+        }
         self.oracle.machine_stops(node, &self.machines[machine], by_step);
         self.machines[machine].running = Running::Off;
     }

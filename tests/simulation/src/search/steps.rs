@@ -26,6 +26,9 @@ impl Run {
             return self.act(job, machine);
         }
         let machine = self.permit(node)?;
+        if self.state.is_system_untouched(node.id) {
+            self.record_boot_mode(job, machine, BootChangeCause::Observed);
+        }
         let result = self.act(job, machine);
         self.oracle.systems.disturbed(node);
         result
@@ -117,6 +120,13 @@ impl Run {
             | StepKind::Reboot(_) => {
                 if matches!(job.step, Step::BootRamdisk | Step::Reboot(_)) {
                     self.stop(node, machine, true);
+                }
+                let restored = self.state.boot_settings_to_restore(node.id).and_then(|it| it.mode);
+                if let Some(mode) =
+                    restored.filter(|_| matches!(job.step, Step::BootInstance | Step::BootRamdisk))
+                {
+                    self.machines[machine].boot_mode = mode;
+                    self.record_boot_mode(job, machine, BootChangeCause::Deployment);
                 }
                 self.start_system(node, machine).map(|()| StepResult::Power(PowerState::On))?
             }

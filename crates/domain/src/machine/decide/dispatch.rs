@@ -158,7 +158,7 @@ pub(super) fn dispatch(state: &State, command: &Command, terms: &Terms) -> Decis
             Ok(machine::lookup_conflict(state, nodes, message))
         }
         Body::Observe { node, epoch, observation } => {
-            Ok(observation::record(state, claimed(state, *node, *epoch)?, observation))
+            observation::record(state, claimed(state, *node, *epoch)?, observation)
         }
         Body::AcceptMachine { node, expected_version, identity, ports, force } => {
             let node = versioned(state, *node, *expected_version)?;

@@ -2,18 +2,16 @@
 
 use std::sync::Arc;
 
+use super::decision::Decision;
 use crate::machine::rules::identity::describe_change;
 use crate::machine::{Event, State, Subject};
+use crate::model::ids::PlanId;
 use crate::model::node::{Disk, Node, completed, differs};
 use crate::model::observation::Observation;
 use crate::model::survey::{Assignment, Survey};
-use crate::model::{FeatureLevel, Topic};
+use crate::model::{FeatureLevel, Rejection, Topic};
 
-pub(super) fn record(
-    state: &State,
-    node: &Node,
-    observation: &Observation,
-) -> Vec<(Subject, Event)> {
+pub(super) fn record(state: &State, node: &Node, observation: &Observation) -> Decision {
     let parts = state.parts(node.id);
     let warn = |topic, message: Option<String>| {
         let is_new = parts.warnings.get(&topic) != message.as_ref();
@@ -84,6 +82,7 @@ pub(super) fn record(
                 });
             }
         }
+        Observation::Interrupting(plan) => events.extend(interruption(state, node, *plan)?),
         Observation::Vacant => {
             events.extend(state.is_unverified(node.id).then_some(Event::VacancyConfirmed {}));
         }
@@ -93,7 +92,15 @@ pub(super) fn record(
             }
         }
     }
-    events.into_iter().map(|event| (Subject::Node(node.id), event)).collect()
+    Ok(events.into_iter().map(|event| (Subject::Node(node.id), event)).collect())
+}
+
+/// The rejection keeps the conductor of an aborted plan from stopping the system after all.
+fn interruption(state: &State, node: &Node, plan: PlanId) -> Result<Option<Event>, Rejection> {
+    if node.current_step().is_none_or(|(running, ..)| running.id != plan) {
+        return Err(Rejection::StepNotInProgress { plan, index: 0 });
+    }
+    Ok(state.is_system_untouched(node.id).then_some(Event::SystemInterrupted {}))
 }
 
 /// A survey that is on record is repeated only for the fates of an order.

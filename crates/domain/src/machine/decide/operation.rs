@@ -61,10 +61,13 @@ pub(super) fn start(
             None
         }
     });
-    let destroys = matches!(kind, OperationKind::Provision(Verb::Rebuild | Verb::Undeploy));
-    let held = state.node(node).and_then(|node| node.deployment.as_deref());
-    let system = state.parts(node).system.previous_deployment().or(held);
-    let replaces = system.map(|it| it.id).filter(|_| destroys);
+    let destroys = matches!(
+        kind,
+        OperationKind::Provision(Verb::Rebuild | Verb::Undeploy | Verb::Provide | Verb::Clean)
+            | OperationKind::ProvideAndDeploy
+    );
+    let system = state.node(node).and_then(|node| state.system(node));
+    let replaces = system.map(|it| it.deployment.id).filter(|_| destroys);
     let order = Order { id, kind, rollout, deployment, replaces, reset: terms.reset.clone() };
     events.insert(0, (Subject::Node(node), Event::OperationStarted { order: Box::new(order) }));
 }

@@ -70,13 +70,19 @@ pub(super) fn decide(
         }
         ProvisionVerb::Unrescue => {
             refuse_in_maintenance(node, name)?;
-            replaced(node, name, to, Plan::unrescue(command.id, interface_of(node)))
+            let plan = Plan::unrescue(command.id, interface_of(node));
+            replaced(node, name, to, way_back(state, node, plan))
         }
         ProvisionVerb::Service(steps) => {
             refuse_in_maintenance(node, name)?;
             check_service_steps("service_steps", steps)?;
-            let (interface, runs_instance) = (interface_of(node), runs_instance(node));
-            replaced(node, name, to, Plan::service(command.id, steps, interface, runs_instance))
+            let is_running = runs_instance(node) || state.is_system_untouched(node.id);
+            replaced(
+                node,
+                name,
+                to,
+                Plan::service(command.id, steps, interface_of(node), is_running),
+            )
         }
         ProvisionVerb::Unhold => super::step::unheld(state, command, node)?,
         ProvisionVerb::Abort => abort(state, command, node, to)?,
@@ -215,7 +221,7 @@ fn abort(
     if to.is_transient() {
         refuse_in_maintenance(node, verb)?;
         let plan = Plan::abort_service(command.id, interface_of(node));
-        return Ok(replaced(node, verb, to, plan));
+        return Ok(replaced(node, verb, to, way_back(state, node, plan)));
     }
     // A firmware write must finish. The exception is maintenance: no conductor works on the node
     // then, and a node whose conductors are gone must be recoverable.
@@ -237,10 +243,21 @@ fn abort(
     }
     events.extend(node.pending_deployment().map(|_| Event::DeploymentCleared {}));
     // Software that the plan started on the machine must not outlive the plan.
-    if node.current_step().is_some_and(|(plan, ..)| node.is_held_by(plan)) {
+    if node.current_step().is_some_and(|(plan, ..)| state.is_held_by(node, plan)) {
         events.push(power_off(state));
     }
     Ok(events)
+}
+
+/// `reboot` restarts the machine into its deployed system. From level 7 that is spared a machine
+/// that has booted nothing else.
+fn way_back(state: &State, node: &Node, reboot: Plan) -> Plan {
+    let has_own_system = state.is_system_untouched(node.id)
+        || (node.provision.state == ProvisionState::ServiceFailed && runs_instance(node));
+    if state.feature_level >= FeatureLevel::RECORDS_SYSTEMS && has_own_system {
+        return Plan::power_on(reboot.id, reboot.kind);
+    }
+    reboot
 }
 
 pub(super) const fn verb_of(verb: &ProvisionVerb) -> Verb {
@@ -295,7 +312,8 @@ fn runs_instance(node: &Node) -> bool {
     let has_booted_nothing = |plan: &Plan| {
         let is_requested = |it: &PlannedStep| it.step.asked().is_some();
         !plan.touches_machine()
-            || (plan.kind == PlanKind::Service && plan.steps.iter().all(is_requested))
+            || ([PlanKind::Service, PlanKind::AbortService].contains(&plan.kind)
+                && plan.steps.iter().all(is_requested))
     };
     node.provision.state == ProvisionState::Active
         || node.plan.as_ref().is_none_or(has_booted_nothing)
@@ -353,10 +371,23 @@ fn deploy(
     id: PlanId,
     spec: &DeploymentSpec,
 ) -> Result<Vec<Event>, Rejection> {
+    if state.feature_level >= FeatureLevel::RECORDS_SYSTEMS {
+        check_no_system(state, node, verb).map_err(|reason| {
+            Invalid::new("node", &node.label(), format!("{reason}; `abort` returns to it"))
+        })?;
+    }
     let mut events = vec![checked_request(state, id, node, verb, spec)?];
     let plan = Plan::deploy(plan, &spec.detected());
     events.extend(deployment_started(node, node.provision.state, verb, plan));
     Ok(events)
+}
+
+/// Refuses `deploy`, which is for free machines, while a failed order has left a system there.
+pub(super) fn check_no_system(state: &State, node: &Node, verb: Verb) -> Result<(), &'static str> {
+    if verb == Verb::Deploy && state.can_revert(node) {
+        return Err("still has its previous system, which only a rebuild replaces");
+    }
+    Ok(())
 }
 
 pub(super) fn checked_request(
@@ -498,7 +529,7 @@ fn revert(state: &State, command: &Command, node: &Node) -> Decision {
     };
     let mut events =
         vec![Event::DeploymentReverted {}, moved(node.provision.state, Trigger::Revert, Active)];
-    if let Some(stopped) = state.parts(node.id).system.stopped_deployment() {
+    if let Some(stopped) = state.parts(node.id).stopped_deployment() {
         refuse_in_maintenance(node, Verb::Abort)?;
         events.push(moved(Active, Trigger::Verb(Verb::Service), Servicing));
         events.push(started(Plan::abort_service(command.id, stopped.spec.deploy_interface)));

@@ -8,7 +8,7 @@ use super::{conductor, occupant, operation, provision};
 use crate::machine::rules::rollout::{Next, due_check, next_move, node_result, stages};
 use crate::machine::{Event, State, Subject};
 use crate::model::ids::{ConductorId, Incarnation, NodeId, RolloutId};
-use crate::model::node::{Node, Verb};
+use crate::model::node::Node;
 use crate::model::operation::OperationKind;
 use crate::model::rollout::{
     HealthCheckKind, NODES_MAX, NotDeployed, Rollout, RolloutPlan, RolloutSpec, RolloutVerb, Stage,
@@ -87,9 +87,7 @@ pub(crate) fn plan(
         if state.is_held(node.id) {
             return Err("is held since a restore".to_owned());
         }
-        if spec.verb == Verb::Deploy && state.can_revert(node) {
-            return Err("still has its previous system, which only a rebuild replaces".to_owned());
-        }
+        provision::check_no_system(state, node, spec.verb)?;
         let inventory = node.inventory.as_deref();
         match inventory.and_then(|inventory| inventory.too_small_for(image_bytes?)) {
             Some(reason) => Err(reason),

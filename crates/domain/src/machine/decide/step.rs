@@ -284,7 +284,7 @@ impl CurrentStep<'_> {
         }
         events.extend(self.node.pending_deployment().map(|_| Event::DeploymentCleared {}));
         // Do not leave the machine running a partial deployment.
-        if self.node.is_held_by(self.plan) {
+        if state.is_held_by(self.node, self.plan) {
             events.push(power_off(state));
         }
         events

@@ -726,6 +726,9 @@ pub enum Event {
         /// The order.
         order: Box<Order>,
     },
+    /// A step is about to change the power or the boot settings of the deployed system.
+    #[serde(rename = "node.system_interrupted")]
+    SystemInterrupted {},
     /// An operation has ended.
     #[serde(rename = "node.operation_ended")]
     OperationEnded {

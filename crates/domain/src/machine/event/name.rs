@@ -128,6 +128,7 @@ names! {
     VifDetached => "node.vif_detached",
     OperationStarted => "node.operation_started",
     OperationEnded => "node.operation_ended",
+    SystemInterrupted => "node.system_interrupted",
     ConductorLost => "conductor.lost",
     ConductorUnregistered => "conductor.unregistered",
     ConductorDrainStarted => "conductor.drain_started",

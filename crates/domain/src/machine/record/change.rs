@@ -50,6 +50,16 @@ impl<'a> NodeChange<'a> {
         Some(&node.plan.as_ref()?.steps.get(*index)?.step)
     }
 
+    /// Whether the event starts a step after which the disks may have changed. An ISO that is booted
+    /// only once is an installer.
+    pub(super) fn may_start_writing(&self, node: &Node) -> bool {
+        let step = self.step(node).filter(|_| matches!(self.event(), Event::StepStarted { .. }));
+        step.is_some_and(|step| {
+            step.may_write()
+                || (*step == Step::BootRamdisk && node.spec.boots_ramdisk_once() == Ok(true))
+        })
+    }
+
     /// The result of the step that the event completes.
     pub(super) fn result(&self) -> Option<&'a StepResult> {
         match self.event() {

@@ -14,6 +14,7 @@ mod faults;
 mod firmware;
 mod hold;
 mod identity;
+mod interruption;
 mod network;
 mod parts;
 mod stored;
@@ -30,6 +31,7 @@ use crate::model::{EventHash, FeatureLevel, Timestamp};
 
 pub(crate) use self::change::NodeChange;
 pub use self::hold::Hold;
+pub use self::interruption::BootSettings;
 pub(crate) use self::parts::Parts;
 pub use self::stored::StoredParts;
 pub(crate) use self::tenancy::keeps_drive;
@@ -116,6 +118,9 @@ impl NodeRecord {
         parts.hold = Some(Hold::after_restore(&self.node, parts.hold.as_ref()));
         parts.system.is_from_backup = self.node.deployment.is_some();
         parts.erasure.mark_outdated();
+        // The plan may have run further than the backup shows.
+        let has_plan = self.node.current_step().is_some();
+        parts.interruption.iter_mut().for_each(|it| it.is_touched |= has_plan);
         parts.network.is_stale = self.node.spec.network_backend().is_some();
     }
 

@@ -7,6 +7,7 @@ use super::disks::Disks;
 use super::erasure::Erasures;
 use super::firmware::FirmwareUpdates;
 use super::identity::Identity;
+use super::interruption::{self, Interruption};
 use super::system::System;
 use super::tenancy::Tenancy;
 use super::warnings::{self, Warnings};
@@ -14,7 +15,7 @@ use super::work::Work;
 use super::{NodeChange, StepProgress, bmc, faults, hold, network};
 use crate::machine::{Event, Hold, StoredParts};
 use crate::model::network::Attachment;
-use crate::model::node::Node;
+use crate::model::node::{Deployment, Node};
 
 /// The private parts of a node's record.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -23,6 +24,7 @@ pub(crate) struct Parts {
     pub(crate) agent: Agent,
     pub(crate) disks: Disks,
     pub(crate) system: System,
+    pub(crate) interruption: Option<Interruption>,
     pub(crate) firmware: FirmwareUpdates,
     pub(crate) network: Attachment,
     pub(crate) tenancy: Tenancy,
@@ -40,12 +42,25 @@ impl Parts {
         &EMPTY
     }
 
+    /// Whether the node has left `active`, and its system is known to run as it did then.
+    pub(crate) fn is_untouched(&self) -> bool {
+        self.interruption.as_ref().is_some_and(|it| !it.is_touched)
+    }
+
+    /// The previous deployment, if a return to it needs a boot.
+    pub(crate) fn stopped_deployment(&self) -> Option<&Deployment> {
+        let is_touched = self.interruption.as_ref().is_some_and(|it| it.is_touched);
+        self.system.previous_deployment().filter(|_| is_touched || self.system.was_stopped())
+    }
+
     /// A subject that reads another one comes before it.
     pub(super) fn fold(&mut self, node: &mut Node, change: &NodeChange<'_>) {
         self.tenancy.fold(node, self.system.previous_deployment(), change);
         self.firmware.fold(node, &self.work.step_notes, change);
         warnings::fold(&mut self.warnings, node, change);
-        self.system.fold(node, self.hold.as_ref(), change);
+        let is_stopped = self.stopped_deployment().is_some();
+        self.system.fold(node, self.hold.as_ref(), self.is_untouched(), change);
+        interruption::fold(&mut self.interruption, node, is_stopped, change);
         self.disks.fold(node, change);
         self.agent.fold(node, self.hold.as_ref(), &mut self.warnings, change);
         faults::fold(node, change);
@@ -79,7 +94,10 @@ impl Parts {
                     is_from_backup,
                     url_secrets,
                     replaced,
+                    adopted,
+                    abandoned,
                 },
+            interruption,
             firmware: FirmwareUpdates { may_be_running, installed },
             network,
             tenancy,
@@ -115,6 +133,9 @@ impl Parts {
             missing_disks: missing,
             previewed_disks: previewed,
             replaced,
+            adopted,
+            abandoned,
+            interruption,
         }
     }
 
@@ -140,7 +161,10 @@ impl Parts {
                 is_from_backup: stored.has_restored_deployment,
                 url_secrets: stored.url_secrets,
                 replaced: stored.replaced,
+                adopted: stored.adopted,
+                abandoned: stored.abandoned,
             },
+            interruption: stored.interruption,
             firmware: FirmwareUpdates {
                 may_be_running: stored.may_be_flashing,
                 installed: stored.flashed,

@@ -5,13 +5,15 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::interruption::Interruption;
 use super::system::Previous;
 use super::tenancy::Tenancy;
 use crate::machine::Hold;
 use crate::model::disks::Hints;
 use crate::model::erasure::ChainedReport;
+use crate::model::ids::CommandId;
 use crate::model::network::Attachment;
-use crate::model::node::{Disk, ImageChecksum, SystemIdentity};
+use crate::model::node::{Deployment, Disk, ImageChecksum, SystemIdentity};
 use crate::model::survey::{PreviewedDisks, Replaced, Survey};
 use crate::model::url_secrets::UrlSecrets;
 use crate::model::{Timestamp, Topic};
@@ -98,4 +100,13 @@ pub struct StoredParts {
     /// The system that a rebuild replaces, once `previous` is gone.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) replaced: Option<Replaced>,
+    /// The id of the last deployment that an adoption has described.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) adopted: Option<CommandId>,
+    /// The system of a failed adoption, after `manage` has removed the deployment.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) abandoned: Option<Box<Deployment>>,
+    /// The effects of plans on the deployed system since the node was last `active`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) interruption: Option<Interruption>,
 }

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::NodeChange;
 use crate::machine::{Event, Hold};
 use crate::model::FeatureLevel;
+use crate::model::ids::CommandId;
 use crate::model::node::{
     Deployment, Disk, ImageChecksum, InstallerReport, Node, PlanKind, ProvisionState, Step,
     StepResult,
@@ -27,6 +28,11 @@ pub(crate) struct System {
     pub(crate) url_secrets: UrlSecrets,
     /// From feature level 7, what remains known of `previous` until the node is `active` again.
     pub(crate) replaced: Option<Replaced>,
+    /// From feature level 7, the id of the last deployment that an adoption has described.
+    pub(crate) adopted: Option<CommandId>,
+    /// From feature level 7, the system of a failed adoption that the node no longer has as its
+    /// deployment, until a step may have destroyed it or the node is `available`.
+    pub(crate) abandoned: Option<Box<Deployment>>,
 }
 
 /// The state that `abort` restores if a rebuild or undeployment has destroyed nothing. The names
@@ -36,14 +42,21 @@ pub(crate) struct Previous {
     deployment: Option<Box<Deployment>>,
     root_disk: Option<Disk>,
     source_checksum: Option<ImageChecksum>,
-    /// Whether the machine was booted into the agent since.
+    /// Whether a step that stops it has started. The node's `Interruption` is more exact.
     was_stopped: bool,
 }
 
 impl System {
-    pub(super) fn fold(&mut self, node: &mut Node, hold: Option<&Hold>, change: &NodeChange<'_>) {
+    pub(super) fn fold(
+        &mut self,
+        node: &mut Node,
+        hold: Option<&Hold>,
+        is_untouched: bool,
+        change: &NodeChange<'_>,
+    ) {
         let replaced = self.replaced().filter(|_| change.level >= FeatureLevel::SURVEYS_DISKS);
-        self.fold_previous(node, hold, change);
+        self.fold_adoption(node, change);
+        self.fold_previous(node, hold, is_untouched, change);
         self.fold_replaced(node, replaced, change);
         self.fold_root_disk(node, change);
         match change.event() {
@@ -79,15 +92,51 @@ impl System {
         self.is_from_backup &= node.deployment.is_some();
     }
 
-    fn fold_previous(&mut self, node: &mut Node, hold: Option<&Hold>, change: &NodeChange<'_>) {
+    fn fold_adoption(&mut self, node: &Node, change: &NodeChange<'_>) {
+        if change.level < FeatureLevel::RECORDS_SYSTEMS {
+            return;
+        }
+        match change.event() {
+            Event::ProvisionStateChanged { to: ProvisionState::Adopting, .. } => {
+                self.adopted = node.deployment.as_ref().map(|it| it.id);
+                self.abandoned = None;
+            }
+            Event::DeploymentCleared {} if node.provision.state == ProvisionState::AdoptFailed => {
+                self.abandoned.clone_from(&node.deployment);
+            }
+            Event::ProvisionStateChanged { to: ProvisionState::Available, .. } => {
+                self.abandoned = None;
+            }
+            _ if change.may_start_writing(node) => self.abandoned = None,
+            _ => {}
+        }
+    }
+
+    fn fold_previous(
+        &mut self,
+        node: &mut Node,
+        hold: Option<&Hold>,
+        is_untouched: bool,
+        change: &NodeChange<'_>,
+    ) {
         let event = change.event();
-        let leaves_active = node.provision.state == ProvisionState::Active
-            && matches!(
-                event,
-                Event::DeploymentRequested { .. }
-                    | Event::ProvisionStateChanged { to: ProvisionState::Deleting, .. }
-            );
+        let records_systems = change.level >= FeatureLevel::RECORDS_SYSTEMS;
+        let is_active = node.provision.state == ProvisionState::Active;
+        let is_replaced = match event {
+            Event::DeploymentRequested { .. } => is_active,
+            Event::ProvisionStateChanged { to: ProvisionState::Deleting, .. } => {
+                is_active || (records_systems && node.provision.state.has_system())
+            }
+            _ => false,
+        };
         let started = change.step(node).filter(|_| matches!(event, Event::StepStarted { .. }));
+        let (stops, destroys) = if records_systems {
+            let destroys = change.may_start_writing(node);
+            (started.is_some_and(Step::touches_machine) && !is_untouched && !destroys, destroys)
+        } else {
+            let stops = started.is_some_and(|it| *it == Step::Deploy || it.network().is_some());
+            (stops, started.is_some_and(Step::touches_machine))
+        };
         // After a restore, the plan may have run further than the backup shows.
         let is_unknown = hold.is_some_and(|hold| hold.has_work);
         let has_ended = matches!(
@@ -95,16 +144,16 @@ impl System {
             Event::DeploymentCleared {}
                 | Event::ProvisionStateChanged { to: ProvisionState::Active, .. }
         );
-        if leaves_active {
+        if is_replaced {
             self.previous = Some(Box::new(Previous {
                 deployment: node.deployment.clone(),
                 root_disk: self.written_disk(node, change.level),
                 source_checksum: self.source_checksum.clone(),
-                was_stopped: false,
+                was_stopped: !is_active && !is_untouched,
             }));
-        } else if started.is_some_and(|step| *step == Step::Deploy || step.network().is_some()) {
+        } else if stops {
             self.previous.iter_mut().for_each(|it| it.was_stopped = true);
-        } else if started.is_some_and(Step::touches_machine) || is_unknown || has_ended {
+        } else if destroys || is_unknown || has_ended {
             // From here on, the system's disk is the one that the rebuild has chosen.
             self.keeps_root_disk |= self.previous.take().is_some() && self.root_disk.is_some();
         } else if let Some(previous) =
@@ -200,9 +249,8 @@ impl System {
         self.previous.as_ref()?.deployment.as_deref()
     }
 
-    /// The previous deployment, if a return to it needs a boot.
-    pub(crate) fn stopped_deployment(&self) -> Option<&Deployment> {
-        self.previous.as_ref().filter(|it| it.was_stopped)?.deployment.as_deref()
+    pub(super) fn was_stopped(&self) -> bool {
+        self.previous.as_ref().is_some_and(|it| it.was_stopped)
     }
 }
 

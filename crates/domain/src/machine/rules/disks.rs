@@ -3,7 +3,7 @@
 use crate::machine::State;
 use crate::model::disks::{Hints, has_operator};
 use crate::model::ids::NodeId;
-use crate::model::node::{Disk, DiskPolicy, Node, ProvisionState};
+use crate::model::node::{Disk, DiskPolicy, Node};
 use crate::model::survey::identity::{
     Recognized, describing_hints, id_hint, recognize, stable_hints,
 };
@@ -11,13 +11,6 @@ use crate::model::survey::{Location, PreviewedDisks, Replaced, Survey};
 use crate::model::{FeatureLevel, Invalid};
 
 impl State {
-    /// Whether `abort` returns the node to `active`, with the deployment that it had there.
-    #[must_use]
-    pub fn can_revert(&self, node: &Node) -> bool {
-        [ProvisionState::DeployFailed, ProvisionState::Error].contains(&node.provision.state)
-            && self.parts(node.id).system.previous.is_some()
-    }
-
     /// The disk of the node's deployment, once that is chosen.
     #[must_use]
     pub fn root_disk(&self, node: &Node) -> Option<Disk> {

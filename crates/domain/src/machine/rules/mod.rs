@@ -10,4 +10,5 @@ pub mod identity;
 pub mod network;
 pub mod power;
 pub mod rollout;
+pub mod system;
 pub mod tenancy;

@@ -268,6 +268,17 @@ impl Plan {
         Self::new(id, PlanKind::AbortService, back_to_instance(interface))
     }
 
+    /// Returns to a deployed system that nothing has displaced. A machine that is on is left alone.
+    pub(crate) fn power_on(id: PlanId, kind: PlanKind) -> Self {
+        let step = RequestedStep {
+            step: "power_on".to_owned(),
+            args: JsonMap::new(),
+            priority: Step::BootInstance.priority(),
+            limit_seconds: None,
+        };
+        Self::new(id, kind, vec![Step::asked_for(step)])
+    }
+
     /// Boots a rescue system that a user can log in to.
     #[must_use]
     pub fn rescue(id: PlanId) -> Self {

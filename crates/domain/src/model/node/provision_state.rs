@@ -421,6 +421,26 @@ impl ProvisionState {
         }
     }
 
+    /// Whether the deployment of a node in this state is complete, and on its machine.
+    pub(crate) const fn has_system(self) -> bool {
+        matches!(
+            self,
+            Self::Adopting
+                | Self::AdoptFailed
+                | Self::Active
+                | Self::Rescuing
+                | Self::RescueWait
+                | Self::Rescue
+                | Self::RescueFailed
+                | Self::Unrescuing
+                | Self::UnrescueFailed
+                | Self::Servicing
+                | Self::ServiceWait
+                | Self::ServiceHold
+                | Self::ServiceFailed
+        )
+    }
+
     /// Whether work is in progress: such a state has a plan.
     #[must_use]
     pub const fn is_transient(self) -> bool {

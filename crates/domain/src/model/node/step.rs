@@ -109,6 +109,22 @@ impl Step {
         )
     }
 
+    /// Whether the step can change the contents of a disk.
+    #[must_use]
+    pub fn may_write(&self) -> bool {
+        matches!(
+            self,
+            Self::WriteImage
+                | Self::RunPlaybook
+                | Self::ExecuteBootcInstall
+                | Self::RunInstaller
+                | Self::WriteConfigdrive
+                | Self::EraseDevicesMetadata
+                | Self::EraseDevices
+                | Self::Plugin(_)
+        ) || self.interface() == "raid"
+    }
+
     /// Whether an operator may change its priority within the range in which the agent runs.
     pub(super) const fn is_movable(&self) -> bool {
         matches!(

@@ -4,6 +4,7 @@ use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::NodeId;
 use bessemer_domain::model::node::Node;
 use bessemer_domain::model::order::Terms;
+use bessemer_domain::queries::warnings::of_order;
 use bessemer_domain::{CommandBody, Invalid, State};
 use bessemer_proto::v1;
 use bessemer_proto::v1::node_order::Action;
@@ -75,9 +76,8 @@ impl Api {
             Box::pin(self.command_for(target.clone()?, action, terms, &mut warnings)).await
         }
         .await;
-        let mut node = self.commit_order(requester, caller, reference, target.ok(), body).await?;
-        node.status.get_or_insert_default().warnings.extend(warnings);
-        Ok(node)
+        let node = self.commit_order(requester, caller, reference, target.ok(), body).await?;
+        Ok(with_warnings(node, warnings))
     }
 
     /// Submits the command that was made for `target`. An error in `body` counts only if the request
@@ -147,8 +147,16 @@ impl Api {
             Action::Power(it) => power(node, &it)?,
             _ => return Err(Invalid::new("action", "", "is not supported").into()),
         };
+        warnings.extend(of_order(target.state, target.node, &body));
         Ok(self.with_terms(target.state, body, terms)?)
     }
+}
+
+pub(super) fn with_warnings(mut response: v1::Node, warnings: Vec<String>) -> v1::Node {
+    let status = response.status.get_or_insert_default();
+    status.warnings.extend(warnings.iter().cloned());
+    status.order_warnings = warnings;
+    response
 }
 
 pub(super) fn parse(order: v1::NodeOrder) -> Result<(Action, Terms), Invalid> {

@@ -64,6 +64,8 @@ pub(crate) fn trim_status(state: &State, node: &Node, status: &mut v1::NodeStatu
         status.failure_reason.clear();
         status.failure_remedy.clear();
     }
+    // The system of a failed adoption is not the lessee's either.
+    status.system.take_if(|_| state.inherited(node).is_some() || node.deployment.is_none());
     if state.inherited(node).is_some() {
         status.warnings =
             vec!["the deployment is older than the lease, and is not shown".to_owned()];

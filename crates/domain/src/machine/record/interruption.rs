@@ -1,0 +1,97 @@
+//! The effects of plans on the deployed system's power and boot settings since the node was last
+//! `active`, from feature level 7.
+
+use serde::{Deserialize, Serialize};
+
+use super::NodeChange;
+use crate::machine::Event;
+use crate::model::FeatureLevel;
+use crate::model::node::{
+    BootChangeCause, BootMode, ManagementChange, Node, ProvisionState, Step, Trigger,
+};
+
+/// The boot settings with which a system ran. An unknown one is `None`. The names are stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct BootSettings {
+    /// The boot mode.
+    pub mode: Option<BootMode>,
+    /// Whether Secure Boot was enabled.
+    pub secure_boot: Option<bool>,
+}
+
+/// The names are stored.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub(crate) struct Interruption {
+    /// Whether a step may have stopped the system, or changed what the machine boots.
+    pub(crate) is_touched: bool,
+    pub(crate) settings: BootSettings,
+    /// Whether the node has its previous deployment again, which is yet to be booted.
+    pub(crate) is_reverted: bool,
+}
+
+/// `is_stopped` is whether a revert now would have to boot the previous system.
+pub(super) fn fold(
+    own: &mut Option<Interruption>,
+    node: &Node,
+    is_stopped: bool,
+    change: &NodeChange<'_>,
+) {
+    if change.level < FeatureLevel::RECORDS_SYSTEMS {
+        return;
+    }
+    match change.event() {
+        Event::ProvisionStateChanged { from: ProvisionState::Active, .. } => {
+            let machine = &node.machine;
+            let settings =
+                BootSettings { mode: machine.boot_mode, secure_boot: machine.secure_boot };
+            own.get_or_insert_with(|| Interruption { settings, ..Interruption::default() });
+        }
+        Event::DeploymentReverted {} if is_stopped => {
+            let interruption = own.get_or_insert_default();
+            interruption.is_touched = true;
+            interruption.is_reverted = true;
+        }
+        // The plan that boots a stopped system follows.
+        Event::ProvisionStateChanged { to: ProvisionState::Active, trigger, .. } => {
+            own.take_if(|it| *trigger != Trigger::Revert || !it.is_reverted);
+        }
+        Event::DeploymentCleared {} => *own = None,
+        _ => own.iter_mut().for_each(|it| it.follow(node, change)),
+    }
+}
+
+impl Interruption {
+    fn follow(&mut self, node: &Node, change: &NodeChange<'_>) {
+        let step = change.step(node);
+        let BootSettings { mode, secure_boot } = &mut self.settings;
+        match change.event() {
+            Event::SystemInterrupted {} | Event::AgentBound { .. } => self.is_touched = true,
+            // These steps act without a request to the BMC.
+            Event::StepStarted { .. } => {
+                self.is_touched |= step.is_some_and(|it| it.network().is_some() || it.may_write());
+            }
+            Event::StepCompleted { .. } => {
+                self.is_touched |= step.is_some_and(Step::touches_machine)
+            }
+            // A later reading may show a change by the plan itself.
+            Event::BootModeChanged { mode: seen, cause: BootChangeCause::Observed }
+                if !self.is_touched || mode.is_none() =>
+            {
+                *mode = Some(*seen);
+            }
+            Event::SecureBootChanged { enabled, cause: BootChangeCause::Observed }
+                if !self.is_touched || secure_boot.is_none() =>
+            {
+                *secure_boot = Some(*enabled);
+            }
+            Event::ManagementChanged { change: ManagementChange::BootMode(wanted) } => {
+                *mode = Some(*wanted);
+            }
+            Event::ManagementChanged { change: ManagementChange::SecureBoot(wanted) } => {
+                *secure_boot = Some(*wanted);
+            }
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,33 @@
+//! The consequences of an order that its caller may not expect.
+
+use crate::machine::rules::cleaning::{interface_of, is_cleaned};
+use crate::machine::{CommandBody, ProvisionVerb, State};
+use crate::model::node::{DeployInterface, Node};
+
+/// The warnings for an order that is given to the node now. They are not stored.
+#[must_use]
+pub fn of_order(state: &State, node: &Node, body: &CommandBody) -> Vec<String> {
+    let verb =
+        if let CommandBody::Provision { verb, .. } = body.order() { Some(verb) } else { None };
+    let cleans = matches!(verb, Some(ProvisionVerb::Provide | ProvisionVerb::Clean(_)))
+        || matches!(body.order(), CommandBody::ProvideAndDeploy { .. });
+    let mut warnings = Vec::new();
+    if cleans && state.system(node).is_some() {
+        warnings.push(
+            "the machine has a system whose adoption has failed, and cleaning or a deployment \
+             erases it; `node abort` stops this order, and `node adopt` keeps the system"
+                .to_owned(),
+        );
+    }
+    if matches!(verb, Some(ProvisionVerb::Undeploy))
+        && interface_of(node) == DeployInterface::Noop
+        && is_cleaned(state, node)
+    {
+        warnings.push(
+            "the machine is powered off and cleaned, which erases its disks: its deployment is \
+             `noop`, but the node's own deploy_interface is not, and automated_clean is on"
+                .to_owned(),
+        );
+    }
+    warnings
+}
