@@ -113,7 +113,9 @@ fn kept_by_rebuilds(
     let rebuilt = nodes.iter().filter(|_| spec.verb == Verb::Rebuild);
     for node in rebuilt.filter_map(|id| state.node(*id)) {
         // A node whose config drive cannot be merged fails in its turn.
-        let Ok(merged) = terms.inherit(node, spec.deployment.clone()) else { continue };
+        let Ok(merged) = state.inherit(node, None, terms, spec.deployment.clone()) else {
+            continue;
+        };
         for warning in kept::warnings(Some(&spec.deployment), &merged) {
             groups.entry(warning).or_default().push(node);
         }

@@ -185,9 +185,16 @@ fn rebuild(
     terms: &Terms,
 ) -> Result<Vec<Event>, Rejection> {
     refuse_protected(node, Verb::Rebuild.as_str())?;
-    let (id, spec) = match (spec, &node.deployment) {
+    let held = node
+        .deployment
+        .as_ref()
+        .zip(spec.is_none().then(|| state.repeated_request(node)).flatten());
+    let (id, spec) = match (spec, held) {
         (Some(spec), _) => (command.id, inherited(state, node, spec, terms)?),
-        (None, Some(held)) => (repeated(held.id, command.id), held.asked()),
+        (None, Some((held, spec))) => {
+            state.check_repeat(node)?;
+            (repeated(held.id, command.id), spec)
+        }
         (None, None) => {
             let reason = format!("is required: node {} holds none to repeat", node.label());
             return Err(Invalid::new("deployment", "", reason).into());
@@ -515,7 +522,7 @@ fn inherited(
     if state.feature_level < FeatureLevel::BINDS_ORDERS {
         return Ok(spec.clone());
     }
-    terms.inherit(node, spec.clone())
+    state.inherit(node, None, terms, spec.clone())
 }
 
 /// Returns to the previous deployment. One that was stopped is booted, as after a service.

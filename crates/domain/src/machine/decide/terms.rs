@@ -49,8 +49,13 @@ pub(super) fn apply(state: &State, terms: &Terms, mut events: Vec<(Subject, Even
                 let event = Event::WarningChanged { topic: Topic::Handover, message };
                 added.push((subject.clone(), event));
             }
+            // Inherited hints are no request for another disk.
+            let basis = state.rebuild_basis(node, true).filter(|it| {
+                state.feature_level >= FeatureLevel::RECORDS_SYSTEMS
+                    && it.spec.root_device == deployment.spec.root_device
+            });
             if let Some((disk, old)) = system_disk(state, node)
-                && let Some(disk) = terms.kept_disk(disk, old, deployment)?
+                && let Some(disk) = terms.kept_disk(disk, basis.unwrap_or(old), deployment)?
             {
                 added.push((
                     subject.clone(),

@@ -14,6 +14,7 @@ mod faults;
 mod firmware;
 mod hold;
 mod identity;
+mod inheritance;
 mod interruption;
 mod network;
 mod parts;

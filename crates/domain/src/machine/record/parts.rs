@@ -7,6 +7,7 @@ use super::disks::Disks;
 use super::erasure::Erasures;
 use super::firmware::FirmwareUpdates;
 use super::identity::Identity;
+use super::inheritance::Inheritance;
 use super::interruption::{self, Interruption};
 use super::system::System;
 use super::tenancy::Tenancy;
@@ -25,6 +26,7 @@ pub(crate) struct Parts {
     pub(crate) disks: Disks,
     pub(crate) system: System,
     pub(crate) interruption: Option<Interruption>,
+    pub(crate) inheritance: Inheritance,
     pub(crate) firmware: FirmwareUpdates,
     pub(crate) network: Attachment,
     pub(crate) tenancy: Tenancy,
@@ -59,7 +61,8 @@ impl Parts {
         self.firmware.fold(node, &self.work.step_notes, change);
         warnings::fold(&mut self.warnings, node, change);
         let is_stopped = self.stopped_deployment().is_some();
-        self.system.fold(node, self.hold.as_ref(), self.is_untouched(), change);
+        let ended = self.system.fold(node, self.hold.as_ref(), self.is_untouched(), change);
+        self.inheritance.fold(node, ended, &self.tenancy, change);
         interruption::fold(&mut self.interruption, node, is_stopped, change);
         self.disks.fold(node, change);
         self.agent.fold(node, self.hold.as_ref(), &mut self.warnings, change);
@@ -98,6 +101,7 @@ impl Parts {
                     abandoned,
                 },
             interruption,
+            inheritance,
             firmware: FirmwareUpdates { may_be_running, installed },
             network,
             tenancy,
@@ -136,6 +140,7 @@ impl Parts {
             adopted,
             abandoned,
             interruption,
+            inheritance,
         }
     }
 
@@ -165,6 +170,7 @@ impl Parts {
                 abandoned: stored.abandoned,
             },
             interruption: stored.interruption,
+            inheritance: stored.inheritance,
             firmware: FirmwareUpdates {
                 may_be_running: stored.may_be_flashing,
                 installed: stored.flashed,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::inheritance::Inheritance;
 use super::interruption::Interruption;
 use super::system::Previous;
 use super::tenancy::Tenancy;
@@ -109,4 +110,7 @@ pub struct StoredParts {
     /// The effects of plans on the deployed system since the node was last `active`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) interruption: Option<Interruption>,
+    /// The deployment from which a rebuild inherits once the node no longer has it.
+    #[serde(skip_serializing_if = "Inheritance::is_empty")]
+    pub(super) inheritance: Inheritance,
 }

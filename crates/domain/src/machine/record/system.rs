@@ -47,16 +47,17 @@ pub(crate) struct Previous {
 }
 
 impl System {
+    /// Returns the previous deployment, if the event ends the way back to it.
     pub(super) fn fold(
         &mut self,
         node: &mut Node,
         hold: Option<&Hold>,
         is_untouched: bool,
         change: &NodeChange<'_>,
-    ) {
+    ) -> Option<Box<Deployment>> {
         let replaced = self.replaced().filter(|_| change.level >= FeatureLevel::SURVEYS_DISKS);
         self.fold_adoption(node, change);
-        self.fold_previous(node, hold, is_untouched, change);
+        let ended = self.fold_previous(node, hold, is_untouched, change);
         self.fold_replaced(node, replaced, change);
         self.fold_root_disk(node, change);
         match change.event() {
@@ -90,6 +91,7 @@ impl System {
             _ => node.deployment.iter_mut().for_each(|it| fold_status(it, change)),
         }
         self.is_from_backup &= node.deployment.is_some();
+        ended
     }
 
     fn fold_adoption(&mut self, node: &Node, change: &NodeChange<'_>) {
@@ -118,7 +120,7 @@ impl System {
         hold: Option<&Hold>,
         is_untouched: bool,
         change: &NodeChange<'_>,
-    ) {
+    ) -> Option<Box<Deployment>> {
         let event = change.event();
         let records_systems = change.level >= FeatureLevel::RECORDS_SYSTEMS;
         let is_active = node.provision.state == ProvisionState::Active;
@@ -155,7 +157,9 @@ impl System {
             self.previous.iter_mut().for_each(|it| it.was_stopped = true);
         } else if destroys || is_unknown || has_ended {
             // From here on, the system's disk is the one that the rebuild has chosen.
-            self.keeps_root_disk |= self.previous.take().is_some() && self.root_disk.is_some();
+            let ended = self.previous.take()?;
+            self.keeps_root_disk |= self.root_disk.is_some();
+            return ended.deployment;
         } else if let Some(previous) =
             self.previous.take_if(|_| matches!(event, Event::DeploymentReverted {}))
         {
@@ -164,6 +168,7 @@ impl System {
             self.root_disk = previous.root_disk;
             self.source_checksum = previous.source_checksum;
         }
+        None
     }
 
     /// `replaced` is the value from before the event.
@@ -247,6 +252,15 @@ impl System {
 
     pub(crate) fn previous_deployment(&self) -> Option<&Deployment> {
         self.previous.as_ref()?.deployment.as_deref()
+    }
+
+    /// The digest that the checksum file listed for the node's deployment, or for the previous one.
+    pub(crate) fn source_checksum_of(&self, node: &Node, id: CommandId) -> Option<&ImageChecksum> {
+        if node.deployment.as_ref().is_some_and(|it| it.id == id) {
+            return self.source_checksum.as_ref();
+        }
+        self.previous_deployment().filter(|it| it.id == id)?;
+        self.previous.as_ref()?.source_checksum.as_ref()
     }
 
     pub(super) fn was_stopped(&self) -> bool {

@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use crate::machine::{Event, State, Subject};
 use crate::model::ids::RolloutId;
-use crate::model::node::{Node, ResolvedImage};
+use crate::model::node::{Deployment, Node, ResolvedImage};
 use crate::model::order::{Content, Terms};
 
 impl State {
@@ -19,10 +19,16 @@ impl State {
     /// The content of the node's deployment.
     #[must_use]
     pub fn content_of(&self, node: &Node) -> Content {
-        let Some(deployment) = &node.deployment else { return Content::default() };
+        let own = node.deployment.as_deref();
+        own.map(|deployment| self.content_of_deployment(node, deployment)).unwrap_or_default()
+    }
+
+    /// The content of the node's deployment, or of an earlier one.
+    #[must_use]
+    pub fn content_of_deployment(&self, node: &Node, deployment: &Deployment) -> Content {
         Content {
             container: deployment.container.clone(),
-            checksum: self.source_checksum(node.id).cloned(),
+            checksum: self.parts(node.id).system.source_checksum_of(node, deployment.id).cloned(),
             ..Content::of_image(deployment.image.clone())
         }
     }

@@ -7,6 +7,7 @@ mod erasure;
 pub(crate) mod expectation;
 pub mod hold;
 pub mod identity;
+mod inheritance;
 pub mod network;
 pub mod power;
 pub mod rollout;

@@ -84,10 +84,7 @@ impl DeploymentSpec {
     /// hints of the node's `properties` if it has none of its own.
     pub(crate) fn on(&self, node: &NodeSpec) -> Result<Self, Invalid> {
         let mut spec = self.detected();
-        let writes = !matches!(
-            spec.deploy_interface,
-            DeployInterface::Ramdisk | DeployInterface::Noop | DeployInterface::Fake
-        );
+        let writes = spec.uses_disks();
         if spec.deploy_interface == DeployInterface::Fake && !node.is_fake() {
             return Err(Invalid::new(
                 "deployment.deploy_interface",
@@ -99,6 +96,13 @@ impl DeploymentSpec {
             spec.root_device = node.root_device()?;
         }
         Ok(spec)
+    }
+
+    /// Whether the deployment puts a system on the disks.
+    #[must_use]
+    pub fn uses_disks(&self) -> bool {
+        use DeployInterface::{Fake, Noop, Ramdisk};
+        ![Fake, Noop, Ramdisk].contains(&self.detected_interface())
     }
 
     /// The effective deploy interface. `autodetect` selects `ramdisk` for an ISO or a kernel,

@@ -93,6 +93,12 @@ pub struct RequestedStep {
 }
 
 impl RequestedStep {
+    /// Whether the step deletes the volumes of a RAID controller, with their data.
+    #[must_use]
+    pub fn deletes_volumes(&self) -> bool {
+        matches!(FirmwareStep::read(self), Ok(Some(FirmwareStep::ApplyRaid(it))) if it.delete_existing)
+    }
+
     /// The step's timeout.
     #[must_use]
     pub fn limit(&self) -> Duration {

@@ -120,12 +120,22 @@ impl Terms {
     ///
     /// # Errors
     /// [`Invalid`] if the config drives cannot be merged.
-    pub fn inherit(&self, node: &Node, mut new: DeploymentSpec) -> Result<DeploymentSpec, Invalid> {
-        use DeployInterface::{Fake, Noop, Ramdisk};
-        let Some(old) = node.deployment.as_deref().map(|it| self.kept(it)) else { return Ok(new) };
+    pub fn inherit(&self, node: &Node, new: DeploymentSpec) -> Result<DeploymentSpec, Invalid> {
+        match &node.deployment {
+            Some(previous) => self.inherit_from(previous, new),
+            None => Ok(new),
+        }
+    }
+
+    pub(crate) fn inherit_from(
+        &self,
+        previous: &Deployment,
+        mut new: DeploymentSpec,
+    ) -> Result<DeploymentSpec, Invalid> {
+        let old = self.kept(previous);
         let interface = new.detected().deploy_interface;
         let is_same_interface = interface == old.interface;
-        if !is_same_interface && [Fake, Noop, Ramdisk].contains(&interface) {
+        if !is_same_interface && !new.uses_disks() {
             return Ok(new);
         }
         fill(&mut new.root_device, old.root_device);
@@ -138,7 +148,10 @@ impl Terms {
         if old.boot_timeout_seconds.is_some() {
             fill(&mut new.boot_timeout_seconds, old.boot_timeout_seconds);
             // The drive carries the report.
-            fill(&mut new.config_drive, (interface != Ramdisk).then(ConfigDrive::default));
+            fill(
+                &mut new.config_drive,
+                (interface != DeployInterface::Ramdisk).then(ConfigDrive::default),
+            );
         }
         let no_sizes = PartitionLayout { root_gib: None, swap_mib: None, ephemeral: None };
         if new.partitions == Some(no_sizes) {
@@ -183,6 +196,29 @@ impl Terms {
          hints with the request, or move the system with --reset root-disk"
         );
         Err(Invalid::new("properties.root_device", "", reason))
+    }
+}
+
+impl Deployment {
+    /// Replaces a part by that of a later deployment.
+    pub(crate) fn take_part(&mut self, part: Part, later: &Self) {
+        let (own, spec) = (&mut self.spec, &later.spec);
+        match part {
+            Part::RootDisk => {
+                own.root_device.clone_from(&spec.root_device);
+                self.hinted_by_node = later.hinted_by_node;
+            }
+            Part::ConfigDrive => own.config_drive.clone_from(&spec.config_drive),
+            Part::DeploySteps => own.deploy_steps.clone_from(&spec.deploy_steps),
+            Part::Partitions => own.partitions.clone_from(&spec.partitions),
+            Part::BootWait => own.boot_timeout_seconds = spec.boot_timeout_seconds,
+            Part::Options => {
+                own.bootc.clone_from(&spec.bootc);
+                let template = spec.installation.as_ref().and_then(|it| it.ks_template.as_ref());
+                own.installation.iter_mut().for_each(|it| it.ks_template = template.cloned());
+            }
+            Part::Content => {}
+        }
     }
 }
 

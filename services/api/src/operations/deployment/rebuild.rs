@@ -1,10 +1,17 @@
 //! Passes a rebuild's request to the core, which decides what it keeps.
 
-use bessemer_domain::Invalid;
-use bessemer_domain::model::node::{Deployment, DeploymentSpec, Node};
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+use bessemer_domain::model::node::{
+    DeployInterface, Deployment, DeploymentSpec, Node, RequestedStep,
+};
 use bessemer_domain::model::order::{Part, Terms};
+use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
 use bessemer_wire::source_request;
+
+use super::kept;
 
 pub(crate) fn reset_terms(names: &[String], is_rebuild: bool) -> Result<Terms, Invalid> {
     if let Some(name) = names.first().filter(|_| !is_rebuild) {
@@ -15,44 +22,141 @@ pub(crate) fn reset_terms(names: &[String], is_rebuild: bool) -> Result<Terms, I
     Ok(terms)
 }
 
-/// `None` repeats `previous`. A request that `is_from_instance_info` is complete, as in Ironic,
-/// except for the root disk and an absent config drive.
-pub(crate) fn complete(
-    given: Option<v1::DeploymentSpec>,
-    previous: &Deployment,
-    terms: &mut Terms,
+/// A rebuild of a node that has a deployment.
+pub(crate) struct Rebuild<'a> {
+    state: &'a State,
+    node: &'a Node,
+    /// The deployment that completes the request.
+    pub(crate) basis: Cow<'a, Deployment>,
+    /// If the request corrects a failed one, the parts that that had reset.
+    corrects: Option<BTreeSet<Part>>,
+    /// Whether the request has steps or traits of its own.
+    names_steps: bool,
+    /// Whether it has chosen the step that deletes volumes, or that step's template.
+    names_deletion: bool,
     is_from_instance_info: bool,
-) -> Option<v1::DeploymentSpec> {
-    terms.replaces = Some(previous.id);
-    let new = given.or_else(|| (!terms.reset.is_empty()).then(Default::default))?;
-    if is_from_instance_info {
-        terms.reset.extend(new.config_drive.as_ref().map(|_| Part::ConfigDrive));
-        if !new.deploy_interface.is_empty() {
-            terms.reset.extend([
-                Part::DeploySteps,
-                Part::Partitions,
-                Part::BootWait,
-                Part::Options,
-            ]);
-            return Some(new);
-        }
-    }
-    let source = terms.complete(previous, source_request::from_proto(&new));
-    Some(source_request::to_proto(source, new))
 }
 
-/// `names_steps` is whether the request has steps or traits of its own.
-pub(crate) fn inherit(
-    node: &Node,
-    mut spec: DeploymentSpec,
-    names_steps: bool,
-    terms: &Terms,
-) -> Result<DeploymentSpec, Invalid> {
-    // The steps of the allocation's templates are not a request to replace the others.
-    let implied = if names_steps { Vec::new() } else { std::mem::take(&mut spec.deploy_steps) };
-    let mut spec = terms.inherit(node, spec)?;
-    if spec.deploy_steps.is_empty() {
-        spec.deploy_steps = implied;
+impl<'a> Rebuild<'a> {
+    /// `given` is `None` for a request to repeat the last one.
+    pub(crate) fn new(
+        state: &'a State,
+        node: &'a Node,
+        given: Option<&v1::DeploymentSpec>,
+        terms: &Terms,
+        is_from_instance_info: bool,
+    ) -> Option<Self> {
+        let own = node.deployment.as_deref()?;
+        let source = given.map(source_request::from_proto).unwrap_or_default();
+        let attempt = state.corrected_attempt(node, terms).filter(|_| !source.names_source());
+        let (basis, corrects) = match attempt {
+            _ if given.is_none() && terms.reset.is_empty() => (Cow::Borrowed(own), None),
+            Some((attempt, reset)) => (Cow::Owned(attempt), Some(reset)),
+            None => {
+                let is_live = source.deploy_interface == DeployInterface::Ramdisk.as_str()
+                    || (source.image.is_none() && source.deploy_interface.is_empty());
+                (Cow::Borrowed(state.rebuild_basis(node, !is_live)?), None)
+            }
+        };
+        let steps = given.map_or(&[][..], |it| &it.deploy_steps);
+        let has_traits = given.is_some_and(|it| !it.traits.is_empty());
+        Some(Self {
+            state,
+            node,
+            basis,
+            corrects,
+            names_steps: has_traits || !steps.is_empty(),
+            // The traits in `instance_info` are left over from the first deployment.
+            names_deletion: (has_traits && !is_from_instance_info)
+                || steps.iter().any(|it| it.interface == "raid" || it.step.starts_with("raid.")),
+            is_from_instance_info,
+        })
     }
-    Ok(spec)
+
+    /// `None` repeats the last request. One from `instance_info` is complete, as in Ironic, except
+    /// for the root disk and an absent config drive.
+    pub(crate) fn complete(
+        &self,
+        given: Option<v1::DeploymentSpec>,
+        terms: &mut Terms,
+    ) -> Option<v1::DeploymentSpec> {
+        terms.replaces = self.node.deployment.as_ref().map(|it| it.id);
+        let new = given.or_else(|| (!terms.reset.is_empty()).then(Default::default))?;
+        if self.is_from_instance_info {
+            terms.reset.extend(new.config_drive.as_ref().map(|_| Part::ConfigDrive));
+            if !new.deploy_interface.is_empty() {
+                terms.reset.extend([
+                    Part::DeploySteps,
+                    Part::Partitions,
+                    Part::BootWait,
+                    Part::Options,
+                ]);
+                return Some(new);
+            }
+        }
+        let source = terms.complete(&self.basis, source_request::from_proto(&new));
+        Some(source_request::to_proto(source, new))
+    }
+
+    /// Completes a checked request with the rest of what it keeps.
+    pub(crate) fn inherit(
+        &self,
+        mut spec: DeploymentSpec,
+        terms: &mut Terms,
+    ) -> Result<DeploymentSpec, Invalid> {
+        let Self { state, node, .. } = *self;
+        state.drop_destructive_steps(node, &mut spec, |_| self.names_deletion);
+        // The steps of the allocation's templates are not a request to replace the others.
+        let implied =
+            if self.names_steps { Vec::new() } else { std::mem::take(&mut spec.deploy_steps) };
+        let basis = self.corrects.as_ref().map(|_| &*self.basis);
+        let mut spec = state.inherit(node, basis, terms, spec)?;
+        // The ledger completes the request from the intact deployment again.
+        terms.reset.extend(self.corrects.iter().flatten());
+        if spec.deploy_steps.is_empty() {
+            spec.deploy_steps = implied;
+        }
+        Ok(spec)
+    }
+
+    /// The deployment whose bytes a request for the same image repeats.
+    pub(crate) fn with_same_source(&self, spec: Option<&DeploymentSpec>) -> Option<&Deployment> {
+        let own = self.node.deployment.as_deref();
+        let mut candidates = [Some(&*self.basis), own].into_iter().flatten();
+        candidates.find(|old| spec.is_none_or(|it| it.image == old.spec.image))
+    }
+
+    /// Tells what the rebuild keeps, and what it leaves out. `requested` is `None` for a repeat.
+    pub(crate) fn warnings(
+        &self,
+        requested: Option<&DeploymentSpec>,
+        merged: &DeploymentSpec,
+    ) -> Vec<String> {
+        let mut warnings = kept::warnings(requested, merged);
+        let deletes =
+            |spec: &DeploymentSpec| spec.deploy_steps.iter().any(RequestedStep::deletes_volumes);
+        if !deletes(merged) && (deletes(&self.basis.spec) || requested.is_some_and(deletes)) {
+            warnings.push(
+                "the rebuild does not repeat raid.apply_configuration, which deletes the volumes; \
+                 name the step or its trait in the request to run it"
+                    .to_owned(),
+            );
+        }
+        let attempt = self.node.deployment.as_deref().filter(|it| {
+            it.id != self.basis.id
+                && self.state.system(self.node).is_none_or(|own| own.deployment.id != it.id)
+        });
+        let options = |spec: &DeploymentSpec| (spec.root_device.clone(), spec.config_drive.clone());
+        if attempt.is_some_and(|it| {
+            options(&it.asked()) != options(merged)
+                && options(&it.asked()) != options(&self.basis.asked())
+        }) {
+            warnings.push(
+                "the rebuild takes what its request omits from the last intact deployment, and \
+                 not from the request that failed"
+                    .to_owned(),
+            );
+        }
+        warnings
+    }
 }

@@ -155,7 +155,12 @@ pub(crate) fn of_rebuild(
         return described(node, brought).map(Some);
     }
     let Brought { config_drive, deploy_steps } = brought;
-    let changes = v1::DeploymentSpec { config_drive, deploy_steps, ..Default::default() };
+    let mut root_device = root_device(node)?;
+    if held.is_some_and(|it| it.spec.root_device == root_device || !it.spec.uses_disks()) {
+        root_device.clear();
+    }
+    let changes =
+        v1::DeploymentSpec { config_drive, deploy_steps, root_device, ..Default::default() };
     Ok(Some(changes).filter(|it| *it != v1::DeploymentSpec::default()))
 }
 

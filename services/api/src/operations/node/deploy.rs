@@ -15,7 +15,7 @@ use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::{Caller, Requester};
 use crate::operations::deployment::pipeline::{Pinned, Purpose};
 use crate::operations::deployment::preflight::refusal;
-use crate::operations::deployment::{kept, rebuild};
+use crate::operations::deployment::rebuild::Rebuild;
 use crate::operations::project;
 use crate::operations::resource::expected;
 
@@ -108,13 +108,16 @@ impl Api {
     ) -> Result<CommandBody, Failure> {
         let Target { requester, state, node, needs_digest } = target;
         project::check_own_deployment(requester.who.project(), state, node)?;
-        let old = node.deployment.as_deref().filter(|_| intent == Intent::Rebuild);
         let mut given = request.deployment;
+        let is_rest = requester.expects_ironic;
+        let rebuild = (intent == Intent::Rebuild)
+            .then(|| Rebuild::new(state, node, given.as_ref(), terms, is_rest))
+            .flatten();
         // Ironic's clients name the image in every request.
         let may_repeat = requester.expects_ironic
             || !given.as_ref().is_some_and(|it| source_request::from_proto(it).names_source());
-        if let Some(old) = old {
-            given = rebuild::complete(given, old, terms, requester.expects_ironic);
+        if let Some(rebuild) = &rebuild {
+            given = rebuild.complete(given, terms);
         }
         let mut spec = None;
         let mut requested = None;
@@ -122,33 +125,32 @@ impl Api {
         if let Some(given) = given {
             let purpose =
                 if intent == Intent::Stage { Purpose::Stage(node) } else { Purpose::Deploy(node) };
-            let names_steps = !(given.deploy_steps.is_empty() && given.traits.is_empty());
+
             let checked = self.check_request(requester, state, purpose, given).await?;
-            spec = Some(if old.is_some() {
+            spec = Some(if let Some(rebuild) = &rebuild {
                 requested = Some(checked.spec.clone());
-                rebuild::inherit(node, checked.spec, names_steps, terms)?
+                rebuild.inherit(checked.spec, terms)?
             } else {
                 checked.spec
             });
             terms.content = checked.content;
             image = checked.image;
-        } else if let Some(old) = old {
-            self.check_deployment_enabled(&old.spec)?;
+        } else if let Some(rebuild) = &rebuild {
+            self.check_deployment_enabled(&rebuild.basis.spec)?;
         }
-        let has_same_source =
-            old.is_some_and(|old| spec.as_ref().is_none_or(|it| it.image == old.spec.image));
-        if may_repeat && has_same_source && image.is_none() && terms.keeps(Part::Content) {
-            terms.content = state.content_of(node);
+        let repeated = rebuild.as_ref().and_then(|it| it.with_same_source(spec.as_ref()));
+        if let Some(old) =
+            repeated.filter(|_| may_repeat && image.is_none() && terms.keeps(Part::Content))
+        {
+            terms.content = state.content_of_deployment(node, old);
             // Ironic's response has no body for a warning.
-            if let Some(old) = old.filter(|_| !requester.expects_ironic) {
+            if !is_rest {
                 warnings.extend(Box::pin(self.changed_source_warning(node, old)).await);
             }
         }
         let body = command(state, intent, node, expected(request.version), spec.clone())?;
-        let Some(spec) = spec.or_else(|| Some(old?.asked())) else { return Ok(body) };
-        if old.is_some() {
-            warnings.extend(kept::warnings(requested.as_ref(), &spec));
-        }
+        let Some(spec) = spec.or_else(|| state.repeated_request(node)) else { return Ok(body) };
+        warnings.extend(rebuild.iter().flat_map(|it| it.warnings(requested.as_ref(), &spec)));
         let is_open = needs_digest && terms.content == Content::default();
         let pinned = if is_open { Pinned::ListedAndLocal } else { Pinned::None };
         self.bind_deployment(&spec, pinned, terms).await?;

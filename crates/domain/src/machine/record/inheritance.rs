@@ -1,0 +1,95 @@
+//! The deployment from which a rebuild inherits once the node no longer has it, from feature
+//! level 7.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::NodeChange;
+use super::tenancy::Tenancy;
+use crate::machine::Event;
+use crate::model::FeatureLevel;
+use crate::model::node::{Deployment, Node, PlanKind, ProvisionState, Trigger};
+use crate::model::order::Part;
+
+/// The parts that can hold a tenant's keys and data.
+const PRIVATE_PARTS: [Part; 3] = [Part::ConfigDrive, Part::DeploySteps, Part::Options];
+
+/// The names are stored.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Inheritance {
+    /// The last intact deployment, after a failed attempt has overwritten it, or a system that
+    /// uses no disk has replaced it. It lacks the parts that those have reset.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) earlier: Option<Box<Deployment>>,
+    /// The parts that the request of the node's deployment has reset.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) reset: BTreeSet<Part>,
+}
+
+impl Inheritance {
+    pub(super) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// `ended` is the previous deployment, if this event ends the way back to it.
+    pub(super) fn fold(
+        &mut self,
+        node: &Node,
+        ended: Option<Box<Deployment>>,
+        tenancy: &Tenancy,
+        change: &NodeChange<'_>,
+    ) {
+        if change.level < FeatureLevel::RECORDS_SYSTEMS {
+            return;
+        }
+        if let Event::OperationStarted { order } = change.event()
+            && order.deployment.is_some()
+        {
+            self.reset.clone_from(&order.reset);
+        }
+        let Some(own) = &node.deployment else { return *self = Self::default() };
+        if let Some(ended) = ended.filter(|it| it.id != own.id) {
+            let predates_lease = tenancy.deployments.contains_key(&ended.id);
+            if ended.spec.uses_disks() || self.earlier.is_none() {
+                self.earlier = Some(ended);
+                self.replace(PRIVATE_PARTS.into_iter().filter(|_| predates_lease), own);
+            }
+        }
+        let deploys = node.plan.as_ref().is_some_and(|plan| plan.kind == PlanKind::Deploy);
+        match change.event() {
+            Event::NodeUpdated { spec, .. } if spec.lessee != node.spec.lessee => {
+                self.replace(PRIVATE_PARTS, own);
+            }
+            Event::ProvisionStateChanged { to: ProvisionState::Active, trigger, .. } => {
+                let reset = std::mem::take(&mut self.reset);
+                if own.spec.uses_disks() {
+                    self.earlier = None;
+                } else if deploys && *trigger == Trigger::Done {
+                    self.carry_through(reset, own);
+                }
+            }
+            // The attempt's disk has lost its data, and another one may still hold some.
+            _ if deploys && change.may_start_writing(node) && own.spec.uses_disks() => {
+                self.replace(self.reset.clone().into_iter().chain([Part::RootDisk]), own);
+            }
+            _ => {}
+        }
+    }
+
+    /// A live system's hints replace the earlier ones, and its config drive stands in for none.
+    fn carry_through(&mut self, mut parts: BTreeSet<Part>, live: &Deployment) {
+        self.earlier.take_if(|it| !it.spec.uses_disks());
+        let has_drive = self.earlier.as_ref().is_some_and(|it| it.spec.config_drive.is_some());
+        parts.extend((!has_drive).then_some(Part::ConfigDrive));
+        parts.extend((!live.spec.root_device.is_empty()).then_some(Part::RootDisk));
+        self.replace(parts, live);
+    }
+
+    fn replace(&mut self, parts: impl IntoIterator<Item = Part>, later: &Deployment) {
+        if let Some(earlier) = &mut self.earlier {
+            parts.into_iter().for_each(|part| earlier.take_part(part, later));
+        }
+    }
+}
