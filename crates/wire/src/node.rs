@@ -197,7 +197,9 @@ fn warnings(state: &State, node: &Node) -> Vec<String> {
     let revert = state.can_revert(node).then(|| "`abort` returns the node to `active`".to_owned());
     let failure = state.attachment(node.id).failure.as_ref();
     let network = failure.map(|it| format!("the ports were not moved: {it}"));
-    state.warnings(node.id).values().cloned().chain(network).chain(held).chain(revert).collect()
+    let duplicate = state.duplicate(node.id).map(|it| it.message.clone());
+    let stored = state.warnings(node.id).values().cloned();
+    stored.chain(duplicate).chain(network).chain(held).chain(revert).collect()
 }
 
 fn management_to_proto(management: &Management) -> v1::ManagementStatus {

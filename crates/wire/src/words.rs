@@ -137,6 +137,11 @@ pub fn describe(kind: &str, data: &Value) -> String {
             format!("operation {} {state}", text("operation"))
         }
         "node.system_interrupted" => "stopping the deployed system".to_owned(),
+        "node.duplicate_changed" => match data["duplicate"]["message"].as_str() {
+            Some(message) => format!("is a duplicate: {message}"),
+            None => "is no longer a duplicate".to_owned(),
+        },
+        "node.machine_moved" => format!("its board was moved to node {}", text("to")),
         "node.agent_bound" => "agent called in".to_owned(),
         "node.agent_reset" => "rebooting; the previous agent is no longer trusted".to_owned(),
         "node.installer_reported" => match text("status").as_str() {

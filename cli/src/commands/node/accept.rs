@@ -14,7 +14,7 @@ pub(crate) struct AcceptMachine {
     /// MAC address of the new board; repeatable. These replace the node's ports.
     #[arg(long = "port", value_name = "MAC")]
     ports: Vec<String>,
-    /// Accept a board that is recorded for another node.
+    /// Take the board, and the addresses of --port, from the node that has them.
     #[arg(long)]
     force: bool,
 }

@@ -36,7 +36,7 @@ impl State {
         (outcome, events)
     }
 
-    /// Seals the events of one decision, and the ends of the operations that follow from them.
+    /// Seals the events of one decision, and those that follow from the resulting state.
     fn seal_all(
         &mut self,
         actor: &str,
@@ -46,6 +46,8 @@ impl State {
     ) {
         let first = sealed.len();
         sealed.extend(events.into_iter().map(|it| self.seal(actor, command, it.0, it.1)));
+        let marks = decide::duplicates::changes(self, &sealed[first..]);
+        sealed.extend(marks.into_iter().map(|it| self.seal(actor, command, it.0, it.1)));
         let ends = decide::operation::ends(self, &sealed[first..]);
         sealed.extend(ends.into_iter().map(|it| self.seal(actor, command, it.0, it.1)));
     }

@@ -20,6 +20,8 @@ pub(crate) struct Indexes {
     /// UUIDs are in lower case.
     pub(crate) nodes_by_system_uuid: OrdSet<(String, NodeId)>,
     pub(crate) nodes_by_bmc: OrdSet<(BmcTarget, NodeId)>,
+    /// The holder of a machine, and its duplicate.
+    pub(crate) duplicates: OrdSet<(NodeId, NodeId)>,
     pub(crate) allocation_by_name: OrdMap<NodeName, AllocationId>,
     /// Allocatable nodes by resource class, longest available first.
     pub(crate) offered: OrdSet<(String, Timestamp, NodeId)>,
@@ -100,6 +102,14 @@ impl Indexes {
         if let Some(new) = new.and_then(BmcTarget::of) {
             self.nodes_by_bmc.insert((new, id));
         }
+    }
+
+    /// Updates the index of duplicates. `old` and `new` are holders.
+    pub(crate) fn mark_duplicate(&mut self, id: NodeId, old: Option<NodeId>, new: Option<NodeId>) {
+        if let Some(old) = old {
+            self.duplicates.remove(&(old, id));
+        }
+        self.duplicates.extend(new.map(|new| (new, id)));
     }
 
     /// Updates the counts by provision state.

@@ -88,6 +88,9 @@ impl FeatureLevel {
     /// From this level, orders are decided by the system that is on the machine.
     pub const RECORDS_SYSTEMS: Self = Self(7);
 
+    /// From this level, one node holds each machine, and the others are marked as duplicates.
+    pub const ASSIGNS_MACHINES: Self = Self(7);
+
     /// Whether this is the level of clusters that predate feature levels.
     pub(crate) const fn is_first(&self) -> bool {
         self.0 == 0

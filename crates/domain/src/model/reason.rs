@@ -76,7 +76,7 @@ reasons! {
          `clean_uefi_nvram`, or remove old entries in the firmware's menus, and deploy again.";
     /// Another node reaches the same system of the same BMC.
     BmcShared = "BMC_SHARED",
-        "Delete one of the two nodes, or correct its BMC address or `redfish_system_id`.";
+        "Delete the duplicate, or correct its BMC address or `redfish_system_id`.";
     /// The machine did not boot in the requested boot mode.
     BootModeNotApplied = "BOOT_MODE_NOT_APPLIED",
         "Change the mode in the firmware's menus. To deploy anyway, set the node property \

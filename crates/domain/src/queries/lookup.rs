@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use crate::machine::State;
 use crate::machine::rules::identity::describe_change;
 use crate::model::ids::NodeId;
-use crate::model::node::{BootInterface, Node, Step, SystemIdentity, differs};
+use crate::model::node::{BootInterface, Likeness, Node, Step, SystemIdentity, differs, likeness};
 use crate::model::port::{LinkKey, MacAddress, identifies};
 
 /// The evidence of an agent.
@@ -61,7 +61,9 @@ pub fn find<'a>(state: &'a State, evidence: &Evidence) -> Lookup<'a> {
     let seen = &evidence.identity;
     match &state.agent_identity(node.id) {
         // ironic-python-agent reports no identity.
-        Some(recorded) if *seen != SystemIdentity::default() && differs(recorded, seen) => {
+        Some(recorded)
+            if *seen != SystemIdentity::default() && likeness(recorded, seen) != Likeness::Same =>
+        {
             let message = describe_change(state, node, "agent", recorded, seen);
             Lookup::Conflict { nodes: vec![node], message }
         }
@@ -84,9 +86,9 @@ fn is_confirmed(state: &State, node: &Node, evidence: &Evidence) -> bool {
 fn by_hardware<'a>(state: &'a State, evidence: &Evidence) -> Lookup<'a> {
     let addresses = evidence.addresses.iter().filter(|address| identifies(address));
     let ports = addresses.filter_map(|address| state.ports().find(&LinkKey::Address(*address)));
-    let by_address = distinct(ports.filter_map(|port| state.node(port.spec.node)));
+    let by_address = distinct(state, ports.filter_map(|port| state.node(port.spec.node)));
     let forms = evidence.identity.uuid_forms();
-    let by_uuid = distinct(forms.iter().flat_map(|uuid| state.nodes_by_system_uuid(uuid)));
+    let by_uuid = distinct(state, forms.iter().flat_map(|uuid| state.nodes_by_system_uuid(uuid)));
 
     let (mut candidates, mut contradicted): (Vec<_>, Vec<_>) =
         by_address.into_iter().partition(|node| !contradicts(node, &evidence.identity));
@@ -149,7 +151,9 @@ fn contradicts(node: &Node, machine: &SystemIdentity) -> bool {
     }
 }
 
-fn distinct<'a>(nodes: impl Iterator<Item = &'a Node>) -> Vec<&'a Node> {
+/// Leaves out duplicates, which boot no agent.
+fn distinct<'a>(state: &State, nodes: impl Iterator<Item = &'a Node>) -> Vec<&'a Node> {
+    let nodes = nodes.filter(|node| state.duplicate(node.id).is_none());
     nodes.map(|node| (node.id, node)).collect::<BTreeMap<_, _>>().into_values().collect()
 }
 

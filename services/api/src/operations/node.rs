@@ -283,6 +283,21 @@ impl Api {
         request: v1::SetNodePowerRequest,
     ) -> Result<v1::Node, Failure> {
         let (caller, request) = requester.identify("set_node_power", request)?;
+        let body = |state: &State, node| {
+            order::check_holder(state, node)?;
+            Ok(order::power(node, &request)?)
+        };
+        self.order_node(requester, caller, &request.node, body).await
+    }
+
+    /// Like [`Self::set_node_power`], but a duplicate's request is accepted, and then fails. Metal3
+    /// powers a host off before it deletes it, and would retry a refusal forever.
+    pub(crate) async fn queue_node_power(
+        &self,
+        requester: &Requester,
+        request: v1::SetNodePowerRequest,
+    ) -> Result<v1::Node, Failure> {
+        let (caller, request) = requester.identify("set_node_power", request)?;
         let body = |_: &State, node| Ok(order::power(node, &request)?);
         self.order_node(requester, caller, &request.node, body).await
     }

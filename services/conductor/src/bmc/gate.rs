@@ -47,7 +47,7 @@ impl Gate {
         let cluster = &self.cluster;
         let machine =
             self.drivers.machine(&cluster.replica.state(), node, &cluster.own.id, epoch)?;
-        Ok(Bmc { cluster, node, epoch, plan: None, machine })
+        Ok(Bmc { cluster, node, epoch, plan: None, stops_nothing: false, machine })
     }
 }
 
@@ -59,12 +59,18 @@ pub(crate) struct Bmc<'a> {
     epoch: Epoch,
     /// The plan whose step makes the calls.
     plan: Option<PlanId>,
+    /// Whether the calls only start the machine, and so need no reported identity.
+    stops_nothing: bool,
     machine: Box<dyn bessemer_hardware::Bmc>,
 }
 
 impl Bmc<'_> {
     pub(crate) fn for_plan(self, plan: PlanId) -> Self {
         Self { plan: Some(plan), ..self }
+    }
+
+    pub(super) fn for_power_on(self) -> Self {
+        Self { stops_nothing: true, ..self }
     }
 
     pub(super) fn node(&self) -> Option<Node> {
@@ -81,14 +87,26 @@ impl Bmc<'_> {
             .look(|state| state.node(self.node).is_some_and(|node| test(&node.spec)))
     }
 
-    /// Fails unless the BMC reports the node's machine.
+    /// Fails unless the BMC reports the node's machine, and the node holds that.
     pub(crate) async fn confirm(&self) -> Result<(), BmcError> {
-        Box::pin(identity::confirm(self.cluster, self.node, self.epoch, &*self.machine)).await
+        Box::pin(identity::confirm_holder(self.cluster, self.node, self.epoch, &*self.machine))
+            .await
+    }
+
+    /// Fails only if the BMC reports another machine, or cannot be read.
+    pub(super) async fn check_not_other(&self) -> Result<(), BmcError> {
+        let confirmed = identity::confirm(self.cluster, self.node, self.epoch, &*self.machine);
+        identity::unless_unidentified(Box::pin(confirmed).await)
     }
 
     /// Made for each call, because an address can move between two attempts.
     async fn permit(&self) -> Result<Permit<'_>, BmcError> {
-        Box::pin(Permit::new(self.cluster, self.node, self.epoch, &*self.machine)).await
+        self.permit_for(self.stops_nothing).await
+    }
+
+    async fn permit_for(&self, stops_nothing: bool) -> Result<Permit<'_>, BmcError> {
+        let bmc = &*self.machine;
+        Box::pin(Permit::new(self.cluster, self.node, self.epoch, bmc, stops_nothing)).await
     }
 
     /// For a call that stops the deployed system, or changes what it boots. The ledger learns of the
@@ -196,8 +214,10 @@ impl Bmc<'_> {
         if let Some(message) = refusal {
             return if self.is_on().await? { Ok(()) } else { Err(BmcError::WrongNetwork(message)) };
         }
-        let permit = self.permit().await?;
-        Ok(self.machine.power_on(&|| permit.entitled()).await?)
+        let permit = self.permit_for(true).await?;
+        self.machine.power_on(&|| permit.entitled()).await?;
+        // Some BMCs learn the machine's identity when the host starts.
+        if permit.is_confirmed() { Ok(()) } else { self.check_not_other().await }
     }
 
     pub(crate) async fn power_off(&self) -> Result<(), BmcError> {

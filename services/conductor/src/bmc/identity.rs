@@ -1,11 +1,11 @@
-//! Confirms that a BMC still reports the node's machine.
+//! Confirms that a BMC still reports the node's machine, and that the node holds it.
 
 use std::time::Duration;
 
-use bessemer_domain::machine::rules::identity::describe_change;
+use bessemer_domain::machine::rules::identity::{describe_change, describe_unknown};
 use bessemer_domain::model::Topic;
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{SystemIdentity, completed, differs};
+use bessemer_domain::model::node::{Likeness, SystemIdentity};
 use bessemer_domain::model::observation::Observation;
 use bessemer_hardware::{Bmc, HardwareError, SystemInfo};
 use futures::future::BoxFuture;
@@ -23,10 +23,21 @@ pub(crate) enum BmcError {
     Hardware(#[from] HardwareError),
     #[error("{0}")]
     MachineChanged(String),
+    /// The BMC reports none of the recorded values.
+    #[error("{0}")]
+    Unidentified(String),
+    /// Another node holds the machine.
+    #[error("{0}")]
+    Duplicate(String),
     #[error("{0}")]
     WrongNetwork(String),
     #[error("the BMC is writing firmware: {0}")]
     Flashing(String),
+}
+
+/// Accepts a machine that is neither confirmed nor known to be another one.
+pub(crate) fn unless_unidentified(result: Result<(), BmcError>) -> Result<(), BmcError> {
+    if let Err(BmcError::Unidentified(_)) = result { Ok(()) } else { result }
 }
 
 impl BmcError {
@@ -41,6 +52,7 @@ pub(super) struct Permit<'a> {
     cluster: &'a Cluster,
     node: NodeId,
     epoch: Epoch,
+    is_confirmed: bool,
 }
 
 impl<'a> Permit<'a> {
@@ -49,10 +61,18 @@ impl<'a> Permit<'a> {
         node: NodeId,
         epoch: Epoch,
         bmc: &dyn Bmc,
+        stops_nothing: bool,
     ) -> Result<Self, BmcError> {
         cluster.entitled(node, epoch).await;
-        confirm(cluster, node, epoch, bmc).await?;
-        Ok(Self { cluster, node, epoch })
+        let confirmed = confirm_holder(cluster, node, epoch, bmc).await;
+        let is_confirmed = confirmed.is_ok();
+        if stops_nothing { unless_unidentified(confirmed) } else { confirmed }?;
+        Ok(Self { cluster, node, epoch, is_confirmed })
+    }
+
+    /// False if the BMC has reported no identity.
+    pub(super) const fn is_confirmed(&self) -> bool {
+        self.is_confirmed
     }
 
     /// Awaited before each request of the call.
@@ -63,6 +83,18 @@ impl<'a> Permit<'a> {
 
 pub(crate) fn identity_in(info: &SystemInfo) -> SystemIdentity {
     SystemIdentity::new(&info.uuid, &info.serials)
+}
+
+/// [`confirm`] comes first, because an identity that it records can make the node a duplicate.
+pub(super) async fn confirm_holder(
+    cluster: &Cluster,
+    node: NodeId,
+    epoch: Epoch,
+    bmc: &dyn Bmc,
+) -> Result<(), BmcError> {
+    let confirmed = confirm(cluster, node, epoch, bmc).await;
+    let held = cluster.replica.look(|state| state.check_holder(node));
+    held.map_err(|problem| BmcError::Duplicate(problem.message)).and(confirmed)
 }
 
 pub(super) async fn confirm(
@@ -99,8 +131,13 @@ pub(crate) async fn compare(
     let Some(node) = state.node(id) else { return Ok(()) };
     let recorded = &node.machine.identity;
     let warning = || cluster.replica.look(|state| state.warnings(id).get(&Topic::Machine).cloned());
-    let is_other = differs(recorded, &seen);
-    if is_other || warning().is_some() || completed(recorded, seen.clone()) != *recorded {
+    let likeness = state.compare_identity(recorded, &seen);
+    if likeness == Likeness::Unknown {
+        return Err(BmcError::Unidentified(describe_unknown(node, &seen)));
+    }
+    let is_other = likeness != Likeness::Same;
+    let is_new = state.completed_identity(recorded, seen.clone()) != *recorded;
+    if is_other || is_new || warning().is_some() {
         // A conductor that has lost its claim sends no request anyway.
         cluster.observe(id, epoch, Observation::BmcIdentity(seen.clone())).await.ok();
     }

@@ -101,7 +101,8 @@ impl Watch {
         let mut seen = power_of(self, &node).await;
         if seen.is_ok() && is_power_change(&node, &seen) {
             // The power state of another machine is not recorded.
-            let confirmed = async { self.gate.bmc(id, Epoch(node.epoch()))?.confirm().await };
+            let confirmed =
+                async { self.gate.bmc(id, Epoch(node.epoch()))?.check_not_other().await };
             seen = confirmed.await.map_err(|error| error.to_string()).and(seen);
         }
         self.metrics.power_look(seen.is_ok());

@@ -28,7 +28,8 @@ impl From<BmcError> for Trouble {
             BmcError::Hardware(error) => error.into(),
             BmcError::Flashing(_) => Self::Passing(error.to_string()),
             BmcError::WrongNetwork(message) => Failure::new(Reason::NetworkFailed, message).into(),
-            BmcError::MachineChanged(message) => {
+            BmcError::Duplicate(message) => Failure::new(Reason::BmcShared, message).into(),
+            BmcError::MachineChanged(message) | BmcError::Unidentified(message) => {
                 Failure::new(Reason::MachineChanged, message).into()
             }
         }

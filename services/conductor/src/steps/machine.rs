@@ -1,6 +1,6 @@
 //! Reads a machine's identity and boot settings from its BMC, and records facts about the machine.
 
-use bessemer_domain::model::node::{BootChangeCause, MachineFact, MachineModel, Node, completed};
+use bessemer_domain::model::node::{BootChangeCause, MachineFact, MachineModel, Node};
 use bessemer_domain::{CommandBody, FeatureLevel, Reason};
 use bessemer_hardware::{Summary, SystemInfo};
 use bessemer_runtime::chain;
@@ -30,7 +30,8 @@ pub(super) async fn observe(context: &Context, job: &Job) -> Result<Option<Syste
     let cause = BootChangeCause::Observed;
     let seen = identity_in(&info);
     job.persist(|| compare(&context.cluster, job.node, job.epoch, seen.clone())).await?;
-    let identity = completed(&node_of(context, job)?.machine.identity, seen);
+    let recorded = node_of(context, job)?.machine.identity;
+    let identity = context.cluster.replica.look(|state| state.completed_identity(&recorded, seen));
     let mut facts = vec![MachineFact::Identity(identity)];
     facts.extend(
         info.boot_mode.map(|mode| MachineFact::BootMode(boot_mode_from_hardware(mode), cause)),

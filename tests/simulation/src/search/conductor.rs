@@ -5,8 +5,7 @@ use std::sync::Arc;
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, PlanId};
 use bessemer_domain::model::network::Binding;
 use bessemer_domain::model::node::{
-    ManagementChange, Node, PowerState, PowerTarget, Step, StepReport, StepStatus, completed,
-    differs,
+    Likeness, ManagementChange, Node, PowerState, PowerTarget, Step, StepReport, StepStatus,
 };
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::queries::effects::{Effect, effect};
@@ -118,24 +117,38 @@ impl Run {
 
     /// The node's machine, unless its BMC reports another one than the node has on record.
     pub(super) fn verified_machine(&mut self, node: &Node) -> Result<usize, StepFailure> {
+        self.identified_machine(node, false)
+    }
+
+    fn identified_machine(
+        &mut self,
+        node: &Node,
+        stops_nothing: bool,
+    ) -> Result<usize, StepFailure> {
         let missing = || StepFailure(Reason::Hardware, "the node has no BMC".to_owned());
         let machine = machine_of(node).ok_or_else(missing)?;
         let seen = self.machines[machine].reported_identity();
         let recorded = &node.machine.identity;
-        let is_other = differs(recorded, &seen);
-        if is_other || completed(recorded, seen.clone()) != *recorded {
+        let likeness = self.state.compare_identity(recorded, &seen);
+        let is_new = self.state.completed_identity(recorded, seen.clone()) != *recorded;
+        if likeness != Likeness::Same || is_new {
             self.observe(node.id, node.epoch(), Observation::BmcIdentity(seen));
         }
-        if is_other {
-            let message = "the BMC reports another machine".to_owned();
-            return Err(StepFailure(Reason::MachineChanged, message));
+        if likeness == Likeness::Same || (likeness == Likeness::Unknown && stops_nothing) {
+            return Ok(machine);
         }
-        Ok(machine)
+        Err(StepFailure(Reason::MachineChanged, "the BMC reports another machine".to_owned()))
     }
 
     /// The gate that each changing call passes.
     pub(super) fn permit(&mut self, node: &Node) -> Result<usize, StepFailure> {
-        self.verified_machine(node)
+        self.permit_for(node, false)
+    }
+
+    fn permit_for(&mut self, node: &Node, stops_nothing: bool) -> Result<usize, StepFailure> {
+        let machine = self.identified_machine(node, stops_nothing);
+        let held = self.state.check_holder(node.id);
+        held.map_err(|problem| StepFailure(problem.reason, problem.message)).and(machine)
     }
 
     fn manage(&mut self, node: &Node, change: &ManagementChange) -> Result<(), StepFailure> {
@@ -185,7 +198,7 @@ impl Run {
     }
 
     fn switch(&mut self, node: &Node, target: PowerTarget) -> Result<PowerState, StepFailure> {
-        let machine = self.permit(node)?;
+        let machine = self.permit_for(node, target == PowerTarget::On)?;
         if ![PowerTarget::On, PowerTarget::Nmi].contains(&target) {
             self.stop(node, machine, false);
         }

@@ -162,7 +162,7 @@ pub(super) fn dispatch(state: &State, command: &Command, terms: &Terms) -> Decis
         }
         Body::AcceptMachine { node, expected_version, identity, ports, force } => {
             let node = versioned(state, *node, *expected_version)?;
-            machine::accept(state, node, identity, ports, *force)
+            super::accept::decide(state, node, identity, ports, *force)
         }
         Body::ReleaseHolds { nodes, resume, keep_available } => {
             hold::release(state, nodes, *resume, *keep_available)

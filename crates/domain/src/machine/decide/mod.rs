@@ -3,6 +3,7 @@
 //! [`decide`] dispatches the command to the file of its subject. The stages after that apply the
 //! rules that hold for every command, whichever file has decided it.
 
+mod accept;
 mod agent;
 mod allocation;
 mod chassis;
@@ -10,6 +11,7 @@ mod cluster;
 mod conductor;
 mod decision;
 mod dispatch;
+pub(crate) mod duplicates;
 mod guards;
 mod hold;
 mod inspected_ports;

@@ -6,7 +6,7 @@ use super::decision::Decision;
 use crate::machine::rules::identity::describe_change;
 use crate::machine::{Event, State, Subject};
 use crate::model::ids::PlanId;
-use crate::model::node::{Disk, Node, completed, differs};
+use crate::model::node::{Disk, Likeness, Node};
 use crate::model::observation::Observation;
 use crate::model::survey::{Assignment, Survey};
 use crate::model::{FeatureLevel, Rejection, Topic};
@@ -19,16 +19,22 @@ pub(super) fn record(state: &State, node: &Node, observation: &Observation) -> D
     };
     let mut events = Vec::new();
     match observation {
-        Observation::BmcIdentity(seen) if differs(&node.machine.identity, seen) => {
-            let message = describe_change(state, node, "BMC", &node.machine.identity, seen);
-            events.extend(warn(Topic::Machine, Some(message)));
-        }
         Observation::BmcIdentity(seen) => {
-            let identity = completed(&node.machine.identity, seen.clone());
-            if identity != node.machine.identity {
-                events.push(Event::IdentityRecorded { identity });
+            let recorded = &node.machine.identity;
+            match state.compare_identity(recorded, seen) {
+                Likeness::Other => {
+                    let message = describe_change(state, node, "BMC", recorded, seen);
+                    events.extend(warn(Topic::Machine, Some(message)));
+                }
+                Likeness::Same => {
+                    let identity = state.completed_identity(recorded, seen.clone());
+                    events.extend(
+                        (identity != *recorded).then_some(Event::IdentityRecorded { identity }),
+                    );
+                    events.extend(warn(Topic::Machine, None));
+                }
+                Likeness::Unknown => {}
             }
-            events.extend(warn(Topic::Machine, None));
         }
         Observation::IdleAgentLost => {
             let reason = "its agent does not answer, so it may run another system".to_owned();

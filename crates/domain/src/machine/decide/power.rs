@@ -24,7 +24,8 @@ pub(super) fn request(
     boot_device: Option<BootOnce>,
 ) -> Decision {
     super::guards::check_idle(node, format_args!("power {target}"))?;
-    if state.feature_level >= FeatureLevel::BINDS_ORDERS
+    // From level 7, the conductor's gate refuses the request.
+    if (FeatureLevel::BINDS_ORDERS..FeatureLevel::ASSIGNS_MACHINES).contains(&state.feature_level)
         && let Some(message) = duplicate(state, node)
     {
         return Err(
@@ -130,7 +131,7 @@ pub(super) fn sync(
     if !needs_power_sync(node) || !is_power_change(node, seen) {
         return Vec::new();
     }
-    let force = force && !state.is_held(node.id);
+    let force = force && !state.is_held(node.id) && state.duplicate(node.id).is_none();
     let mut events = Vec::new();
     match seen {
         Err(reason) => {

@@ -21,7 +21,7 @@ use crate::model::ids::{
 use crate::model::inspection::InspectionRuleSpec;
 use crate::model::network::{Move, Placement, Vif};
 use crate::model::node::{
-    BootChangeCause, BootMode, BootOnce, Deployment, Disk, EarlyBoot, Fault, Firmware,
+    BootChangeCause, BootMode, BootOnce, Deployment, Disk, Duplicate, EarlyBoot, Fault, Firmware,
     ImageChecksum, InstallerStatus, Inventory, MachineHealth, MachineModel, ManagementChange,
     NodeSpec, Plan, PowerCause, PowerState, PowerTarget, ProvisionState, RequestedStep,
     StagedImage, StepResult, SystemIdentity, Trigger,
@@ -729,6 +729,18 @@ pub enum Event {
     /// A step is about to change the power or the boot settings of the deployed system.
     #[serde(rename = "node.system_interrupted")]
     SystemInterrupted {},
+    /// Another node now holds this node's machine, or no longer does.
+    #[serde(rename = "node.duplicate_changed")]
+    DuplicateChanged {
+        /// The holder; absent if the node is no longer a duplicate.
+        duplicate: Option<Duplicate>,
+    },
+    /// An operator has given the node's board to another node. The node has no identity now.
+    #[serde(rename = "node.machine_moved")]
+    MachineMoved {
+        /// The node that has the board.
+        to: NodeId,
+    },
     /// An operation has ended.
     #[serde(rename = "node.operation_ended")]
     OperationEnded {

@@ -129,6 +129,8 @@ names! {
     OperationStarted => "node.operation_started",
     OperationEnded => "node.operation_ended",
     SystemInterrupted => "node.system_interrupted",
+    DuplicateChanged => "node.duplicate_changed",
+    MachineMoved => "node.machine_moved",
     ConductorLost => "conductor.lost",
     ConductorUnregistered => "conductor.unregistered",
     ConductorDrainStarted => "conductor.drain_started",

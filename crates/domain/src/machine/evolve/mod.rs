@@ -158,7 +158,10 @@ impl State {
             records.insert(id, created);
         }
         if matches!(record.event, Event::NodeDeleted {}) {
-            records.remove(&id).iter().for_each(|deleted| indexes.remove_node(&deleted.node));
+            if let Some(deleted) = records.remove(&id) {
+                indexes.remove_node(&deleted.node);
+                indexes.mark_duplicate(id, deleted.holder(), None);
+            }
             self.deleted_nodes.insert(id, record.sequence);
             return;
         }
@@ -172,11 +175,15 @@ impl State {
         if let Event::ProvisionStateChanged { to, .. } = &record.event {
             indexes.recount(Some(node.provision.state), Some(*to));
         }
+        if let Event::DuplicateChanged { duplicate } = &record.event {
+            indexes.mark_duplicate(id, known.holder(), duplicate.as_ref().map(|it| it.of));
+        }
         let may_change_uuid = matches!(
             record.event,
             Event::NodeUpdated { .. }
                 | Event::IdentityRecorded { .. }
                 | Event::MachineAccepted { .. }
+                | Event::MachineMoved { .. }
         );
         let old_uuid = may_change_uuid.then(|| node.system_uuid());
         known.fold(&NodeChange { record, hash, level: self.feature_level });

@@ -3,12 +3,17 @@
 
 use super::NodeChange;
 use crate::machine::Event;
-use crate::model::node::{Node, SystemIdentity};
+use crate::model::ids::NodeId;
+use crate::model::node::{Duplicate, Node, SystemIdentity};
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Identity {
     /// The identity in the machine's firmware, which can differ from the one that its BMC reports.
     pub(crate) of_agent: Option<SystemIdentity>,
+    /// Set while another node holds the machine.
+    pub(crate) duplicate: Option<Duplicate>,
+    /// The node to which an operator has moved this node's board.
+    pub(crate) moved_to: Option<NodeId>,
 }
 
 impl Identity {
@@ -27,13 +32,18 @@ impl Identity {
             Event::NodeUpdated { .. } | Event::PlanStarted { .. } | Event::AgentBound { .. } => {
                 machine.lookup_conflict = None;
             }
-            Event::MachineAccepted { identity } => {
-                self.of_agent = None;
-                machine.identity = identity.clone();
-                machine.boot_token_digest = None;
-                machine.lookup_conflict = None;
-            }
+            Event::MachineAccepted { identity } => self.replace(node, identity.clone(), None),
+            Event::MachineMoved { to } => self.replace(node, SystemIdentity::default(), Some(*to)),
+            Event::DuplicateChanged { duplicate } => self.duplicate.clone_from(duplicate),
             _ => {}
         }
+    }
+
+    fn replace(&mut self, node: &mut Node, identity: SystemIdentity, moved_to: Option<NodeId>) {
+        self.of_agent = None;
+        self.moved_to = moved_to;
+        node.machine.identity = identity;
+        node.machine.boot_token_digest = None;
+        node.machine.lookup_conflict = None;
     }
 }

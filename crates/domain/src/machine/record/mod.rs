@@ -97,6 +97,11 @@ impl NodeRecord {
         self.parts.as_deref().unwrap_or_else(|| Parts::empty())
     }
 
+    /// The other node that holds this node's machine.
+    pub(crate) fn holder(&self) -> Option<NodeId> {
+        self.parts().identity.duplicate.as_ref().map(|it| it.of)
+    }
+
     pub(crate) fn fold(&mut self, change: &NodeChange<'_>) {
         let mut parts = self.parts.take().map(Arc::unwrap_or_clone).unwrap_or_default();
         parts.released_view.take();

@@ -85,7 +85,7 @@ impl Parts {
     pub(crate) fn to_stored(&self) -> StoredParts {
         // No pattern has `..`, so a new field does not compile until it is stored.
         let Self {
-            identity: Identity { of_agent },
+            identity: Identity { of_agent, duplicate, moved_to },
             agent: Agent { revoked_tokens, is_outdated },
             disks: Disks { protected, await_confirmation, survey, missing, previewed },
             system:
@@ -141,12 +141,18 @@ impl Parts {
             abandoned,
             interruption,
             inheritance,
+            duplicate,
+            moved_to,
         }
     }
 
     pub(super) fn from_stored(stored: StoredParts, progress: Option<StepProgress>) -> Self {
         Self {
-            identity: Identity { of_agent: stored.agent_identity },
+            identity: Identity {
+                of_agent: stored.agent_identity,
+                duplicate: stored.duplicate,
+                moved_to: stored.moved_to,
+            },
             agent: Agent {
                 revoked_tokens: stored.revoked_tokens,
                 is_outdated: stored.is_idle_agent_outdated,

@@ -12,9 +12,9 @@ use super::tenancy::Tenancy;
 use crate::machine::Hold;
 use crate::model::disks::Hints;
 use crate::model::erasure::ChainedReport;
-use crate::model::ids::CommandId;
+use crate::model::ids::{CommandId, NodeId};
 use crate::model::network::Attachment;
-use crate::model::node::{Deployment, Disk, ImageChecksum, SystemIdentity};
+use crate::model::node::{Deployment, Disk, Duplicate, ImageChecksum, SystemIdentity};
 use crate::model::survey::{PreviewedDisks, Replaced, Survey};
 use crate::model::url_secrets::UrlSecrets;
 use crate::model::{Timestamp, Topic};
@@ -113,4 +113,10 @@ pub struct StoredParts {
     /// The deployment from which a rebuild inherits once the node no longer has it.
     #[serde(skip_serializing_if = "Inheritance::is_empty")]
     pub(super) inheritance: Inheritance,
+    /// Set while another node holds the machine.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) duplicate: Option<Duplicate>,
+    /// The node to which an operator has moved this node's board.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) moved_to: Option<NodeId>,
 }

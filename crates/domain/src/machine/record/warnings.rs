@@ -21,7 +21,9 @@ fn is_ended_by(topic: Topic, node: &Node, change: &NodeChange<'_>) -> bool {
     let event = change.event();
     let is_removed = matches!(event, Event::DeploymentCleared {} | Event::DeploymentReverted {});
     match topic {
-        Topic::Machine => matches!(event, Event::MachineAccepted { .. }),
+        Topic::Machine => {
+            matches!(event, Event::MachineAccepted { .. } | Event::MachineMoved { .. })
+        }
         Topic::SecureBoot => {
             matches!(event, Event::SecureBootChanged { .. } | Event::MachineAccepted { .. })
         }

@@ -1,11 +1,39 @@
 //! Compares a machine with the one that is recorded for a node.
 
 use crate::machine::State;
-use crate::model::node::{Node, Plan, ProvisionState, SystemIdentity};
-use crate::model::{Problem, Reason};
+use crate::model::node::{
+    Likeness, Node, Plan, ProvisionState, SystemIdentity, completed, differs, likeness,
+};
+use crate::model::{FeatureLevel, Problem, Reason};
 
 /// The rejection reason for a revoked agent token. An agent that receives it exits.
 pub const TOKEN_REVOKED: &str = "belongs to an agent that was given up";
+
+impl State {
+    /// Compares a report with the recorded identity, by the rules of the cluster's feature level.
+    #[must_use]
+    pub fn compare_identity(&self, recorded: &SystemIdentity, seen: &SystemIdentity) -> Likeness {
+        match self.feature_level >= FeatureLevel::ASSIGNS_MACHINES {
+            true => likeness(recorded, seen),
+            false if differs(recorded, seen) => Likeness::Other,
+            false => Likeness::Same,
+        }
+    }
+
+    /// The identity to record after a report of the same machine.
+    #[must_use]
+    pub fn completed_identity(
+        &self,
+        recorded: &SystemIdentity,
+        mut seen: SystemIdentity,
+    ) -> SystemIdentity {
+        // The serial number that could not be read may be the one that tells two sleds apart.
+        if self.feature_level >= FeatureLevel::ASSIGNS_MACHINES && recorded.has_serials_of(&seen) {
+            seen.serials.clear();
+        }
+        completed(recorded, seen)
+    }
+}
 
 /// The nodes other than `node` that have this identity.
 pub(crate) fn other_nodes<'a>(
@@ -18,7 +46,7 @@ pub(crate) fn other_nodes<'a>(
     found.filter(|it| it.id != node.id && it.identity().same_serial(seen) != Some(false)).collect()
 }
 
-/// An error message, if a node that was enrolled earlier has the same UUID and serial number.
+/// Below feature level 7, an error message if an older node has the same UUID and serial number.
 pub(crate) fn duplicate(state: &State, node: &Node) -> Option<String> {
     let identity = node.identity();
     let other = other_nodes(state, node, &identity).into_iter().find(|other| {
@@ -53,18 +81,38 @@ pub fn describe_change(
     format!("node {name} has {recorded}, but the {source} reports a machine with {seen}. {remedy}")
 }
 
+/// Describes a BMC that reports none of the recorded values.
+#[must_use]
+pub fn describe_unknown(node: &Node, seen: &SystemIdentity) -> String {
+    let name = node.label();
+    format!(
+        "node {name} has {}, but the BMC reports {seen}, so the machine cannot be confirmed. Some \
+         BMCs report these values only after the host has started: run `bessemer node power on \
+         {name}`, and retry. If they stay absent, check the BMC's address, and run `bessemer node \
+         accept-machine {name}`",
+        node.machine.identity
+    )
+}
+
 /// Checks that no other node reaches this node's machine.
 ///
 /// # Errors
 /// A [`Problem`] that names the other node.
 pub fn check_bmc(state: &State, node: &Node) -> Result<(), Problem> {
+    if state.feature_level >= FeatureLevel::ASSIGNS_MACHINES {
+        state.check_holder(node.id)?;
+        return check_bmc_among(node, state.nodes_on_bmc_of(&node.spec));
+    }
     check_bmc_among(node, state.nodes_on_bmc_of(&node.spec))?;
     check_own_machine(state, node)
 }
 
-/// [`check_bmc`] for a plan. A duplicate that was never managed cannot start work of its own, and
-/// must not block the node that it duplicates.
+/// [`check_bmc`] for a plan. A duplicate does not block the node that holds the machine or, below
+/// feature level 7, any node as long as it was never managed.
 pub(crate) fn check_bmc_for(state: &State, node: &Node, plan: &Plan) -> Result<(), Problem> {
+    if state.feature_level >= FeatureLevel::ASSIGNS_MACHINES {
+        return if plan.touches_machine() { state.check_holder(node.id) } else { Ok(()) };
+    }
     let mut others = state.nodes_on_bmc_of(&node.spec);
     others
         .retain(|other| plan.touches_machine() && other.provision.state != ProvisionState::Enroll);

@@ -6,6 +6,7 @@ mod disks;
 mod erasure;
 pub(crate) mod expectation;
 pub mod hold;
+pub(crate) mod holder;
 pub mod identity;
 mod inheritance;
 pub mod network;

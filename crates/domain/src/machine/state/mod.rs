@@ -351,6 +351,7 @@ impl State {
         let indexes = &mut self.indexes;
         for record in self.records.values() {
             indexes.add_node(&record.node);
+            indexes.mark_duplicate(record.node.id, None, record.holder());
         }
         let allocations = self.allocations.values();
         let named = allocations.filter_map(|it| Some((it.spec.name.clone()?, it.id)));

@@ -90,6 +90,11 @@ impl SystemIdentity {
         let both_have_one = !self.serials.is_empty() && !other.serials.is_empty();
         both_have_one.then(|| self.serials.iter().any(|serial| other.serials.contains(serial)))
     }
+
+    /// Whether this has every serial number that `other` has.
+    pub(crate) fn has_serials_of(&self, other: &Self) -> bool {
+        other.serials.iter().all(|serial| self.serials.contains(serial))
+    }
 }
 
 fn byte_orders(uuid: Uuid) -> impl Iterator<Item = Uuid> {
@@ -143,6 +148,34 @@ pub fn differs(recorded: &SystemIdentity, seen: &SystemIdentity) -> bool {
     }
 }
 
+/// The result of comparing a report with the recorded identity.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Likeness {
+    /// A value agrees and none contradicts, or nothing is recorded.
+    Same,
+    /// A value contradicts.
+    Other,
+    /// The report has none of the kinds of values that are recorded.
+    Unknown,
+}
+
+/// Compares `seen` with the machine that the same source reported as `recorded`.
+///
+/// The machines of one chassis can share a serial number. Without a common UUID, two reports are
+/// therefore of different machines if each has a serial number that the other lacks.
+#[must_use]
+pub fn likeness(recorded: &SystemIdentity, seen: &SystemIdentity) -> Likeness {
+    match (recorded.same_uuid(seen), recorded.same_serial(seen)) {
+        (Some(false), _) | (_, Some(false)) => Likeness::Other,
+        (None, None) if *recorded != SystemIdentity::default() => Likeness::Unknown,
+        (None, Some(true)) if !recorded.has_serials_of(seen) && !seen.has_serials_of(recorded) => {
+            Likeness::Other
+        }
+        (Some(true) | None, Some(true) | None) => Likeness::Same,
+    }
+}
+
 /// Returns `seen`, with missing values filled in from `recorded`.
 #[must_use]
 pub fn completed(recorded: &SystemIdentity, mut seen: SystemIdentity) -> SystemIdentity {
@@ -171,6 +204,28 @@ mod tests {
             ["To be filled by O.E.M.", "Default string", " ", "0123456789", "N/A", "0000"];
         for uuid in uuids {
             assert_eq!(SystemIdentity::new(uuid, serials), SystemIdentity::default(), "{uuid}");
+        }
+    }
+
+    #[test]
+    fn likeness_needs_a_value_that_agrees_and_none_that_contradicts() {
+        let of = |text: &str| {
+            let (uuid, serials) = text.split_once(':').unwrap();
+            SystemIdentity::new(uuid, serials.split(','))
+        };
+        for (recorded, seen, expected) in [
+            (":", "u1:s1", Likeness::Same),
+            ("u1:s1", ":", Likeness::Unknown),
+            ("u1:", ":s1", Likeness::Unknown),
+            ("u1:s1", "u1:", Likeness::Same),
+            ("u1:s1", "u1:s2", Likeness::Other),
+            ("u1:s1", "u2:s1", Likeness::Other),
+            ("u1:s1,b1", "u1:s1,b2", Likeness::Same),
+            (":s1,b1", ":s1,b2", Likeness::Other),
+            (":s1,b1", ":s1", Likeness::Same),
+            (":s1", ":s1,b1", Likeness::Same),
+        ] {
+            assert_eq!(likeness(&of(recorded), &of(seen)), expected, "{recorded} and {seen}");
         }
     }
 

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{BootMode, EarlyBoot, IdleAgent, Node, RaidVolume, SystemIdentity};
+use crate::model::ids::NodeId;
 
 /// The recorded facts about a node's machine.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -39,6 +40,17 @@ pub struct Machine {
     /// The image that was written ahead of a deployment, until a plan writes to the disks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub staged: Option<Box<StagedImage>>,
+}
+
+/// The mark of a node whose machine another node holds.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct Duplicate {
+    /// The node that holds the machine.
+    pub of: NodeId,
+    /// The evidence and the remedy.
+    pub message: String,
 }
 
 /// An image on a machine's disk, without its partition tables. Only a record: a deployment verifies

@@ -69,7 +69,7 @@ pub use disk_policy::DiskPolicy;
 pub use firmware::{Firmware, FirmwareComponent, FirmwareImage, FirmwareStep};
 pub use firmware_expectation::FirmwareExpectation;
 pub use hardware_type::HardwareType;
-pub use identity::{SystemIdentity, completed, differs};
+pub use identity::{Likeness, SystemIdentity, completed, differs, likeness};
 pub use installation::{
     INSTALLER_MESSAGE_CHARACTERS_MAX, InstallSource, Installation, InstallationInput,
     InstallerReport, InstallerStatus, KS_TEMPLATE_BYTES_MAX, KsTemplate, kickstart_disk,
@@ -84,7 +84,8 @@ pub use kernel_arguments::KernelArguments;
 pub(crate) use keys::key_findings;
 pub use keys::{KEYS, Key, KeyProblem, Support, key_problems};
 pub use machine::{
-    Architecture, BootChangeCause, Machine, MachineFact, MachineHealth, MachineModel, StagedImage,
+    Architecture, BootChangeCause, Duplicate, Machine, MachineFact, MachineHealth, MachineModel,
+    StagedImage,
 };
 pub(crate) use management::MANAGEMENT_LIMIT;
 pub use management::{IndicatorState, Management, ManagementChange, ManagementRequest};

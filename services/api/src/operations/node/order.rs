@@ -144,7 +144,10 @@ impl Api {
             Action::Rescue(it) => verb(ProvisionVerb::Rescue {
                 password_hash: rescue::hash(it.rescue_password).await?,
             }),
-            Action::Power(it) => power(node, &it)?,
+            Action::Power(it) => {
+                check_holder(target.state, node)?;
+                power(node, &it)?
+            }
             _ => return Err(Invalid::new("action", "", "is not supported").into()),
         };
         warnings.extend(of_order(target.state, target.node, &body));
@@ -175,6 +178,12 @@ fn staged(request: v1::StageImageRequest) -> v1::DeployNodeRequest {
     let deployment =
         Some(v1::DeploymentSpec { image, root_device, partitions, ..Default::default() });
     v1::DeployNodeRequest { command_id, node, version, deployment }
+}
+
+/// Refuses at once what the conductor's gate would refuse.
+pub(super) fn check_holder(state: &State, id: NodeId) -> Result<(), Invalid> {
+    let Some((node, duplicate)) = state.node(id).zip(state.duplicate(id)) else { return Ok(()) };
+    Err(Invalid::new("node", &node.label(), format!("is a duplicate: {}", duplicate.message)))
 }
 
 pub(super) fn power(

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use bessemer_domain::machine::rules::identity::describe_change;
+use bessemer_domain::machine::rules::identity::{describe_change, describe_unknown};
 use bessemer_domain::model::Problem;
-use bessemer_domain::model::node::differs;
+use bessemer_domain::model::node::Likeness;
 use bessemer_domain::model::order::Terms;
 use bessemer_domain::queries::preview::{are_facts_of, bind, preview};
 use bessemer_domain::queries::readiness;
@@ -80,11 +80,14 @@ impl Api {
             conductors::identify(&self.transport, &conductor_address(state, node)?, node).await
         };
         match tokio::time::timeout(BMC_TIMEOUT, read).await {
-            Ok(Ok(seen)) if differs(recorded, &seen) => {
-                let message = describe_change(state, node, "BMC", recorded, &seen);
-                Err(refusal(node, &Problem::new(Reason::MachineChanged, message)))
-            }
-            Ok(Ok(_)) => Ok(None),
+            Ok(Ok(seen)) => match state.compare_identity(recorded, &seen) {
+                Likeness::Same => Ok(None),
+                Likeness::Unknown => Ok(Some(describe_unknown(node, &seen))),
+                _ => {
+                    let message = describe_change(state, node, "BMC", recorded, &seen);
+                    Err(refusal(node, &Problem::new(Reason::MachineChanged, message)))
+                }
+            },
             Ok(Err(_)) | Err(_) => {
                 Ok(Some("the BMC cannot be read now, so the machine is not verified".to_owned()))
             }

@@ -86,7 +86,7 @@ pub(in crate::rest) async fn power(
         target: target.into(),
         boot_device: String::new(),
     };
-    rest.api.set_node_power(&asked.requester(), message).await?;
+    rest.api.queue_node_power(&asked.requester(), message).await?;
     Ok(accepted(&asked, &node))
 }
 

@@ -1,0 +1,51 @@
+//! Keeps the marks of duplicates current, so that a conductor can enforce them without seeing the
+//! other nodes.
+
+use std::collections::BTreeSet;
+
+use uuid::Uuid;
+
+use crate::machine::rules::holder::{duplicate_mark, rivals};
+use crate::machine::{Event, SealedEvent, State, Subject};
+use crate::model::FeatureLevel;
+use crate::model::ids::NodeId;
+
+/// The changes of marks that follow from the events, which are folded already.
+#[expect(clippy::wildcard_enum_match_arm, reason = "other events do not affect the holder")]
+pub(crate) fn changes(state: &State, events: &[SealedEvent]) -> Vec<(Subject, Event)> {
+    if state.feature_level < FeatureLevel::ASSIGNS_MACHINES {
+        return Vec::new();
+    }
+    let mut touched = BTreeSet::new();
+    let mut affected = BTreeSet::new();
+    for record in events.iter().map(|it| &it.record) {
+        match (&record.subject, &record.event) {
+            (_, Event::FeatureLevelRaised { .. }) => affected.extend(state.nodes().map(|it| it.id)),
+            (_, Event::PortCreated { spec }) => touched.extend([spec.node]),
+            (
+                Subject::Node(id),
+                Event::NodeCreated { .. }
+                | Event::NodeUpdated { .. }
+                | Event::NodeDeleted {}
+                | Event::IdentityRecorded { .. }
+                | Event::MachineAccepted { .. }
+                | Event::MachineMoved { .. }
+                | Event::ProvisionStateChanged { .. }
+                | Event::DeploymentCleared {},
+            ) => touched.extend([*id]),
+            _ => {}
+        }
+    }
+    for id in &touched {
+        let marked = (*id, NodeId::new(Uuid::nil()))..=(*id, NodeId::new(Uuid::max()));
+        affected.extend(state.indexes.duplicates.range(marked).map(|(_, duplicate)| *duplicate));
+        let others = state.node(*id).into_iter().flat_map(|node| rivals(state, node));
+        affected.extend(others.map(|it| it.node.id).chain([*id]));
+    }
+    let change = |id: NodeId| {
+        let duplicate = duplicate_mark(state, state.node(id)?, &touched);
+        (duplicate.as_ref() != state.duplicate(id))
+            .then_some((Subject::Node(id), Event::DuplicateChanged { duplicate }))
+    };
+    affected.into_iter().filter_map(change).collect()
+}

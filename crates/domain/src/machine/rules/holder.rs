@@ -1,0 +1,119 @@
+//! Decides which of several nodes holds a machine: the one that has a deployment on it, or else the
+//! one that had it first.
+
+use std::collections::BTreeSet;
+
+use super::identity::other_nodes;
+use crate::machine::State;
+use crate::model::ids::NodeId;
+use crate::model::node::{Duplicate, Likeness, Node, ProvisionState, likeness};
+use crate::model::{Problem, Reason};
+
+/// Another node that reaches the same machine.
+pub(crate) struct Rival<'a> {
+    pub(crate) node: &'a Node,
+    evidence: Evidence,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Evidence {
+    Bmc,
+    UuidAndSerial,
+    /// Boards of one model can share a UUID, so this protects only a deployment.
+    Uuid,
+}
+
+impl State {
+    /// The node's mark, if another node holds its machine.
+    #[must_use]
+    pub fn duplicate(&self, node: NodeId) -> Option<&Duplicate> {
+        self.parts(node).identity.duplicate.as_ref()
+    }
+
+    /// Checks that no other node holds the node's machine.
+    ///
+    /// # Errors
+    /// `BMC_SHARED`, with the holder and the remedy.
+    pub fn check_holder(&self, node: NodeId) -> Result<(), Problem> {
+        self.duplicate(node).map_or(Ok(()), |it| Err(Problem::new(Reason::BmcShared, &it.message)))
+    }
+}
+
+pub(crate) fn rivals<'a>(state: &'a State, node: &Node) -> Vec<Rival<'a>> {
+    let identity = node.identity();
+    let by_identity = other_nodes(state, node, &identity).into_iter().filter_map(|other| {
+        let other_identity = other.identity();
+        let has_port = |it: &Node| state.ports.of(it.id).next().is_some();
+        let has_no_serial = identity.serials.is_empty() && other_identity.serials.is_empty();
+        let evidence = match identity.same_serial(&other_identity) {
+            Some(_) => Evidence::UuidAndSerial,
+            // Different MAC addresses tell two such boards apart.
+            None if has_no_serial && !(has_port(node) && has_port(other)) => Evidence::Uuid,
+            None => return None,
+        };
+        Some(Rival { node: other, evidence })
+    });
+    let by_bmc = state.nodes_on_bmc_of(&node.spec).into_iter();
+    let by_bmc = by_bmc.map(|other| Rival { node: other, evidence: Evidence::Bmc });
+    // If the records contradict each other, the gate stops the node whose machine is not there.
+    let is_rival = |it: &Rival<'_>| {
+        it.node.id != node.id
+            && likeness(&it.node.machine.identity, &node.machine.identity) != Likeness::Other
+    };
+    by_bmc.chain(by_identity).filter(is_rival).collect()
+}
+
+/// The mark that the node must have. `touched` are the nodes that the last command has changed.
+pub(crate) fn duplicate_mark(
+    state: &State,
+    node: &Node,
+    touched: &BTreeSet<NodeId>,
+) -> Option<Duplicate> {
+    // The lowest rank holds the machine. A holder stays one until a deployment outranks it.
+    let rank = |it: &Node| {
+        (
+            !occupies(state, it),
+            is_unverified(state, it),
+            state.duplicate(it.id).is_some(),
+            touched.contains(&it.id),
+            it.created_at,
+            it.id,
+        )
+    };
+    let gave = |from: &Node, to: &Node| state.parts(from.id).identity.moved_to == Some(to.id);
+    let outranks = |rival: &Rival<'_>| match rival.node {
+        other if gave(node, other) => rival.evidence != Evidence::Uuid,
+        other if gave(other, node) || is_unverified(state, other) => false,
+        other if rival.evidence == Evidence::Uuid && !occupies(state, other) => false,
+        other => rank(other) < rank(node),
+    };
+    let holder = rivals(state, node).into_iter().filter(outranks).min_by_key(|it| rank(it.node))?;
+    Some(Duplicate { of: holder.node.id, message: describe(node, &holder) })
+}
+
+/// A duplicate cannot start its deployment, so only a system that it has already counts.
+fn occupies(state: &State, node: &Node) -> bool {
+    state.system(node).is_some()
+        || (node.deployment.is_some() && state.duplicate(node.id).is_none())
+}
+
+fn is_unverified(state: &State, node: &Node) -> bool {
+    node.provision.state == ProvisionState::Enroll && !occupies(state, node)
+}
+
+/// Events store this text.
+fn describe(node: &Node, holder: &Rival<'_>) -> String {
+    let name = holder.node.label_for(node);
+    match holder.evidence {
+        Evidence::Bmc => format!(
+            "node {name} has the same BMC and system, and holds the machine; delete this node, or \
+             correct its driver_info"
+        ),
+        Evidence::UuidAndSerial | Evidence::Uuid => format!(
+            "node {name} has the same machine ({}), and holds it; delete this node or, if the \
+             board was moved here, run `bessemer node accept-machine --force`. If two machines \
+             report these values, set properties.system_serial",
+            node.identity()
+        ),
+    }
+}
