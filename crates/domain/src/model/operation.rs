@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::ids::{CommandId, NodeId, RolloutId};
 use crate::model::node::{BootOnce, ManagementChange, PowerTarget, ProvisionState, Verb};
-use crate::model::order::Part;
+use crate::model::order::{Part, PreviewedWork};
 use crate::model::{Revision, Timestamp};
 
 /// The id of the order's command or, for a rollout's turn, of its deployment.
@@ -81,6 +81,9 @@ pub struct Order {
     /// The parts that a rebuild does not keep.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub reset: BTreeSet<Part>,
+    /// The work that the order's preview has shown, if it is bound to one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previewed: Option<PreviewedWork>,
 }
 
 /// The way in which an operation has ended.

@@ -404,6 +404,9 @@ reasons! {
     ProtectedDiskAtRisk = "PROTECTED_DISK_AT_RISK",
         "For `anaconda` or `ansible`, give root device hints that name one unprotected disk. For \
          controller RAID, name the protected disk as the message says.";
+    /// The steps or the protected disks have changed since the order's preview.
+    PreviewOutdated = "PREVIEW_OUTDATED",
+        "Repeat the `--dry-run`, and give the order again.";
     /// An entry of `skip_block_devices` names one disk or volume, and matches none.
     ProtectedDiskMissing = "PROTECTED_DISK_MISSING",
         "Name the disk by its `serial` or `wwn` in `properties.skip_block_devices`, or remove the \

@@ -1,13 +1,13 @@
 //! What an order would do to a machine, worked out from the events that it would cause.
 
 use serde_json::json;
-use sha2::{Digest, Sha256};
 
 use super::disks::{self, Destination};
 use super::readiness::image::check_size;
 use crate::machine::decide::{decide, level_6_preview};
 use crate::machine::rules::expectation::{self, plans_of};
-use crate::machine::{Command, State};
+use crate::machine::rules::previewed_work::digest as hash;
+use crate::machine::{Command, Event, State, Subject};
 use crate::model::ids::NodeId;
 use crate::model::node::{
     Deployment, Disk, DiskPolicy, ImageChecksum, Node, Plan, PlanKind, PowerState, PowerTarget,
@@ -52,10 +52,8 @@ pub struct Preview {
     pub would_fail: bool,
     /// Digests of what the order is bound to, for [`confirm`].
     pub facts: String,
-}
-
-fn hash(value: &serde_json::Value) -> String {
-    hex::encode(&Sha256::digest(value.to_string())[..6])
+    /// The facts that this preview had before its image's digest was computed.
+    earlier_facts: Option<String>,
 }
 
 /// Whether these are the facts of a preview for this node.
@@ -69,8 +67,16 @@ pub fn are_facts_of(facts: &str, node: NodeId) -> bool {
 /// # Errors
 /// The command's rejection.
 pub fn preview(state: &State, command: &Command) -> Result<Preview, Rejection> {
-    let events = decide(state, command)?;
-    let (before, after) = state.try_out(&events)?;
+    let resets_root = command.body.terms().is_some_and(|it| !it.keeps(Part::RootDisk));
+    of_events(state, &decide(state, command)?, resets_root)
+}
+
+fn of_events(
+    state: &State,
+    events: &[(Subject, Event)],
+    resets_root: bool,
+) -> Result<Preview, Rejection> {
+    let (before, after) = state.try_out(events)?;
     let node = after.node(before.id).unwrap_or(before);
     let plans = plans_of(&after, node);
     let deploys = plans.iter().any(|it| [PlanKind::Deploy, PlanKind::Stage].contains(&it.kind));
@@ -89,17 +95,21 @@ pub fn preview(state: &State, command: &Command) -> Result<Preview, Rejection> {
         notes: Vec::new(),
         would_fail: false,
         facts: String::new(),
+        earlier_facts: None,
     };
     let handover = after.warnings(node.id).get(&Topic::Handover);
     preview.notes.extend(handover.filter(|_| deploys).cloned());
-    let resets_root = command.body.terms().is_some_and(|it| !it.keeps(Part::RootDisk));
     preview.judge_disks(&after, deployment, resets_root)?;
     // Below level 7, `decide` compares the facts, and must get the same result in every version.
-    preview.facts = if state.feature_level() < FeatureLevel::COMPARES_VALUES {
-        level_6_preview::digests(state, before, &after, node)?
-    } else {
-        preview.digests(&expectation::read(state, &events, "")?, deployment)
-    };
+    if state.feature_level() < FeatureLevel::COMPARES_VALUES {
+        preview.facts = level_6_preview::digests(state, before, &after, node)?;
+        return Ok(preview);
+    }
+    let values = expectation::read(state, events, "")?;
+    let content = preview.digest.as_ref().or(preview.source.as_ref());
+    preview.facts = preview.digests(&values, deployment, content);
+    let id = deployment.and_then(|it| it.image.as_ref()).map(|image| format!("id:{}", image.id));
+    preview.earlier_facts = id.map(|id| preview.digests(&values, deployment, Some(&id)));
     Ok(preview)
 }
 
@@ -126,7 +136,8 @@ fn confirm(state: &State, command: &Command, facts: &str) -> Result<Expectation,
         return Err(Invalid::new("expected_facts", facts, "are not those of a preview").into());
     }
     let digests = facts.replace(UNVERIFIED, "");
-    let parts = digests.split('-').zip(current.facts.split('-')).map(|(old, new)| old == new);
+    let now = current.earlier_facts.as_ref().filter(|it| **it == digests).unwrap_or(&current.facts);
+    let parts = digests.split('-').zip(now.split('-')).map(|(old, new)| old == new);
     expectation::check_unchanged(&current.node.label(), parts)?;
     let mut expectation = expectation::read(state, &decide(state, command)?, &current.facts)?;
     if let Some(previewed) = current.previewed.filter(|_| !facts.contains(UNVERIFIED)) {
@@ -150,7 +161,12 @@ pub fn without_fates(facts: &str) -> String {
 
 impl Preview {
     /// One digest for each part that [`expectation::check_unchanged`] names.
-    fn digests(&self, values: &Expectation, deployment: Option<&Deployment>) -> String {
+    fn digests(
+        &self,
+        values: &Expectation,
+        deployment: Option<&Deployment>,
+        content: Option<&String>,
+    ) -> String {
         let Expectation { node, machine, occupant, disks, plans, .. } = values;
         let mut effects: Vec<_> = self
             .disks
@@ -161,7 +177,7 @@ impl Preview {
         let kinds: Vec<_> = plans.iter().map(|(kind, _)| kind).collect();
         let steps: Vec<_> = plans.iter().flat_map(|(_, steps)| steps).collect();
         let hints = deployment.map(|it| &it.spec.root_device);
-        let content = self.digest.as_ref().or(self.source.as_ref());
+
         let power = self.node.power.request.as_ref().filter(|_| steps.is_empty());
         let ExpectedOccupant { deployment, allocation, owner, lessee, since } = occupant;
         let parts = [

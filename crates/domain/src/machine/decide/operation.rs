@@ -4,6 +4,7 @@
 
 use std::mem::discriminant;
 
+use crate::machine::rules::previewed_work;
 use crate::machine::{Command, CommandBody as Body, Event, SealedEvent, State, Subject};
 use crate::model::FeatureLevel;
 use crate::model::ids::{NodeId, RolloutId};
@@ -68,7 +69,10 @@ pub(super) fn start(
     );
     let system = state.node(node).and_then(|node| state.system(node));
     let replaces = system.map(|it| it.deployment.id).filter(|_| destroys);
-    let order = Order { id, kind, rollout, deployment, replaces, reset: terms.reset.clone() };
+    let reset = terms.reset.clone();
+    let is_previewed = events.iter().any(|it| matches!(it.1, Event::PreviewConfirmed { .. }));
+    let previewed = is_previewed.then(|| previewed_work::of_order(state, events)).flatten();
+    let order = Order { id, kind, rollout, deployment, replaces, reset, previewed };
     events.insert(0, (Subject::Node(node), Event::OperationStarted { order: Box::new(order) }));
 }
 

@@ -9,6 +9,7 @@ use super::provision::power_off;
 use crate::machine::rules::cleaning::is_cleaned;
 use crate::machine::rules::identity::check_bmc_for;
 use crate::machine::rules::network;
+use crate::machine::rules::previewed_work;
 use crate::machine::{Command, Event, State, Subject};
 use crate::model::disks::selected;
 use crate::model::ids::PlanId;
@@ -140,6 +141,11 @@ impl CurrentStep<'_> {
             && let Err(problem) = check_bmc_for(state, self.node, self.plan)
                 .and_then(|()| state.check_runbook(self.node, self.plan))
                 .and_then(|()| self.check_networks(state))
+        {
+            return self.failed(state, problem.reason.as_str(), &problem.message);
+        }
+        if self.step.status == StepStatus::Pending
+            && let Err(problem) = previewed_work::check(state, self.node)
         {
             return self.failed(state, problem.reason.as_str(), &problem.message);
         }
@@ -298,6 +304,14 @@ impl CurrentStep<'_> {
         {
             let message = "the source has changed since another node of the rollout resolved it";
             return Some((Reason::ImageChanged.as_str(), message.to_owned()));
+        }
+        // The cleaning is planned when this step ends.
+        let is_last = self.index + 1 == self.plan.steps.len();
+        if self.plan.kind == PlanKind::Undeploy
+            && is_last
+            && let Err(problem) = previewed_work::check(state, self.node)
+        {
+            return Some((problem.reason.as_str(), problem.message));
         }
         // From level 7 the conductor alone decides this, because the inventory may be outdated.
         let StepResult::Image(image) = result else { return None };

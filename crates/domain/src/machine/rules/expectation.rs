@@ -2,6 +2,7 @@
 
 use super::cleaning::is_cleaned;
 use super::network::add_network_steps;
+use super::previewed_work::signature;
 use crate::machine::{Event, State, Subject};
 use crate::model::node::{Node, Plan, PlanKind};
 use crate::model::order::{Expectation, ExpectedDisks, ExpectedMachine, ExpectedOccupant};
@@ -27,7 +28,8 @@ pub(crate) fn read(
     let (before, after) = state.try_out(events)?;
     let node = after.node(before.id).unwrap_or(before);
     let policy = after.disk_policy(node).unwrap_or_default();
-    let names = |plan: &Plan| plan.steps.iter().map(|it| it.step.name().to_owned()).collect();
+    let names =
+        |plan: &Plan| plan.steps.iter().map(|it| signature(&after, node, &it.step)).collect();
     Ok(Expectation {
         facts: facts.to_owned(),
         node: node.id,

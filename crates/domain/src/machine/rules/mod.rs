@@ -11,6 +11,7 @@ pub mod identity;
 mod inheritance;
 pub mod network;
 pub mod power;
+pub(crate) mod previewed_work;
 pub mod rollout;
 pub mod system;
 pub mod tenancy;

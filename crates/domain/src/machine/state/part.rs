@@ -6,7 +6,7 @@ use crate::machine::resources::copy_entry;
 use crate::machine::{Event, EventRecord, State, Subject, Tip};
 use crate::model::ids::CommandId;
 use crate::model::node::Node;
-use crate::model::{EventHash, Invalid};
+use crate::model::{EventHash, FeatureLevel, Invalid};
 
 /// A [`Delta`](crate::queries::share::Delta) with its content.
 #[derive(Debug)]
@@ -44,6 +44,10 @@ impl State {
         let no_order = || Invalid::new("action", "", "is not an order for a node");
         let Some((subject @ Subject::Node(id), _)) = events.first() else { return Err(no_order()) };
         let mut after = self.part([Subject::Cluster, subject.clone()]);
+        // The cleaning that follows an undeployment can have a runbook.
+        if self.feature_level >= FeatureLevel::COMPARES_VALUES {
+            after.templates = self.templates.clone();
+        }
         for (_, event) in events.iter().filter(|(other, _)| other == subject) {
             after.seal("", CommandId::new(Uuid::nil()), subject.clone(), event.clone());
         }

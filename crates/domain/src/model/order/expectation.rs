@@ -21,7 +21,7 @@ pub struct Expectation {
     pub(crate) machine: ExpectedMachine,
     pub(crate) occupant: ExpectedOccupant,
     pub(crate) disks: ExpectedDisks,
-    /// The plans that would run, each with the stored names of its steps.
+    /// The plans that would run, each with the signatures of its steps.
     pub(crate) plans: Vec<(PlanKind, Vec<String>)>,
     /// The fates that the caller saw. `decide` records them, and the conductor compares them with
     /// the machine.
@@ -54,4 +54,15 @@ pub(crate) struct ExpectedDisks {
     pub(crate) root_hints: Option<Hints>,
     pub(crate) protected: Vec<Hints>,
     pub(crate) protected_volumes: Vec<String>,
+}
+
+/// The work to which a previewed order is held while it runs. This is stored format.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct PreviewedWork {
+    /// The steps that can write or have arguments: each name, with a digest of what the step reads.
+    pub steps: Vec<String>,
+    /// A digest of the node's settings that protect disks.
+    pub protection: String,
 }

@@ -7,7 +7,7 @@ mod request;
 mod terms;
 
 pub use self::content::Content;
-pub use self::expectation::Expectation;
+pub use self::expectation::{Expectation, PreviewedWork};
 pub(crate) use self::expectation::{ExpectedDisks, ExpectedMachine, ExpectedOccupant};
 pub use self::request::{ImageRequest, InstallerRequest, PartitionRequest, SourceRequest};
 pub use self::terms::{Part, Terms};
