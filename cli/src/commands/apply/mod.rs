@@ -109,7 +109,8 @@ impl Apply {
         }
         let count = plan.iter().filter(|planned| !planned.steps.is_empty()).count();
         show(session.format, &plan, self.dry_run)?;
-        super::node::preview::append(session, orders).await?;
+        let previews = orders.into_iter().map(|order| session.client.preview_order(order));
+        super::node::preview::append(session, previews).await?;
         // Programs are told of the nodes, also where nothing is to be done.
         if self.dry_run || (count == 0 && session.format.is_prose()) {
             return Ok(());

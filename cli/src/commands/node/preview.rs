@@ -19,7 +19,8 @@ pub(super) async fn show(
     nodes: &[Node],
     order: impl Fn(String) -> NodeOrder,
 ) -> Result<(), Failure> {
-    let previews = fetch(session, nodes.iter().map(|node| order(label(node).to_owned()))).await;
+    let orders = nodes.iter().map(|node| order(label(node).to_owned()));
+    let previews = fetch(orders.map(|order| session.client.preview_order(order))).await;
     let mut items = Vec::new();
     let mut refused = 0;
     for (node, preview) in nodes.iter().zip(previews) {
@@ -67,29 +68,30 @@ pub(super) async fn show(
 }
 
 /// Adds previews to the plan of a rollout or of a manifest.
-pub(crate) async fn append(session: &Session, orders: Vec<NodeOrder>) -> Result<(), Failure> {
-    if !session.format.is_prose() || orders.is_empty() {
-        return Ok(());
+pub(crate) async fn append(
+    session: &Session,
+    requests: impl Iterator<Item = impl Future<Output = Result<OrderPreview, Error>>>,
+) -> Result<(), Failure> {
+    if session.format.is_prose() { print_all(&fetch(requests).await) } else { Ok(()) }
+}
+
+pub(crate) fn print_all(previews: &[Result<OrderPreview, Error>]) -> Result<(), Failure> {
+    if !previews.is_empty() {
+        print("\n")?;
     }
-    print("\n")?;
-    for preview in fetch(session, orders.into_iter()).await {
+    for preview in previews {
         match preview {
-            Ok(preview) => print(&text(&preview, false))?,
+            Ok(preview) => print(&text(preview, false))?,
             Err(error) => eprintln!("warning: {}", escaped(&error.to_string())),
         }
     }
     Ok(())
 }
 
-async fn fetch(
-    session: &Session,
-    orders: impl Iterator<Item = NodeOrder>,
+pub(crate) async fn fetch(
+    requests: impl Iterator<Item = impl Future<Output = Result<OrderPreview, Error>>>,
 ) -> Vec<Result<OrderPreview, Error>> {
-    stream::iter(orders)
-        .map(|order| Box::pin(session.client.preview_order(order)))
-        .buffered(REQUESTS_MAX)
-        .collect()
-        .await
+    stream::iter(requests).map(Box::pin).buffered(REQUESTS_MAX).collect().await
 }
 
 fn text(preview: &OrderPreview, with_facts: bool) -> String {

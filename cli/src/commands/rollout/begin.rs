@@ -3,10 +3,8 @@
 use std::time::Duration;
 
 use bessemer_proto::v1::health_check::{CallBack, Kind};
-use bessemer_proto::v1::node_order::Action;
-use bessemer_proto::v1::{
-    CreateRolloutRequest, DeployNodeRequest, HealthCheck, NodeOrder, Rollout, RolloutSpec,
-};
+
+use bessemer_proto::v1::{CreateRolloutRequest, HealthCheck, Rollout, RolloutSpec};
 
 use super::{follow, label, status, view};
 use crate::arguments::{Mutation, Wait, duration};
@@ -118,29 +116,21 @@ impl Asked {
     async fn preview(
         &self,
         session: &Session,
-        request: CreateRolloutRequest,
+        mut request: CreateRolloutRequest,
         plan: &Rollout,
     ) -> Result<(), Failure> {
-        let mut deployment = request.spec.and_then(|spec| spec.deployment);
-        if let Some((argument, image)) =
-            self.image.as_deref().zip(deployment.as_mut().and_then(|it| it.image.as_mut()))
-        {
+        let image = request.spec.as_mut().and_then(|spec| spec.deployment.as_mut()?.image.as_mut());
+        if let Some((argument, image)) = self.image.as_deref().zip(image) {
             crate::commands::upload::add_digest(argument, image)?;
         }
-        let action = if self.rebuild { Action::Rebuild } else { Action::Deploy };
-        let order = |node| {
-            NodeOrder::new(
-                action(DeployNodeRequest {
-                    node,
-                    deployment: deployment.clone(),
-                    ..Default::default()
-                }),
-                &request.reset,
-            )
-        };
+        request.nodes.clear();
         let pending =
             plan.status.iter().flat_map(|it| &it.nodes).filter(|it| it.state == "pending");
-        preview::append(session, pending.map(|it| order(it.node_id.clone())).collect()).await
+        let turns = pending.map(|it| {
+            let turn = CreateRolloutRequest { nodes: vec![it.node_id.clone()], ..request.clone() };
+            session.client.preview_rollout_turn(turn)
+        });
+        preview::append(session, turns).await
     }
 }
 

@@ -1,19 +1,21 @@
 //! What an order would do to a machine, worked out from the events that it would cause.
 
 use serde_json::json;
+use uuid::Uuid;
 
 use super::disks::{self, Destination};
 use super::readiness::image::check_size;
-use crate::machine::decide::{decide, level_6_preview};
+use crate::machine::decide::{decide, level_6_preview, network, rollout};
 use crate::machine::rules::expectation::{self, plans_of};
 use crate::machine::rules::previewed_work::digest as hash;
 use crate::machine::{Command, Event, State, Subject};
-use crate::model::ids::NodeId;
+use crate::model::ids::{NodeId, PlanId, RolloutId};
 use crate::model::node::{
     Deployment, Disk, DiskPolicy, ImageChecksum, Node, Plan, PlanKind, PowerState, PowerTarget,
     ResolvedImage, Step,
 };
 use crate::model::order::{Expectation, ExpectedOccupant, Part, Terms};
+use crate::model::rollout::RolloutSpec;
 use crate::model::survey::{
     DiskPlan, DiskRules, Fate, Location, PreviewedDisks, Source, Survey, Work, plan,
 };
@@ -69,6 +71,22 @@ pub fn are_facts_of(facts: &str, node: NodeId) -> bool {
 pub fn preview(state: &State, command: &Command) -> Result<Preview, Rejection> {
     let resets_root = command.body.terms().is_some_and(|it| !it.keeps(Part::RootDisk));
     of_events(state, &decide(state, command)?, resets_root)
+}
+
+/// What a rollout would do to a node if its turn came now.
+///
+/// # Errors
+/// The rejection with which the turn would fail.
+pub fn preview_turn(
+    state: &State,
+    spec: &RolloutSpec,
+    terms: &Terms,
+    node: NodeId,
+) -> Result<Preview, Rejection> {
+    let origin = (PlanId::new(Uuid::nil()), RolloutId::new(Uuid::nil()));
+    let mut events = rollout::turn(state, origin, spec, terms, node)?;
+    network::complete_plans(state, &mut events);
+    of_events(state, &events, !terms.keeps(Part::RootDisk))
 }
 
 fn of_events(

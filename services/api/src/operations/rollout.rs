@@ -9,6 +9,7 @@ use bessemer_domain::model::order::Terms;
 use bessemer_domain::model::rollout::{
     HealthCheckKind, NODES_MAX, Rollout, RolloutSpec, RolloutVerb,
 };
+use bessemer_domain::queries::preview::preview_turn;
 use bessemer_domain::{CommandBody, Invalid, State, Subject};
 use bessemer_proto::v1;
 use bessemer_wire::{Failure, rollout};
@@ -30,6 +31,23 @@ impl Api {
     ) -> Result<v1::Rollout, Failure> {
         let (caller, request) = requester.identify("plan_rollout", request)?;
         self.planned(requester, caller, &request).await
+    }
+
+    pub(crate) async fn preview_rollout_turn(
+        &self,
+        requester: &Requester,
+        request: v1::CreateRolloutRequest,
+    ) -> Result<v1::OrderPreview, Failure> {
+        let state = self.state(Freshness::Latest).await?;
+        let Asked { spec, nodes, terms, .. } = self.asked(requester, &state, &request).await?;
+        let [node] = nodes[..] else {
+            let count = nodes.len().to_string();
+            return Err(Invalid::new("nodes", &count, "must name exactly one node").into());
+        };
+        let mut preview = preview_turn(&state, &spec, &terms, node)?;
+        preview.facts.clear();
+        preview.notes.extend(terms.first_boot_warning);
+        Box::pin(self.checked_preview(requester, &state, preview)).await
     }
 
     pub(crate) async fn create_rollout(

@@ -7,9 +7,10 @@ use super::guards::known;
 use super::{conductor, occupant, operation, provision};
 use crate::machine::rules::rollout::{Next, due_check, next_move, node_result, stages};
 use crate::machine::{Event, State, Subject};
-use crate::model::ids::{ConductorId, Incarnation, NodeId, RolloutId};
+use crate::model::ids::{ConductorId, Incarnation, NodeId, PlanId, RolloutId};
 use crate::model::node::Node;
 use crate::model::operation::OperationKind;
+use crate::model::order::Terms;
 use crate::model::rollout::{
     HealthCheckKind, NODES_MAX, NotDeployed, Rollout, RolloutPlan, RolloutSpec, RolloutVerb, Stage,
     Standing,
@@ -208,28 +209,10 @@ fn begin(state: &State, rollout: &Rollout, id: NodeId) -> Vec<(Subject, Event)> 
     {
         return vec![(Subject::Rollout(rollout.id), occupant::skipped(node, change))];
     }
-    let RolloutSpec { verb, deployment, .. } = &*rollout.spec;
+
     let mut events = vec![(Subject::Rollout(rollout.id), Event::RolloutNodeBegun { node: id })];
-    let asked = known(state, id).and_then(|node| {
-        let terms = state.rollout_terms.get(&rollout.id).cloned().unwrap_or_default();
-        let events = provision::deploy_in_turn(
-            state,
-            rollout.deployment_of(id),
-            node,
-            *verb,
-            deployment,
-            &terms,
-        )?;
-        let events = events.into_iter().map(|event| (Subject::Node(id), event)).collect();
-        if state.feature_level < FeatureLevel::BINDS_ORDERS {
-            return Ok(events);
-        }
-        let mut events = super::terms::apply(state, &terms, events)?;
-        let origin = (rollout.deployment_of(id), Some(rollout.id));
-        operation::start(state, id, origin, OperationKind::Provision(*verb), &terms, &mut events);
-        Ok(events)
-    });
-    match asked {
+    let terms = state.rollout_terms.get(&rollout.id).cloned().unwrap_or_default();
+    match turn(state, (rollout.deployment_of(id), rollout.id), &rollout.spec, &terms, id) {
         Ok(asked) => events.extend(asked),
         Err(rejection) => {
             let failure = Some(stored_text(&rejection));
@@ -238,6 +221,28 @@ fn begin(state: &State, rollout: &Rollout, id: NodeId) -> Vec<(Subject, Event)> 
         }
     }
     events
+}
+
+/// The events of a node's turn, or of its preview. `origin` has the ids of the deployment and the
+/// rollout.
+pub(crate) fn turn(
+    state: &State,
+    origin: (PlanId, RolloutId),
+    spec: &RolloutSpec,
+    terms: &Terms,
+    id: NodeId,
+) -> Decision {
+    let RolloutSpec { verb, deployment, .. } = spec;
+    let node = known(state, id)?;
+    let events = provision::deploy_in_turn(state, origin.0, node, *verb, deployment, terms)?;
+    let events = events.into_iter().map(|event| (Subject::Node(id), event)).collect();
+    if state.feature_level < FeatureLevel::BINDS_ORDERS {
+        return Ok(events);
+    }
+    let mut events = super::terms::apply(state, terms, events)?;
+    let kind = OperationKind::Provision(*verb);
+    operation::start(state, id, (origin.0, Some(origin.1)), kind, terms, &mut events);
+    Ok(events)
 }
 
 /// The change that takes a node out of the rollout when its turn comes.

@@ -6,7 +6,7 @@ use bessemer_domain::machine::rules::identity::{describe_change, describe_unknow
 use bessemer_domain::model::Problem;
 use bessemer_domain::model::node::Likeness;
 use bessemer_domain::model::order::Terms;
-use bessemer_domain::queries::preview::{are_facts_of, bind, preview};
+use bessemer_domain::queries::preview::{Preview, are_facts_of, bind, preview};
 use bessemer_domain::queries::readiness;
 use bessemer_domain::{CommandBody, FeatureLevel, Invalid, Reason, State};
 use bessemer_proto::v1;
@@ -39,17 +39,27 @@ impl Api {
         project::check_change(requester.who.project(), &state, node.id, &body)?;
         let warning = body.terms().and_then(|terms| terms.first_boot_warning.clone());
         let mut preview = preview(&state, &self.sealed(Caller::once(String::new()), body)?)?;
+        preview.notes.extend(warning.into_iter().chain(warnings));
+        Box::pin(self.checked_preview(requester, &state, preview)).await
+    }
+
+    /// Adds the checks that a conductor makes when the work starts.
+    pub(crate) async fn checked_preview(
+        &self,
+        requester: &Requester,
+        state: &State,
+        mut preview: Preview,
+    ) -> Result<v1::OrderPreview, Failure> {
+        let target = Target::find(requester, state, &preview.node.id.to_string())?;
+        let node = target.node;
         for plan in &preview.plans {
             let checked =
-                readiness::check_order(&state, &preview.node, plan, self.ramdisks(&state, node));
+                readiness::check_order(state, &preview.node, plan, self.ramdisks(state, node));
             unless_unidentified(checked).map_err(|problem| refusal(node, &problem))?;
         }
-        preview.notes.extend(warning.into_iter().chain(warnings));
         preview.notes.extend(self.confirm_machine(target).await?);
-        Ok(bessemer_wire::preview::to_proto(
-            preview,
-            self.node_message_for(requester.who.project(), &state, node),
-        ))
+        let message = self.node_message_for(requester.who.project(), state, node);
+        Ok(bessemer_wire::preview::to_proto(preview, message))
     }
 
     /// The order with its terms. From level 7, the facts of a preview become typed values.
