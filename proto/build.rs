@@ -15,6 +15,8 @@ const NON_EXHAUSTIVE: &[&str] = &[
     "BmcOperation",
     "TaskSpan",
     "BmcSystem",
+    "CompareDeploymentRequest",
+    "DeploymentComparison",
     "CompareSecretsRequest",
     "CompareSecretsResponse",
     "PlaybookAccessTask",

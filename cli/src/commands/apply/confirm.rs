@@ -12,16 +12,18 @@ const NAMES_MAX: usize = 10;
 /// Longest answer that is read.
 const ANSWER_BYTES_MAX: u64 = 256;
 
-/// Returns if the person agrees, if there is no terminal, or if `names` is empty.
-pub(super) fn destruction(names: &[&str], is_stdin_used: bool) -> Result<(), Failure> {
-    if names.is_empty() || !io::stderr().is_terminal() {
-        return Ok(());
+/// The terminal on which a person can answer, if there is one.
+pub(super) fn terminal(is_stdin_used: bool) -> Option<Box<dyn Read>> {
+    match is_stdin_used.then(|| File::open("/dev/tty")) {
+        _ if !io::stderr().is_terminal() => None,
+        Some(Ok(terminal)) => Some(Box::new(terminal)),
+        None if io::stdin().is_terminal() => Some(Box::new(io::stdin())),
+        Some(Err(_)) | None => None,
     }
-    let terminal: Box<dyn Read> = match is_stdin_used.then(|| File::open("/dev/tty")) {
-        Some(Ok(terminal)) => Box::new(terminal),
-        None if io::stdin().is_terminal() => Box::new(io::stdin()),
-        Some(Err(_)) | None => return Ok(()),
-    };
+}
+
+/// Returns if the person agrees.
+pub(super) fn destruction(names: &[&str], terminal: impl Read) -> Result<(), Failure> {
     let listed = names[..names.len().min(NAMES_MAX)].join(", ");
     let more = if names.len() > NAMES_MAX {
         format!(" and {} more", names.len() - NAMES_MAX)

@@ -4,11 +4,12 @@
 use std::fmt;
 
 use bessemer_domain::model::node::capabilities;
-use bessemer_proto::v1::{Deployment, DeploymentSpec, Node, NodeSpec, PowerState};
+use bessemer_proto::v1::{DeploymentSpec, Node, NodeSpec, PowerState};
 use prost_types::Struct;
 use prost_types::value::Kind;
 use serde_json::{Map, Value};
 
+use super::comparison::Verdict;
 use crate::arguments::to_proto;
 use crate::files::manifests::{Machine, Usage};
 use crate::output::json;
@@ -80,13 +81,14 @@ pub(super) fn steps(
     machine: &Machine,
     node: Option<&Node>,
     ports: &[String],
+    verdict: &Verdict,
 ) -> Result<Vec<Step>, String> {
     if matches!(machine.usage, Usage::LeftAlone(_)) {
         return Ok(Vec::new());
     }
     let Some(node) = node else {
         let mut steps = vec![Step::Create];
-        steps.extend(way(machine, &Node::default(), "enroll")?);
+        steps.extend(way(machine, &Node::default(), "enroll", verdict)?);
         return Ok(steps);
     };
     let mut steps = Vec::new();
@@ -98,7 +100,7 @@ pub(super) fn steps(
         "" => &status.provision_state,
         target => target,
     };
-    let way = way(machine, node, state)?;
+    let way = way(machine, node, state, verdict)?;
     let current = node.spec.clone().unwrap_or_default();
     let mut paths = changed(&wanted_spec(machine, node), &machine.named, &current);
     // The first release did not store `bootMode: UEFI`. Its deployed hosts need it only for their next deployment.
@@ -160,7 +162,12 @@ pub(super) fn wanted_spec(machine: &Machine, node: &Node) -> NodeSpec {
 }
 
 /// From a state to the one that is wanted.
-fn way(machine: &Machine, node: &Node, state: &str) -> Result<Vec<Step>, String> {
+fn way(
+    machine: &Machine,
+    node: &Node,
+    state: &str,
+    verdict: &Verdict,
+) -> Result<Vec<Step>, String> {
     if machine.usage == Usage::InUse {
         return Ok(match state {
             "enroll" | "verifying" | "adopt failed" | "inspect failed" => {
@@ -172,6 +179,19 @@ fn way(machine: &Machine, node: &Node, state: &str) -> Result<Vec<Step>, String>
     }
     let status = node.status.clone().unwrap_or_default();
     let deploy = || machine.deployment.as_ref().map(|spec| Step::Deploy(what(spec)));
+    if has_unadopted_system(node, state) {
+        let manage = (state != "manageable").then_some(Step::Manage);
+        match verdict {
+            Verdict::Replaced if machine.reinstalls => {}
+            Verdict::Matches => return Ok(manage.into_iter().chain([Step::Adopt]).collect()),
+            _ if machine.deployment.is_none() => return Ok(Vec::new()),
+            _ => {
+                return Err("has a system whose adoption has failed, and which its manifest does \
+                            not describe; `bessemer node adopt` keeps it, and --reinstall erases it"
+                    .to_owned());
+            }
+        }
+    }
     let mut steps = match state {
         "enroll" | "verifying" | "adopt failed" | "inspect failed" | "clean failed" => {
             vec![Step::Manage, Step::Provide]
@@ -180,9 +200,20 @@ fn way(machine: &Machine, node: &Node, state: &str) -> Result<Vec<Step>, String>
         "available" => Vec::new(),
         "active" | "deploy failed" | "error" => {
             let held = status.deployment.unwrap_or_default();
-            let rebuild = machine.deployment.as_ref().filter(|_| {
-                state != "active" || !(machine.describes(&held.id) || is_pending(machine, &held))
-            });
+            let is_kept = match verdict {
+                Verdict::Unknown => {
+                    return Err("has an adopted system whose image is not known, so it cannot be \
+                                compared; --reinstall overwrites it"
+                        .to_owned());
+                }
+                Verdict::Matches | Verdict::Pending(_) => true,
+                Verdict::None => state == "active" && machine.describes(&held.id),
+                Verdict::Replaced => false,
+            };
+            if is_kept && state != "active" && status.can_revert {
+                return Ok(vec![Step::Revert]);
+            }
+            let rebuild = machine.deployment.as_ref().filter(|_| state != "active" || !is_kept);
             let mut steps: Vec<_> =
                 rebuild.map(|spec| Step::Rebuild(what(spec))).into_iter().collect();
             let is_rebuilt = !steps.is_empty();
@@ -206,6 +237,13 @@ fn way(machine: &Machine, node: &Node, state: &str) -> Result<Vec<Step>, String>
     // What was deployed is on.
     steps.extend(machine.is_on.filter(|on| !on && machine.deployment.is_some()).map(Step::Power));
     Ok(steps)
+}
+
+/// Whether the machine is known to run a system, although the node is not `active` with it.
+pub(super) fn has_unadopted_system(node: &Node, state: &str) -> bool {
+    let has_system = node.status.as_ref().is_some_and(|it| it.system.is_some());
+    let is_unprovided = ["enroll", "manageable", "inspect failed", "clean failed"].contains(&state);
+    state == "adopt failed" || (has_system && is_unprovided)
 }
 
 /// Why the deployment that is wanted failed, if that is what the node had last.
@@ -327,14 +365,6 @@ fn holds_mask(value: &prost_types::Value) -> bool {
     }
 }
 
-/// Whether the manifest differs from what runs, in a way for which Metal3 does not reinstall.
-pub(super) fn is_pending(machine: &Machine, running: &Deployment) -> bool {
-    let source = |spec: &DeploymentSpec| what(spec).trim_start_matches("glance://").to_owned();
-    machine.follows_url
-        && !machine.describes(&running.id)
-        && machine.deployment.as_ref().map(source) == running.spec.as_ref().map(source)
-}
-
 /// Names the parts in which a manifest's deployment differs from the running one.
 pub(super) fn changed_parts(
     wanted: &DeploymentSpec,
@@ -361,8 +391,7 @@ pub(super) fn changed_parts(
         ("image format", differs("image", "/disk_format")),
         ("image checksum", checksum(&wanted) != checksum(&running)),
     ];
-    let changed: Vec<_> = parts.into_iter().filter(|it| it.1).map(|(name, _)| name).collect();
-    if changed.is_empty() { vec!["deployment options"] } else { changed }
+    parts.into_iter().filter(|it| it.1).map(|(name, _)| name).collect()
 }
 
 #[cfg(test)]
@@ -382,7 +411,7 @@ mod tests {
         let running = spec(drive(serde_json::json!({"a": "1", "b": "2"})));
         let fewer = spec(drive(serde_json::json!({"a": "1"})));
         assert_eq!(changed_parts(&fewer, &running), ["meta data"]);
-        assert_eq!(changed_parts(&DeploymentSpec::default(), &running), ["deployment options"]);
+        assert_eq!(changed_parts(&DeploymentSpec::default(), &running), Vec::<&str>::new());
     }
 
     fn machine() -> Machine {
@@ -392,6 +421,8 @@ mod tests {
             named: Vec::new(),
             follows_url: false,
             namespace: None,
+            origin: "Node/default".to_owned(),
+            reinstalls: false,
             verifies_certificate: false,
             usage: Usage::Free,
             legacy_deployment: None,
@@ -418,7 +449,7 @@ mod tests {
     }
 
     fn told(machine: &Machine, node: Option<&Node>) -> Vec<String> {
-        let steps = steps(machine, node, &machine.ports).unwrap();
+        let steps = steps(machine, node, &machine.ports, &Verdict::None).unwrap();
         steps.iter().map(Step::to_string).collect()
     }
 
@@ -434,7 +465,7 @@ mod tests {
         let over = ["deploy http://a/b OVER WHAT RUNS ON IT"];
         assert_eq!(told(&machine(), Some(&node("active", ""))), over);
         assert_eq!(told(&machine(), Some(&node("deploy failed", ""))), over);
-        steps(&machine(), Some(&node("rescue", "")), &[]).unwrap_err();
+        steps(&machine(), Some(&node("rescue", "")), &[], &Verdict::None).unwrap_err();
     }
 
     #[test]
@@ -555,21 +586,31 @@ mod tests {
     }
 
     #[test]
-    fn a_metal3_host_is_reinstalled_only_for_another_url() {
-        let mut machine = Machine { follows_url: true, ..machine() };
-        let mut node = node("active", "");
-        node.status.as_mut().unwrap().deployment =
-            Some(Deployment { spec: machine.deployment.clone(), ..Default::default() });
-        machine.deployment.as_mut().unwrap().config_drive = Some(Default::default());
-        assert_eq!(steps(&machine, Some(&node), &machine.ports).unwrap(), []);
-        machine.deployment.as_mut().unwrap().boot_iso = "http://a/c".to_owned();
-        assert_eq!(told(&machine, Some(&node)), ["deploy http://a/c OVER WHAT RUNS ON IT"]);
+    fn a_system_is_overwritten_only_by_the_verdict_that_says_so() {
+        let mut machine = machine();
+        let steps_in = |machine: &Machine, state, verdict| {
+            steps(machine, Some(&node(state, "")), &machine.ports, &verdict)
+        };
+        assert_eq!(steps_in(&machine, "active", Verdict::Pending(Vec::new())), Ok(Vec::new()));
+        assert!(steps_in(&machine, "active", Verdict::Unknown).is_err());
+        let adoption = vec![Step::Manage, Step::Adopt];
+        assert_eq!(steps_in(&machine, "adopt failed", Verdict::Matches), Ok(adoption));
+        assert!(steps_in(&machine, "adopt failed", Verdict::Replaced).is_err());
+        machine.reinstalls = true;
+        assert_eq!(
+            steps_in(&machine, "adopt failed", Verdict::Replaced).unwrap()[1],
+            Step::Provide
+        );
+        machine.deployment = None;
+        assert_eq!(steps_in(&machine, "adopt failed", Verdict::None), Ok(Vec::new()));
     }
 
     #[test]
     fn an_untouched_system_is_compared_before_it_is_overwritten() {
         let mut node = node("deploy failed", "");
         node.status.as_mut().unwrap().can_revert = true;
-        assert_eq!(steps(&machine(), Some(&node), &machine().ports).unwrap()[0], Step::Revert);
+        let steps = |verdict| steps(&machine(), Some(&node), &machine().ports, &verdict).unwrap();
+        assert_eq!(steps(Verdict::Replaced)[0], Step::Revert);
+        assert_eq!(steps(Verdict::Matches), [Step::Revert]);
     }
 }

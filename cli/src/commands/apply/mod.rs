@@ -1,20 +1,28 @@
 //! `bessemer apply`: machines and what runs on them as manifests say it, Metal3's or our own. Shows first what would be done; what is
 //! so already is left alone, and nothing is ever taken off a machine because a manifest does not speak of it.
 
+mod binding;
+mod claims;
+mod comparison;
 mod confirm;
 mod difference;
+mod plan;
 mod work;
 
 use std::path::PathBuf;
 use std::sync::Once;
 use std::time::{Duration, Instant};
 
+use bessemer_domain::queries::preview::without_fates;
+use bessemer_proto::v1::NodeOrder;
 use serde::Serialize;
 
+use self::binding::Occupant;
 use self::difference::Step;
-use self::work::Applied;
+use self::plan::Applied;
 use crate::arguments::duration;
 use crate::commands::node::fan_out::report;
+use crate::commands::node::preview;
 use crate::failure::Failure;
 use crate::files::manifests::{Machine, Usage, Wanted, manifest};
 use crate::output::{Format, Table, print};
@@ -33,7 +41,8 @@ pub(crate) struct Apply {
     /// Do not prompt before disks are erased or overwritten. Without a terminal there is no prompt.
     #[arg(short, long)]
     yes: bool,
-    /// Overwrite a running Metal3 host whose deployment has changed, even if its image URL has not.
+    /// Overwrite a running system that has pending changes or cannot be compared: a Metal3 host whose
+    /// image URL has not changed, or an adopted system.
     #[arg(long)]
     reinstall: bool,
     /// Refuse to start if more nodes than this would change.
@@ -45,7 +54,7 @@ pub(crate) struct Apply {
 }
 
 /// What is to be done for one name.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 struct Planned {
     name: String,
     steps: Vec<String>,
@@ -59,7 +68,16 @@ struct Planned {
     left_alone: Option<&'static str>,
     /// The parts of the deployment that differ from the manifest, and that need `--reinstall`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pending: Vec<&'static str>,
+    pending: Vec<String>,
+    /// Whether the machine runs a system whose adoption has failed, and is therefore not cleaned.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_unadopted: bool,
+    /// The occupant for which the plan was made. `None` if the node is not known yet.
+    #[serde(skip)]
+    occupant: Option<Occupant>,
+    /// The facts of the first step's preview, if a person has confirmed that.
+    #[serde(skip)]
+    facts: Option<String>,
 }
 
 impl Planned {
@@ -78,7 +96,7 @@ impl Planned {
                 Usage::InUse => steps.is_empty().then_some("in use"),
                 Usage::LeftAlone(reason) => Some(reason),
             },
-            pending: Vec::new(),
+            ..Self::default()
         }
     }
 }
@@ -87,7 +105,7 @@ impl Apply {
     /// Shows what differs, and mends it.
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         let mut wanted = Wanted::read(&manifest::read(&self.files)?)?;
-        wanted.machines.iter_mut().for_each(|machine| machine.follows_url &= !self.reinstall);
+        wanted.machines.iter_mut().for_each(|machine| machine.reinstalls = self.reinstall);
         let applied = Applied {
             session,
             timeout: self.timeout,
@@ -100,8 +118,8 @@ impl Apply {
             let (steps, planned) = applied.plan(&machine.name, machine).await?;
             if self.dry_run {
                 applied.validate(machine, &steps).await?;
-                orders.extend(work::first_order(machine, &steps));
             }
+            orders.extend(work::first_order(machine, &steps).map(|order| (plan.len(), order)));
             plan.push(planned);
         }
         for claim in &wanted.claims {
@@ -109,8 +127,10 @@ impl Apply {
         }
         let count = plan.iter().filter(|planned| !planned.steps.is_empty()).count();
         show(session.format, &plan, self.dry_run)?;
-        let previews = orders.into_iter().map(|order| session.client.preview_order(order));
-        super::node::preview::append(session, previews).await?;
+        if self.dry_run {
+            let previews = orders.iter().map(|it| session.client.preview_order(it.1.clone()));
+            preview::append(session, previews).await?;
+        }
         // Programs are told of the nodes, also where nothing is to be done.
         if self.dry_run || (count == 0 && session.format.is_prose()) {
             return Ok(());
@@ -123,16 +143,44 @@ impl Apply {
             return Err(Failure::refused(message)
                 .hint("nothing was done; raise it if that is what you mean"));
         }
-        if !self.yes {
+        let is_stdin_used = self.files.iter().any(|file| file.as_os_str() == "-");
+        if !self.yes
+            && plan.iter().any(|it| it.destroys_data)
+            && let Some(terminal) = confirm::terminal(is_stdin_used)
+        {
+            bind_to_previews(session, &mut plan, orders).await?;
             let names: Vec<_> =
                 plan.iter().filter(|it| it.destroys_data).map(|it| it.name.as_str()).collect();
-            confirm::destruction(&names, self.files.iter().any(|file| file.as_os_str() == "-"))?;
+            confirm::destruction(&names, terminal)?;
         }
         let began = Instant::now();
         let mut outcomes = applied.machines(&wanted.machines, &plan).await;
         outcomes.extend(applied.claims(&wanted, &plan).await);
         report(session, outcomes, began.elapsed())
     }
+}
+
+/// Shows the previews of the first steps, and holds those steps to them. `orders` has the index in
+/// `plan` of each.
+async fn bind_to_previews(
+    session: &Session,
+    plan: &mut [Planned],
+    orders: Vec<(usize, NodeOrder)>,
+) -> Result<(), Failure> {
+    if !session.format.is_prose() {
+        return Ok(());
+    }
+    let previews = orders.iter().map(|it| session.client.preview_order(it.1.clone()));
+    let previews = preview::fetch(previews).await;
+    preview::print_all(&previews)?;
+    for ((index, _), preview) in orders.iter().zip(previews) {
+        let Ok(preview) = preview else { continue };
+        // The last survey may be outdated, and then the agent decides.
+        let is_uncertain = preview.is_unverifiable || preview.would_fail;
+        let facts = if is_uncertain { without_fates(&preview.facts) } else { preview.facts };
+        plan[*index].facts = Some(facts);
+    }
+    Ok(())
 }
 
 fn show(format: Format, plan: &[Planned], is_dry_run: bool) -> Result<(), Failure> {
@@ -147,12 +195,16 @@ fn show(format: Format, plan: &[Planned], is_dry_run: bool) -> Result<(), Failur
         }
     }
     let mut table = Table::new(["NAME", "WHAT"]);
-    for Planned { name, steps, left_alone, pending, .. } in plan {
+    for Planned { name, steps, left_alone, pending, is_unadopted, .. } in plan {
         if let Some(reason) = left_alone {
             table.row(vec![
                 name.clone(),
                 format!("is left alone: its manifest says that it is {reason}"),
             ]);
+        } else if *is_unadopted {
+            let what = "is not cleaned: it runs a system whose adoption has failed; `bessemer node \
+                        adopt` keeps that, and `node provide` erases it";
+            table.row(vec![name.clone(), what.to_owned()]);
         } else if !pending.is_empty() {
             let what =
                 format!("has pending changes, which need --reinstall: {}", pending.join(", "));

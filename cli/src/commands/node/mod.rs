@@ -14,7 +14,7 @@ mod health;
 pub(crate) mod history;
 mod import;
 mod management;
-mod order;
+pub(crate) mod order;
 mod power;
 pub(crate) mod preview;
 mod provision;

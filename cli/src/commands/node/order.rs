@@ -11,13 +11,19 @@ use crate::commands::upload;
 use crate::failure::Failure;
 use crate::session::Session;
 
-async fn send(client: &Client, action: Action, reset: &[String]) -> Result<Node, Error> {
-    // Members of every version know the RPC of each action.
+/// Members of every version know the RPC of each action, so an order without terms uses that.
+pub(crate) async fn send(client: &Client, order: NodeOrder) -> Result<Node, Error> {
+    let Some(action) = order.action.clone() else { return client.submit_order(order).await };
+    let mut plain = NodeOrder::new(action.clone(), &[]);
+    plain.command_id.clone_from(&order.command_id);
     macro_rules! dispatch {
         ($($action:ident $method:ident),+) => {
             match action {
-                $(Action::$action(it) if reset.is_empty() => client.$method(it).await,)+
-                action => client.submit_order(NodeOrder::new(action, reset)).await,
+                $(Action::$action(mut it) if plain == order => {
+                    it.command_id = order.command_id;
+                    client.$method(it).await
+                })+
+                _ => client.submit_order(order).await,
             }
         };
     }
@@ -67,12 +73,7 @@ impl Order {
             let action = action(asked);
             let explain =
                 if matches!(action, Action::Deploy(_)) { with_provide_hint } else { Failure::from };
-            let sent = if self.expect.is_empty() {
-                Box::pin(send(&session.client, action, &self.reset)).await
-            } else {
-                Box::pin(session.client.submit_order(order(action))).await
-            };
-            let node = sent.map_err(explain)?;
+            let node = Box::pin(send(&session.client, order(action))).await.map_err(explain)?;
             let goal = goal(&node);
             Ok((node, goal))
         };

@@ -61,6 +61,12 @@ pub(super) fn texts<'de, D: Deserializer<'de>>(
 }
 
 impl Manifest {
+    /// `KIND/NAMESPACE`. Two manifests of one name describe one object only if this is the same.
+    pub(super) fn origin(&self) -> String {
+        let namespace = if self.namespace.is_empty() { "default" } else { &self.namespace };
+        format!("{}/{namespace}", self.kind)
+    }
+
     fn read(place: String, body: Value, legacy_body: Value) -> Result<Self, Failure> {
         let head: Head = Head::deserialize(&body).map_err(|error| {
             Failure::refused(format!("{place} is not a manifest: {}", without_value(&error)))

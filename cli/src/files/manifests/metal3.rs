@@ -249,7 +249,9 @@ pub(super) fn host(manifest: &Manifest, secrets: &Secrets) -> Result<Machine, Fa
         legacy_deployment: None,
         is_on: spec.online,
         follows_url: true,
+        reinstalls: false,
         namespace: Some(manifest.namespace.clone()),
+        origin: manifest.origin(),
         verifies_certificate: spec.bmc.disable_certificate_verification == Some(false),
         usage,
     })
@@ -326,6 +328,7 @@ fn claim(manifest: &Manifest, spec: MachineSpec, secrets: &Secrets) -> Result<Cl
         name: manifest.name.clone(),
         labels: spec.host_selector.match_labels,
         namespace: manifest.namespace.clone(),
+        origin: manifest.origin(),
         deployment: deployment(manifest, spec.image, drive)?,
         legacy_deployment: None,
     })

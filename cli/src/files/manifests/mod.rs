@@ -34,10 +34,14 @@ pub(crate) struct Machine {
     pub(crate) usage: Usage,
     /// Whether only another image URL reinstalls it, as in Metal3.
     pub(crate) follows_url: bool,
+    /// Whether every difference reinstalls it, and so does a system that cannot be compared.
+    pub(crate) reinstalls: bool,
     /// Whether the manifest asks for verification. A pin or a CA file of the node satisfies that.
     pub(crate) verifies_certificate: bool,
     /// The namespace, if the manifest is Metal3's.
     pub(crate) namespace: Option<String>,
+    /// The manifest's kind and namespace. Empty for the host of a claim, whose allocation has it.
+    pub(crate) origin: String,
 }
 
 impl Machine {
@@ -102,6 +106,8 @@ pub(crate) struct Claim {
     /// Labels that the machine has to have.
     pub(crate) labels: BTreeMap<String, String>,
     pub(crate) namespace: String,
+    /// The manifest's kind and namespace.
+    pub(crate) origin: String,
     pub(crate) deployment: DeploymentSpec,
     /// The deployment as the first release read it; see [`legacy`].
     pub(crate) legacy_deployment: Option<DeploymentSpec>,

@@ -54,6 +54,7 @@ pub(super) fn machine(manifest: &Manifest) -> Result<Machine, Failure> {
         deployment: deployment.transpose()?.map(|it: DeploymentSpec| it),
         legacy_deployment: None,
         usage: Usage::Free,
+        origin: manifest.origin(),
         is_on: document.power.map(|power| power == Power::On),
         ..Machine::default()
     })

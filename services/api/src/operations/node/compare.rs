@@ -1,11 +1,15 @@
 //! Compares what a client has with a node's stored values, secrets included.
 
+use bessemer_domain::Invalid;
 use bessemer_domain::model::node::{JsonMap, Node};
+use bessemer_domain::queries::comparison::compare;
 use bessemer_proto::v1;
 use bessemer_secrets::{opened, opened_instance_info};
 use bessemer_wire::{Failure, json, mask};
 
 use super::{Api, Freshness, NodeReference, Requester};
+use crate::operations::deployment::pipeline::Purpose;
+use crate::operations::project;
 
 impl Api {
     pub(crate) async fn compare_secrets(
@@ -30,6 +34,26 @@ impl Api {
                 .filter(|(key, value)| masked[*key] != **value && stored.get(*key) != Some(value));
             response.paths.extend(different.map(|(key, _)| format!("{field}.{key}")));
         }
+        Ok(response)
+    }
+
+    pub(crate) async fn compare_deployment(
+        &self,
+        requester: &Requester,
+        request: v1::CompareDeploymentRequest,
+    ) -> Result<v1::DeploymentComparison, Failure> {
+        let given =
+            request.deployment.ok_or_else(|| Invalid::new("deployment", "", "is required"))?;
+        let state = self.state(Freshness::Latest).await?;
+        let project = requester.who.project();
+        let node = request.node.parse::<NodeReference>()?.find_for(project, &state)?;
+        project::check_own_deployment(project, &state, node)?;
+        let checked = self.check_request(requester, &state, Purpose::Deploy(node), given).await?;
+        let comparison = compare(&state, node, &checked.spec, &checked.content)
+            .ok_or_else(|| Invalid::new("node", &node.label(), "has no system to compare with"))?;
+        let mut response = v1::DeploymentComparison::default();
+        response.different.extend(comparison.different.into_iter().map(str::to_owned));
+        response.unknown.extend(comparison.unknown.into_iter().map(str::to_owned));
         Ok(response)
     }
 

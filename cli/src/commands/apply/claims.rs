@@ -1,0 +1,177 @@
+//! Finds the host of each Metal3Machine, through an allocation of its name.
+
+use bessemer_domain::model::allocation::CANDIDATE_NODES_MAX;
+use bessemer_proto::v1::{
+    Allocation, AllocationSpec, CreateAllocationRequest, DeleteAllocationRequest,
+    GetAllocationRequest, GetNodeRequest, Node, NodeFilter,
+};
+
+use super::Planned;
+use super::binding::{check_origin, origin_in, origin_of_deployment, with_origin};
+use super::difference;
+use super::plan::{Applied, found};
+use crate::commands::node::fan_out::{Outcomes, Show, together};
+use crate::failure::Failure;
+use crate::files::manifests::metal3::RESOURCE_CLASS;
+use crate::files::manifests::{Claim, Machine, Usage, Wanted};
+use crate::output::json;
+
+/// The host that a claim has.
+struct Host {
+    id: String,
+    /// Whether its allocation is known to be the claim's.
+    has_origin: bool,
+}
+
+impl Applied<'_> {
+    /// What is left to be done for a claim.
+    pub(super) async fn plan_of(
+        &self,
+        claim: &Claim,
+        machines: &[Machine],
+    ) -> Result<Planned, Failure> {
+        if let Some(host) = self.allocated(claim).await? {
+            let machine = self.host_of(claim, host, machines).await?;
+            return Ok(self.plan(&claim.name, &machine).await?.1);
+        }
+        let labels = claim.labels.iter().map(|(name, value)| format!(" with {name}={value}"));
+        let host = format!("take a host{}", labels.collect::<String>());
+        let deploy = format!("deploy {}", difference::what(&claim.deployment));
+        Ok(Planned {
+            name: claim.name.clone(),
+            steps: vec![host, deploy],
+            destroys_data: true,
+            ..Planned::default()
+        })
+    }
+
+    /// Finds a host for each claim, and deploys it. `plan` is what was shown.
+    pub(super) async fn claims(&self, wanted: &Wanted, plan: &[Planned]) -> Outcomes {
+        let claims = &wanted.claims;
+        let names: Vec<_> = claims.iter().map(|claim| claim.name.clone()).collect();
+        let work = async |name: &str, show: Show<'_>| {
+            let claim = claims.iter().find(|claim| claim.name == name);
+            let Some((claim, planned)) = claim.zip(plan.iter().find(|it| it.name == name)) else {
+                return Err(Failure::refused(format!("`{name}` is in no manifest")));
+            };
+            let host = match self.allocated(claim).await? {
+                Some(host) => host,
+                None => {
+                    Host { id: self.allocate(claim, &wanted.machines).await?, has_origin: true }
+                }
+            };
+            let machine = self.host_of(claim, host, &wanted.machines).await?;
+            Box::pin(self.bring(&machine, planned, names.len(), show)).await
+        };
+        together(&names, work).await
+    }
+
+    /// The claim's deployment, as what is wanted of the host that it has.
+    async fn host_of(
+        &self,
+        claim: &Claim,
+        host: Host,
+        machines: &[Machine],
+    ) -> Result<Machine, Failure> {
+        let request = GetNodeRequest { node: host.id.clone(), ..GetNodeRequest::default() };
+        let node = self.session.client.get_node(request).await?;
+        let machine = Machine {
+            name: host.id,
+            deployment: Some(claim.deployment.clone()),
+            legacy_deployment: claim.legacy_deployment.clone(),
+            follows_url: true,
+            reinstalls: self.reinstalls,
+            namespace: Some(claim.namespace.clone()),
+            usage: usage(&node, machines),
+            ..Machine::default()
+        };
+        // An earlier version, or another client, has made the allocation.
+        let running = node.status.as_ref().and_then(|it| it.deployment.as_ref());
+        if !host.has_origin && running.is_some_and(|it| !machine.describes(&it.id)) {
+            let by_labels = (!has_labels(&node, claim)).then(|| "another hostSelector".to_owned());
+            let origin = origin_of_deployment(&node, &claim.origin).or(by_labels);
+            check_origin(("allocation", &claim.name), origin.as_deref(), &claim.origin)?;
+        }
+        Ok(machine)
+    }
+
+    async fn allocated(&self, claim: &Claim) -> Result<Option<Host>, Failure> {
+        let request = GetAllocationRequest { allocation: claim.name.clone(), ..Default::default() };
+        let known = found(self.session.client.get_allocation(request).await)?;
+        let Allocation { spec, status, .. } = known.unwrap_or_default();
+        let id = status.unwrap_or_default().node_id;
+        if id.is_empty() {
+            return Ok(None);
+        }
+        let origin = origin_in(spec.as_ref().and_then(|it| it.extra.as_ref()));
+        check_origin(("allocation", &claim.name), origin, &claim.origin)?;
+        Ok(Some(Host { id, has_origin: origin.is_some() }))
+    }
+
+    /// Takes one of the hosts that have the claim's labels, but none that is in use according to `machines`.
+    async fn allocate(&self, claim: &Claim, machines: &[Machine]) -> Result<String, Failure> {
+        let client = &self.session.client;
+        // An earlier attempt that found none holds the name.
+        let request =
+            DeleteAllocationRequest { allocation: claim.name.clone(), ..Default::default() };
+        found(client.delete_allocation(request).await)?;
+        let filter =
+            NodeFilter { resource_class: RESOURCE_CLASS.to_owned(), ..NodeFilter::default() };
+        let hosts = self.session.client.all_nodes(&filter).await?;
+        let labelled: Vec<_> = hosts.iter().filter(|host| has_labels(host, claim)).collect();
+        let offered =
+            labelled.iter().filter(|host| is_offered(host) && usage(host, machines) == Usage::Free);
+        let ids = offered.filter_map(|host| Some(host.metadata.as_ref()?.id.clone()));
+        let candidate_nodes: Vec<_> = ids.take(CANDIDATE_NODES_MAX).collect();
+        let none = |reason: &str| {
+            Failure::failed(format!("no host for `{}`: {reason}", claim.name))
+                .hint("`bessemer node list --state available --resource-class baremetal` shows which are available")
+        };
+        if labelled.is_empty() {
+            let count = hosts.len();
+            return Err(none(&format!("none of {count} hosts has the labels of its hostSelector")));
+        }
+        // Without candidates it would get any host.
+        if candidate_nodes.is_empty() {
+            let count = labelled.len();
+            return Err(none(&format!("none of {count} hosts with its labels is available")));
+        }
+        let spec = AllocationSpec {
+            resource_class: RESOURCE_CLASS.to_owned(),
+            candidate_nodes,
+            extra: with_origin(None, &claim.origin),
+            ..AllocationSpec::default()
+        };
+        let request = CreateAllocationRequest {
+            name: claim.name.clone(),
+            spec: Some(spec),
+            ..CreateAllocationRequest::default()
+        };
+        let Allocation { status, .. } = client.create_allocation(request).await?;
+        let status = status.unwrap_or_default();
+        if status.node_id.is_empty() { Err(none(&status.last_error)) } else { Ok(status.node_id) }
+    }
+}
+
+/// Whether the host is in use, according to its own manifest.
+fn usage(host: &Node, machines: &[Machine]) -> Usage {
+    let name = host.metadata.as_ref().map(|metadata| &metadata.name);
+    machines
+        .iter()
+        .find(|machine| Some(&machine.name) == name)
+        .map_or(Usage::Free, |machine| machine.usage)
+}
+
+/// Whether an allocation may have it.
+fn is_offered(host: &Node) -> bool {
+    host.status.as_ref().is_some_and(|status| {
+        status.provision_state == "available"
+            && !status.maintenance
+            && status.allocation_id.is_empty()
+    })
+}
+
+fn has_labels(host: &Node, claim: &Claim) -> bool {
+    let spec = host.spec.as_ref().map(json).unwrap_or_default();
+    claim.labels.iter().all(|(name, value)| spec["extra"]["labels"][name] == **value)
+}

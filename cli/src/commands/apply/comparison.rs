@@ -1,0 +1,124 @@
+//! Asks the cluster whether the system on a machine is the one of its manifest.
+
+use bessemer_client::{Client, Error};
+use bessemer_domain::queries::comparison::SOURCE;
+use bessemer_proto::v1::{CompareDeploymentRequest, DeploymentComparison, DeploymentSpec, Node};
+use tonic::Code;
+
+use super::difference::{changed_parts, what};
+use crate::commands::older_members;
+use crate::failure::Failure;
+use crate::files::manifests::{Machine, Usage};
+
+/// What `apply` makes of the system on a machine.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(super) enum Verdict {
+    /// The machine has no system, or the manifest has no deployment.
+    #[default]
+    None,
+    Matches,
+    /// These parts differ or are unknown, and only `--reinstall` overwrites the system.
+    Pending(Vec<String>),
+    /// Nothing is known about its source, and only `--reinstall` overwrites it.
+    Unknown,
+    Replaced,
+}
+
+impl Verdict {
+    fn new(machine: &Machine, comparison: DeploymentComparison) -> Self {
+        let DeploymentComparison { mut different, unknown, .. } = comparison;
+        let has_source = |parts: &[String]| parts.iter().any(|part| part == SOURCE);
+        if different.is_empty() && unknown.is_empty() {
+            Self::Matches
+        } else if machine.reinstalls
+            || has_source(&different)
+            || !(machine.follows_url || different.is_empty())
+        {
+            Self::Replaced
+        } else if has_source(&unknown) {
+            Self::Unknown
+        } else {
+            different.extend(unknown);
+            Self::Pending(different)
+        }
+    }
+}
+
+pub(super) async fn judge(
+    client: &Client,
+    machine: &Machine,
+    node: &Node,
+) -> Result<Verdict, Failure> {
+    let Node { metadata: Some(metadata), status: Some(status), .. } = node else {
+        return Ok(Verdict::None);
+    };
+    let running = status.deployment.as_ref().filter(|_| status.provision_state == "active");
+    let system = status.system.as_ref().map(|it| &it.deployment_id).or(running.map(|it| &it.id));
+    let wanted = machine.request(&metadata.name).filter(|_| machine.usage == Usage::Free);
+    let Some((system, mut wanted)) = system.zip(wanted) else { return Ok(Verdict::None) };
+    if machine.describes(system) {
+        return Ok(Verdict::Matches);
+    }
+    let mut request = CompareDeploymentRequest::default();
+    request.node.clone_from(&metadata.id);
+    request.deployment = Some(wanted.clone());
+    let comparison = match Box::pin(client.compare_deployment(request)).await {
+        Err(Error::Refused(it)) if is_unknown_call(&it) => {
+            older_members::complete_deployment(client, &mut wanted).await?;
+            by_fields(&wanted, running.and_then(|it| it.spec.as_ref()))
+        }
+        compared => compared?,
+    };
+    Ok(Verdict::new(machine, comparison))
+}
+
+/// A member of version 0.1.0 denies a call that it does not know.
+pub(super) fn is_unknown_call(refusal: &bessemer_client::Refusal) -> bool {
+    [Code::Unimplemented, Code::PermissionDenied].contains(&refusal.code)
+}
+
+/// The comparison for a member of version 0.2.0 or older, from the fields that it shows.
+fn by_fields(wanted: &DeploymentSpec, running: Option<&DeploymentSpec>) -> DeploymentComparison {
+    let source = |spec: &DeploymentSpec| what(spec).trim_start_matches("glance://").to_owned();
+    let mut comparison = DeploymentComparison::default();
+    match running {
+        Some(running) if source(running) == source(wanted) => {
+            let changed = changed_parts(wanted, running);
+            comparison.unknown.extend(changed.is_empty().then(|| "deployment options".to_owned()));
+            comparison.different.extend(changed.into_iter().map(str::to_owned));
+        }
+        Some(running) if running.image.is_none() && running.deploy_interface == "noop" => {
+            comparison.unknown.push(SOURCE.to_owned());
+        }
+        _ => comparison.different.push(SOURCE.to_owned()),
+    }
+    comparison
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn verdict(machine: &Machine, different: &[&str], unknown: &[&str]) -> Verdict {
+        let mut comparison = DeploymentComparison::default();
+        comparison.different.extend(different.iter().map(ToString::to_string));
+        comparison.unknown.extend(unknown.iter().map(ToString::to_string));
+        Verdict::new(machine, comparison)
+    }
+
+    #[test]
+    fn only_a_known_difference_or_reinstall_overwrites_a_system() {
+        let pending = Verdict::Pending(vec!["user data".to_owned()]);
+        let native = Machine::default();
+        assert_eq!(verdict(&native, &[], &[]), Verdict::Matches);
+        assert_eq!(verdict(&native, &["user data"], &[]), Verdict::Replaced);
+        assert_eq!(verdict(&native, &[], &["user data"]), pending);
+        assert_eq!(verdict(&native, &[], &["source"]), Verdict::Unknown);
+        let metal3 = Machine { follows_url: true, ..Machine::default() };
+        assert_eq!(verdict(&metal3, &["user data"], &[]), pending);
+        assert_eq!(verdict(&metal3, &["source"], &[]), Verdict::Replaced);
+        let reinstalled = Machine { reinstalls: true, ..metal3 };
+        assert_eq!(verdict(&reinstalled, &[], &["source"]), Verdict::Replaced);
+        assert_eq!(verdict(&reinstalled, &[], &[]), Verdict::Matches);
+    }
+}

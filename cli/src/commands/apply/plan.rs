@@ -1,0 +1,176 @@
+//! Reads the nodes, and finds the steps that are left for each.
+
+use std::sync::Once;
+use std::time::Duration;
+
+use bessemer_client::Error;
+use bessemer_proto::v1::{
+    CompareSecretsRequest, GetNodeRequest, ListPortsRequest, Node, ValidateNodeRequest,
+};
+use tonic::Code;
+
+use super::Planned;
+use super::binding::{Occupant, check_origin, origin_in, origin_of_deployment};
+use super::comparison::{Verdict, is_unknown_call, judge};
+use super::difference::{self, Step};
+use crate::failure::Failure;
+use crate::files::manifests::{Machine, Usage};
+use crate::output::escaped;
+use crate::session::Session;
+
+/// Ports asked for at once: more than any machine has.
+const PORTS_MAX: u32 = 1000;
+
+/// A run of `apply`.
+pub(super) struct Applied<'a> {
+    pub(super) session: &'a Session,
+    pub(super) timeout: Option<Duration>,
+    pub(super) reinstalls: bool,
+    /// Guards the note that secrets cannot be compared.
+    pub(super) uncompared: Once,
+}
+
+/// A node as it is now, and the steps that are left for it.
+pub(super) struct Look {
+    pub(super) node: Option<Node>,
+    pub(super) steps: Vec<Step>,
+    verdict: Verdict,
+}
+
+/// None where there is nothing of that name.
+pub(super) fn found<T>(answer: Result<T, Error>) -> Result<Option<T>, Failure> {
+    match answer {
+        Ok(found) => Ok(Some(found)),
+        Err(Error::Refused(refusal)) if refusal.code == Code::NotFound => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+impl Applied<'_> {
+    /// The steps that are left for a machine, and their plan under `name`.
+    pub(super) async fn plan(
+        &self,
+        name: &str,
+        machine: &Machine,
+    ) -> Result<(Vec<Step>, Planned), Failure> {
+        let Look { node, steps, verdict } = self.look(machine).await?;
+        let mut planned = Planned::new(name, machine, &steps);
+        planned.occupant = node.as_ref().map(Occupant::of);
+        let node = node.unwrap_or_default();
+        let state = node.status.as_ref().map_or("", |it| &it.provision_state);
+        planned.is_unadopted = machine.usage == Usage::Free
+            && machine.deployment.is_none()
+            && difference::has_unadopted_system(&node, state);
+        let host = node.metadata.unwrap_or_default().name;
+        let running =
+            node.status.filter(|it| it.provision_state == "active").and_then(|it| it.deployment);
+        if let Verdict::Pending(parts) = verdict {
+            let rule = match machine.follows_url {
+                true => "As in Metal3, only a new image URL reinstalls a host",
+                false => "The record of its system does not tell whether these differ",
+            };
+            eprintln!(
+                "note: {} has pending changes to its deployment: {}. {rule}; --reinstall \
+                 overwrites it now",
+                escaped(&host),
+                escaped(&parts.join(", "))
+            );
+            planned.pending = parts;
+        }
+        if running.is_some_and(|running| machine.describes_only_as_legacy(&running.id)) {
+            let note = format!(
+                "note: {host} is not rebuilt: it matches this manifest as the first release read it (unquoted \
+                 numbers, merge keys or Secrets of one name). To deploy it as it is read now, \
+                 undeploy the node and apply again"
+            );
+            eprintln!("{}", escaped(&note));
+        }
+        Ok((steps, planned))
+    }
+
+    /// Warns if the cluster would refuse the deployment among `steps`.
+    pub(super) async fn validate(&self, machine: &Machine, steps: &[Step]) -> Result<(), Failure> {
+        // After any other step, the node differs from the one that the cluster can validate now.
+        let next = steps.iter().find(|step| !matches!(step, Step::Provide));
+        if !matches!(next, Some(Step::Deploy(_) | Step::Rebuild(_))) {
+            return Ok(());
+        }
+        let request = ValidateNodeRequest {
+            node: machine.name.clone(),
+            deployment: machine.request(&machine.name),
+        };
+        let verdicts = self.session.client.validate_node(request).await?.interfaces;
+        for verdict in verdicts.iter().filter(|it| !it.result && it.interface == "deploy") {
+            let warning = format!("{} cannot be deployed: {}", machine.name, verdict.reason);
+            eprintln!("warning: {}", escaped(&warning));
+        }
+        Ok(())
+    }
+
+    pub(super) async fn look(&self, machine: &Machine) -> Result<Look, Failure> {
+        let request = GetNodeRequest { node: machine.name.clone(), ..GetNodeRequest::default() };
+        let mut node = found(self.session.client.get_node(request).await)?;
+        let mut verdict = Verdict::None;
+        if let Some(node) = &mut node {
+            if !machine.origin.is_empty() {
+                let recorded = origin_in(node.spec.as_ref().and_then(|it| it.extra.as_ref()));
+                let deployed = origin_of_deployment(node, &machine.origin)
+                    .filter(|_| machine.deployment.is_some() && machine.usage == Usage::Free);
+                check_origin(
+                    ("node", &machine.name),
+                    recorded.or(deployed.as_deref()),
+                    &machine.origin,
+                )?;
+            }
+            self.remove_outdated_secrets(machine, node).await?;
+            verdict = judge(&self.session.client, machine, node).await?;
+        }
+        let mut ports = Vec::new();
+        if node.is_some() && !machine.ports.is_empty() {
+            let request = ListPortsRequest {
+                page_size: PORTS_MAX,
+                node: machine.name.clone(),
+                ..ListPortsRequest::default()
+            };
+            let listed = self.session.client.list_ports(request).await?.ports;
+            ports.extend(listed.into_iter().filter_map(|port| Some(port.spec?.address)));
+        }
+        let steps = difference::steps(machine, node.as_ref(), &ports, &verdict)
+            .map_err(|reason| Failure::refused(format!("node {} {reason}", machine.name)))?;
+        Ok(Look { node, steps, verdict })
+    }
+
+    /// Takes the masks of secrets that differ out of our copy of the node, so that the plan sets them.
+    async fn remove_outdated_secrets(
+        &self,
+        machine: &Machine,
+        node: &mut Node,
+    ) -> Result<(), Failure> {
+        let Some(spec) =
+            node.spec.as_mut().filter(|it| difference::shares_secrets(&machine.spec, it))
+        else {
+            return Ok(());
+        };
+        let mut request = CompareSecretsRequest::default();
+        request.node.clone_from(&machine.name);
+        request.spec = Some(machine.spec.clone());
+        let paths = match self.session.client.compare_secrets(request).await {
+            Err(Error::Refused(it)) if is_unknown_call(&it) => {
+                self.uncompared.call_once(|| eprintln!(
+                    "note: stored passwords are kept, because comparing them needs an upgraded \
+                     cluster and the operator role without a project; `bessemer node set` changes one"
+                ));
+                return Ok(());
+            }
+            compared => compared?.paths,
+        };
+        for (field, object) in
+            [("driver_info", &mut spec.driver_info), ("instance_info", &mut spec.instance_info)]
+        {
+            if let Some(object) = object {
+                object.fields.retain(|key, _| !paths.contains(&format!("spec.{field}.{key}")));
+            }
+        }
+        Ok(())
+    }
+}
