@@ -104,6 +104,6 @@ impl v1::NodeOrder {
     #[must_use]
     pub fn new(mut action: v1::node_order::Action, reset: &[String]) -> Self {
         let command_id = std::mem::take(action.command_id());
-        Self { command_id, reset: reset.to_vec(), action: Some(action), expected_facts: Vec::new() }
+        Self { command_id, reset: reset.to_vec(), action: Some(action), ..Self::default() }
     }
 }

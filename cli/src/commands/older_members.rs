@@ -2,6 +2,7 @@
 //! image names, to normalize user data, and to pass SSH keys to bootc.
 
 use bessemer_client::{Client, Error};
+use bessemer_domain::FeatureLevel;
 use bessemer_domain::model::node::glance_image;
 use bessemer_proto::v1::{DeploymentSpec, GetImageRequest, GetStatusRequest, ImageSpec};
 use bessemer_text::user_data;
@@ -32,6 +33,15 @@ pub(crate) async fn complete_deployment(
 
 pub(crate) async fn complete_image(client: &Client, image: &mut ImageSpec) -> Result<(), Failure> {
     if may_be_present(client).await? { replace_name(client, image).await } else { Ok(()) }
+}
+
+/// Whether every member honours an order's condition on the allocation; older ones ignore it. `None`
+/// for a caller that may not read the status.
+pub(crate) async fn check_allocations(client: &Client) -> Result<Option<bool>, Error> {
+    match client.get_status(GetStatusRequest::default()).await {
+        Err(Error::Refused(_)) => Ok(None),
+        status => Ok(Some(status?.feature_level >= FeatureLevel::CHECKS_ALLOCATIONS.0)),
+    }
 }
 
 async fn may_be_present(client: &Client) -> Result<bool, Error> {

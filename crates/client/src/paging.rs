@@ -40,7 +40,12 @@ impl Client {
                 filter: Some(filter.clone()),
                 ..Default::default()
             };
-            let page = self.list_nodes(request).await?;
+            let mut page = self.list_nodes(request).await?;
+            // A member of version 0.2.0 ignores this field of the filter.
+            page.nodes.retain(|node| {
+                let is_free = node.status.as_ref().is_none_or(|it| it.allocation_id.is_empty());
+                filter.allocated.is_none_or(|wanted| wanted != is_free)
+            });
             Ok((page.nodes, page.next_page_token))
         })
         .await

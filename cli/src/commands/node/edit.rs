@@ -116,7 +116,7 @@ impl Delete {
             let request = DeleteNodeRequest { command_id, node, version };
             session.client.delete_node(request).await.map_err(Failure::from)
         };
-        match self.change.meant(session).await? {
+        match self.change.meant_unallocated(session).await? {
             None => Ok(()),
             // Not read before: a command that is sent again finds no node, and is answered all the same.
             Some(Meant::One(node)) => {

@@ -65,7 +65,17 @@ impl Verb {
         session: &Session,
         ask: impl AsyncFn(Asked) -> Result<(Node, Goal), Failure>,
     ) -> Result<(), Failure> {
-        match self.change.meant(session).await? {
+        self.each_of(session, self.change.meant(session).await?, ask).await
+    }
+
+    /// The same for nodes that are resolved already.
+    pub(super) async fn each_of(
+        &self,
+        session: &Session,
+        meant: Option<Meant>,
+        ask: impl AsyncFn(Asked) -> Result<(Node, Goal), Failure>,
+    ) -> Result<(), Failure> {
+        match meant {
             None => Ok(()),
             Some(Meant::One(node)) => {
                 let (node, goal) = ask(self.change.asked(node)).await?;
@@ -125,7 +135,19 @@ impl Change {
 
     /// The nodes that are to be asked. None with `--dry-run`, which lists them.
     pub(super) async fn meant(&self, session: &Session) -> Result<Option<Meant>, Failure> {
-        let meant = self.selection.resolve(session).await?;
+        self.listed(session, self.selection.resolve(session).await?).await
+    }
+
+    /// The same for a change that takes a node away from its allocation.
+    pub(super) async fn meant_unallocated(
+        &self,
+        session: &Session,
+    ) -> Result<Option<Meant>, Failure> {
+        let skips = self.selection.skips_allocated(false);
+        self.listed(session, self.selection.resolve_skipping(session, skips).await?).await
+    }
+
+    async fn listed(&self, session: &Session, meant: Meant) -> Result<Option<Meant>, Failure> {
         if self.selection.is_dry_run() {
             session.format.list(&meant.read(session).await?, &NODES)?;
             return Ok(None);

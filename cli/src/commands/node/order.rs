@@ -2,12 +2,12 @@
 
 use bessemer_client::{Client, Error, Goal};
 use bessemer_proto::v1::node_order::Action;
-use bessemer_proto::v1::{ImageSpec, Node, NodeOrder};
+use bessemer_proto::v1::{ImageSpec, Node, NodeOrder, PowerTarget};
 
 use super::deploy::with_provide_hint;
 use super::fan_out::{Asked, Verb};
 use super::preview;
-use crate::commands::upload;
+use crate::commands::{older_members, upload};
 use crate::failure::Failure;
 use crate::session::Session;
 
@@ -39,6 +39,9 @@ pub(crate) struct Order {
     /// its occupant, its disks or the image have changed since
     #[arg(long, value_name = "FACTS", value_delimiter = ',')]
     expect: Vec<String>,
+    /// Refuse the order unless the node has this allocation
+    #[arg(long, value_name = "NAME|ID", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    allocation: Option<String>,
     #[arg(skip)]
     pub(super) reset: Vec<String>,
 }
@@ -52,21 +55,36 @@ impl Order {
         goal: impl Fn(&Node) -> Goal,
     ) -> Result<(), Failure> {
         let change = &self.verb.change;
+        let sample = action(change.asked(String::new()));
+        let deploys =
+            matches!(sample, Action::Deploy(_) | Action::ProvideAndDeploy(_) | Action::Stage(_));
+        let starts = matches!(&sample, Action::Power(it) if it.target() == PowerTarget::On);
+        let skips =
+            !starts && self.allocation.is_none() && change.selection.skips_allocated(deploys);
+        let meant = change.selection.resolve_skipping(session, skips).await?;
+        // A node can be allocated between the list and its order.
+        let unallocated =
+            skips && older_members::check_allocations(&session.client).await? == Some(true);
+        if self.allocation.is_some()
+            && older_members::check_allocations(&session.client).await? == Some(false)
+        {
+            return Err(Failure::refused("--allocation needs all members and conductors upgraded"));
+        }
         let order = |action| {
             let mut order = NodeOrder::new(action, &self.reset);
             order.expected_facts.clone_from(&self.expect);
+            order.allocation = self.allocation.clone().unwrap_or_default();
+            order.unallocated = unallocated;
             order
         };
         if change.selection.is_dry_run() {
-            let nodes = change.selection.resolve(session).await?.read(session).await?;
+            let nodes = meant.read(session).await?;
             return Box::pin(preview::show(session, &nodes, |node| {
                 order(action(change.asked(node)))
             }))
             .await;
         }
-        if !self.expect.is_empty()
-            && change.selection.resolve(session).await?.names().len() > self.expect.len()
-        {
+        if !self.expect.is_empty() && meant.clone().names().len() > self.expect.len() {
             return Err(Failure::refused("--expect has fewer facts than there are nodes"));
         }
         let ask = async |asked| {
@@ -77,7 +95,7 @@ impl Order {
             let goal = goal(&node);
             Ok((node, goal))
         };
-        Box::pin(self.verb.each(session, ask)).await
+        Box::pin(self.verb.each_of(session, Some(meant), ask)).await
     }
 
     /// Uploads the file that `argument` names, if the caches cannot read it. A preview only hashes

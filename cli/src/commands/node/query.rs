@@ -49,6 +49,9 @@ pub(crate) struct List {
     /// Filter by retirement.
     #[arg(long, value_name = "true|false")]
     retired: Option<bool>,
+    /// Filter by whether the node has an allocation.
+    #[arg(long, value_name = "true|false")]
+    allocated: Option<bool>,
     /// Filter by fault, such as `clean failure`.
     #[arg(long, default_value = "", hide_default_value = true)]
     fault: String,
@@ -74,6 +77,7 @@ impl List {
             chassis_id: self.chassis,
             protected: self.protected,
             retired: self.retired,
+            allocated: self.allocated,
             fault: self.fault,
             traits: self.traits,
         };

@@ -9,10 +9,17 @@ use futures::{StreamExt, TryStreamExt, stream};
 use super::range::{NAMES_MAX, NodeRange};
 use crate::arguments::KeyValue;
 use crate::failure::Failure;
+use crate::output::escaped;
 use crate::session::Session;
 
 /// Requests under way at once.
 pub(super) const REQUESTS_MAX: usize = 64;
+
+/// The number of skipped nodes that a note names.
+const LISTED_MAX: usize = 10;
+
+pub(crate) const INCLUDE_ALLOCATED: &str =
+    "to include allocated nodes, name them, or add `allocated=any` to --select";
 
 /// The nodes that a command is about.
 #[derive(Debug, clap::Args)]
@@ -21,7 +28,8 @@ pub(crate) struct Selection {
     #[arg(value_name = "NODE", required_unless_present = "select")]
     nodes: Vec<NodeRange>,
     /// Select nodes by filter instead, such as `state=available,trait=CUSTOM_GPU`. A repeated `state` matches any of its
-    /// values, a repeated `trait` requires all; other keys cannot be repeated.
+    /// values, a repeated `trait` requires all; other keys cannot be repeated. An order that deploys,
+    /// or that selects by `state`, skips allocated nodes unless `allocated=true` or `allocated=any`.
     #[arg(long, value_name = "KEY=VALUE,…", conflicts_with = "nodes")]
     select: Option<Selector>,
     /// Change nothing. List the selected nodes or, for a destructive verb, preview it on each.
@@ -54,12 +62,29 @@ impl Selection {
 
     /// The nodes by name or id, each once, in order.
     pub(crate) async fn resolve(&self, session: &Session) -> Result<Meant, Failure> {
-        if let Some(Selector(filter)) = &self.select {
+        self.resolve_skipping(session, false).await
+    }
+
+    /// Whether an order must leave allocated nodes alone, because the selector does not mention them.
+    pub(crate) fn skips_allocated(&self, deploys: bool) -> bool {
+        self.select.as_ref().is_some_and(|it| {
+            !it.mentions_allocations && (deploys || !it.filter.provision_states.is_empty())
+        })
+    }
+
+    /// Like [`Self::resolve`]. With `skips_allocated`, leaves those out and says so.
+    pub(crate) async fn resolve_skipping(
+        &self,
+        session: &Session,
+        skips_allocated: bool,
+    ) -> Result<Meant, Failure> {
+        if let Some(Selector { filter, .. }) = &self.select {
             let nodes = session.client.all_nodes(filter).await?;
             if nodes.is_empty() {
                 return Err(Failure::refused("no node matches --select")
                     .hint("`bessemer node list` shows what there is"));
             }
+            let nodes = if skips_allocated { without_allocated(nodes)? } else { nodes };
             let id = |node: &Node| node.metadata.as_ref().map(|metadata| metadata.id.clone());
             return Ok(Meant::Many(nodes.iter().filter_map(id).collect()));
         }
@@ -75,6 +100,25 @@ impl Selection {
         let names = self.nodes.iter().flat_map(NodeRange::names);
         Ok(Meant::Many(names.filter(|name| seen.insert(name.clone())).collect()))
     }
+}
+
+fn without_allocated(nodes: Vec<Node>) -> Result<Vec<Node>, Failure> {
+    let is_allocated = |node: &Node| node.status.iter().any(|it| !it.allocation_id.is_empty());
+    let (allocated, free): (Vec<_>, Vec<_>) = nodes.into_iter().partition(is_allocated);
+    if allocated.is_empty() {
+        return Ok(free);
+    }
+    let mut names: Vec<_> = allocated.iter().take(LISTED_MAX).map(super::label).collect();
+    names.extend((allocated.len() > LISTED_MAX).then_some("…"));
+    let names = escaped(&names.join(", ")).to_string();
+    if free.is_empty() {
+        let message = format!("every node that matches --select is allocated: {names}");
+        return Err(Failure::refused(message).hint(INCLUDE_ALLOCATED));
+    }
+    let count = allocated.len();
+    let noun = if count == 1 { "node" } else { "nodes" };
+    eprintln!("note: skipping {count} allocated {noun} ({names}); {INCLUDE_ALLOCATED}");
+    Ok(free)
 }
 
 impl Meant {
@@ -105,7 +149,10 @@ const REPEATABLE: [&str; 2] = ["state", "trait"];
 
 /// `KEY=VALUE,…`, all of which must hold.
 #[derive(Debug, Clone, PartialEq)]
-struct Selector(NodeFilter);
+struct Selector {
+    filter: NodeFilter,
+    mentions_allocations: bool,
+}
 
 impl FromStr for Selector {
     type Err = String;
@@ -145,15 +192,17 @@ impl FromStr for Selector {
                 "maintenance" => filter.maintenance = flag()?,
                 "protected" => filter.protected = flag()?,
                 "retired" => filter.retired = flag()?,
+                "allocated" if value == "any" => {}
+                "allocated" => filter.allocated = flag().map_err(|error| error + ", or any")?,
                 _ => {
                     return Err(format!(
                         "`{key}` is not one of: state, driver, resource_class, trait, conductor_group, conductor, owner, \
-                         lessee, shard, parent_node, chassis, fault, maintenance, protected, retired"
+                         lessee, shard, parent_node, chassis, fault, maintenance, protected, retired, allocated"
                     ));
                 }
             }
         }
-        Ok(Self(filter))
+        Ok(Self { filter, mentions_allocations: seen.contains("allocated") })
     }
 }
 
@@ -163,7 +212,7 @@ mod tests {
 
     #[test]
     fn a_selector_is_a_filter() {
-        let Selector(filter) =
+        let Selector { filter, .. } =
             "state=available,state=active,trait=CUSTOM_GPU,maintenance=false,owner=ops"
                 .parse()
                 .unwrap();

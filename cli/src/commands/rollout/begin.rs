@@ -10,7 +10,8 @@ use super::{follow, label, status, view};
 use crate::arguments::{Mutation, Wait, duration};
 use crate::commands::node::deploy::{DeploymentArguments, Reset};
 use crate::commands::node::preview;
-use crate::commands::node::selection::Selection;
+use crate::commands::node::selection::{INCLUDE_ALLOCATED, Selection};
+use crate::commands::older_members;
 use crate::failure::Failure;
 use crate::output::print;
 use crate::session::Session;
@@ -94,12 +95,17 @@ pub(crate) struct Apply {
 impl Asked {
     /// The request, without a command id.
     pub(super) async fn request(&self, session: &Session) -> Result<CreateRolloutRequest, Failure> {
-        let nodes = self.selection.resolve(session).await?.names();
+        let skips = self.selection.skips_allocated(!self.rebuild);
+        let skip_allocated =
+            skips && older_members::check_allocations(&session.client).await? == Some(true);
+        let nodes =
+            self.selection.resolve_skipping(session, skips && !skip_allocated).await?.names();
         let deployment = self.details.spec(session, self.image.as_deref()).await?;
         let limits = &self.limits;
         Ok(CreateRolloutRequest {
             name: self.name.clone(),
             reset: self.reset.reset.clone(),
+            skip_allocated,
             nodes,
             spec: Some(RolloutSpec {
                 verb: if self.rebuild { "rebuild" } else { "deploy" }.to_owned(),
@@ -144,6 +150,9 @@ impl Apply {
             view::show_plan(session.format, &plan)?;
         } else {
             view::warn(&plan);
+        }
+        if status(&plan).nodes.iter().any(|it| it.reason.starts_with("is allocated")) {
+            eprintln!("note: allocated nodes are skipped; {INCLUDE_ALLOCATED}");
         }
         if is_dry_run {
             return self.asked.preview(session, request, &plan).await;

@@ -2,6 +2,7 @@
 
 use crate::machine::{Accepted, Command, Event, Outcome, SealedEvent, State, Subject, decide};
 use crate::model::ids::{CommandId, NodeId, RestorationId, RolloutId};
+use crate::model::order::Terms;
 use crate::model::rollout::{RolloutPlan, RolloutSpec};
 use crate::model::{FeatureLevel, Rejection, Timestamp};
 
@@ -106,7 +107,21 @@ impl State {
         nodes: &[NodeId],
         image_bytes: Option<u64>,
     ) -> Result<RolloutPlan, Rejection> {
-        decide::rollout::plan(self, spec, nodes, image_bytes)
+        self.plan_rollout_with(spec, nodes, image_bytes, &Terms::default())
+    }
+
+    /// Like [`Self::plan_rollout`], for a rollout with terms.
+    ///
+    /// # Errors
+    /// If the request is invalid or names an unknown node.
+    pub fn plan_rollout_with(
+        &self,
+        spec: &RolloutSpec,
+        nodes: &[NodeId],
+        image_bytes: Option<u64>,
+        terms: &Terms,
+    ) -> Result<RolloutPlan, Rejection> {
+        decide::rollout::plan(self, spec, nodes, image_bytes, terms)
     }
 
     /// Records that this state comes from a backup, and holds all nodes. Raises the feature level

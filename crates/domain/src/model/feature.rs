@@ -91,6 +91,9 @@ impl FeatureLevel {
     /// From this level, one node holds each machine, and the others are marked as duplicates.
     pub const ASSIGNS_MACHINES: Self = Self(7);
 
+    /// From this level, an order can be conditional on its node's allocation.
+    pub const CHECKS_ALLOCATIONS: Self = Self(7);
+
     /// Whether this is the level of clusters that predate feature levels.
     pub(crate) const fn is_first(&self) -> bool {
         self.0 == 0

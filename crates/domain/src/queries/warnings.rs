@@ -31,3 +31,17 @@ pub fn of_order(state: &State, node: &Node, body: &CommandBody) -> Vec<String> {
     }
     warnings
 }
+
+/// The warning for a deployment on a node that another caller may have allocated. `project` is the
+/// caller's.
+#[must_use]
+pub fn of_allocation(state: &State, node: &Node, project: Option<&str>) -> Option<String> {
+    let allocation = state.allocation(node.allocation?)?;
+    (project != Some(allocation.spec.owner.as_str())).then(|| {
+        format!(
+            "the node is allocated to {}, whose owner may expect to deploy it; if that is you, \
+             name the allocation in the order",
+            state.allocation_label(allocation.id)
+        )
+    })
+}

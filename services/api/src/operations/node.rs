@@ -6,7 +6,7 @@ mod deploy;
 mod erase_report;
 mod firmware;
 mod list;
-mod order;
+pub(super) mod order;
 mod past;
 mod preview;
 mod vif;

@@ -19,6 +19,7 @@ use super::deployment::pipeline::{Checked, Pinned, Purpose};
 use super::deployment::rebuild::reset_terms;
 use crate::operations::api::{Api, Freshness, now};
 use crate::operations::caller::{Caller, Requester};
+use crate::operations::node::order::allocation_condition;
 use crate::operations::project;
 
 use crate::operations::reference::{NodeReference, new_id};
@@ -57,7 +58,12 @@ impl Api {
     ) -> Result<v1::Rollout, Failure> {
         let (caller, request) = requester.identify("create_rollout", request)?;
         let created = self.begin_rollout(requester, caller, &request).await?;
-        self.committed_rollout(created)
+        let mut message = self.committed_rollout(created)?;
+        let warning = self.ledger.look(|state| {
+            state.rollout(created).and_then(|it| allocated(state, &it.spec, &it.plan.nodes))
+        });
+        message.status.get_or_insert_default().warnings.extend(warning);
+        Ok(message)
     }
 
     pub(crate) async fn get_rollout(
@@ -149,6 +155,23 @@ fn kept_by_rebuilds(
     warnings
 }
 
+/// Warns of the nodes that the rollout deploys although they have an allocation.
+fn allocated(state: &State, spec: &RolloutSpec, nodes: &[NodeId]) -> Option<String> {
+    let deployed = nodes.iter().filter(|_| spec.verb == Verb::Deploy);
+    let mut allocated =
+        deployed.filter_map(|id| state.node(*id)).filter_map(|it| Some((it, it.allocation?)));
+    let (node, allocation) = allocated.next()?;
+    let more = match allocated.count() {
+        0 => String::new(),
+        count => format!(", and {count} more nodes have allocations"),
+    };
+    Some(format!(
+        "{} is allocated to {}{more}; the rollout deploys it all the same",
+        node.label(),
+        state.allocation_label(allocation)
+    ))
+}
+
 /// A request as the core takes it.
 struct Asked {
     spec: RolloutSpec,
@@ -167,8 +190,9 @@ impl Api {
         let state = self.state(Freshness::Latest).await?;
         let Asked { spec, nodes, image_bytes, terms } =
             self.asked(requester, &state, request).await?;
-        let plan = state.plan_rollout(&spec, &nodes, image_bytes)?;
-        let kept = kept_by_rebuilds(&state, &spec, &plan.nodes, &terms);
+        let plan = state.plan_rollout_with(&spec, &nodes, image_bytes, &terms)?;
+        let mut kept = kept_by_rebuilds(&state, &spec, &plan.nodes, &terms);
+        kept.extend(allocated(&state, &spec, &plan.nodes));
         let id = RolloutId::new(new_id(&request.id)?);
         let planned = Rollout::new(id, spec, plan, caller.actor, now());
         let mut message = rollout::whole_to_proto(&state, &planned);
@@ -234,12 +258,14 @@ impl Api {
         let spec = rollout::spec_with_deployment(request, |_| Ok(spec))?;
         let mut terms = reset_terms(&request.reset, spec.verb == Verb::Rebuild)?;
         terms.content = content;
+        terms.allocation =
+            allocation_condition(requester, state, ("skip_allocated", ""), request.skip_allocated)?;
         self.bind_deployment(&spec.deployment, Pinned::Listed, &mut terms).await?;
         if image.is_none() {
             image = self.find_prepared(&spec.deployment).await;
         }
         let image_bytes = image.as_ref().and_then(|it| Some(it.resolved.as_ref()?.raw_size_bytes));
-        if let Ok(plan) = state.plan_rollout(&spec, &nodes, image_bytes) {
+        if let Ok(plan) = state.plan_rollout_with(&spec, &nodes, image_bytes, &terms) {
             self.check_rollout(state, &spec, &plan.nodes, image.as_ref())?;
         }
         Ok(Asked { spec, nodes, image_bytes, terms })

@@ -115,7 +115,7 @@ pub(super) fn dispatch(state: &State, command: &Command, terms: &Terms) -> Decis
         }
         Body::DeleteInspectionRule { rule } => inspection_rule::delete(state, *rule),
         Body::CreateRollout { rollout, spec, nodes, image_bytes } => {
-            rollout::create(state, *rollout, spec, nodes, *image_bytes)
+            rollout::create(state, *rollout, spec, nodes, *image_bytes, terms)
         }
         Body::SteerRollout { rollout, verb } => rollout::steer(state, *rollout, *verb),
         Body::ReportHealth { rollout, node, conductor, incarnation, failure } => {

@@ -58,6 +58,7 @@ pub(crate) fn decide(state: &State, command: &Command) -> Decision {
     if state.feature_level < FeatureLevel::BINDS_ORDERS {
         return Ok(events);
     }
+    terms::check_allocation(state, terms, &events)?;
     network::check_edits(state, &events)?;
     network::complete_plans(state, &mut events);
     events.extend(network::detach_vifs(state, &events));

@@ -26,6 +26,7 @@ pub(super) fn create(
     spec: &RolloutSpec,
     nodes: &[NodeId],
     image_bytes: Option<u64>,
+    terms: &Terms,
 ) -> Decision {
     let taken = |field: &str, value: String, holder: String| {
         Err(Rejection::AlreadyExists { field: field.to_owned(), value, holder })
@@ -38,7 +39,7 @@ pub(super) fn create(
     if let Some(other) = under_way.find(same_name) {
         return taken("name", other.label(), format!("rollout {}, which has not ended", other.id));
     }
-    let plan = plan(state, spec, nodes, image_bytes)?;
+    let plan = plan(state, spec, nodes, image_bytes, terms)?;
     if plan.nodes.is_empty() {
         let first = plan.skipped.first().map_or("none was named", |skipped| &skipped.reason);
         let reason = format!("include no eligible node: {first}");
@@ -68,6 +69,7 @@ pub(crate) fn plan(
     spec: &RolloutSpec,
     nodes: &[NodeId],
     image_bytes: Option<u64>,
+    terms: &Terms,
 ) -> Result<RolloutPlan, Rejection> {
     spec.check().map_err(|invalid| invalid.under("spec"))?;
     if nodes.len() > NODES_MAX {
@@ -88,6 +90,7 @@ pub(crate) fn plan(
         if state.is_held(node.id) {
             return Err("is held since a restore".to_owned());
         }
+        state.check_allocation(node, terms)?;
         provision::check_no_system(state, node, spec.verb)?;
         let inventory = node.inventory.as_deref();
         match inventory.and_then(|inventory| inventory.too_small_for(image_bytes?)) {

@@ -10,6 +10,19 @@ use crate::model::order::{Content, Terms};
 use crate::model::survey::identity::{Recognized, recognize};
 use crate::model::{FeatureLevel, Invalid, Topic};
 
+/// Refuses an order whose node does not have the allocation that its terms ask for.
+pub(super) fn check_allocation(
+    state: &State,
+    terms: &Terms,
+    events: &[(Subject, Event)],
+) -> Result<(), Invalid> {
+    let Some((Subject::Node(id), _)) = events.first() else { return Ok(()) };
+    let Some(node) = state.node(*id) else { return Ok(()) };
+    let refuse =
+        |reason| Invalid::new("node", &node.label(), format!("{reason}; nothing was done"));
+    state.check_allocation(node, terms).map_err(refuse)
+}
+
 pub(super) fn apply(state: &State, terms: &Terms, mut events: Vec<(Subject, Event)>) -> Decision {
     let mut added = Vec::new();
     // Such an adoption describes another system than the one that the node has on record.

@@ -10,4 +10,4 @@ pub use self::content::Content;
 pub use self::expectation::{Expectation, PreviewedWork};
 pub(crate) use self::expectation::{ExpectedDisks, ExpectedMachine, ExpectedOccupant};
 pub use self::request::{ImageRequest, InstallerRequest, PartitionRequest, SourceRequest};
-pub use self::terms::{Part, Terms};
+pub use self::terms::{AllocationCondition, Part, Terms};

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Content, Expectation};
 use crate::model::Invalid;
-use crate::model::ids::CommandId;
+use crate::model::ids::{AllocationId, CommandId};
 
 /// What an order is bound to.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -38,6 +38,22 @@ pub struct Terms {
     /// Whether an allocation may get only a node that its owner owns or leases.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub own_nodes_only: bool,
+    /// From feature level 7, the allocation that the node must have. A rollout skips the nodes that
+    /// fail this condition.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub allocation: Option<AllocationCondition>,
+}
+
+/// A condition on the allocation of an order's node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum AllocationCondition {
+    /// The node has no allocation.
+    Unallocated,
+    /// The node has this allocation.
+    Is(AllocationId),
 }
 
 /// A part of a deployment that a rebuild keeps unless it is replaced or reset.

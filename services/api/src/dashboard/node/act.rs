@@ -161,6 +161,7 @@ pub(super) fn order(
     order.reset.extend(fields.reset_config_drive.then(|| "config-drive".to_owned()));
     order.reset.extend(fields.reset_root_disk.then(|| "root-disk".to_owned()));
     order.command_id.clone_from(&fields.command_id);
+    order.unallocated = fields.needs_unallocated;
     Ok(Some(order))
 }
 

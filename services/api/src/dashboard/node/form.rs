@@ -43,6 +43,11 @@ pub(in crate::dashboard) struct Fields {
     pub(super) preview: bool,
     pub(super) reset_config_drive: bool,
     pub(super) reset_root_disk: bool,
+    /// Of a selection: whether the action also goes to nodes that have an allocation.
+    pub(super) include_allocated: bool,
+    /// Whether the order is refused for a node that has been allocated since the page was shown.
+    #[serde(skip)]
+    pub(super) needs_unallocated: bool,
 }
 
 /// `GET /nodes/{node}/{action}`

@@ -7,8 +7,8 @@ use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::{Extension, Form};
 use bessemer_access::Who;
-use bessemer_domain::Invalid;
 use bessemer_domain::model::node::Node;
+use bessemer_domain::{FeatureLevel, Invalid};
 use bessemer_wire::Failure;
 use futures::{StreamExt, stream};
 use maud::{Markup, html};
@@ -74,7 +74,25 @@ pub(in crate::dashboard) async fn form(
     };
     let action = action(values("action").next().unwrap_or_default())?;
     let nodes = selected(&dashboard, values("node"))?;
-    Ok(page(&dashboard, &who, action, &nodes, &Fields::default(), html! {}).await)
+    let include_allocated = values("include_allocated").any(|it| it == "true");
+    let fields = Fields { include_allocated, ..Fields::default() };
+    Ok(page(&dashboard, &who, action, &nodes, &fields, html! {}).await)
+}
+
+/// Names the allocated nodes that are left out, and offers the same form with them.
+fn allocated_note(action: Action, selected: &[Node], allocated: &[&Node]) -> Markup {
+    let names: Vec<_> = allocated.iter().map(|node| node.label()).collect();
+    html! { @if !allocated.is_empty() {
+        form method="post" action="/selection" {
+            input type="hidden" name="action" value=(action.name());
+            input type="hidden" name="include_allocated" value="true";
+            @for node in selected { input type="hidden" name="node" value=(node.id); }
+            p.note {
+                "Left out because they are allocated: " (names.join(", ")) " "
+                button { "Include them…" }
+            }
+        }
+    } }
 }
 
 /// The form for those of the nodes to which the action applies.
@@ -86,9 +104,14 @@ async fn page(
     values: &Fields,
     notice: Markup,
 ) -> Html<String> {
+    let selected = nodes;
     let (nodes, left_out): (Vec<_>, Vec<_>) = nodes
         .iter()
         .partition(|node| action.applies(node.provision.state, node.maintenance.is_some()));
+    let skips = action.disturbs_allocation() && !values.include_allocated;
+    let (allocated, nodes): (Vec<_>, Vec<_>) =
+        nodes.into_iter().partition(|node| skips && node.allocation.is_some());
+    let allocated = allocated_note(action, selected, &allocated);
     let ids: Vec<_> = nodes.iter().map(|node| node.id.to_string()).collect();
     let names: Vec<_> = nodes.iter().map(|node| node.label()).collect();
     let left_out: Vec<_> = left_out
@@ -106,6 +129,7 @@ async fn page(
             @if nodes.is_empty() {
                 h1 { (action.title()) " applies to none of these nodes" }
                 p { (left_out.join(", ")) }
+                (allocated)
                 p { a href="/" { "To the fleet" } }
             } @else {
                 h1 { (title) "?" }
@@ -113,10 +137,12 @@ async fn page(
                 @if !left_out.is_empty() {
                     p.note { "Left out because of their state: " (left_out.join(", ")) }
                 }
+                (allocated)
                 @if let Some(what) = action.consequence() { p.warning { "On each: " (what) } }
                 form method="post" action=(format!("/selection/{}", action.name())) {
                     input type="hidden" name="command_id" value=(Uuid::new_v4());
                     input type="hidden" name="nodes" value=(ids.join(","));
+                    input type="hidden" name="include_allocated" value=(values.include_allocated);
                     (preview)
                     (fields)
                     div.actions {
@@ -145,10 +171,13 @@ pub(in crate::dashboard) async fn act(
     }
     let form_id = fields.command_id.parse().unwrap_or_else(|_| Uuid::new_v4());
     let (count, api, who) = (nodes.len(), &dashboard.api, &who);
+    let needs_unallocated = action.disturbs_allocation()
+        && !fields.include_allocated
+        && api.ledger.look(|state| state.feature_level() >= FeatureLevel::CHECKS_ALLOCATIONS);
     let one = |node: Node| {
         let id = node.id.to_string();
         // A form that is sent twice acts once on each node.
-        let mut fields = fields.clone();
+        let mut fields = Fields { needs_unallocated, ..fields.clone() };
         fields.command_id = Uuid::new_v5(&form_id, id.as_bytes()).to_string();
         async move { send(api, who, id, action, fields).await.err().map(|problem| (node, problem)) }
     };

@@ -95,6 +95,12 @@ impl Action {
         })
     }
 
+    /// Whether the action can take a node, or what runs on it, from the owner of its allocation.
+    pub(super) const fn disturbs_allocation(self) -> bool {
+        self.consequence().is_some()
+            || matches!(self, Self::SoftOff | Self::Provision(Verb::Manage))
+    }
+
     /// Whether a node in this state is offered the action.
     pub(super) fn applies(self, state: ProvisionState, is_in_maintenance: bool) -> bool {
         match self {

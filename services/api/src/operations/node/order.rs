@@ -1,19 +1,20 @@
 //! Turns an order for a machine into its command.
 
 use bessemer_domain::machine::ProvisionVerb;
-use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::ids::{AllocationId, NodeId};
 use bessemer_domain::model::node::Node;
-use bessemer_domain::model::order::Terms;
-use bessemer_domain::queries::warnings::of_order;
-use bessemer_domain::{CommandBody, Invalid, State};
+use bessemer_domain::model::order::{AllocationCondition, Terms};
+use bessemer_domain::queries::warnings::{of_allocation, of_order};
+use bessemer_domain::{CommandBody, FeatureLevel, Invalid, State};
 use bessemer_proto::v1;
 use bessemer_proto::v1::node_order::Action;
 use bessemer_wire::{Failure, plan, step};
+use uuid::Uuid;
 
 use super::deploy::Intent;
 use super::{Api, Caller, Freshness, NodeReference, Requester, expected};
 use crate::operations::deployment::rebuild::reset_terms;
-use crate::operations::{rescue, template};
+use crate::operations::{allocation, rescue, template};
 
 /// The node that an order is for, in the state on which it is checked.
 #[derive(Clone, Copy)]
@@ -57,7 +58,8 @@ impl Api {
         request: v1::NodeOrder,
     ) -> Result<v1::Node, Failure> {
         let (caller, request) = requester.identify("submit_order", request)?;
-        let (action, terms) = parse(request)?;
+        let state = self.state(Freshness::Latest).await?;
+        let (action, terms) = parse(requester, &state, request)?;
         self.order(requester, caller, action, terms).await
     }
 
@@ -109,6 +111,15 @@ impl Api {
             target.needs_digest = true;
         }
         let expected_version = expected(action.header().version);
+        let deploys =
+            matches!(action, Action::Deploy(_) | Action::ProvideAndDeploy(_) | Action::Stage(_));
+        if deploys && terms.allocation.is_none() && !target.requester.expects_ironic {
+            warnings.extend(of_allocation(
+                target.state,
+                target.node,
+                target.requester.who.project(),
+            ));
+        }
         let verb = |verb| CommandBody::Provision { node, expected_version, verb };
         let body = match action {
             Action::Deploy(it) => {
@@ -162,13 +173,45 @@ pub(super) fn with_warnings(mut response: v1::Node, warnings: Vec<String>) -> v1
     response
 }
 
-pub(super) fn parse(order: v1::NodeOrder) -> Result<(Action, Terms), Invalid> {
+/// The condition of an order or a rollout. An allocation that does not exist is that of no node, so
+/// that the ledger decides, and a retry gets its first outcome.
+pub(crate) fn allocation_condition(
+    requester: &Requester,
+    state: &State,
+    (field, reference): (&str, &str),
+    unallocated: bool,
+) -> Result<Option<AllocationCondition>, Invalid> {
+    let condition = match (reference, unallocated) {
+        ("", false) => return Ok(None),
+        ("", true) => AllocationCondition::Unallocated,
+        (_, true) => return Err(Invalid::new(field, reference, "conflicts with `unallocated`")),
+        (_, false) => {
+            let found = allocation::find(requester.who.project(), state, reference);
+            AllocationCondition::Is(
+                found.map_or_else(|_| AllocationId::new(Uuid::nil()), |it| it.id),
+            )
+        }
+    };
+    if state.feature_level() < FeatureLevel::CHECKS_ALLOCATIONS {
+        return Err(Invalid::new(field, reference, "needs all members and conductors upgraded"));
+    }
+    Ok(Some(condition))
+}
+
+pub(super) fn parse(
+    requester: &Requester,
+    state: &State,
+    order: v1::NodeOrder,
+) -> Result<(Action, Terms), Invalid> {
     let action = order.action.ok_or_else(|| Invalid::new("action", "", "is required"))?;
     if !action.header().command_id.is_empty() {
         return Err(Invalid::new("action.command_id", "", "belongs in the order itself"));
     }
     let mut terms = reset_terms(&order.reset, matches!(action, Action::Rebuild(_)))?;
     terms.expected = (!order.expected_facts.is_empty()).then(|| order.expected_facts.join(","));
+    let field = if order.allocation.is_empty() { "unallocated" } else { "allocation" };
+    terms.allocation =
+        allocation_condition(requester, state, (field, &order.allocation), order.unallocated)?;
     Ok((action, terms))
 }
 

@@ -27,8 +27,8 @@ impl Api {
         requester: &Requester,
         request: v1::NodeOrder,
     ) -> Result<v1::OrderPreview, Failure> {
-        let (action, terms) = parse(request)?;
         let state = self.state(Freshness::Latest).await?;
+        let (action, terms) = parse(requester, &state, request)?;
         let target = Target {
             needs_digest: true,
             ..Target::find(requester, &state, &action.header().node)?
