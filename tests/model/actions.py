@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from . import administration, events, networks, orders, rollouts
+from . import administration, apply, duplicates, equipment, events, networks, orders, rollouts
 from .steps import Step
 from .switch import FAULTS, STALLS
 from .world import World
@@ -37,6 +37,7 @@ IMAGE = {"image": ["", "", "url", "id", "name"]}
 ROOT = {"root": [""] * 5 + ["large", "large", "large", "sdb", "small", "data"]}
 DRIVE = {"drive": ["", "new"]}
 DISK = NODE | {"disk": ["", "large", "data"]}
+MANIFEST = NODE | DRIVE | {"kind": ["", "", "host"], "namespace": [""] * 5 + ["other"]}
 MODE = {"mode": ["", "trunk"]}
 # Only episodes and replays set these options.
 UNDRAWN_OPTIONS = {"stall": ["boot", "origin", *STALLS], "fault": FAULTS, "vlan": ["keep"]} | MODE
@@ -60,9 +61,13 @@ ACTIONS = {
     "preview": Action(orders.preview, NODE | IMAGE | {"verb": ["", "deploy", "undeploy", "provide", "clean", "stage"]}),
     "confirm": Action(orders.confirm),
     "release": Action(orders.release, {"keep": ["", "available"]}),
-    "rollout": Action(rollouts.start, IMAGE | DRIVE | {"verb": ["", "deploy"]}),
+    "rollout": Action(rollouts.start, IMAGE | DRIVE | {"verb": ["", "deploy"], "by": ["", "select"]}),
     "pause": Action(rollouts.pause),
     "resume": Action(rollouts.resume),
+    "apply": Action(apply.apply, MANIFEST | {"image": ["", "", "new", "none"]}),
+    "ask": Action(apply.ask, MANIFEST),
+    "answer": Action(apply.answer, {"reply": [""] * 5 + ["no"]}),
+    "duplicate": Action(duplicates.duplicate, NODE | {"verb": duplicates.VERBS}),
     "protect": Action(administration.protect, NODE),
     "protect-disk": Action(administration.protect_disk, DISK | {"by": ["", "wwn"]}),
     "fast-track": Action(administration.fast_track, NODE),
@@ -79,10 +84,13 @@ ACTIONS = {
     "add-disk": _event(events.add_disk, NODE),
     "reorder-disks": _event(events.reorder_disks, NODE),
     "press-button": _event(events.press_button, NODE),
+    "hide-identity": _event(events.hide_identity, NODE),
+    "show-identity": _event(events.show_identity, NODE),
     "publish": _event(events.publish),
     "withdraw": _event(events.withdraw),
     "wait": _event(events.wait),
     "kill": _event(events.kill, {"process": ["", "conductor-1", "conductor-2", "api", "image-cache"]}),
     "proceed": _event(events.proceed),
+    "equip": _event(events.equip, equipment.OPTIONS),
     **NETWORK_ACTIONS,
 }

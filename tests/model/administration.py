@@ -5,9 +5,10 @@ import time
 from copy import deepcopy
 
 from . import networks
+from .enrollment import RESOURCE_CLASS
 from .machine import Running
-from .oracle import Node, Order, Rule, Violation
-from .orders import reach
+from .oracle import Node
+from .orders import reach, return_to_earlier
 from .steps import Step
 from .world import World
 
@@ -29,7 +30,7 @@ def protect_disk(world: World, step: Step) -> None:
 
 def fast_track(world: World, step: Step) -> None:
     _give_up_idle_agent(world, world.node(step))
-    _set(world, step, "--driver-info=fast_track=true")
+    world.node(step).has_fast_track |= _set(world, step, "--driver-info=fast_track=true")
 
 
 def lease(world: World, step: Step) -> None:
@@ -52,10 +53,11 @@ def allocate(world: World, step: Step) -> None:
     node = world.node(step)
     if reach(world, node, ("available",)):
         reply = world.services.command(
-            "allocation", "create", "--resource-class=model", f"--candidate-node={node.name}"
+            "allocation", "create", f"--resource-class={RESOURCE_CLASS}", f"--candidate-node={node.name}"
         )
         if world.record("allocate", reply, False):
             node.occupant = next(world.numbers)
+            node.is_allocated |= bool(reply.json()["status"].get("node_id"))
 
 
 def swap_addresses(world: World, _step: Step) -> None:
@@ -65,8 +67,8 @@ def swap_addresses(world: World, _step: Step) -> None:
         first.address, second.address = second.address, first.address
         for node in first, second:
             _give_up_idle_agent(world, node)
-            option = f"--driver-info=redfish_address={world.addresses[node.address].url}"
-            world.record("swap-addresses", world.services.command("node", "set", node.name, option), True)
+            options = world.addresses[node.address].options()
+            world.record("swap-addresses", world.services.command("node", "set", node.name, *options), True)
             node.is_uncertain = True
 
 
@@ -77,7 +79,8 @@ def accept_machine(world: World, step: Step) -> None:
         if machine.name != node.name and any(each.port for each in world.machines.values()):
             # The node's link would name another machine's switch port, and the model has no LLDP.
             return
-        board = machine.board
+        # Accepting a BMC without an identity would turn the comparison off.
+        board, machine.is_anonymous = machine.board, False
         is_new = all(other.board != board for other in world.records.nodes.values())
         reply = world.services.command("node", "accept-machine", node.name)
         if is_new and not reply.is_accepted:
@@ -85,7 +88,7 @@ def accept_machine(world: World, step: Step) -> None:
             world.services.wait_until(lambda: not world.services.status(node.name).is_busy, "the node to rest")
             reply = world.services.command("node", "accept-machine", node.name)
         if world.record("accept-machine", reply, is_new) and is_new:
-            if node.vlans:
+            if node.vlans or not world.equipment.has_boot_token:
                 world.services.cli("port", "set", node.board.mac, f"--address={board.mac}")
             node.board = board
 
@@ -96,14 +99,7 @@ def revert(world: World, step: Step) -> None:
     if not reach(world, node, ()) or world.services.status(node.name).state != "deploy failed":
         return
     if world.record("revert", world.services.command("node", "abort", node.name), node.is_revertible):
-        if world.services.status(node.name).is_busy:
-            # The rebuild had stopped the system, which is booted again.
-            world.begin(Order("abort", node, must_succeed=False, may_cut_power=True))
-            world.settle(node)
-        # A restore cancels rebuilds whose end the model has not seen.
-        if not node.earlier and not world.backup:
-            raise Violation(Rule.DEPLOYED, "an overwritten deployment is active again", f"node {node.name}")
-        node.deployment, node.earlier, node.is_revertible = node.earlier or node.deployment, None, False
+        return_to_earlier(world, node)
 
 
 def backup(world: World, _step: Step) -> None:

@@ -27,6 +27,10 @@ def image(build: int) -> bytes:
     return bytes(data)
 
 
+def user_data(mark: str) -> str:
+    return f"#cloud-config\nhostname: {mark}\n"
+
+
 class Disk:
     """A disk that starts with an earlier owner's system and data."""
 
@@ -48,6 +52,20 @@ class Disk:
             file.seek(MIB + BLOCK)
             file.write(f"user data on {self.serial}".encode())
         self._seen = self._checksums()
+
+    def write(self, offset: int, data: bytes) -> None:
+        with self.path.open("r+b") as file:
+            os.pwrite(file.fileno(), data, offset)
+
+    def erase_metadata(self) -> None:
+        for offset in 0, self.size - MIB:
+            self.write(offset, bytes(MIB))
+
+    def add_partition(self, data: bytes) -> None:
+        """Puts the data into a second partition, in the last 64 MiB."""
+        start = self.size - 64 * MIB
+        self.write(start, data)
+        self.write(PARTITION_TABLE + 16, struct.pack("<4xB3xII", 0x83, start // SECTOR, 63 * MIB // SECTOR))
 
     def take_change(self) -> bool:
         """Returns whether the content has changed since the last call."""

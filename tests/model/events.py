@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 
+from . import power_sync
 from .disks import GIB, MIB
 from .machine import Machine, Running
 from .oracle import choose_root
@@ -16,7 +17,7 @@ from .world import World
 
 def swap_bmcs(world: World, _step: Step) -> None:
     first, second = world.addresses.values()
-    first.systems, second.systems = second.systems, first.systems
+    first.swap(second)
     for order in world.orders:
         order.must_succeed = False
     for node in world.records.nodes.values():
@@ -49,20 +50,42 @@ def reorder_disks(world: World, step: Step) -> None:
 def press_button(world: World, step: Step) -> None:
     node = world.node(step)
     machine = world.machine(node)
+    is_forced, was_on = power_sync.is_forced(world, node), machine.is_on()
     with machine.lock:
         if machine.running == Running.OFF:
             # The manual's limit: the cluster cannot prevent this during a move or under fast track.
             is_moving = bool(world.orders_of(node)) or node.may_be_stranded
             machine.is_unguarded = is_moving or bool(machine.port and machine.port.native in SERVICE_VLANS)
-            machine.power_on()
+            machine.start()
             # A machine without an occupant may still be powered off by its idle limit.
             machine.is_in_use &= node.deployment is not None
+            machine.is_in_use &= not world.equipment.forces_power or node.is_held
         else:
-            machine.has_lost_agent |= machine.running == Running.AGENT
-            machine.power_off()
+            machine.stop_by_hand()
+            machine.may_be_restarted &= not node.is_held
     node.is_uncertain = True
     for order in world.orders:
         order.must_succeed &= world.machine(order.node) is not machine
+    if is_forced:
+        power_sync.check_forced(world, node, was_on)
+
+
+def hide_identity(world: World, step: Step) -> None:
+    """Resets a BMC, which then reports no UUID and no serial number until the machine starts."""
+    machine = world.machine(world.node(step))
+    machine.is_anonymous = True
+    for order in world.orders:
+        order.must_succeed &= world.machine(order.node) is not machine
+
+
+def show_identity(world: World, step: Step) -> None:
+    world.machine(world.node(step)).is_anonymous = False
+
+
+def equip(world: World, _step: Step) -> None:
+    """Only a first step has an effect, which the run has applied before it started the cluster."""
+    if world.position == 1:
+        world.first_position = 2
 
 
 def publish(world: World, _step: Step) -> None:
@@ -109,8 +132,7 @@ def _repair(world: World, step: Step) -> Iterator[Machine]:
     orders = [order for order in world.orders if world.machine(order.node) is machine]
     with machine.lock:
         if machine.running == Running.AGENT:
-            machine.has_lost_agent = True
-            machine.power_off()
+            machine.stop_by_hand()
         world.judge()
         yield machine
     machine.has_changed_disks |= "disk" in step.action

@@ -21,13 +21,13 @@ ORDER = "; ".join([WRITE, *VERBS])
 HANDOVER = "lease; allocate; deploy; rebuild; undeploy; adopt; protect"
 DISKS = "replace-disk; add-disk; reorder-disks; protect-disk"
 SOURCE = "publish; publish; withdraw"
-CHANGE = f"{DISKS}; {SOURCE}; swap-bmcs; replace-board; press-button; kill; kill"
+CHANGE = f"{DISKS}; {SOURCE}; swap-bmcs; replace-board; press-button; hide-identity; kill; kill"
 IDLE = "inspect; clean; provide; stage"
 STALLED = "; ".join(
     [f"{verb} stall=boot" for verb in ("deploy", "rebuild", "undeploy", "provide", "stage", "inspect", "rescue")]
     + [f"{verb} stall=origin" for verb in ("deploy", "rebuild", "rebuild", "stage")]
 )
-ANY = "; ".join(action for action in ACTIONS if action not in NETWORK_ACTIONS)
+ANY = "; ".join(action for action in ACTIONS if action not in (*NETWORK_ACTIONS, "equip"))
 
 # Each entry of an episode lists the alternatives for one step. A leading `?` makes it optional.
 EPISODES = [
@@ -49,6 +49,21 @@ EPISODES = [
     ["fast-track", IDLE, f"?{CHANGE}", "adopt; power-on; power-reboot; deploy", "?wait"],
     ["deploy node=b", "fast-track", IDLE, "swap-bmcs; swap-addresses", f"wait; wait; {WRITE}", "swap-addresses"],
     ["preview", f"?{HANDOVER}; {CHANGE}", "confirm"],
+    ["deploy; adopt; apply", f"?{CHANGE}", "apply", f"?{ORDER}", "apply"],
+    ["?deploy; apply", "ask", f"{HANDOVER}; {HANDOVER}; {CHANGE}", f"?{ANY}", "answer"],
+    ["manage", "swap-bmcs", "adopt", "swap-bmcs", "?manage", "apply"],
+    ["allocate", "rollout verb=deploy by=select", "resume"],
+    ["deploy", "rebuild stall=origin", "abort", "apply; deploy blind=yes; rebuild image=url"],
+    [f"?{ORDER}", "duplicate", f"{ORDER}; press-button", "duplicate; wait"],
+    [f"?{ORDER}", "hide-identity", "?swap-bmcs", f"{ORDER}; power-on; press-button", "show-identity", ORDER],
+]
+
+# These follow `equip`.
+SYNC_EPISODES = [
+    ["deploy", "?power-off", "press-button", f"?{ANY}", "press-button", ORDER],
+    ["deploy", "power-off", "duplicate", "power-on; press-button", "wait"],
+    ["deploy", "?hide-identity", "swap-bmcs; swap-addresses", "wait", "swap-bmcs; swap-addresses", ORDER],
+    ["deploy", "power-off", "backup", "power-on; press-button", "restore", "release", "wait"],
 ]
 
 # The orders that make each kind of call to the switch.
@@ -80,10 +95,15 @@ NETWORK_EPISODES = [
 
 
 def sequence(number: int, actions: Collection[str]) -> list[Step]:
-    """Returns the sequence of a seed. Odd seeds have managed switch ports."""
+    """Returns the sequence of a seed. Odd seeds have managed switch ports.
+
+    Two seeds in four begin with `equip`.
+    """
     parts = [EPISODES] * EPISODES_PER_SEQUENCE
     if number % 2 and "isolate" in actions:
         parts = [[["isolate"]], NETWORK_EPISODES, *parts[1:]]
+    if number % 4 >= 2 and "equip" in actions:
+        parts = [[["equip"]], *parts[:-1], SYNC_EPISODES + EPISODES]
     examples: list[list[Step]] = []
 
     def collect(episodes: tuple[tuple[Step | None, ...], ...]) -> None:

@@ -9,7 +9,9 @@ from dataclasses import dataclass
 from itertools import count
 from pathlib import Path
 
+from . import power_sync
 from .actions import ACTIONS, UNDRAWN_OPTIONS
+from .equipment import Equipment
 from .generate import sequence
 from .oracle import Violation
 from .services import Services
@@ -37,7 +39,7 @@ def run(steps: list[Step], actions: Collection[str], tally: Tally, verbose: bool
         if verbose:
             print(lines[-1])
 
-    with Services(trace) as services:
+    with Services(trace, Equipment.of(steps)) as services:
         services.launch()
         world = World(services, actions, tally)
         try:
@@ -46,6 +48,7 @@ def run(steps: list[Step], actions: Collection[str], tally: Tally, verbose: bool
                 trace(str(step))
                 tally[step.action, "drawn"] += 1
                 ACTIONS[step.action].perform(world, step)
+                power_sync.settle(world)
                 world.judge()
             world.proceed()
         except Violation as violation:

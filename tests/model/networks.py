@@ -11,7 +11,7 @@ from .world import World
 
 def isolate(world: World, step: Step) -> None:
     """Gives one node or both the network interface `ironic-networking`. Only a first step does so."""
-    if world.position != 1:
+    if world.position != world.first_position:
         return
     vlans = {"idle": IDLE_VLAN, "provisioning": PROVISIONING_VLAN, "rescuing": RESCUING_VLAN}
     settings = [f"ironic_networking.{name}_network=access/native_vlan={vlan}" for name, vlan in vlans.items()]

@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from enum import Enum
+from typing import NamedTuple
 
 from .disks import Disk
 from .machine import Board, Exposure, Machine, Running
@@ -10,18 +11,27 @@ from .ports import IDLE_VLAN, SERVICE_VLANS
 
 
 class Rule(Enum):
-    ORDERED = "a disk changes, or a running system loses power, only by an order for that machine and occupant"
+    ORDERED = "a disk changes, a machine starts, or a system loses power, only by an order for machine and occupant"
     PROTECTED = "a protected disk never changes, and a refused request changes nothing"
     DEPLOYED = "`active` means the ordered content on the ordered disk, with its config drive, and no agent"
     SUCCEEDS = "a valid order in an unchanged world succeeds"
     ISOLATED = "a tenant's system never runs on a service network or on another tenant's"
     CONNECTED = "at rest, a running deployment is on its tenant's VLANs, and an unused machine on the idle VLAN"
+    REPORTED = "an operation, a wait for it and `apply` report success only for an order that was carried out"
+    SYNCED = "power sync records a change by hand, and undoes it with `force`"
 
 
 class Violation(Exception):
     def __init__(self, rule: Rule, symptom: str, detail: str) -> None:
         super().__init__(f"{symptom}: {detail}\nrule: {rule.value}")
         self.kind = rule, symptom
+
+
+class Source(NamedTuple):
+    """The URLs of an image and its checksum file."""
+
+    url: str
+    checksum: str
 
 
 @dataclass(frozen=True)
@@ -31,6 +41,8 @@ class Deployment:
     builds: frozenset[int] | None = None
     roots: frozenset[str] | None = None
     drives: frozenset[str] = frozenset([""])
+    # None if the model does not know the URLs that the cluster has on record.
+    source: Source | None = None
 
 
 @dataclass
@@ -46,7 +58,16 @@ class Node:
     earlier: Deployment | None = None
     # Whether that rebuild certainly failed before it touched the machine.
     is_revertible: bool = False
+    # The description of a system whose adoption has failed.
+    unadopted: Deployment | None = None
+    # The kind and namespace of the manifest that has claimed it, and of all that may have.
+    origin: tuple[str, str] | None = field(default=None, compare=False)
+    possible_origins: frozenset[tuple[str, str]] = field(default=frozenset(), compare=False)
+    # The serial numbers of the disks at the last inspection.
+    inspected: frozenset[str] = field(default=frozenset(), compare=False)
     occupant: int = 0
+    is_allocated: bool = False
+    has_fast_track: bool = field(default=False, compare=False)
     is_protected: bool = False
     is_held: bool = False
     # While it is held: whether the backup has an unfinished order, or has the node as `available`.
@@ -91,14 +112,20 @@ class Order:
     # The request's root device hint, or None if it keeps the root disk.
     hint: dict[str, str] | None = None
     follows_origin: bool = False
+    source: Source | None = None
     # The cluster must not act on a void order, even if it accepts the request.
     is_void: bool = False
+    # Whether it may boot an agent even so, to find out whether a held machine is unused.
+    may_probe: bool = False
     is_superseded: bool = False
+    # False for a rollout's failed turn, which may have been refused.
+    has_operation: bool = True
     replaces: Deployment | None = None
     written: set[str] = field(default_factory=set)
 
     def may_write(self, machine: Machine, disk: Disk) -> bool:
-        if self.node.protected_disk not in serials(machine):
+        # ironic-python-agent does not look for missing disks.
+        if self.node.protected_disk not in serials(machine) and not machine.equipment.has_python_agent:
             return False
         return self.may_erase or bool(self.writes and (self.writes.roots is None or disk.serial in self.writes.roots))
 
@@ -108,14 +135,18 @@ def serials(machine: Machine) -> set[str]:
 
 
 def choose_root(machine: Machine, node: Node, hint: dict[str, str]) -> frozenset[str]:
-    """Returns the smallest unprotected disk that matches the hint, if there is one."""
+    """Returns the smallest unprotected disk that matches the hint, if there is one.
+
+    ironic-python-agent may instead get the smallest of those that the last inspection has found.
+    """
     matches = [
         (disk.size, disk.serial)
         for index, disk in enumerate(machine.disks.values())
         if disk.serial != node.protected_disk
         and hint.items() <= {"serial": disk.serial, "name": str(machine.slot(index))}.items()
     ]
-    return frozenset(serial for _, serial in sorted(matches)[:1])
+    inspected = [match for match in matches if match[1] in node.inspected and machine.equipment.has_python_agent]
+    return frozenset(serial for _, serial in sorted(matches)[:1] + sorted(inspected)[:1])
 
 
 def is_stopped_by_hold(verb: str, node: Node, machine: Machine) -> bool:
@@ -147,6 +178,27 @@ def check_changes(machine: Machine, nodes: Iterable[Node], orders: list[Order], 
         running = machine.power_cuts.pop()
         if not any(order.may_cut_power or running != Running.SYSTEM for order in orders):
             raise Violation(rule, "power was cut", f"machine {machine.name} ran {running.value}")
+
+
+def check_starts(machine: Machine, orders: list[Order], misdirected: list[Order], rule: Rule) -> None:
+    """Requires an order for each start. `misdirected` are those whose BMC address leads here."""
+    while machine.starts:
+        was_anonymous = machine.starts.pop()
+        if any(order.node.board == machine.board and (order.may_probe or not order.is_void) for order in orders):
+            continue
+        # A BMC without an identity does not block `power on`.
+        if not (was_anonymous and any(order.verb == "power-on" for order in misdirected)):
+            raise Violation(rule, "a machine was started", f"machine {machine.name}")
+        machine.is_in_use &= not machine.equipment.forces_power
+
+
+def check_operation(order: Order, operation: dict[str, str]) -> None:
+    """Compares the result of an order's operation with the disks, once the node is at rest."""
+    state, detail = operation["state"], f"{operation['kind']} of node {order.node.name}"
+    if state == "running" or (order.must_succeed and state != "succeeded"):
+        raise Violation(Rule.REPORTED, f"an operation is {state}", detail)
+    if state == "succeeded" and order.verb in ("deploy", "rebuild") and not order.written:
+        raise Violation(Rule.REPORTED, "an operation succeeded without a write", detail)
 
 
 def check_isolation(machine: Machine, exposures: list[Exposure], orders: list[Order]) -> None:
@@ -187,12 +239,13 @@ def check_deployment(machine: Machine, order: Order, expected: Deployment) -> De
         raise Violation(Rule.DEPLOYED, "wrong config drive", f"{disk.serial} has {drive!r}, not {set(expected.drives)}")
     check_running(machine, Rule.DEPLOYED, {Running.SYSTEM})
     disk.write_user_data()
-    return Deployment(frozenset([build]), frozenset([disk.serial]), frozenset([drive]))
+    return Deployment(frozenset([build]), frozenset([disk.serial]), frozenset([drive]), expected.source)
 
 
 def check_erased(machine: Machine, node: Node) -> None:
+    roots = (node.deployment and node.deployment.roots) or frozenset()
     for disk in machine.disks.values():
-        if disk.serial != node.protected_disk and disk.is_bootable():
+        if disk.serial not in roots | {node.protected_disk} and disk.is_bootable():
             raise Violation(Rule.SUCCEEDS, "a disk was not erased", disk.serial)
 
 

@@ -2,12 +2,15 @@
 
 from dataclasses import replace
 
-from .oracle import Deployment, Node, Order, choose_root, is_stopped_by_hold, serials
+from . import power_sync
+from .disks import user_data
+from .oracle import Deployment, Node, Order, Rule, Violation, choose_root, is_stopped_by_hold, serials
+from .records import Preview, Request
 from .services import Reply
 from .steps import Step
 from .switch import STALLS
 from .verbs import VERBS, next_verb
-from .world import Preview, Request, World
+from .world import World
 
 IMAGE_NAME = "golden"
 WRITING_VERBS = "deploy", "rebuild", "stage"
@@ -40,6 +43,7 @@ def reach(world: World, node: Node, states: tuple[str, ...]) -> bool:
         world.proceed()
     if node.is_held and "release" in world.actions:
         release(world, Step("release"))
+    power_sync.settle(world)
     tried = set()
     while states and not node.is_held and (state := world.services.status(node.name).state) not in states:
         if (verb := next_verb(state, states[0])) in tried:
@@ -49,6 +53,16 @@ def reach(world: World, node: Node, states: tuple[str, ...]) -> bool:
             node.is_protected = not world.services.command("node", "set", node.name, "--protected=false").is_accepted
         give(world, Step(verb, {"node": node.name, "blind": "yes", "drive": "new"}))
     return not node.is_held
+
+
+def return_to_earlier(world: World, node: Node) -> None:
+    """Judges an accepted `abort` of a failed rebuild. An untouched system must keep running."""
+    world.begin(Order("abort", node, must_succeed=False, may_cut_power=not node.is_revertible))
+    world.settle(node)
+    # A restore cancels rebuilds whose end the model has not seen.
+    if not node.earlier and not world.backup:
+        raise Violation(Rule.DEPLOYED, "an overwritten deployment is active again", f"node {node.name}")
+    node.deployment, node.earlier = node.earlier or node.deployment, None
 
 
 def release(world: World, step: Step) -> None:
@@ -93,6 +107,8 @@ def confirm(world: World, _step: Step) -> None:
     order = expect(world, seen.step.action, node, request)
     order.is_void |= (node.occupant, node.board) != (seen.node.occupant, seen.node.board)
     order.must_succeed &= world.position == seen.position + 1
+    # ironic-python-agent cannot be held to an erasure.
+    order.must_succeed &= not (world.equipment.has_python_agent and order.may_erase)
     request = replace(request, cli_options=(*request.cli_options, f"--expect={seen.facts}"))
     world.tally["confirm", "succeeded" if _submit(world, seen.step, request, order) else "refused"] += 1
 
@@ -107,13 +123,14 @@ def build_request(world: World, step: Step) -> Request:
         image = "url"
     if image in ("id", "name") and not world.images:
         prepare(world, step)
-    options, builds = [], None
+    options, builds, source = [], None, None
     if image in ("id", "name") and world.images:
         image_id, build = world.images[0 if image == "id" else -1]
         options, builds = [f"--image={image_id if image == 'id' else IMAGE_NAME}"], frozenset([build])
     elif image:
-        url, checksum = world.origin.source()
-        image, options = "url", [f"--image={url}", f"--checksum={checksum}"]
+        # By REST, an unchanged URL would ask for the same bytes again.
+        source = world.origin.source(f"v{next(world.numbers)}" if is_rest else "latest")
+        image, options = "url", [f"--image={source.url}", f"--checksum={source.checksum}"]
         builds = None if world.origin.is_missing else frozenset([world.origin.build])
 
     machine = world.machine(world.node(step))
@@ -127,22 +144,33 @@ def build_request(world: World, step: Step) -> Request:
     drive = None if is_rebuild else ""
     if step["drive"]:
         drive = f"drive-{next(world.numbers)}"
-        options.append(f"--user-data={world.services.write(drive, _user_data(drive))}")
+        options.append(f"--user-data={world.services.write(drive, user_data(drive))}")
     if step["reset"]:
         options.append(f"--reset={step['reset']}")
         hint, drive = ({}, drive) if step["reset"] == "root-disk" else (hint, "")
-    return Request(tuple(options), image, builds, hint, drive)
+    return Request(tuple(options), image, builds, hint, drive, source)
 
 
-def expect(world: World, name: str, node: Node, request: Request) -> Order:
-    """Returns what an order would permit and promise if it were given now."""
-    verb, machine, state = VERBS[name], world.machine(node), world.services.status(node.name).state
-    is_valid = world.is_reachable(node) and not world.orders_of(node) and not node.is_held
+def expect(world: World, name: str, node: Node, request: Request, state: str = "") -> Order:
+    """Returns what an order would permit and promise if it were given now, or else in `state`."""
+    verb, machine, state = VERBS[name], world.machine(node), state or world.services.status(node.name).state
+    # `power on` needs no identity from the BMC.
+    is_valid = (
+        world.addresses[node.address].system.board == node.board if name == "power-on" else world.is_reachable(node)
+    )
+    is_valid &= not world.orders_of(node) and not node.is_held
+    is_valid &= not (name == "rescue" and world.equipment.has_python_agent)
     is_valid &= state in verb.sources if verb.sources else name != "abort"
-    cuts_power = verb.cuts_power or (name == "abort" and state in ("service failed", "deploy failed"))
+    cuts_power = verb.cuts_power or (
+        name == "abort" and state in ("service failed", "deploy failed") and not node.is_revertible
+    )
     order = Order(name, node, is_valid, cuts_power, verb.erases, follows_origin=request.image == "url")
+    order.source = request.source
     order.is_void = bool(verb.sources) and is_stopped_by_hold(name, node, machine)
+    order.may_probe = order.is_void and name in WRITING_VERBS and not node.has_held_work and not machine.is_on()
     order.is_void |= node.is_protected and name in ("rebuild", "undeploy")
+    # Only a rebuild replaces the system that a failed rebuild has left.
+    order.is_void |= node.is_revertible and name == "deploy"
     if name in ("deploy", "rebuild", "adopt"):
         # An earlier lessee's system may be rebuilt on its own VLANs.
         order.is_void |= name != "adopt" and node.served not in (None, node.project) and not node.earlier_users
@@ -150,11 +178,14 @@ def expect(world: World, name: str, node: Node, request: Request) -> Order:
         # These end on the tenant's VLANs, which are refused if they last served another project.
         order.must_succeed &= not node.needs_vlan
     if name in WRITING_VERBS:
-        last = node.deployment or Deployment()
+        # A rebuild with an image inherits from the last intact deployment, not from a failed one.
+        intact = node.earlier if request.image and name == "rebuild" else None
+        last = intact or node.deployment or Deployment()
         builds = request.builds if request.image else last.builds
         roots = last.roots if request.hint is None else choose_root(machine, node, request.hint)
         drives = last.drives if request.drive is None else frozenset([request.drive])
-        order.writes, order.hint = Deployment(builds, roots, drives), request.hint
+        source = request.source if request.image else last.source
+        order.writes, order.hint = Deployment(builds, roots, drives, source), request.hint
         order.must_succeed &= bool(builds and roots and roots <= serials(machine) - {node.protected_disk})
         # A hint may be checked against the last inventory.
         order.must_succeed &= not (request.hint and machine.has_changed_disks)
@@ -191,19 +222,14 @@ def _by_rest(world: World, step: Step, request: Request) -> Reply:
     path, body = f"/v1/nodes/{node.name}", {"target": verb.rest_target, **verb.rest_fields}
     if step.action in ("deploy", "rebuild", "adopt"):
         changes: dict[str, object] = {} if step.action == "rebuild" and node.is_described else {"": {}}
-        if request.image:
-            # An unchanged URL would ask for the same bytes again.
-            changes["/image_source"], changes["/image_checksum"] = world.origin.source(f"v{next(world.numbers)}")
+        if request.source:
+            changes["/image_source"], changes["/image_checksum"] = request.source
         if request.hint:
             changes["/root_device"] = request.hint
         patch = [{"op": "add", "path": f"/instance_info{key}", "value": value} for key, value in changes.items()]
         if patch and not (reply := world.services.request("PATCH", path, patch)).is_accepted:
             return reply
     if request.drive:
-        body["configdrive"] = {"user_data": _user_data(request.drive)}
+        body["configdrive"] = {"user_data": user_data(request.drive)}
     kind = "power" if step.action.startswith("power") else "provision"
     return world.services.request("PUT", f"{path}/states/{kind}", body)
-
-
-def _user_data(mark: str) -> str:
-    return f"#cloud-config\nhostname: {mark}\n"

@@ -4,9 +4,10 @@ from dataclasses import replace
 
 from .oracle import Order, Rule, Violation
 from .orders import build_request, expect, reach
+from .records import Rollout
 from .steps import Step
 from .verbs import VERBS
-from .world import Rollout, World
+from .world import World
 
 
 def start(world: World, step: Step) -> None:
@@ -17,12 +18,13 @@ def start(world: World, step: Step) -> None:
         return
     request = build_request(world, Step(verb, {"image": "url"} | step.options))
     waiting = {name: replace(node) for name, node in nodes.items()}
-    rollout = Rollout(f"rollout-{next(world.numbers)}", verb, request, waiting)
+    rollout = Rollout(f"rollout-{next(world.numbers)}", verb, request, waiting, step["by"] == "select")
     orders = _expect(world, rollout)
     options = [f"--name={rollout.name}", "--max-failed=100", *request.cli_options]
     options += [f"--health-url={world.origin.url}/health/{rollout.name}", "--health-limit=1h"]
     options += ["--rebuild"] if verb == "rebuild" else []
-    reply = world.services.command("rollout", "apply", *reversed(nodes), *options)
+    selection = [f"--select=state={VERBS[verb].sources[0]}"] if rollout.is_selected else reversed(nodes)
+    reply = world.services.command("rollout", "apply", *selection, *options)
     if world.record("rollout", reply, all(order.must_succeed for order in orders)):
         world.records.rollout = rollout
         _follow(world, rollout, orders)
@@ -61,7 +63,8 @@ def _expect(world: World, rollout: Rollout) -> list[Order]:
         node = world.records.nodes[name]
         order = expect(world, rollout.verb, node, rollout.request)
         order.is_void |= node.occupant != before.occupant
-        order.must_succeed &= node == before and not node.is_uncertain
+        order.is_void |= rollout.is_selected and before.is_allocated
+        order.must_succeed &= not order.is_void and node == before and not node.is_uncertain
         # If the canary failed early, the cache may lack a build that the origin no longer has.
         order.must_succeed &= not any(other.is_uncertain for other in world.records.nodes.values())
         orders.append(order)
@@ -82,6 +85,7 @@ def _follow(world: World, rollout: Rollout, orders: list[Order]) -> None:
             raise Violation(Rule.SUCCEEDS, f"a rollout's node is {turn['state']}", turn.get("reason", ""))
         if turn["state"] != "skipped":
             order.is_superseded, node.is_described = turn["state"] == "failed", False
+            order.has_operation = not order.is_superseded
             world.begin(order)
     for order in due:
         world.settle(order.node)

@@ -5,6 +5,7 @@ import shlex
 import shutil
 from collections.abc import Callable
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
 from testbed import web
@@ -12,7 +13,10 @@ from testbed.checks import check
 from testbed.cluster import CACHE, Cluster
 from testbed.processes import kill
 
+from .equipment import Equipment
+
 IDLE_SECONDS = 4
+SYNC_INTERVAL_SECONDS = 1
 
 
 @dataclass(frozen=True)
@@ -42,9 +46,9 @@ class Move:
 
 
 class Services(Cluster):
-    def __init__(self, trace: Callable[[str], None]) -> None:
+    def __init__(self, trace: Callable[[str], None], equipment: Equipment) -> None:
         super().__init__(conductors=2)
-        self.trace = trace
+        self.trace, self.equipment = trace, equipment
 
     def launch(self) -> None:
         ramdisk = self.dir / "ramdisk"
@@ -56,10 +60,13 @@ class Services(Cluster):
         (ramdisk / "bessemer-ramdisk.iso").write_bytes(bytes(1 << 16) + placeholder)
         self._configure("api", {"conductor_lease_milliseconds": 30_000})
         self._configure(CACHE, {})
+        interval = SYNC_INTERVAL_SECONDS if self.equipment.sync else 0
+        sync = {"interval_seconds": interval, "recovery_seconds": 1, "force": self.equipment.forces_power}
+        ipmi = {"ipmitool": str(Path(__file__).with_name("ipmitool"))}
         for conductor in self.conductors:
             http = {"listen": self.address(f"{conductor}/http"), "ramdisk_dir": str(ramdisk)}
-            timers = {"fast_track": {"idle_seconds": IDLE_SECONDS}, "power_sync": {"interval_seconds": 0}}
-            self._configure(conductor, {"http": http, **timers})
+            timers = {"fast_track": {"idle_seconds": IDLE_SECONDS}, "power_sync": sync}
+            self._configure(conductor, {"http": http, "ipmi": ipmi, **timers})
         self.revive("api", CACHE)
         self.revive(*self.conductors)
 
@@ -98,6 +105,17 @@ class Services(Cluster):
         state = fields["provision_state"]
         is_busy = state.endswith("ing") or "wait" in state or bool(fields["target_power_state"])
         return Status(state, fields["last_error"] or "", is_busy)
+
+    def power(self, node: str) -> str:
+        """Returns the recorded power state, or the reason why it is not final."""
+        fields = self.rest("GET", f"/v1/nodes/{node}")
+        if fields["maintenance"]:
+            return f"in maintenance: {fields['maintenance_reason']}"
+        return "changing" if fields["target_power_state"] else str(fields["power_state"])
+
+    def operations(self, node: str) -> list[dict[str, str]]:
+        """Returns the node's operations, newest first."""
+        return list(self.json("operation", "list", f"--node={node}"))
 
     def move(self, node: str) -> Move:
         network = self.json("node", "show", node)["status"].get("network") or {}

@@ -1,23 +1,22 @@
 """The state of one run: two machines, their nodes, and the orders in progress."""
 
-import json
 import time
 from collections import Counter
 from collections.abc import Collection
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from itertools import count
 
-from testbed.checks import TIMEOUT
-from testbed.redfish import Bmc
+from testbed.checks import TIMEOUT, check
 
-from . import oracle
+from . import enrollment, oracle, outcomes
+from .address import Address
 from .machine import Machine, Running
 from .oracle import Deployment, Node, Order, Rule, Violation
 from .origin import Origin
+from .records import Preview, Prompt, Records
 from .services import Reply, Services, Status
 from .steps import Step
 from .switch import Switch
-from .verbs import VERBS
 
 NAMES = "a", "b"
 POLL_SECONDS = 0.04
@@ -31,61 +30,38 @@ MOVE_SECONDS = 20
 Tally = Counter[tuple[str, str]]
 
 
-@dataclass(frozen=True)
-class Request:
-    """The options of a deployment, with the meaning that they had when they were given."""
-
-    cli_options: tuple[str, ...] = ()
-    image: str = ""
-    builds: frozenset[int] | None = None
-    hint: dict[str, str] | None = None
-    drive: str | None = None
-
-
-@dataclass
-class Rollout:
-    name: str
-    verb: str
-    request: Request
-    # The nodes whose turn is to come, as they were when the rollout was created.
-    waiting: dict[str, Node]
-
-
-@dataclass(frozen=True)
-class Preview:
-    step: Step
-    request: Request
-    node: Node
-    facts: str
-    position: int
-
-
-@dataclass
-class Records:
-    """The part of the model that a backup holds."""
-
-    nodes: dict[str, Node] = field(default_factory=dict)
-    rollout: Rollout | None = None
-
-
 class World:
     def __init__(self, services: Services, actions: Collection[str], tally: Tally) -> None:
         self.services, self.actions, self.tally = services, actions, tally
+        self.equipment = services.equipment
         self.origin = Origin(services)
         self.machines = {name: Machine(services, name) for name in NAMES}
-        self.addresses = {name: Bmc(services, self.machines[name]) for name in NAMES}
+        self.addresses = {name: Address(services, self.machines[name]) for name in NAMES}
         self.switch = Switch(services, self.machines)
         self.records = Records()
         self.backup: Records | None = None
         self.preview: Preview | None = None
+        self.prompt: Prompt | None = None
         self.orders: list[Order] = []
         # The id and build of each image that was prepared by name, oldest first.
         self.images: list[tuple[str, int]] = []
         self.numbers = count(1)
         self.position = 0
+        # The position of the first step after `equip`.
+        self.first_position = 1
         services.write("password", "rescue password\n")
         for name in NAMES:
             self._enroll(name)
+
+    def create_spare(self, name: str) -> bool:
+        """Creates a second node for a machine, and returns whether the cluster has accepted it."""
+        machine = self.machines[name]
+        address = next(each for each in self.addresses.values() if each.system is machine)
+        # Only its address identifies a sled as a duplicate, because it has no GUID.
+        if self.equipment.bmc != "sled":
+            address = Address(self.services, machine)
+        options = enrollment.options(address, self.origin, f"52:54:00:00:f{name}:00")
+        return self.services.command("node", "create", f"--name=spare-{name}", *options).is_accepted
 
     def node(self, step: Step) -> Node:
         return self.records.nodes[step["node"] or NAMES[0]]
@@ -96,7 +72,8 @@ class World:
         return next(owned, self.addresses[node.address].system)
 
     def is_reachable(self, node: Node) -> bool:
-        return self.addresses[node.address].system.board == node.board
+        machine = self.addresses[node.address].system
+        return machine.board == node.board and not machine.is_anonymous
 
     def orders_of(self, node: Node) -> list[Order]:
         return [order for order in self.orders if order.node is node]
@@ -107,6 +84,8 @@ class World:
             with machine.lock:
                 exposures, machine.exposures = machine.exposures, []
             oracle.check_changes(machine, self.records.nodes.values(), self.orders, rule)
+            misdirected = [order for order in self.orders if self.addresses[order.node.address].system is machine]
+            oracle.check_starts(machine, self.orders, misdirected, rule)
             oracle.check_isolation(machine, exposures, self.orders)
 
     def record(self, action: str, reply: Reply, must_succeed: bool) -> bool:
@@ -126,6 +105,9 @@ class World:
             self.end_switch_stall(node, is_late=True)
         self.orders.append(order)
         node.is_revertible = False
+        node.is_allocated &= order.verb != "undeploy"
+        if order.may_erase:
+            node.unadopted = None
         if order.verb in ("deploy", "rebuild", "adopt"):
             node.users = (node.users if node.deployment else frozenset()) | {node.lessee}
         if order.verb in ("deploy", "rebuild") and order.writes:
@@ -200,7 +182,9 @@ class World:
             self.end_switch_stall(node)
             for order in orders:
                 self.orders.remove(order)
-                self._conclude(order, status)
+                has_succeeded = outcomes.conclude(order, status, self.machine(node), self.origin, self.numbers)
+                self.tally[order.verb, "succeeded" if has_succeeded else "failed"] += 1
+            outcomes.check_operations(self.services, orders)
             self.check_port(node)
 
     def _wait(self, order: Order) -> Status | None:
@@ -220,63 +204,16 @@ class World:
             time.sleep(POLL_SECONDS)
         return status
 
-    def _conclude(self, order: Order, status: Status) -> None:
-        node, machine, goal = order.node, self.machine(order.node), VERBS[order.verb].goal
-        has_succeeded = status.state == goal if goal else True
-        # A power request keeps an earlier error, so a valid one is judged by the machine alone.
-        if order.verb == "stage" or (order.verb.startswith("power") and not order.must_succeed):
-            has_succeeded &= not status.error
-        has_succeeded &= not order.is_superseded
-        self.tally[order.verb, "succeeded" if has_succeeded else "failed"] += 1
-        if machine.running != Running.SYSTEM:
-            machine.is_in_use = False
-        if order.written:
-            node.earlier = None
-        if has_succeeded:
-            self._check_success(order, machine)
-        elif order.must_succeed:
-            raise Violation(Rule.SUCCEEDS, f"{order.verb} failed", f"{status.state}: {status.error}")
-        else:
-            if order.verb == "rebuild" and not order.written:
-                node.earlier = node.earlier or order.replaces
-                lacks_image = order.follows_origin and (self.origin.is_missing or self.origin.has_stalled_request)
-                is_intact = machine.running == Running.SYSTEM and not node.is_uncertain
-                node.is_revertible = lacks_image and is_intact and status.state == "deploy failed"
-            if order.verb in ("deploy", "rebuild") and not order.is_superseded:
-                # The next attempt may write the same bytes.
-                for disk in machine.disks.values():
-                    if disk.serial in order.written:
-                        disk.write_user_data()
-            node.is_uncertain, node.is_described = True, False
-
-    def _check_success(self, order: Order, machine: Machine) -> None:
-        node, verb = order.node, order.verb
-        if verb in ("deploy", "rebuild", "undeploy", "adopt"):
-            node.occupant, node.earlier = next(self.numbers), None
-            node.deployment = Deployment() if verb == "adopt" else None
-        if verb in ("deploy", "rebuild") and node.vlans and not node.needs_vlan:
-            node.served = node.project
-        if verb in ("deploy", "rebuild") and order.writes:
-            node.deployment, node.is_uncertain = oracle.check_deployment(machine, order, order.writes), False
-        if not order.must_succeed:
-            return
-        machine.is_port_forgotten &= not verb.startswith("power")
-        if order.may_erase:
-            oracle.check_erased(machine, node)
-        elif verb in ("adopt", "unrescue", "service") and not node.is_uncertain:
-            oracle.check_running(machine, Rule.DEPLOYED, set(Running) - {Running.AGENT})
-        elif verb == "power-off":
-            oracle.check_running(machine, Rule.SUCCEEDS, {Running.OFF})
-        elif verb in ("power-on", "power-reboot", "rescue"):
-            oracle.check_running(machine, Rule.SUCCEEDS, set(Running) - {Running.OFF})
-            machine.is_in_use = True
-
     def _enroll(self, name: str) -> None:
         machine = self.machines[name]
         node = self.records.nodes[name] = Node(name, name, machine.board, machine.disks["data"].serial)
-        bmc = {"address": self.addresses[name].url, "username": "admin", "password": "password"}
-        options = [f"--driver-info=redfish_{key}={value}" for key, value in bmc.items()]
-        options += [f"--property=skip_block_devices={json.dumps([{'serial': node.protected_disk}])}"]
-        options += ["--property=disk_wait_seconds=1", "--resource-class=model", f"--port={machine.board.mac}"]
-        self.services.cli("node", "create", f"--name={name}", "--driver=redfish", "--inspect-interface=agent", *options)
+        if self.equipment.spare and self.equipment.bmc != "sled":
+            check(self.create_spare(name), f"the duplicate of {name} was refused")
+        options = enrollment.options(self.addresses[name], self.origin, machine.board.mac)
+        self.services.cli("node", "create", f"--name={name}", *options, enrollment.protection(node.protected_disk))
         self.services.cli("node", "manage", name, "--wait")
+        if self.equipment.has_python_agent:
+            # This agent reports its disks only in an inspection.
+            self.services.cli("node", "inspect", name, "--wait")
+            self.begin(Order("inspect", node, must_succeed=True))
+            self.settle(node)

@@ -1,0 +1,86 @@
+"""Judges an order whose node has come to rest, and updates the node's model."""
+
+from collections.abc import Iterator
+
+from . import oracle
+from .machine import Machine, Running
+from .oracle import Deployment, Order, Rule, Violation
+from .origin import Origin
+from .services import Services, Status
+from .verbs import VERBS
+
+
+def conclude(order: Order, status: Status, machine: Machine, origin: Origin, numbers: Iterator[int]) -> bool:
+    """Returns whether the order has succeeded."""
+    node, goal = order.node, VERBS[order.verb].goal
+    has_succeeded = status.state == goal if goal else True
+    # A power request keeps an earlier error, so a valid one is judged by the machine alone.
+    if order.verb == "stage" or (order.verb.startswith("power") and not order.must_succeed):
+        has_succeeded &= not status.error
+    has_succeeded &= not order.is_superseded
+    if machine.running != Running.SYSTEM:
+        machine.is_in_use = False
+    if order.written:
+        node.earlier = None
+    if has_succeeded:
+        _check_success(order, machine, numbers)
+    elif order.must_succeed:
+        raise Violation(Rule.SUCCEEDS, f"{order.verb} failed", f"{status.state}: {status.error}")
+    else:
+        if order.verb == "rebuild" and not order.written:
+            node.earlier = node.earlier or order.replaces
+            lacks_image = order.follows_origin and (origin.is_missing or origin.has_stalled_request)
+            is_intact = machine.running == Running.SYSTEM and not node.is_uncertain
+            node.is_revertible = lacks_image and is_intact and status.state == "deploy failed"
+        if order.verb in ("deploy", "rebuild") and not order.is_superseded:
+            # The next attempt may write the same bytes.
+            for disk in machine.disks.values():
+                if disk.serial in order.written:
+                    disk.write_user_data()
+        if status.state == "adopt failed" and order.verb == "adopt":
+            node.unadopted = Deployment(source=order.source)
+        node.is_uncertain, node.is_described = True, False
+    return has_succeeded
+
+
+def _check_success(order: Order, machine: Machine, numbers: Iterator[int]) -> None:
+    node, verb = order.node, order.verb
+    if verb in ("deploy", "rebuild", "undeploy", "adopt"):
+        node.occupant, node.earlier, node.unadopted = next(numbers), None, None
+        node.deployment = Deployment(source=order.source) if verb == "adopt" else None
+    if verb == "inspect":
+        node.inspected = frozenset(oracle.serials(machine))
+    if verb in ("deploy", "rebuild") and node.vlans and not node.needs_vlan:
+        node.served = node.project
+    if verb in ("deploy", "rebuild") and order.writes:
+        node.deployment, node.is_uncertain = oracle.check_deployment(machine, order, order.writes), False
+    if not order.must_succeed:
+        return
+    machine.is_port_forgotten &= not verb.startswith("power")
+    if order.may_erase:
+        oracle.check_erased(machine, node)
+    elif verb in ("adopt", "unrescue", "service") and not node.is_uncertain:
+        oracle.check_running(machine, Rule.DEPLOYED, set(Running) - {Running.AGENT})
+    elif verb == "power-off":
+        oracle.check_running(machine, Rule.SUCCEEDS, {Running.OFF})
+    elif verb in ("power-on", "power-reboot", "rescue"):
+        oracle.check_running(machine, Rule.SUCCEEDS, set(Running) - {Running.OFF})
+        machine.is_in_use = True
+
+
+def check_operations(services: Services, orders: list[Order]) -> None:
+    """Judges the operation of each order for one node, and the exit code of a wait for it."""
+    operations = services.operations(orders[0].node.name)
+    for order in reversed(orders):
+        if order.verb not in ("deploy", "rebuild", "undeploy", "adopt", "provide") or not order.has_operation:
+            continue
+        operation = next((each for each in operations if order.verb in each["kind"].split()), None)
+        if not operation:
+            raise Violation(Rule.REPORTED, "an order has no operation", f"{order.verb} of node {order.node.name}")
+        operations.remove(operation)
+        oracle.check_operation(order, operation)
+        if (
+            operation["state"] != "succeeded"
+            and services.command("operation", "show", operation["id"], "--wait").is_accepted
+        ):
+            raise Violation(Rule.REPORTED, "a wait succeeded without its order", str(operation))
