@@ -1,10 +1,12 @@
 //! Finds the host of each Metal3Machine, through an allocation of its name.
 
+use bessemer_client::Error;
 use bessemer_domain::model::allocation::CANDIDATE_NODES_MAX;
 use bessemer_proto::v1::{
     Allocation, AllocationSpec, CreateAllocationRequest, DeleteAllocationRequest,
-    GetAllocationRequest, GetNodeRequest, Node, NodeFilter,
+    GetAllocationRequest, GetNodeRequest, Node, NodeFilter, UpdateAllocationRequest,
 };
+use tonic::Code;
 
 use super::Planned;
 use super::binding::{check_origin, origin_in, origin_of_deployment, with_origin};
@@ -61,6 +63,7 @@ impl Applied<'_> {
                 }
             };
             let machine = self.host_of(claim, host, &wanted.machines).await?;
+            self.record_claim(claim).await?;
             Box::pin(self.bring(&machine, planned, names.len(), show)).await
         };
         together(&names, work).await
@@ -93,6 +96,28 @@ impl Applied<'_> {
             check_origin(("allocation", &claim.name), origin.as_deref(), &claim.origin)?;
         }
         Ok(machine)
+    }
+
+    /// Marks an allocation that an earlier version or another client has made.
+    pub(super) async fn record_claim(&self, claim: &Claim) -> Result<(), Failure> {
+        let client = &self.session.client;
+        let request = GetAllocationRequest { allocation: claim.name.clone(), ..Default::default() };
+        let Allocation { version, spec, .. } = client.get_allocation(request).await?;
+        let extra = spec.and_then(|it| it.extra);
+        if origin_in(extra.as_ref()).is_some() {
+            return Ok(());
+        }
+        let request = UpdateAllocationRequest {
+            allocation: claim.name.clone(),
+            version,
+            name: claim.name.clone(),
+            extra: with_origin(extra, &claim.origin),
+            ..Default::default()
+        };
+        match client.update_allocation(request).await {
+            Err(Error::Refused(it)) if it.code == Code::PermissionDenied => Ok(()),
+            updated => Ok(updated.map(drop)?),
+        }
     }
 
     async fn allocated(&self, claim: &Claim) -> Result<Option<Host>, Failure> {

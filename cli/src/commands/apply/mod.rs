@@ -131,9 +131,12 @@ impl Apply {
             let previews = orders.iter().map(|it| session.client.preview_order(it.1.clone()));
             preview::append(session, previews).await?;
         }
-        // Programs are told of the nodes, also where nothing is to be done.
-        if self.dry_run || (count == 0 && session.format.is_prose()) {
+        if self.dry_run {
             return Ok(());
+        }
+        // Programs are told of the nodes, also where nothing is to be done.
+        if count == 0 && session.format.is_prose() {
+            return applied.record_origins(&wanted).await;
         }
         if count > self.max_nodes {
             let message = format!(

@@ -1,10 +1,10 @@
 //! Takes the steps of a plan: one step, then another look, for all machines at once.
 
-use bessemer_client::{Error, Goal};
+use bessemer_client::{Error, Goal, Refusal};
 use bessemer_proto::v1::node_order::Action;
 use bessemer_proto::v1::{
-    CreateNodeRequest, CreatePortRequest, DeployNodeRequest, DeploymentSpec, Node, NodeOrder,
-    NodeSpec, NodeVerbRequest, PortSpec, PowerState, PowerTarget, SetNodePowerRequest,
+    CreateNodeRequest, CreatePortRequest, DeployNodeRequest, DeploymentSpec, GetNodeRequest, Node,
+    NodeOrder, NodeSpec, NodeVerbRequest, PortSpec, PowerState, PowerTarget, SetNodePowerRequest,
     UpdateNodeRequest,
 };
 use prost_types::FieldMask;
@@ -21,7 +21,7 @@ use crate::commands::node::order::send;
 use crate::commands::node::wait::{follow, request_warnings, with_warning_hints, with_warnings};
 use crate::commands::older_members;
 use crate::failure::Failure;
-use crate::files::manifests::{Machine, Usage, deployment_id};
+use crate::files::manifests::{Machine, Usage, Wanted, deployment_id};
 
 /// Retries of a step whose node has changed between the look and the request.
 const CONFLICTS_MAX: usize = 20;
@@ -68,25 +68,25 @@ impl Applied<'_> {
     ) -> Result<Node, Failure> {
         let mut warnings = Vec::new();
         let mut occupant = planned.occupant.clone();
-        let mut conflicts = 0;
+        let mut conflicts = 0..CONFLICTS_MAX;
+        let mut is_conflict = |it: &Refusal| it.code == Code::Aborted && conflicts.next().is_some();
         loop {
             let Look { node, steps, .. } = Box::pin(self.look(machine)).await?;
             let Some(step) = steps.into_iter().next() else {
-                return node
-                    .map(|node| with_warnings(node, warnings))
-                    .ok_or_else(|| Failure::failed(format!("node {} is gone", machine.name)));
+                let gone = || Failure::failed(format!("node {} is gone", machine.name));
+                let node = node.ok_or_else(gone)?;
+                // A node that matches is this manifest's too.
+                match self.record_origin(machine, &node).await {
+                    Err(Error::Refused(it)) if is_conflict(&it) => continue,
+                    recorded => return Ok(recorded.map(|_| with_warnings(node, warnings))?),
+                }
             };
             check_step(machine, planned, (node.as_ref(), occupant.as_ref()), &step, last.as_ref())?;
             let facts = planned.facts.as_ref().filter(|_| last.is_none());
             let taken =
                 Box::pin(self.take(machine, node.unwrap_or_default(), &step, facts)).await?;
             let (node, goal) = match taken {
-                Err(Error::Refused(it))
-                    if it.code == Code::Aborted && conflicts < CONFLICTS_MAX =>
-                {
-                    conflicts += 1;
-                    continue;
-                }
+                Err(Error::Refused(it)) if is_conflict(&it) => continue,
                 taken => taken?,
             };
             if matches!(step, Step::Rebuild(_)) {
@@ -106,16 +106,32 @@ impl Applied<'_> {
         }
     }
 
+    /// Marks the objects of manifests for which nothing else is to be done.
+    pub(super) async fn record_origins(&self, wanted: &Wanted) -> Result<(), Failure> {
+        for machine in wanted.machines.iter().filter(|it| !it.origin.is_empty()) {
+            let request = GetNodeRequest { node: machine.name.clone(), ..Default::default() };
+            let node = self.session.client.get_node(request).await?;
+            match self.record_origin(machine, &node).await {
+                // The next run records it.
+                Err(Error::Refused(it)) if it.code == Code::Aborted => {}
+                recorded => recorded.map(drop)?,
+            }
+        }
+        for claim in &wanted.claims {
+            self.record_claim(claim).await?;
+        }
+        Ok(())
+    }
+
     /// Marks a node that an earlier version or another client has created. Returns its version.
     async fn record_origin(&self, machine: &Machine, node: &Node) -> Result<u64, Error> {
-        let version = |node: &Node| node.version;
         let recorded = origin_in(node.spec.as_ref().and_then(|it| it.extra.as_ref()));
         if machine.origin.is_empty() || recorded.is_some() || node.metadata.is_none() {
-            return Ok(version(node));
+            return Ok(node.version);
         }
         let request = UpdateNodeRequest {
             node: machine.name.clone(),
-            version: version(node),
+            version: node.version,
             spec: Some(NodeSpec {
                 extra: with_origin(None, &machine.origin),
                 ..Default::default()
@@ -124,9 +140,9 @@ impl Applied<'_> {
             ..UpdateNodeRequest::default()
         };
         match self.session.client.update_node(request).await {
-            // A lessee may deploy a node, and not edit it.
-            Err(Error::Refused(it)) if it.code == Code::PermissionDenied => Ok(version(node)),
-            updated => Ok(version(&updated?)),
+            // A lessee may deploy a node, and a reader may check a manifest, without this right.
+            Err(Error::Refused(it)) if it.code == Code::PermissionDenied => Ok(node.version),
+            updated => Ok(updated?.version),
         }
     }
 
