@@ -7,7 +7,7 @@ use super::decision::Decision;
 use super::provide_and_deploy;
 use super::provision::power_off;
 use crate::machine::rules::cleaning::is_cleaned;
-use crate::machine::rules::identity::check_bmc_for;
+use crate::machine::rules::identity::{check_bmc_for, needs_holder};
 use crate::machine::rules::network;
 use crate::machine::rules::previewed_work;
 use crate::machine::{Command, Event, State, Subject};
@@ -145,7 +145,8 @@ impl CurrentStep<'_> {
             return self.failed(state, problem.reason.as_str(), &problem.message);
         }
         if self.step.status == StepStatus::Pending
-            && let Err(problem) = previewed_work::check(state, self.node)
+            && let Err(problem) =
+                self.check_holder(state).and_then(|()| previewed_work::check(state, self.node))
         {
             return self.failed(state, problem.reason.as_str(), &problem.message);
         }
@@ -175,6 +176,11 @@ impl CurrentStep<'_> {
             events.extend(self.moved(Trigger::Hold));
         }
         events
+    }
+
+    /// Another node can take the machine while the plan runs, and an agent passes no gate.
+    fn check_holder(&self, state: &State) -> Result<(), Problem> {
+        if needs_holder(self.plan) { state.check_holder(self.node.id) } else { Ok(()) }
     }
 
     fn check_networks(&self, state: &State) -> Result<(), Problem> {
@@ -304,6 +310,12 @@ impl CurrentStep<'_> {
         {
             let message = "the source has changed since another node of the rollout resolved it";
             return Some((Reason::ImageChanged.as_str(), message.to_owned()));
+        }
+        // An adoption learns the machine's identity in its only step.
+        if self.plan.kind == PlanKind::Adopt
+            && let Err(problem) = self.check_holder(state)
+        {
+            return Some((problem.reason.as_str(), problem.message));
         }
         // The cleaning is planned when this step ends.
         let is_last = self.index + 1 == self.plan.steps.len();

@@ -93,8 +93,8 @@ pub(crate) fn duplicate_mark(
 
 /// A duplicate cannot start its deployment, so only a system that it has already counts.
 fn occupies(state: &State, node: &Node) -> bool {
-    state.system(node).is_some()
-        || (node.deployment.is_some() && state.duplicate(node.id).is_none())
+    node.deployment.is_some()
+        && (state.system(node).is_some() || state.duplicate(node.id).is_none())
 }
 
 fn is_unverified(state: &State, node: &Node) -> bool {

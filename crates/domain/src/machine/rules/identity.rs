@@ -2,7 +2,7 @@
 
 use crate::machine::State;
 use crate::model::node::{
-    Likeness, Node, Plan, ProvisionState, SystemIdentity, completed, differs, likeness,
+    Likeness, Node, Plan, PlanKind, ProvisionState, SystemIdentity, completed, differs, likeness,
 };
 use crate::model::{FeatureLevel, Problem, Reason};
 
@@ -101,7 +101,9 @@ pub fn describe_unknown(node: &Node, seen: &SystemIdentity) -> String {
 pub fn check_bmc(state: &State, node: &Node) -> Result<(), Problem> {
     if state.feature_level >= FeatureLevel::ASSIGNS_MACHINES {
         state.check_holder(node.id)?;
-        return check_bmc_among(node, state.nodes_on_bmc_of(&node.spec));
+        let mut others = state.nodes_on_bmc_of(&node.spec);
+        others.retain(|other| state.duplicate(other.id).is_none());
+        return check_bmc_among(node, others);
     }
     check_bmc_among(node, state.nodes_on_bmc_of(&node.spec))?;
     check_own_machine(state, node)
@@ -111,13 +113,18 @@ pub fn check_bmc(state: &State, node: &Node) -> Result<(), Problem> {
 /// feature level 7, any node as long as it was never managed.
 pub(crate) fn check_bmc_for(state: &State, node: &Node, plan: &Plan) -> Result<(), Problem> {
     if state.feature_level >= FeatureLevel::ASSIGNS_MACHINES {
-        return if plan.touches_machine() { state.check_holder(node.id) } else { Ok(()) };
+        return if needs_holder(plan) { state.check_holder(node.id) } else { Ok(()) };
     }
     let mut others = state.nodes_on_bmc_of(&node.spec);
     others
         .retain(|other| plan.touches_machine() && other.provision.state != ProvisionState::Enroll);
     check_bmc_among(node, others)?;
     if plan.touches_machine() { check_own_machine(state, node) } else { Ok(()) }
+}
+
+/// Whether the plan changes the machine, or ends with the claim that a system runs on it.
+pub(crate) fn needs_holder(plan: &Plan) -> bool {
+    plan.touches_machine() || [PlanKind::Adopt, PlanKind::Deploy].contains(&plan.kind)
 }
 
 fn check_own_machine(state: &State, node: &Node) -> Result<(), Problem> {
