@@ -93,10 +93,13 @@ impl Bmc<'_> {
             .await
     }
 
-    /// Fails only if the BMC reports another machine, or cannot be read.
-    pub(super) async fn check_not_other(&self) -> Result<(), BmcError> {
-        let confirmed = identity::confirm(self.cluster, self.node, self.epoch, &*self.machine);
-        identity::unless_unidentified(Box::pin(confirmed).await)
+    /// Whether the BMC reports the node's machine. False if it reports no identity.
+    pub(super) async fn is_identified(&self) -> Result<bool, BmcError> {
+        match Box::pin(identity::confirm(self.cluster, self.node, self.epoch, &*self.machine)).await
+        {
+            Err(BmcError::Unidentified(_)) => Ok(false),
+            confirmed => confirmed.map(|()| true),
+        }
     }
 
     /// Made for each call, because an address can move between two attempts.
@@ -217,7 +220,7 @@ impl Bmc<'_> {
         let permit = self.permit_for(true).await?;
         self.machine.power_on(&|| permit.entitled()).await?;
         // Some BMCs learn the machine's identity when the host starts.
-        if permit.is_confirmed() { Ok(()) } else { self.check_not_other().await }
+        if permit.is_confirmed() { Ok(()) } else { self.is_identified().await.map(drop) }
     }
 
     pub(crate) async fn power_off(&self) -> Result<(), BmcError> {

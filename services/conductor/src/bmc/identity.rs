@@ -35,11 +35,6 @@ pub(crate) enum BmcError {
     Flashing(String),
 }
 
-/// Accepts a machine that is neither confirmed nor known to be another one.
-pub(crate) fn unless_unidentified(result: Result<(), BmcError>) -> Result<(), BmcError> {
-    if let Err(BmcError::Unidentified(_)) = result { Ok(()) } else { result }
-}
-
 impl BmcError {
     pub(crate) fn is_retryable(&self) -> bool {
         matches!(self, Self::Hardware(error) if error.is_retryable())
@@ -64,9 +59,10 @@ impl<'a> Permit<'a> {
         stops_nothing: bool,
     ) -> Result<Self, BmcError> {
         cluster.entitled(node, epoch).await;
-        let confirmed = confirm_holder(cluster, node, epoch, bmc).await;
-        let is_confirmed = confirmed.is_ok();
-        if stops_nothing { unless_unidentified(confirmed) } else { confirmed }?;
+        let is_confirmed = match confirm_holder(cluster, node, epoch, bmc).await {
+            Err(BmcError::Unidentified(_)) if stops_nothing => false,
+            confirmed => confirmed.map(|()| true)?,
+        };
         Ok(Self { cluster, node, epoch, is_confirmed })
     }
 

@@ -99,11 +99,16 @@ impl Watch {
         let cluster = &self.gate.cluster;
         let Some(node) = cluster.replica.state().node(id).cloned() else { return };
         let mut seen = power_of(self, &node).await;
+        let mut force = self.force;
         if seen.is_ok() && is_power_change(&node, &seen) {
-            // The power state of another machine is not recorded.
-            let confirmed =
-                async { self.gate.bmc(id, Epoch(node.epoch()))?.check_not_other().await };
-            seen = confirmed.await.map_err(|error| error.to_string()).and(seen);
+            // The power state of another machine is not recorded, and that of an unknown one is
+            // not corrected.
+            let identified =
+                async { self.gate.bmc(id, Epoch(node.epoch()))?.is_identified().await };
+            match identified.await {
+                Ok(is_identified) => force &= is_identified,
+                Err(error) => seen = Err(error.to_string()),
+            }
         }
         self.metrics.power_look(seen.is_ok());
         if let Err(error) = &seen {
@@ -120,7 +125,7 @@ impl Watch {
             conductor: conductor.clone(),
             incarnation: *incarnation,
             seen,
-            force: self.force,
+            force,
         };
         // The next round sees what is so by then.
         if let Err(rejection) = cluster.propose(body).await {
