@@ -7,6 +7,7 @@ use bessemer_domain::model::node::{
     DeployInterface, Deployment, DeploymentSpec, Node, RequestedStep,
 };
 use bessemer_domain::model::order::{Part, Terms};
+use bessemer_domain::model::template::TemplateKind;
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
 use bessemer_wire::source_request;
@@ -59,16 +60,23 @@ impl<'a> Rebuild<'a> {
             }
         };
         let steps = given.map_or(&[][..], |it| &it.deploy_steps);
-        let has_traits = given.is_some_and(|it| !it.traits.is_empty());
+        let traits = given.map_or(&[][..], |it| &it.traits);
+        let deletes_volumes = |name: &String| {
+            let key = name.parse().ok().map(|name| (TemplateKind::DeployTemplate, name));
+            let template = key.and_then(|key| state.templates().find(&key));
+            template.is_some_and(|it| it.spec.steps.iter().any(RequestedStep::deletes_volumes))
+        };
         Some(Self {
             state,
             node,
             basis,
             corrects,
-            names_steps: has_traits || !steps.is_empty(),
+            names_steps: !traits.is_empty() || !steps.is_empty(),
             // The traits in `instance_info` are left over from the first deployment.
-            names_deletion: (has_traits && !is_from_instance_info)
-                || steps.iter().any(|it| it.interface == "raid" || it.step.starts_with("raid.")),
+            names_deletion: (!is_from_instance_info && traits.iter().any(deletes_volumes))
+                || steps
+                    .iter()
+                    .any(|it| it.step.trim_start_matches("raid.") == "apply_configuration"),
             is_from_instance_info,
         })
     }
