@@ -40,7 +40,7 @@ fn page() -> String {
          Ironic's. A move is made by a verb of a user, such as `deploy`, or by how the work goes: `done`, `fail`, `wait` (the \
          agent's turn), `resume` (the conductor's turn again), `hold` (a person's turn, which `unhold` ends). `stage` starts \
          [staging an image](fast-deployments.md#staging), and `revert` ends one that failed or was aborted. \
-         `revert` to `active` is an `abort` after a failure that has [destroyed nothing](safety.md#settings-and-failures).\n\n\
+         `revert` to `active` is an `abort` after a failure that has [destroyed nothing](safety.md#the-system-on-the-machine).\n\n\
          ```mermaid\nstateDiagram-v2\n",
     );
     for row in TRANSITIONS {
