@@ -1,5 +1,6 @@
 //! The seeds of the search that every build runs, and the proof that its invariants can fail.
 
+use bessemer_domain::FeatureLevel;
 use bessemer_simulation::Sabotage;
 use bessemer_simulation::search::{Coverage, Sequence};
 
@@ -50,4 +51,31 @@ fn search_finds_each_planted_defect_and_shrinks_its_sequence() {
         assert!(found.invariant == invariant, "{sabotage:?}: {found}");
         assert!(found.actions <= 20, "{sabotage:?}: {found}");
     }
+}
+
+/// The rules of feature level 6 are those of version 0.2.0, which had these faults.
+#[test]
+fn invariants_on_orders_find_the_faults_of_level_6() {
+    let mut missing = vec![
+        "`deploy` overwrites a system",
+        "a rebuild has the hints or the config drive of a failed request",
+        "a rebuild has lost the hints or the config drive across a live system",
+        "a failed order stops a system that it had not touched",
+        "the way back resets a system that was not touched",
+        "a BMC without an identity blocks `power on`",
+        "a board cannot be moved to another node",
+        "the node that has a machine cannot power it on",
+    ];
+    for seed in 0..200 {
+        let mut sequence = Sequence::new(seed);
+        sequence.level = FeatureLevel::BINDS_ORDERS;
+        sequence.highest_level = sequence.level;
+        sequence.orders_level = sequence.level;
+        let found = sequence.violations();
+        missing.retain(|fault| found.iter().all(|(_, message)| message != fault));
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("not found: {missing:?}");
 }

@@ -162,7 +162,7 @@ impl Run {
 
     pub(super) fn stop(&mut self, node: &Node, machine: usize, by_step: bool) {
         if let Some((plan, ..)) =
-            node.current_step().filter(|_| self.state.is_system_untouched(node.id))
+            node.current_step().filter(|_| by_step && self.state.is_system_untouched(node.id))
         {
             self.observe(node.id, node.epoch(), Observation::Interrupting(plan.id));
         }

@@ -182,6 +182,7 @@ impl Run {
         self.record_input(|| format!("{}{}", transcript::RESTORE, json!([id, at])));
         self.note(|| "the cluster is restored".to_owned());
         let events = self.state.restore(id, at, transcript::RESTORER);
+        self.oracle.systems.restored(&self.state);
         self.history.extend(events);
     }
 

@@ -6,7 +6,7 @@ use bessemer_domain::model::node::{
     BootMode, BootOnce, DeployInterface, FieldChange, HashAlgorithm, ImageChecksum, IndicatorState,
     ManagementChange, PowerTarget, ProvisionState, Step, Verb,
 };
-use bessemer_domain::model::order::{Content, Part, Terms};
+use bessemer_domain::model::order::{AllocationCondition, Content, Part, Terms};
 use bessemer_domain::model::rollout::{
     HealthCheck, HealthCheckKind, Limits, RolloutSpec, RolloutVerb,
 };
@@ -230,6 +230,11 @@ fn terms(run: &mut Run) -> Terms {
     }
     terms.first_boot_warning = run.chance(15).then(|| "no user gets the keys".to_owned());
     terms.own_nodes_only = run.chance(30);
+    if run.state.feature_level() >= FeatureLevel::CHECKS_ALLOCATIONS && run.chance(15) {
+        let own = run.node().and_then(|node| node.allocation).filter(|_| run.chance(50));
+        terms.allocation =
+            Some(own.map_or(AllocationCondition::Unallocated, AllocationCondition::Is));
+    }
     terms
 }
 

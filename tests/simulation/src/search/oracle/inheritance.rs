@@ -1,6 +1,6 @@
 //! The parts that a rebuild must take from the last deployment that reached the disks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::NodeId;
@@ -21,7 +21,12 @@ struct Parts {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Inheritance(BTreeMap<NodeId, Parts>);
+pub(super) struct Inheritance {
+    kept: BTreeMap<NodeId, Parts>,
+    /// The nodes whose lessee has changed while they had a deployment. The config drive of that
+    /// one must not reach the next lessee.
+    handed_over: BTreeSet<NodeId>,
+}
 
 fn uses_disks(spec: &DeploymentSpec) -> bool {
     use DeployInterface::{Fake, Noop, Ramdisk};
@@ -38,7 +43,7 @@ impl Inheritance {
         let verdict = self.check_rebuild(body, before, after);
         for event in events {
             if let Event::RolloutNodeBegun { node } = event.record.event {
-                self.0.remove(&node);
+                self.kept.remove(&node);
             }
             let Subject::Node(id) = event.record.subject else { continue };
             let Some(old) = before.node(id) else { continue };
@@ -49,14 +54,17 @@ impl Inheritance {
 
     fn node_changed(&mut self, event: &Event, old: &Node) {
         match event {
-            Event::DeploymentCleared {} => drop(self.0.remove(&old.id)),
+            Event::DeploymentCleared {} => {
+                self.kept.remove(&old.id);
+                self.handed_over.remove(&old.id);
+            }
             Event::NodeUpdated { spec, .. } if spec.lessee != old.spec.lessee => {
-                self.0.remove(&old.id);
+                self.handed_over.extend(old.deployment.as_ref().map(|_| old.id));
             }
             Event::StepStarted { .. }
                 if old.current_step().is_some_and(|it| writes(&it.2.step)) =>
             {
-                self.0.entry(old.id).and_modify(|it| it.is_overwritten = true);
+                self.kept.entry(old.id).and_modify(|it| it.is_overwritten = true);
             }
             Event::ProvisionStateChanged {
                 from: ProvisionState::Deploying | ProvisionState::Adopting,
@@ -65,9 +73,9 @@ impl Inheritance {
             } => {
                 let Some(spec) = old.deployment.as_ref().map(|it| it.asked()) else { return };
                 if uses_disks(&spec) {
-                    self.0.insert(old.id, Parts { spec, is_overwritten: false });
+                    self.kept.insert(old.id, Parts { spec, is_overwritten: false });
                 } else if !spec.root_device.is_empty() {
-                    self.0.remove(&old.id);
+                    self.kept.remove(&old.id);
                 }
             }
             _ => {}
@@ -81,10 +89,10 @@ impl Inheritance {
             return Ok(());
         };
         if body.terms().is_some_and(|terms| !terms.reset.is_empty()) {
-            self.0.remove(node);
+            self.kept.remove(node);
         }
         let new = after.node(*node).and_then(|it| it.deployment.as_ref()).map(|it| it.asked());
-        let (Some(request), Some(new), Some(kept)) = (request, new, self.0.get(node)) else {
+        let (Some(request), Some(new), Some(kept)) = (request, new, self.kept.get(node)) else {
             return Ok(());
         };
         let loses_hints = request.root_device.is_empty()
@@ -92,6 +100,7 @@ impl Inheritance {
             && new.root_device != kept.spec.root_device;
         let loses_drive = request.config_drive.is_none()
             && kept.spec.config_drive.is_some()
+            && !self.handed_over.contains(node)
             && new.config_drive != kept.spec.config_drive;
         if !uses_disks(request) || !(loses_hints || loses_drive) {
             return Ok(());

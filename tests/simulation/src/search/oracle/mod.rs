@@ -5,6 +5,7 @@
 //! rule cannot agree with itself.
 
 mod inheritance;
+mod operations;
 mod previews;
 mod systems;
 
@@ -142,7 +143,9 @@ impl Oracle {
         self.note_order(body, before, after, machines);
         self.systems.accepted(body, events, (before, after), machines);
         let verdict = self.inheritance.accepted(body, events, (before, after));
-        let verdict = verdict.and(self.previews.accepted(events, after));
+        let verdict = verdict
+            .and(self.previews.accepted(events, after))
+            .and(operations::judge(events, after));
         self.judge_order(verdict);
         self.level_changed(after, machines);
         for event in events {

@@ -39,6 +39,8 @@ pub(in crate::search) struct Systems {
     orders: BTreeMap<NodeId, Order>,
     /// The nodes whose pending power request is a caller's, or that of forced power sync.
     power_orders: BTreeSet<NodeId>,
+    /// The node to which an operator has last given each machine by force.
+    given: BTreeMap<usize, NodeId>,
 }
 
 /// Whether the step can change the contents of a disk.
@@ -76,6 +78,12 @@ impl Systems {
             state.node(system.node).is_some_and(is_settled)
                 && !others.any(|it| machines[*index].is_claimed_by(it))
         });
+    }
+
+    /// After a restore, a plan may have run further than the backup shows.
+    pub(in crate::search) fn restored(&mut self, state: &State) {
+        let is_idle = |node: &Node| node.provision.target.is_none();
+        self.by_machine.retain(|_, system| state.node(system.node).is_some_and(is_idle));
     }
 
     pub(in crate::search) fn boot_mode_requested(&mut self, machine: &Machine) {
@@ -154,7 +162,11 @@ impl Systems {
             match &event.record.event {
                 Event::DeploymentCleared {} => self.by_machine.retain(|_, it| it.node != id),
                 Event::StepStarted { index, .. } => self.step_started(old, *index),
+                Event::AgentBound { .. } => self.disturbed(old),
                 Event::ProvisionStateChanged { to: ProvisionState::Adopting, .. } => {
+                    self.by_machine.retain(|_, it| it.node != id);
+                    // An earlier order has left this request.
+                    self.power_orders.extend(new.power.request.as_ref().map(|_| id));
                     self.install(new, after, machines);
                 }
                 Event::ProvisionStateChanged {
@@ -192,7 +204,9 @@ impl Systems {
     fn install(&mut self, node: &Node, state: &State, machines: &[Machine]) {
         let Some(machine) = machine_of(node).map(|index| &machines[index]) else { return };
         let mut others = state.nodes().filter(|it| it.id != node.id);
-        let is_contested = others.any(|it| it.deployment.is_some() && machine.is_claimed_by(it));
+        let is_given = |it: &Node| self.given.get(&machine.index) == Some(&it.id);
+        let is_contested =
+            others.any(|it| (it.deployment.is_some() || is_given(it)) && machine.is_claimed_by(it));
         if let Some(deployment) = node.deployment.as_ref().filter(|_| !is_contested) {
             self.by_machine.entry(machine.index).or_insert(System {
                 node: node.id,
@@ -238,6 +252,7 @@ impl Systems {
             }
             CommandBody::AcceptMachine { node, force: true, .. } => {
                 let machine = state.node(*node).and_then(machine_of);
+                self.given.extend(machine.map(|index| (index, *node)));
                 self.by_machine.retain(|index, it| it.node == *node || Some(*index) != machine);
             }
             _ => {}
