@@ -52,9 +52,9 @@ def lease(world: World, step: Step) -> None:
 def allocate(world: World, step: Step) -> None:
     node = world.node(step)
     if reach(world, node, ("available",)):
-        reply = world.services.command(
-            "allocation", "create", f"--resource-class={RESOURCE_CLASS}", f"--candidate-node={node.name}"
-        )
+        options = [f"--resource-class={RESOURCE_CLASS}", f"--candidate-node={node.name}"]
+        options += [f"--owner={node.project}"] if node.project else []
+        reply = world.services.command("allocation", "create", *options)
         if world.record("allocate", reply, False):
             node.occupant = next(world.numbers)
             node.is_allocated |= bool(reply.json()["status"].get("node_id"))

@@ -131,6 +131,8 @@ def _judge(
     if reply.is_accepted and node.origin not in (None, own):
         raise Violation(Rule.REPORTED, "another kind's or namespace's manifest was accepted", reply.text)
     node.possible_origins |= {own}
+    if reply.is_accepted:
+        node.origin = own
     world.record(step.action, reply, must_succeed)
 
 

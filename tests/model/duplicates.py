@@ -34,6 +34,6 @@ def duplicate(world: World, step: Step) -> None:
 
         world.services.wait_until(is_at_rest, f"{spare} to rest")
     if is_sled:
-        # Its address is the node's own, which a later step may give to the other node.
+        # The duplicate has the node's address, which a later step may give to the other node.
         world.services.command("node", "delete", spare)
     world.tally["duplicate", "succeeded"] += 1

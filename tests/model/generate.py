@@ -58,7 +58,7 @@ EPISODES = [
     [f"?{ORDER}", "hide-identity", "?swap-bmcs", f"{ORDER}; power-on; press-button", "show-identity", ORDER],
 ]
 
-# These follow `equip`.
+# Drawn only after `equip`.
 SYNC_EPISODES = [
     ["deploy", "?power-off", "press-button", f"?{ANY}", "press-button", ORDER],
     ["deploy", "power-off", "duplicate", "power-on; press-button", "wait"],

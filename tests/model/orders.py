@@ -159,7 +159,7 @@ def expect(world: World, name: str, node: Node, request: Request, state: str = "
         world.addresses[node.address].system.board == node.board if name == "power-on" else world.is_reachable(node)
     )
     is_valid &= not world.orders_of(node) and not node.is_held
-    is_valid &= not (name == "rescue" and world.equipment.has_python_agent)
+    is_valid &= not (name in ("rescue", "stage") and world.equipment.has_python_agent)
     is_valid &= state in verb.sources if verb.sources else name != "abort"
     cuts_power = verb.cuts_power or (
         name == "abort" and state in ("service failed", "deploy failed") and not node.is_revertible

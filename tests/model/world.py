@@ -213,7 +213,7 @@ class World:
         self.services.cli("node", "create", f"--name={name}", *options, enrollment.protection(node.protected_disk))
         self.services.cli("node", "manage", name, "--wait")
         if self.equipment.has_python_agent:
-            # This agent reports its disks only in an inspection.
+            # ironic-python-agent reports its disks only in an inspection.
             self.services.cli("node", "inspect", name, "--wait")
             self.begin(Order("inspect", node, must_succeed=True))
             self.settle(node)
