@@ -11,6 +11,7 @@ from bessemer.v1 import node_pb2 as pb
 from bessemer.v1.console_pb2 import ConsoleRequest
 from bessemer.v1.event_pb2 import ListEventsRequest
 from bessemer.v1.node_watch_pb2 import WatchNodesRequest
+from bessemer.v1.operation_pb2 import GetOperationRequest
 
 from .clients import SECONDS, ClientCase
 from .fleet import MIB, Fleet, available_node
@@ -97,6 +98,18 @@ class RealCluster(ClientCase):
         # The old error does not fail later operations.
         self.client.wait_for_state(nodes.ManageNode(pb.NodeVerbRequest(node=name)), "manageable", SECONDS)
         self.client.wait_for_state(nodes.ProvideNode(pb.NodeVerbRequest(node=name)), "available", SECONDS)
+
+    def test_wait_is_not_satisfied_by_another_deployment(self):
+        name, nodes = available_node(self.client).metadata.name, self.client.nodes
+        source = fleet.image().rename(fleet.dir / f"shared/{name}.raw").as_uri()
+        bad, good = ({"image": {"source": source, "checksum": checksum}} for checksum in ("0" * 64, ""))
+        own = nodes.DeployNode(pb.DeployNodeRequest(node=name, deployment=bad))
+        self.client.wait_for_state(own, "deploy failed", SECONDS)
+        other = nodes.DeployNode(pb.DeployNodeRequest(node=name, deployment=good))
+        self.client.wait_for_state(other, "active", SECONDS)
+        self.assertRaisesRegex(NodeFailed, "checksum", self.client.wait_for_state, own, "active", SECONDS)
+        operation = self.client.operations.GetOperation(GetOperationRequest(operation=own.status.operation.id))
+        self.assertEqual((operation.state, operation.reason), ("failed", "IMAGE_CHECKSUM_MISMATCH"))
 
     def test_console_opens_and_ends_with_its_input(self):
         name = available_node(self.client).metadata.name

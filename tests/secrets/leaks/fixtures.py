@@ -66,9 +66,10 @@ class Resource:
     references: list[str]
     #: The projects that may know of it.
     projects: set[Role]
-    #: Of a node: earlier revisions, and the ids of history entries.
+    #: Of a node: earlier revisions, and the ids of history entries and of operations.
     revisions: list[str] = field(default_factory=list)
     entries: list[str] = field(default_factory=list)
+    operations: list[str] = field(default_factory=list)
 
 
 class Fixtures:
@@ -110,6 +111,8 @@ class Fixtures:
         for name in "leased-again", "handed-over-failed", "failed":
             history = self.client.rest(ADMIN, "GET", f"/v1/nodes/{name}/history").json()["history"]
             self.nodes[name].entries = [it["uuid"] for it in history if it["severity"] != "INFO"][:2]
+            listed = self.client.must(ADMIN, "ListOperations", filter={"node": name})["operations"]
+            self.nodes[name].operations = [it["id"] for it in listed if it.get("deployment_id")]
 
     # Scenarios
 

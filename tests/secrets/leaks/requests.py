@@ -149,6 +149,8 @@ class Requests:
             "read_systems": True,
             "GetEraseReportRequest.revision": references.get("at_revision"),
             "WatchNodesRequest.after_revision": references.get("at_revision"),
+            "WatchOperationsRequest.after_revision": references.get("at_revision"),
+            "NodeOrder.allocation": None,
             "NodeFilter.traits": None,
             "NodeFilter.driver": None,
         }
@@ -158,6 +160,7 @@ class Requests:
             fields["UpdateNodeRequest.update_mask"] = ["spec.parent_node"]
         if references.get("unfiltered"):
             fields |= {f"{message}.node": None for message in (endpoint.rpc.input_type.name, "EventFilter")}
+            fields["OperationFilter.node"] = None
         return fields
 
     def _bodies(self, method: str, template: str, references: References, values: Values) -> list[object]:

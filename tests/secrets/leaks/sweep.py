@@ -153,6 +153,7 @@ class Sweep:
             target = {"node": node.references[0]}
             yield target
             yield from (target | {"entry": entry} for entry in node.entries)
+            yield from (target | {"operation": operation} for operation in node.operations)
             # Each past revision costs the member a replay of the history.
             revisions = node.revisions if is_thorough and not endpoint.is_stream else node.revisions[2:3]
             yield from (target | {"at_revision": revision} for revision in revisions)

@@ -13,6 +13,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use bessemer_domain::{Command, EventRecord, State};
+use serde_json::json;
 
 use crate::scenarios::SCENARIOS;
 use crate::world::World;
@@ -21,6 +22,17 @@ use crate::world::World;
 /// serialized form of the two node events.
 const NOT_BY_COMMAND: [&str; 3] =
     ["cluster.restored", "node.hold_released", "node.vacancy_confirmed"];
+
+/// The scenarios that were frozen at feature level 7 before it had operations. No release has that
+/// form of the level.
+const BEFORE_OPERATIONS: [&str; 3] = ["previews", "refused_previews", "surveys"];
+
+/// The events without those of operations, and without the positions that those shift.
+fn without_operations<'a>(lines: impl Iterator<Item = &'a str>) -> Vec<serde_json::Value> {
+    let records = lines.map(|line| EventRecord::decode(line.as_bytes()).unwrap());
+    let others = records.filter(|it| !it.event.name().starts_with("node.operation_"));
+    others.map(|it| json!([it.subject, it.at, it.actor, it.command_id, it.event])).collect()
+}
 
 fn file(scenario: &str, name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/core/frozen").join(scenario).join(name)
@@ -64,6 +76,11 @@ fn frozen_commands_give_the_frozen_events_and_state() {
             events.extend(sealed.into_iter().map(|event| String::from_utf8(event.bytes).unwrap()));
         }
         let frozen = read(name, "events.jsonl");
+        if BEFORE_OPERATIONS.contains(&name) {
+            let given = without_operations(events.iter().map(String::as_str));
+            assert_eq!(given, without_operations(frozen.lines()));
+            continue;
+        }
         for (given, frozen) in events.iter().zip(frozen.lines()) {
             assert_eq!(given, frozen);
         }

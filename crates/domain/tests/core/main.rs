@@ -28,6 +28,7 @@ mod networks;
 mod node_keys;
 mod node_record;
 mod occupants;
+mod orders;
 mod plans;
 mod portgroups;
 mod ports;

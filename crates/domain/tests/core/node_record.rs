@@ -257,7 +257,7 @@ fn mistyped_hint_keeps_recorded_root_disk() {
     world.expect(rebuild(DeploymentSpec { root_device, ..deployment() }, |_| ()));
     boot_with(&mut world, &["DATA", "ROOT"]);
     fail(&mut world);
-    deploy(&mut world, deployment());
+    world.expect(rebuild(deployment(), |_| ()));
     assert_eq!(world.state.root_disk(world.node()).unwrap().serial, "ROOT");
 }
 

@@ -265,7 +265,7 @@ fn only_an_available_machine_may_boot_early() {
     assert_eq!(world.node().machine.early_boot, None);
     fail(&mut world);
     assert!(!is_powering_off(&world));
-    deploy(&mut world, deployment());
+    world.verb(ProvisionVerb::Rebuild(None)).unwrap();
     assert_eq!(world.node().machine.early_boot, None, "the instance still runs");
 }
 

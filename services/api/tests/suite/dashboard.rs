@@ -210,8 +210,8 @@ async fn a_form_does_what_it_says_once_and_only_when_it_is_ours() {
     }
     let node = running.get("m1").await;
     assert_eq!(state_of(&node), "verifying");
-    // Enrolled, moved, given a plan: the second time did nothing.
-    assert_eq!(node.version, 3);
+    // Enrolled, given an operation, moved, given a plan: the second time did nothing.
+    assert_eq!(node.version, 4);
     assert!(running.page("/events").await.1.contains("dashboard/127.0.0.1"));
 
     let other = command_id();
@@ -446,6 +446,38 @@ async fn a_selection_is_acted_on_and_the_table_is_sorted_and_paged() {
         .unwrap();
     assert!(done.contains("1 of 2 refused") && done.contains(">m001<"), "{done}");
     assert_eq!(running.get("m000").await.status.unwrap().provision_state, "deploying");
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn bulk_action_leaves_allocated_nodes_out_unless_they_are_included() {
+    let dir = tempfile::tempdir().unwrap();
+    let running = Running::with_conductor(dir.path()).await;
+    for name in ["m1", "m2"] {
+        running.create(name).await;
+        running.make_available(name).await;
+    }
+    let allocation = v1::CreateAllocationRequest {
+        node: "m1".into(),
+        spec: Some(Default::default()),
+        ..Default::default()
+    };
+    running.client.create_allocation(allocation).await.unwrap();
+    let page = async |path: &str, fields: &[(&str, &str)]| {
+        running.submit(path, &running.dashboard, fields).await.text().await.unwrap()
+    };
+    let mut chosen = vec![("action", "deploy"), ("node", "m1"), ("node", "m2")];
+    let asked = page("/selection", &chosen).await;
+    assert!(asked.contains("Deploy 1 node?") && asked.contains("allocated: m1"), "{asked}");
+    chosen.push(("include_allocated", "true"));
+    assert!(page("/selection", &chosen).await.contains("Deploy 2 nodes?"));
+
+    let checksum = "0".repeat(64);
+    let mut fields = vec![("nodes", "m1"), ("image", "http://h/a.raw"), ("checksum", &checksum)];
+    assert!(page("/selection/deploy", &fields).await.contains("is allocated to"));
+    fields.push(("include_allocated", "true"));
+    page("/selection/deploy", &fields).await;
+    assert_eq!(running.get("m1").await.status.unwrap().provision_state, "deploying");
     running.stop().await;
 }
 

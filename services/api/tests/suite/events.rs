@@ -26,7 +26,7 @@ async fn a_watch_replays_history_and_follows_without_a_gap() {
         api.client.watch(v1::WatchRequest { after_revision: Some(0), ..Default::default() });
     let (mut revision, mut hash, mut seen) = (0, EventHash::default(), 0);
     let mut managed = false;
-    while revision < past + 2 {
+    while revision < past + 3 {
         let response = watch.next().await.unwrap().unwrap();
         for event in response.events {
             revision += 1;
@@ -41,7 +41,7 @@ async fn a_watch_replays_history_and_follows_without_a_gap() {
             api.client.manage_node(verb("n")).await.unwrap();
         }
     }
-    assert_eq!(seen, past + 2);
+    assert_eq!(seen, past + 3);
     let status = api.client.get_status(v1::GetStatusRequest {}).await.unwrap();
     assert_eq!(status.hash, hash.0);
 

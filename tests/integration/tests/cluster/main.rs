@@ -35,6 +35,7 @@ mod metal3;
 mod metrics;
 mod nats_login;
 mod oidc;
+mod orders;
 mod partition;
 mod plugins;
 mod power_sync;

@@ -66,6 +66,7 @@ table! {
     service: Plan::Service => [PrepareService, Plugin(_), TearDownService];
     service_without_agent: Plan::Service => [Reboot(_), PowerOff(_), PowerOn(_), Wait(_)];
     abort_service: Plan::AbortService => [TearDownRescue, BootInstance];
+    abort_service_of_untouched_system: Plan::AbortService => [PowerOn(_)];
     deploy_on_tenant_network: Plan::Deploy => [PowerOff(_)];
     rescue_on_tenant_network: Plan::Rescue => [PowerOff(_)];
     undeploy_from_tenant_network: Plan::Undeploy => [PowerOff(_)];

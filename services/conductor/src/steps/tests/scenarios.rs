@@ -221,6 +221,12 @@ pub(super) fn service_without_agent() -> Scenario {
 
 pub(super) fn abort_service() -> Scenario {
     let unknown = json!({"settings": [{"name": "Unknown", "value": "on"}]});
+    let steps = vec![step("burn_in", 2, json!({})), step("bios.apply_configuration", 1, unknown)];
+    active().then(Verb::Service(steps)).then(Verb::Abort)
+}
+
+pub(super) fn abort_service_of_untouched_system() -> Scenario {
+    let unknown = json!({"settings": [{"name": "Unknown", "value": "on"}]});
     active()
         .then(Verb::Service(vec![step("bios.apply_configuration", 1, unknown)]))
         .then(Verb::Abort)

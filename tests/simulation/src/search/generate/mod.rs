@@ -127,7 +127,7 @@ const OTHERS: &[(u32, Generator)] = &[
     (60, valid::recover),
     (15, valid::power_on),
     (15, valid::rebuild_after_digest),
-    (3, valid::move_board),
+    (15, valid::move_board),
     (8, Run::retry),
     (8, Run::restart),
     (2, Run::restore),

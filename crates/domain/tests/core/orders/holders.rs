@@ -1,0 +1,196 @@
+//! One node holds each machine.
+
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::Topic;
+use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, PortId};
+use bessemer_domain::model::node::{
+    FieldChange, NodeSpec, PowerState, ProvisionState, SystemIdentity,
+};
+use bessemer_domain::model::observation::Observation;
+use bessemer_domain::model::port::MacAddress;
+use bessemer_domain::{CommandBody, FeatureLevel, Outcome, State};
+use serde_json::json;
+use uuid::Uuid;
+
+use super::{image, order};
+use crate::node_record::{board, observe};
+use crate::world::World;
+
+fn id(number: u128) -> NodeId {
+    NodeId::new(Uuid::from_u128(0x300 + number))
+}
+
+/// Creates a node in `enroll`, and makes it the subject.
+fn create(world: &mut World, number: u128, address: &str) {
+    world.register_for("c1", 1, &["fake", "ipmi"]);
+    let spec = NodeSpec {
+        driver: "ipmi".to_owned(),
+        driver_info: json!({ "ipmi_address": address }).as_object().unwrap().clone(),
+        automated_clean: Some(false),
+        ..NodeSpec::default()
+    };
+    world.subject = id(number);
+    let spec = Box::new(spec);
+    world.expect(CommandBody::CreateNode { node: id(number), name: None, spec, ports: Vec::new() });
+}
+
+fn provide(world: &mut World, number: u128, identity: SystemIdentity) {
+    world.subject = id(number);
+    order(world, ProvisionVerb::Manage);
+    observe(world, Observation::BmcIdentity(identity));
+    world.settle();
+    order(world, ProvisionVerb::Provide);
+}
+
+fn deploy(world: &mut World, number: u128) -> ProvisionState {
+    world.subject = id(number);
+    order(world, ProvisionVerb::Deploy(Box::new(image("os"))));
+    world.settle();
+    world.node().provision.state
+}
+
+/// Node 1 is the older one, and node 2 is the first to record the machine.
+fn pair(addresses: [&str; 2], identity: &SystemIdentity) -> World {
+    let mut world = World::new().upgraded();
+    create(&mut world, 1, addresses[0]);
+    create(&mut world, 2, addresses[1]);
+    provide(&mut world, 2, identity.clone());
+    provide(&mut world, 1, identity.clone());
+    world
+}
+
+fn holders(world: &World) -> [Option<NodeId>; 2] {
+    [1, 2].map(|number| world.state.duplicate(id(number)).map(|it| it.of))
+}
+
+fn accept(world: &mut World, identity: SystemIdentity, port: u128, force: bool) -> Outcome {
+    let address: MacAddress = "52:54:00:00:00:01".parse().unwrap();
+    let ports = vec![(PortId::new(Uuid::from_u128(0x400 + port)), address)];
+    let node = world.subject;
+    world.send(CommandBody::AcceptMachine { node, expected_version: None, identity, ports, force })
+}
+
+#[test]
+fn node_that_recorded_a_machine_first_holds_it() {
+    for (addresses, identity) in
+        [(["bmc", "10.0.0.1"], board(1)), (["bmc", "BMC"], SystemIdentity::default())]
+    {
+        let mut world = pair(addresses, &identity);
+        assert_eq!(holders(&world), [Some(id(2)), None]);
+        assert_eq!(deploy(&mut world, 1), ProvisionState::DeployFailed);
+        assert_eq!(world.state.failure_reason(id(1)), Some("BMC_SHARED"));
+        assert_eq!(deploy(&mut world, 2), ProvisionState::Active);
+        assert_eq!(holders(&world), [Some(id(2)), None]);
+    }
+}
+
+#[test]
+fn adoption_takes_a_free_machine_but_not_a_deployed_one() {
+    for (is_deployed, expected) in [(false, [None, Some(id(1))]), (true, [Some(id(2)), None])] {
+        let mut world = pair(["bmc", "10.0.0.1"], &board(1));
+        if is_deployed {
+            deploy(&mut world, 2);
+        }
+        world.subject = id(1);
+        order(&mut world, ProvisionVerb::Manage);
+        order(&mut world, ProvisionVerb::Adopt(Box::new(image("os"))));
+        assert_eq!(holders(&world), expected);
+        world.settle();
+        assert_eq!(world.state.failure_reason(id(1)), is_deployed.then_some("BMC_SHARED"));
+    }
+}
+
+#[test]
+fn mark_ends_with_its_cause_also_after_a_snapshot() {
+    let mut world = pair(["bmc", "10.0.0.1"], &board(1));
+    let stored = serde_json::to_string(&world.state).unwrap();
+    world.state = serde_json::from_str::<State>(&stored).unwrap();
+    world.expect(CommandBody::DeleteNode { node: id(2), expected_version: None });
+    assert_eq!(holders(&world), [None, None]);
+
+    let mut world = pair(["bmc", "10.0.0.1"], &board(1));
+    world.set_property("system_serial", json!("twin"));
+    assert_eq!(holders(&world), [None, None]);
+
+    let mut world = pair(["bmc", "bmc"], &SystemIdentity::default());
+    let address = FieldChange::DriverInfoKey("ipmi_address".to_owned(), Some(json!("other")));
+    world.update(address).unwrap();
+    assert_eq!(holders(&world), [None, None]);
+}
+
+#[test]
+fn uuid_alone_protects_only_a_deployment() {
+    let mut world = pair(["bmc", "10.0.0.1"], &SystemIdentity { serials: Vec::new(), ..board(1) });
+    assert_eq!(holders(&world), [None, None]);
+    deploy(&mut world, 2);
+    assert_eq!(holders(&world), [Some(id(2)), None]);
+}
+
+#[test]
+fn upgrade_gives_a_machine_to_the_node_with_a_deployment() {
+    let mut world = World::new();
+    world.expect(CommandBody::RaiseFeatureLevel { to: FeatureLevel::BINDS_ORDERS });
+    create(&mut world, 1, "bmc");
+    create(&mut world, 2, "10.0.0.1");
+    provide(&mut world, 2, board(1));
+    deploy(&mut world, 2);
+    provide(&mut world, 1, board(1));
+    assert_eq!(holders(&world.upgraded()), [Some(id(2)), None]);
+}
+
+#[test]
+fn forced_power_sync_does_not_act_for_a_duplicate() {
+    let mut world = pair(["bmc", "10.0.0.1"], &board(1));
+    for (number, acts) in [(1, false), (2, true)] {
+        world.subject = id(number);
+        world.expect(CommandBody::SyncPower {
+            node: id(number),
+            version: world.node().version,
+            conductor: ConductorId::try_new("c1").unwrap(),
+            incarnation: Incarnation::new(Uuid::from_u128(1)),
+            seen: Ok(PowerState::On),
+            force: true,
+        });
+        assert_eq!(world.node().power.request.is_some(), acts);
+    }
+}
+
+#[test]
+fn blank_report_is_no_difference_but_another_sled_is() {
+    let sled = |serials: &[&str]| SystemIdentity::new("", serials);
+    let own = sled(&["chassis7", "board-a"]);
+    let mut world = World::new().upgraded();
+    create(&mut world, 1, "bmc");
+    provide(&mut world, 1, own.clone());
+    for (seen, warns) in
+        [(sled(&[]), false), (sled(&["chassis7"]), false), (sled(&["chassis7", "board-b"]), true)]
+    {
+        observe(&mut world, Observation::BmcIdentity(seen));
+        assert_eq!(world.state.warnings(id(1)).contains_key(&Topic::Machine), warns);
+        assert_eq!(world.node().machine.identity, own);
+    }
+}
+
+/// Moves the board of node 1, with its port, into the deployed node 2.
+pub(super) fn move_board(world: &mut World) {
+    create(world, 1, "donor");
+    provide(world, 1, board(1));
+    accept(world, board(1), 1, false).unwrap();
+    create(world, 2, "bmc");
+    provide(world, 2, board(2));
+    deploy(world, 2);
+    accept(world, board(1), 2, false).unwrap_err();
+    accept(world, board(1), 3, true).unwrap();
+    assert_eq!(world.state.node(id(1)).unwrap().machine.identity, SystemIdentity::default());
+    // The donor's address still reaches the board's BMC.
+    world.subject = id(1);
+    observe(world, Observation::BmcIdentity(board(1)));
+}
+
+#[test]
+fn forced_accept_takes_the_identity_and_the_port_from_the_donor() {
+    let mut world = World::new().upgraded();
+    move_board(&mut world);
+    assert_eq!([1, 2].map(|it| world.state.ports().of(id(it)).count()), [0, 1]);
+    assert_eq!(holders(&world), [Some(id(2)), None]);
+}

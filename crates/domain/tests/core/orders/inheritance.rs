@@ -1,0 +1,75 @@
+//! A rebuild inherits from the last intact deployment.
+
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::node::{ConfigDrive, DeploymentSpec, Step};
+
+use super::{active, fail_at, hinted, image, order, raid_step, rebuild};
+use crate::world::{World, ramdisk};
+
+fn with_user_data(data: &str, spec: DeploymentSpec) -> DeploymentSpec {
+    let drive = ConfigDrive { user_data: Some(data.to_owned()), ..ConfigDrive::default() };
+    DeploymentSpec { config_drive: Some(drive), ..spec }
+}
+
+fn original() -> DeploymentSpec {
+    with_user_data("b2xk", hinted("ROOT", image("old")))
+}
+
+fn wrong() -> DeploymentSpec {
+    with_user_data("YmFk", hinted("DATA", image("wrong")))
+}
+
+fn spec(world: &World) -> &DeploymentSpec {
+    &world.node().deployment.as_ref().unwrap().spec
+}
+
+fn assert_inherits_original(world: &mut World) {
+    rebuild(world, image("new"));
+    assert_eq!(*spec(world), DeploymentSpec { image: image("new").image, ..original() });
+}
+
+#[test]
+fn rebuild_passes_over_an_aborted_or_failed_request() {
+    let mut world = active(original());
+    rebuild(&mut world, wrong());
+    world.begin(Step::Deploy);
+    order(&mut world, ProvisionVerb::Abort);
+    assert_inherits_original(&mut world);
+
+    let mut world = active(original());
+    rebuild(&mut world, wrong());
+    fail_at(&mut world, Step::PrepareImage);
+    assert_inherits_original(&mut world);
+}
+
+#[test]
+fn rebuild_passes_over_live_systems() {
+    let mut world = active(original());
+    for _ in 0..2 {
+        rebuild(&mut world, ramdisk());
+        world.settle();
+    }
+    assert_inherits_original(&mut world);
+}
+
+#[test]
+fn aborted_move_to_another_disk_is_not_repeated() {
+    let mut world = active(original());
+    rebuild(&mut world, wrong());
+    world.begin(Step::Deploy);
+    order(&mut world, ProvisionVerb::Abort);
+    let refusal = world.verb(ProvisionVerb::Rebuild(None)).unwrap_err().to_string();
+    assert!(refusal.contains("aborted rebuild with other root device hints"), "{refusal}");
+}
+
+#[test]
+fn only_a_request_that_names_the_step_deletes_volumes() {
+    let with_step = |spec| DeploymentSpec { deploy_steps: vec![raid_step(true)], ..spec };
+    for (request, expected) in
+        [(None, 0), (Some(image("new")), 0), (Some(with_step(image("new"))), 1)]
+    {
+        let mut world = active(with_step(image("old")));
+        order(&mut world, ProvisionVerb::Rebuild(request.map(Box::new)));
+        assert_eq!(spec(&world).deploy_steps.len(), expected);
+    }
+}

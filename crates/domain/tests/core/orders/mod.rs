@@ -1,0 +1,107 @@
+//! Orders from feature level 7: their operations, the system that they may replace, and the node
+//! through which they may act.
+
+mod allocations;
+mod comparison;
+mod holders;
+mod inheritance;
+mod operations;
+mod previewed;
+mod systems;
+
+use bessemer_domain::CommandBody;
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::ids::CommandId;
+use bessemer_domain::model::node::{
+    DeploymentSpec, ImageInput, ImageSpec, PowerTarget, ProvisionState, RequestedStep, Step,
+};
+use bessemer_domain::model::observation::Observation;
+use bessemer_domain::model::operation::Ending;
+use serde_json::json;
+
+use crate::node_record::observe;
+use crate::standby::fail;
+use crate::world::{World, deployment, requested};
+
+fn active(spec: DeploymentSpec) -> World {
+    let mut world = World::available().upgraded();
+    world.verb(ProvisionVerb::Deploy(Box::new(spec))).unwrap();
+    world.settle();
+    assert_eq!(world.node().provision.state, ProvisionState::Active);
+    world
+}
+
+fn image(name: &str) -> DeploymentSpec {
+    let source = format!("http://images/{name}");
+    let input = ImageInput { source: &source, checksum: &"ab".repeat(32), ..Default::default() };
+    DeploymentSpec { image: Some(ImageSpec::try_new(&input).unwrap()), ..deployment() }
+}
+
+fn hinted(serial: &str, spec: DeploymentSpec) -> DeploymentSpec {
+    DeploymentSpec { root_device: [("serial".to_owned(), serial.to_owned())].into(), ..spec }
+}
+
+fn raid_step(delete_existing: bool) -> RequestedStep {
+    let config = json!({"logical_disks": [{"size_gb": "MAX", "raid_level": "1"}]});
+    let args = json!({"raid_config": config, "delete_existing": delete_existing});
+    let args = args.as_object().unwrap().clone();
+    RequestedStep { args, ..requested("raid.apply_configuration", 90) }
+}
+
+fn last_command(world: &World) -> CommandId {
+    world.commands.last().unwrap().id
+}
+
+/// Returns the id of the operation.
+fn order(world: &mut World, verb: ProvisionVerb) -> CommandId {
+    world.verb(verb).unwrap();
+    last_command(world)
+}
+
+fn rebuild(world: &mut World, spec: DeploymentSpec) -> CommandId {
+    order(world, ProvisionVerb::Rebuild(Some(Box::new(spec))))
+}
+
+fn power(world: &mut World, target: PowerTarget) -> CommandId {
+    world.expect(CommandBody::SetPower {
+        node: world.subject,
+        expected_version: None,
+        target,
+        limit_seconds: None,
+        boot_device: None,
+    });
+    last_command(world)
+}
+
+/// Reports what a conductor does before the running step stops the system.
+fn interrupt(world: &mut World) {
+    let plan = world.node().current_step().unwrap().0.id;
+    observe(world, Observation::Interrupting(plan));
+}
+
+fn fail_at(world: &mut World, step: Step) {
+    world.begin(step);
+    fail(world);
+}
+
+fn ending(world: &World, id: CommandId) -> Option<Ending> {
+    world.state.operations().get(id).unwrap().end.as_ref().map(|end| end.result.state)
+}
+
+pub(crate) fn scenario() -> World {
+    let mut world = active(hinted("ROOT", image("old")));
+    rebuild(&mut world, image("new"));
+    world.begin(Step::Deploy);
+    interrupt(&mut world);
+    fail(&mut world);
+    world.settle();
+    order(&mut world, ProvisionVerb::Abort);
+    world.settle();
+    power(&mut world, PowerTarget::Reboot);
+    power(&mut world, PowerTarget::Off);
+    world.settle();
+    previewed::order(&mut world, ProvisionVerb::Undeploy);
+    world.settle();
+    holders::move_board(&mut world);
+    world
+}

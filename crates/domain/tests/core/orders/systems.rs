@@ -1,0 +1,83 @@
+//! Orders are decided by the system on the machine, and not by the provision state.
+
+use bessemer_domain::CommandBody;
+use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::node::{BootChangeCause, BootMode, MachineFact, ProvisionState, Step};
+
+use super::{active, fail_at, image, interrupt, order, rebuild};
+use crate::standby::fail;
+use crate::world::{World, requested};
+
+fn source(world: &World) -> Option<&str> {
+    world.state.system(world.node())?.deployment.source()
+}
+
+#[test]
+fn system_is_the_previous_one_until_a_step_may_write() {
+    let mut world = active(image("old"));
+    rebuild(&mut world, image("new"));
+    world.begin(Step::Deploy);
+    assert_eq!(source(&world), Some("http://images/old"));
+    world.begin(Step::WriteImage);
+    assert_eq!(source(&world), None);
+    world.settle();
+    assert_eq!(source(&world), Some("http://images/new"));
+}
+
+#[test]
+fn deploy_refuses_the_system_of_a_failed_rebuild() {
+    let mut world = active(image("old"));
+    rebuild(&mut world, image("typo"));
+    fail_at(&mut world, Step::PrepareImage);
+    let refusal = world.verb(ProvisionVerb::Deploy(Box::new(image("new")))).unwrap_err();
+    assert!(refusal.to_string().contains("abort"), "{refusal}");
+    assert_eq!(source(&world), Some("http://images/old"));
+}
+
+#[test]
+fn failed_adoption_is_a_system_also_after_manage() {
+    let mut world = World::available().upgraded();
+    order(&mut world, ProvisionVerb::Manage);
+    order(&mut world, ProvisionVerb::Adopt(Box::new(image("theirs"))));
+    fail_at(&mut world, Step::VerifyPower);
+    assert_eq!(source(&world), Some("http://images/theirs"));
+    order(&mut world, ProvisionVerb::Manage);
+    assert!(world.state.system(world.node()).unwrap().is_adopted);
+}
+
+#[test]
+fn way_back_from_a_service_resets_only_an_interrupted_system() {
+    for is_interrupted in [false, true] {
+        let mut world = active(image("old"));
+        order(&mut world, ProvisionVerb::Service(vec![requested("burn_in", 50)]));
+        world.begin(Step::PrepareService);
+        if is_interrupted {
+            interrupt(&mut world);
+        }
+        fail(&mut world);
+        world.settle();
+        order(&mut world, ProvisionVerb::Abort);
+        let steps = &world.node().plan.as_ref().unwrap().steps;
+        let stops = steps.iter().any(|it| it.step == Step::TearDownRescue);
+        assert_eq!(stops, is_interrupted, "{steps:?}");
+        world.settle();
+        assert_eq!(world.node().provision.state, ProvisionState::Active);
+    }
+}
+
+#[test]
+fn revert_restores_the_boot_mode_that_the_rebuild_has_changed() {
+    let mut world = active(image("old"));
+    world.record(vec![MachineFact::BootMode(BootMode::Bios, BootChangeCause::Observed)]);
+    rebuild(&mut world, image("new"));
+    world.begin(Step::Deploy);
+    interrupt(&mut world);
+    let facts = vec![MachineFact::BootMode(BootMode::Uefi, BootChangeCause::Deployment)];
+    let epoch = world.node().epoch();
+    world.expect(CommandBody::RecordMachine { node: world.subject, epoch, facts });
+    fail(&mut world);
+    world.settle();
+    order(&mut world, ProvisionVerb::Abort);
+    let settings = world.state.boot_settings_to_restore(world.subject).unwrap();
+    assert_eq!(settings.mode, Some(BootMode::Bios));
+}
