@@ -131,7 +131,10 @@ pub(super) fn sync(
     if !needs_power_sync(node) || !is_power_change(node, seen) {
         return Vec::new();
     }
-    let force = force && !state.is_held(node.id) && state.duplicate(node.id).is_none();
+    let force = force
+        && !state.is_held(node.id)
+        && !state.parts(node.id).is_power_from_backup
+        && state.duplicate(node.id).is_none();
     let mut events = Vec::new();
     match seen {
         Err(reason) => {

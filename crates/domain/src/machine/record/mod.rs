@@ -18,6 +18,7 @@ mod inheritance;
 mod interruption;
 mod network;
 mod parts;
+mod power;
 mod stored;
 mod system;
 mod tenancy;

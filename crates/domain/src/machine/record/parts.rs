@@ -27,6 +27,7 @@ pub(crate) struct Parts {
     pub(crate) system: System,
     pub(crate) interruption: Option<Interruption>,
     pub(crate) inheritance: Inheritance,
+    pub(crate) is_power_from_backup: bool,
     pub(crate) firmware: FirmwareUpdates,
     pub(crate) network: Attachment,
     pub(crate) tenancy: Tenancy,
@@ -68,6 +69,7 @@ impl Parts {
         self.agent.fold(node, self.hold.as_ref(), &mut self.warnings, change);
         faults::fold(node, change);
         bmc::fold(node, self.hold.as_ref(), change);
+        super::power::fold(&mut self.is_power_from_backup, change);
         self.identity.fold(node, change);
         network::fold(&mut self.network, change);
         self.erasure.fold(change);
@@ -102,6 +104,7 @@ impl Parts {
                 },
             interruption,
             inheritance,
+            is_power_from_backup,
             firmware: FirmwareUpdates { may_be_running, installed },
             network,
             tenancy,
@@ -143,6 +146,7 @@ impl Parts {
             inheritance,
             duplicate,
             moved_to,
+            is_power_from_backup,
         }
     }
 
@@ -177,6 +181,7 @@ impl Parts {
             },
             interruption: stored.interruption,
             inheritance: stored.inheritance,
+            is_power_from_backup: stored.is_power_from_backup,
             firmware: FirmwareUpdates {
                 may_be_running: stored.may_be_flashing,
                 installed: stored.flashed,

@@ -119,4 +119,7 @@ pub struct StoredParts {
     /// The node to which an operator has moved this node's board.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) moved_to: Option<NodeId>,
+    /// Whether the recorded power state may still be that of a backup.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_power_from_backup: bool,
 }
