@@ -14,7 +14,7 @@ use bessemer_hardware::{
     Upkeep, Volume, WantedVolume,
 };
 
-use super::identity::{self, BmcError, Permit};
+use super::identity::{self, BmcError, Permit, Unidentified};
 use super::storage::Protected;
 use crate::cluster::Cluster;
 use crate::cluster::epoch::Epoch;
@@ -47,7 +47,7 @@ impl Gate {
         let cluster = &self.cluster;
         let machine =
             self.drivers.machine(&cluster.replica.state(), node, &cluster.own.id, epoch)?;
-        Ok(Bmc { cluster, node, epoch, plan: None, stops_nothing: false, machine })
+        Ok(Bmc { cluster, node, epoch, plan: None, machine })
     }
 }
 
@@ -59,18 +59,13 @@ pub(crate) struct Bmc<'a> {
     epoch: Epoch,
     /// The plan whose step makes the calls.
     plan: Option<PlanId>,
-    /// Whether the calls only start the machine, and so need no reported identity.
-    stops_nothing: bool,
+
     machine: Box<dyn bessemer_hardware::Bmc>,
 }
 
 impl Bmc<'_> {
     pub(crate) fn for_plan(self, plan: PlanId) -> Self {
         Self { plan: Some(plan), ..self }
-    }
-
-    pub(super) fn for_power_on(self) -> Self {
-        Self { stops_nothing: true, ..self }
     }
 
     pub(super) fn node(&self) -> Option<Node> {
@@ -93,6 +88,12 @@ impl Bmc<'_> {
             .await
     }
 
+    /// Like [`Self::confirm`], but accepts a machine that is off and reports no identity. The caller
+    /// must confirm it again before anything is written.
+    pub(crate) async fn confirm_unless_off(&self) -> Result<(), BmcError> {
+        self.boot_permit().await.map(drop)
+    }
+
     /// Whether the BMC reports the node's machine. False if it reports no identity.
     pub(super) async fn is_identified(&self) -> Result<bool, BmcError> {
         match Box::pin(identity::confirm(self.cluster, self.node, self.epoch, &*self.machine)).await
@@ -104,18 +105,23 @@ impl Bmc<'_> {
 
     /// Made for each call, because an address can move between two attempts.
     async fn permit(&self) -> Result<Permit<'_>, BmcError> {
-        self.permit_for(self.stops_nothing).await
+        self.permit_for(Unidentified::Refused).await
     }
 
-    async fn permit_for(&self, stops_nothing: bool) -> Result<Permit<'_>, BmcError> {
+    /// For a call that changes only the power, or what the machine boots.
+    async fn boot_permit(&self) -> Result<Permit<'_>, BmcError> {
+        self.permit_for(Unidentified::AcceptedIfOff).await
+    }
+
+    async fn permit_for(&self, unidentified: Unidentified) -> Result<Permit<'_>, BmcError> {
         let bmc = &*self.machine;
-        Box::pin(Permit::new(self.cluster, self.node, self.epoch, bmc, stops_nothing)).await
+        Box::pin(Permit::new(self.cluster, self.node, self.epoch, bmc, unidentified)).await
     }
 
     /// For a call that stops the deployed system, or changes what it boots. The ledger learns of the
     /// first one before it is sent, so that a plan that ends earlier leaves the system running.
     async fn interrupting_permit(&self) -> Result<Permit<'_>, BmcError> {
-        let permit = self.permit().await?;
+        let permit = self.boot_permit().await?;
         let Some(plan) = self.plan else { return Ok(permit) };
         let has_ended = self.cluster.replica.look(|state| {
             let step = state.node(self.node).and_then(Node::current_step);
@@ -201,7 +207,7 @@ impl Bmc<'_> {
     }
 
     pub(crate) async fn set_virtual_media(&self, image: Option<&str>) -> Result<(), BmcError> {
-        let permit = self.permit().await?;
+        let permit = self.boot_permit().await?;
         Ok(self.machine.set_virtual_media(image, &|| permit.entitled()).await?)
     }
 
@@ -217,7 +223,7 @@ impl Bmc<'_> {
         if let Some(message) = refusal {
             return if self.is_on().await? { Ok(()) } else { Err(BmcError::WrongNetwork(message)) };
         }
-        let permit = self.permit_for(true).await?;
+        let permit = self.permit_for(Unidentified::Accepted).await?;
         self.machine.power_on(&|| permit.entitled()).await?;
         // Some BMCs learn the machine's identity when the host starts.
         if permit.is_confirmed() { Ok(()) } else { self.is_identified().await.map(drop) }
@@ -262,7 +268,7 @@ impl Bmc<'_> {
         if self.leaves_boot_order() {
             return Ok(());
         }
-        let permit = self.permit().await?;
+        let permit = self.boot_permit().await?;
         Ok(self.machine.boot_installed_system(&|| permit.entitled()).await?)
     }
 

@@ -42,6 +42,25 @@ impl BmcError {
     }
 }
 
+/// The treatment of a machine whose BMC reports no identity. Some do so while the host is off.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Unidentified {
+    Refused,
+    /// Such a machine has nothing that the call could stop.
+    AcceptedIfOff,
+    Accepted,
+}
+
+impl Unidentified {
+    async fn accepts(self, bmc: &dyn Bmc) -> Result<bool, HardwareError> {
+        match self {
+            Self::Refused => Ok(false),
+            Self::AcceptedIfOff => Ok(!bmc.is_on().await?),
+            Self::Accepted => Ok(true),
+        }
+    }
+}
+
 /// The right to change a machine that was just confirmed. Every changing driver call takes one.
 pub(super) struct Permit<'a> {
     cluster: &'a Cluster,
@@ -56,11 +75,11 @@ impl<'a> Permit<'a> {
         node: NodeId,
         epoch: Epoch,
         bmc: &dyn Bmc,
-        stops_nothing: bool,
+        unidentified: Unidentified,
     ) -> Result<Self, BmcError> {
         cluster.entitled(node, epoch).await;
         let is_confirmed = match confirm_holder(cluster, node, epoch, bmc).await {
-            Err(BmcError::Unidentified(_)) if stops_nothing => false,
+            Err(BmcError::Unidentified(_)) if unidentified.accepts(bmc).await? => false,
             confirmed => confirmed.map(|()| true)?,
         };
         Ok(Self { cluster, node, epoch, is_confirmed })

@@ -162,7 +162,7 @@ async fn change_power(
     boot_device: Option<BootOnce>,
 ) -> Result<PowerState, BmcError> {
     let bmc = control.gate.bmc(node, epoch)?;
-    let bmc = if target == PowerTarget::On { bmc.for_power_on() } else { bmc };
+
     match target {
         PowerTarget::On => {}
         PowerTarget::Off | PowerTarget::Reboot => {

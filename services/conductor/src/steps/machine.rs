@@ -1,6 +1,8 @@
 //! Reads a machine's identity and boot settings from its BMC, and records facts about the machine.
 
-use bessemer_domain::model::node::{BootChangeCause, MachineFact, MachineModel, Node};
+use bessemer_domain::model::node::{
+    BootChangeCause, Likeness, MachineFact, MachineModel, Node, Plan,
+};
 use bessemer_domain::{CommandBody, FeatureLevel, Reason};
 use bessemer_hardware::{Summary, SystemInfo};
 use bessemer_runtime::chain;
@@ -29,10 +31,18 @@ pub(super) async fn observe(context: &Context, job: &Job) -> Result<Option<Syste
     let Some(info) = read(context, job).await else { return Ok(None) };
     let cause = BootChangeCause::Observed;
     let seen = identity_in(&info);
-    job.persist(|| compare(&context.cluster, job.node, job.epoch, seen.clone())).await?;
-    let recorded = node_of(context, job)?.machine.identity;
-    let identity = context.cluster.replica.look(|state| state.completed_identity(&recorded, seen));
-    let mut facts = vec![MachineFact::Identity(identity)];
+    let node = node_of(context, job)?;
+    let recorded = &node.machine.identity;
+    let likeness = context.cluster.replica.look(|state| state.compare_identity(recorded, &seen));
+    let mut facts = Vec::new();
+    // The gate judges a missing identity for each call of a plan that changes the machine.
+    if likeness != Likeness::Unknown || !node.plan.as_ref().is_some_and(Plan::touches_machine) {
+        job.persist(|| compare(&context.cluster, job.node, job.epoch, seen.clone())).await?;
+        let recorded = node_of(context, job)?.machine.identity;
+        let identity =
+            context.cluster.replica.look(|state| state.completed_identity(&recorded, seen));
+        facts.push(MachineFact::Identity(identity));
+    }
     facts.extend(
         info.boot_mode.map(|mode| MachineFact::BootMode(boot_mode_from_hardware(mode), cause)),
     );

@@ -34,13 +34,14 @@ async fn older_node_of_another_address_cannot_change_the_machine_until_it_takes_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bmc_without_an_identity_gets_only_power_on() {
+async fn machine_without_an_identity_is_started_but_not_stopped() {
     let site = Site::start(1).await;
     identify(&site, UUID, "SN1");
     site.enroll(0, "n", "").await;
     identify(&site, "", "");
-    site.fails("node power reboot n --wait", &["cannot be confirmed", "power on n"]).await;
-    assert_eq!(site.bmc(0).orders(), [""; 0]);
     site.succeeds("node power on n --wait").await;
     assert_eq!(site.status("n").await.system_uuid, UUID);
+    let orders = site.bmc(0).orders();
+    site.fails("node power reboot n --wait", &["cannot be confirmed", "accept-machine n"]).await;
+    assert_eq!(site.bmc(0).orders(), orders);
 }
