@@ -14,6 +14,10 @@ pub struct Checkpoint {
 }
 
 impl Checkpoint {
+    /// The checkpoint that a step of controller RAID records before its first change. From feature
+    /// level 7, the system counts as intact until then.
+    pub const CHANGES_VOLUMES: &'static str = "changes_volumes";
+
     /// A checkpoint with this name and these values.
     #[must_use]
     pub fn new(name: &str, values: Vec<String>) -> Self {

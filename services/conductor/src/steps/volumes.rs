@@ -4,6 +4,7 @@ use bessemer_domain::Reason;
 use bessemer_domain::model::node::{
     ApplyRaid, JsonMap, RaidSize, RaidVolume, StepResult, VolumeRequest, Volumes,
 };
+use bessemer_domain::model::progress::Checkpoint;
 use bessemer_domain::queries::disks;
 use bessemer_hardware::{StagedTask, Volume, WantedVolume};
 use serde_json::json;
@@ -174,6 +175,9 @@ where
 {
     let mut open =
         checkpoint::remember(context, job, &format!("{name}_open"), job.persist(&left)).await?;
+    if !open.is_empty() {
+        checkpoint::mark(context, job, Checkpoint::CHANGES_VOLUMES).await?;
+    }
     // Each change may need one restart to prepare it, and one to apply it.
     for round in 0..=2 * open.len() {
         let staged =

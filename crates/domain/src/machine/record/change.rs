@@ -4,6 +4,7 @@ use crate::machine::{Event, EventRecord};
 use crate::model::node::{
     FirmwareStep, Node, PlanKind, PowerState, ProvisionState, Step, StepResult,
 };
+use crate::model::progress::Checkpoint;
 use crate::model::{EventHash, FeatureLevel, Timestamp};
 
 pub(crate) struct NodeChange<'a> {
@@ -50,12 +51,20 @@ impl<'a> NodeChange<'a> {
         Some(&node.plan.as_ref()?.steps.get(*index)?.step)
     }
 
-    /// Whether the event starts a step after which the disks may have changed. An ISO that is booted
-    /// only once is an installer.
+    /// Whether the disks may change from this event on. An ISO that is booted only once is an
+    /// installer.
     pub(super) fn may_start_writing(&self, node: &Node) -> bool {
+        if let Event::CheckpointReached { checkpoint } = self.event() {
+            return checkpoint.name == Checkpoint::CHANGES_VOLUMES;
+        }
+        if let Some(StepResult::Volumes(volumes)) = self.result() {
+            return volumes.has_changed;
+        }
         let step = self.step(node).filter(|_| matches!(self.event(), Event::StepStarted { .. }));
         step.is_some_and(|step| {
-            step.may_write()
+            let is_by_bmc =
+                matches!(step, Step::Firmware(_) | Step::DeleteVolumes | Step::CreateVolumes);
+            (step.may_write() && !is_by_bmc)
                 || (*step == Step::BootRamdisk && node.spec.boots_ramdisk_once() == Ok(true))
         })
     }

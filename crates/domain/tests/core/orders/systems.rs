@@ -2,9 +2,12 @@
 
 use bessemer_domain::CommandBody;
 use bessemer_domain::machine::ProvisionVerb;
-use bessemer_domain::model::node::{BootChangeCause, BootMode, MachineFact, ProvisionState, Step};
+use bessemer_domain::model::node::{
+    BootChangeCause, BootMode, DeploymentSpec, MachineFact, ProvisionState, Step,
+};
+use bessemer_domain::model::progress::Checkpoint;
 
-use super::{active, fail_at, image, interrupt, order, rebuild};
+use super::{active, fail_at, image, interrupt, order, raid_step, rebuild};
 use crate::standby::fail;
 use crate::world::{World, requested};
 
@@ -80,4 +83,25 @@ fn revert_restores_the_boot_mode_that_the_rebuild_has_changed() {
     order(&mut world, ProvisionVerb::Abort);
     let settings = world.state.boot_settings_to_restore(world.subject).unwrap();
     assert_eq!(settings.mode, Some(BootMode::Bios));
+}
+
+#[test]
+fn raid_step_leaves_the_way_back_until_it_changes_a_volume() {
+    for has_changed in [false, true] {
+        let mut world = active(image("old"));
+        rebuild(&mut world, DeploymentSpec { deploy_steps: vec![raid_step(true)], ..image("new") });
+        world.begin(Step::asked_for(raid_step(true)));
+        if has_changed {
+            let (plan, index, _) = world.node().current_step().unwrap();
+            world.expect(CommandBody::RecordCheckpoint {
+                node: world.subject,
+                epoch: world.node().epoch(),
+                plan: plan.id,
+                index,
+                checkpoint: Checkpoint::new(Checkpoint::CHANGES_VOLUMES, Vec::new()),
+            });
+        }
+        fail(&mut world);
+        assert_eq!(world.state.can_revert(world.node()), !has_changed);
+    }
 }
