@@ -18,6 +18,16 @@ fn failed_step(node: &Node) -> Option<&Step> {
     steps.find(|it| matches!(it.status, StepStatus::Failed { .. })).map(|it| &it.step)
 }
 
+/// Keeps a failed request's wish to preserve the ephemeral partition, which the last intact
+/// deployment need not have had.
+fn preserve_as_attempted(node: &Node, spec: &mut DeploymentSpec) {
+    let attempted = node.deployment.as_ref().and_then(|it| it.spec.partitions.as_ref());
+    let wanted = spec.partitions.as_mut().and_then(|it| it.ephemeral.as_mut());
+    if let Some((wanted, attempted)) = wanted.zip(attempted.and_then(|it| it.ephemeral.as_ref())) {
+        wanted.preserve |= attempted.preserve;
+    }
+}
+
 impl State {
     /// The last intact deployment or, if the node never had one, the last attempt. A rebuild that
     /// `uses_disks` passes over a live system to the deployment beneath it.
@@ -77,6 +87,9 @@ impl State {
         let mut spec = terms.inherit_from(basis, request)?;
         if self.feature_level >= FeatureLevel::RECORDS_SYSTEMS {
             self.drop_destructive_steps(node, &mut spec, |step| named.contains(step));
+            if terms.keeps(Part::Partitions) {
+                preserve_as_attempted(node, &mut spec);
+            }
         }
         Ok(spec)
     }

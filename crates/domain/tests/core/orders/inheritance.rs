@@ -1,7 +1,7 @@
 //! A rebuild inherits from the last intact deployment.
 
 use bessemer_domain::machine::ProvisionVerb;
-use bessemer_domain::model::node::{ConfigDrive, DeploymentSpec, Step};
+use bessemer_domain::model::node::{ConfigDrive, DeploymentSpec, Ephemeral, PartitionLayout, Step};
 
 use super::{active, fail_at, hinted, image, order, raid_step, rebuild};
 use crate::world::{World, ramdisk};
@@ -72,4 +72,18 @@ fn only_a_request_that_names_the_step_deletes_volumes() {
         order(&mut world, ProvisionVerb::Rebuild(request.map(Box::new)));
         assert_eq!(spec(&world).deploy_steps.len(), expected);
     }
+}
+
+#[test]
+fn retry_keeps_the_wish_to_preserve_the_ephemeral_partition() {
+    let with_ephemeral = |preserve, spec| {
+        let ephemeral = Some(Ephemeral { size_gib: 1, format: Default::default(), preserve });
+        let layout = PartitionLayout { root_gib: Some(2), swap_mib: None, ephemeral };
+        DeploymentSpec { partitions: Some(layout), ..spec }
+    };
+    let mut world = active(with_ephemeral(false, image("old")));
+    rebuild(&mut world, with_ephemeral(true, image("typo")));
+    fail_at(&mut world, Step::PrepareImage);
+    rebuild(&mut world, with_ephemeral(false, image("new")));
+    assert_eq!(*spec(&world), with_ephemeral(true, image("new")));
 }

@@ -23,6 +23,27 @@ pub(crate) fn reset_terms(names: &[String], is_rebuild: bool) -> Result<Terms, I
     Ok(terms)
 }
 
+/// The warning for a request from which a step that deletes volumes was removed.
+pub(crate) const DELETION_LEFT_OUT: &str = "the order does not repeat raid.apply_configuration, \
+    which deletes the volumes; name the step or its trait in the request to run it";
+
+/// Whether a request has chosen the step that deletes volumes, or that step's template.
+pub(crate) fn names_deletion(
+    state: &State,
+    given: &v1::DeploymentSpec,
+    is_from_instance_info: bool,
+) -> bool {
+    let deletes_volumes = |name: &String| {
+        let key = name.parse().ok().map(|name| (TemplateKind::DeployTemplate, name));
+        let template = key.and_then(|key| state.templates().find(&key));
+        template.is_some_and(|it| it.spec.steps.iter().any(RequestedStep::deletes_volumes))
+    };
+    let mut steps = given.deploy_steps.iter().map(|it| it.step.trim_start_matches("raid."));
+    // The traits in `instance_info` are left over from the first deployment.
+    (!is_from_instance_info && given.traits.iter().any(deletes_volumes))
+        || steps.any(|step| step == "apply_configuration")
+}
+
 /// A rebuild of a node that has a deployment.
 pub(crate) struct Rebuild<'a> {
     state: &'a State,
@@ -61,22 +82,14 @@ impl<'a> Rebuild<'a> {
         };
         let steps = given.map_or(&[][..], |it| &it.deploy_steps);
         let traits = given.map_or(&[][..], |it| &it.traits);
-        let deletes_volumes = |name: &String| {
-            let key = name.parse().ok().map(|name| (TemplateKind::DeployTemplate, name));
-            let template = key.and_then(|key| state.templates().find(&key));
-            template.is_some_and(|it| it.spec.steps.iter().any(RequestedStep::deletes_volumes))
-        };
         Some(Self {
             state,
             node,
             basis,
             corrects,
             names_steps: !traits.is_empty() || !steps.is_empty(),
-            // The traits in `instance_info` are left over from the first deployment.
-            names_deletion: (!is_from_instance_info && traits.iter().any(deletes_volumes))
-                || steps
-                    .iter()
-                    .any(|it| it.step.trim_start_matches("raid.") == "apply_configuration"),
+            names_deletion: given
+                .is_some_and(|it| names_deletion(state, it, is_from_instance_info)),
             is_from_instance_info,
         })
     }
@@ -144,11 +157,7 @@ impl<'a> Rebuild<'a> {
         let deletes =
             |spec: &DeploymentSpec| spec.deploy_steps.iter().any(RequestedStep::deletes_volumes);
         if !deletes(merged) && (deletes(&self.basis.spec) || requested.is_some_and(deletes)) {
-            warnings.push(
-                "the rebuild does not repeat raid.apply_configuration, which deletes the volumes; \
-                 name the step or its trait in the request to run it"
-                    .to_owned(),
-            );
+            warnings.push(DELETION_LEFT_OUT.to_owned());
         }
         let attempt = self.node.deployment.as_deref().filter(|it| {
             it.id != self.basis.id

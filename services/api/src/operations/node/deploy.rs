@@ -15,7 +15,7 @@ use crate::operations::api::{Api, Freshness};
 use crate::operations::caller::{Caller, Requester};
 use crate::operations::deployment::pipeline::{Pinned, Purpose};
 use crate::operations::deployment::preflight::refusal;
-use crate::operations::deployment::rebuild::Rebuild;
+use crate::operations::deployment::rebuild::{DELETION_LEFT_OUT, Rebuild, names_deletion};
 use crate::operations::project;
 use crate::operations::resource::expected;
 
@@ -126,7 +126,15 @@ impl Api {
             let purpose =
                 if intent == Intent::Stage { Purpose::Stage(node) } else { Purpose::Deploy(node) };
 
-            let checked = self.check_request(requester, state, purpose, given).await?;
+            let is_named = names_deletion(state, &given, is_rest);
+            let mut checked = self.check_request(requester, state, purpose, given).await?;
+            // A `deploy` that retries a failed rebuild finds the volumes of the earlier system.
+            if rebuild.is_none() && node.deployment.is_some() {
+                let count = checked.spec.deploy_steps.len();
+                state.drop_destructive_steps(node, &mut checked.spec, |_| is_named);
+                let is_dropped = checked.spec.deploy_steps.len() < count;
+                warnings.extend(is_dropped.then(|| DELETION_LEFT_OUT.to_owned()));
+            }
             spec = Some(if let Some(rebuild) = &rebuild {
                 requested = Some(checked.spec.clone());
                 rebuild.inherit(checked.spec, terms)?
