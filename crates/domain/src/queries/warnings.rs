@@ -19,6 +19,14 @@ pub fn of_order(state: &State, node: &Node, body: &CommandBody) -> Vec<String> {
                 .to_owned(),
         );
     }
+    let is_in_band = !node.spec.interface("inspect").ends_with("redfish");
+    if matches!(verb, Some(ProvisionVerb::Inspect)) && is_in_band && state.system(node).is_some() {
+        warnings.push(
+            "the machine has a system whose adoption has failed, and the inspection stops it; \
+             `node abort` stops this order"
+                .to_owned(),
+        );
+    }
     if matches!(verb, Some(ProvisionVerb::Undeploy))
         && interface_of(node) == DeployInterface::Noop
         && is_cleaned(state, node)

@@ -91,10 +91,11 @@ pub(crate) fn duplicate_mark(
     Some(Duplicate { of: holder.node.id, message: describe(node, &holder) })
 }
 
-/// A duplicate cannot start its deployment, so only a system that it has already counts.
+/// A duplicate's deployment or adoption fails, so only a system that it has already counts.
 fn occupies(state: &State, node: &Node) -> bool {
-    node.deployment.is_some()
-        && (state.system(node).is_some() || state.duplicate(node.id).is_none())
+    let has_system =
+        state.system(node).is_some() && node.provision.state != ProvisionState::AdoptFailed;
+    node.deployment.is_some() && (has_system || state.duplicate(node.id).is_none())
 }
 
 fn is_unverified(state: &State, node: &Node) -> bool {

@@ -97,6 +97,12 @@ fn adoption_takes_a_free_machine_but_not_a_deployed_one() {
         assert_eq!(holders(&world), expected);
         world.settle();
         assert_eq!(world.state.failure_reason(id(1)), is_deployed.then_some("BMC_SHARED"));
+        if is_deployed {
+            world.subject = id(2);
+            order(&mut world, ProvisionVerb::Undeploy);
+            world.settle();
+            assert_eq!(holders(&world), expected, "a refused adoption takes nothing");
+        }
     }
 }
 
