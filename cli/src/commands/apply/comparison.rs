@@ -1,7 +1,7 @@
 //! Asks the cluster whether the system on a machine is the one of its manifest.
 
 use bessemer_client::{Client, Error};
-use bessemer_domain::queries::comparison::SOURCE;
+use bessemer_domain::queries::comparison::{CHECKSUM, SOURCE};
 use bessemer_proto::v1::{CompareDeploymentRequest, DeploymentComparison, DeploymentSpec, Node};
 use tonic::Code;
 
@@ -19,15 +19,17 @@ pub(super) enum Verdict {
     Matches,
     /// These parts differ or are unknown, and only `--reinstall` overwrites the system.
     Pending(Vec<String>),
-    /// Nothing is known about its source, and only `--reinstall` overwrites it.
+    /// Its image is not known, and only `--reinstall` overwrites it.
     Unknown,
     Replaced,
 }
 
 impl Verdict {
-    fn new(machine: &Machine, comparison: DeploymentComparison) -> Self {
+    fn new(machine: &Machine, comparison: DeploymentComparison, is_adopted: bool) -> Self {
         let DeploymentComparison { mut different, unknown, .. } = comparison;
         let has_source = |parts: &[String]| parts.iter().any(|part| part == SOURCE);
+        // An adoption often names an image without its checksum.
+        let may_be_other_image = !is_adopted && unknown.iter().any(|part| part == CHECKSUM);
         if different.is_empty() && unknown.is_empty() {
             Self::Matches
         } else if machine.reinstalls
@@ -35,7 +37,7 @@ impl Verdict {
             || !(machine.follows_url || different.is_empty())
         {
             Self::Replaced
-        } else if has_source(&unknown) {
+        } else if has_source(&unknown) || (may_be_other_image && !machine.follows_url) {
             Self::Unknown
         } else {
             different.extend(unknown);
@@ -69,7 +71,7 @@ pub(super) async fn judge(
         }
         compared => compared?,
     };
-    Ok(Verdict::new(machine, comparison))
+    Ok(Verdict::new(machine, comparison, status.system.as_ref().is_some_and(|it| it.is_adopted)))
 }
 
 /// A member of version 0.1.0 denies a call that it does not know.
@@ -103,7 +105,7 @@ mod tests {
         let mut comparison = DeploymentComparison::default();
         comparison.different.extend(different.iter().map(ToString::to_string));
         comparison.unknown.extend(unknown.iter().map(ToString::to_string));
-        Verdict::new(machine, comparison)
+        Verdict::new(machine, comparison, false)
     }
 
     #[test]
@@ -114,6 +116,7 @@ mod tests {
         assert_eq!(verdict(&native, &["user data"], &[]), Verdict::Replaced);
         assert_eq!(verdict(&native, &[], &["user data"]), pending);
         assert_eq!(verdict(&native, &[], &["source"]), Verdict::Unknown);
+        assert_eq!(verdict(&native, &[], &["image checksum"]), Verdict::Unknown);
         let metal3 = Machine { follows_url: true, ..Machine::default() };
         assert_eq!(verdict(&metal3, &["user data"], &[]), pending);
         assert_eq!(verdict(&metal3, &["source"], &[]), Verdict::Replaced);

@@ -202,9 +202,11 @@ fn way(
             let held = status.deployment.unwrap_or_default();
             let is_kept = match verdict {
                 Verdict::Unknown => {
-                    return Err("has an adopted system whose image is not known, so it cannot be \
-                                compared; --reinstall overwrites it"
-                        .to_owned());
+                    return Err(
+                        "has a system whose image is not known, so it cannot be compared with \
+                         the manifest; --reinstall overwrites it"
+                            .to_owned(),
+                    );
                 }
                 Verdict::Matches | Verdict::Pending(_) => true,
                 Verdict::None => state == "active" && machine.describes(&held.id),

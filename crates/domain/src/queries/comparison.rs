@@ -9,6 +9,9 @@ use crate::model::order::Content;
 /// The name of the part that says what is installed or booted.
 pub const SOURCE: &str = "source";
 
+/// The name of the part that says which bytes the source has.
+pub const CHECKSUM: &str = "image checksum";
+
 /// The parts of a request that a system does not match.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
@@ -19,18 +22,34 @@ pub struct Comparison {
     pub unknown: Vec<&'static str>,
 }
 
-/// Compares the parts that decide what is on the disks. `content` is that of the request, as far as
-/// it is known. `None` if the node has no system.
+/// A request, with what is known about its image and about that of the system.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct Request<'a> {
+    /// The checked request, with the steps of today's deploy templates.
+    pub spec: &'a DeploymentSpec,
+    /// Its content, as far as it is known.
+    pub content: &'a Content,
+    /// The names of the steps that the request has itself.
+    pub own_steps: &'a [String],
+    /// The digest that the source of the system's image had, in hexadecimal.
+    pub running_digest: Option<&'a str>,
+}
+
+impl<'a> Request<'a> {
+    /// A request without steps of its own, for a system whose source digest is not known.
+    #[must_use]
+    pub const fn new(spec: &'a DeploymentSpec, content: &'a Content) -> Self {
+        Self { spec, content, own_steps: &[], running_digest: None }
+    }
+}
+
+/// Compares the parts that decide what is on the disks. `None` if the node has no system.
 #[must_use]
-pub fn compare(
-    state: &State,
-    node: &Node,
-    wanted: &DeploymentSpec,
-    content: &Content,
-) -> Option<Comparison> {
+pub fn compare(state: &State, node: &Node, request: Request<'_>) -> Option<Comparison> {
     let system = state.system(node)?;
     let running = system.deployment;
-    let wanted = &wanted.detected();
+    let wanted = &request.spec.detected();
     let mut comparison = Comparison::default();
     let mut note = |part, is_same| match is_same {
         Some(true) => {}
@@ -41,14 +60,17 @@ pub fn compare(
     let is_same_source = same_source(wanted, &running.spec);
     note(SOURCE, (is_same_source || !is_undescribed).then_some(is_same_source));
     if is_same_source {
-        let images = content.image_for(node, wanted).zip(running.image.as_ref());
+        let images = request.content.image_for(node, wanted).zip(running.image.as_ref());
         let is_same = images.map(|(wanted, running)| wanted.has_same_content(running));
-        note("image checksum", is_same.or_else(|| same_checksum(wanted, &running.spec)));
+        let listed = state.parts(node.id).system.source_checksum_of(node, running.id);
+        note(CHECKSUM, is_same.or_else(|| same_checksum(request, running, listed)));
     }
     // An adoption need not describe more than the source.
     for (part, is_same) in other_parts(state, node, wanted, running, system.is_adopted) {
         note(part, (is_same || !system.is_adopted).then_some(is_same));
     }
+    let is_same = same_steps(request, &running.spec);
+    note("deploy steps", is_same.filter(|is_same| *is_same || !system.is_adopted));
     Some(comparison)
 }
 
@@ -64,16 +86,47 @@ fn same_source(wanted: &DeploymentSpec, running: &DeploymentSpec) -> bool {
     source(wanted) == source(running)
 }
 
-fn same_checksum(wanted: &DeploymentSpec, running: &DeploymentSpec) -> Option<bool> {
-    use ImageChecksum::{Digest, File};
-    let checksum = |spec: &DeploymentSpec| spec.image.as_ref().and_then(|it| it.checksum.clone());
-    match (checksum(wanted), checksum(running)) {
-        (None, _) => Some(true),
-        (Some(File { url }), Some(File { url: own })) => Some(url == own),
-        (Some(Digest { algorithm, value }), Some(Digest { algorithm: used, value: own })) => {
-            (algorithm == used).then(|| value == own)
-        }
-        (Some(_), _) => None,
+/// `listed` is the digest that the system's checksum file had, if the record has it.
+fn same_checksum(
+    request: Request<'_>,
+    running: &Deployment,
+    listed: Option<&ImageChecksum>,
+) -> Option<bool> {
+    let own = running.spec.image.as_ref().and_then(|it| it.checksum.as_ref());
+    let asked = request.spec.image.as_ref().and_then(|it| it.checksum.as_ref());
+    if asked.is_none() || asked == own {
+        return Some(true);
+    }
+    let wanted = digest(request.content.checksum.as_ref().or(asked)?)?;
+    let raw = running.image.as_ref().filter(|it| it.source_format == "raw");
+    let known = [
+        own.and_then(digest),
+        listed.and_then(digest),
+        request.running_digest,
+        raw.map(|it| it.raw_hash_value.as_str()),
+    ];
+    // The length of a digest tells its algorithm.
+    known.into_iter().flatten().find(|it| it.len() == wanted.len()).map(|it| it == wanted)
+}
+
+fn digest(checksum: &ImageChecksum) -> Option<&str> {
+    if let ImageChecksum::Digest { value, .. } = checksum { Some(value) } else { None }
+}
+
+/// The record does not tell a template's steps from the request's, so only a missing one of the
+/// request is a difference. A rebuild does not repeat a step that deletes volumes.
+fn same_steps(request: Request<'_>, running: &DeploymentSpec) -> Option<bool> {
+    let steps = |spec: &DeploymentSpec| {
+        spec.deploy_steps.iter().filter(|it| !it.deletes_volumes()).cloned().collect::<Vec<_>>()
+    };
+    let wanted = steps(request.spec);
+    let running = steps(running);
+    let mut own =
+        wanted.iter().filter(|it| request.own_steps.iter().any(|name| it.step.ends_with(name)));
+    if own.any(|step| !running.contains(step)) {
+        Some(false)
+    } else {
+        (wanted == running).then_some(true)
     }
 }
 
@@ -83,7 +136,7 @@ fn other_parts(
     wanted: &DeploymentSpec,
     running: &Deployment,
     is_adopted: bool,
-) -> [(&'static str, bool); 8] {
+) -> [(&'static str, bool); 7] {
     let own = &running.spec;
     let drive = own.config_drive.clone().unwrap_or_default();
     let drive_has = |same: fn(&ConfigDrive, &ConfigDrive) -> bool| {
@@ -94,9 +147,11 @@ fn other_parts(
     let is_on_root = root.zip(hints).is_some_and(|((disk, _), hints)| hints.selects(&disk));
     let is_same_disk =
         wanted.root_device.is_empty() || wanted.root_device == own.root_device || is_on_root;
-    // A rebuild does not repeat a step that deletes volumes.
-    let steps = |spec: &DeploymentSpec| {
-        spec.deploy_steps.iter().filter(|it| !it.deletes_volumes()).cloned().collect::<Vec<_>>()
+    // `preserve` is a wish for one rebuild, and no property of the disk.
+    let partitions = |spec: &DeploymentSpec| {
+        let mut layout = spec.partitions.clone()?;
+        layout.ephemeral.iter_mut().for_each(|it| it.preserve = false);
+        Some(layout)
     };
     let is_same_interface = wanted.deploy_interface == own.deploy_interface
         || (is_adopted && own.deploy_interface == DeployInterface::Noop);
@@ -116,8 +171,7 @@ fn other_parts(
             drive_has(|a, b| (&a.vendor_data, &a.files) == (&b.vendor_data, &b.files)),
         ),
         ("root device hints", is_same_disk),
-        ("partitions", wanted.partitions == own.partitions),
-        ("deploy steps", steps(wanted) == steps(own)),
+        ("partitions", partitions(wanted) == partitions(own)),
         ("deployment options", is_same_interface && options(wanted) == options(own)),
     ]
 }

@@ -3,14 +3,15 @@
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::node::{ConfigDrive, DeployInterface, DeploymentSpec};
 use bessemer_domain::model::order::Content;
-use bessemer_domain::queries::comparison::compare;
+use bessemer_domain::queries::comparison::{Request, compare};
 
 use super::{active, hinted, image, order};
-use crate::world::World;
+use crate::world::{World, requested};
 
 /// The different parts and, after a slash, the unknown ones.
 fn compared(world: &World, wanted: &DeploymentSpec) -> String {
-    let parts = compare(&world.state, world.node(), wanted, &Content::default()).unwrap();
+    let parts =
+        compare(&world.state, world.node(), Request::new(wanted, &Content::default())).unwrap();
     format!("{}/{}", parts.different.join(","), parts.unknown.join(","))
 }
 
@@ -45,4 +46,32 @@ fn adopted_system_is_unknown_where_its_description_is_silent() {
     assert_eq!(compared(&world, &with_user_data(image("os"))), "/user data");
     let noop = DeploymentSpec { image: None, deploy_interface: DeployInterface::Noop, ..image("") };
     assert_eq!(compared(&adopted(noop), &image("os")), "/source");
+}
+
+#[test]
+fn digest_is_compared_with_that_of_the_deployed_source() {
+    let mut unchecked = image("os");
+    unchecked.image.as_mut().unwrap().checksum = None;
+    let world = active(unchecked);
+    assert_eq!(compared(&world, &image("os")), "/image checksum");
+    let wanted = image("os");
+    let content = Content::default();
+    for (digest, is_same) in [("ab".repeat(32), true), ("12".repeat(32), false)] {
+        let mut request = Request::new(&wanted, &content);
+        request.running_digest = Some(&digest);
+        let parts = compare(&world.state, world.node(), request).unwrap();
+        assert_eq!((parts.different.is_empty(), parts.unknown.len()), (is_same, 0));
+    }
+}
+
+#[test]
+fn only_a_step_of_the_request_itself_is_a_difference() {
+    let world = active(image("os"));
+    let wanted = DeploymentSpec { deploy_steps: vec![requested("burn_in", 90)], ..image("os") };
+    assert_eq!(compared(&world, &wanted), "/deploy steps");
+    let content = Content::default();
+    let names = ["burn_in".to_owned()];
+    let mut request = Request::new(&wanted, &content);
+    request.own_steps = &names;
+    assert_eq!(compare(&world.state, world.node(), request).unwrap().different, ["deploy steps"]);
 }

@@ -196,7 +196,7 @@ impl Api {
     }
 
     /// The digest that the image's checksum file lists now, or that its local file has.
-    pub(super) async fn source_digest(
+    pub(crate) async fn source_digest(
         &self,
         image: &ImageSpec,
     ) -> Result<Option<ImageChecksum>, Failure> {

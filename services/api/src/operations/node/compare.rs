@@ -1,8 +1,8 @@
 //! Compares what a client has with a node's stored values, secrets included.
 
 use bessemer_domain::Invalid;
-use bessemer_domain::model::node::{JsonMap, Node};
-use bessemer_domain::queries::comparison::compare;
+use bessemer_domain::model::node::{Deployment, ImageChecksum, JsonMap, Node};
+use bessemer_domain::queries::comparison::{Request, compare};
 use bessemer_proto::v1;
 use bessemer_secrets::{opened, opened_instance_info};
 use bessemer_wire::{Failure, json, mask};
@@ -48,13 +48,43 @@ impl Api {
         let project = requester.who.project();
         let node = request.node.parse::<NodeReference>()?.find_for(project, &state)?;
         project::check_own_deployment(project, &state, node)?;
-        let checked = self.check_request(requester, &state, Purpose::Deploy(node), given).await?;
-        let comparison = compare(&state, node, &checked.spec, &checked.content)
+        let own_steps: Vec<_> = given.deploy_steps.iter().map(|it| it.step.clone()).collect();
+        let mut checked =
+            self.check_request(requester, &state, Purpose::Deploy(node), given).await?;
+        let mut running_digest = None;
+        if let Some((image, system)) = checked.spec.image.as_ref().zip(state.system(node))
+            && let Some(own) = &system.deployment.spec.image
+            && own.source == image.source
+            && own.checksum != image.checksum
+        {
+            if matches!(image.checksum, Some(ImageChecksum::File { .. })) {
+                checked.content.checksum = self.source_digest(image).await?;
+            }
+            running_digest = self.deployed_source_digest(system.deployment).await;
+        }
+        let mut request = Request::new(&checked.spec, &checked.content);
+        request.own_steps = &own_steps;
+        request.running_digest = running_digest.as_deref();
+        let comparison = compare(&state, node, request)
             .ok_or_else(|| Invalid::new("node", &node.label(), "has no system to compare with"))?;
         let mut response = v1::DeploymentComparison::default();
         response.different.extend(comparison.different.into_iter().map(str::to_owned));
         response.unknown.extend(comparison.unknown.into_iter().map(str::to_owned));
         Ok(response)
+    }
+
+    /// The digest of the source from which a cache has prepared the deployment's image.
+    async fn deployed_source_digest(&self, deployment: &Deployment) -> Option<String> {
+        let id = &deployment.image.as_ref()?.id;
+        let source = &deployment.spec.image.as_ref()?.source;
+        let held = self.image_caches().held().await;
+        let mut images = held.into_iter().filter_map(|cache| cache.images.ok()).flatten();
+        let image = images.find(|it| {
+            it.manifest_digest == *id
+                && !it.source_digest.is_empty()
+                && it.spec.as_ref().is_some_and(|spec| spec.source == *source)
+        });
+        image.map(|it| it.source_digest)
     }
 
     /// Secrets whose key is lost stay sealed, so they differ from any that a client gives.
