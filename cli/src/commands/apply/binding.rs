@@ -4,6 +4,7 @@ use bessemer_proto::v1::Node;
 use prost_types::Struct;
 use prost_types::value::Kind;
 
+use super::difference::Step;
 use crate::failure::Failure;
 use crate::output::json;
 
@@ -30,6 +31,16 @@ pub(super) fn origin_of_deployment(node: &Node, own: &str) -> Option<String> {
     let spec = json(node.status.as_ref()?.deployment.as_ref()?.spec.as_ref()?);
     let namespace = spec["config_drive"]["meta_data"]["metal3-namespace"].as_str()?;
     (kind != "Node").then(|| format!("{kind}/{namespace}"))
+}
+
+/// Whether a claim may take the host: as in Metal3, not from another namespace. A manifest without
+/// one goes with any.
+pub(super) fn is_in_reach(host: &Node, claim_origin: &str) -> bool {
+    fn namespace(origin: &str) -> Option<&str> {
+        origin.split_once('/').map(|it| it.1).filter(|it| *it != "default")
+    }
+    let own = origin_in(host.spec.as_ref().and_then(|it| it.extra.as_ref())).and_then(namespace);
+    own.zip(namespace(claim_origin)).is_none_or(|(own, claim)| own == claim)
 }
 
 /// Refuses an object that belongs to another manifest. `noun` is `node` or `allocation`.
@@ -81,7 +92,38 @@ impl Occupant {
         }
     }
 
-    pub(super) const fn is_vacant(&self) -> bool {
+    /// Takes from `now` what our own step can have changed. Anything else is another caller's.
+    pub(super) fn follow(&mut self, step: &Step, now: Self) {
+        match step {
+            Step::Create => *self = now,
+            Step::Set(paths) => {
+                if paths.iter().any(|path| path == "spec.owner") {
+                    self.owner = now.owner;
+                }
+                if paths.iter().any(|path| path == "spec.lessee") {
+                    self.lessee = now.lessee;
+                }
+            }
+            // The work that was waited for may have been an undeployment.
+            Step::Wait(_) if now.is_vacant() => {
+                self.allocation.retain(|_| !now.allocation.is_empty());
+                self.deployment.clear();
+                self.system.clear();
+            }
+            Step::Wait(_) | Step::AddPort(_) | Step::Power(_) => {}
+            Step::Manage
+            | Step::Adopt
+            | Step::Provide
+            | Step::Deploy(_)
+            | Step::Rebuild(_)
+            | Step::Revert => {
+                self.deployment = now.deployment;
+                self.system = now.system;
+            }
+        }
+    }
+
+    const fn is_vacant(&self) -> bool {
         self.deployment.is_empty() && self.system.is_empty()
     }
 
@@ -99,5 +141,37 @@ impl Occupant {
         } else {
             (self.allocation != planned.allocation).then_some("its allocation has changed")
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn own_step_does_not_hide_the_change_of_another_caller() {
+        let now = Occupant { lessee: "blue".to_owned(), ..Occupant::default() };
+        let set = |path: &str| Step::Set(vec![path.to_owned()]);
+        for (step, is_ours) in [
+            (Step::Manage, false),
+            (Step::Wait(String::new()), false),
+            (set("spec.owner"), false),
+            (set("spec.lessee"), true),
+        ] {
+            let mut planned = Occupant::default();
+            planned.follow(&step, now.clone());
+            assert_eq!(now.change_since(Some(&planned)).is_none(), is_ours, "{step}");
+        }
+    }
+
+    #[test]
+    fn claim_takes_no_host_of_another_namespace() {
+        let mut host = Node::default();
+        assert!(is_in_reach(&host, "Metal3Machine/a"));
+        host.spec.get_or_insert_default().extra = with_origin(None, "BareMetalHost/b");
+        assert!(!is_in_reach(&host, "Metal3Machine/a"));
+        assert!(
+            is_in_reach(&host, "Metal3Machine/b") && is_in_reach(&host, "Metal3Machine/default")
+        );
     }
 }

@@ -9,7 +9,7 @@ use bessemer_proto::v1::{
 use tonic::Code;
 
 use super::Planned;
-use super::binding::{check_origin, origin_in, origin_of_deployment, with_origin};
+use super::binding::{check_origin, is_in_reach, origin_in, origin_of_deployment, with_origin};
 use super::difference;
 use super::plan::{Applied, found};
 use crate::commands::node::fan_out::{Outcomes, Show, together};
@@ -142,7 +142,8 @@ impl Applied<'_> {
         found(client.delete_allocation(request).await)?;
         let filter =
             NodeFilter { resource_class: RESOURCE_CLASS.to_owned(), ..NodeFilter::default() };
-        let hosts = self.session.client.all_nodes(&filter).await?;
+        let mut hosts = self.session.client.all_nodes(&filter).await?;
+        hosts.retain(|host| is_in_reach(host, &claim.origin));
         let labelled: Vec<_> = hosts.iter().filter(|host| has_labels(host, claim)).collect();
         let offered =
             labelled.iter().filter(|host| is_offered(host) && usage(host, machines) == Usage::Free);

@@ -82,6 +82,7 @@ impl Applied<'_> {
                 }
             };
             check_step(machine, planned, (node.as_ref(), occupant.as_ref()), &step, last.as_ref())?;
+            occupant = occupant.or_else(|| node.as_ref().map(Occupant::of));
             let facts = planned.facts.as_ref().filter(|_| last.is_none());
             let taken =
                 Box::pin(self.take(machine, node.unwrap_or_default(), &step, facts)).await?;
@@ -97,11 +98,7 @@ impl Applied<'_> {
             let node = follow(self.session, node, &goal, self.timeout, poll_interval(count), show)
                 .await
                 .map_err(|failure| with_warning_hints(failure, &warnings))?;
-            // The work that was waited for is not ours, so only an undeployment may change this.
-            let now = Occupant::of(&node);
-            if !matches!(step, Step::Wait(_)) || now.is_vacant() {
-                occupant = Some(now);
-            }
+            occupant.get_or_insert_default().follow(&step, Occupant::of(&node));
             *last = Some(step);
         }
     }
@@ -281,7 +278,8 @@ fn check_step(
         );
     }
     let change = match node {
-        _ if matches!(step, Step::Wait(_)) => None,
+        // The occupant is checked after the work that is waited for.
+        Some(_) if matches!(step, Step::Wait(_)) && occupant.is_some() => None,
         Some(node) => Occupant::of(node).change_since(occupant),
         None => occupant.map(|_| "it was deleted"),
     };
