@@ -173,6 +173,10 @@ pub(crate) fn add_template_steps(
         check_known(state, node, traits)?;
         return add_steps_of_traits(state, traits, spec);
     }
+    // A live system that replaces a deployment runs no steps.
+    if !spec.uses_disks() && state.node(node).is_some_and(|it| it.deployment.is_some()) {
+        return Ok(());
+    }
     add_steps_of(state, &of_allocation().unwrap_or_default(), spec)
 }
 

@@ -112,12 +112,8 @@ impl State {
         spec: &mut DeploymentSpec,
         is_named: impl Fn(&RequestedStep) -> bool,
     ) {
-        let has_deleted = steps_of_deployment(node).any(|it| {
-            it.status != StepStatus::Pending
-                && it.step.asked().is_some_and(RequestedStep::deletes_volumes)
-        });
         let had_system = self.parts(node.id).inheritance.earlier.is_some();
-        if self.system(node).is_some() || (had_system && !has_deleted) {
+        if self.system(node).is_some() || had_system {
             spec.deploy_steps.retain(|step| !step.deletes_volumes() || is_named(step));
         }
     }

@@ -36,7 +36,9 @@ pub(crate) fn signature(state: &State, node: &Node, step: &Step) -> String {
     let creates_volumes = matches!(step, Step::CreateRaid | Step::CreateVolumes);
     let raid = node.spec.target_raid_config.as_ref().filter(|_| creates_volumes);
     let erases = (*step == Step::EraseDevices).then(|| state.erase_policy(node).ok()).flatten();
+    let partitions = node.deployment.as_ref().and_then(|it| it.spec.partitions.as_ref());
     let settings = [
+        partitions.filter(|_| *step == Step::WriteImage).map(|it| json!(it)),
         asked.map(|it| without_secrets(json!(it.args))),
         raid.map(|it| json!(it.to_json())),
         erases.and_then(|it| it.minimum_level).map(|level| json!(level)),

@@ -1,9 +1,9 @@
 //! A rebuild inherits from the last intact deployment.
 
 use bessemer_domain::machine::ProvisionVerb;
-use bessemer_domain::model::node::{ConfigDrive, DeploymentSpec, Ephemeral, PartitionLayout, Step};
+use bessemer_domain::model::node::{ConfigDrive, DeploymentSpec, Step};
 
-use super::{active, fail_at, hinted, image, order, raid_step, rebuild};
+use super::{active, fail_at, hinted, image, order, raid_step, rebuild, with_ephemeral};
 use crate::world::{World, ramdisk};
 
 fn with_user_data(data: &str, spec: DeploymentSpec) -> DeploymentSpec {
@@ -76,11 +76,6 @@ fn only_a_request_that_names_the_step_deletes_volumes() {
 
 #[test]
 fn retry_keeps_the_wish_to_preserve_the_ephemeral_partition() {
-    let with_ephemeral = |preserve, spec| {
-        let ephemeral = Some(Ephemeral { size_gib: 1, format: Default::default(), preserve });
-        let layout = PartitionLayout { root_gib: Some(2), swap_mib: None, ephemeral };
-        DeploymentSpec { partitions: Some(layout), ..spec }
-    };
     let mut world = active(with_ephemeral(false, image("old")));
     rebuild(&mut world, with_ephemeral(true, image("typo")));
     fail_at(&mut world, Step::PrepareImage);

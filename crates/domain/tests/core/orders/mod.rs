@@ -13,7 +13,8 @@ use bessemer_domain::CommandBody;
 use bessemer_domain::machine::ProvisionVerb;
 use bessemer_domain::model::ids::CommandId;
 use bessemer_domain::model::node::{
-    DeploymentSpec, ImageInput, ImageSpec, PowerTarget, ProvisionState, RequestedStep, Step,
+    DeploymentSpec, Ephemeral, ImageInput, ImageSpec, PartitionLayout, PowerTarget, ProvisionState,
+    RequestedStep, Step,
 };
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::operation::Ending;
@@ -39,6 +40,12 @@ fn image(name: &str) -> DeploymentSpec {
 
 fn hinted(serial: &str, spec: DeploymentSpec) -> DeploymentSpec {
     DeploymentSpec { root_device: [("serial".to_owned(), serial.to_owned())].into(), ..spec }
+}
+
+fn with_ephemeral(preserve: bool, spec: DeploymentSpec) -> DeploymentSpec {
+    let ephemeral = Some(Ephemeral { size_gib: 1, format: Default::default(), preserve });
+    let layout = PartitionLayout { root_gib: Some(2), swap_mib: None, ephemeral };
+    DeploymentSpec { partitions: Some(layout), ..spec }
 }
 
 fn raid_step(delete_existing: bool) -> RequestedStep {

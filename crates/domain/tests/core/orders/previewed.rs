@@ -103,3 +103,13 @@ fn preview_of_a_turn_has_the_steps_that_the_rollout_runs() {
     assert_eq!(shown.plans[0].steps, *steps);
     assert!(steps.iter().any(|it| it.step == Step::WriteImage));
 }
+
+#[test]
+fn facts_cover_the_partitions() {
+    let world = active(image("old"));
+    let with_ephemeral = |preserve| {
+        let spec = super::with_ephemeral(preserve, image("new"));
+        facts(&world, ProvisionVerb::Rebuild(Some(Box::new(spec))))
+    };
+    assert_ne!(with_ephemeral(true), with_ephemeral(false));
+}

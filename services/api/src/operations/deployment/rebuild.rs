@@ -10,7 +10,7 @@ use bessemer_domain::model::order::{Part, Terms};
 use bessemer_domain::model::template::TemplateKind;
 use bessemer_domain::{Invalid, State};
 use bessemer_proto::v1;
-use bessemer_wire::source_request;
+use bessemer_wire::{redact, source_request};
 
 use super::kept;
 
@@ -52,6 +52,7 @@ pub(crate) struct Rebuild<'a> {
     pub(crate) basis: Cow<'a, Deployment>,
     /// If the request corrects a failed one, the parts that that had reset.
     corrects: Option<BTreeSet<Part>>,
+    names_source: bool,
     /// Whether the request has steps or traits of its own.
     names_steps: bool,
     /// Whether it has chosen the step that deletes volumes, or that step's template.
@@ -87,6 +88,7 @@ impl<'a> Rebuild<'a> {
             node,
             basis,
             corrects,
+            names_source: source.names_source(),
             names_steps: !traits.is_empty() || !steps.is_empty(),
             names_deletion: given
                 .is_some_and(|it| names_deletion(state, it, is_from_instance_info)),
@@ -163,6 +165,19 @@ impl<'a> Rebuild<'a> {
             it.id != self.basis.id
                 && self.state.system(self.node).is_none_or(|own| own.deployment.id != it.id)
         });
+        if !self.names_source
+            && let Some((failed, own)) =
+                attempt.and_then(Deployment::source).zip(self.basis.source())
+            && failed != own
+        {
+            warnings.push(
+                redact::text(&format!(
+                    "the request names no image, so the rebuild installs {own} of the last intact \
+                 deployment, and not {failed} of the request that failed"
+                ))
+                .to_string(),
+            );
+        }
         let options = |spec: &DeploymentSpec| (spec.root_device.clone(), spec.config_drive.clone());
         if attempt.is_some_and(|it| {
             options(&it.asked()) != options(merged)
