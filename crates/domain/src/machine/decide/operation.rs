@@ -8,7 +8,7 @@ use crate::machine::rules::previewed_work;
 use crate::machine::{Command, CommandBody as Body, Event, SealedEvent, State, Subject};
 use crate::model::FeatureLevel;
 use crate::model::ids::{NodeId, RolloutId};
-use crate::model::node::{Node, PowerState, PowerTarget, Verb};
+use crate::model::node::{Node, PowerRequest, PowerState, PowerTarget, Verb};
 use crate::model::operation::{
     Ending, Operation, OperationId, OperationKind, OperationResult, Order,
 };
@@ -95,6 +95,7 @@ pub(crate) fn ends(state: &State, events: &[SealedEvent]) -> Vec<(Subject, Event
         let first = own.clone().next().map(|record| record.revision);
         let change = Change {
             node,
+            is_attended: node.maintenance.is_none() && state.owner(node).is_some(),
             events: own.map(|record| &record.event).collect(),
             started: state.operations.running_on(node.id).find(|it| Some(it.revision) >= first),
         };
@@ -111,6 +112,8 @@ struct Change<'a> {
     node: &'a Node,
     events: Vec<&'a Event>,
     started: Option<&'a Operation>,
+    /// Whether a conductor works on the node.
+    is_attended: bool,
 }
 
 impl Change<'_> {
@@ -133,17 +136,18 @@ impl Change<'_> {
             OperationKind::Management(_) => self.management_result(kind, later),
             OperationKind::Provision(_)
             | OperationKind::ProvideAndDeploy
-            | OperationKind::Stage => self.plan_result(kind, later, is_new),
+            | OperationKind::Stage => self.plan_result(operation, later, is_new),
         }
     }
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "other events end no plan")]
     fn plan_result(
         &self,
-        kind: &OperationKind,
+        operation: &Operation,
         later: Option<&Order>,
         is_new: bool,
     ) -> Option<OperationResult> {
+        let kind = &operation.order.kind;
         let abort = OperationKind::Provision(Verb::Abort);
         let interruption = self.events.iter().find_map(|event| match event {
             Event::StepFailed { reason, message, .. } => Some(OperationResult {
@@ -156,15 +160,30 @@ impl Change<'_> {
             }),
             _ => None,
         });
+        let has_own_plan = later.is_none() && self.node.provision.state.is_transient();
+        if *kind == abort && !has_own_plan && (is_new || interruption.is_none()) {
+            return self.abort_result(operation);
+        }
         // `unhold` continues the plan, and ends with it.
         let unhold = OperationKind::Provision(Verb::Unhold);
         match later.filter(|it| it.kind.is_provisioning() && it.kind != unhold) {
             Some(order) if order.kind == abort && interruption.is_some() => interruption,
             Some(order) => Some(superseded(kind, Some(order))),
             None if self.node.provision.state.is_transient() => None,
-            None if is_new && *kind == abort => Some(succeeded()),
+
             None => Some(interruption.unwrap_or_else(succeeded)),
         }
+    }
+
+    /// An abort includes the power-off that it requests, if a conductor will carry that out.
+    fn abort_result(&self, operation: &Operation) -> Option<OperationResult> {
+        let is_own =
+            |it: &PowerRequest| it.since == operation.started_at && it.target == PowerTarget::Off;
+        let is_pending = self.node.power.request.as_ref().is_some_and(is_own);
+        (!is_pending
+            || !self.is_attended
+            || self.started.is_some_and(|it| it.revision != operation.revision))
+        .then(|| self.power_result().unwrap_or_else(succeeded))
     }
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "other events end no power request")]

@@ -1,9 +1,9 @@
 //! Each order has its own result.
 
 use bessemer_domain::machine::ProvisionVerb;
-use bessemer_domain::model::node::{PowerTarget, Step};
+use bessemer_domain::model::node::{PowerState, PowerTarget, Step};
 use bessemer_domain::model::operation::Ending;
-use bessemer_domain::{FeatureLevel, State};
+use bessemer_domain::{CommandBody, FeatureLevel, State};
 
 use super::{active, ending, fail_at, image, order, power, rebuild};
 use crate::node_record::active_at;
@@ -86,4 +86,23 @@ fn level_6_records_no_operation() {
     let mut world = active_at(FeatureLevel::BINDS_ORDERS);
     let id = power(&mut world, PowerTarget::Reboot);
     assert!(world.state.operations().get(id).is_none());
+}
+
+#[test]
+fn abort_ends_with_its_power_off() {
+    for is_refused in [false, true] {
+        let mut world = active(image("old"));
+        rebuild(&mut world, image("new"));
+        world.begin(Step::WriteImage);
+        let id = order(&mut world, ProvisionVerb::Abort);
+        assert_eq!(ending(&world, id), None);
+        world.expect(CommandBody::ReportPower {
+            node: world.subject,
+            epoch: world.node().epoch(),
+            requested_at: world.node().power.request.as_ref().map(|it| it.since),
+            result: if is_refused { Err("403".to_owned()) } else { Ok(PowerState::Off) },
+        });
+        let expected = if is_refused { Ending::Failed } else { Ending::Succeeded };
+        assert_eq!(ending(&world, id), Some(expected));
+    }
 }
