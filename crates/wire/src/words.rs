@@ -1,6 +1,7 @@
 //! What an event means, in words for a person. Pure: from the stored record alone, and tolerant of kinds it does not
 //! know, which newer clusters may have.
 
+use bessemer_domain::model::operation::OperationKind;
 use serde_json::Value;
 
 use crate::quantity;
@@ -129,13 +130,15 @@ pub fn describe(kind: &str, data: &Value) -> String {
         "node.preview_confirmed" => "the order matches its preview".to_owned(),
         "node.disks_previewed" => "the order is held to the disks of its preview".to_owned(),
         "node.disks_surveyed" => surveyed(data),
+        // Summaries have these texts, and must not have the ids of commands.
         "node.operation_started" => {
-            format!("operation {} started", data["order"]["id"].as_str().unwrap_or("?"))
+            let kind = serde_json::from_value::<OperationKind>(data["order"]["kind"].clone());
+            kind.map_or_else(|_| "order accepted".to_owned(), |it| format!("`{it}` accepted"))
         }
         "node.operation_ended" => {
-            let state = data["result"]["state"].as_str().unwrap_or("ended");
-            format!("operation {} {state}", text("operation"))
+            format!("operation {}", data["result"]["state"].as_str().unwrap_or("ended"))
         }
+        "node.interruption_refused" => "the BMC has refused to stop the system".to_owned(),
         "node.system_interrupted" => "stopping the deployed system".to_owned(),
         "node.duplicate_changed" => match data["duplicate"]["message"].as_str() {
             Some(message) => format!("is a duplicate: {message}"),

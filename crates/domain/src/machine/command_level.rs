@@ -98,6 +98,7 @@ impl CommandBody {
                     Observation::Surveyed { .. }
                         | Observation::Warning(..)
                         | Observation::Interrupting(_)
+                        | Observation::InterruptionRefused(_)
                 ) =>
             {
                 return FeatureLevel::SURVEYS_DISKS;

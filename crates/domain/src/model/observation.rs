@@ -69,6 +69,8 @@ pub enum Observation {
     Warning(Topic, Option<String>),
     /// A step of this plan is about to change the power or the boot settings of the deployed system.
     Interrupting(PlanId),
+    /// The BMC has refused the call that this plan announced, which was the first of its kind.
+    InterruptionRefused(PlanId),
 }
 
 /// The note of a step that has verified an update. The text is stored format.

@@ -233,8 +233,18 @@ impl Bmc<'_> {
         if self.stays_on() {
             return Ok(());
         }
+        let is_first = self.cluster.replica.look(|state| state.is_system_untouched(self.node));
         let permit = self.power_permit().await?;
-        Ok(self.machine.power_off(&|| permit.entitled()).await?)
+        let result = self.machine.power_off(&|| permit.entitled()).await;
+        if let (Some(plan), Err(error)) = (self.plan, &result)
+            && is_first
+            && !error.is_retryable()
+            && self.is_on().await.is_ok_and(|is_on| is_on)
+        {
+            let refused = Observation::InterruptionRefused(plan);
+            Box::pin(self.cluster.observe(self.node, self.epoch, refused)).await.ok();
+        }
+        Ok(result?)
     }
 
     pub(crate) async fn shut_down(&self) -> Result<(), BmcError> {

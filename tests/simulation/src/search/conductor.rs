@@ -95,6 +95,10 @@ impl Run {
         } else if is_pending {
             StepReport::Started
         } else if let Some(message) = failure {
+            if job.step.boots_agent() && self.state.is_system_untouched(job.node.id) {
+                self.observe(job.node.id, job.epoch, Observation::Interrupting(job.plan));
+                self.observe(job.node.id, job.epoch, Observation::InterruptionRefused(job.plan));
+            }
             StepReport::Failed { reason: Reason::Hardware.as_str().to_owned(), message }
         } else {
             match self.perform_step(job) {

@@ -89,6 +89,10 @@ pub(super) fn record(state: &State, node: &Node, observation: &Observation) -> D
             }
         }
         Observation::Interrupting(plan) => events.extend(interruption(state, node, *plan)?),
+        Observation::InterruptionRefused(plan) => {
+            let is_current = node.current_step().is_some_and(|it| it.0.id == *plan);
+            events.extend(is_current.then_some(Event::InterruptionRefused {}));
+        }
         Observation::Vacant => {
             events.extend(state.is_unverified(node.id).then_some(Event::VacancyConfirmed {}));
         }

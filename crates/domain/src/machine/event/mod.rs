@@ -729,6 +729,9 @@ pub enum Event {
     /// A step is about to change the power or the boot settings of the deployed system.
     #[serde(rename = "node.system_interrupted")]
     SystemInterrupted {},
+    /// The BMC has refused the request that was announced, and the system still runs.
+    #[serde(rename = "node.interruption_refused")]
+    InterruptionRefused {},
     /// Another node now holds this node's machine, or no longer does.
     #[serde(rename = "node.duplicate_changed")]
     DuplicateChanged {

@@ -129,6 +129,7 @@ names! {
     OperationStarted => "node.operation_started",
     OperationEnded => "node.operation_ended",
     SystemInterrupted => "node.system_interrupted",
+    InterruptionRefused => "node.interruption_refused",
     DuplicateChanged => "node.duplicate_changed",
     MachineMoved => "node.machine_moved",
     ConductorLost => "conductor.lost",

@@ -100,6 +100,10 @@ pub(crate) fn scenario() -> World {
     rebuild(&mut world, image("new"));
     world.begin(Step::Deploy);
     interrupt(&mut world);
+    let plan = world.node().current_step().unwrap().0.id;
+    observe(&mut world, Observation::InterruptionRefused(plan));
+    assert!(world.state.is_system_untouched(world.subject));
+    interrupt(&mut world);
     fail(&mut world);
     world.settle();
     order(&mut world, ProvisionVerb::Abort);
