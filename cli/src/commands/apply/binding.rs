@@ -1,11 +1,12 @@
 //! Binds a run of `apply` to the objects of its plan: their origin, and their occupant.
 
-use bessemer_proto::v1::Node;
+use bessemer_proto::v1::{DeploymentSpec, Node};
 use prost_types::Struct;
 use prost_types::value::Kind;
 
 use super::difference::Step;
 use crate::failure::Failure;
+use crate::files::manifests::Machine;
 use crate::output::json;
 
 /// The key of `extra` that has the kind and the namespace of an object's manifest.
@@ -26,11 +27,15 @@ pub(super) fn with_origin(extra: Option<Struct>, origin: &str) -> Option<Struct>
 
 /// The origin of a deployment that an earlier version has made for a Metal3 manifest of the same
 /// kind as `own`. Only its config drive has the namespace.
-pub(super) fn origin_of_deployment(node: &Node, own: &str) -> Option<String> {
+pub(super) fn origin_of_deployment(node: &Node, machine: &Machine, own: &str) -> Option<String> {
+    let namespace = |spec: &DeploymentSpec| {
+        json(spec)["config_drive"]["meta_data"]["metal3-namespace"].as_str().map(str::to_owned)
+    };
     let kind = own.split_once('/')?.0;
-    let spec = json(node.status.as_ref()?.deployment.as_ref()?.spec.as_ref()?);
-    let namespace = spec["config_drive"]["meta_data"]["metal3-namespace"].as_str()?;
-    (kind != "Node").then(|| format!("{kind}/{namespace}"))
+    let deployed = namespace(node.status.as_ref()?.deployment.as_ref()?.spec.as_ref()?)?;
+    // A manifest can set the key itself.
+    let is_set = machine.deployment.as_ref().and_then(namespace).is_some();
+    (kind != "Node" && !is_set).then(|| format!("{kind}/{deployed}"))
 }
 
 /// Whether a claim may take the host: as in Metal3, not from another namespace. A manifest without

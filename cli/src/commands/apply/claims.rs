@@ -43,6 +43,7 @@ impl Applied<'_> {
             name: claim.name.clone(),
             steps: vec![host, deploy],
             destroys_data: true,
+            deploys: true,
             ..Planned::default()
         })
     }
@@ -92,7 +93,7 @@ impl Applied<'_> {
         let running = node.status.as_ref().and_then(|it| it.deployment.as_ref());
         if !host.has_origin && running.is_some_and(|it| !machine.describes(&it.id)) {
             let by_labels = (!has_labels(&node, claim)).then(|| "another hostSelector".to_owned());
-            let origin = origin_of_deployment(&node, &claim.origin).or(by_labels);
+            let origin = origin_of_deployment(&node, &machine, &claim.origin).or(by_labels);
             check_origin(("allocation", &claim.name), origin.as_deref(), &claim.origin)?;
         }
         Ok(machine)

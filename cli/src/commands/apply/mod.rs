@@ -63,6 +63,10 @@ struct Planned {
     is_rebuild: bool,
     #[serde(skip)]
     destroys_data: bool,
+    #[serde(skip)]
+    cleans: bool,
+    #[serde(skip)]
+    deploys: bool,
     /// The reason that nothing is done, though the node may differ from its manifest.
     #[serde(skip_serializing_if = "Option::is_none")]
     left_alone: Option<&'static str>,
@@ -91,6 +95,8 @@ impl Planned {
             steps: steps.iter().map(Step::to_string).collect(),
             is_rebuild: steps.iter().any(|step| matches!(step, Step::Rebuild(_))),
             destroys_data: steps.iter().any(destroys),
+            cleans: steps.contains(&Step::Provide),
+            deploys: steps.iter().any(|step| matches!(step, Step::Deploy(_) | Step::Rebuild(_))),
             left_alone: match machine.usage {
                 Usage::Free => None,
                 Usage::InUse => steps.is_empty().then_some("in use"),

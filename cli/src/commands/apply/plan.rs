@@ -114,7 +114,7 @@ impl Applied<'_> {
         if let Some(node) = &mut node {
             if !machine.origin.is_empty() {
                 let recorded = origin_in(node.spec.as_ref().and_then(|it| it.extra.as_ref()));
-                let deployed = origin_of_deployment(node, &machine.origin)
+                let deployed = origin_of_deployment(node, machine, &machine.origin)
                     .filter(|_| machine.deployment.is_some() && machine.usage == Usage::Free);
                 check_origin(
                     ("node", &machine.name),

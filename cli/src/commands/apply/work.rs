@@ -271,7 +271,12 @@ fn check_step(
     last: Option<&Step>,
 ) -> Result<(), Failure> {
     let name = &machine.name;
-    let is_unannounced = matches!(step, Step::Rebuild(_)) && !planned.is_rebuild;
+    let is_unannounced = match step {
+        Step::Provide => !planned.cleans,
+        Step::Deploy(_) => !planned.deploys,
+        Step::Rebuild(_) => !planned.is_rebuild,
+        _ => false,
+    };
     if is_unannounced && let Some(error) = node.and_then(|it| difference::failure(machine, it)) {
         return Err(
             Failure::failed(format!("node {name}: {error}")).hint("apply again to repeat it")
@@ -283,7 +288,7 @@ fn check_step(
         Some(node) => Occupant::of(node).change_since(occupant),
         None => occupant.map(|_| "it was deleted"),
     };
-    if let Some(change) = change.or_else(|| is_unannounced.then_some("its system has changed")) {
+    if let Some(change) = change.or_else(|| is_unannounced.then_some("its state has changed")) {
         let message =
             format!("node {name}: `{step}` was not in the plan for the node as it is now");
         let hint = format!("{change} in the meantime; apply again to see the new plan");

@@ -42,12 +42,20 @@ impl Api {
         requester: &Requester,
         request: v1::CompareDeploymentRequest,
     ) -> Result<v1::DeploymentComparison, Failure> {
-        let given =
+        let mut given =
             request.deployment.ok_or_else(|| Invalid::new("deployment", "", "is required"))?;
         let state = self.state(Freshness::Latest).await?;
         let project = requester.who.project();
         let node = request.node.parse::<NodeReference>()?.find_for(project, &state)?;
         project::check_own_deployment(project, &state, node)?;
+        // The node's default may have changed since the same source was deployed.
+        let running = state.system(node).filter(|it| !it.is_adopted).map(|it| it.deployment);
+        let source = given.image.as_ref().map(|it| it.source.as_str());
+        if let Some(running) = running.filter(|it| source.is_some() && it.source() == source)
+            && given.deploy_interface.is_empty()
+        {
+            running.spec.deploy_interface.as_str().clone_into(&mut given.deploy_interface);
+        }
         let own_steps: Vec<_> = given.deploy_steps.iter().map(|it| it.step.clone()).collect();
         let mut checked =
             self.check_request(requester, &state, Purpose::Deploy(node), given).await?;
