@@ -13,7 +13,8 @@ use super::columns::NODES;
 use super::selection::{Meant, REQUESTS_MAX, Selection};
 use super::steps;
 use super::wait::{
-    POLL_INTERVAL, follow, is_awaited, request_warnings, settle, with_warning_hints, with_warnings,
+    POLL_INTERVAL, follow, is_awaited, print_warnings, request_warnings, settle,
+    with_warning_hints, with_warnings,
 };
 use crate::arguments::{Mutation, Version, Wait};
 use crate::failure::{Exit, Failure};
@@ -87,7 +88,12 @@ impl Verb {
                     if !is_awaited(&node, &goal, &self.wait) {
                         return Ok(node);
                     }
-                    let warnings = request_warnings(&node, &goal);
+                    // An order can still be aborted while it is waited for.
+                    let shown = node.status.as_ref().map(|it| it.order_warnings.clone());
+                    let shown = shown.unwrap_or_default();
+                    print_warnings(&node, shown.iter());
+                    let mut warnings = request_warnings(&node, &goal);
+                    warnings.retain(|warning| !shown.contains(warning));
                     let node = follow(session, node, &goal, self.wait.timeout, interval, show)
                         .await
                         .map_err(|failure| with_warning_hints(failure, &warnings))?;

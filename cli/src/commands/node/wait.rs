@@ -203,7 +203,7 @@ pub(super) fn warn(node: &Node, shown: &[String]) {
     print_warnings(node, all.filter(|it| !shown.contains(it)));
 }
 
-fn print_warnings<'a>(node: &Node, warnings: impl Iterator<Item = &'a String>) {
+pub(super) fn print_warnings<'a>(node: &Node, warnings: impl Iterator<Item = &'a String>) {
     for warning in warnings {
         eprintln!("warning: {}: {}", super::label(node), escaped(warning));
     }

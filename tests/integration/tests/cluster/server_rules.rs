@@ -192,7 +192,7 @@ async fn enrolling_is_idempotent_and_a_duplicate_cannot_erase() {
     assert_eq!(site.bmc(0).orders(), orders);
     let findings = client.get_diagnosis(Default::default()).await.unwrap().findings;
     assert!(
-        findings.iter().any(|it| it.message.contains("node twin has the same BMC")),
+        findings.iter().any(|it| it.message.contains(&format!("node {name} has the same BMC"))),
         "{findings:?}"
     );
     site.fails("secrets rotate", &["secret_keys_file"]).await;

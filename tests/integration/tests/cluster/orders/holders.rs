@@ -1,5 +1,7 @@
 //! The gate lets only the holder of a machine change it.
 
+use std::net::SocketAddrV4;
+
 use bessemer_testkit::redfish::SYSTEM;
 
 use crate::redfish_site::Site;
@@ -15,7 +17,9 @@ fn identify(site: &Site, uuid: &str, serial: &str) {
 async fn older_node_of_another_address_cannot_change_the_machine_until_it_takes_it() {
     let site = Site::start(1).await;
     identify(&site, UUID, "SN1");
-    let alias = site.bmc(0).address.replace("127.0.0.1", "localhost");
+    // The same address, as one number.
+    let own: SocketAddrV4 = site.bmc(0).address.trim_start_matches("http://").parse().unwrap();
+    let alias = format!("http://{}:{}", own.ip().to_bits(), own.port());
     let create = "node create --name spare --driver redfish --driver-info redfish_address";
     site.succeeds(&format!("{create}={alias}")).await;
     site.enroll(0, "n", "").await;
