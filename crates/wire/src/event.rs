@@ -85,7 +85,8 @@ pub fn masked_record(stored: &[u8]) -> Result<JsonMap, Failure> {
 /// [`Failure::Stored`] if the record is not a JSON object.
 pub fn summary(stored: &[u8]) -> Result<JsonMap, Failure> {
     let mut record = masked_record(stored)?;
-    // It is also the id of a deployment. Below feature level 6, that protects its URLs.
+    // The same id names an operation and a deployment. Below feature level 6, it protects the
+    // deployment's URLs.
     record.remove("command_id");
     let Some(event) = record.get_mut("event").filter(|it| it.is_object()) else {
         return Ok(record);
@@ -103,6 +104,7 @@ pub fn summary(stored: &[u8]) -> Result<JsonMap, Failure> {
                 && !value.is_array()
                 && !mask::is_secret(key)
                 && !key.contains("digest")
+                && key != "operation"
         });
     }
     record.insert("summary".to_owned(), sentence.into());
