@@ -60,7 +60,7 @@ impl Goal {
                 is_power && operation.kind.ends_with(" off") == (*state == PowerState::Off)
             }
             Self::Managed => is_setting,
-            Self::Rest => false,
+            Self::Rest => operation.kind == "abort",
         };
         is_about_it.then_some(operation)
     }
