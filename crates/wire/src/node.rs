@@ -86,6 +86,9 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
     let identity = node.identity();
     let model = node.machine.model.clone().unwrap_or_default();
     let survey = state.survey(node.id).map(|it| it.disks.clone()).unwrap_or_default();
+    let running = state.operations().running_on(node.id);
+    let volumes = node.machine.volumes.iter().map(volume_to_proto);
+    let architecture = node.architecture().map_or("", |it| it.as_str());
     v1::NodeStatus {
         provision_state: node.provision.state.to_string(),
         provision_state_since: Some(time::to_proto(node.provision.since)),
@@ -124,12 +127,7 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
         boot_interface: node.spec.boot_interface().as_str().to_owned(),
         allocation_id: node.allocation.map(|it| it.to_string()).unwrap_or_default(),
         fault: node.fault.map_or_else(String::new, |fault| fault.as_str().to_owned()),
-        raid: node
-            .raid
-            .iter()
-            .map(raid_to_proto)
-            .chain(node.machine.volumes.iter().map(volume_to_proto))
-            .collect(),
+        raid: node.raid.iter().map(raid_to_proto).chain(volumes).collect(),
         management: Some(management_to_proto(&node.management)),
         boot_mode: node.machine.boot_mode.map_or("", BootMode::as_str).to_owned(),
         secure_boot: node.machine.secure_boot,
@@ -146,11 +144,7 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
         missing_disks: state.missing_disks(node.id).iter().map(inventory::disk_to_proto).collect(),
         root_disk: state.root_disk(node).as_ref().map(inventory::disk_to_proto),
         warnings: warnings(state, node),
-        running_operations: state
-            .operations()
-            .running_on(node.id)
-            .map(|it| it.order.id.to_string())
-            .collect(),
+        running_operations: running.map(|it| it.order.id.to_string()).collect(),
         operation: None,
         system: state.system(node).map(|it| Box::new(system_to_proto(it))),
         order_warnings: Vec::new(),
@@ -158,10 +152,7 @@ fn status_to_proto(state: &State, node: &Node) -> v1::NodeStatus {
         health: node.machine.health.map_or("", |health| health.as_str()).to_owned(),
         vendor: model.vendor,
         product: model.product,
-        architecture: node
-            .architecture()
-            .map_or("", |architecture| architecture.as_str())
-            .to_owned(),
+        architecture: architecture.to_owned(),
         idle_until: node.idle_timeout().map(time::to_proto),
         staged_image: node.machine.staged.as_deref().map(|staged| v1::StagedImage {
             source: staged.source.clone(),

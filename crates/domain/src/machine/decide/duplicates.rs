@@ -11,7 +11,7 @@ use crate::model::FeatureLevel;
 use crate::model::ids::NodeId;
 
 /// The changes of marks that follow from the events, which are folded already.
-#[expect(clippy::wildcard_enum_match_arm, reason = "other events do not affect the holder")]
+
 pub(crate) fn changes(state: &State, events: &[SealedEvent]) -> Vec<(Subject, Event)> {
     if state.feature_level < FeatureLevel::ASSIGNS_MACHINES {
         return Vec::new();

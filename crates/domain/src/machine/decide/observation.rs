@@ -6,36 +6,17 @@ use super::decision::Decision;
 use crate::machine::rules::identity::describe_change;
 use crate::machine::{Event, State, Subject};
 use crate::model::ids::PlanId;
-use crate::model::node::{Disk, Likeness, Node};
+use crate::model::node::{Disk, Likeness, Node, SystemIdentity};
 use crate::model::observation::Observation;
 use crate::model::survey::{Assignment, Survey};
 use crate::model::{FeatureLevel, Rejection, Topic};
 
 pub(super) fn record(state: &State, node: &Node, observation: &Observation) -> Decision {
     let parts = state.parts(node.id);
-    let warn = |topic, message: Option<String>| {
-        let is_new = parts.warnings.get(&topic) != message.as_ref();
-        is_new.then_some(Event::WarningChanged { topic, message })
-    };
+    let warn = |topic, message| warning(state, node, topic, message);
     let mut events = Vec::new();
     match observation {
-        Observation::BmcIdentity(seen) => {
-            let recorded = &node.machine.identity;
-            match state.compare_identity(recorded, seen) {
-                Likeness::Other => {
-                    let message = describe_change(state, node, "BMC", recorded, seen);
-                    events.extend(warn(Topic::Machine, Some(message)));
-                }
-                Likeness::Same => {
-                    let identity = state.completed_identity(recorded, seen.clone());
-                    events.extend(
-                        (identity != *recorded).then_some(Event::IdentityRecorded { identity }),
-                    );
-                    events.extend(warn(Topic::Machine, None));
-                }
-                Likeness::Unknown => {}
-            }
-        }
+        Observation::BmcIdentity(seen) => events.extend(bmc_identity(state, node, seen)),
         Observation::IdleAgentLost => {
             let reason = "its agent does not answer, so it may run another system".to_owned();
             events.extend(node.idle_timeout().map(|_| Event::IdleTimeoutCancelled { reason }));
@@ -103,6 +84,27 @@ pub(super) fn record(state: &State, node: &Node, observation: &Observation) -> D
         }
     }
     Ok(events.into_iter().map(|event| (Subject::Node(node.id), event)).collect())
+}
+
+fn warning(state: &State, node: &Node, topic: Topic, message: Option<String>) -> Option<Event> {
+    let is_new = state.warnings(node.id).get(&topic) != message.as_ref();
+    is_new.then_some(Event::WarningChanged { topic, message })
+}
+
+fn bmc_identity(state: &State, node: &Node, seen: &SystemIdentity) -> Vec<Event> {
+    let recorded = &node.machine.identity;
+    match state.compare_identity(recorded, seen) {
+        Likeness::Other => {
+            let message = describe_change(state, node, "BMC", recorded, seen);
+            warning(state, node, Topic::Machine, Some(message)).into_iter().collect()
+        }
+        Likeness::Same => {
+            let identity = state.completed_identity(recorded, seen.clone());
+            let new = (identity != *recorded).then_some(Event::IdentityRecorded { identity });
+            new.into_iter().chain(warning(state, node, Topic::Machine, None)).collect()
+        }
+        Likeness::Unknown => Vec::new(),
+    }
 }
 
 /// The rejection keeps the conductor of an aborted plan from stopping the system after all.

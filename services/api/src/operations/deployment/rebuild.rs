@@ -170,13 +170,10 @@ impl<'a> Rebuild<'a> {
                 attempt.and_then(Deployment::source).zip(self.basis.source())
             && failed != own
         {
-            warnings.push(
-                redact::text(&format!(
-                    "the request names no image, so the rebuild installs {own} of the last intact \
+            warnings.push(redact::text(&format!(
+                "the request names no image, so the rebuild installs {own} of the last intact \
                  deployment, and not {failed} of the request that failed"
-                ))
-                .to_string(),
-            );
+            )));
         }
         let options = |spec: &DeploymentSpec| (spec.root_device.clone(), spec.config_drive.clone());
         if attempt.is_some_and(|it| {
