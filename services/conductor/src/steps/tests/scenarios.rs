@@ -220,9 +220,8 @@ pub(super) fn service_without_agent() -> Scenario {
 }
 
 pub(super) fn abort_service() -> Scenario {
-    let unknown = json!({"settings": [{"name": "Unknown", "value": "on"}]});
-    let steps = vec![step("burn_in", 2, json!({})), step("bios.apply_configuration", 1, unknown)];
-    active().then(Verb::Service(steps)).then(Verb::Abort)
+    // The agent has to boot before the step is known to be missing.
+    active().then(Verb::Service(steps(&["not_offered"]))).then(Verb::Abort)
 }
 
 pub(super) fn abort_service_of_untouched_system() -> Scenario {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bessemer_domain::CommandBody;
 use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::model::node::PowerState;
 use bessemer_domain::model::node::Step;
 use bessemer_domain::model::url_secrets::Purpose;
 use bessemer_domain::process::lease::OwnLease;
@@ -147,6 +148,15 @@ async fn work(world: &World, context: &Context) {
                 } else if timeout(LEASE * 3, run).await.is_err() && world.is_current(*incarnation) {
                     world.apply(provision(ProvisionVerb::Unhold)).unwrap();
                 }
+            }
+            // A failed plan leaves this request.
+            Some(Effect::SetPower { epoch, requested_at, .. }) => {
+                context.gate.bmc(NODE, Epoch(epoch)).unwrap().power_off().await.unwrap();
+                let requested_at = Some(requested_at);
+                let result = Ok(PowerState::Off);
+                world
+                    .apply(CommandBody::ReportPower { node: NODE, epoch, requested_at, result })
+                    .unwrap();
             }
             _ => return,
         }
