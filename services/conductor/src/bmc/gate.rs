@@ -47,7 +47,7 @@ impl Gate {
         let cluster = &self.cluster;
         let machine =
             self.drivers.machine(&cluster.replica.state(), node, &cluster.own.id, epoch)?;
-        Ok(Bmc { cluster, node, epoch, plan: None, machine })
+        Ok(Bmc { cluster, node, epoch, plan: None, is_starting: false, machine })
     }
 }
 
@@ -59,6 +59,8 @@ pub(crate) struct Bmc<'a> {
     epoch: Epoch,
     /// The plan whose step makes the calls.
     plan: Option<PlanId>,
+    /// Whether the calls prepare a start that a power request has asked for.
+    is_starting: bool,
 
     machine: Box<dyn bessemer_hardware::Bmc>,
 }
@@ -66,6 +68,10 @@ pub(crate) struct Bmc<'a> {
 impl Bmc<'_> {
     pub(crate) fn for_plan(self, plan: PlanId) -> Self {
         Self { plan: Some(plan), ..self }
+    }
+
+    pub(super) fn for_start(self) -> Self {
+        Self { is_starting: true, ..self }
     }
 
     pub(super) fn node(&self) -> Option<Node> {
@@ -88,12 +94,6 @@ impl Bmc<'_> {
             .await
     }
 
-    /// Like [`Self::confirm`], but accepts a machine that is off and reports no identity. The caller
-    /// must confirm it again before anything is written.
-    pub(crate) async fn confirm_unless_off(&self) -> Result<(), BmcError> {
-        self.boot_permit().await.map(drop)
-    }
-
     /// Whether the BMC reports the node's machine. False if it reports no identity.
     pub(super) async fn is_identified(&self) -> Result<bool, BmcError> {
         match Box::pin(identity::confirm(self.cluster, self.node, self.epoch, &*self.machine)).await
@@ -108,8 +108,12 @@ impl Bmc<'_> {
         self.permit_for(Unidentified::Refused).await
     }
 
-    /// For a call that changes only the power, or what the machine boots.
+    /// For a call that changes only the power, or what the machine boots. A plan has confirmed the
+    /// machine before its first step, and may have powered it off since.
     async fn boot_permit(&self) -> Result<Permit<'_>, BmcError> {
+        if self.plan.is_none() && !self.is_starting {
+            return self.permit().await;
+        }
         self.permit_for(Unidentified::AcceptedIfOff).await
     }
 

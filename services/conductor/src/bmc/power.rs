@@ -174,6 +174,7 @@ async fn change_power(
         }
         PowerTarget::Nmi => bmc.inject_nmi().await?,
     }
+    let bmc = bmc.for_start();
     if let Some(device) = boot_device
         && let Some(node) = control.gate.cluster.replica.state().node(node)
     {

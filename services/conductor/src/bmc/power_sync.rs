@@ -99,14 +99,14 @@ impl Watch {
         let cluster = &self.gate.cluster;
         let Some(node) = cluster.replica.state().node(id).cloned() else { return };
         let mut seen = power_of(self, &node).await;
-        let mut force = self.force;
+
         if seen.is_ok() && is_power_change(&node, &seen) {
-            // The power state of another machine is not recorded, and that of an unknown one is
-            // not corrected.
+            // Only the power state of the node's own machine is recorded, and later enforced.
             let identified =
                 async { self.gate.bmc(id, Epoch(node.epoch()))?.is_identified().await };
             match identified.await {
-                Ok(is_identified) => force &= is_identified,
+                Ok(true) => {}
+                Ok(false) => return,
                 Err(error) => seen = Err(error.to_string()),
             }
         }
@@ -125,7 +125,7 @@ impl Watch {
             conductor: conductor.clone(),
             incarnation: *incarnation,
             seen,
-            force,
+            force: self.force,
         };
         // The next round sees what is so by then.
         if let Err(rejection) = cluster.propose(body).await {

@@ -152,15 +152,7 @@ pub(super) async fn check_machine(context: &Context, job: &Job) -> Result<(), Fa
     }
     let bmc = bmc(context, job)?;
     let confirmed = async {
-        // The machine is confirmed again when an agent has booted.
-        let may_defer = node.plan.as_ref().is_some_and(|plan| {
-            let first = plan.steps.iter().find(|it| it.step.boots_agent() || it.step.may_write());
-            first.is_none_or(|it| it.step.boots_agent())
-        });
-        match may_defer {
-            true => job.persist(|| bmc.confirm_unless_off()).await?,
-            false => job.persist(|| bmc.confirm()).await?,
-        }
+        job.persist(|| bmc.confirm()).await?;
         // The settings to return to, if the rebuild fails.
         let is_untouched = read(context, job, |state, node| state.is_system_untouched(node.id))?;
         if is_untouched && deploy_plan(&node).is_some() && !machine::is_simulated(&node) {

@@ -4,10 +4,11 @@ use bessemer_domain::model::node::{BootChangeCause, MachineFact, Step, StepResul
 
 use super::boot_agent::{RETURN_LIMIT, booted, connected};
 use super::context::{Context, bmc, node_of};
-use super::job::{Failure, Job};
+use super::job::{Failure, Job, Trouble};
 use super::{
     before_erase, boot_check, boot_settings, checkpoint, disks, machine, plugin, standby, vacancy,
 };
+use crate::bmc::identity::BmcError;
 
 /// Boots the agent, unless one is on standby or returns after a takeover. One that lacks a step of the plan ends it here, before
 /// anything is written.
@@ -26,7 +27,12 @@ pub(super) async fn run(context: &Context, job: &Job, resume: bool) -> Result<St
     let node = node_of(context, job)?;
     // A boot takes minutes, and the agent writes without another BMC request.
     let bmc = bmc(context, job)?;
-    job.persist(|| bmc.confirm()).await?;
+    job.persist(async || match bmc.confirm().await {
+        // Some BMCs learn the identity late in the boot.
+        Err(BmcError::Unidentified(message)) => Err(Trouble::Passing(message)),
+        confirmed => confirmed.map_err(Trouble::from),
+    })
+    .await?;
     boot_settings::confirm_for_agent(context, job).await?;
     plugin::check_offered_by(context, &session, &node)?;
     if job.step == Step::Deploy {
