@@ -160,9 +160,9 @@ impl Change<'_> {
             }),
             _ => None,
         });
-        let has_own_plan = later.is_none() && self.node.provision.state.is_transient();
+        let has_own_plan = self.node.current_step().is_some_and(|it| it.0.id == operation.order.id);
         if *kind == abort && !has_own_plan && (is_new || interruption.is_none()) {
-            return self.abort_result(operation);
+            return self.abort_result(operation, later);
         }
         // `unhold` continues the plan, and ends with it.
         let unhold = OperationKind::Provision(Verb::Unhold);
@@ -176,14 +176,26 @@ impl Change<'_> {
     }
 
     /// An abort includes the power-off that it requests, if a conductor will carry that out.
-    fn abort_result(&self, operation: &Operation) -> Option<OperationResult> {
+    fn abort_result(
+        &self,
+        operation: &Operation,
+        later: Option<&Order>,
+    ) -> Option<OperationResult> {
         let is_own =
             |it: &PowerRequest| it.since == operation.started_at && it.target == PowerTarget::Off;
-        let is_pending = self.node.power.request.as_ref().is_some_and(is_own);
-        (!is_pending
-            || !self.is_attended
-            || self.started.is_some_and(|it| it.revision != operation.revision))
-        .then(|| self.power_result().unwrap_or_else(succeeded))
+        if self.node.power.request.as_ref().is_some_and(is_own) {
+            return (!self.is_attended).then(succeeded);
+        }
+        let replacement = later.filter(|it| match it.kind {
+            OperationKind::Power { target, .. } => !serves(target, PowerTarget::Off),
+            OperationKind::Provision(_)
+            | OperationKind::ProvideAndDeploy
+            | OperationKind::Stage
+            | OperationKind::Management(_) => false,
+        });
+        let replaced = replacement.map(|it| superseded(&operation.order.kind, Some(it)));
+
+        Some(self.power_result().or(replaced).unwrap_or_else(succeeded))
     }
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "other events end no power request")]

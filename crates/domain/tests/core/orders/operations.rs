@@ -95,6 +95,7 @@ fn abort_ends_with_its_power_off() {
         rebuild(&mut world, image("new"));
         world.begin(Step::WriteImage);
         let id = order(&mut world, ProvisionVerb::Abort);
+        rebuild(&mut world, image("newer"));
         assert_eq!(ending(&world, id), None);
         world.expect(CommandBody::ReportPower {
             node: world.subject,
