@@ -26,6 +26,10 @@ pub(crate) struct Inheritance {
     /// The parts that the request of the node's deployment has reset.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) reset: BTreeSet<Part>,
+    /// Whether a request since the last intact deployment has asked to preserve the ephemeral
+    /// partition.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) preserves_ephemeral: bool,
 }
 
 impl Inheritance {
@@ -59,6 +63,19 @@ impl Inheritance {
         }
         let deploys = node.plan.as_ref().is_some_and(|plan| plan.kind == PlanKind::Deploy);
         match change.event() {
+            Event::DeploymentRequested { deployment } => {
+                let ephemeral =
+                    deployment.spec.partitions.as_ref().and_then(|it| it.ephemeral.as_ref());
+                self.preserves_ephemeral &= !self.reset.contains(&Part::Partitions);
+                self.preserves_ephemeral |= ephemeral.is_some_and(|it| it.preserve);
+            }
+            // After a restore, the machine may run the deployment that the plan was working on.
+            Event::HoldReleased { .. } if node.current_step().is_some() => {
+                let kind = node.plan.as_ref().map(|plan| plan.kind);
+                if matches!(kind, Some(PlanKind::Deploy | PlanKind::Undeploy)) {
+                    self.earlier.get_or_insert_with(|| own.clone());
+                }
+            }
             Event::NodeUpdated { spec, .. } if spec.lessee != node.spec.lessee => {
                 self.replace(PRIVATE_PARTS, own);
             }
@@ -66,6 +83,7 @@ impl Inheritance {
                 let reset = std::mem::take(&mut self.reset);
                 if own.spec.uses_disks() {
                     self.earlier = None;
+                    self.preserves_ephemeral = false;
                 } else if deploys && *trigger == Trigger::Done {
                     self.carry_through(reset, own);
                 }

@@ -140,7 +140,8 @@ impl System {
             (stops, started.is_some_and(Step::touches_machine))
         };
         // After a restore, the plan may have run further than the backup shows.
-        let is_unknown = hold.is_some_and(|hold| hold.has_work);
+        let is_unknown = hold.is_some_and(|hold| hold.has_work)
+            && (!records_systems || node.current_step().is_some());
         let has_ended = matches!(
             event,
             Event::DeploymentCleared {}

@@ -20,11 +20,12 @@ fn failed_step(node: &Node) -> Option<&Step> {
 
 /// Keeps a failed request's wish to preserve the ephemeral partition, which the last intact
 /// deployment need not have had.
-fn preserve_as_attempted(node: &Node, spec: &mut DeploymentSpec) {
-    let attempted = node.deployment.as_ref().and_then(|it| it.spec.partitions.as_ref());
-    let wanted = spec.partitions.as_mut().and_then(|it| it.ephemeral.as_mut());
-    if let Some((wanted, attempted)) = wanted.zip(attempted.and_then(|it| it.ephemeral.as_ref())) {
-        wanted.preserve |= attempted.preserve;
+fn preserve_as_attempted(basis: &Deployment, spec: &mut DeploymentSpec) {
+    // With other sizes, there is no partition to preserve.
+    if let Some(layout) =
+        spec.partitions.as_mut().filter(|it| basis.spec.partitions.as_ref() == Some(it))
+    {
+        layout.ephemeral.iter_mut().for_each(|it| it.preserve = true);
     }
 }
 
@@ -87,8 +88,9 @@ impl State {
         let mut spec = terms.inherit_from(basis, request)?;
         if self.feature_level >= FeatureLevel::RECORDS_SYSTEMS {
             self.drop_destructive_steps(node, &mut spec, |step| named.contains(step));
-            if terms.keeps(Part::Partitions) {
-                preserve_as_attempted(node, &mut spec);
+            if terms.keeps(Part::Partitions) && self.parts(node.id).inheritance.preserves_ephemeral
+            {
+                preserve_as_attempted(basis, &mut spec);
             }
         }
         Ok(spec)

@@ -1,7 +1,10 @@
 //! A rebuild inherits from the last intact deployment.
 
+use bessemer_domain::CommandBody;
 use bessemer_domain::machine::ProvisionVerb;
-use bessemer_domain::model::node::{ConfigDrive, DeploymentSpec, Step};
+use bessemer_domain::model::ids::RestorationId;
+use bessemer_domain::model::node::{ConfigDrive, DeploymentSpec, PowerTarget, Step};
+use uuid::Uuid;
 
 use super::{active, fail_at, hinted, image, order, raid_step, rebuild, with_ephemeral};
 use crate::world::{World, ramdisk};
@@ -79,6 +82,35 @@ fn retry_keeps_the_wish_to_preserve_the_ephemeral_partition() {
     let mut world = active(with_ephemeral(false, image("old")));
     rebuild(&mut world, with_ephemeral(true, image("typo")));
     fail_at(&mut world, Step::PrepareImage);
+    rebuild(&mut world, ramdisk());
+    world.settle();
     rebuild(&mut world, with_ephemeral(false, image("new")));
     assert_eq!(*spec(&world), with_ephemeral(true, image("new")));
+}
+
+fn restore_and_release(world: &mut World) {
+    let at = world.state.now();
+    world.state.restore(RestorationId::new(Uuid::from_u128(7)), at, "test");
+    let nodes = vec![world.subject];
+    world.expect(CommandBody::ReleaseHolds { nodes, resume: false, keep_available: true });
+}
+
+#[test]
+fn deployment_that_ran_during_a_backup_may_have_made_its_volumes() {
+    let mut world = World::available().upgraded();
+    let spec_with_step = DeploymentSpec { deploy_steps: vec![raid_step(true)], ..image("os") };
+    order(&mut world, ProvisionVerb::Deploy(Box::new(spec_with_step)));
+    restore_and_release(&mut world);
+    rebuild(&mut world, image("new"));
+    assert_eq!(spec(&world).deploy_steps, []);
+}
+
+#[test]
+fn power_request_in_a_backup_does_not_end_the_way_back() {
+    let mut world = active(original());
+    rebuild(&mut world, wrong());
+    fail_at(&mut world, Step::PrepareImage);
+    super::power(&mut world, PowerTarget::Reboot);
+    restore_and_release(&mut world);
+    assert!(world.state.can_revert(world.node()));
 }
