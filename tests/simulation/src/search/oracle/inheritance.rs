@@ -40,6 +40,11 @@ impl Inheritance {
         events: &[SealedEvent],
         (before, after): (&Nodes, &State),
     ) -> Verdict {
+        if let CommandBody::Provision { node, verb: ProvisionVerb::Deploy(_), .. } = body.order()
+            && body.terms().is_some_and(|terms| !terms.reset.is_empty())
+        {
+            self.kept.remove(node);
+        }
         let verdict = self.check_rebuild(body, before, after);
         for event in events {
             if let Event::RolloutNodeBegun { node } = event.record.event {

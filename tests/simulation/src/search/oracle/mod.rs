@@ -69,7 +69,7 @@ impl Oracle {
     pub(super) fn step_starts(&mut self, node: &Node, machine: usize, step: &Step) {
         if writes(step) {
             let verdict = self.systems.endangers(node, machine, step);
-            let verdict = verdict.and(self.previews.step_runs(node, step));
+            let verdict = verdict.and_then(|()| self.previews.step_runs(node, step));
             self.judge_order(verdict);
         }
     }
@@ -142,11 +142,12 @@ impl Oracle {
         }
         self.note_order(body, before, after, machines);
         self.systems.accepted(body, events, (before, after), machines);
-        let verdict = self.inheritance.accepted(body, events, (before, after));
-        let verdict = verdict
-            .and(self.previews.accepted(events, after))
-            .and(operations::judge(events, after));
-        self.judge_order(verdict);
+        let verdicts = [
+            self.inheritance.accepted(body, events, (before, after)),
+            self.previews.accepted(events, after),
+            operations::judge(events, after),
+        ];
+        verdicts.into_iter().for_each(|verdict| self.judge_order(verdict));
         self.level_changed(after, machines);
         for event in events {
             if let Event::RolloutNodeBegun { node } = event.record.event {
@@ -235,6 +236,8 @@ impl Oracle {
             && (*trigger == Trigger::Revert
                 || finished.is_some_and(|it| it.kind == PlanKind::Deploy))
             && let Some(deployment) = new.deployment.as_ref().filter(|it| it.write.is_some())
+ // A return asks no BMC, whose address may lead to another machine by now.
+ && (*trigger != Trigger::Revert || machine.is_known_to(new))
             && self.last_writers.get(&index).is_none_or(|writer| *writer == new.id)
             && self.written.get(&new.id).is_none_or(|(machine, _)| *machine == index)
         {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bessemer_domain::model::ids::NodeId;
-use bessemer_domain::model::node::{Disk, Node, ProvisionState, Step, Trigger, Verb};
+use bessemer_domain::model::node::{Disk, Node, ProvisionState, Step, StepStatus, Trigger, Verb};
 use bessemer_domain::model::survey::Fate;
 use bessemer_domain::queries::preview::Preview;
 use bessemer_domain::{Event, SealedEvent, State, Subject};
@@ -29,7 +29,8 @@ pub(in crate::search) struct Previews {
 
 impl Previews {
     pub(in crate::search) fn show(&mut self, preview: &Preview) {
-        let steps = preview.plans.iter().flat_map(|plan| &plan.steps).map(|it| &it.step);
+        let steps = preview.plans.iter().flat_map(|plan| &plan.steps);
+        let steps = steps.filter(|it| it.status == StepStatus::Pending).map(|it| &it.step);
         let steps = steps.filter(|step| writes(step)).map(|step| (step.clone(), false)).collect();
         self.next = Some(Shown { steps, disks: preview.disks.clone() });
     }

@@ -119,7 +119,7 @@ impl Systems {
                 "a failed order stops a system that it had not touched",
             )),
             Some(Verb::Rebuild | Verb::Undeploy | Verb::Service | Verb::Rescue) => Ok(()),
-            Some(Verb::Abort | Verb::Unrescue) if system.is_disturbed => Ok(()),
+            Some(Verb::Abort | Verb::Unrescue | Verb::Adopt) if system.is_disturbed => Ok(()),
             Some(Verb::Abort | Verb::Unrescue) => {
                 Err(Violation::new(RESTORED, "the way back resets a system that was not touched"))
             }
@@ -168,6 +168,13 @@ impl Systems {
                     // An earlier order has left this request.
                     self.power_orders.extend(new.power.request.as_ref().map(|_| id));
                     self.install(new, after, machines);
+                    // After a restore, an adoption moves the ports back that a failed order has left.
+                    if old.deployment.is_some()
+                        && old.provision.state != ProvisionState::AdoptFailed
+                        && old.spec.network_backend().is_some()
+                    {
+                        self.disturbed(old);
+                    }
                 }
                 Event::ProvisionStateChanged {
                     to: ProvisionState::Active,
@@ -241,6 +248,7 @@ impl Systems {
                 ProvisionVerb::Unrescue => note(*node, Verb::Unrescue, None),
                 ProvisionVerb::Abort => note(*node, Verb::Abort, None),
                 ProvisionVerb::Deploy(_) => note(*node, Verb::Deploy, None),
+                ProvisionVerb::Adopt(_) => note(*node, Verb::Adopt, None),
                 ProvisionVerb::Unhold => {}
                 _ => note(*node, Verb::Manage, None),
             },
