@@ -55,7 +55,8 @@ pub(super) async fn judge(
         return Ok(Verdict::None);
     };
     let running = status.deployment.as_ref().filter(|_| status.provision_state == "active");
-    let system = status.system.as_ref().map(|it| &it.deployment_id).or(running.map(|it| &it.id));
+    let system =
+        status.system.as_ref().map(|it| &it.deployment_id).or_else(|| running.map(|it| &it.id));
     let wanted = machine.request(&metadata.name).filter(|_| machine.usage == Usage::Free);
     let Some((system, mut wanted)) = system.zip(wanted) else { return Ok(Verdict::None) };
     if machine.describes(system) {

@@ -53,7 +53,7 @@ impl Applied<'_> {
         show: Show<'_>,
     ) -> Result<Node, Failure> {
         let mut last = None;
-        let result = self.take_steps(machine, planned, count, show, &mut last).await;
+        let result = Box::pin(self.take_steps(machine, planned, count, show, &mut last)).await;
         result.map_err(|failure| if last.is_some() { failure.after_change() } else { failure })
     }
 

@@ -136,7 +136,9 @@ async fn provide_and_deploy_erases_only_for_a_deployment_that_can_work() {
         (by("custom-agent"), "NO_DEPLOY_STEPS"),
         (v1::DeploymentSpec { deploy_steps: vec![step], ..deployment("good") }, "STEP_NOT_OFFERED"),
     ] {
-        let Err(WaitError::Failed { node, .. }) = run(deployment).await else { panic!("{reason}") };
+        let Err(WaitError::Failed { node, .. }) = Box::pin(run(deployment)).await else {
+            panic!("{reason}")
+        };
         let status = node.status.unwrap();
         assert_eq!([status.provision_state, status.failure_reason], ["manageable", reason]);
         assert!(!status.failure_remedy.is_empty() && has_data(&site.file(0, "a.img")), "{reason}");
@@ -144,7 +146,8 @@ async fn provide_and_deploy_erases_only_for_a_deployment_that_can_work() {
     fs::remove_file(second).unwrap();
     // The agents of the failed orders have seen that disk.
     site.succeeds("node set n --property expected_disks=1").await;
-    let status = run(with_drive("#!/bin/sh\r\nid\r\n", KEY)).await.unwrap().status.unwrap();
+    let status =
+        Box::pin(run(with_drive("#!/bin/sh\r\nid\r\n", KEY))).await.unwrap().status.unwrap();
     assert_eq!(status.failure_reason, "");
     assert!(!has_data(&site.file(0, "a.img")));
     let drive = status.deployment.unwrap().spec.unwrap().config_drive.unwrap();

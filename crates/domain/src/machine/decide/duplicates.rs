@@ -11,7 +11,6 @@ use crate::model::FeatureLevel;
 use crate::model::ids::NodeId;
 
 /// The changes of marks that follow from the events, which are folded already.
-
 pub(crate) fn changes(state: &State, events: &[SealedEvent]) -> Vec<(Subject, Event)> {
     if state.feature_level < FeatureLevel::ASSIGNS_MACHINES {
         return Vec::new();
