@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bessemer_domain::State;
 use bessemer_domain::model::ids::{ConductorId, NodeId, PlanId};
-use bessemer_domain::model::node::{BootMode, JsonMap, Node, NodeSpec};
+use bessemer_domain::model::node::{BootMode, JsonMap, Node, NodeSpec, StepStatus};
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::url_secrets::UrlSecrets;
 use bessemer_domain::queries::network::check_start;
@@ -111,7 +111,13 @@ impl Bmc<'_> {
     /// For a call that changes only the power, or what the machine boots. A plan has confirmed the
     /// machine before its first step, and may have powered it off since.
     async fn boot_permit(&self) -> Result<Permit<'_>, BmcError> {
-        if self.plan.is_none() && !self.is_starting {
+        let has_confirmed = self.cluster.replica.look(|state| {
+            let plan = state.node(self.node).and_then(|node| node.plan.as_ref());
+            let mut steps =
+                plan.filter(|it| Some(it.id) == self.plan).into_iter().flat_map(|it| &it.steps);
+            steps.any(|it| it.status != StepStatus::Pending && it.step.touches_machine())
+        });
+        if !has_confirmed && !self.is_starting {
             return self.permit().await;
         }
         self.permit_for(Unidentified::AcceptedIfOff).await
@@ -131,13 +137,42 @@ impl Bmc<'_> {
             let step = state.node(self.node).and_then(Node::current_step);
             step.is_none_or(|(running, ..)| running.id != plan)
         });
-        let is_first = self.cluster.replica.look(|state| state.is_system_untouched(self.node));
+        let is_first = self.is_system_untouched();
         let record = self.cluster.observe(self.node, self.epoch, Observation::Interrupting(plan));
         if has_ended || (is_first && Box::pin(record).await.is_err()) {
             // The step is about to be cancelled.
             std::future::pending::<()>().await;
         }
         Ok(permit)
+    }
+
+    fn is_system_untouched(&self) -> bool {
+        self.cluster.replica.look(|state| state.is_system_untouched(self.node))
+    }
+
+    /// Whether a call that fails halfway may have ejected the medium of the running system.
+    fn runs_from_medium(&self) -> bool {
+        self.cluster.replica.look(|state| {
+            let system = state.node(self.node).and_then(|node| state.system(node));
+            system.is_some_and(|it| !it.deployment.spec.uses_disks())
+        })
+    }
+
+    /// Takes the announced interruption back if the BMC has refused the plan's first call.
+    async fn note_refusal(
+        &self,
+        is_first: bool,
+        result: Result<(), HardwareError>,
+    ) -> Result<(), BmcError> {
+        if let (Some(plan), Err(error)) = (self.plan, &result)
+            && is_first
+            && !error.is_retryable()
+            && self.is_on().await.is_ok_and(|is_on| is_on)
+        {
+            let refused = Observation::InterruptionRefused(plan);
+            Box::pin(self.cluster.observe(self.node, self.epoch, refused)).await.ok();
+        }
+        Ok(result?)
     }
 
     /// A firmware update continues on the BMC after its step has failed or timed out.
@@ -186,8 +221,10 @@ impl Bmc<'_> {
         if self.leaves_boot_order() {
             return Ok(());
         }
+        let is_first = self.is_system_untouched() && !self.runs_from_medium();
         let permit = self.interrupting_permit().await?;
-        Ok(self.machine.set_boot_device(device, &|| permit.entitled()).await?)
+        let result = self.machine.set_boot_device(device, &|| permit.entitled()).await;
+        self.note_refusal(is_first, result).await
     }
 
     /// The machine's identity and boot settings. Changes nothing.
@@ -206,8 +243,11 @@ impl Bmc<'_> {
         config_drive: Option<&str>,
         lasting: bool,
     ) -> Result<(), BmcError> {
+        let is_first = self.is_system_untouched() && !self.runs_from_medium();
         let permit = self.interrupting_permit().await?;
-        Ok(self.machine.set_boot_iso(iso, config_drive, lasting, &|| permit.entitled()).await?)
+        let result =
+            self.machine.set_boot_iso(iso, config_drive, lasting, &|| permit.entitled()).await;
+        self.note_refusal(is_first, result).await
     }
 
     pub(crate) async fn set_virtual_media(&self, image: Option<&str>) -> Result<(), BmcError> {
@@ -237,18 +277,9 @@ impl Bmc<'_> {
         if self.stays_on() {
             return Ok(());
         }
-        let is_first = self.cluster.replica.look(|state| state.is_system_untouched(self.node));
+        let is_first = self.is_system_untouched();
         let permit = self.power_permit().await?;
-        let result = self.machine.power_off(&|| permit.entitled()).await;
-        if let (Some(plan), Err(error)) = (self.plan, &result)
-            && is_first
-            && !error.is_retryable()
-            && self.is_on().await.is_ok_and(|is_on| is_on)
-        {
-            let refused = Observation::InterruptionRefused(plan);
-            Box::pin(self.cluster.observe(self.node, self.epoch, refused)).await.ok();
-        }
-        Ok(result?)
+        self.note_refusal(is_first, self.machine.power_off(&|| permit.entitled()).await).await
     }
 
     pub(crate) async fn shut_down(&self) -> Result<(), BmcError> {
