@@ -63,11 +63,12 @@ pub(crate) fn rivals<'a>(state: &'a State, node: &Node) -> Vec<Rival<'a>> {
     by_bmc.chain(by_identity).filter(is_rival).collect()
 }
 
-/// The mark that the node must have. `touched` are the nodes that the last command has changed.
+/// The mark that the node must have. `newcomers` are the nodes that the last command may have led
+/// to another machine.
 pub(crate) fn duplicate_mark(
     state: &State,
     node: &Node,
-    touched: &BTreeSet<NodeId>,
+    newcomers: &BTreeSet<NodeId>,
 ) -> Option<Duplicate> {
     // The lowest rank holds the machine. A holder stays one until a deployment outranks it.
     let rank = |it: &Node| {
@@ -75,7 +76,7 @@ pub(crate) fn duplicate_mark(
             !occupies(state, it),
             is_unverified(state, it),
             state.duplicate(it.id).is_some(),
-            touched.contains(&it.id),
+            newcomers.contains(&it.id),
             it.created_at,
             it.id,
         )

@@ -1,5 +1,8 @@
 //! Compares a machine with the one that is recorded for a node.
 
+use std::collections::BTreeSet;
+
+use super::holder::duplicate_mark;
 use crate::machine::State;
 use crate::model::node::{
     Likeness, Node, Plan, PlanKind, ProvisionState, SystemIdentity, completed, differs, likeness,
@@ -100,7 +103,9 @@ pub fn describe_unknown(node: &Node, seen: &SystemIdentity) -> String {
 /// A [`Problem`] that names the other node.
 pub fn check_bmc(state: &State, node: &Node) -> Result<(), Problem> {
     if state.feature_level >= FeatureLevel::ASSIGNS_MACHINES {
-        state.check_holder(node.id)?;
+        if let Some(mark) = duplicate_mark(state, node, &BTreeSet::new()) {
+            return Err(Problem::new(Reason::BmcShared, mark.message));
+        }
         let mut others = state.nodes_on_bmc_of(&node.spec);
         others.retain(|other| state.duplicate(other.id).is_none());
         return check_bmc_among(node, others);

@@ -1,10 +1,11 @@
 //! One node holds each machine.
 
 use bessemer_domain::machine::ProvisionVerb;
+use bessemer_domain::machine::rules::identity::check_bmc;
 use bessemer_domain::model::Topic;
 use bessemer_domain::model::ids::{ConductorId, Incarnation, NodeId, PortId};
 use bessemer_domain::model::node::{
-    FieldChange, NodeSpec, PowerState, ProvisionState, SystemIdentity,
+    FieldChange, NodeSpec, PowerState, PowerTarget, ProvisionState, SystemIdentity,
 };
 use bessemer_domain::model::observation::Observation;
 use bessemer_domain::model::port::MacAddress;
@@ -141,7 +142,11 @@ fn upgrade_gives_a_machine_to_the_node_with_a_deployment() {
     provide(&mut world, 2, board(1));
     deploy(&mut world, 2);
     provide(&mut world, 1, board(1));
-    assert_eq!(holders(&world.upgraded()), [Some(id(2)), None]);
+    let mut world = world.upgraded();
+    assert_eq!(holders(&world), [None, None], "an upgrade changes no node");
+    assert!(check_bmc(&world.state, world.node()).is_err());
+    super::power(&mut world, PowerTarget::Off);
+    assert_eq!(holders(&world), [Some(id(2)), None]);
 }
 
 #[test]
