@@ -61,6 +61,10 @@ impl State {
 
 /// Recognizes most adoptions from below feature level 7, which did not mark them.
 fn lacks_report(deployment: &Deployment) -> bool {
+    // A request can skip the step that makes the report.
+    if deployment.spec.deploy_steps.iter().any(|step| step.priority == 0) {
+        return false;
+    }
     match deployment.spec.deploy_interface {
         DeployInterface::Direct => deployment.write.is_none(),
         DeployInterface::Bootc => deployment.install.is_none(),
