@@ -66,9 +66,11 @@ pub fn compare(state: &State, node: &Node, request: Request<'_>) -> Option<Compa
         note(CHECKSUM, is_same.or_else(|| same_checksum(request, running, listed)));
     }
     // An adoption need not describe more than the source.
-    for (part, is_same) in other_parts(state, node, wanted, running, system.is_adopted) {
+    for (part, is_same) in other_parts(wanted, running, system.is_adopted) {
         note(part, (is_same || !system.is_adopted).then_some(is_same));
     }
+    let is_same = same_hints(state, node, wanted, &running.spec);
+    note("root device hints", is_same.filter(|is_same| *is_same || !system.is_adopted));
     let is_same = same_steps(request, &running.spec);
     note("deploy steps", is_same.filter(|is_same| *is_same || !system.is_adopted));
     Some(comparison)
@@ -109,6 +111,22 @@ fn same_checksum(
     known.into_iter().flatten().find(|it| it.len() == wanted.len()).map(|it| it == wanted)
 }
 
+/// Other hints that select the system's disk too are no reason to overwrite it.
+fn same_hints(
+    state: &State,
+    node: &Node,
+    wanted: &DeploymentSpec,
+    running: &DeploymentSpec,
+) -> Option<bool> {
+    if wanted.root_device.is_empty() || wanted.root_device == running.root_device {
+        return Some(true);
+    }
+    let root = state.parts(node.id).system.system_disk(node, state.feature_level);
+    let hints = DiskHints::parse("", &wanted.root_device).ok();
+    let is_on_root = root.zip(hints).is_some_and(|((disk, _), hints)| hints.selects(&disk));
+    (!is_on_root).then_some(false)
+}
+
 fn digest(checksum: &ImageChecksum) -> Option<&str> {
     if let ImageChecksum::Digest { value, .. } = checksum { Some(value) } else { None }
 }
@@ -131,22 +149,16 @@ fn same_steps(request: Request<'_>, running: &DeploymentSpec) -> Option<bool> {
 }
 
 fn other_parts(
-    state: &State,
-    node: &Node,
     wanted: &DeploymentSpec,
     running: &Deployment,
     is_adopted: bool,
-) -> [(&'static str, bool); 7] {
+) -> [(&'static str, bool); 6] {
     let own = &running.spec;
     let drive = own.config_drive.clone().unwrap_or_default();
     let drive_has = |same: fn(&ConfigDrive, &ConfigDrive) -> bool| {
         wanted.config_drive.as_ref().is_none_or(|wanted| same(wanted, &drive))
     };
-    let root = state.parts(node.id).system.system_disk(node, state.feature_level);
-    let hints = DiskHints::parse("", &wanted.root_device).ok();
-    let is_on_root = root.zip(hints).is_some_and(|((disk, _), hints)| hints.selects(&disk));
-    let is_same_disk =
-        wanted.root_device.is_empty() || wanted.root_device == own.root_device || is_on_root;
+
     // `preserve` is a wish for one rebuild, and no property of the disk.
     let partitions = |spec: &DeploymentSpec| {
         let mut layout = spec.partitions.clone()?;
@@ -170,7 +182,6 @@ fn other_parts(
             "config drive",
             drive_has(|a, b| (&a.vendor_data, &a.files) == (&b.vendor_data, &b.files)),
         ),
-        ("root device hints", is_same_disk),
         ("partitions", partitions(wanted) == partitions(own)),
         ("deployment options", is_same_interface && options(wanted) == options(own)),
     ]
