@@ -108,8 +108,9 @@ pub(super) async fn confirm_holder(
     bmc: &dyn Bmc,
 ) -> Result<(), BmcError> {
     let confirmed = confirm(cluster, node, epoch, bmc).await;
-    let held = cluster.replica.look(|state| state.check_holder(node));
-    held.map_err(|problem| BmcError::Duplicate(problem.message)).and(confirmed)
+    // The ledger refuses the steps of every duplicate.
+    let duplicate = cluster.replica.look(|state| state.blocking_duplicate(node).cloned());
+    duplicate.map_or(confirmed, |it| Err(BmcError::Duplicate(it.message)))
 }
 
 pub(super) async fn confirm(

@@ -151,8 +151,8 @@ impl Run {
 
     fn permit_for(&mut self, node: &Node, stops_nothing: bool) -> Result<usize, StepFailure> {
         let machine = self.identified_machine(node, stops_nothing);
-        let held = self.state.check_holder(node.id);
-        held.map_err(|problem| StepFailure(problem.reason, problem.message)).and(machine)
+        let duplicate = self.state.blocking_duplicate(node.id);
+        duplicate.map_or(machine, |it| Err(StepFailure(Reason::BmcShared, it.message.clone())))
     }
 
     fn manage(&mut self, node: &Node, change: &ManagementChange) -> Result<(), StepFailure> {

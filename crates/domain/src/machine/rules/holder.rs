@@ -30,6 +30,12 @@ impl State {
         self.parts(node).identity.duplicate.as_ref()
     }
 
+    /// The node's mark, if it forbids a power request or another single request to the BMC.
+    #[must_use]
+    pub fn blocking_duplicate(&self, node: NodeId) -> Option<&Duplicate> {
+        self.duplicate(node).filter(|it| !it.allows_requests)
+    }
+
     /// Checks that no other node holds the node's machine.
     ///
     /// # Errors
@@ -88,8 +94,15 @@ pub(crate) fn duplicate_mark(
         other if rival.evidence == Evidence::Uuid && !occupies(state, other) => false,
         other => rank(other) < rank(node),
     };
-    let holder = rivals(state, node).into_iter().filter(outranks).min_by_key(|it| rank(it.node))?;
-    Some(Duplicate { of: holder.node.id, message: describe(node, &holder) })
+    let holders: Vec<_> = rivals(state, node).into_iter().filter(outranks).collect();
+    let holder = holders.iter().min_by_key(|it| rank(it.node))?;
+    let allows_requests = holders.iter().all(|it| {
+        it.evidence == Evidence::Bmc
+            && it.node.deployment.is_none()
+            && state.system(it.node).is_none()
+            && !it.node.provision.state.is_transient()
+    });
+    Some(Duplicate { of: holder.node.id, message: describe(node, holder), allows_requests })
 }
 
 /// A duplicate's deployment or adoption fails, so only a system that it has already counts.

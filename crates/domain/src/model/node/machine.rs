@@ -51,6 +51,10 @@ pub struct Duplicate {
     pub of: NodeId,
     /// The evidence and the remedy.
     pub message: String,
+    /// Whether single requests to the BMC still pass, as in earlier versions: the nodes only share
+    /// an address, and the holder has neither a system nor work.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allows_requests: bool,
 }
 
 /// An image on a machine's disk, without its partition tables. Only a record: a deployment verifies

@@ -80,7 +80,9 @@ fn node_that_recorded_a_machine_first_holds_it() {
         assert_eq!(holders(&world), [Some(id(2)), None]);
         assert_eq!(deploy(&mut world, 1), ProvisionState::DeployFailed);
         assert_eq!(world.state.failure_reason(id(1)), Some("BMC_SHARED"));
+        assert_eq!(world.state.blocking_duplicate(id(1)).is_some(), identity.uuid.is_some());
         assert_eq!(deploy(&mut world, 2), ProvisionState::Active);
+        assert!(world.state.blocking_duplicate(id(1)).is_some());
         assert_eq!(holders(&world), [Some(id(2)), None]);
     }
 }

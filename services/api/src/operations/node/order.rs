@@ -225,7 +225,9 @@ fn staged(request: v1::StageImageRequest) -> v1::DeployNodeRequest {
 
 /// Refuses at once what the conductor's gate would refuse.
 pub(super) fn check_holder(state: &State, id: NodeId) -> Result<(), Invalid> {
-    let Some((node, duplicate)) = state.node(id).zip(state.duplicate(id)) else { return Ok(()) };
+    let Some((node, duplicate)) = state.node(id).zip(state.blocking_duplicate(id)) else {
+        return Ok(());
+    };
     Err(Invalid::new("node", &node.label(), format!("is a duplicate: {}", duplicate.message)))
 }
 
