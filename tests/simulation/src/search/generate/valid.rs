@@ -156,6 +156,10 @@ pub(super) fn move_board(run: &mut Run) {
     run.slot = own_slot;
     let Some((donor, machine)) = donor else { return };
     let Some(node) = run.unhindered_node().filter(|node| is_idle(node)) else { return };
+    // A rollout may have gone on to the donor meanwhile.
+    if !run.state.node(donor.id).is_some_and(is_idle) {
+        return;
+    }
     let is_rival = |it: &Node| {
         ![node.id, donor.id].contains(&it.id) && run.machines[machine].is_claimed_by(it)
     };

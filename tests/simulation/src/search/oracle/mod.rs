@@ -79,7 +79,7 @@ impl Oracle {
         if self.level < self.orders_level && state.feature_level() >= self.orders_level {
             self.systems.forget_unsettled(state, machines);
             self.previews = Previews::default();
-            self.inheritance = Inheritance::default();
+            self.inheritance.forget_deployments();
         }
         self.level = state.feature_level();
     }

@@ -168,7 +168,7 @@ impl Systems {
                     // An earlier order has left this request.
                     self.power_orders.extend(new.power.request.as_ref().map(|_| id));
                     self.install(new, after, machines);
-                    // After a restore, an adoption moves the ports back that a failed order has left.
+                    // After a restore, an adoption moves back the ports of a failed order.
                     if old.deployment.is_some()
                         && old.provision.state != ProvisionState::AdoptFailed
                         && old.spec.network_backend().is_some()
