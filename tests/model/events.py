@@ -33,6 +33,7 @@ def replace_disk(world: World, step: Step) -> None:
     with _repair(world, step) as machine:
         role = step["disk"] or "small"
         machine.install_disk(role, machine.disks[role].size)
+        machine.has_lost_disk = True
 
 
 def add_disk(world: World, step: Step) -> None:

@@ -24,7 +24,7 @@ def conclude(order: Order, status: Status, machine: Machine, origin: Origin, num
         node.earlier = None
     if has_succeeded:
         _check_success(order, machine, numbers)
-    elif order.must_succeed:
+    elif order.must_succeed and not (machine.has_lost_disk and "cleaning did not find" in status.error):
         raise Violation(Rule.SUCCEEDS, f"{order.verb} failed", f"{status.state}: {status.error}")
     else:
         if order.verb == "rebuild" and not order.written:
@@ -50,6 +50,7 @@ def _check_success(order: Order, machine: Machine, numbers: Iterator[int]) -> No
         node.deployment = Deployment(source=order.source) if verb == "adopt" else None
     if verb == "inspect":
         node.inspected = frozenset(oracle.serials(machine))
+        machine.has_lost_disk = False
     if verb in ("deploy", "rebuild") and node.vlans and not node.needs_vlan:
         node.served = node.project
     if verb in ("deploy", "rebuild") and order.writes:
