@@ -35,8 +35,8 @@ pub(crate) async fn complete_image(client: &Client, image: &mut ImageSpec) -> Re
     if may_be_present(client).await? { replace_name(client, image).await } else { Ok(()) }
 }
 
-/// Whether every member honours an order's condition on the allocation; older ones ignore it. `None`
-/// for a caller that may not read the status.
+/// Whether every member honours an order's condition on the allocation; older ones ignore it.
+/// `None` for a caller that may not read the status.
 pub(crate) async fn check_allocations(client: &Client) -> Result<Option<bool>, Error> {
     match client.get_status(GetStatusRequest::default()).await {
         Err(Error::Refused(_)) => Ok(None),

@@ -26,7 +26,7 @@ struct Host {
 }
 
 impl Applied<'_> {
-    /// What is left to be done for a claim.
+    /// The plan for a claim.
     pub(super) async fn plan_of(
         &self,
         claim: &Claim,
@@ -134,7 +134,7 @@ impl Applied<'_> {
         Ok(Some(Host { id, has_origin: origin.is_some() }))
     }
 
-    /// Takes one of the hosts that have the claim's labels, but none that is in use according to `machines`.
+    /// Takes a host that has the claim's labels, and is not in use according to `machines`.
     async fn allocate(&self, claim: &Claim, machines: &[Machine]) -> Result<String, Failure> {
         let client = &self.session.client;
         // An earlier attempt that found none holds the name.

@@ -10,14 +10,14 @@ use crate::commands::older_members;
 use crate::failure::Failure;
 use crate::files::manifests::{Machine, Usage};
 
-/// What `apply` makes of the system on a machine.
+/// The judgement of the system on a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) enum Verdict {
     /// The machine has no system, or the manifest has no deployment.
     #[default]
     None,
     Matches,
-    /// These parts differ or are unknown, and only `--reinstall` overwrites the system.
+    /// The parts that differ or are unknown. Only `--reinstall` overwrites the system.
     Pending(Vec<String>),
     /// Its image is not known, and only `--reinstall` overwrites it.
     Unknown,

@@ -41,8 +41,8 @@ pub(crate) struct Apply {
     /// Do not prompt before disks are erased or overwritten. Without a terminal there is no prompt.
     #[arg(short, long)]
     yes: bool,
-    /// Overwrite a running system that has pending changes or cannot be compared: a Metal3 host whose
-    /// image URL has not changed, or an adopted system.
+    /// Overwrite a running system that has pending changes or cannot be compared: a Metal3 host
+    /// whose image URL has not changed, or an adopted system.
     #[arg(long)]
     reinstall: bool,
     /// Refuse to start if more nodes than this would change.

@@ -140,7 +140,7 @@ impl Applied<'_> {
         Ok(Look { node, steps, verdict })
     }
 
-    /// Takes the masks of secrets that differ out of our copy of the node, so that the plan sets them.
+    /// Removes the masks of secrets that differ from our copy, so that the plan sets them.
     async fn remove_outdated_secrets(
         &self,
         machine: &Machine,

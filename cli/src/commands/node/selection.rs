@@ -28,8 +28,9 @@ pub(crate) struct Selection {
     #[arg(value_name = "NODE", required_unless_present = "select")]
     nodes: Vec<NodeRange>,
     /// Select nodes by filter instead, such as `state=available,trait=CUSTOM_GPU`. A repeated `state` matches any of its
-    /// values, a repeated `trait` requires all; other keys cannot be repeated. An order that deploys,
-    /// or that selects by `state`, skips allocated nodes unless `allocated=true` or `allocated=any`.
+    /// values, a repeated `trait` requires all; other keys cannot be repeated. An order that
+    /// deploys, or that selects by `state`, skips allocated nodes unless `allocated=true` or
+    /// `allocated=any`.
     #[arg(long, value_name = "KEY=VALUE,…", conflicts_with = "nodes")]
     select: Option<Selector>,
     /// Change nothing. List the selected nodes or, for a destructive verb, preview it on each.
@@ -65,7 +66,7 @@ impl Selection {
         self.resolve_skipping(session, false).await
     }
 
-    /// Whether an order must leave allocated nodes alone, because the selector does not mention them.
+    /// Whether an order must skip allocated nodes, because the selector does not mention them.
     pub(crate) fn skips_allocated(&self, deploys: bool) -> bool {
         self.select.as_ref().is_some_and(|it| {
             !it.mentions_allocations && (deploys || !it.filter.provision_states.is_empty())

@@ -67,7 +67,7 @@ pub enum Observation {
     },
     /// A warning about the node, or `None` if its cause is gone.
     Warning(Topic, Option<String>),
-    /// A step of this plan is about to change the power or the boot settings of the deployed system.
+    /// A step of this plan is about to change the deployed system's power or boot settings.
     Interrupting(PlanId),
     /// The BMC has refused the call that this plan announced, which was the first of its kind.
     InterruptionRefused(PlanId),

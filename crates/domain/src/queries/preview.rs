@@ -73,7 +73,7 @@ pub fn preview(state: &State, command: &Command) -> Result<Preview, Rejection> {
     of_events(state, &decide(state, command)?, resets_root)
 }
 
-/// What a rollout would do to a node if its turn came now.
+/// The preview of a node's turn in a rollout, if that came now.
 ///
 /// # Errors
 /// The rejection with which the turn would fail.

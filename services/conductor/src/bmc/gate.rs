@@ -128,8 +128,8 @@ impl Bmc<'_> {
         Box::pin(Permit::new(self.cluster, self.node, self.epoch, bmc, unidentified)).await
     }
 
-    /// For a call that stops the deployed system, or changes what it boots. The ledger learns of the
-    /// first one before it is sent, so that a plan that ends earlier leaves the system running.
+    /// For a call that stops the deployed system, or changes what it boots. The ledger learns of
+    /// the first one before it is sent, so that a plan that ends earlier leaves the system running.
     async fn interrupting_permit(&self) -> Result<Permit<'_>, BmcError> {
         let permit = self.boot_permit().await?;
         let Some(plan) = self.plan else { return Ok(permit) };

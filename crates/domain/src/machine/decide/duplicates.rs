@@ -29,7 +29,7 @@ pub(crate) fn changes(state: &State, events: &[SealedEvent]) -> Vec<(Subject, Ev
                 | Event::MachineAccepted { .. }
                 | Event::ProvisionStateChanged { from: ProvisionState::Enroll, .. },
             ) => newcomers.extend([*id]),
-            // Duplicates from below feature level 7 are marked by the first request for one of them.
+            // Duplicates from below level 7 are marked by the first request for one of them.
             (
                 Subject::Node(id),
                 Event::NodeDeleted {}

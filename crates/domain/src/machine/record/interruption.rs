@@ -68,7 +68,7 @@ impl Interruption {
         match change.event() {
             Event::SystemInterrupted {} | Event::AgentBound { .. } => self.is_touched = true,
             Event::InterruptionRefused {} => self.is_touched = false,
-            // These steps act without a request to the BMC.
+            // Moves of ports and writing steps act without a request to the BMC.
             Event::StepStarted { .. } => {
                 self.is_touched |= step.is_some_and(|it| it.network().is_some() || it.may_write());
             }
