@@ -14,10 +14,12 @@ from itertools import count, cycle
 from pathlib import Path
 
 from testbed import web
+from testbed.cluster import Cluster
 from testbed.processes import Process, kill
 from testbed.redfish import Json, System
 
 from .disks import GIB, Disk
+from .equipment import Equipment
 from .ports import IDLE_VLAN, SERVICE_VLANS, Port
 from .python_agent import PythonAgent
 from .services import Services
@@ -68,9 +70,12 @@ class AgentProcess:
 
 
 class Machine(System):
-    def __init__(self, cluster: Services, name: str) -> None:
+    def __init__(self, cluster: Cluster, name: str) -> None:
         super().__init__("Legacy")
-        self.name, self._cluster, self.equipment = name, cluster, cluster.equipment
+        self.name, self._cluster = name, cluster
+        # Other suites have clusters of their own, without the model's equipment.
+        self._services = cluster if isinstance(cluster, Services) else None
+        self.equipment = self._services.equipment if self._services else Equipment()
         self._dir = cluster.dir / f"machine-{name}"
         self._dir.mkdir()
         self._numbers = count(1)
@@ -82,7 +87,7 @@ class Machine(System):
         self.is_in_use = False
         self.power_cuts: list[Running] = []
         # For each start by the BMC, whether the BMC reported no identity at that time.
-        self.starts: list[bool] = []
+        self.bmc_starts: list[bool] = []
         # Whether it was powered off by hand, which forced power sync may undo.
         self.may_be_restarted = False
         # Whether the BMC reports no identity. The next start ends that.
@@ -108,7 +113,8 @@ class Machine(System):
         self.has_changed_disks = False
         # Whether a disk was replaced since the last inspection. Cleaning stops for such a disk.
         self.has_lost_disk = False
-        cluster.callback(self.power_off)
+        if self._services:
+            cluster.callback(self.power_off)
 
     def install_board(self) -> None:
         number = next(self._numbers)
@@ -152,7 +158,7 @@ class Machine(System):
     def power_on(self) -> None:
         if self.running == Running.OFF:
             if not self.may_be_restarted:
-                self.starts.append(self.is_anonymous)
+                self.bmc_starts.append(self.is_anonymous)
             self.start()
 
     def stop_by_hand(self) -> None:
@@ -166,7 +172,7 @@ class Machine(System):
         cd = (self.media["CD"] or "") if target == "Cd" else ""
         if self.boot["Enabled"] == "Once":
             self.boot |= {"Target": "None", "Enabled": "Disabled"}
-        if target == "Pxe":
+        if target == "Pxe" and self._services:
             self.running = Running.FIRMWARE
             threading.Thread(target=self._boot_network, args=[self._boots], daemon=True).start()
         elif cd.endswith(PYTHON_AGENT_ISO):
@@ -214,10 +220,10 @@ class Machine(System):
             self.running = Running.FIRMWARE
 
     def _start_agent(self) -> None:
-        if self.equipment.has_python_agent:
+        if self._services and self.equipment.has_python_agent:
             system = {"system_uuid": self.board.uuid, "serial_number": self.board.serial}
             disks = {str(self.slot(index)): disk for index, disk in enumerate(self.disks.values())}
-            self._agent = PythonAgent(self._cluster.rest_url, self.board.mac, system, disks)
+            self._agent = PythonAgent(self._services.rest_url, self.board.mac, system, disks)
         else:
             self._agent = AgentProcess(self._spawn_agent())
         self.running = Running.AGENT

@@ -182,8 +182,8 @@ def check_changes(machine: Machine, nodes: Iterable[Node], orders: list[Order], 
 
 def check_starts(machine: Machine, orders: list[Order], misdirected: list[Order], rule: Rule) -> None:
     """Requires an order for each start. `misdirected` are those whose BMC address leads here."""
-    while machine.starts:
-        was_anonymous = machine.starts.pop()
+    while machine.bmc_starts:
+        was_anonymous = machine.bmc_starts.pop()
         if any(order.node.board == machine.board and (order.may_probe or not order.is_void) for order in orders):
             continue
         # A BMC without an identity does not block `power on`.

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
-from model.machine import Machine, Running
+from model.machine import AgentProcess, Machine, Running
 from testbed.cluster import Cluster
 from testbed.processes import run
 
@@ -105,7 +105,7 @@ class WiredMachine(Machine):
             options.append(f"--disk={self.slot(index)}")
         enter = ["ip", "netns", "exec", self.namespace, "sh", "-c", BOOT, "boot", str(self._dir / "net")]
         agent = [*enter, str(self._cluster.programs / "bessemer-agent"), *options]
-        self._agent = self._cluster.spawn(f"agent-{self.name}", agent)
+        self._agent = AgentProcess(self._cluster.spawn(f"agent-{self.name}", agent))
         self.running = Running.AGENT
         self.zones = self.extra_zones | {SERVICE}
 

@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 import network
 from model import disks
-from model.machine import Machine, Running
+from model.machine import AgentProcess, Machine, Running
 from testbed import web
 from testbed.checks import wait_until
 from testbed.processes import run
@@ -78,7 +78,7 @@ class Server(Machine):
         options = [f"--state-dir={state}", f"--steps-dir={state}/steps", f"--disk={self.slot(0)}"]
         options += [f"--mac={self.board.mac}", f"--system-uuid={self.board.uuid}", "--rescue-program=/bin/true"]
         env = {"BESSEMER_API_URLS": self._settings["api_urls"], "BESSEMER_CA_SHA256": self._settings["ca_sha256"]}
-        self._agent = self._cluster.spawn(f"agent-{self.name}", [self.agent_program, *options], env)
+        self._agent = AgentProcess(self._cluster.spawn(f"agent-{self.name}", [self.agent_program, *options], env))
         self.running = Running.AGENT
 
 
