@@ -54,7 +54,9 @@ def staged(node: Node) -> bool:
 def power(expected: PowerState) -> Goal:
     """`SetNodePower` has succeeded, and left the machine in this state."""
 
-    @_operations.follows(lambda it: _operations.is_power(it) and it.kind.endswith(" off") == (expected == POWER_STATE_OFF))
+    is_off = expected == POWER_STATE_OFF
+
+    @_operations.follows(lambda it: _operations.is_power(it) and it.kind.endswith(" off") == is_off)
     def goal(node: Node) -> bool:
         status = node.status
         if status.target_power_state:
