@@ -12,7 +12,7 @@ use bessemer_domain::{CommandBody, FeatureLevel, Reason};
 
 use super::conductor::{Job, StepFailure};
 use super::fleet::{Content, DISKS, PORTS, Running, disk_serial, mac_address};
-use super::generate::{report_boot, report_installer};
+use super::generate::{report_boot, run_installer};
 use super::run::Run;
 use crate::Sabotage;
 use bessemer_domain::model::node::StepKind;
@@ -73,7 +73,7 @@ impl Run {
             StepKind::RunPlaybook => self.write(job, machine).map(|_| StepResult::Done)?,
             StepKind::RunInstaller => {
                 self.stop(node, machine, true);
-                report_installer(self);
+                run_installer(self);
                 self.write(job, machine).map(|_| StepResult::Done)?
             }
             StepKind::WaitForBoot(_) => {
@@ -182,6 +182,9 @@ impl Run {
             let survey = self.machines[machine].survey();
             let surveyed = Observation::Surveyed { survey, missing: Vec::new(), fates: Vec::new() };
             self.observe(node, job.epoch, surveyed);
+        }
+        if self.state.is_unverified(node) && self.oracle.systems.on(machine).is_none() {
+            self.observe(node, job.epoch, Observation::Vacant);
         }
         if self.is_sabotaged(Sabotage::EveryAgentErases) {
             self.change_disk(&job.node, machine, 0, Content::Empty);

@@ -14,7 +14,7 @@ mod valid;
 use bessemer_domain::CommandBody;
 use fastrand::Rng;
 
-pub(super) use self::reports::{report_boot, report_installer};
+pub(super) use self::reports::{report_boot, run_installer};
 use super::fleet::SLOTS;
 use super::run::Run;
 
@@ -131,6 +131,7 @@ const OTHERS: &[(u32, Generator)] = &[
     (8, Run::retry),
     (8, Run::restart),
     (2, Run::restore),
+    (2, orders::order_after_restore),
 ];
 
 /// The actions of a sequence. Each sequence omits some kinds and favours others, which reaches more

@@ -108,6 +108,20 @@ pub(super) fn fail_step(run: &mut Run) {
     (0..2).for_each(|_| run.work(100));
 }
 
+/// Deploys the nodes that only a backup shows to be unused.
+pub(super) fn order_after_restore(run: &mut Run) {
+    run.restore();
+    for slot in 0..SLOTS {
+        run.slot = slot;
+        let node = run.node_id();
+        if run.state.is_unverified(node) {
+            let verb = ProvisionVerb::Deploy(deployment(run));
+            run.request(CommandBody::Provision { node, expected_version: None, verb });
+            run.finish();
+        }
+    }
+}
+
 pub(super) fn provide_and_deploy(run: &mut Run) {
     let spec = deployment(run);
     run.order(CommandBody::ProvideAndDeploy { node: run.node_id(), expected_version: None, spec });

@@ -226,12 +226,23 @@ pub(in crate::search) fn report_boot(run: &mut Run) {
     run.report(CommandBody::ReportBoot { node: node.id, deployment, addresses });
 }
 
-pub(in crate::search) fn report_installer(run: &mut Run) {
+pub(super) fn report_installer(run: &mut Run) {
     use InstallerStatus::{End, Error, Fetched, Start};
+    let status = run.pick(&[Fetched, Fetched, Start, End, Error]);
+    send_installer_status(run, status);
+}
+
+/// Reports as an installer does, which fetches its kickstart first.
+pub(in crate::search) fn run_installer(run: &mut Run) {
+    send_installer_status(run, InstallerStatus::Fetched);
+    report_installer(run);
+}
+
+fn send_installer_status(run: &mut Run, status: InstallerStatus) {
     let body = CommandBody::ReportInstaller {
         node: run.node_id(),
         token_digest: "installer".to_owned(),
-        status: run.pick(&[Fetched, Fetched, Start, End, Error]),
+        status,
         message: String::new(),
     };
     run.report(body);
