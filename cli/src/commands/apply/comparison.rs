@@ -5,7 +5,8 @@ use bessemer_domain::queries::comparison::{CHECKSUM, SOURCE};
 use bessemer_proto::v1::{CompareDeploymentRequest, DeploymentComparison, DeploymentSpec, Node};
 use tonic::Code;
 
-use super::difference::{changed_parts, what};
+use super::difference::what;
+use super::fields::changed_parts;
 use crate::commands::older_members;
 use crate::failure::Failure;
 use crate::files::manifests::{Machine, Usage};

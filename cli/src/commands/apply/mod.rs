@@ -6,6 +6,7 @@ mod claims;
 mod comparison;
 mod confirm;
 mod difference;
+mod fields;
 mod plan;
 mod work;
 

@@ -13,6 +13,7 @@ use super::Planned;
 use super::binding::{Occupant, check_origin, origin_in, origin_of_deployment};
 use super::comparison::{Verdict, is_unknown_call, judge};
 use super::difference::{self, Step};
+use super::fields::shares_secrets;
 use crate::failure::Failure;
 use crate::files::manifests::{Machine, Usage};
 use crate::output::escaped;
@@ -146,9 +147,7 @@ impl Applied<'_> {
         machine: &Machine,
         node: &mut Node,
     ) -> Result<(), Failure> {
-        let Some(spec) =
-            node.spec.as_mut().filter(|it| difference::shares_secrets(&machine.spec, it))
-        else {
+        let Some(spec) = node.spec.as_mut().filter(|it| shares_secrets(&machine.spec, it)) else {
             return Ok(());
         };
         let mut request = CompareSecretsRequest::default();

@@ -1,0 +1,171 @@
+//! Compares the fields of a manifest with those of a node, without I/O.
+
+use bessemer_proto::v1::{DeploymentSpec, NodeSpec};
+use prost_types::Struct;
+use prost_types::value::Kind;
+use serde_json::{Map, Value};
+
+use crate::output::json;
+
+/// Objects of a spec whose keys are changed one by one: what a manifest does not name in them stays.
+const OBJECTS: [&str; 4] = ["driver_info", "instance_info", "properties", "extra"];
+
+/// What says to whom the secrets of `driver_info` are sent.
+const DESTINATION: [&str; 4] = [
+    "spec.driver",
+    "spec.driver_info.redfish_address",
+    "spec.driver_info.redfish_verify_ca",
+    "spec.driver_info.ipmi_address",
+];
+
+/// The API's placeholder for a secret.
+pub(super) const MASK: &str = "******";
+
+/// The paths of what the manifest names and is otherwise, as a field mask has them.
+pub(super) fn changed(wanted: &NodeSpec, named: &[String], current: &NodeSpec) -> Vec<String> {
+    let object = |spec: &NodeSpec| {
+        let mut spec = spec.clone();
+        // A set: the API tells them in an order of its own.
+        spec.traits.sort_unstable();
+        spec.traits.dedup();
+        // The API tells UUIDs in lower case.
+        spec.parent_node.make_ascii_lowercase();
+        spec.chassis_id.make_ascii_lowercase();
+        match json(&spec) {
+            Value::Object(object) => object,
+            _ => Map::new(),
+        }
+    };
+    let (mut fields, known) = (object(wanted), object(current));
+    // What is false or empty is left out of both.
+    for field in named {
+        fields.entry(field).or_insert(Value::Null);
+    }
+    let mut paths = Vec::new();
+    for (field, value) in fields {
+        let now = known.get(&field).unwrap_or(&Value::Null);
+        let others = match field.as_str() {
+            "target_raid_config" => OtherKeys::Added,
+            _ => OtherKeys::Removed,
+        };
+        match &value {
+            Value::Object(keys) if OBJECTS.contains(&field.as_str()) => {
+                let keys = keys.iter().filter(|(key, value)| !is_so(value, &now[*key], others));
+                paths.extend(keys.map(|(key, _)| format!("spec.{field}.{key}")));
+            }
+            value if !is_so(value, now, others) => paths.push(format!("spec.{field}")),
+            _ => {}
+        }
+    }
+    // Another BMC gets the manifest's secrets, not those of the one before it.
+    if paths.iter().any(|path| DESTINATION.contains(&path.as_str())) {
+        let secrets = masked(current.driver_info.as_ref()).fields;
+        let given = wanted.driver_info.iter().flat_map(|info| info.fields.keys());
+        let given = given.filter(|key| secrets.contains_key(*key));
+        paths.extend(given.map(|key| format!("spec.driver_info.{key}")));
+        paths.sort_unstable();
+        paths.dedup();
+    }
+    paths
+}
+
+/// What it means that an object has keys which the manifest does not name in it.
+#[derive(Debug, Clone, Copy)]
+enum OtherKeys {
+    /// The API adds them.
+    Added,
+    /// The manifest had them once, and they are to go.
+    Removed,
+}
+
+/// Whether a value is as the manifest has it. An empty object or list means none, which the API may leave out.
+fn is_so(wanted: &Value, now: &Value, others: OtherKeys) -> bool {
+    match (wanted, now) {
+        _ if now == MASK => true,
+        (Value::Object(wanted), Value::Object(_) | Value::Null) => {
+            let count = now.as_object().map_or(0, Map::len);
+            let is_whole = match others {
+                OtherKeys::Added => wanted.is_empty() == (count == 0),
+                OtherKeys::Removed => wanted.len() == count,
+            };
+            is_whole && wanted.iter().all(|(key, value)| is_so(value, &now[key], others))
+        }
+        (Value::Array(wanted), Value::Null) => wanted.is_empty(),
+        (Value::Array(wanted), Value::Array(now)) => {
+            wanted.len() == now.len()
+                && wanted.iter().zip(now).all(|(one, now)| is_so(one, now, others))
+        }
+        _ => now == wanted,
+    }
+}
+
+/// Whether the manifest gives a secret that the node has too.
+pub(super) fn shares_secrets(wanted: &NodeSpec, current: &NodeSpec) -> bool {
+    [(&wanted.driver_info, &current.driver_info), (&wanted.instance_info, &current.instance_info)]
+        .into_iter()
+        .any(|(wanted, current)| {
+            let secrets = masked(current.as_ref()).fields;
+            wanted.iter().flat_map(|it| it.fields.keys()).any(|key| secrets.contains_key(key))
+        })
+}
+
+/// The keys of an object that hold a mask somewhere.
+fn masked(object: Option<&Struct>) -> Struct {
+    let fields = object.into_iter().flat_map(|object| &object.fields);
+    let fields = fields.filter(|(_, value)| holds_mask(value));
+    Struct { fields: fields.map(|(key, value)| (key.clone(), value.clone())).collect() }
+}
+
+fn holds_mask(value: &prost_types::Value) -> bool {
+    match &value.kind {
+        Some(Kind::StringValue(text)) => text == MASK,
+        Some(Kind::StructValue(object)) => object.fields.values().any(holds_mask),
+        Some(Kind::ListValue(list)) => list.values.iter().any(holds_mask),
+        _ => false,
+    }
+}
+
+/// Names the parts in which a manifest's deployment differs from the running one.
+pub(super) fn changed_parts(
+    wanted: &DeploymentSpec,
+    running: &DeploymentSpec,
+) -> Vec<&'static str> {
+    let wanted = json(wanted);
+    let running = json(running);
+    // A rebuild keeps the config drive and the hints that a manifest lacks altogether.
+    let differs = |field: &str, path: &str| {
+        let running = running[field].pointer(path).unwrap_or(&Value::Null);
+        let value = wanted.get(field).map(|it| it.pointer(path).unwrap_or(&Value::Null));
+        value.is_some_and(|wanted| !is_so(wanted, running, OtherKeys::Removed))
+    };
+    // The server stores every checksum in the form of `os_hash_value`.
+    let checksum = |spec: &Value| {
+        let values = ["checksum", "os_hash_value"].map(|field| spec["image"][field].as_str());
+        values.into_iter().flatten().collect::<String>().to_lowercase()
+    };
+    let parts = [
+        ("user data", differs("config_drive", "/user_data")),
+        ("network data", differs("config_drive", "/network_data")),
+        ("meta data", differs("config_drive", "/meta_data")),
+        ("root device hints", differs("root_device", "")),
+        ("image format", differs("image", "/disk_format")),
+        ("image checksum", checksum(&wanted) != checksum(&running)),
+    ];
+    parts.into_iter().filter(|it| it.1).map(|(name, _)| name).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::output::from_json;
+
+    #[test]
+    fn changed_parts_names_removed_meta_data_and_ignores_a_kept_drive() {
+        let spec = |value| from_json::<DeploymentSpec>(value).unwrap();
+        let drive = |meta_data| serde_json::json!({"config_drive": {"meta_data": meta_data}});
+        let running = spec(drive(serde_json::json!({"a": "1", "b": "2"})));
+        let fewer = spec(drive(serde_json::json!({"a": "1"})));
+        assert_eq!(changed_parts(&fewer, &running), ["meta data"]);
+        assert_eq!(changed_parts(&DeploymentSpec::default(), &running), Vec::<&str>::new());
+    }
+}
