@@ -78,7 +78,7 @@ class _Wait:
                 if update.nodes and self._is_current(update.nodes[0]):
                     self.node = update.nodes[0]
                 elif update.nodes or update.removed_node_ids or update.reset:
-                    # The node is gone (NODE_NOT_FOUND), or older than it was, or its operation has ended.
+                    # The node is gone or older than it was, or its operation has ended.
                     self.node = await _get(self._caller, self._id, self._operation)
                 else:
                     continue
