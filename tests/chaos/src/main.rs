@@ -32,6 +32,9 @@ struct Arguments {
     /// Time from one fault to the next.
     #[arg(long, default_value_t = 5)]
     every_seconds: u64,
+    /// How long the last deployments may take once the faults have ended.
+    #[arg(long, default_value_t = 600)]
+    settle_seconds: u64,
     /// What is done to the cluster.
     #[arg(long, value_enum, default_value_t = Kind::Random)]
     faults: Kind,
@@ -42,9 +45,6 @@ struct Arguments {
     #[arg(long, default_value_t = 64)]
     image_mib: u64,
 }
-
-/// How long the last deployments may take once the faults have ended.
-const SETTLE_LIMIT: Duration = Duration::from_secs(600);
 
 /// Conductors: one may be down, and one more paused.
 const CONDUCTORS: usize = 3;
@@ -93,7 +93,8 @@ async fn run(arguments: &Arguments, seed: u64, cluster: &mut Cluster) -> anyhow:
     let until = Instant::now() + Duration::from_secs(arguments.seconds);
     // The last fault may outlast `until`, and the load must cover all of it.
     let faults_ended = CancellationToken::new();
-    let deploying = fleet.keep_deploying(&faults_ended, SETTLE_LIMIT);
+    let settle = Duration::from_secs(arguments.settle_seconds);
+    let deploying = fleet.keep_deploying(&faults_ended, settle);
     let registering = registers.use_until(&api_urls, &faults_ended, seed);
     let breaking = async {
         faults.go_on(cluster, until, Duration::from_secs(arguments.every_seconds)).await?;

@@ -5,7 +5,10 @@ use bessemer_testkit::binary;
 
 /// Runs it, and shows what it printed if it failed.
 fn chaos(arguments: &[&str]) {
-    let output = Command::new(binary("bessemer-chaos")).args(arguments).output().unwrap();
+    // A stuck node must be reported, with its logs, before the test runner's timeout.
+    let settle = ["--settle-seconds", "300"];
+    let output =
+        Command::new(binary("bessemer-chaos")).args(arguments).args(settle).output().unwrap();
     assert!(
         output.status.success(),
         "{}{}",
