@@ -62,7 +62,7 @@ pub(crate) trait Messages:
 
 impl<S: Stream<Item = Result<AgentMessage, Status>> + Send + Unpin + 'static> Messages for S {}
 
-/// The latest update of an agent's task. It closes when the session ends.
+/// The latest update of the task that was started last. It closes when the session ends.
 pub(crate) type Updates = watch::Receiver<Option<TaskUpdate>>;
 
 /// What steps need of agents.
@@ -121,7 +121,27 @@ pub(crate) struct Session {
     /// Weak, so that a step which still holds an ended session does not keep its stream open.
     outbox: mpsc::WeakSender<Result<ConductorMessage, Status>>,
     pub(crate) updates: Updates,
+    started_task: StartedTask,
     end: CancellationToken,
+}
+
+/// The id of the task that was started last in a session.
+///
+/// After a takeover, the agent may answer one task from its stored results while it finishes
+/// another. [`Updates`] has room for one update, so that of the other task would hide the answer.
+#[derive(Debug, Clone, Default)]
+struct StartedTask(Arc<Mutex<String>>);
+
+impl StartedTask {
+    fn lock(&self) -> MutexGuard<'_, String> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn pass_on(&self, update: TaskUpdate, updates: &watch::Sender<Option<TaskUpdate>>) {
+        if *self.lock() == update.task_id {
+            updates.send_replace(Some(update));
+        }
+    }
 }
 
 impl Sessions {
@@ -224,6 +244,7 @@ impl Sessions {
         outbox.try_send(Ok(ConductorMessage { message: Some(ToAgent::Welcome(welcome)) })).ok();
         let number = self.number.fetch_add(1, Ordering::Relaxed);
         let end = CancellationToken::new();
+        let started_task = StartedTask::default();
         let inventory = recordable_inventory(&self.cluster, hello.inventory);
         let steps = hello.steps.into_iter().map(bessemer_wire::step::offered_from_proto);
         let session = Session {
@@ -250,11 +271,12 @@ impl Sessions {
             can_wait_for_disks: hello.can_wait_for_disks,
             outbox: outbox.downgrade(),
             updates,
+            started_task: started_task.clone(),
             end: end.clone(),
         };
         self.begin(node, session);
         tracing::info!(node.id = %node, claim.epoch = epoch.0, "agent session began");
-        let carry = self.clone().carry(node, number, messages, updates_in, end);
+        let carry = self.clone().carry(node, number, messages, updates_in, started_task, end);
         tokio::spawn(async move {
             carry.await;
             drop(outbox);
@@ -285,6 +307,7 @@ impl Sessions {
         number: u64,
         mut messages: impl Messages,
         updates: watch::Sender<Option<TaskUpdate>>,
+        started_task: StartedTask,
         end: CancellationToken,
     ) {
         loop {
@@ -295,7 +318,7 @@ impl Sessions {
             match message {
                 Ok(Ok(Some(AgentMessage { message: Some(FromAgent::TaskUpdate(mut update)) }))) => {
                     self.relay_span(node, &mut update);
-                    updates.send_replace(Some(update));
+                    started_task.pass_on(update, &updates);
                 }
                 // An agent that was given up learns that from its next lookup.
                 Ok(Ok(Some(_))) if self.get(node).is_some_and(|it| !self.is_bound(node, &it)) => {
@@ -340,6 +363,7 @@ impl Agents for Sessions {
         self.cluster.entitled(node, Epoch(task.epoch)).await;
         let span = self.cluster.replica.look(|state| step_span(state.node(node)?));
         task.traceparent = span.map(Trace::to_header).unwrap_or_default();
+        session.started_task.lock().clone_from(&task.task_id);
         let message = ConductorMessage { message: Some(ToAgent::StartTask(task)) };
         session.outbox.upgrade()?.send(Ok(message)).await.ok()?;
         Some(session.updates.clone())

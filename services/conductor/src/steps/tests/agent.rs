@@ -26,7 +26,7 @@ pub(super) type Writes = Arc<Mutex<Vec<String>>>;
 /// Longer than a takeover.
 const WRITE_TIME: Duration = Duration::from_secs(13);
 
-fn digest(token: &str) -> String {
+pub(super) fn digest(token: &str) -> String {
     hex::encode(Sha256::digest(token))
 }
 

@@ -8,6 +8,7 @@ mod bmc;
 mod machine;
 mod scenarios;
 mod services;
+mod sessions;
 mod site;
 mod switch;
 mod world;

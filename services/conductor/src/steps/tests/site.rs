@@ -106,7 +106,10 @@ pub(super) struct Run {
 }
 
 /// Starts a conductor, which replaces the previous one.
-fn conductor(world: &Arc<World>, machine: &Machine) -> (Context, watch::Sender<OwnLease>) {
+pub(super) fn conductor(
+    world: &Arc<World>,
+    machine: &Machine,
+) -> (Context, watch::Sender<OwnLease>) {
     let own = Arc::new(world.register());
     let mut lease = OwnLease::default();
     lease.granted(std::time::Instant::now(), Duration::from_secs(24 * 3600));
@@ -125,7 +128,7 @@ fn conductor(world: &Arc<World>, machine: &Machine) -> (Context, watch::Sender<O
 }
 
 /// Runs steps until the node has none for this conductor.
-async fn work(world: &World, context: &Context) {
+pub(super) async fn work(world: &World, context: &Context) {
     let Identity { id, incarnation } = &*context.cluster.own;
     loop {
         let next = effect(&context.cluster.replica.state(), &world.node(), id, *incarnation);
