@@ -22,9 +22,11 @@ def conclude(order: Order, status: Status, machine: Machine, origin: Origin, num
         machine.is_in_use = False
     if order.written:
         node.earlier = None
+    if machine.has_lost_disk and not has_succeeded and "cleaning did not find" in status.error:
+        order.must_succeed = False
     if has_succeeded:
         _check_success(order, machine, numbers)
-    elif order.must_succeed and not (machine.has_lost_disk and "cleaning did not find" in status.error):
+    elif order.must_succeed:
         raise Violation(Rule.SUCCEEDS, f"{order.verb} failed", f"{status.state}: {status.error}")
     else:
         if order.verb == "rebuild" and not order.written:
