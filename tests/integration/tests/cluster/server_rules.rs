@@ -194,10 +194,8 @@ async fn enrolling_is_idempotent_and_a_duplicate_cannot_erase() {
     site.fails("node provide twin --wait", &[&name, "BMC_SHARED"]).await;
     assert_eq!(site.bmc(0).orders(), orders);
     let findings = client.get_diagnosis(Default::default()).await.unwrap().findings;
-    assert!(
-        findings.iter().any(|it| it.message.contains(&format!("node {name} has the same BMC"))),
-        "{findings:?}"
-    );
+    let text = format!("node {name} has the same BMC");
+    assert_eq!(findings.iter().filter(|it| it.message.contains(&text)).count(), 1, "{findings:?}");
     site.fails("secrets rotate", &["secret_keys_file"]).await;
 }
 

@@ -22,11 +22,14 @@ pub(super) fn findings(nodes: &[Node], erases_all: bool) -> Vec<Finding> {
         let message = format!("an agent was refused for {}: {conflict}", examples(&labels));
         findings.push(finding(Severity::Problem, "identity", message, ""));
     }
-    for (warning, labels) in grouped(nodes, |status| &status.warnings).iter().take(PROBLEMS_MAX) {
+    let problems = grouped(nodes, |status| &status.problems);
+    let mut warnings = grouped(nodes, |status| &status.warnings);
+    // A duplicate has one text as its warning and as its problem.
+    warnings.retain(|text, labels| problems.get(text) != Some(labels));
+    for (warning, labels) in warnings.iter().take(PROBLEMS_MAX) {
         let message = format!("{}: {warning}", examples(labels));
         findings.push(finding(Severity::Warning, "nodes", message, ""));
     }
-    let problems = grouped(nodes, |status| &status.problems);
     for (problem, labels) in problems.iter().take(PROBLEMS_MAX) {
         findings.push(finding(
             Severity::Warning,
