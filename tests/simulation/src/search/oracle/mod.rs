@@ -12,7 +12,7 @@ mod systems;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bessemer_domain::machine::ProvisionVerb;
-use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::ids::{CommandId, NodeId};
 use bessemer_domain::model::node::{
     DeployInterface, DeploymentSpec, Node, PlanKind, ProvisionState, Step, Trigger,
 };
@@ -36,6 +36,8 @@ pub(super) struct Oracle {
     rebuild_disks: BTreeMap<NodeId, usize>,
     /// The machine and disk that each node has written last.
     written: BTreeMap<NodeId, (usize, usize)>,
+    /// The machine to which each deployment was written.
+    written_to: BTreeMap<CommandId, usize>,
     /// The node that has changed each machine's disks last.
     last_writers: BTreeMap<usize, NodeId>,
     /// The disks that were protected at any time during each node's running plan.
@@ -106,7 +108,8 @@ impl Oracle {
         self.require(is_ordered, "writes_are_ordered", node, "a disk changes without an order");
         let problem = format!("the protected disk {disk} changes");
         self.require(!is_protected(node, machine, disk), "protected_disks_stay", node, &problem);
-        if let Content::System(_) = to {
+        if let Content::System(deployment) = to {
+            self.written_to.insert(deployment, machine.index);
             let expected = self.rebuild_disks.get(&node.id).copied().unwrap_or(disk);
             let problem = format!("the system was on disk {expected}, and disk {disk} is written");
             self.require(disk == expected, "rebuild_keeps_its_disk", node, &problem);
@@ -236,14 +239,13 @@ impl Oracle {
             && (*trigger == Trigger::Revert
                 || finished.is_some_and(|it| it.kind == PlanKind::Deploy))
             && let Some(deployment) = new.deployment.as_ref().filter(|it| it.write.is_some())
- // A return asks no BMC, whose address may lead to another machine by now.
- && (*trigger != Trigger::Revert || machine.is_known_to(new))
-            && self.last_writers.get(&index).is_none_or(|writer| *writer == new.id)
-            && self.written.get(&new.id).is_none_or(|(machine, _)| *machine == index)
         {
-            let holds = machine.disks.contains(&Content::System(deployment.id));
+            // The operator may have given the node another machine since.
+            let target = self.written_to.get(&deployment.id).copied().unwrap_or(index);
+            let is_taken = self.last_writers.get(&target).is_some_and(|writer| *writer != new.id);
+            let holds = all[target].disks.contains(&Content::System(deployment.id));
             let problem = "is active, and no disk has its system";
-            self.require(holds, "deployed_as_asked", new, problem);
+            self.require(holds || is_taken, "deployed_as_asked", new, problem);
         }
         if *to == ProvisionState::Active && finished.is_some_and(|it| it.kind == PlanKind::Deploy) {
             self.check_vlans(new, state, index, machine);
