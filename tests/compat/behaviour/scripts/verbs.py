@@ -287,6 +287,11 @@ def machine_control(lab: Lab) -> None:
         case(f"node power {target} n --wait", "n", fields=POWER)
     case("node power on n", "n", fields=POWER)
     case("node power on absent")
+    if lab.has("operation list"):
+        case("operation list --node n --state succeeded", output=["kind", "state"])
+        newest = lab.json("operation", "list", "--node", "n")[0]["id"]
+        case(f"operation show {newest} --wait", output=["kind", "state"])
+        case("operation show 00000000-0000-4000-8000-000000000000", note="absent")
     for request in ("indicator blinking n", f"media n --attach {URL}/tools.iso", "media n --detach"):
         case(
             f"node {request} --wait", "n", fields=["status.management.indicator", "status.management.virtual_media_url"]
