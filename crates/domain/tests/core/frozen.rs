@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use bessemer_domain::{Command, EventRecord, State};
+use bessemer_domain::{Command, EventRecord, SealedEvent, State};
 use serde_json::json;
 
 use crate::scenarios::SCENARIOS;
@@ -32,6 +32,32 @@ fn without_operations<'a>(lines: impl Iterator<Item = &'a str>) -> Vec<serde_jso
     let records = lines.map(|line| EventRecord::decode(line.as_bytes()).unwrap());
     let others = records.filter(|it| !it.event.name().starts_with("node.operation_"));
     others.map(|it| json!([it.subject, it.at, it.actor, it.command_id, it.event])).collect()
+}
+
+fn assert_events_give_frozen_state(scenario: &str) {
+    let mut state = State::default();
+    for line in read(scenario, "events.jsonl").lines() {
+        let bytes = line.as_bytes().to_vec();
+        let record = EventRecord::decode(&bytes).unwrap();
+        let hash = state.tip().hash.chain(&bytes);
+        state.evolve(&SealedEvent { record, bytes, hash });
+    }
+    let frozen = serde_json::from_str(&read(scenario, "state.json")).unwrap();
+    let [given, frozen] = [json!(state), frozen].map(|mut state: serde_json::Value| {
+        // Commands set these, also rejected ones that have no events.
+        for field in ["outcomes", "outcomes_forgotten_upto", "now"] {
+            state[field].take();
+        }
+        // Level 7 now records a stop by `node.system_interrupted`, which these events lack.
+        for (_, facts) in
+            state.get_mut("facts").into_iter().flat_map(|it| it.as_object_mut().unwrap())
+        {
+            facts.as_object_mut().unwrap().remove("interruption");
+            facts.pointer_mut("/previous/was_stopped").map(serde_json::Value::take);
+        }
+        state
+    });
+    assert_eq!(given, frozen, "{scenario}");
 }
 
 fn file(scenario: &str, name: &str) -> PathBuf {
@@ -79,6 +105,7 @@ fn frozen_commands_give_the_frozen_events_and_state() {
         if BEFORE_OPERATIONS.contains(&name) {
             let given = without_operations(events.iter().map(String::as_str));
             assert_eq!(given, without_operations(frozen.lines()));
+            assert_events_give_frozen_state(name);
             continue;
         }
         for (given, frozen) in events.iter().zip(frozen.lines()) {
