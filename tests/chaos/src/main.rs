@@ -32,7 +32,7 @@ struct Arguments {
     /// Time from one fault to the next.
     #[arg(long, default_value_t = 5)]
     every_seconds: u64,
-    /// How long the last deployments may take once the faults have ended.
+    /// Timeout for the last deployments, counted from the end of the faults.
     #[arg(long, default_value_t = 600)]
     settle_seconds: u64,
     /// What is done to the cluster.

@@ -7,10 +7,10 @@ use serde_json::{Map, Value};
 
 use crate::output::json;
 
-/// Objects of a spec whose keys are changed one by one: what a manifest does not name in them stays.
+/// The objects of a spec that are updated key by key. A key that the manifest lacks is kept.
 const OBJECTS: [&str; 4] = ["driver_info", "instance_info", "properties", "extra"];
 
-/// What says to whom the secrets of `driver_info` are sent.
+/// The fields that determine where the secrets of `driver_info` are sent.
 const DESTINATION: [&str; 4] = [
     "spec.driver",
     "spec.driver_info.redfish_address",
@@ -21,14 +21,14 @@ const DESTINATION: [&str; 4] = [
 /// The API's placeholder for a secret.
 pub(super) const MASK: &str = "******";
 
-/// The paths of what the manifest names and is otherwise, as a field mask has them.
+/// The field mask of the manifest's values that differ from the node's.
 pub(super) fn changed(wanted: &NodeSpec, named: &[String], current: &NodeSpec) -> Vec<String> {
     let object = |spec: &NodeSpec| {
         let mut spec = spec.clone();
-        // A set: the API tells them in an order of its own.
+        // Traits are a set, which the API returns in its own order.
         spec.traits.sort_unstable();
         spec.traits.dedup();
-        // The API tells UUIDs in lower case.
+        // The API returns UUIDs in lower case.
         spec.parent_node.make_ascii_lowercase();
         spec.chassis_id.make_ascii_lowercase();
         match json(&spec) {
@@ -37,7 +37,7 @@ pub(super) fn changed(wanted: &NodeSpec, named: &[String], current: &NodeSpec) -
         }
     };
     let (mut fields, known) = (object(wanted), object(current));
-    // What is false or empty is left out of both.
+    // The JSON form omits false and empty fields.
     for field in named {
         fields.entry(field).or_insert(Value::Null);
     }
@@ -50,10 +50,11 @@ pub(super) fn changed(wanted: &NodeSpec, named: &[String], current: &NodeSpec) -
         };
         match &value {
             Value::Object(keys) if OBJECTS.contains(&field.as_str()) => {
-                let keys = keys.iter().filter(|(key, value)| !is_so(value, &now[*key], others));
+                let keys =
+                    keys.iter().filter(|(key, value)| !matches_manifest(value, &now[*key], others));
                 paths.extend(keys.map(|(key, _)| format!("spec.{field}.{key}")));
             }
-            value if !is_so(value, now, others) => paths.push(format!("spec.{field}")),
+            value if !matches_manifest(value, now, others) => paths.push(format!("spec.{field}")),
             _ => {}
         }
     }
@@ -69,17 +70,17 @@ pub(super) fn changed(wanted: &NodeSpec, named: &[String], current: &NodeSpec) -
     paths
 }
 
-/// What it means that an object has keys which the manifest does not name in it.
+/// The meaning of keys that the node's object has and the manifest's lacks.
 #[derive(Debug, Clone, Copy)]
 enum OtherKeys {
     /// The API adds them.
     Added,
-    /// The manifest had them once, and they are to go.
+    /// The manifest has removed them.
     Removed,
 }
 
-/// Whether a value is as the manifest has it. An empty object or list means none, which the API may leave out.
-fn is_so(wanted: &Value, now: &Value, others: OtherKeys) -> bool {
+/// Whether a value matches the manifest. The API may omit an empty object or list.
+fn matches_manifest(wanted: &Value, now: &Value, others: OtherKeys) -> bool {
     match (wanted, now) {
         _ if now == MASK => true,
         (Value::Object(wanted), Value::Object(_) | Value::Null) => {
@@ -88,12 +89,12 @@ fn is_so(wanted: &Value, now: &Value, others: OtherKeys) -> bool {
                 OtherKeys::Added => wanted.is_empty() == (count == 0),
                 OtherKeys::Removed => wanted.len() == count,
             };
-            is_whole && wanted.iter().all(|(key, value)| is_so(value, &now[key], others))
+            is_whole && wanted.iter().all(|(key, value)| matches_manifest(value, &now[key], others))
         }
         (Value::Array(wanted), Value::Null) => wanted.is_empty(),
         (Value::Array(wanted), Value::Array(now)) => {
             wanted.len() == now.len()
-                && wanted.iter().zip(now).all(|(one, now)| is_so(one, now, others))
+                && wanted.iter().zip(now).all(|(one, now)| matches_manifest(one, now, others))
         }
         _ => now == wanted,
     }
@@ -136,7 +137,7 @@ pub(super) fn changed_parts(
     let differs = |field: &str, path: &str| {
         let running = running[field].pointer(path).unwrap_or(&Value::Null);
         let value = wanted.get(field).map(|it| it.pointer(path).unwrap_or(&Value::Null));
-        value.is_some_and(|wanted| !is_so(wanted, running, OtherKeys::Removed))
+        value.is_some_and(|wanted| !matches_manifest(wanted, running, OtherKeys::Removed))
     };
     // The server stores every checksum in the form of `os_hash_value`.
     let checksum = |spec: &Value| {
