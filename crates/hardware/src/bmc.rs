@@ -1,6 +1,7 @@
 //! What is asked of a machine's baseboard management controller (BMC), whatever it speaks.
 
 use std::fmt::Debug;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 
@@ -307,6 +308,22 @@ pub trait Bmc: Debug + Send + Sync {
     /// The cheapest part of [`Self::system_info`] that identifies the machine.
     fn identity(&self) -> Outcome<'_, SystemInfo> {
         self.system_info()
+    }
+
+    /// As [`Self::power_off`], but also sent if the BMC reports the machine as off. Some do so for
+    /// a running machine after their own restart.
+    fn force_off<'a>(&'a self, entitled: Entitled<'a>) -> Outcome<'a, ()> {
+        self.power_off(entitled)
+    }
+
+    /// Empties the virtual drives after a boot from them. The boot device stays as it is.
+    fn eject_media<'a>(&'a self, _entitled: Entitled<'a>) -> Outcome<'a, ()> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
+    /// The time that one request to the BMC may take.
+    fn request_timeout(&self) -> Duration {
+        Duration::from_secs(30)
     }
 
     /// Every drive and RAID volume, on any controller. Fails if the BMC withholds a drive.

@@ -100,6 +100,8 @@ pub(crate) struct Controller {
     pub(crate) volumes: Vec<Volume>,
     /// Its volume can be neither deleted nor created.
     pub(crate) is_fixed: bool,
+    /// Whether the BMC says that it accepts no new volume.
+    pub(crate) is_read_only: bool,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -176,13 +178,15 @@ pub(crate) fn plan<'a>(
             Some(place(number, drives.collect(), Some(existing)))
         });
         let placement = kept.or_else(|| {
-            allowed().find_map(|(number, controller)| {
-                Some(place(
-                    number,
-                    choose_drives(controller, volume, level, wanted, &placed)?,
-                    None,
-                ))
-            })
+            allowed().filter(|(_, controller)| !controller.is_read_only).find_map(
+                |(number, controller)| {
+                    Some(place(
+                        number,
+                        choose_drives(controller, volume, level, wanted, &placed)?,
+                        None,
+                    ))
+                },
+            )
         });
         let unplaced = || {
             format!(
@@ -295,8 +299,9 @@ fn describe(controllers: &[Controller]) -> String {
             format!("`{}` ({} GiB {protocol} {kind}{used}{fault})", disk.id, disk.size_bytes >> 30)
         };
         let drives: Vec<_> = controller.drives.iter().map(drive).collect();
+        let refusal = if controller.is_read_only { ", which takes no new volumes," } else { "" };
         format!(
-            "`{}` [{}] with {}",
+            "`{}` [{}]{refusal} with {}",
             controller.id,
             controller.raid_types.join(" "),
             drives.join(", ")

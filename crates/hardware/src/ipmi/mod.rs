@@ -313,6 +313,19 @@ impl Bmc for Machine {
         self.switch("off", false, entitled).boxed()
     }
 
+    fn force_off<'a>(&'a self, entitled: Entitled<'a>) -> Outcome<'a, ()> {
+        async move {
+            if self.power().await? {
+                return self.switch("off", false, entitled).await;
+            }
+            entitled().await;
+            // A BMC whose machine is really off may refuse.
+            self.tool.run(&["chassis", "power", "off"]).await.ok();
+            Ok(())
+        }
+        .boxed()
+    }
+
     fn shut_down<'a>(&'a self, entitled: Entitled<'a>) -> BoxFuture<'a, Result<(), HardwareError>> {
         self.switch("soft", false, entitled).boxed()
     }

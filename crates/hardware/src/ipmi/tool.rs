@@ -20,6 +20,8 @@ const FALLBACK_CIPHER_SUITE: u64 = 3;
 
 const CIPHER_ADVICE: &str = "; another driver_info.ipmi_cipher_suite may work";
 
+const PASSWORD_ADVICE: &str = "; IPMI 2.0 allows 20 bytes, and 1.5 allows 16; set a shorter password in the BMC and in driver_info";
+
 /// Seconds until `ipmitool` sends a request again, and how often it does.
 const RESEND: (&str, &str) = ("2", "4");
 
@@ -36,14 +38,20 @@ const COMPLAINT_CHARS_MAX: usize = 400;
 /// be transient.
 const FINAL: &[(&str, Cause)] = &[
     ("authentication algorithm", Cause::CipherSuite),
+    ("authentication payload", Cause::CipherSuite),
     ("no matching cipher suite", Cause::CipherSuite),
     ("integrity algorithm", Cause::CipherSuite),
+    ("integrity payload", Cause::CipherSuite),
+    ("confidentiality algorithm", Cause::CipherSuite),
     ("unsupported cipher suite", Cause::CipherSuite),
     // Supermicro's answer to a suite that it lacks.
     ("open session response message : invalid role", Cause::CipherSuite),
     ("rakp 2 hmac is invalid", Cause::Login("ipmi_password")),
     ("rakp 4 message has invalid integrity check value", Cause::Login("ipmi_hex_kg_key")),
     ("invalid user name", Cause::Login("ipmi_username")),
+    // The program refuses these by itself.
+    ("password is longer than", Cause::Other(PASSWORD_ADVICE)),
+    ("username is too long", Cause::Other("; IPMI allows 16 bytes; see driver_info.ipmi_username")),
     ("insufficient privilege", Cause::Other("; see driver_info.ipmi_priv_level")),
     ("unauthorized name", Cause::Login("ipmi_username")),
     ("invalid command", Cause::Other("")),
@@ -196,14 +204,8 @@ impl Tool {
         status: ExitStatus,
         said: &str,
     ) -> HardwareError {
-        // In verbose mode, probes that most BMCs refuse come before the command.
-        let said = said
-            .rsplit_once("Discovered IPMB address")
-            .map_or(said, |(_, rest)| rest.split_once('\n').unwrap_or_default().1);
-        let lines = said.lines().filter(|line| {
-            !["Loading IANA", "RAW REQ", "RAW RSP"].iter().any(|noise| line.starts_with(noise))
-        });
-        let said = lines.flat_map(str::split_whitespace).collect::<Vec<_>>().join(" ");
+        let said =
+            without_probes(said).flat_map(str::split_whitespace).collect::<Vec<_>>().join(" ");
         let said = said.chars().filter(|char| !char.is_control()).take(COMPLAINT_CHARS_MAX);
         let said: String = said.collect();
         match Cause::of(&said) {
@@ -225,6 +227,65 @@ impl Tool {
             request: format!("ipmitool {}", command.join(" ")),
             answer,
             retryable,
+        }
+    }
+}
+
+/// The lines about the command itself. In verbose mode, probes that most BMCs refuse come first.
+fn without_probes(said: &str) -> impl Iterator<Item = &str> {
+    const NOISE: [&str; 3] = ["Loading IANA", "RAW REQ", "RAW RSP"];
+    let lines: Vec<_> = said.lines().collect();
+    let last = |text: &str| lines.iter().rposition(|line| line.contains(text));
+    // The address is not discovered if the node names one. The last probe then has at most one
+    // line of its own after it.
+    let after_probe = last("Running Get VSO Capabilities").map(|index| {
+        let is_own = |line: &&str| line.starts_with("Invalid completion code received");
+        index + usize::from(lines.get(index + 1).is_some_and(is_own))
+    });
+    let skipped = last("Discovered IPMB address").or(after_probe).map_or(0, |index| index + 1);
+    lines.into_iter().skip(skipped).filter(|line| !NOISE.iter().any(|it| line.starts_with(it)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn cause(said: &str) -> Option<Cause> {
+        Cause::of(&without_probes(said).collect::<Vec<_>>().join(" "))
+    }
+
+    #[test]
+    fn refused_probe_does_not_make_a_transient_error_final() {
+        let probes = "Running Get PICMG Properties my_addr 0x22, transit 0, target 0\n\
+                      Error response 0xc1 from Get PICMG Properities\n\
+                      Running Get VSO Capabilities my_addr 0x22, transit 0, target 0\n\
+                      Invalid completion code received: Invalid command\n";
+        for discovery in ["", "Discovered IPMB address 0x0\n"] {
+            assert!(
+                cause(&format!("{probes}{discovery}Unable to get status: Node busy")).is_none()
+            );
+            assert!(cause(&format!("{probes}{discovery}failed: Invalid command")).is_some());
+        }
+    }
+
+    #[test]
+    fn every_refusal_of_a_cipher_suite_leads_to_the_fallback() {
+        for said in [
+            "no matching integrity payload",
+            "invalid confidentiality algorithm",
+            "invalid integrity algorithm",
+            "no matching authentication payload",
+        ] {
+            assert!(cause(said) == Some(Cause::CipherSuite), "{said}");
+        }
+    }
+
+    #[test]
+    fn login_that_is_too_long_is_final() {
+        for said in
+            ["lanplus: password is longer than 20 bytes.", "Username is too long (> 16 bytes)"]
+        {
+            assert!(cause(said).is_some(), "{said}");
         }
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use reqwest::StatusCode;
 use serde_json::Value;
 
+use super::json;
 use crate::HardwareError;
 use crate::driver_info::MASK;
 use crate::error::LOGIN_ADVICE;
@@ -26,7 +27,10 @@ const PASSING: [StatusCode; 6] = [
 
 /// Messages with which BMCs answer 400 to a request that they will accept later. Sources: sushy, `connector.py`; Ironic,
 /// `redfish/management.py`.
-const TRANSIENT_MESSAGES: [&str; 4] = [
+const TRANSIENT_MESSAGES: [&str; 6] = [
+    // All sessions are in use.
+    "SessionLimitExceeded",
+    "RAC0218",
     // iDRAC: not ready after the previous operation; a job is running.
     "SYS518",
     "RAC0679",
@@ -50,16 +54,18 @@ pub(super) struct Request {
 }
 
 impl Request {
-    /// The error for a request that came to nothing.
+    /// The BMC's own text, without secrets. A gap in our own words would reveal the password.
+    pub(super) fn masked(&self, text: &str) -> String {
+        let secrets = self.secrets.iter().filter(|secret| !secret.is_empty());
+        secrets.fold(text.to_owned(), |text, secret| text.replace(secret, MASK))
+    }
+
+    /// The error for a failed request. Text of the BMC in `answer` must be [`Self::masked`].
     pub(super) fn failed(&self, answer: impl Display, retryable: bool) -> HardwareError {
-        let mut answer = answer.to_string();
-        for secret in self.secrets.iter().filter(|secret| !secret.is_empty()) {
-            answer = answer.replace(secret, MASK);
-        }
         HardwareError::Bmc {
             address: self.address.clone(),
             request: quoted(&self.line),
-            answer: quoted(&answer),
+            answer: quoted(&answer.to_string()),
             retryable,
         }
     }
@@ -93,6 +99,24 @@ impl Answer {
         if self.status.is_success() { Ok(self) } else { Err(self.refusal()) }
     }
 
+    /// The body, or null if it is not JSON.
+    pub(super) fn json(&self) -> Value {
+        json::parse(&self.body).unwrap_or_default()
+    }
+
+    /// Whether the body is a page of a web server.
+    pub(super) fn is_page(&self) -> bool {
+        self.body.trim_ascii_start().starts_with(b"<")
+    }
+
+    /// The status, with the target of a redirect.
+    pub(super) fn status_and_target(&self) -> String {
+        match self.location.as_deref().filter(|_| self.status.is_redirection()) {
+            Some(target) => format!("{} to {}", self.status, self.request.masked(target)),
+            None => self.status.to_string(),
+        }
+    }
+
     /// Whether the BMC's response has one of these texts.
     pub(super) fn mentions(&self, texts: &[&str]) -> bool {
         let body = String::from_utf8_lossy(&self.body);
@@ -114,10 +138,20 @@ impl Answer {
                     || self.mentions(&TRANSIENT_MESSAGES)
             }
         };
-        let words = self.words();
+        let mut words = self.words();
+        // A gap in a standard phrase about the login would reveal the password.
+        if status == StatusCode::UNAUTHORIZED && words.contains(MASK) {
+            words.clear();
+        }
         let advice = match status {
             StatusCode::UNAUTHORIZED => {
                 format!(" ({LOGIN_ADVICE}; see driver_info.redfish_username, redfish_password and redfish_auth_type)")
+            }
+            _ if status.is_redirection() => {
+                " (if that is the BMC's Redfish service, put its address into driver_info.redfish_address)".to_owned()
+            }
+            _ if self.mentions(&["PasswordChangeRequired"]) => {
+                " (the account's initial password must be changed in the BMC first)".to_owned()
             }
             _ if self.mentions(&PENDING_JOB_MESSAGES) => {
                 " (restart the machine to run its pending jobs, or delete them with the step management.clear_job_queue)".to_owned()
@@ -125,12 +159,13 @@ impl Answer {
             _ => String::new(),
         };
         let colon = if words.is_empty() { "" } else { ": " };
+        let status = self.status_and_target();
         self.request.failed(format!("{status}{advice}{colon}{words}"), retryable)
     }
 
     /// The BMC's words: the extended messages (DSP0266 8.6) if there are any, else what else it sent.
     pub(super) fn words(&self) -> String {
-        let json: Value = serde_json::from_slice(&self.body).unwrap_or_default();
+        let json = self.json();
         let error = &json["error"];
         let extended = error["@Message.ExtendedInfo"].as_array().into_iter().flatten();
         let mut messages: Vec<_> = extended
@@ -143,12 +178,12 @@ impl Answer {
             [] => String::from_utf8_lossy(&self.body).into_owned(),
             messages => messages.join("; "),
         };
-        words.split_whitespace().collect::<Vec<_>>().join(" ")
+        self.request.masked(&words).split_whitespace().collect::<Vec<_>>().join(" ")
     }
 
     /// The same with the messages' arguments, which name parameters where the words do not.
     pub(super) fn words_and_arguments(&self) -> String {
-        let json: Value = serde_json::from_slice(&self.body).unwrap_or_default();
+        let json = self.json();
         format!("{} {}", self.words(), json["error"]["@Message.ExtendedInfo"])
     }
 }

@@ -214,6 +214,14 @@ pub(super) async fn set_override(
             Err(HardwareError::NotSupported { driver: "redfish", operation })
         }
         result => result,
+    }?;
+    // Some BMCs fall back to their default mode whenever a request names none.
+    match mode {
+        Some(mode) => {
+            let system = service.get(&system.path).await?;
+            Box::pin(set_mode(service, &system, profile, mode, entitled)).await
+        }
+        None => Ok(()),
     }
 }
 

@@ -50,9 +50,6 @@ impl Timeouts {
 /// BMCs close idle connections themselves, some within 15 s; one that is closed while a request is sent costs an attempt.
 const IDLE_LIMIT: Duration = Duration::from_secs(10);
 
-/// Redirections in a row that are followed: to a canonical path, no more.
-const REDIRECTIONS_MAX: usize = 3;
-
 /// HTTP clients, one for each [`Trust`]: they hold the open connections.
 #[derive(Clone, Default)]
 pub(super) struct Clients(Arc<Mutex<HashMap<(Trust, Timeouts), Client>>>);
@@ -81,17 +78,8 @@ fn build(trust: &Trust, timeouts: Timeouts) -> Result<Client, HardwareError> {
         .timeout(timeouts.request)
         .pool_idle_timeout(IDLE_LIMIT)
         .tcp_nodelay(true)
-        .redirect(Policy::custom(|attempt| {
-            // A token must not follow to another server.
-            let first = &attempt.previous()[0];
-            if attempt.url().origin() != first.origin()
-                || attempt.previous().len() > REDIRECTIONS_MAX
-            {
-                attempt.stop()
-            } else {
-                attempt.follow()
-            }
-        }));
+        // The library would repeat a POST as a GET.
+        .redirect(Policy::none());
     match trust {
         Trust::System => client.build().map_err(|error| failed(Path::new("the system"), &error)),
         Trust::Anybody => client

@@ -48,12 +48,43 @@ impl Service {
         self.find(from.link(pointer)?.ok_or_else(missing)?).await?.ok_or_else(missing)
     }
 
+    /// The paths of a system's BMCs: those that it links to, or else the only one of the service.
+    pub(super) async fn manager_paths(
+        &self,
+        system: &Resource,
+    ) -> Result<Vec<String>, HardwareError> {
+        for pointer in ["/Links/ManagedBy", "/Links/Managers"] {
+            let paths = system.links(pointer)?;
+            if !paths.is_empty() {
+                return Ok(paths);
+            }
+        }
+        let Some(all) = self.linked(&self.root().await?, "/Managers").await? else {
+            return Ok(Vec::new());
+        };
+        Ok(Some(self.member_paths(all).await?).filter(|it| it.len() == 1).unwrap_or_default())
+    }
+
     /// The BMC's own resource.
     pub(super) async fn manager(
         &self,
         system: &Resource,
     ) -> Result<Option<Resource>, HardwareError> {
-        self.linked(system, "/Links/ManagedBy/0").await
+        let Some(path) = self.manager_paths(system).await?.into_iter().next() else {
+            return Ok(None);
+        };
+        let manager = self.optional(&path).await?;
+        self.memory.lock().history.note_served(&path, manager.is_some());
+        Ok(manager)
+    }
+
+    /// The same, where it is needed.
+    pub(super) async fn required_manager(
+        &self,
+        system: &Resource,
+    ) -> Result<Resource, HardwareError> {
+        let missing = || system.request.failed("the BMC shows no manager for the system", false);
+        self.get(self.manager_paths(system).await?.first().ok_or_else(missing)?).await
     }
 
     /// All pages of a collection (DSP0266 9.3), given its first.

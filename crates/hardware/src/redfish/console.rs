@@ -40,7 +40,7 @@ pub(super) async fn ipmi_port(
         }
     }
     if ways.is_empty() {
-        for path in system.links("/Links/ManagedBy")? {
+        for path in service.manager_paths(system).await? {
             let manager = service.get(&path).await?;
             let told = manager.texts("/SerialConsole/ConnectTypesSupported")?;
             ways.extend(told.into_iter().flatten().map(str::to_owned));

@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::action::Action;
 use super::answer::{Answer, PENDING_JOB_MESSAGES};
@@ -57,7 +57,7 @@ async fn set_first_boot_device(
     once: &str,
     entitled: Entitled<'_>,
 ) -> Result<(), HardwareError> {
-    let manager = service.required(system, "/Links/ManagedBy/0").await?;
+    let manager = service.required_manager(system).await?;
     let component = manager.id().replace(['"', '<', '>', '&'], "");
     // The import fails if there is white space between the elements.
     let attributes = [("BootOnce", once), ("FirstBootDevice", device)]
@@ -166,7 +166,7 @@ pub(super) async fn wait_for_real_time(
     };
     let is_ready = || async {
         let answer = service.post(&action.target, &json!({}), entitled).await?;
-        let status: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+        let status = answer.json();
         Ok((label(&status, "/RTStatus").replace(' ', "") != "NotReady").then_some(()))
     };
     paced(READY_TIMEOUT, JOB_POLL_INTERVALS, is_ready).await.map(drop)
@@ -179,7 +179,7 @@ pub(super) async fn schedule_settings(
     settings: &str,
     entitled: Entitled<'_>,
 ) -> Result<(), HardwareError> {
-    let manager = service.required(system, "/Links/ManagedBy/0").await?;
+    let manager = service.required_manager(system).await?;
     let jobs = format!("{}/Jobs", manager.path.trim_end_matches('/'));
     service
         .post(&jobs, &json!({"TargetSettingsURI": settings}), entitled)
@@ -194,7 +194,7 @@ pub(super) async fn clear_jobs(
     system: &Resource,
     entitled: Entitled<'_>,
 ) -> Result<(), HardwareError> {
-    let manager = service.required(system, "/Links/ManagedBy/0").await?;
+    let manager = service.required_manager(system).await?;
     let jobs = service.required(&manager, "/Links/Oem/Dell/DellJobService").await?;
     let target = Action::required(&jobs, "DellJobService.DeleteJobQueue")?.target;
     let answer =

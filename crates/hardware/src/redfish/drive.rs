@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use reqwest::StatusCode;
+use reqwest::{StatusCode, Url};
 use serde_json::{Map, Value, json};
 
 use super::action::{Action, protocol_of};
@@ -56,10 +56,13 @@ impl Drive {
         }
     }
 
+    fn has_image(&self) -> Result<bool, HardwareError> {
+        Ok(self.0.text("/Image")?.is_some_and(|image| !["", "None"].contains(&image)))
+    }
+
     /// BMCs without `Inserted` have an `Image` while there is one.
     pub(super) fn is_inserted(&self) -> Result<bool, HardwareError> {
-        let has_image = self.0.text("/Image")?.is_some_and(|image| !["", "None"].contains(&image));
-        Ok(self.0.flag("/Inserted")?.unwrap_or(has_image))
+        Ok(self.0.flag("/Inserted")?.unwrap_or(self.has_image()?))
     }
 
     pub(super) fn holds(&self, urls: &[String]) -> Result<bool, HardwareError> {
@@ -98,36 +101,59 @@ impl Drive {
         entitled: Entitled<'_>,
     ) -> Result<Insertion, HardwareError> {
         // An ejection changes the ETag, and on some BMCs the list of actions.
-        let drive = self.reread(service).await?;
-        let answer = if let Some(action) = Action::of(&drive.0, INSERT) {
+        let reread = if self.is_inserted()? { Some(self.reread(service).await?) } else { None };
+        let drive = reread.as_ref().unwrap_or(self);
+        let first = Box::pin(drive.insert_once(service, url, entitled)).await;
+        // A drive that shows no medium may still be connected to its last one.
+        let is_conflict = matches!(&first, Err(HardwareError::Bmc { answer, .. })
+            if answer.starts_with("409") || answer.starts_with("500"));
+        if matches!(first, Ok(Insertion::Done)) || !(is_conflict || drive.has_image()?) {
+            return first;
+        }
+        let ejection = drive.request_ejection(service, entitled).await?;
+        if task::finish(service, ejection, MEDIUM_TIMEOUT).await.is_err() {
+            return first;
+        }
+        Box::pin(self.reread(service).await?.insert_once(service, url, entitled)).await
+    }
+
+    async fn insert_once(
+        &self,
+        service: &Service,
+        url: &str,
+        entitled: Entitled<'_>,
+    ) -> Result<Insertion, HardwareError> {
+        let answer = if let Some(action) = Action::of(&self.0, INSERT) {
             insert_by_action(service, &action.with_info(service).await?, url, entitled).await?
-        } else if let Some((target, body)) = huawei::media_request(&drive.0, Some(url)) {
+        } else if let Some((target, body)) = huawei::media_request(&self.0, Some(url)) {
             service.post(&target, &body, entitled).await?
         } else {
             let body = json!({"Image": url, "Inserted": true, "WriteProtected": true});
-            drive.patch(service, &body, entitled).await?
+            self.patch(service, &body, entitled).await?
         };
         let is_refusal = answer.is_bad_request()
             || [StatusCode::METHOD_NOT_ALLOWED, StatusCode::NOT_IMPLEMENTED]
                 .contains(&answer.status);
         let (request, is_accepted) = (answer.request.clone(), answer.status.is_success());
-        if let Err(error) = task::finish(service, answer, INSERT_TIMEOUT).await {
+        if let Err(error) =
+            task::finish(service, answer, service.change_timeout(INSERT_TIMEOUT)).await
+        {
             // Some BMCs show a medium late: that of an earlier request, whose response was lost.
             let drive = self.reread(service).await?;
             return match drive.is_inserted()? {
                 true if drive.holds(&[url.to_owned()])? => Ok(Insertion::Done),
                 true => Err(drive.0.request.failed("it holds another medium by now", true)),
                 false if is_refusal || (is_accepted && !error.is_retryable()) => {
-                    Ok(Insertion::Refused(error))
+                    Ok(Insertion::Refused(naming_server(error, url)))
                 }
-                false => Err(error),
+                false => Err(naming_server(error, url)),
             };
         }
         let late = || {
             request.failed(
                 format!(
                     "accepted, but {} s later the drive shows no medium",
-                    MEDIUM_TIMEOUT.as_secs()
+                    service.change_timeout(MEDIUM_TIMEOUT).as_secs()
                 ),
                 true,
             )
@@ -143,20 +169,14 @@ impl Drive {
         if !self.is_inserted()? {
             return Ok(());
         }
-        let action = Action::of(&self.0, EJECT).map(|action| (action.target, json!({})));
-        let answer = match action.or_else(|| huawei::media_request(&self.0, None)) {
-            Some((target, body)) => service.post(&target, &body, entitled).await?,
-            None => {
-                self.patch(service, &json!({"Image": null, "Inserted": false}), entitled).await?
-            }
-        };
+        let answer = self.request_ejection(service, entitled).await?;
         let request = answer.request.clone();
-        task::finish(service, answer, MEDIUM_TIMEOUT).await?;
+        task::finish(service, answer, service.change_timeout(MEDIUM_TIMEOUT)).await?;
         let late = || {
             request.failed(
                 format!(
                     "accepted, but {} s later the medium is still there",
-                    MEDIUM_TIMEOUT.as_secs()
+                    service.change_timeout(MEDIUM_TIMEOUT).as_secs()
                 ),
                 true,
             )
@@ -164,16 +184,41 @@ impl Drive {
         self.wait_until(service, false).await?.ok_or_else(late)
     }
 
+    async fn request_ejection(
+        &self,
+        service: &Service,
+        entitled: Entitled<'_>,
+    ) -> Result<Answer, HardwareError> {
+        let action = Action::of(&self.0, EJECT).map(|action| (action.target, json!({})));
+        match action.or_else(|| huawei::media_request(&self.0, None)) {
+            Some((target, body)) => service.post(&target, &body, entitled).await,
+            None => self.patch(service, &json!({"Image": null, "Inserted": false}), entitled).await,
+        }
+    }
+
     async fn wait_until(
         &self,
         service: &Service,
         inserted: bool,
     ) -> Result<Option<()>, HardwareError> {
-        until(MEDIUM_TIMEOUT, || async {
+        until(service.change_timeout(MEDIUM_TIMEOUT), || async {
             Ok((self.reread(service).await?.is_inserted()? == inserted).then_some(()))
         })
         .await
     }
+}
+
+/// Adds the server of the image, which BMCs do not name when they cannot reach it.
+fn naming_server(mut error: HardwareError, url: &str) -> HardwareError {
+    if let (HardwareError::Bmc { answer, .. }, Ok(url)) = (&mut error, Url::parse(url)) {
+        let port = url.port().map(|port| format!(":{port}")).unwrap_or_default();
+        let server = format!("{}://{}{port}", url.scheme(), url.host_str().unwrap_or_default());
+        *answer = format!(
+            "{answer} (the BMC must be able to fetch the image from {server}; for a conductor's \
+             images, see http.advertised_url and driver_info.external_http_url)"
+        );
+    }
+    error
 }
 
 /// BMCs differ in the parameters that they know and require. Those without `ActionInfo` name the parameter when they refuse: it

@@ -23,7 +23,7 @@ pub(super) async fn restart(
     system: &Resource,
     entitled: Entitled<'_>,
 ) -> Result<(), HardwareError> {
-    let manager = service.required(system, "/Links/ManagedBy/0").await?;
+    let manager = service.required_manager(system).await?;
     let action = Action::required(&manager, "#Manager.Reset")?.with_info(service).await?;
     let reset = if action.allows("ResetType", "GracefulRestart") {
         "GracefulRestart"
@@ -105,7 +105,7 @@ async fn create(
         answer = service.post(&collection.path, &body.into(), &unclaimed).await?;
     }
     let answer = answer.accepted()?;
-    let created: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+    let created = answer.json();
     let path = created["@odata.id"].as_str().or(answer.location.as_deref());
     let path = path.ok_or_else(|| {
         answer.request.failed("accepted, but without the subscription's location", false)

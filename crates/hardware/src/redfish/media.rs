@@ -33,7 +33,7 @@ impl Machine {
         if !own.is_empty() {
             return Ok(own);
         }
-        for manager in self.service.each(&system.links("/Links/ManagedBy")?).await? {
+        for manager in self.service.each(&self.service.manager_paths(system).await?).await? {
             let drives = self.drives_of(&manager).await?;
             if !drives.is_empty() {
                 return Ok(drives);
@@ -282,7 +282,7 @@ impl Machine {
         self.insert(sticks, profile, image, entitled).await?.map(drop).ok_or_else(missing)
     }
 
-    async fn detach(
+    pub(super) async fn detach(
         &self,
         system: &Resource,
         profile: &Profile,

@@ -14,14 +14,18 @@ mod drive;
 mod firmware;
 mod flash;
 mod health;
+mod history;
 mod huawei;
 mod indicator;
 mod inventory;
+mod json;
 mod manager;
 mod media;
+mod memory;
 mod power;
 mod probe;
 mod record;
+mod recovery;
 mod registry;
 mod resource;
 mod service;
@@ -52,6 +56,7 @@ use access::Access;
 use clients::Clients;
 pub use clients::Timeouts;
 use media::{Mirror, Next};
+use memory::Memories;
 pub use probe::{Finding, Probe};
 use service::Service;
 use session::Sessions;
@@ -67,6 +72,7 @@ pub struct Redfish {
     timeouts: Timeouts,
     clients: Clients,
     sessions: Sessions,
+    memories: Memories,
 }
 
 impl std::fmt::Debug for Redfish {
@@ -130,6 +136,7 @@ impl Redfish {
 
     /// Ends the sessions that were not used for `idle`. BMCs have room for only a few.
     pub async fn log_out(&self, idle: Duration) {
+        self.memories.prune();
         self.sessions.log_out(idle).await;
     }
 
@@ -145,8 +152,11 @@ impl Redfish {
         let own_iso = [text(driver_info, "deploy_iso")?, text(driver_info, "redfish_deploy_iso")?];
         let own_iso = own_iso.into_iter().flatten().find(|iso| !iso.is_empty()).map(str::to_owned);
         let deploy_iso = own_iso.or_else(|| self.deploy_iso.clone());
-        let http = self.clients.get(&access.trust, self.timeouts.of_node(driver_info)?)?;
-        let service = Service::new(&access, http, self.sessions.clone(), deploy_iso.as_deref());
+        let timeouts = self.timeouts.of_node(driver_info)?;
+        let http = (self.clients.get(&access.trust, timeouts)?, timeouts.request);
+        let memory = self.memories.of(&access);
+        let service =
+            Service::new(&access, http, self.sessions.clone(), memory, deploy_iso.as_deref());
         let ipmi_info = console::ipmi_info(&access, driver_info);
         let ipmi = self.ipmi.clone();
         let protocol = text(driver_info, "vmedia_transport_protocol")?;
@@ -284,6 +294,22 @@ impl Bmc for Machine {
 
     fn power_off<'a>(&'a self, entitled: Entitled<'a>) -> BoxFuture<'a, Result<(), HardwareError>> {
         self.switch(power::SWITCH_OFF, entitled).boxed()
+    }
+
+    fn force_off<'a>(&'a self, entitled: Entitled<'a>) -> Outcome<'a, ()> {
+        async move { power::force_off(&self.service, self.system().await?, entitled).await }.boxed()
+    }
+
+    fn eject_media<'a>(&'a self, entitled: Entitled<'a>) -> Outcome<'a, ()> {
+        async move {
+            let system = self.system().await?;
+            self.detach(&system, self.profile(&system).await?, entitled).await
+        }
+        .boxed()
+    }
+
+    fn request_timeout(&self) -> Duration {
+        self.service.request_timeout
     }
 
     fn shut_down<'a>(&'a self, entitled: Entitled<'a>) -> BoxFuture<'a, Result<(), HardwareError>> {

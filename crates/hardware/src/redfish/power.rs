@@ -72,13 +72,28 @@ pub(super) async fn switch(
             answer.accepted()?;
         }
     }
-    let reached = until(POWER_LIMIT, || async {
+    let timeout = service.change_timeout(POWER_LIMIT);
+    let reached = until(timeout, || async {
         Ok((state(&service.get(&system.path).await?)? == wanted).then_some(()))
     });
     reached.await?.ok_or_else(|| {
-        let limit = POWER_LIMIT.as_secs();
+        let limit = timeout.as_secs();
         request.failed(format!("accepted, but {limit} s later PowerState is not {wanted}"), true)
     })
+}
+
+/// See [`crate::Bmc::force_off`].
+pub(super) async fn force_off(
+    service: &Service,
+    system: Resource,
+    entitled: Entitled<'_>,
+) -> Result<(), HardwareError> {
+    if state(&system)? != OFF {
+        return switch(service, system, SWITCH_OFF, entitled).await;
+    }
+    // A BMC whose machine is really off may refuse with any status, or not list the reset type.
+    let action = Action::required(&system, "ComputerSystem.Reset")?;
+    service.post(&action.target, &json!({"ResetType": "ForceOff"}), entitled).await.map(drop)
 }
 
 /// Sends a non-maskable interrupt.

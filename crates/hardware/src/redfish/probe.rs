@@ -206,11 +206,12 @@ impl Machine {
 
     async fn probe_raid(&self, system: &Resource) -> Result<String, HardwareError> {
         let (mut controllers, _) = self.raid().await?.controllers().await?;
-        controllers.retain(|controller| !controller.is_fixed);
+        controllers.retain(|controller| !controller.is_fixed && !controller.is_read_only);
         if controllers.is_empty() {
-            return Err(system
-                .request
-                .failed("the only controller has a fixed mirror; use software RAID", false));
+            return Err(system.request.failed(
+                "no controller takes new volumes, or it has a fixed mirror; use software RAID",
+                false,
+            ));
         }
         let described =
             controllers.iter().map(|it| format!("`{}` with {} drives", it.id, it.drives.len()));

@@ -64,7 +64,7 @@ impl Machine {
         while let Some(path) = queue.pop_front().filter(|_| tree.len() < RESOURCES_MAX) {
             let answer = service.look_at(&path).await?;
             let mut body = match answer.accepted() {
-                Ok(answer) => serde_json::from_slice(&answer.body).unwrap_or(Value::Null),
+                Ok(answer) => answer.json(),
                 Err(error) if error.is_login_rejected() => return Err(error),
                 Err(_) => continue,
             };

@@ -103,7 +103,8 @@ impl Resource {
             Some(value) => value,
         };
         read(value).map(Some).ok_or_else(|| {
-            let shown: String = value.to_string().chars().take(QUOTED_CHARS_MAX).collect();
+            let shown: String =
+                self.request.masked(&value.to_string()).chars().take(QUOTED_CHARS_MAX).collect();
             let name = name(pointer);
             self.request.failed(format!("`{name}` of the answer is {shown}, not {kind}"), false)
         })

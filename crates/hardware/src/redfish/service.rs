@@ -9,9 +9,12 @@ use reqwest::header::{
 };
 use reqwest::{Body, Client, Method, RequestBuilder, Response, StatusCode, Url};
 use serde_json::Value;
+use tokio::time::Instant;
 
 use super::access::{Access, Login};
 use super::answer::{Answer, Request};
+use super::json;
+use super::memory::Memory;
 use super::resource::Resource;
 use super::session::{AUTH_TOKEN, Pass, Sessions};
 use crate::{Entitled, HardwareError};
@@ -21,6 +24,9 @@ const ANSWER_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Firmware images have up to some hundred megabytes, and BMCs write them to flash as they arrive.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(3600);
+
+/// Enough to reach a canonical path.
+const REDIRECTS_MAX: usize = 3;
 
 /// DSP0266 6.5.
 const ODATA_VERSION: HeaderName = HeaderName::from_static("odata-version");
@@ -40,6 +46,8 @@ pub(super) struct Service {
     pub(super) root_path: String,
     pub(super) login: Option<Login>,
     pub(super) sessions: Sessions,
+    pub(super) memory: Memory,
+    pub(super) request_timeout: Duration,
     secrets: Arc<[String]>,
 }
 
@@ -53,8 +61,9 @@ impl Service {
     /// `iso` is a URL that will be sent; what it holds of secrets shows in no error either.
     pub(super) fn new(
         access: &Access,
-        http: Client,
+        (http, request_timeout): (Client, Duration),
         sessions: Sessions,
+        memory: Memory,
         iso: Option<&str>,
     ) -> Self {
         let login = access.login.clone();
@@ -64,7 +73,13 @@ impl Service {
             secrets.extend(url.query().map(str::to_owned));
         }
         let (origin, root_path) = (access.origin.clone(), access.root_path.clone());
-        Self { http, origin, root_path, login, sessions, secrets: secrets.into() }
+        let secrets = secrets.into();
+        Self { http, origin, root_path, login, sessions, memory, request_timeout, secrets }
+    }
+
+    /// The time for a change to show: `usual`, or more for a node with a longer request timeout.
+    pub(super) fn change_timeout(&self, usual: Duration) -> Duration {
+        usual.max(self.request_timeout)
     }
 
     /// The BMC's address, as errors name it.
@@ -191,17 +206,24 @@ impl Service {
         content: Content<'_>,
         entitled: Option<Entitled<'_>>,
     ) -> Result<Answer, HardwareError> {
+        self.check_login_pause(&self.request(&method, path))?;
         let mut pass = self.pass().await?;
         loop {
             if let Some(entitled) = entitled {
                 entitled().await;
             }
             let answer = self.exchange(&method, path, content, &pass.pass).await?;
-            let is_session = matches!(pass.pass, Pass::Token(_));
-            if answer.status != StatusCode::UNAUTHORIZED || !(pass.is_old || is_session) {
-                return Ok(answer);
+            // The service root needs no login.
+            if answer.status.is_success() && path != self.root_path {
+                self.memory.lock().history.note_login_accepted();
+            }
+            if answer.status != StatusCode::UNAUTHORIZED {
+                return Box::pin(self.judge(path, answer, &pass.pass)).await;
             }
             self.forget(&pass.pass);
+            if !matches!(pass.pass, Pass::Token(_)) {
+                return Err(self.login_rejection(&answer));
+            }
             if !pass.is_old {
                 // The login was taken a moment ago, so it is right; a refusal of the session itself passes.
                 let words = "401 Unauthorized, to a session that was just opened";
@@ -212,8 +234,46 @@ impl Service {
         }
     }
 
-    /// One request and its answer, whatever that is.
+    /// Sends a request, follows redirects, and returns the response whatever its status is.
     pub(super) async fn exchange(
+        &self,
+        method: &Method,
+        path: &str,
+        mut content: Content<'_>,
+        pass: &Pass,
+    ) -> Result<Answer, HardwareError> {
+        let mut method = method.clone();
+        let mut path = path.to_owned();
+        let mut redirects = 0;
+        loop {
+            let answer = Box::pin(self.exchange_once(&method, &path, content, pass)).await;
+            if !answer.as_ref().is_ok_and(|it| it.status != StatusCode::SERVICE_UNAVAILABLE) {
+                self.memory.lock().history.note_failure(Instant::now());
+            }
+            let answer = answer?;
+            match self.redirect_of(&path, &answer) {
+                Some(target) if redirects < REDIRECTS_MAX => path = target,
+                Some(_) | None => return Ok(answer),
+            }
+            redirects += 1;
+            if answer.status == StatusCode::SEE_OTHER {
+                method = Method::GET;
+                content = Content::default();
+            }
+        }
+    }
+
+    /// The Redfish path to which a response redirects. The path is always requested at the node's
+    /// own address, because credentials must not go to another server.
+    fn redirect_of(&self, path: &str, answer: &Answer) -> Option<String> {
+        let location = answer.location.as_deref().filter(|_| answer.status.is_redirection())?;
+        let target = self.origin.join(path).ok()?.join(location).ok()?;
+        let query = target.query().map(|query| format!("?{query}")).unwrap_or_default();
+        let target = format!("{}{query}", target.path());
+        (target != path && target.contains("/redfish/")).then_some(target)
+    }
+
+    async fn exchange_once(
         &self,
         method: &Method,
         path: &str,
@@ -266,12 +326,15 @@ async fn receive(request: Request, message: RequestBuilder) -> Result<Answer, Ha
 }
 
 fn resource(path: &str, answer: Answer) -> Result<Resource, HardwareError> {
-    let body = serde_json::from_slice(&answer.body).ok().filter(Value::is_object);
-    let Some(body) = body else {
+    let body = match json::parse(&answer.body) {
+        Ok(body) if body.is_object() => body,
         // A web server that is up before the service behind it answers pages.
-        let words = answer.words();
-        let answer_words = format!("{}, but no JSON object: {words}", answer.status);
-        return Err(answer.request.failed(answer_words, true));
+        parsed => {
+            let error = parsed.err().filter(|_| !answer.is_page());
+            let reason = error.map(|error| format!(" ({error})")).unwrap_or_default();
+            let text = format!("{}, but no JSON object{reason}: {}", answer.status, answer.words());
+            return Err(answer.request.failed(text, true));
+        }
     };
     let etag = answer.etag.or_else(|| body["@odata.etag"].as_str().map(str::to_owned));
     Ok(Resource { path: path.to_owned(), request: answer.request, etag, allow: answer.allow, body })
@@ -327,7 +390,7 @@ pub(super) fn unanswered(request: &Request, error: reqwest::Error) -> HardwareEr
         return request.failed(what, true);
     }
     let error = error.without_url();
-    let words = chain(&error);
+    let words = request.masked(&chain(&error));
     match TLS_FAILURES.iter().find(|(texts, _)| texts.iter().any(|text| words.contains(text))) {
         Some((_, cause)) => request.failed(format!("{words}; {cause}"), false),
         None => request.failed(words, !error.is_builder()),

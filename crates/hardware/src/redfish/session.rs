@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use reqwest::header::HeaderName;
 use reqwest::{Method, StatusCode};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::access::{Login, Way};
 use super::service::{Content, Service};
@@ -119,7 +119,7 @@ impl Service {
     async fn log_in(&self, login: &Login) -> Result<(Pass, Option<String>), HardwareError> {
         let root =
             self.exchange(&Method::GET, &self.root_path, Content::default(), &Pass::Nobody).await?;
-        let root: Value = serde_json::from_slice(&root.accepted()?.body).unwrap_or_default();
+        let root = self.judge(&self.root_path, root, &Pass::Nobody).await?.accepted()?.json();
         let link = root["Links"]["Sessions"]["@odata.id"].as_str();
         let has_sessions = link.is_some() || root["SessionService"].is_object();
         if !has_sessions && login.way == Way::Auto {
@@ -132,16 +132,26 @@ impl Service {
         if answer.status.is_success()
             && let Some(token) = &answer.token
         {
-            let session: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+            self.memory.lock().history.note_served(path, true);
+            let session = answer.json();
             let path = session["@odata.id"].as_str().or(answer.location.as_deref());
             return Ok((Pass::Token(token.clone()), path.map(str::to_owned)));
         }
-        // A wrong password stays wrong, and each attempt brings the account nearer to being locked. Anything else, such
-        // as a table of sessions that is full, need not keep us out.
-        if login.way == Way::Auto && answer.status != StatusCode::UNAUTHORIZED {
-            return Ok((Pass::Basic, None));
+        if answer.status == StatusCode::UNAUTHORIZED {
+            self.memory.lock().history.session_refusal = None;
+            return Err(self.login_rejection(&answer));
         }
-        let answer = answer.accepted()?;
+        // Any other refusal, such as for a full table of sessions, need not keep us out.
+        if login.way == Way::Auto {
+            let history = &mut self.memory.lock().history;
+            let is_transient = answer.refusal().is_retryable();
+            if !(is_transient && history.refuses_basic) {
+                history.session_refusal =
+                    is_transient.then(|| format!("{}: {}", answer.status, answer.words()));
+                return Ok((Pass::Basic, None));
+            }
+        }
+        let answer = self.judge(path, answer, &Pass::Nobody).await?.accepted()?;
         Err(answer.request.failed(format!("{} without X-Auth-Token", answer.status), false))
     }
 }

@@ -117,11 +117,13 @@ async fn read_one(
             volume_paths.push(resource.path);
         }
     }
-    // Boot devices such as HPE's NS204i. A recording has no `Allow` header.
-    let is_read_only = collection.allow.as_ref().is_some_and(|methods| !methods.contains("POST"));
+    // A recording has no `Allow` header.
+    controller.is_read_only =
+        collection.allow.as_ref().is_some_and(|methods| !methods.contains("POST"));
+    // Boot devices such as HPE's NS204i.
     controller.is_fixed = controller.raid_types == ["RAID1"]
         && !controller.volumes.is_empty()
-        && (is_read_only || storage.label("/Name").contains("NS204i"));
+        && (controller.is_read_only || storage.label("/Name").contains("NS204i"));
     let collection = Some(collection).filter(|_| has_raid && !controller.drives.is_empty());
     Ok(Storage { controller, collection, volume_paths, without_capacity })
 }

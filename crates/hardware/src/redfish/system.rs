@@ -61,6 +61,7 @@ impl Machine {
     async fn listed_systems(&self) -> Result<(Request, Vec<String>), HardwareError> {
         let root = self.service.root().await?;
         let systems = self.service.get(root.link("/Systems")?.unwrap_or(SYSTEMS_USUAL)).await?;
+        self.service.memory.lock().history.note_served(&systems.path, true);
         Ok((systems.request.clone(), self.service.member_paths(systems).await?))
     }
 
@@ -86,6 +87,14 @@ impl Machine {
 
     /// The machine's `ComputerSystem`: the one that `redfish_system_id` names, or the only one that can boot.
     pub(super) async fn system(&self) -> Result<Resource, HardwareError> {
+        let system = self.find_system().await?;
+        let history = &mut self.service.memory.lock().history;
+        history.note_served(&system.path, true);
+        history.system_path = Some(system.path.clone());
+        Ok(system)
+    }
+
+    async fn find_system(&self) -> Result<Resource, HardwareError> {
         if let Some(path) = &self.system_path
             && let Some(system) = self.service.find(path).await?
         {
@@ -104,7 +113,11 @@ impl Machine {
 }
 
 pub(super) fn identity(system: &Resource) -> SystemInfo {
-    let text = |key: &str| system.body.get(key).and_then(Value::as_str).map(str::to_owned);
+    // Bytes that are not text, as from an unwritten EEPROM, identify no machine.
+    let text = |key: &str| {
+        let text = system.body.get(key).and_then(Value::as_str)?;
+        (!text.contains(char::REPLACEMENT_CHARACTER)).then(|| text.to_owned())
+    };
     // Dell reports the board's number as `SerialNumber`, and the service tag, which its firmware
     // reports, as `SKU`.
     let is_dell = text("Manufacturer").is_some_and(|name| name.starts_with("Dell"))

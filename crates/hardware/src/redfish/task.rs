@@ -39,7 +39,7 @@ pub(super) enum State {
 
 /// The path of the task or job that a response has started, if it has.
 pub(super) fn started_by(answer: &Answer) -> Option<String> {
-    let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+    let body = answer.json();
     let own_path = body["@odata.id"].as_str().filter(|_| state_name(&body).is_some());
     let path = own_path.or(answer.location.as_deref()).or_else(|| body["@odata.id"].as_str());
     let is_task = |path: &&str| {
@@ -88,8 +88,9 @@ async fn follow(
     limit: Duration,
     start_timeout: Option<Duration>,
 ) -> Result<Option<StagedTask>, HardwareError> {
-    let failed = |path: &str, text, retryable| {
-        service.request(&reqwest::Method::GET, path).failed(text, retryable)
+    let failed = |path: &str, text: String, retryable| {
+        let request = service.request(&reqwest::Method::GET, path);
+        request.failed(request.masked(&text), retryable)
     };
     let deadline = Instant::now() + limit;
     let mut backoff = Backoff::new(PAUSE, PAUSE_MAX);
@@ -129,10 +130,9 @@ async fn read(service: &Service, path: &str) -> Result<Option<State>, HardwareEr
         Err(error) if error.is_retryable() => return Ok(Some(State::Running)),
         answer => answer?,
     };
-    let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+    let body = answer.json();
     // A web server that starts before its Redfish service responds with pages.
-    let is_page = answer.body.trim_ascii_start().starts_with(b"<");
-    if is_page || (answer.status == StatusCode::ACCEPTED && state_name(&body).is_none()) {
+    if answer.is_page() || (answer.status == StatusCode::ACCEPTED && state_name(&body).is_none()) {
         return Ok(Some(State::Running));
     }
     Ok(Some(match state_of(&body) {

@@ -7,15 +7,74 @@ use std::sync::Arc;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::ring::default_provider;
-use rustls::crypto::{verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::verify_tls13_signature_with_raw_key;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
 };
 
 use super::Fingerprint;
-use super::trust::signatures_by_ring;
+/// The usual check of a handshake parses the certificate, and refuses one of X.509 version 1.
+macro_rules! signatures_by_public_key {
+    () => {
+        fn verify_tls12_signature(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signed: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            verify_tls12_with_key(message, &public_key(certificate)?, signed)
+        }
+
+        fn verify_tls13_signature(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signed: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            let algorithms = default_provider().signature_verification_algorithms;
+            let key = public_key(certificate)?;
+            verify_tls13_signature_with_raw_key(message, &key, signed, &algorithms)
+        }
+
+        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+            default_provider().signature_verification_algorithms.supported_schemes()
+        }
+    };
+}
+
+fn public_key(certificate: &CertificateDer<'_>) -> Result<SubjectPublicKeyInfoDer<'static>, Error> {
+    const SEQUENCE: u8 = 0x30;
+    // Trust anchors may have any version. Their key lacks the header of its DER sequence.
+    let anchor =
+        webpki::anchor_from_trusted_cert(certificate).map_err(|_| CertificateError::BadEncoding)?;
+    let content = anchor.subject_public_key_info.as_ref();
+    let length = u16::try_from(content.len()).map_err(|_| CertificateError::BadEncoding)?;
+    let header = match length.to_be_bytes() {
+        [0, low @ ..0x80] => vec![SEQUENCE, low],
+        [0, low] => vec![SEQUENCE, 0x81, low],
+        [high, low] => vec![SEQUENCE, 0x82, high, low],
+    };
+    Ok([&header, content].concat().into())
+}
+
+/// A scheme of TLS 1.2 does not name the curve, so it can stand for several algorithms.
+fn verify_tls12_with_key(
+    message: &[u8],
+    key: &SubjectPublicKeyInfoDer<'_>,
+    signed: &DigitallySignedStruct,
+) -> Result<HandshakeSignatureValid, Error> {
+    let key =
+        webpki::RawPublicKeyEntity::try_from(key).map_err(|_| CertificateError::BadEncoding)?;
+    let schemes = default_provider().signature_verification_algorithms.mapping.iter();
+    let mut algorithms = schemes.filter(|it| it.0 == signed.scheme).flat_map(|it| it.1);
+    if algorithms.any(|it| key.verify_signature(*it, message, signed.signature()).is_ok()) {
+        Ok(HandshakeSignatureValid::assertion())
+    } else {
+        Err(CertificateError::BadSignature.into())
+    }
+}
 
 /// Takes a certificate that is one of these, or that one of these has signed.
 #[derive(Debug)]
@@ -61,7 +120,7 @@ impl ServerCertVerifier for OneOfThese {
         others.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)
     }
 
-    signatures_by_ring!();
+    signatures_by_public_key!();
 }
 
 /// Accepts only the certificate with a fingerprint, whatever its names and dates.
@@ -93,5 +152,5 @@ impl ServerCertVerifier for Pinned {
         }
     }
 
-    signatures_by_ring!();
+    signatures_by_public_key!();
 }

@@ -4,5 +4,6 @@ mod boot_mode;
 mod claim;
 mod faults;
 mod firmware;
+mod recovery;
 mod server;
 mod shapes;
