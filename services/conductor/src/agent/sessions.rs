@@ -77,6 +77,9 @@ pub(crate) trait Agents: Send + Sync {
 
     /// Ends the node's session.
     fn end(&self, node: NodeId);
+
+    /// Whether the node's agent sends another message. Waits for about one heartbeat.
+    async fn is_alive(&self, node: NodeId) -> bool;
 }
 
 /// The sessions of this conductor.
@@ -122,6 +125,8 @@ pub(crate) struct Session {
     outbox: mpsc::WeakSender<Result<ConductorMessage, Status>>,
     pub(crate) updates: Updates,
     started_task: StartedTask,
+    /// Changes with each message of the agent, and closes when the session ends.
+    heard: watch::Receiver<()>,
     end: CancellationToken,
 }
 
@@ -244,6 +249,8 @@ impl Sessions {
         outbox.try_send(Ok(ConductorMessage { message: Some(ToAgent::Welcome(welcome)) })).ok();
         let number = self.number.fetch_add(1, Ordering::Relaxed);
         let end = CancellationToken::new();
+        let (heard_in, heard) = watch::channel(());
+        let messages = messages.inspect_ok(move |_| heard_in.send_replace(()));
         let started_task = StartedTask::default();
         let inventory = recordable_inventory(&self.cluster, hello.inventory);
         let steps = hello.steps.into_iter().map(bessemer_wire::step::offered_from_proto);
@@ -272,6 +279,7 @@ impl Sessions {
             outbox: outbox.downgrade(),
             updates,
             started_task: started_task.clone(),
+            heard,
             end: end.clone(),
         };
         self.begin(node, session);
@@ -352,6 +360,14 @@ impl Agents for Sessions {
         if let Some(session) = self.lock().remove(&node) {
             session.end.cancel();
         }
+    }
+
+    async fn is_alive(&self, node: NodeId) -> bool {
+        // The adapter for ironic-python-agent runs here, and sends heartbeats by itself.
+        let Some(session) = self.get(node).filter(|it| !it.is_python_agent) else { return false };
+        let mut heard = session.heard;
+        heard.mark_unchanged();
+        matches!(timeout(HEARTBEAT * 3 / 2, heard.changed()).await, Ok(Ok(())))
     }
 
     async fn start(

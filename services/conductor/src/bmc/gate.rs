@@ -1,6 +1,7 @@
 //! Orders to a machine's BMC, none of which leaves without the right to give it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bessemer_domain::State;
 use bessemer_domain::model::ids::{ConductorId, NodeId, PlanId};
@@ -280,6 +281,26 @@ impl Bmc<'_> {
         let is_first = self.is_system_untouched();
         let permit = self.power_permit().await?;
         self.note_refusal(is_first, self.machine.power_off(&|| permit.entitled()).await).await
+    }
+
+    /// See [`hardware::Bmc::force_off`].
+    pub(super) async fn force_off(&self) -> Result<(), BmcError> {
+        if self.stays_on() {
+            return Ok(());
+        }
+        let is_first = self.is_system_untouched();
+        let permit = self.power_permit().await?;
+        self.note_refusal(is_first, self.machine.force_off(&|| permit.entitled()).await).await
+    }
+
+    pub(super) async fn eject_media(&self) -> Result<(), BmcError> {
+        let permit = self.permit_for(Unidentified::AcceptedIfOff).await?;
+        Ok(self.machine.eject_media(&|| permit.entitled()).await?)
+    }
+
+    /// The time that one request may take. Every limit around requests follows it.
+    pub(crate) fn request_timeout(&self) -> Duration {
+        self.machine.request_timeout()
     }
 
     pub(crate) async fn shut_down(&self) -> Result<(), BmcError> {

@@ -33,12 +33,14 @@ pub(crate) enum BmcError {
     WrongNetwork(String),
     #[error("the BMC is writing firmware: {0}")]
     Flashing(String),
+    #[error("the BMC reports the machine as off, but its agent still answers")]
+    StillRunning,
 }
 
 impl BmcError {
     pub(crate) fn is_retryable(&self) -> bool {
         matches!(self, Self::Hardware(error) if error.is_retryable())
-            || matches!(self, Self::Flashing(_))
+            || matches!(self, Self::Flashing(_) | Self::StillRunning)
     }
 }
 

@@ -13,4 +13,5 @@ pub(crate) mod probe;
 pub(crate) mod rejected_logins;
 pub(crate) mod requests;
 pub(crate) mod sensors;
+pub(crate) mod stop;
 pub(crate) mod storage;

@@ -13,6 +13,7 @@ use bessemer_runtime::chain;
 
 use super::gate::Gate;
 use super::identity::BmcError;
+use super::stop;
 use crate::agent::sessions::Agents;
 use crate::bmc::boot_source::{once, renew_boot_source};
 use crate::cluster::epoch::Epoch;
@@ -162,17 +163,27 @@ async fn change_power(
     boot_device: Option<BootOnce>,
 ) -> Result<PowerState, BmcError> {
     let bmc = control.gate.bmc(node, epoch)?;
-
+    let (may_hold_iso, may_run_agent) = control.gate.cluster.replica.look(|state| {
+        let Some(node) = state.node(node) else { return (false, false) };
+        let may_hold_iso = stop::may_hold_deploy_iso(state, node);
+        let is_left_on = may_hold_iso && node.power.state == Some(PowerState::On);
+        (may_hold_iso, is_left_on || node.agent.is_some())
+    });
     match target {
         PowerTarget::On => {}
         PowerTarget::Off | PowerTarget::Reboot => {
-            bmc.power_off().await?;
-            control.agents.end(node);
+            stop::power_off(&bmc, &*control.agents, node, may_run_agent).await?;
         }
         PowerTarget::SoftOff | PowerTarget::SoftReboot => {
             bmc.shut_down().await?;
         }
         PowerTarget::Nmi => bmc.inject_nmi().await?,
+    }
+    if may_hold_iso
+        && ![PowerTarget::On, PowerTarget::Nmi].contains(&target)
+        && let Err(error) = stop::eject(&bmc).await
+    {
+        tracing::warn!(node.id = %node, error, "the deploy ISO may still be attached");
     }
     let bmc = bmc.for_start();
     if let Some(device) = boot_device

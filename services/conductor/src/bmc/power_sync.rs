@@ -19,8 +19,8 @@ use crate::cluster::epoch::Epoch;
 use crate::config::PowerSyncConfig;
 use crate::metrics::Metrics;
 
-/// How long a BMC has for one look, however many requests that takes.
-const LOOK_LIMIT: Duration = Duration::from_secs(30);
+/// The most requests of one reading: the service root, a login, and the way to the system.
+const LOOK_REQUESTS: u32 = 5;
 
 /// By how much a round may be late before an operator is told.
 const LAG_MAX: Duration = Duration::from_secs(5);
@@ -136,12 +136,13 @@ impl Watch {
 
 async fn power_of(watch: &Watch, node: &Node) -> Result<PowerState, String> {
     let bmc = watch.gate.bmc(node.id, Epoch(node.epoch()));
+    let limit = bmc.as_ref().map_or(Duration::MAX, |bmc| bmc.request_timeout() * LOOK_REQUESTS);
     let look = watch.rejected_logins.guard(node, async { bmc?.is_on().await });
-    let error = match timeout(LOOK_LIMIT, look).await {
+    let error = match timeout(limit, look).await {
         Ok(Ok(true)) => return Ok(PowerState::On),
         Ok(Ok(false)) => return Ok(PowerState::Off),
         Ok(Err(error)) => error,
-        Err(_) => format!("the BMC has not answered within {} s", LOOK_LIMIT.as_secs()),
+        Err(_) => format!("the BMC has not answered within {} s", limit.as_secs()),
     };
     Err(format!("its power cannot be read: {error}"))
 }

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use http::header::CONTENT_TYPE;
+use http::StatusCode;
+use http::header::{CONTENT_TYPE, RANGE};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -39,4 +40,13 @@ pub(crate) async fn peek(url: &str) -> reqwest::Result<Start> {
         start.content.extend_from_slice(&chunk);
     }
     Ok(start)
+}
+
+/// Whether the server sends a whole file when one byte is requested. False if it cannot be asked.
+pub(crate) async fn ignores_ranges(url: &str) -> bool {
+    let ask = async {
+        let client = bessemer_runtime::http_client().timeout(TIMEOUT).build()?;
+        client.get(url).header(RANGE, "bytes=0-0").send().await
+    };
+    ask.await.is_ok_and(|response| response.status() == StatusCode::OK)
 }

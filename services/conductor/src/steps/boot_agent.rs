@@ -81,10 +81,10 @@ async fn power_cycle(context: &Context, job: &Job) -> Result<(), Failure> {
         *lasting = is_persistent;
     }
     let own_iso = own_iso(context, job, &node).await?;
-    let powering_off = bmc(context, job)?;
-    job.persist(async || powering_off.power_off().await).await?;
+    let stays_on = bmc(context, job)?.stays_on();
     // Only once the old agent has stopped: it would look up its node again, and bind the new one's token.
-    if !powering_off.stays_on() {
+    if !stays_on {
+        super::hardware::stop_machine(context, job).await?;
         forget_agent(context, job).await?;
     }
     boot_settings::apply(context, job, Booting::Agent).await?;

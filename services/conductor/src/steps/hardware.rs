@@ -6,10 +6,11 @@ use bessemer_hardware::{BootDevice, HardwareError};
 use bessemer_runtime::chain;
 
 use super::boot_settings::{self, Booting};
-use super::context::{Context, bmc};
+use super::context::{Context, bmc, node_of};
 use super::job::{Failure, Job, Trouble};
-use super::{checkpoint, next_boot};
+use super::{checkpoint, next_boot, read_back};
 use crate::bmc::identity::BmcError;
+use crate::bmc::stop;
 
 impl From<HardwareError> for Trouble {
     fn from(error: HardwareError) -> Self {
@@ -26,7 +27,7 @@ impl From<BmcError> for Trouble {
     fn from(error: BmcError) -> Self {
         match error {
             BmcError::Hardware(error) => error.into(),
-            BmcError::Flashing(_) => Self::Passing(error.to_string()),
+            BmcError::Flashing(_) | BmcError::StillRunning => Self::Passing(error.to_string()),
             BmcError::WrongNetwork(message) => Failure::new(Reason::NetworkFailed, message).into(),
             BmcError::Duplicate(message) => Failure::new(Reason::BmcShared, message).into(),
             BmcError::MachineChanged(message) | BmcError::Unidentified(message) => {
@@ -38,11 +39,24 @@ impl From<BmcError> for Trouble {
 
 pub(super) async fn power_off(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     let bmc = bmc(context, job)?;
-    job.persist(async || bmc.power_off().await).await?;
-    // Not before: an agent that still runs would open another one.
-    context.agents.end(job.node);
+    stop_machine(context, job).await?;
     let is_on = bmc.stays_on() && job.persist(async || bmc.is_on().await).await?;
     Ok(StepResult::Power(if is_on { PowerState::On } else { PowerState::Off }))
+}
+
+/// Powers the machine off, unless it has `disable_power_off`, and ends its agent's session.
+pub(super) async fn stop_machine(context: &Context, job: &Job) -> Result<(), Failure> {
+    let bmc = bmc(context, job)?;
+    let has_agent = node_of(context, job)?.agent.is_some();
+    job.persist(|| Box::pin(stop::power_off(&bmc, &*context.agents, job.node, has_agent))).await
+}
+
+/// Ejects the medium of a machine that was stopped. A failure becomes a note of the step.
+pub(super) async fn eject(context: &Context, job: &Job) -> Result<(), Failure> {
+    match Box::pin(stop::eject(&bmc(context, job)?)).await {
+        Ok(()) => Ok(()),
+        Err(cause) => read_back::not_verified(context, job, &cause).await,
+    }
 }
 
 /// Boots what was deployed. Not what the boot device was set to last: when an agent was lost between that and here, the

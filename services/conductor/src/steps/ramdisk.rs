@@ -2,7 +2,7 @@
 
 use bessemer_domain::Reason;
 use bessemer_domain::model::node::{
-    BootOnce, DeployInterface, DeploymentSpec, PowerState, StepResult,
+    BootOnce, DeployInterface, DeploymentSpec, Node, PowerState, StepResult,
 };
 use bessemer_domain::queries::readiness;
 use bessemer_hardware::BootDevice;
@@ -11,10 +11,11 @@ use super::boot_settings::{self, Booting};
 use super::context::{Context, bmc, deploy_plan, deployment_of, node_of};
 use super::hardware::power_off;
 use super::job::{Failure, Job};
-use super::{checkpoint, next_boot};
+use super::{checkpoint, next_boot, survey};
 use crate::bmc::boot_source::{NETWORK, media, once};
 use crate::http::boot_media::Boot;
 use crate::http::boot_part::Part;
+use crate::http::origin;
 
 /// Has the image caches fetch the files that this conductor will serve.
 pub(super) async fn prepare(context: &Context, job: &Job) -> Result<(), Failure> {
@@ -40,6 +41,7 @@ pub(super) async fn boot(context: &Context, job: &Job) -> Result<StepResult, Fai
     let secrets = context.cluster.replica.url_secrets(node.id);
     let (iso, config_drive) =
         media(context.settings.http_url.as_deref(), &node, &deployment, &secrets);
+    check_ranges(context, job, &node, &deployment.spec, iso.as_deref()).await?;
     let lasting = !node.spec.boots_ramdisk_once()?;
     let device = match &iso {
         // An installer must not run again after a rescue or a service.
@@ -68,6 +70,29 @@ pub(super) async fn boot(context: &Context, job: &Job) -> Result<StepResult, Fai
     Ok(StepResult::Power(PowerState::On))
 }
 
+/// Warns of an ISO that the BMC is to mount from a server without ranges. Some BMCs copy the whole
+/// image instead, so this is no failure.
+async fn check_ranges(
+    context: &Context,
+    job: &Job,
+    node: &Node,
+    spec: &DeploymentSpec,
+    iso: Option<&str>,
+) -> Result<(), Failure> {
+    let is_mounted = node.spec.boot_interface_name() == "redfish-virtual-media";
+    let mut warning = None;
+    if let Some(url) = iso.filter(|url| is_mounted && Part::Iso.source(spec) == Some(url))
+        && Box::pin(origin::ignores_ranges(url)).await
+    {
+        warning = Some(
+            "the boot ISO's server ignores HTTP range requests, and most BMCs cannot mount from \
+             it; use another server, or a file:// URL, which the conductor serves"
+                .to_owned(),
+        );
+    }
+    survey::warn_of_boot(context, job, warning.as_slice()).await
+}
+
 /// Switches off what was deployed, and has the machine boot from its disk again if it ran from something else.
 pub(super) async fn tear_down(context: &Context, job: &Job) -> Result<StepResult, Failure> {
     if checkpoint::inherits_restart(context, job).await? {
@@ -85,6 +110,9 @@ pub(super) async fn tear_down(context: &Context, job: &Job) -> Result<StepResult
         spec.boot_iso.is_some() || spec.network_boot.is_some() || is_unknown(spec)
     }) {
         super::hardware::undo_boot_device(context, job).await?;
+    } else {
+        // The deployment may have been cancelled while its agent ran.
+        super::hardware::eject(context, job).await?;
     }
     if result == StepResult::Power(PowerState::On) {
         // With `disable_power_off`, only a reset ends what runs.

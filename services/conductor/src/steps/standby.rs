@@ -37,7 +37,9 @@ pub(super) async fn keep_or_power_off(context: &Context, job: &Job) -> Result<St
             idle_seconds: context.settings.fast_track.idle_seconds,
         });
     }
-    hardware::power_off(context, job).await
+    let result = hardware::power_off(context, job).await?;
+    hardware::eject(context, job).await?;
+    Ok(result)
 }
 
 /// Runs `prepare`, and boots the agent meanwhile if the machine runs neither an instance nor an agent.

@@ -28,6 +28,9 @@ const AT_ONCE: usize = 100;
 /// OpenBMC needs a request for each sensor.
 const READ_TIMEOUT: Duration = Duration::from_secs(300);
 
+/// A node with a long request timeout gets this many of them for a reading.
+const READ_REQUESTS: u32 = 10;
+
 /// A reading this young is not refreshed on request.
 const FRESH: Duration = Duration::from_secs(10);
 
@@ -141,11 +144,12 @@ pub(crate) async fn run(readings: Arc<Readings>) {
 }
 
 async fn read(readings: Arc<Readings>, node: Node) {
-    let report = readings
-        .rejected_logins
-        .guard(&node, async { readings.gate.bmc(node.id, Epoch(node.epoch()))?.health().await });
-    let late = |_| Err(format!("the BMC has not answered within {} s", READ_TIMEOUT.as_secs()));
-    let report = timeout(READ_TIMEOUT, report).await.unwrap_or_else(late);
+    let bmc = readings.gate.bmc(node.id, Epoch(node.epoch()));
+    let limit = bmc.as_ref().map_or(Duration::ZERO, |bmc| bmc.request_timeout() * READ_REQUESTS);
+    let limit = limit.max(READ_TIMEOUT);
+    let report = readings.rejected_logins.guard(&node, async { bmc?.health().await });
+    let late = |_| Err(format!("the BMC has not answered within {} s", limit.as_secs()));
+    let report = timeout(limit, report).await.unwrap_or_else(late);
     let health = report.as_ref().ok().and_then(|report| report.health).map(recorded);
     readings.nodes.send_modify(|nodes| {
         if let Some((_, latest)) = nodes.get_mut(&node.id) {

@@ -113,6 +113,10 @@ impl Agents for WatchedSessions {
     fn end(&self, node: NodeId) {
         self.1.end(node);
     }
+
+    async fn is_alive(&self, node: NodeId) -> bool {
+        self.1.is_alive(node).await
+    }
 }
 
 #[tonic::async_trait]

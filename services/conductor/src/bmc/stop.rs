@@ -1,0 +1,62 @@
+//! Ends the boot of an agent: powers its machine off, and ejects the medium that it ran from.
+
+use std::time::Duration;
+
+use bessemer_domain::State;
+use bessemer_domain::model::ids::NodeId;
+use bessemer_domain::model::node::{Node, Plan, ProvisionState};
+use bessemer_runtime::chain;
+use tokio::time::Instant;
+
+use super::gate::Bmc;
+use super::identity::BmcError;
+use crate::agent::sessions::Agents;
+use crate::retry;
+
+/// Long enough for a BMC to restart. The machine is off, so no more is at stake than the medium.
+const EJECT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Powers the machine off, and ends its agent's session. With `may_run_agent`, the request is sent
+/// whatever the BMC reports. Fails while the agent still answers.
+pub(crate) async fn power_off(
+    bmc: &Bmc<'_>,
+    agents: &dyn Agents,
+    node: NodeId,
+    may_run_agent: bool,
+) -> Result<(), BmcError> {
+    if may_run_agent {
+        bmc.force_off().await?;
+    } else {
+        bmc.power_off().await?;
+    }
+    if !bmc.stays_on() && agents.is_alive(node).await {
+        return Err(BmcError::StillRunning);
+    }
+    // Not before: an agent that still runs would open another session.
+    agents.end(node);
+    Ok(())
+}
+
+/// Whether a virtual drive may hold the deploy ISO, and holds nothing that is in use.
+pub(crate) fn may_hold_deploy_iso(state: &State, node: &Node) -> bool {
+    node.plan.as_ref().is_some_and(Plan::uses_agent)
+        && node.management.virtual_media.is_none()
+        && ![ProvisionState::Active, ProvisionState::Rescue].contains(&node.provision.state)
+        && !state.is_system_untouched(node.id)
+}
+
+/// Empties the virtual drives of a node that boots from them. The error is for a warning.
+pub(crate) async fn eject(bmc: &Bmc<'_>) -> Result<(), String> {
+    if !bmc.node().is_some_and(|node| node.spec.boot_interface().is_virtual_media()) {
+        return Ok(());
+    }
+    let deadline = Instant::now() + EJECT_TIMEOUT;
+    let mut backoff = retry::backoff();
+    loop {
+        match bmc.eject_media().await {
+            Ok(()) => return Ok(()),
+            Err(error) if error.is_retryable() && Instant::now() < deadline => backoff.wait().await,
+            Err(error) => return Err(format!("the virtual CD was not ejected: {}", chain(&error))),
+        }
+    }
+}
