@@ -321,6 +321,9 @@ pub trait Bmc: Debug + Send + Sync {
         Box::pin(std::future::ready(Ok(())))
     }
 
+    /// Makes the later calls part of `scope`. Without one, each call reads the machine anew.
+    fn enter(&mut self, _scope: crate::Scope) {}
+
     /// The time that one request to the BMC may take.
     fn request_timeout(&self) -> Duration {
         Duration::from_secs(30)

@@ -22,6 +22,7 @@ mod poll;
 mod profile;
 mod raid;
 pub mod redfish;
+mod scope;
 mod system;
 
 pub use address::check_address;
@@ -34,4 +35,5 @@ pub use firmware::{
 pub use health::{Health, HealthReport, LogEntry, Sensor};
 pub use inventory::{Disk, Interface, Inventory, Summary};
 pub use raid::{StorageListing, Volume, WantedVolume};
+pub use scope::{Exchange, Scope};
 pub use system::{BootMode, SystemInfo};

@@ -106,6 +106,7 @@ impl Ipmi {
                 uses_fallback: std::sync::Arc::default(),
                 priv_level: level.to_owned(),
                 bridging: bridging::options(driver_info)?,
+                scope: crate::Scope::default(),
             },
             boot_mode: None,
             profile: Profile::configured(driver_info)?,
@@ -311,6 +312,10 @@ impl Bmc for Machine {
 
     fn power_off<'a>(&'a self, entitled: Entitled<'a>) -> BoxFuture<'a, Result<(), HardwareError>> {
         self.switch("off", false, entitled).boxed()
+    }
+
+    fn enter(&mut self, scope: crate::Scope) {
+        self.tool.scope = scope;
     }
 
     fn force_off<'a>(&'a self, entitled: Entitled<'a>) -> Outcome<'a, ()> {

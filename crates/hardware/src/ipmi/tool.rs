@@ -10,10 +10,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use tokio::process::Command;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
-use crate::HardwareError;
 use crate::error::LOGIN_ADVICE;
+use crate::{Exchange, HardwareError, Scope};
 
 /// The suite that every IPMI 2.0 BMC has.
 const FALLBACK_CIPHER_SUITE: u64 = 3;
@@ -107,6 +107,7 @@ pub(super) struct Tool {
     pub(super) priv_level: String,
     /// The options that route commands to a controller behind the BMC.
     pub(super) bridging: Vec<String>,
+    pub(super) scope: Scope,
 }
 
 impl std::fmt::Debug for Tool {
@@ -134,6 +135,23 @@ impl Tool {
     }
 
     async fn run_once(&self, command: &[&str]) -> Result<String, HardwareError> {
+        let started_at = Instant::now();
+        let output = self.execute(command).await;
+        let result = match &output {
+            Ok(_) => "ok".to_owned(),
+            Err(HardwareError::Bmc { answer, .. }) => answer.clone(),
+            Err(error) => error.to_string(),
+        };
+        self.scope.observe(&Exchange {
+            request: &format!("ipmitool {}", command.join(" ")),
+            result: &result,
+            is_success: output.is_ok(),
+            elapsed: started_at.elapsed(),
+        });
+        output
+    }
+
+    async fn execute(&self, command: &[&str]) -> Result<String, HardwareError> {
         let failed_to_run =
             |source| HardwareError::Program { program: self.program.clone(), source };
         let mut program = Command::new(&self.program);

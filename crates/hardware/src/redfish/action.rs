@@ -37,10 +37,11 @@ impl Action {
     /// The same action, with its `ActionInfo` if it has one.
     pub(super) async fn with_info(mut self, service: &Service) -> Result<Self, HardwareError> {
         if let Some(path) = self.entry["@Redfish.ActionInfo"].as_str() {
-            self.parameters = service
-                .optional(path)
-                .await?
-                .and_then(|info| info.body["Parameters"].as_array().cloned());
+            let info = match service.remembered(path) {
+                Some(info) => Some(info),
+                None => service.optional(path).await?.inspect(|info| service.remember(info)),
+            };
+            self.parameters = info.and_then(|info| info.body["Parameters"].as_array().cloned());
         }
         Ok(self)
     }

@@ -138,11 +138,6 @@ impl Answer {
                     || self.mentions(&TRANSIENT_MESSAGES)
             }
         };
-        let mut words = self.words();
-        // A gap in a standard phrase about the login would reveal the password.
-        if status == StatusCode::UNAUTHORIZED && words.contains(MASK) {
-            words.clear();
-        }
         let advice = match status {
             StatusCode::UNAUTHORIZED => {
                 format!(" ({LOGIN_ADVICE}; see driver_info.redfish_username, redfish_password and redfish_auth_type)")
@@ -158,9 +153,20 @@ impl Answer {
             }
             _ => String::new(),
         };
-        let colon = if words.is_empty() { "" } else { ": " };
         let status = self.status_and_target();
-        self.request.failed(format!("{status}{advice}{colon}{words}"), retryable)
+        self.request.failed(format!("{status}{advice}{}", self.quotation()), retryable)
+    }
+
+    /// The status and the BMC's text, for a log.
+    pub(super) fn summary(&self) -> String {
+        quoted(&format!("{}{}", self.status_and_target(), self.quotation()))
+    }
+
+    fn quotation(&self) -> String {
+        let words = self.words();
+        // A gap in a standard phrase about the login would reveal the password.
+        let is_withheld = self.status == StatusCode::UNAUTHORIZED && words.contains(MASK);
+        if words.is_empty() || is_withheld { String::new() } else { format!(": {words}") }
     }
 
     /// The BMC's words: the extended messages (DSP0266 8.6) if there are any, else what else it sent.

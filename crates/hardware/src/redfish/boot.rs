@@ -218,7 +218,7 @@ pub(super) async fn set_override(
     // Some BMCs fall back to their default mode whenever a request names none.
     match mode {
         Some(mode) => {
-            let system = service.get(&system.path).await?;
+            let system = service.reread(&system.path).await?;
             Box::pin(set_mode(service, &system, profile, mode, entitled)).await
         }
         None => Ok(()),

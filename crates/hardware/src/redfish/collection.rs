@@ -73,7 +73,7 @@ impl Service {
         let Some(path) = self.manager_paths(system).await?.into_iter().next() else {
             return Ok(None);
         };
-        let manager = self.optional(&path).await?;
+        let manager = self.recent(&path).await?;
         self.memory.lock().history.note_served(&path, manager.is_some());
         Ok(manager)
     }

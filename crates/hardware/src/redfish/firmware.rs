@@ -14,7 +14,7 @@ use crate::{Entitled, Firmware, HardwareError};
 /// What the BMC reports. What it lacks or withholds is left out.
 pub(super) async fn read(service: &Service, system: &Resource) -> Result<Firmware, HardwareError> {
     let mut firmware = Firmware::default();
-    if let Some(bios) = service.linked(system, "/Bios").await? {
+    if let Some(bios) = bios(service, system).await? {
         let settings = bios.body.get("Attributes").and_then(Value::as_object).into_iter().flatten();
         let is_value = |value: &Value| value.is_string() || value.is_number() || value.is_boolean();
         let settings = settings.filter(|(_, value)| is_value(value)).take(MEMBERS_MAX);
@@ -50,12 +50,21 @@ pub(super) async fn read(service: &Service, system: &Resource) -> Result<Firmwar
     Ok(firmware)
 }
 
+pub(super) async fn bios(
+    service: &Service,
+    system: &Resource,
+) -> Result<Option<Resource>, HardwareError> {
+    let Some(path) = system.link("/Bios")? else { return Ok(None) };
+    service.recent(path).await
+}
+
 /// Whether the next boot uses Secure Boot; `None` if the BMC does not report it.
 pub(super) async fn secure_boot(
     service: &Service,
     system: &Resource,
 ) -> Result<Option<bool>, HardwareError> {
-    match service.linked(system, "/SecureBoot").await? {
+    let Some(path) = system.link("/SecureBoot")? else { return Ok(None) };
+    match service.recent(path).await? {
         Some(resource) => resource.flag("/SecureBootEnable"),
         None => Ok(None),
     }

@@ -27,13 +27,29 @@ pub(super) enum Next<'a> {
 }
 
 impl Machine {
-    /// The virtual drives: the system's, or else its managers', where they were before Redfish 2021.
+    /// The virtual drives, as they are now.
     pub(super) async fn drives(&self, system: &Resource) -> Result<Vec<Drive>, HardwareError> {
+        let paths = self.service.memory.lock().layout.of(system).drives.clone();
+        if self.service.scope.is_some() && !paths.is_empty() {
+            let found = self.service.each(&paths).await?;
+            if found.len() == paths.len() {
+                return Ok(found.into_iter().map(Drive).collect());
+            }
+        }
+        let drives = self.find_drives(system).await?;
+        let paths = drives.iter().map(|drive| drive.0.path.clone()).collect();
+        self.service.memory.lock().layout.of(system).drives = paths;
+        Ok(drives)
+    }
+
+    /// The system's drives, or else its managers', where they were before Redfish 2021.
+    async fn find_drives(&self, system: &Resource) -> Result<Vec<Drive>, HardwareError> {
         let own = self.drives_of(system).await?;
         if !own.is_empty() {
             return Ok(own);
         }
-        for manager in self.service.each(&self.service.manager_paths(system).await?).await? {
+        for path in self.service.manager_paths(system).await? {
+            let Some(manager) = self.service.recent(&path).await? else { continue };
             let drives = self.drives_of(&manager).await?;
             if !drives.is_empty() {
                 return Ok(drives);
@@ -203,8 +219,10 @@ impl Machine {
                 self.detach(&system, profile, entitled).await?
             }
         }
-        // A medium may have changed the system's ETag.
-        let system = service.get(&system.path).await?;
+        // A medium may have changed the system's ETag, and the boot sources that it allows.
+        let is_outdated =
+            system.etag.is_some() || boot::choose(&system, profile, Source::cd(false)).is_err();
+        let system = if is_outdated { self.system().await? } else { system };
         let mut source = match next {
             Next::Iso { lasting, .. } if profile.boots_cd_by_dell_import => {
                 return dell::boot_virtual_cd(service, &system, lasting, entitled).await;
@@ -265,6 +283,11 @@ impl Machine {
         let cd = cd.ok_or_else(|| {
             system.request.failed("the only virtual drive for CDs holds the config drive", false)
         })?;
+        // The other drives for CDs were emptied, so only those that were in use are read again.
+        let is_settled = |drive: &Drive| drive.0.path == cd || !drive.is_inserted().unwrap_or(true);
+        if config_drive.is_none() && drives.iter().all(is_settled) {
+            return Ok(());
+        }
         let mut others = self.drives(system).await?;
         others.retain(|drive| drive.0.path != cd);
         let Some(image) = config_drive else { return self.eject(&others, entitled).await };

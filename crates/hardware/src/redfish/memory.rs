@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::access::{Access, Login};
 use super::history::History;
+use super::layout::Layout;
 
 /// Longer than any step, so that a BMC that restarts during an erasure is still known.
 const UNUSED_TIMEOUT: Duration = Duration::from_hours(7 * 24);
@@ -15,6 +16,7 @@ const UNUSED_TIMEOUT: Duration = Duration::from_hours(7 * 24);
 #[derive(Default)]
 pub(super) struct Known {
     pub(super) history: History,
+    pub(super) layout: Layout,
     used_at: Option<Instant>,
 }
 

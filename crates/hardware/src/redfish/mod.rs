@@ -19,15 +19,18 @@ mod huawei;
 mod indicator;
 mod inventory;
 mod json;
+mod layout;
 mod manager;
 mod media;
 mod memory;
 mod power;
 mod probe;
+mod readings;
 mod record;
 mod recovery;
 mod registry;
 mod resource;
+mod reuse;
 mod service;
 mod session;
 mod storage;
@@ -58,6 +61,7 @@ pub use clients::Timeouts;
 use media::{Mirror, Next};
 use memory::Memories;
 pub use probe::{Finding, Probe};
+pub(crate) use readings::Readings;
 use service::Service;
 use session::Sessions;
 
@@ -308,6 +312,10 @@ impl Bmc for Machine {
         .boxed()
     }
 
+    fn enter(&mut self, scope: crate::Scope) {
+        self.service.scope = Some(scope);
+    }
+
     fn request_timeout(&self) -> Duration {
         self.service.request_timeout
     }
@@ -337,7 +345,12 @@ impl Bmc for Machine {
     }
 
     fn identity(&self) -> Outcome<'_, SystemInfo> {
-        async { Ok(system::identity(&self.system().await?)) }.boxed()
+        async {
+            // The change that follows acts on the very reading that identified the machine.
+            self.service.scope.iter().for_each(crate::Scope::forget);
+            Ok(system::identity(&self.system().await?))
+        }
+        .boxed()
     }
 
     fn system_info(&self) -> BoxFuture<'_, Result<SystemInfo, HardwareError>> {

@@ -74,7 +74,7 @@ pub(super) async fn switch(
     }
     let timeout = service.change_timeout(POWER_LIMIT);
     let reached = until(timeout, || async {
-        Ok((state(&service.get(&system.path).await?)? == wanted).then_some(()))
+        Ok((state(&service.reread(&system.path).await?)? == wanted).then_some(()))
     });
     reached.await?.ok_or_else(|| {
         let limit = timeout.as_secs();

@@ -22,7 +22,7 @@ pub(super) async fn read(
     service: &Service,
     system: &Resource,
 ) -> Result<Map<String, Value>, HardwareError> {
-    let Some(bios) = service.linked(system, "/Bios").await? else { return Ok(Map::new()) };
+    let Some(bios) = super::firmware::bios(service, system).await? else { return Ok(Map::new()) };
     let root = service.root().await?;
     let (Some(name), Some(files)) =
         (bios.text("/AttributeRegistry")?, service.linked(&root, "/Registries").await?)

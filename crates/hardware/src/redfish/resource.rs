@@ -11,6 +11,7 @@ use crate::health::printable;
 const QUOTED_CHARS_MAX: usize = 100;
 
 /// A resource.
+#[derive(Clone)]
 pub(super) struct Resource {
     /// Where it is.
     pub(super) path: String,

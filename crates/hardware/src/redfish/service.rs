@@ -17,7 +17,7 @@ use super::json;
 use super::memory::Memory;
 use super::resource::Resource;
 use super::session::{AUTH_TOKEN, Pass, Sessions};
-use crate::{Entitled, HardwareError};
+use crate::{Entitled, Exchange, HardwareError, Scope};
 
 /// Largest answer that is read; the largest resources of real BMCs have some hundred kilobytes.
 const ANSWER_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -48,6 +48,7 @@ pub(super) struct Service {
     pub(super) sessions: Sessions,
     pub(super) memory: Memory,
     pub(super) request_timeout: Duration,
+    pub(super) scope: Option<Scope>,
     secrets: Arc<[String]>,
 }
 
@@ -74,7 +75,17 @@ impl Service {
         }
         let (origin, root_path) = (access.origin.clone(), access.root_path.clone());
         let secrets = secrets.into();
-        Self { http, origin, root_path, login, sessions, memory, request_timeout, secrets }
+        Self {
+            http,
+            origin,
+            root_path,
+            login,
+            sessions,
+            memory,
+            request_timeout,
+            scope: None,
+            secrets,
+        }
     }
 
     /// The time for a change to show: `usual`, or more for a node with a longer request timeout.
@@ -108,7 +119,10 @@ impl Service {
 
     /// The service root.
     pub(super) async fn root(&self) -> Result<Resource, HardwareError> {
-        self.get(&self.root_path).await
+        match self.remembered(&self.root_path) {
+            Some(root) => Ok(root),
+            None => self.get(&self.root_path).await.inspect(|root| self.remember(root)),
+        }
     }
 
     /// A resource that need not be there.
@@ -159,7 +173,7 @@ impl Service {
         let message = self.message(&request, &Method::POST, path, &self.pass().await?.pass)?;
         let message = message.header(CONTENT_TYPE, content_type).header(CONTENT_LENGTH, size_bytes);
         entitled().await;
-        receive(request, message.timeout(UPLOAD_TIMEOUT).body(body)).await
+        self.transmit(&Method::POST, path, message.timeout(UPLOAD_TIMEOUT).body(body)).await
     }
 
     /// Runs an action.
@@ -288,7 +302,38 @@ impl Service {
         if let Some(body) = body {
             message = message.header(CONTENT_TYPE, "application/json").body(body.to_string());
         }
-        receive(request, message).await
+        self.transmit(method, path, message).await
+    }
+
+    /// Every request passes here.
+    async fn transmit(
+        &self,
+        method: &Method,
+        path: &str,
+        message: RequestBuilder,
+    ) -> Result<Answer, HardwareError> {
+        let request = self.request(method, path);
+        let sent_at = Instant::now();
+        self.scope.iter().for_each(|scope| scope.readings.expire());
+        let answer = Box::pin(receive(request.clone(), message)).await;
+        self.invalidate(method, path, answer.as_ref().ok());
+        if let Some(scope) = &self.scope {
+            let is_success = answer.as_ref().is_ok_and(|it| it.status.is_success());
+            let result = match &answer {
+                Ok(answer) if is_success => answer.status.to_string(),
+                Ok(answer) => answer.summary(),
+                Err(HardwareError::Bmc { answer, .. }) => answer.clone(),
+                Err(error) => error.to_string(),
+            };
+            let elapsed = sent_at.elapsed();
+            scope.observe(&Exchange {
+                request: &request.line,
+                result: &result,
+                is_success,
+                elapsed,
+            });
+        }
+        answer
     }
 
     fn message(
@@ -325,7 +370,7 @@ async fn receive(request: Request, message: RequestBuilder) -> Result<Answer, Ha
     Ok(Answer { request, status, etag, token, location, allow, body })
 }
 
-fn resource(path: &str, answer: Answer) -> Result<Resource, HardwareError> {
+pub(super) fn resource(path: &str, answer: Answer) -> Result<Resource, HardwareError> {
     let body = match json::parse(&answer.body) {
         Ok(body) if body.is_object() => body,
         // A web server that is up before the service behind it answers pages.

@@ -12,7 +12,7 @@ use reqwest::{Method, StatusCode};
 use serde_json::json;
 
 use super::access::{Login, Way};
-use super::service::{Content, Service};
+use super::service::{Content, Service, resource};
 use crate::HardwareError;
 
 pub(super) const AUTH_TOKEN: HeaderName = HeaderName::from_static("x-auth-token");
@@ -93,6 +93,7 @@ impl Service {
         let (pass, path) = self.log_in(login).await?;
         let mut service = self.clone();
         service.sessions = Sessions::default();
+        service.scope = None;
         let new = Session { pass, path, used_at: Instant::now(), service };
         // Another request may have logged in meanwhile.
         let (pass, spare) = match self.sessions.lock().entry(key) {
@@ -119,7 +120,13 @@ impl Service {
     async fn log_in(&self, login: &Login) -> Result<(Pass, Option<String>), HardwareError> {
         let root =
             self.exchange(&Method::GET, &self.root_path, Content::default(), &Pass::Nobody).await?;
-        let root = self.judge(&self.root_path, root, &Pass::Nobody).await?.accepted()?.json();
+        let root = self.judge(&self.root_path, root, &Pass::Nobody).await?.accepted()?;
+        let root = resource(&self.root_path, root)?;
+        // Some BMCs show only part of the root before the login.
+        if ["/Systems", "/Managers"].iter().all(|link| root.body.pointer(link).is_some()) {
+            self.remember(&root);
+        }
+        let root = root.body;
         let link = root["Links"]["Sessions"]["@odata.id"].as_str();
         let has_sessions = link.is_some() || root["SessionService"].is_object();
         if !has_sessions && login.way == Way::Auto {

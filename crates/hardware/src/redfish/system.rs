@@ -36,7 +36,9 @@ impl Machine {
         &self,
         system: &Resource,
     ) -> Result<&'static Profile, HardwareError> {
-        if let Some(profile) = self.profile {
+        let is_scoped = self.service.scope.is_some();
+        let known = self.service.memory.lock().layout.of(system).profile;
+        if let Some(profile) = self.profile.or_else(|| known.filter(|_| is_scoped)) {
             return Ok(profile);
         }
         let (root, manager) = (self.service.root().await?, self.service.manager(system).await?);
@@ -50,12 +52,14 @@ impl Machine {
             let extensions = root.body["Oem"].as_object().into_iter().flat_map(|oem| oem.keys());
             vendor = extensions.fold(root.label("/Product"), |all, name| format!("{all} {name}"));
         }
-        Ok(Profile::of_redfish(&Names {
+        let profile = Profile::of_redfish(&Names {
             manufacturer: &system.label("/Manufacturer"),
             vendor: &vendor,
             manager_model: &of_manager("/Model"),
             firmware_version: &of_manager("/FirmwareVersion"),
-        }))
+        });
+        self.service.memory.lock().layout.of(system).profile = Some(profile);
+        Ok(profile)
     }
 
     async fn listed_systems(&self) -> Result<(Request, Vec<String>), HardwareError> {
@@ -87,15 +91,26 @@ impl Machine {
 
     /// The machine's `ComputerSystem`: the one that `redfish_system_id` names, or the only one that can boot.
     pub(super) async fn system(&self) -> Result<Resource, HardwareError> {
-        let system = self.find_system().await?;
-        let history = &mut self.service.memory.lock().history;
-        history.note_served(&system.path, true);
-        history.system_path = Some(system.path.clone());
+        let only = self.service.memory.lock().layout.current().only_system.clone();
+        let path =
+            self.system_path.clone().or_else(|| only.filter(|_| self.service.scope.is_some()));
+        if let Some(system) = path.as_ref().and_then(|path| self.service.reading(path)) {
+            return Ok(system);
+        }
+        let system = self.find_system(path).await?;
+        self.service.keep(&system);
+        let mut memory = self.service.memory.lock();
+        memory.history.note_served(&system.path, true);
+        memory.history.system_path = Some(system.path.clone());
+        memory.layout.of(&system);
+        if self.system_path.is_none() {
+            memory.layout.only_system = Some(system.path.clone());
+        }
         Ok(system)
     }
 
-    async fn find_system(&self) -> Result<Resource, HardwareError> {
-        if let Some(path) = &self.system_path
+    async fn find_system(&self, known_path: Option<String>) -> Result<Resource, HardwareError> {
+        if let Some(path) = &known_path
             && let Some(system) = self.service.find(path).await?
         {
             return Ok(system);

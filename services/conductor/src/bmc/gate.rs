@@ -11,8 +11,8 @@ use bessemer_domain::model::url_secrets::UrlSecrets;
 use bessemer_domain::queries::network::check_start;
 use bessemer_hardware::{
     self as hardware, BootDevice, Firmware, FirmwareChange, FirmwareFile, HardwareError,
-    HealthReport, Indicator, SerialConsole, StagedTask, Subscriptions, Summary, SystemInfo, Update,
-    Upkeep, Volume, WantedVolume,
+    HealthReport, Indicator, Scope, SerialConsole, StagedTask, Subscriptions, Summary, SystemInfo,
+    Update, Upkeep, Volume, WantedVolume,
 };
 
 use super::identity::{self, BmcError, Permit, Unidentified};
@@ -46,8 +46,9 @@ impl Gate {
     /// The node's BMC, for requests under the claim with `epoch`.
     pub(crate) fn bmc(&self, node: NodeId, epoch: Epoch) -> Result<Bmc<'_>, HardwareError> {
         let cluster = &self.cluster;
-        let machine =
+        let mut machine =
             self.drivers.machine(&cluster.replica.state(), node, &cluster.own.id, epoch)?;
+        machine.enter(Scope::default());
         Ok(Bmc { cluster, node, epoch, plan: None, is_starting: false, machine })
     }
 }
@@ -69,6 +70,11 @@ pub(crate) struct Bmc<'a> {
 impl Bmc<'_> {
     pub(crate) fn for_plan(self, plan: PlanId) -> Self {
         Self { plan: Some(plan), ..self }
+    }
+
+    pub(crate) fn within(mut self, scope: Scope) -> Self {
+        self.machine.enter(scope);
+        self
     }
 
     pub(super) fn for_start(self) -> Self {

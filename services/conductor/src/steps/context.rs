@@ -7,6 +7,7 @@ use bessemer_domain::model::observation::Observation;
 use bessemer_domain::queries::effects::{Begun, begun};
 use bessemer_domain::queries::readiness::Ramdisks;
 use bessemer_domain::{Reason, State};
+use bessemer_hardware::HardwareError;
 use bessemer_runtime::chain;
 use bessemer_runtime::proxy::Proxy;
 use bessemer_runtime::tls::Transport;
@@ -79,11 +80,12 @@ pub(super) fn begun_here(context: &Context, job: &Job) -> Option<Begun> {
 
 /// The BMC of the job's node, under the job's claim.
 pub(super) fn bmc<'a>(context: &'a Context, job: &Job) -> Result<Bmc<'a>, Failure> {
-    context
-        .gate
-        .bmc(job.node, job.epoch)
-        .map(|bmc| bmc.for_plan(job.plan))
-        .map_err(|error| Failure::new(Reason::Hardware, chain(&error)))
+    try_bmc(context, job).map_err(|error| Failure::new(Reason::Hardware, chain(&error)))
+}
+
+/// [`bmc`], for a step that can do without it.
+pub(super) fn try_bmc<'a>(context: &'a Context, job: &Job) -> Result<Bmc<'a>, HardwareError> {
+    Ok(context.gate.bmc(job.node, job.epoch)?.for_plan(job.plan).within(job.scope.clone()))
 }
 
 pub(super) fn deployment_of(context: &Context, job: &Job) -> Result<Deployment, Failure> {

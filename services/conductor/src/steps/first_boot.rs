@@ -7,7 +7,7 @@ use bessemer_domain::model::node::{Node, Step, StepResult};
 use bessemer_wire::boot_report;
 use tokio::time::sleep;
 
-use super::context::{Context, deploy_plan};
+use super::context::{Context, deploy_plan, try_bmc};
 use super::job::{Failure, Job};
 use super::{checkpoint, machine};
 
@@ -64,7 +64,7 @@ pub(super) async fn wait(
 async fn os_started(context: &Context, job: &Job) {
     let mut was_booting = checkpoint::find(context, job, "booting").is_some();
     loop {
-        match async { context.gate.bmc(job.node, job.epoch)?.system_info().await }
+        match async { try_bmc(context, job)?.system_info().await }
             .await
             .map(|info| info.is_os_running)
         {

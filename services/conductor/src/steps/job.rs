@@ -7,6 +7,7 @@ use bessemer_domain::model::ids::{NodeId, PlanId};
 use bessemer_domain::model::node::Step;
 use bessemer_domain::process::task::task_id;
 use bessemer_domain::{Invalid, Reason};
+use bessemer_hardware::Scope;
 use bessemer_image::permit::masked;
 use bessemer_runtime::trace::Trace;
 
@@ -30,6 +31,8 @@ pub(crate) struct Job {
     trouble: Arc<LastError>,
     /// Set once the latest `restart` checkpoint can no longer be a predecessor's unfinished one.
     pub(super) is_restart_own: Arc<AtomicBool>,
+    /// The readings that the step's BMC calls share.
+    pub(super) scope: Scope,
 }
 
 /// Shows on the node until an attempt succeeds or the job ends.
@@ -94,6 +97,7 @@ impl Job {
             task_suffix: String::new(),
             trouble: Arc::new(LastError { node, board, message: Mutex::default() }),
             is_restart_own: Arc::default(),
+            scope: Scope::default(),
         }
     }
 
@@ -110,6 +114,7 @@ impl Job {
     /// Notes what went wrong and will be tried again.
     pub(super) fn note_trouble(&self, message: String) {
         let message = masked(&message);
+        self.scope.forget();
         tracing::warn!(node.id = %self.node, step = %self.step, error = message, "trying again");
         self.trouble.board.note_retry(self.node, Some(message.clone()));
         self.explain_timeout(message);

@@ -7,7 +7,7 @@ use bessemer_domain::{CommandBody, FeatureLevel, Reason};
 use bessemer_hardware::{Summary, SystemInfo};
 use bessemer_runtime::chain;
 
-use super::context::{Context, node_of};
+use super::context::{Context, node_of, try_bmc};
 use super::job::{Failure, Job};
 use crate::bmc::gate::boot_mode_from_hardware;
 use crate::bmc::identity::{compare, identity_in};
@@ -53,7 +53,7 @@ pub(super) async fn observe(context: &Context, job: &Job) -> Result<Option<Syste
 
 /// Records the machine's model and health, if the BMC reports them.
 pub(super) async fn describe(context: &Context, job: &Job) -> Result<(), Failure> {
-    match async { context.gate.bmc(job.node, job.epoch)?.summary().await }.await {
+    match async { try_bmc(context, job)?.summary().await }.await {
         Ok(summary) => record_summary(context, job, summary).await,
         Err(error) => {
             tracing::warn!(node.id = %job.node, error = chain(&error), "cannot read the machine's model and health");
@@ -78,7 +78,7 @@ pub(super) async fn record_summary(
 }
 
 async fn read(context: &Context, job: &Job) -> Option<SystemInfo> {
-    let bmc = context.gate.bmc(job.node, job.epoch).ok()?;
+    let bmc = try_bmc(context, job).ok()?;
     for attempt in 1..=ATTEMPTS {
         match bmc.system_info().await {
             Ok(info) => return Some(info),

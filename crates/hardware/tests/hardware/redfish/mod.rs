@@ -5,5 +5,6 @@ mod claim;
 mod faults;
 mod firmware;
 mod recovery;
+mod scope;
 mod server;
 mod shapes;
