@@ -69,6 +69,7 @@ const NON_EXHAUSTIVE_FILES: &[&str] = &[
     "bessemer/v1/erasure.proto",
     "bessemer/v1/image_maintenance.proto",
     "bessemer/v1/image_relay.proto",
+    "bessemer/v1/logs.proto",
     "bessemer/v1/network.proto",
     "bessemer/v1/node_watch.proto",
     "bessemer/v1/operation.proto",

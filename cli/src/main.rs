@@ -61,6 +61,7 @@ fn is_agent() -> bool {
 async fn agent() -> Result<(), Failure> {
     let config = bessemer_agent::Config::parse();
     let logs = telemetry::Config::default();
+    telemetry::keep_recent();
     let _telemetry = telemetry::init(demo::AGENT_PROGRAM, &logs)
         .map_err(|error| Failure::failed(chain(&error)))?;
     let stop = bessemer_runtime::on_signal().map_err(|error| Failure::failed(chain(&error)))?;

@@ -1,16 +1,18 @@
 //! `bessemer support-bundle`: one file for somebody who is asked for help from afar.
 
+use std::cmp::Reverse;
 use std::fs::File;
 use std::io::{self, Seek, Write};
 use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bessemer_client::Error;
+use bessemer_proto::message;
 use bessemer_proto::v1::{
-    GetStatusRequest, ListConductorsRequest, ListEventsRequest, ListImagesRequest,
-    ListMembersRequest, NodeFilter,
+    GetNodeLogsRequest, GetStatusRequest, ListConductorsRequest, ListEventsRequest,
+    ListImagesRequest, ListMembersRequest, Node, NodeFilter,
 };
-use bessemer_wire::{ErrorCode, redact};
+use bessemer_wire::{ErrorCode, logs, redact};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde::Serialize;
@@ -25,6 +27,9 @@ use crate::session::Session;
 
 /// Events asked for at once; the API's limit.
 const PAGE_SIZE: u32 = 1000;
+
+/// The number of nodes whose logs are included.
+const LOGS_MAX: usize = 50;
 
 /// `support-bundle`.
 #[derive(Debug, clap::Args)]
@@ -85,6 +90,7 @@ impl SupportBundle {
         let images = client.list_images(ListImagesRequest::default()).await;
         bundle.add("images.json", images.map(|it| message_json(&it)))?;
         let nodes = session.client.all_nodes(&NodeFilter::default()).await;
+        add_logs(session, bundle, nodes.as_deref().unwrap_or_default()).await?;
         let nodes = nodes.map(|nodes| nodes.iter().map(message_json).collect::<Vec<_>>());
         bundle.add("nodes.json", nodes)?;
         let events = newest_events(session, newest.saturating_sub(self.events), newest).await;
@@ -122,11 +128,15 @@ impl Bundle {
                 return Ok(());
             }
         };
+        self.add_file(name, &found)
+    }
+
+    fn add_file(&mut self, name: &str, content: &[u8]) -> io::Result<()> {
         let mut header = Header::new_gnu();
-        header.set_size(found.len() as u64);
+        header.set_size(content.len() as u64);
         header.set_mode(0o600);
         header.set_mtime(self.taken_unix_seconds);
-        self.archive.append_data(&mut header, name, found.as_slice())
+        self.archive.append_data(&mut header, name, content)
     }
 
     fn finish(self) -> io::Result<()> {
@@ -134,6 +144,36 @@ impl Bundle {
         file.flush()?;
         file.sync_all()
     }
+}
+
+/// Adds the latest log of each node that has an error or waits, those that changed last first.
+async fn add_logs(session: &Session, bundle: &mut Bundle, nodes: &[Node]) -> io::Result<()> {
+    let mut nodes: Vec<_> =
+        nodes.iter().filter_map(|it| Some((it.metadata.as_ref()?, it.status.as_ref()?))).collect();
+    nodes.retain(|(_, status)| !status.last_error.is_empty() || status.waiting_on.is_some());
+    nodes.sort_by_key(|(_, status)| {
+        (status.last_error.is_empty(), Reverse(status.provision_state_since.map(|at| at.seconds)))
+    });
+    if nodes.len() > LOGS_MAX {
+        bundle.missing.push(format!("logs: those of {} more nodes", nodes.len() - LOGS_MAX));
+    }
+    for (metadata, _) in nodes.into_iter().take(LOGS_MAX) {
+        let name = format!("logs/{}.log", metadata.id);
+        let request = message!(GetNodeLogsRequest { node: metadata.id.clone() });
+        match session.client.get_node_logs(request).await {
+            Ok(logs) => {
+                let missing = logs.missing.iter().map(|it| format!("{name}: conductor {it}"));
+                bundle.missing.extend(missing);
+                bundle.add_file(&name, redact::text(&logs::to_text(&logs.lines)).as_bytes())?;
+            }
+            // The cause, such as a missing permission, applies to the other nodes too.
+            Err(error) => {
+                bundle.missing.push(format!("logs: {}", Failure::from(error)));
+                break;
+            }
+        }
+    }
+    Ok(())
 }
 
 async fn newest_events(session: &Session, after: u64, newest: u64) -> Result<Vec<Value>, Failure> {

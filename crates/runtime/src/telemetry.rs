@@ -1,6 +1,7 @@
 //! Logs to standard error or a file, and traces to an OpenTelemetry collector when one is named.
 
 mod collector;
+mod recent;
 
 use std::fs::File;
 use std::io::IsTerminal;
@@ -17,6 +18,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, fmt};
 
 use self::collector::Collector;
+pub use self::recent::{RecentLines, keep_recent, take_recent};
 use crate::trace;
 
 static COLLECTOR: OnceLock<Collector> = OnceLock::new();
@@ -148,6 +150,9 @@ pub fn init_instance(
     } else {
         fmt::layer().with_writer(|| Redacting(std::io::stderr())).json().flatten_event(true).boxed()
     };
+    let copy = fmt::layer().with_writer(|| Redacting(recent::Writer)).with_ansi(false);
+    let copy = recent::is_kept().then(|| copy.without_time().with_target(false).boxed());
+    let logs: Vec<_> = std::iter::once(logs).chain(copy).collect();
     tracing_subscriber::registry().with(logs.with_filter(filter)).with(traces).init();
     Ok(Guard(()))
 }

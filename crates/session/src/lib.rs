@@ -20,8 +20,8 @@ use bessemer_proto::v1::conductor_message::Message as FromConductor;
 use bessemer_proto::v1::start_task::Task;
 use bessemer_proto::v1::task_update::Update;
 use bessemer_proto::v1::{
-    AgentHeartbeat, AgentHello, AgentMessage, ConductorMessage, Progress, RelayStatus, StartTask,
-    TaskUpdate,
+    AgentHeartbeat, AgentHello, AgentLogLine, AgentMessage, ConductorMessage, Progress,
+    RelayStatus, StartTask, TaskUpdate,
 };
 use bessemer_runtime::tls::{InvalidUrl, Transport};
 use bessemer_runtime::trace::Trace;
@@ -74,6 +74,11 @@ pub trait Agent: Send {
 
     /// Memory that it takes.
     fn resident_bytes(&self) -> u64;
+
+    /// The lines that were logged since the previous call.
+    fn take_log(&mut self) -> Vec<AgentLogLine> {
+        Vec::new()
+    }
 
     /// The state of the relay of the task that was started last, if it has one.
     fn relay_status(&self) -> Option<RelayStatus> {
@@ -234,16 +239,22 @@ impl<A: Agent> Sessions<A> {
                     self.tracker.ended(ending)
                 }
                 _ = heartbeats.tick() => {
-                    let rss_bytes = self.agent.resident_bytes();
-                    let heartbeat = ToConductor::Heartbeat(AgentHeartbeat { rss_bytes });
                     // A full outbox means that the conductor is not reading; keep-alive finds out.
-                    outbox.try_send(message(heartbeat)).ok();
+                    if let Ok(slot) = outbox.try_reserve() {
+                        slot.send(self.heartbeat());
+                    }
                     Vec::new()
                 }
                 _ = reports.tick(), if self.running.is_some() => vec![TaskAction::ReportProgress],
             };
             self.carry_out(acts, outbox).await?;
         }
+    }
+
+    fn heartbeat(&mut self) -> AgentMessage {
+        let rss_bytes = self.agent.resident_bytes();
+        let heartbeat = ToConductor::Heartbeat(AgentHeartbeat { rss_bytes });
+        AgentMessage { log: self.agent.take_log(), ..message(heartbeat) }
     }
 
     /// A conductor wants a task done, or tells what it has learnt about the one that runs.
@@ -297,6 +308,11 @@ impl<A: Agent> Sessions<A> {
                     let mut update =
                         TaskUpdate { task_id, update: Some(answer), span: None, relay };
                     self.timer.finish(&mut update);
+                    // The log goes first, because a failure is followed by a power-off.
+                    let heartbeat = self.heartbeat();
+                    if !heartbeat.log.is_empty() {
+                        outbox.send(heartbeat).await.ok();
+                    }
                     // What follows is done all the same: the desk counts on it.
                     if outbox.send(message(ToConductor::TaskUpdate(update))).await.is_err() {
                         sent = Err(SessionEnd::Closed);
@@ -329,7 +345,7 @@ fn wanted(StartTask { task_id, epoch, resume, task, .. }: StartTask) -> Wanted {
 }
 
 fn message(message: ToConductor) -> AgentMessage {
-    AgentMessage { message: Some(message) }
+    AgentMessage { message: Some(message), log: Vec::new() }
 }
 
 /// The next message; none when it is of a kind that is not known here.

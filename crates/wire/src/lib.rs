@@ -22,6 +22,7 @@ pub mod inspection_rule;
 pub mod installation;
 pub mod inventory;
 pub mod json;
+pub mod logs;
 pub mod machine;
 pub mod mask;
 pub mod network;

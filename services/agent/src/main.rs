@@ -29,6 +29,7 @@ fn main() -> anyhow::Result<()> {
             otlp_endpoint: config.otlp_endpoint.clone(),
             ..Default::default()
         };
+        bessemer_runtime::telemetry::keep_recent();
         let _telemetry = bessemer_runtime::telemetry::init("bessemer-agent", &telemetry)?;
         let stop = bessemer_runtime::on_signal()?;
         bessemer_agent::run_on_host(config, host, stop).await?;

@@ -13,6 +13,7 @@ mod cluster;
 mod config;
 mod http;
 mod images;
+mod logs;
 mod metrics;
 mod network;
 mod progress;
@@ -30,5 +31,6 @@ pub use config::{
     PowerSyncConfig, RedfishConfig, SensorsConfig, SignedUrlsConfig,
 };
 pub use http::kickstart::{is_renderer, render_kickstart};
+pub use logs::LogsConfig;
 pub use network::{NeutronConfig, Options, SwitchServiceConfig};
 pub use start::{Handle, StartError, check, check_with, start, start_with, start_with_options};

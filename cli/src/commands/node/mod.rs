@@ -13,6 +13,7 @@ mod firmware;
 mod health;
 pub(crate) mod history;
 mod import;
+mod logs;
 mod management;
 pub(crate) mod order;
 mod power;
@@ -109,6 +110,8 @@ pub(crate) enum NodeCommand {
     Firmware(firmware::Firmware),
     /// Show how each disk was last erased, and the record's place in the hash chain.
     EraseReport(erase_report::EraseReport),
+    /// Show an operation's steps, BMC requests, and agent, kernel and console logs.
+    Logs(logs::Logs),
     /// Read the machine's sensors and event log from its BMC
     Health(health::Health),
     /// Show hardware changes between inspections.
@@ -152,6 +155,7 @@ impl NodeCommand {
             Self::Validate(validate) => validate.run(session).await,
             Self::History(history) => history.run(session).await,
             Self::EraseReport(report) => report.run(session).await,
+            Self::Logs(logs) => logs.run(session).await,
             Self::Firmware(firmware) => firmware.run(session).await,
             Self::Health(health) => health.run(session).await,
             Self::Changes(changes) => changes.run(session).await,

@@ -169,7 +169,10 @@ impl Place {
     pub(super) fn conductor_config(
         &self,
     ) -> Result<(bessemer_conductor::Config, bessemer_conductor::Options), Failure> {
-        load(&self.file("conductor.toml"), bessemer_conductor::Options::read)
+        let (config, mut options) =
+            load(&self.file("conductor.toml"), bessemer_conductor::Options::read)?;
+        options.logs.dir.get_or_insert_with(|| self.var().join("operation-logs"));
+        Ok((config, options))
     }
 
     pub(super) fn cache_config(&self) -> Result<(bessemer_image_cache::Config, Binding), Failure> {

@@ -86,7 +86,7 @@ reasons! {
         "Put the cable back and inspect the node, or correct the port's `local_link_connection`.";
     /// The agent's task was cancelled before it finished.
     Cancelled = "CANCELLED",
-        "Retry the operation. If the error persists, check the agent's and the conductor's logs.";
+        "Retry the operation. If the error persists, read `bessemer node logs`.";
     /// An image chunk repeatedly failed verification on the agent.
     ChunkRefused = "CHUNK_REFUSED",
         "Run `bessemer image verify`. If the cached image is intact, check the network path and \
@@ -103,8 +103,8 @@ reasons! {
         "Correct the config drive's content as the message describes, and deploy again.";
     /// The agent could not pull or install the bootc container.
     ContainerFailed = "CONTAINER_FAILED",
-        "Fix the cause at the end of the message, and deploy again. The agent's log has the \
-         details.";
+        "Fix the cause at the end of the message, and deploy again. `bessemer node logs` has \
+         the details.";
     /// The container reference was not resolved to a digest before installation.
     ContainerNotPinned = "CONTAINER_NOT_PINNED",
         "Deploy again. If the error persists, report a bug.";
@@ -124,8 +124,8 @@ reasons! {
          creating the array.";
     /// A disk operation failed, or an erased disk does not read as zeros.
     DiskIo = "DISK_IO",
-        "Check the disk named in the message, its controller and the machine's kernel log. \
-         Replace the disk if it is faulty.";
+        "Check the disk named in the message, and its controller. `bessemer node logs` has the \
+         kernel's messages. Replace the disk if it is faulty.";
     /// The root device is too small to install the bootc container.
     DiskTooSmall = "DISK_TOO_SMALL",
         "Select a larger disk with `--root-device`, or use a smaller container.";
@@ -271,7 +271,7 @@ reasons! {
          console`.";
     /// The agent's task ended with an internal error.
     Internal = "INTERNAL",
-        "Retry. If the error persists, report a bug with the agent's log.";
+        "Retry. If the error persists, report a bug with `bessemer node logs`.";
     /// The image cache rejected the value of a field in the image request.
     InvalidField = "INVALID_FIELD",
         "Correct the field named in the message.";
@@ -466,7 +466,7 @@ reasons! {
         "Correct the step's `args` as the message describes.";
     /// A plug-in step failed on the agent.
     StepFailed = "STEP_FAILED",
-        "Fix the cause in the message, and retry. The agent's log has the full output.";
+        "Fix the cause in the message, and retry. `bessemer node logs` has the full output.";
     /// A plug-in step was interrupted and is not declared repeatable.
     StepInterrupted = "STEP_INTERRUPTED",
         "Check the machine, where the step may be partly applied, before you run it again.";

@@ -2,13 +2,14 @@
 //! look up again. The task at hand goes on meanwhile.
 
 mod links;
+mod log;
 mod lookup;
 
 use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bessemer_proto::v1::{AgentHello, LookupRequest, LookupResponse, RelayStatus};
+use bessemer_proto::v1::{AgentHello, AgentLogLine, LookupRequest, LookupResponse, RelayStatus};
 use bessemer_runtime::{Backoff, chain};
 use bessemer_session::{Agent, Sessions, Wanted};
 use bessemer_wire::step::offered_to_proto;
@@ -31,6 +32,7 @@ struct OnMachine {
     identity: Identity,
     /// That of the last task.
     relay: Option<RelayLink>,
+    log: log::Log,
 }
 
 impl Agent for OnMachine {
@@ -50,6 +52,10 @@ impl Agent for OnMachine {
         memory::resident_bytes()
     }
 
+    fn take_log(&mut self) -> Vec<AgentLogLine> {
+        self.log.take()
+    }
+
     fn relay_status(&self) -> Option<RelayStatus> {
         self.relay.as_ref()?.status.borrow().clone()
     }
@@ -58,8 +64,9 @@ impl Agent for OnMachine {
 /// Serves whichever conductor drives the machine, until the cluster gives this agent up.
 pub(crate) async fn serve(machine: Arc<Machine>, identity: Identity, api_urls: &[String]) {
     let epoch = identity.epoch();
-    let mut sessions =
-        Sessions::new(OnMachine { machine: Arc::clone(&machine), identity, relay: None }, epoch);
+    let log = log::Log::new(machine.is_simulated());
+    let agent = OnMachine { machine: Arc::clone(&machine), identity, relay: None, log };
+    let mut sessions = Sessions::new(agent, epoch);
     let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_LONGEST);
     let mut links = links::Links::new(machine.is_simulated());
     loop {

@@ -1,10 +1,11 @@
 //! Tasks: what a conductor has the agent do to the machine. A running task is on its own; nothing
 //! but its stop token and the end of the agent ends it early.
 
+mod disk_names;
 mod error;
 mod meter;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use bessemer_domain::process::task::{Start, TaskEnd};
@@ -26,7 +27,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::disk::OpenDisk;
 use crate::image::{Locations, RelayLink};
-use crate::machine::Machine;
+use crate::machine::{FoundDisk, Machine};
 use crate::{bootc, config_drive, erase, image, plugin, raid, rescue, wait_for_disks};
 pub(crate) use error::TaskError;
 pub(crate) use meter::Meter;
@@ -45,6 +46,8 @@ pub(crate) struct RunningTask {
     urls: watch::Sender<Vec<String>>,
     pub(crate) relay: RelayLink,
     work: JoinHandle<Result<TaskResult, TaskError>>,
+    /// As they were at the start: a disk that fails may be gone by the end.
+    disks: Arc<OnceLock<Vec<FoundDisk>>>,
     _stop_on_drop: DropGuard,
 }
 
@@ -59,14 +62,26 @@ pub(crate) fn begin(machine: Arc<Machine>, start: Start<Option<Task>>) -> Runnin
     let step = step_of(start.task.as_ref());
 
     tracing::info!(task.id = start.task_id, step, start.epoch, start.resume, "task began");
+    let task_id = start.task_id.clone();
+    let disks = Arc::new(OnceLock::new());
+    let list = {
+        let machine = Arc::clone(&machine);
+        let disks = Arc::clone(&disks);
+        tokio::task::spawn_blocking(move || disks.set(machine.all_disks()).ok())
+    };
+    let work = Box::pin(perform(machine, start, locations, Arc::clone(&meter), stop.clone()));
     RunningTask {
         step,
-        meter: Arc::clone(&meter),
+        meter,
         reporter: Reporter::default(),
-        stop: stop.clone(),
         _stop_on_drop: stop.clone().drop_guard(),
-        task_id: start.task_id.clone(),
-        work: tokio::spawn(perform(machine, start, locations, meter, stop)),
+        stop,
+        task_id,
+        work: tokio::spawn(async move {
+            list.await.ok();
+            work.await
+        }),
+        disks,
         pack,
         urls,
         relay,
@@ -119,7 +134,9 @@ impl bessemer_session::RunningTask for RunningTask {
                 TaskEnd::Final(Update::Succeeded(TaskSucceeded { result: Some(result) }))
             }
             Err(error) => {
-                let (reason, message) = (error.reason().to_owned(), permit::masked(&chain(&error)));
+                let reason = error.reason().to_owned();
+                let disks = self.disks.get().map_or(&[][..], Vec::as_slice);
+                let message = disk_names::identified(&permit::masked(&chain(&error)), disks);
                 tracing::warn!(task.id = self.task_id, reason, message, "task failed");
                 let update = Update::Failed(TaskFailed { reason, message });
                 match error {

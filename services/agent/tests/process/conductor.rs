@@ -116,7 +116,7 @@ impl AgentSessionService for Conductor {
         request: Request<Streaming<AgentMessage>>,
     ) -> Result<Response<SessionStream>, Status> {
         let mut messages = request.into_inner();
-        let Some(AgentMessage { message: Some(FromAgent::Hello(hello)) }) =
+        let Some(AgentMessage { message: Some(FromAgent::Hello(hello)), .. }) =
             messages.message().await?
         else {
             return Err(Status::invalid_argument("no hello"));

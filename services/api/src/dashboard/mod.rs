@@ -85,6 +85,7 @@ fn routes() -> Vec<Route<Arc<Dashboard>>> {
         POST "/nodes/{node}/network" Operate => node::network::save;
         GET "/nodes/{node}" Read => node::page;
         GET "/nodes/{node}/erase-report" Read => node::erase_report::page;
+        GET "/nodes/{node}/logs" Operate => node::logs::page;
         GET "/nodes/{node}/live" Read => node::live;
         GET "/nodes/{node}/{action}" Operate => node::form;
         POST "/nodes/{node}/{action}" Operate => node::act;

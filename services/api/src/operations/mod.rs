@@ -22,6 +22,7 @@ pub(crate) mod image;
 pub(crate) mod inspection_rule;
 pub(crate) mod instance_info;
 pub(crate) mod ledger_error;
+mod logs;
 pub(crate) mod lookup;
 pub(crate) mod node;
 mod operation;

@@ -7,11 +7,12 @@ use bessemer_domain::model::node::{Node, SystemIdentity};
 use bessemer_proto::v1::DescribeVifRequest;
 use bessemer_proto::v1::conductor_bmc_service_client::ConductorBmcServiceClient;
 use bessemer_proto::v1::conductor_console_service_client::ConductorConsoleServiceClient;
+use bessemer_proto::v1::conductor_log_service_client::ConductorLogServiceClient;
 use bessemer_proto::v1::python_agent_relay_service_client::PythonAgentRelayServiceClient;
 use bessemer_proto::v1::{
     CallVendorMethodRequest, ConsoleRequest, ConsoleResponse, GetNodeHealthRequest,
-    IdentifyRequest, NodeHealth, ProbeBmcRequest, ProbeBmcResponse, RelayHeartbeatRequest,
-    RelayInventoryRequest,
+    IdentifyRequest, NodeHealth, ProbeBmcRequest, ProbeBmcResponse, ReadLogsRequest,
+    ReadLogsResponse, RelayHeartbeatRequest, RelayInventoryRequest,
 };
 use bessemer_runtime::chain;
 use bessemer_runtime::tls::Transport;
@@ -29,6 +30,12 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A conductor waits up to 20 s for an inventory to be recorded, and the agent gives up after 30 s.
 const INVENTORY_TIMEOUT: Duration = Duration::from_secs(25);
+
+/// A request may ask twice, within the five seconds of [`TIMEOUT`].
+const LOG_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// An operation can have several plans, and a log for each.
+const LOG_BYTES_MAX: usize = 32 << 20;
 
 /// A vendor method takes several requests to a BMC.
 const VENDOR_TIMEOUT: Duration = Duration::from_secs(60);
@@ -115,6 +122,20 @@ pub(crate) async fn health(
     let relay =
         |channel| async move { ConductorBmcServiceClient::new(channel).get_health(request).await };
     call(transport, address, TIMEOUT, relay).await.map_err(|status| unreachable(&status, address))
+}
+
+pub(crate) async fn read_logs(
+    transport: &Transport,
+    address: &str,
+    request: ReadLogsRequest,
+) -> Result<ReadLogsResponse, Failure> {
+    let relay = |channel| async move {
+        let client = ConductorLogServiceClient::new(channel);
+        client.max_decoding_message_size(LOG_BYTES_MAX).read_logs(request).await
+    };
+    call(transport, address, LOG_TIMEOUT, relay)
+        .await
+        .map_err(|status| unreachable(&status, address))
 }
 
 /// Returns the result as JSON.

@@ -37,6 +37,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::cluster::Cluster;
 use crate::cluster::epoch::Epoch;
+use crate::logs::{Logs, Source};
 use crate::traces::step_span;
 
 /// The version in the greeting of the adapter for ironic-python-agent.
@@ -86,6 +87,7 @@ pub(crate) trait Agents: Send + Sync {
 #[derive(Clone)]
 pub(crate) struct Sessions {
     pub(super) cluster: Cluster,
+    logs: Logs,
     by_node: Arc<Mutex<HashMap<NodeId, Session>>>,
     /// Counts sessions, and tells waiters that one began.
     arrived: Arc<watch::Sender<u64>>,
@@ -150,9 +152,9 @@ impl StartedTask {
 }
 
 impl Sessions {
-    pub(crate) fn new(cluster: Cluster) -> Self {
+    pub(crate) fn new(cluster: Cluster, logs: Logs) -> Self {
         let arrived = Arc::new(watch::Sender::new(0));
-        Self { cluster, by_node: Arc::default(), arrived, number: Arc::default() }
+        Self { cluster, logs, by_node: Arc::default(), arrived, number: Arc::default() }
     }
 
     /// The node's session now, if it has one.
@@ -233,7 +235,8 @@ impl Sessions {
         mut messages: impl Messages,
     ) -> Result<ReceiverStream<Result<ConductorMessage, Status>>, Status> {
         let first = timeout(SILENCE_MAX, messages.try_next()).await;
-        let Ok(Ok(Some(AgentMessage { message: Some(FromAgent::Hello(hello)) }))) = first else {
+        let Ok(Ok(Some(AgentMessage { message: Some(FromAgent::Hello(hello)), .. }))) = first
+        else {
             let missing = Invalid::new("message.hello", "", "must come first, and soon");
             return Err(Failure::Invalid(missing).into());
         };
@@ -284,6 +287,7 @@ impl Sessions {
         };
         self.begin(node, session);
         tracing::info!(node.id = %node, claim.epoch = epoch.0, "agent session began");
+        self.logs.append(node, Source::Conductor, "the agent has connected");
         let carry = self.clone().carry(node, number, messages, updates_in, started_task, end);
         tokio::spawn(async move {
             carry.await;
@@ -319,12 +323,18 @@ impl Sessions {
         end: CancellationToken,
     ) {
         loop {
-            let message = tokio::select! {
+            let mut message = tokio::select! {
                 message = timeout(SILENCE_MAX, messages.try_next()) => message,
                 () = end.cancelled() => break,
             };
+            if let Ok(Ok(Some(message))) = &mut message {
+                self.logs.append_from_agent(node, std::mem::take(&mut message.log));
+            }
             match message {
-                Ok(Ok(Some(AgentMessage { message: Some(FromAgent::TaskUpdate(mut update)) }))) => {
+                Ok(Ok(Some(AgentMessage {
+                    message: Some(FromAgent::TaskUpdate(mut update)),
+                    ..
+                }))) => {
                     self.relay_span(node, &mut update);
                     started_task.pass_on(update, &updates);
                 }
@@ -338,6 +348,7 @@ impl Sessions {
         }
         self.finish(node, number);
         tracing::info!(node.id = %node, "agent session ended");
+        self.logs.append(node, Source::Conductor, "the agent's session has ended");
     }
 }
 

@@ -8,7 +8,7 @@ use bessemer_domain::model::node::{
     BootOnce, DeployInterface, PowerState, PowerTarget, ProvisionState, StepStatus,
 };
 use bessemer_domain::{CommandBody, Timestamp};
-use bessemer_hardware::BootDevice;
+use bessemer_hardware::{BootDevice, Scope};
 use bessemer_runtime::chain;
 
 use super::gate::Gate;
@@ -17,6 +17,7 @@ use super::stop;
 use crate::agent::sessions::Agents;
 use crate::bmc::boot_source::{once, renew_boot_source};
 use crate::cluster::epoch::Epoch;
+use crate::logs::Logs;
 use crate::retry;
 
 /// How long a BMC may report a machine as off after it was powered on.
@@ -25,6 +26,7 @@ const BMC_LAG: Duration = Duration::from_secs(5);
 pub(crate) struct PowerControl {
     pub(crate) gate: Gate,
     pub(crate) agents: Arc<dyn Agents>,
+    pub(crate) logs: Logs,
     /// The base URL of the media that this conductor serves.
     pub(crate) http_url: Option<String>,
 }
@@ -162,7 +164,9 @@ async fn change_power(
     target: PowerTarget,
     boot_device: Option<BootOnce>,
 ) -> Result<PowerState, BmcError> {
-    let bmc = control.gate.bmc(node, epoch)?;
+    let logs = control.logs.clone();
+    let scope = Scope::default().observed_by(move |exchange| logs.append_exchange(node, exchange));
+    let bmc = control.gate.bmc(node, epoch)?.within(scope);
     let (may_hold_iso, may_run_agent) = control.gate.cluster.replica.look(|state| {
         let Some(node) = state.node(node) else { return (false, false) };
         let may_hold_iso = stop::may_hold_deploy_iso(state, node);

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::config::Config;
+use crate::logs::LogsConfig;
 
 /// Further keys of a conductor's file.
 #[derive(Debug, Clone, Default, Deserialize, Serialize)]
@@ -24,6 +25,8 @@ pub struct Options {
     pub ironic_networking: SwitchServiceConfig,
     /// The login at Neutron. Its URL is the site setting `neutron.url`.
     pub neutron: NeutronConfig,
+    /// The logs of operations.
+    pub logs: LogsConfig,
 }
 
 /// The `[ironic_networking]` table.
@@ -80,7 +83,7 @@ impl Options {
     /// # Errors
     /// As [`Settings::config`].
     pub fn read(file: &Settings) -> Result<(Config, Self), ConfigError> {
-        file.split(&["cluster_id", "proxy", "no_proxy", "ironic_networking", "neutron"])
+        file.split(&["cluster_id", "proxy", "no_proxy", "ironic_networking", "neutron", "logs"])
     }
 
     /// Checks that each login is complete, and that its files can be used.

@@ -32,15 +32,13 @@ pub(super) async fn perform(workers: &Workers, node: NodeId, effect: Effect) {
         Effect::Claim => claim(cluster, node).await,
         Effect::Release { epoch } => release(cluster, node, Epoch(epoch)).await,
         Effect::RunStep { epoch, plan, index, step } => {
-            let board = workers.steps.progress.clone();
-            let mut job = Job::new(node, Epoch(epoch), plan, index, step, board);
+            let mut job = Job::new(node, Epoch(epoch), plan, index, step, &workers.steps);
 
             job.trace = cluster.replica.look(|it| step_span(it.node(node)?)).unwrap_or(job.trace);
             steps::run(&workers.steps, &job).await;
         }
         Effect::MoveNetwork { epoch, id, network } => {
-            let board = workers.steps.progress.clone();
-            let job = Job::new(node, Epoch(epoch), id, 0, Step::switch_to(network), board);
+            let job = Job::new(node, Epoch(epoch), id, 0, Step::switch_to(network), &workers.steps);
             steps::run_outside_plan(&workers.steps, &job).await;
         }
         Effect::SetPower { epoch, target, requested_at, until, boot_device } => {

@@ -8,6 +8,7 @@ use bessemer_access::{Guard, GuardLayer};
 use bessemer_proto::v1::agent_session_service_server::AgentSessionServiceServer;
 use bessemer_proto::v1::conductor_bmc_service_server::ConductorBmcServiceServer;
 use bessemer_proto::v1::conductor_console_service_server::ConductorConsoleServiceServer;
+use bessemer_proto::v1::conductor_log_service_server::ConductorLogServiceServer;
 use bessemer_runtime::monitor::{self, Monitor};
 use bessemer_runtime::server::{self, Protocol};
 use bessemer_runtime::tls::{Listener, Transport};
@@ -29,6 +30,7 @@ use crate::config::{Config, HttpConfig, HttpsConfig};
 use crate::http::boot_media::BootMedia;
 use crate::http::network_boot::{self, DeployRamdisk};
 use crate::http::{boot_media, boot_report, config_drives, kickstart};
+use crate::logs::Logs;
 use crate::metrics::Metrics;
 use bessemer_proto::v1::python_agent_relay_service_server::PythonAgentRelayServiceServer;
 
@@ -43,6 +45,7 @@ pub(super) struct Handlers {
     pub(super) boot_media: Arc<BootMedia>,
     pub(super) sessions: Sessions,
     pub(super) consoles: Consoles,
+    pub(super) logs: Logs,
     pub(super) bmc_requests: BmcRequests,
     pub(super) metrics: Metrics,
 }
@@ -265,7 +268,7 @@ async fn serve_agents(
     handlers: Handlers,
     http_url: Option<String>,
 ) {
-    let Handlers { sessions, consoles, bmc_requests, .. } = handlers;
+    let Handlers { sessions, consoles, bmc_requests, logs, .. } = handlers;
     let (health, health_service) = tonic_health::server::health_reporter();
     health.set_serving::<AgentSessionServiceServer<Sessions>>().await;
     let service = AgentSessionServiceServer::new(sessions.clone())
@@ -273,6 +276,7 @@ async fn serve_agents(
     let routes = Routes::new(health_service)
         .add_service(ConductorBmcServiceServer::new(bmc_requests))
         .add_service(service)
+        .add_service(ConductorLogServiceServer::new(logs))
         .add_service(
             PythonAgentRelayServiceServer::new(PythonAgents::new(sessions, http_url))
                 .max_decoding_message_size(AGENT_MESSAGE_BYTES_MAX),

@@ -45,6 +45,7 @@ use crate::config::{Config, SignedUrlsConfig};
 use crate::http::boot_media::BootMedia;
 use crate::http::network_boot::DeployRamdisk;
 use crate::images::{ImageCaches, Images};
+use crate::logs::{Logs, SavedLogs};
 use crate::metrics::Metrics;
 use crate::network::{self, Options};
 use crate::progress::ProgressBoard;
@@ -218,7 +219,11 @@ pub async fn start_with_options(
         tasks: JoinSet::new(),
         stop: stop.child_token(),
     };
-    assemble(config, parts, listeners, runner, &mut handle);
+    let saved_logs = SavedLogs::open(&options.logs).map_err(|error| {
+        let dir = options.logs.dir.clone().unwrap_or_default();
+        StartError::Setting(format!("logs.dir {}: {error}", dir.display()))
+    })?;
+    assemble(config, parts, saved_logs, listeners, runner, &mut handle);
     Ok(handle)
 }
 
@@ -227,6 +232,7 @@ pub async fn start_with_options(
 fn assemble(
     config: Config,
     parts: Parts,
+    saved_logs: SavedLogs,
     listeners: Listeners,
     runner: AgentRunner,
     handle: &mut Handle,
@@ -244,6 +250,8 @@ fn assemble(
         lease,
         proposer: Arc::new(proposals),
     };
+    let logs = Logs::new(saved_logs, cluster.replica.clone());
+    handle.tasks.spawn(logs.clone().maintain(handle.stop.clone()));
     let is_whole = Arc::default();
     let directory =
         Directory::new(cluster.replica.clone(), Arc::clone(&is_whole), Arc::clone(&members));
@@ -294,7 +302,7 @@ fn assemble(
     handle.spawn(sensors::run(Arc::clone(&readings)));
     handle.tasks.spawn(consoles.clone().end_with(handle.stop.clone()));
 
-    let sessions = Sessions::new(cluster.clone());
+    let sessions = Sessions::new(cluster.clone(), logs.clone());
     let settings = steps::Settings {
         limits: config.agent,
         fast_track: config.fast_track,
@@ -316,11 +324,13 @@ fn assemble(
         programs: Arc::new(steps::HostPrograms),
         boot_media: Arc::clone(&boot_media),
         progress: progress.clone(),
+        logs: logs.clone(),
         settings,
     };
     let power = PowerControl {
         gate: gate.clone(),
         agents: Arc::clone(&steps.agents),
+        logs: logs.clone(),
         http_url: listeners.http_url(),
     };
     let workers = Workers { steps, power };
@@ -346,6 +356,7 @@ fn assemble(
         boot_media,
         sessions,
         consoles,
+        logs,
         bmc_requests: BmcRequests {
             gate,
             readings,

@@ -23,6 +23,7 @@ use crate::config::{
 };
 use crate::http::boot_media::BootMedia;
 use crate::images::Images;
+use crate::logs::Logs;
 use crate::network::Networks;
 use crate::progress::ProgressBoard;
 
@@ -37,6 +38,7 @@ pub(crate) struct Context {
     pub(crate) programs: Arc<dyn Programs>,
     pub(crate) boot_media: Arc<BootMedia>,
     pub(crate) progress: ProgressBoard,
+    pub(crate) logs: Logs,
     pub(crate) settings: Settings,
 }
 

@@ -11,12 +11,14 @@ use bessemer_hardware::Scope;
 use bessemer_image::permit::masked;
 use bessemer_runtime::trace::Trace;
 
+use super::context::Context;
 use crate::cluster::epoch::Epoch;
+use crate::logs::{Logs, Source};
 use crate::progress::ProgressBoard;
 use crate::retry;
 
 /// A step of a node's plan, to be done under a claim.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct Job {
     pub(crate) node: NodeId,
     pub(crate) epoch: Epoch,
@@ -36,10 +38,10 @@ pub(crate) struct Job {
 }
 
 /// Shows on the node until an attempt succeeds or the job ends.
-#[derive(Debug)]
 struct LastError {
     node: NodeId,
     board: ProgressBoard,
+    logs: Logs,
     message: Mutex<Option<String>>,
 }
 
@@ -85,8 +87,14 @@ impl Job {
         plan: PlanId,
         index: usize,
         step: Step,
-        board: ProgressBoard,
+        context: &Context,
     ) -> Self {
+        let board = context.progress.clone();
+        let logs = context.logs.clone();
+        let scope = Scope::default().observed_by({
+            let logs = logs.clone();
+            move |exchange| logs.append_exchange(node, exchange)
+        });
         Self {
             node,
             epoch,
@@ -95,9 +103,9 @@ impl Job {
             step,
             trace: Trace::of(plan.as_uuid().as_u128()),
             task_suffix: String::new(),
-            trouble: Arc::new(LastError { node, board, message: Mutex::default() }),
+            trouble: Arc::new(LastError { node, board, logs, message: Mutex::default() }),
             is_restart_own: Arc::default(),
-            scope: Scope::default(),
+            scope,
         }
     }
 
@@ -115,9 +123,15 @@ impl Job {
     pub(super) fn note_trouble(&self, message: String) {
         let message = masked(&message);
         self.scope.forget();
+        self.log(&format!("retrying: {message}"));
         tracing::warn!(node.id = %self.node, step = %self.step, error = message, "trying again");
         self.trouble.board.note_retry(self.node, Some(message.clone()));
         self.explain_timeout(message);
+    }
+
+    /// Adds a line about the step to the operation's log.
+    pub(super) fn log(&self, text: &str) {
+        self.trouble.logs.append(self.node, Source::Conductor, &format!("{}: {text}", self.step));
     }
 
     /// Sets the cause that is given if the step times out.

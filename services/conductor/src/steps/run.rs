@@ -42,6 +42,11 @@ async fn from_report_to_report(context: &Context, job: &Job) {
         return;
     }
     let Some(Begun { resume, left }) = begun_here(context, job) else { return };
+    job.log(&format!(
+        "{} on conductor {}",
+        if resume { "resumed" } else { "started" },
+        context.cluster.own.id
+    ));
     let outcome = tokio::time::timeout(left, perform(context, job, resume)).await;
     context.progress.clear(job.node);
     let last = match outcome {
@@ -55,6 +60,13 @@ async fn from_report_to_report(context: &Context, job: &Job) {
 }
 
 async fn finish(context: &Context, job: &Job, last: StepReport) {
+    match &last {
+        StepReport::Failed { reason, message } => {
+            let text = format!("{}: failed with {reason}: {message}", job.step);
+            context.logs.save_failure(job.node, &text).await;
+        }
+        StepReport::Started | StepReport::Completed(_) => job.log("done"),
+    }
     let mut told = report(context, job, last).await;
     if let Err(Rejection::Invalid(invalid)) = &told {
         // Done once more, the step would end with the same.

@@ -233,7 +233,7 @@ async fn an_agent_speaks_for_its_own_node_alone() {
             token: token.to_owned(),
             ..AgentHello::default()
         };
-        let hello = AgentMessage { message: Some(Message::Hello(hello)) };
+        let hello = AgentMessage { message: Some(Message::Hello(hello)), log: Vec::new() };
         let messages = futures::stream::iter([hello]);
         AgentSessionServiceClient::new(channel).session(messages).await.map(drop)
     };

@@ -7,6 +7,7 @@ pub(super) mod erase_report;
 mod form;
 mod health;
 mod history;
+pub(super) mod logs;
 pub(super) mod many;
 pub(super) mod network;
 mod panels;

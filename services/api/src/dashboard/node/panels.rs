@@ -23,6 +23,7 @@ pub(super) fn head(known: &Known, may_act: bool) -> Markup {
             span.note { "for " (lasting(status.provision_state_since.as_ref())) }
             span.chip { (power(&status)) }
             a href=(format!("/nodes/{}/erase-report", metadata.id)) { "Erase report" }
+            @if may_act { a href=(format!("/nodes/{}/logs", metadata.id)) { "Logs" } }
             @if status.maintenance { span.chip.busy { "maintenance: " (status.maintenance_reason) } }
         }
         @if may_act {

@@ -24,13 +24,14 @@ use crate::cluster::epoch::Epoch;
 use crate::cluster::{Cluster, Proposer};
 use crate::http::boot_media::BootMedia;
 use crate::images::{Images, OnProgress, PrepareError};
+use crate::logs::Logs;
 use crate::steps::programs::{Exit, OnLine, Programs};
 use crate::steps::{Context, Settings};
 
 /// Long enough for an early boot, and shorter than a takeover.
 const PREPARE_TIME: Duration = Duration::from_secs(7);
 
-pub(super) fn context(link: Link, cluster: Cluster, sessions: Sessions) -> Context {
+pub(super) fn context(link: Link, cluster: Cluster, sessions: Sessions, logs: Logs) -> Context {
     // The playbook only has to exist.
     let ansible =
         json!({"playbooks_dir": env!("CARGO_MANIFEST_DIR"), "deploy_playbook": "Cargo.toml"});
@@ -61,6 +62,7 @@ pub(super) fn context(link: Link, cluster: Cluster, sessions: Sessions) -> Conte
         networks: Arc::new(link.clone()),
         programs: Arc::new(link),
         progress: Default::default(),
+        logs,
         settings,
     }
 }

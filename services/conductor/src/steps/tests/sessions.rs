@@ -41,7 +41,9 @@ async fn updates_of_another_task_do_not_hide_a_result() {
     world.apply(CommandBody::BindAgent { node: NODE, token_digest, held_digest: None }).unwrap();
 
     let (outbox, messages) = mpsc::channel(8);
-    let send = |message| outbox.try_send(AgentMessage { message: Some(message) }).unwrap();
+    let send = |message| {
+        outbox.try_send(AgentMessage { message: Some(message), log: Vec::new() }).unwrap()
+    };
     let hello =
         AgentHello { node_id: NODE.to_string(), token: "token".to_owned(), ..Default::default() };
     send(Message::Hello(hello));

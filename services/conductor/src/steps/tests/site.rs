@@ -22,6 +22,7 @@ use crate::agent::sessions::Sessions;
 use crate::cluster::epoch::Epoch;
 use crate::cluster::replica::Replica;
 use crate::cluster::{Cluster, Identity};
+use crate::logs::{Logs, SavedLogs};
 use crate::steps::{self, Context, Job};
 
 /// The time between an interruption and the takeover.
@@ -122,9 +123,10 @@ pub(super) fn conductor(
         lease: lease.subscribe(),
         proposer: Arc::new(link.clone()),
     };
-    let sessions = Sessions::new(cluster.clone());
+    let logs = Logs::new(SavedLogs::open(&Default::default()).unwrap(), cluster.replica.clone());
+    let sessions = Sessions::new(cluster.clone(), logs.clone());
     world.log().sessions = Some(sessions.clone());
-    (services::context(link, cluster, sessions), lease)
+    (services::context(link, cluster, sessions, logs), lease)
 }
 
 /// Runs steps until the node has none for this conductor.
@@ -144,7 +146,7 @@ pub(super) async fn work(world: &World, context: &Context) {
             }
             Some(Effect::RunStep { epoch, plan, index, step }) => {
                 world.log().step = Some((world.node().plan.unwrap().kind, step.clone()));
-                let job = Job::new(NODE, Epoch(epoch), plan, index, step, context.progress.clone());
+                let job = Job::new(NODE, Epoch(epoch), plan, index, step, context);
                 let run = Box::pin(steps::run(context, &job));
                 if !matches!(job.step, Step::Hold(_)) {
                     run.await;
