@@ -138,6 +138,7 @@ pub fn describe(kind: &str, data: &Value) -> String {
         "node.operation_ended" => {
             format!("operation {}", data["result"]["state"].as_str().unwrap_or("ended"))
         }
+        "node.step_extended" => "the step has more time".to_owned(),
         "node.interruption_refused" => "the BMC has refused to stop the system".to_owned(),
         "node.system_interrupted" => "stopping the deployed system".to_owned(),
         "node.duplicate_changed" => match data["duplicate"]["message"].as_str() {

@@ -12,6 +12,9 @@ use crate::files::input;
 
 const OPTIONS: &str = include_str!("ironic_options.tsv");
 
+const BOOT_SECONDS: &str = "boot_seconds";
+const BOOT_SECONDS_MAX: i64 = 86_400;
+
 /// The values by section and option, as oslo.config reads them: the last one counts, and an indented line continues it.
 pub(crate) fn options(text: &str) -> Result<BTreeMap<(String, String), String>, String> {
     let (mut found, mut section, mut last) = (BTreeMap::<_, String>::new(), None, None);
@@ -67,6 +70,15 @@ pub(crate) fn translate(
             Err(reason) => left_out.push(format!("[{section}] {option}: {reason}")),
         }
     }
+    let has = |file: &str, key: &str| files.get(file).and_then(|it: &Table| it.get(key));
+    if has("api", BOOT_SECONDS).is_some()
+        && has("conductor", "agent").is_some_and(|it| it.get(BOOT_SECONDS).is_some())
+    {
+        left_out.push(format!(
+            "[pxe] boot_retry_timeout: {BOOT_SECONDS} in api.toml, from the callback timeouts, \
+             takes precedence"
+        ));
+    }
     (files, left_out)
 }
 
@@ -104,6 +116,15 @@ fn accepted(key: &str, mut value: Value, left_out: &mut Vec<String>) -> Result<V
     if key == "power_sync.tries" && value.as_integer() < Some(1) {
         return Err("power_sync.tries must be at least 1".to_owned());
     }
+    // Ironic has no limit at 0.
+    if key == BOOT_SECONDS
+        && !value.as_integer().is_some_and(|it| (1..=BOOT_SECONDS_MAX).contains(&it))
+    {
+        value = BOOT_SECONDS_MAX.into();
+        left_out.push(format!(
+            "[conductor] a callback timeout is 0 or above a day, so {key} is {value}"
+        ));
+    }
     // Without the key, all interfaces would be enabled.
     if let Some(names) = value.as_array_mut().filter(|_| key == "enabled_deploy_interfaces") {
         let is_unknown = |name: &mut Value| {
@@ -129,6 +150,9 @@ fn insert(table: &mut Table, key: &str, value: Value) {
             .as_table_mut()
             .into_iter()
             .for_each(|inner| insert(inner, rest, value.clone())),
+        // Ironic has a timeout for each kind of work, and the longest serves them all.
+        None if key == BOOT_SECONDS
+            && table.get(key).and_then(Value::as_integer) > value.as_integer() => {}
         None => drop(table.insert(key.to_owned(), value)),
     }
 }
@@ -136,6 +160,15 @@ fn insert(table: &mut Table, key: &str, value: Value) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn longest_callback_timeout_becomes_the_time_for_a_boot() {
+        let text = "[conductor]\nclean_callback_timeout = 4800\ndeploy_callback_timeout = 1800\n";
+        for (text, seconds) in [(text.to_owned(), 4800), (text.replace("1800", "0"), 86_400)] {
+            let (files, _) = translate(&options(&text).unwrap());
+            assert_eq!(files["api"]["boot_seconds"], seconds.into());
+        }
+    }
 
     #[test]
     fn options_are_translated_or_listed_without_their_values() {

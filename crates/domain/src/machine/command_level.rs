@@ -99,6 +99,7 @@ impl CommandBody {
                         | Observation::Warning(..)
                         | Observation::Interrupting(_)
                         | Observation::InterruptionRefused(_)
+                        | Observation::StepNeedsTime { .. }
                 ) =>
             {
                 return FeatureLevel::SURVEYS_DISKS;

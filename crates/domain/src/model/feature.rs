@@ -94,6 +94,9 @@ impl FeatureLevel {
     /// From this level, an order can be conditional on its node's allocation.
     pub const CHECKS_ALLOCATIONS: Self = Self(7);
 
+    /// From this level, a conductor can move a step's deadline.
+    pub const EXTENDS_DEADLINES: Self = Self(7);
+
     /// Whether this is the level of clusters that predate feature levels.
     pub(crate) const fn is_first(&self) -> bool {
         self.0 == 0

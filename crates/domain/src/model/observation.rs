@@ -71,6 +71,15 @@ pub enum Observation {
     Interrupting(PlanId),
     /// The BMC has refused the call that this plan announced, which was the first of its kind.
     InterruptionRefused(PlanId),
+    /// A step needs more time, because it boots the machine or its BMC is slow.
+    StepNeedsTime {
+        /// The step's plan.
+        plan: PlanId,
+        /// The step's index in the plan.
+        index: usize,
+        /// The time that the step needs from now on.
+        seconds: u32,
+    },
 }
 
 /// The note of a step that has verified an update. The text is stored format.

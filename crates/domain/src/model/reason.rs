@@ -482,8 +482,8 @@ reasons! {
         "Find both with `bessemer port list -o wide`, and correct one `local_link_connection`.";
     /// The step, or the check of the deployment's sources, exceeded its time limit.
     TimedOut = "TIMED_OUT",
-        "The message names what the step waited for, and any last error. Fix that cause, and \
-         retry.";
+        "The message names what the step waited for, and any last error or likely cause. Fix \
+         that, and retry. `bessemer node logs` has the details.";
     /// The machine or the container does not support TPM-bound disk encryption.
     Tpm2LuksUnavailable = "TPM2_LUKS_UNAVAILABLE",
         "Enable TPM 2.0 in the firmware or fix the container, as the message indicates. To deploy \

@@ -7,6 +7,7 @@ mod chassis;
 mod checkpoints;
 mod claims;
 mod cleaning;
+mod deadlines;
 mod erasure;
 mod extended_deployments;
 mod fields;

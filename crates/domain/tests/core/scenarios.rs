@@ -41,7 +41,8 @@ use crate::world::{
 /// The directory of a scenario's frozen files, and the function that builds the scenario.
 type Scenario = (&'static str, fn() -> World);
 
-pub(crate) const SCENARIOS: [Scenario; 39] = [
+pub(crate) const SCENARIOS: [Scenario; 40] = [
+    ("deadlines", crate::deadlines::scenario),
     ("orders", crate::orders::scenario),
     ("surveys", crate::surveys::scenario),
     ("refused_previews", crate::previews::refused_scenario),

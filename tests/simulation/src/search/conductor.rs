@@ -95,6 +95,10 @@ impl Run {
         } else if is_pending {
             StepReport::Started
         } else if let Some(message) = failure {
+            // A slow machine has failed after it was given more time.
+            let extension =
+                Observation::StepNeedsTime { plan: job.plan, index: job.index, seconds: 7200 };
+            self.observe(job.node.id, job.epoch, extension);
             if job.step.boots_agent() && self.state.is_system_untouched(job.node.id) {
                 self.observe(job.node.id, job.epoch, Observation::Interrupting(job.plan));
                 self.observe(job.node.id, job.epoch, Observation::InterruptionRefused(job.plan));

@@ -1,12 +1,13 @@
 //! Records what is new in an observation.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::decision::Decision;
 use crate::machine::rules::identity::describe_change;
 use crate::machine::{Event, State, Subject};
 use crate::model::ids::PlanId;
-use crate::model::node::{Disk, Likeness, Node, SystemIdentity};
+use crate::model::node::{Disk, Likeness, Node, StepStatus, SystemIdentity};
 use crate::model::observation::Observation;
 use crate::model::survey::{Assignment, Survey};
 use crate::model::{FeatureLevel, Rejection, Topic};
@@ -74,6 +75,9 @@ pub(super) fn record(state: &State, node: &Node, observation: &Observation) -> D
             let is_current = node.current_step().is_some_and(|it| it.0.id == *plan);
             events.extend(is_current.then_some(Event::InterruptionRefused {}));
         }
+        Observation::StepNeedsTime { plan, index, seconds } => {
+            events.extend(extension(state, node, (*plan, *index), *seconds));
+        }
         Observation::Vacant => {
             events.extend(state.is_unverified(node.id).then_some(Event::VacancyConfirmed {}));
         }
@@ -113,6 +117,14 @@ fn interruption(state: &State, node: &Node, plan: PlanId) -> Result<Option<Event
         return Err(Rejection::StepNotInProgress { plan, index: 0 });
     }
     Ok(state.is_system_untouched(node.id).then_some(Event::SystemInterrupted {}))
+}
+
+/// A deadline only ever moves to a later time.
+fn extension(state: &State, node: &Node, step: (PlanId, usize), seconds: u32) -> Option<Event> {
+    let (_, index, planned) = node.current_step().filter(|it| (it.0.id, it.1) == step)?;
+    let until = state.now() + Duration::from_secs(seconds.into());
+    matches!(planned.status, StepStatus::Running { until: before, .. } if before < until)
+        .then_some(Event::StepExtended { index, until })
 }
 
 /// A survey that is on record is repeated only for the fates of an order.

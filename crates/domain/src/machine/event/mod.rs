@@ -732,6 +732,14 @@ pub enum Event {
     /// The BMC has refused the request that was announced, and the system still runs.
     #[serde(rename = "node.interruption_refused")]
     InterruptionRefused {},
+    /// The running step has a later deadline, because it boots the machine or its BMC is slow.
+    #[serde(rename = "node.step_extended")]
+    StepExtended {
+        /// The step's index in the plan.
+        index: usize,
+        /// The step's deadline.
+        until: Timestamp,
+    },
     /// Another node now holds this node's machine, or no longer does.
     #[serde(rename = "node.duplicate_changed")]
     DuplicateChanged {

@@ -130,6 +130,7 @@ names! {
     OperationEnded => "node.operation_ended",
     SystemInterrupted => "node.system_interrupted",
     InterruptionRefused => "node.interruption_refused",
+    StepExtended => "node.step_extended",
     DuplicateChanged => "node.duplicate_changed",
     MachineMoved => "node.machine_moved",
     ConductorLost => "conductor.lost",

@@ -61,7 +61,8 @@ impl Work {
                 self.progress = None;
                 node.rescue_password_hash = None;
             }
-            Event::MaintenanceCleared { until: Some(new) } => {
+            Event::MaintenanceCleared { until: Some(new) }
+            | Event::StepExtended { until: new, .. } => {
                 for planned in node.plan.iter_mut().flat_map(|plan| &mut plan.steps) {
                     if let StepStatus::Running { until, .. } = &mut planned.status {
                         *until = *new;

@@ -79,7 +79,7 @@ pub enum StepStatus {
         attempt: u32,
         /// When the first attempt started.
         started_at: Timestamp,
-        /// The deadline. A new attempt does not extend it.
+        /// The deadline. A boot may extend it, and a new attempt does not.
         until: Timestamp,
     },
     /// Completed successfully.

@@ -12,6 +12,8 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(900);
 
 const APPLY_SECONDS_MAX: u64 = 7200;
 
+const BOOT_SECONDS_MAX: u64 = 86_400;
+
 impl Step {
     /// The check that follows the step's change. `None` for a site's own plug-in.
     #[must_use]
@@ -39,13 +41,30 @@ impl NodeSpec {
     /// # Errors
     /// [`Invalid`] if the value is not a number within the limit.
     pub fn apply_timeout(&self) -> Result<Duration, Invalid> {
-        let Some(text) = self.driver_info.get("bmc_apply_timeout").and_then(text_of) else {
-            return Ok(APPLY_TIMEOUT);
-        };
-        let seconds = text.parse().ok().filter(|it| (1..=APPLY_SECONDS_MAX).contains(it));
-        let reason = format!("must be a number of seconds from 1 to {APPLY_SECONDS_MAX}");
-        seconds
-            .map(Duration::from_secs)
-            .ok_or_else(|| Invalid::new("driver_info.bmc_apply_timeout", &text, reason))
+        Ok(self.own_apply_timeout()?.unwrap_or(APPLY_TIMEOUT))
+    }
+
+    /// [`Self::apply_timeout`], if the node sets it.
+    ///
+    /// # Errors
+    /// As [`Self::apply_timeout`].
+    pub fn own_apply_timeout(&self) -> Result<Option<Duration>, Invalid> {
+        self.seconds("bmc_apply_timeout", APPLY_SECONDS_MAX)
+    }
+
+    /// The time that a boot may take without progress, from `driver_info.boot_seconds`.
+    ///
+    /// # Errors
+    /// [`Invalid`] if the value is not a number within the limit.
+    pub fn boot_time(&self) -> Result<Option<Duration>, Invalid> {
+        self.seconds("boot_seconds", BOOT_SECONDS_MAX)
+    }
+
+    fn seconds(&self, key: &str, max: u64) -> Result<Option<Duration>, Invalid> {
+        let Some(text) = self.driver_info.get(key).and_then(text_of) else { return Ok(None) };
+        let seconds = text.parse().ok().filter(|it| (1..=max).contains(it));
+        let reason = format!("must be a number of seconds from 1 to {max}");
+        let invalid = || Invalid::new(&format!("driver_info.{key}"), &text, reason);
+        Ok(Some(Duration::from_secs(seconds.ok_or_else(invalid)?)))
     }
 }

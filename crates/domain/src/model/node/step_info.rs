@@ -1,7 +1,7 @@
 //! The name, priority and timeout of each kind of step, and what a node waits for during it.
 //!
-//! The timeouts assume that a BMC responds within a minute or not at all, that an agent boots within
-//! Ironic's 30 minutes, and that an installer on a slow line takes an hour or two. At 50 MB/s, an
+//! The timeouts assume that a BMC responds within a minute or not at all, and that an installer on
+//! a slow line takes an hour or two. The conductor adds the time of each boot. At 50 MB/s, an
 //! image of a terabyte needs six hours. A disk of 20 TB is overwritten in a day and a half.
 
 use std::fmt;

@@ -162,6 +162,12 @@ settings! {
     DOWNLOAD_SOURCE<ImageDownloadSource>: "agent.image_download_source" = "local", Kind::DownloadSource;
     /// Kernel parameters for nodes that boot their own `deploy_ramdisk` by iPXE.
     AGENT_PARAMETERS<String>: "agent.kernel_append_params" = "", Kind::KernelArguments;
+    /// The time that a boot may take without progress. Unless set, conductors' `agent.boot_seconds`.
+    BOOT_SECONDS<u64>: "boot_seconds" = "2700", Kind::Number(1, 86_400);
+    /// An agent that retries a download without getting a byte gives up after this time.
+    TRANSFER_TIMEOUT<u64>: "agent.transfer_timeout_seconds" = "600", Kind::Number(1, 86_400);
+    /// Whether serial consoles are recorded while an agent or installer runs.
+    RECORD_CONSOLES<bool>: "record_consoles" = "false", Kind::Boolean;
     /// The hardware type of nodes that are created for unknown machines.
     DISCOVERY_DRIVER<String>: "discovery_driver" = OFF, Kind::Driver;
     /// Published events are deleted after this many days.
@@ -231,6 +237,10 @@ settings! {
     /// The number of backups that each host keeps.
     BACKUP_KEEP<usize>: "backup.keep" = "5", Kind::Number(1, 10_000);
 }
+
+/// The settings that conductors below feature level 7 would ignore.
+pub const NEEDING_LEVEL_7: [&str; 3] =
+    [BOOT_SECONDS.name, TRANSFER_TIMEOUT.name, RECORD_CONSOLES.name];
 
 /// The key of a network's VLAN. The tenant's network has none.
 pub(crate) const fn vlan_key(network: Network) -> Option<Key<Switchport>> {

@@ -243,6 +243,7 @@ fn check_work(
     check_steps(node, plan)?;
     state.check_cleaning_level(node, plan)?;
     node.spec.apply_timeout()?;
+    node.spec.boot_time()?;
     let installs = plan.steps.iter().any(|planned| planned.step == Step::RunInstaller);
     if [PlanKind::Deploy, PlanKind::Stage].contains(&plan.kind) && (installs || plan.uses_agent()) {
         check_deployment(node, deployment)?;

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use bessemer_domain::model::node::ImageDownloadSource;
 use bessemer_domain::model::site::settings::{self, Definition, Key};
 use bessemer_domain::model::site::{Credential, Site, SiteCommand, Source};
-use bessemer_domain::{Invalid, State};
+use bessemer_domain::{FeatureLevel, Invalid, State};
 use bessemer_proto::{message, v1};
 use bessemer_wire::Failure;
 
@@ -53,6 +53,14 @@ impl Api {
             .map(|urls| std::mem::replace(urls, settings::without_login(urls)));
         let (caller, request) = requester.identify("update_site_settings", request)?;
         let values = parse(request)?;
+        let is_new = |key: &&String| settings::NEEDING_LEVEL_7.contains(&key.as_str());
+        if let Some(key) = values.keys().find(is_new)
+            && self.state(Freshness::Latest).await?.feature_level()
+                < FeatureLevel::EXTENDS_DEADLINES
+        {
+            let reason = "can be set once all members and conductors are upgraded";
+            return Err(Invalid::new("key", key, reason).into());
+        }
         self.check_settings(Site::clone(&*self.latest_site().await?), &values)?;
         if let Some(Some(range)) = values.get(settings::BOOT_RANGE.name)
             && range != settings::OFF
